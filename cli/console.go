@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/isonomia-mesh/isonomia/cli/login"
+	"github.com/isonomia-mesh/isonomia/cli/progress"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -91,6 +92,14 @@ func (c *console) talk() io.Writer {
 		return c.err
 	}
 	return c.out
+}
+
+// display returns what shows long work.
+func (c *console) display() progress.Display {
+	if c.live && !c.json {
+		return progress.Bars(c.screen, c.width)
+	}
+	return progress.Lines(c.talk(), 2*time.Second)
 }
 
 // sayf writes one line for people.

@@ -61,12 +61,12 @@ func (s *shipment) unpackImage(ctx context.Context, dir, system string, svc *con
 			return k, imageError(ctx, svc, pkg, err)
 		}
 		if digest = p.Digest; !strings.Contains(pkg.Location, "@") {
-			s.show.line(fmt.Sprintf("%s is %s now.", pkg.Location, digest))
+			s.show.Line(fmt.Sprintf("%s is %s now.", pkg.Location, digest))
 		}
 		lay = func(to string) (image.Config, error) {
-			m := s.show.meter("getting the image of " + svc.Name)
-			defer m.end()
-			return p.Image(to, func(came, total int64) { m.set(came, total, "") })
+			m := s.show.Meter("getting the image of " + svc.Name)
+			defer m.End()
+			return p.Image(to, func(came, total int64) { m.Set(came, total, "") })
 		}
 	} else {
 		if err := source.CheckPackage(dir, svc, pkg); err != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/pack"
+	"github.com/isonomia-mesh/isonomia/cli/progress"
 	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -20,8 +21,8 @@ import (
 // packages brings the packages of all services into the node's store and builds there what is to be built. It answers with the tree of
 // each, by config.PackageKey.
 func (op *operation) packages(ctx context.Context, dir string, m *config.Model) (map[string]string, error) {
-	show := newDisplay(op.console)
-	defer show.close()
+	show := op.display()
+	defer show.Close()
 	s := &shipment{remote: pack.RemoteStore(op.client), show: show, trees: map[string]string{}, cache: pack.CacheDir(op.getenv),
 		client: op.client, images: map[string]pack.Known{}}
 	trees := map[string]string{}
@@ -53,7 +54,7 @@ func (op *operation) packages(ctx context.Context, dir string, m *config.Model) 
 		}
 	}
 	if s.objects > 0 {
-		show.line(fmt.Sprintf("Sent %s to the node, which lacked %s.", byteSize(s.remote.Sent()), count(s.objects, "object")))
+		show.Line(fmt.Sprintf("Sent %s to the node, which lacked %s.", byteSize(s.remote.Sent()), count(s.objects, "object")))
 	}
 	op.notes = s.notes
 	return trees, nil
@@ -62,7 +63,7 @@ func (op *operation) packages(ctx context.Context, dir string, m *config.Model) 
 // shipment is what one deployment brings to the node.
 type shipment struct {
 	remote  *pack.Remote
-	show    display
+	show    progress.Display
 	cache   string
 	trees   map[string]string // by location: services with the same package share one scan
 	objects int               // sent so far
@@ -84,9 +85,9 @@ func (s *shipment) bring(ctx context.Context, dir string, svc *config.Service, p
 	}
 	files, archive := path, pkg.Remote()
 	if pkg.Remote() {
-		m := s.show.meter("getting the package of " + svc.Name)
-		got, err := pack.Download(ctx, s.cache, pkg.Location, pkg.Digest, func(came, total int64) { m.set(came, total, "") })
-		m.end()
+		m := s.show.Meter("getting the package of " + svc.Name)
+		got, err := pack.Download(ctx, s.cache, pkg.Location, pkg.Digest, func(came, total int64) { m.Set(came, total, "") })
+		m.End()
 		if err != nil {
 			return "", downloadError(ctx, svc, pkg, err)
 		}
@@ -127,12 +128,12 @@ func downloadError(ctx context.Context, svc *config.Service, pkg config.Package,
 
 // send scans one directory and sends what the node lacks of it.
 func (s *shipment) send(ctx context.Context, svc *config.Service, path string) (string, error) {
-	m := s.show.meter("sending " + svc.Name)
-	defer m.end()
+	m := s.show.Meter("sending " + svc.Name)
+	defer m.End()
 	var last int
 	info, err := snapshotstore.Upload(ctx, path, s.remote, func(sent, total int) {
 		last = sent
-		m.set(int64(sent), int64(total), "")
+		m.Set(int64(sent), int64(total), "")
 	})
 	if err != nil {
 		return "", packageError(ctx, svc, err)
@@ -157,9 +158,9 @@ func packageError(ctx context.Context, svc *config.Service, err error) error {
 }
 
 // build runs a service's build on the node, or on one of the system that the package is for, and shows its log. trees are those of the packages that came before.
-func (op *operation) build(ctx context.Context, show display, m *config.Model, svc *config.Service, pkg config.Package, from string, trees map[string]string) (string, error) {
-	progress := show.meter("building " + svc.Name)
-	defer progress.end()
+func (op *operation) build(ctx context.Context, show progress.Display, m *config.Model, svc *config.Service, pkg config.Package, from string, trees map[string]string) (string, error) {
+	bar := show.Meter("building " + svc.Name)
+	defer bar.End()
 	req := api.BuildRequest{System: op.req.System, Service: svc.Name, Source: from, Command: svc.Build.Command, Env: svc.Build.Env,
 		Timeout: svc.Build.Timeout, Rebuild: op.rebuild, Network: svc.Build.Network, For: pkg.System}
 	for _, name := range svc.Build.Uses {
@@ -179,7 +180,7 @@ func (op *operation) build(ctx context.Context, show display, m *config.Model, s
 		showBuildLog(show, op.paint(), svc.Name, ev.Log)
 		if ev.Output != "" {
 			if !ev.Cached {
-				show.line("Built " + op.paint().bold(svc.Name) + ".")
+				show.Line("Built " + op.paint().bold(svc.Name) + ".")
 			}
 			return ev.Output, nil
 		}
@@ -187,12 +188,12 @@ func (op *operation) build(ctx context.Context, show display, m *config.Model, s
 	return "", buildError(svc, fmt.Errorf("the build ended without a result"))
 }
 
-func showBuildLog(show display, p painter, service, log string) {
+func showBuildLog(show progress.Display, p painter, service, log string) {
 	if log == "" {
 		return
 	}
 	for line := range strings.SplitSeq(strings.TrimRight(log, "\n"), "\n") {
-		show.line(p.dim(service+" |") + " " + cleanText(line))
+		show.Line(p.dim(service+" |") + " " + cleanText(line))
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/cli/progress"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -301,12 +302,12 @@ func TestBuild(t *testing.T) {
 func TestSlowWorkIsSaid(t *testing.T) {
 	t.Parallel()
 	said := &transcript{}
-	d := &lineDisplay{w: said, slow: time.Millisecond}
-	m := d.meter("building web")
+	d := progress.Lines(said, time.Millisecond)
+	m := d.Meter("building web")
 	said.await(t, "(building web)\n")
-	m.end()
-	d.slow = time.Hour
-	d.meter("quick").end()
+	m.End()
+	d = progress.Lines(said, time.Hour)
+	d.Meter("quick").End()
 	if strings.Contains(said.String(), "quick") {
 		t.Error("said what was over at once")
 	}

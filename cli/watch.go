@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/cli/progress"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -40,12 +41,12 @@ func (w *watcher) follow(ctx context.Context, timeout time.Duration) (api.WatchE
 	}
 	started := w.now()
 	w.track.brief = w.live && !w.json
-	show := newDisplay(w.console)
-	bar := show.meter(map[string]string{deployKind: "deploying", undeployKind: "undeploying", rollbackKind: "rolling back", restoreKind: "restoring", restartKind: "restarting",
+	show := w.display()
+	bar := show.Meter(map[string]string{deployKind: "deploying", undeployKind: "undeploying", rollbackKind: "rolling back", restoreKind: "restoring", restartKind: "restarting",
 		stopKind: "stopping", startKind: "starting", scaleKind: "scaling"}[w.kind])
 	last, err := w.stream(ctx, show, bar)
-	bar.end()
-	show.close()
+	bar.End()
+	show.Close()
 	switch {
 	case errors.Is(context.Cause(ctx), errTimeout):
 		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d has not settled within %s; it goes on", w.generation, timeout),
@@ -63,7 +64,7 @@ func (w *watcher) follow(ctx context.Context, timeout time.Duration) (api.WatchE
 }
 
 // stream reads events until the last one, over as many connections as it takes.
-func (w *watcher) stream(ctx context.Context, show display, bar meter) (last api.WatchEvent, err error) {
+func (w *watcher) stream(ctx context.Context, show progress.Display, bar progress.Meter) (last api.WatchEvent, err error) {
 	again := newRetry(w.patience(watchPatience))
 	broken := false
 	for {
@@ -72,7 +73,7 @@ func (w *watcher) stream(ctx context.Context, show display, bar meter) (last api
 				break
 			}
 			if broken {
-				show.line("The node answers again.")
+				show.Line("The node answers again.")
 			}
 			broken, again = false, newRetry(w.patience(watchPatience))
 			over := ev.Done
@@ -91,7 +92,7 @@ func (w *watcher) stream(ctx context.Context, show display, bar meter) (last api
 			return last, err
 		}
 		if !broken && ctx.Err() == nil {
-			show.line(explain(err).Message + "; trying again. The deployment goes on without it.")
+			show.Line(explain(err).Message + "; trying again. The deployment goes on without it.")
 			broken = true
 		}
 		if !again.wait(ctx) {
@@ -109,16 +110,16 @@ func watchElsewhere(err error) error {
 }
 
 // show prints what is new in an event and moves the bar.
-func (w *watcher) show(ev api.WatchEvent, show display, bar meter) {
+func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Meter) {
 	for _, line := range w.track.observe(ev.Status, w.paint()) {
-		show.line(line)
+		show.Line(line)
 	}
 	if !w.retreat && (ev.Outcome == "rolled_back" || ev.Outcome == "aborted") {
 		w.retreat = true
-		show.line(w.paint().red(strings.ReplaceAll(ev.Outcome, "_", " ")+": "+oneLine(ev.Why)) + "; going back to what ran before.")
+		show.Line(w.paint().red(strings.ReplaceAll(ev.Outcome, "_", " ")+": "+oneLine(ev.Why)) + "; going back to what ran before.")
 	}
 	done, total, now := progressOf(ev.Status)
-	bar.set(int64(done), int64(total), now)
+	bar.Set(int64(done), int64(total), now)
 }
 
 // progressOf counts what of a status is as it should be: active instances and obsolete ones that are gone. The note
