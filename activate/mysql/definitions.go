@@ -129,7 +129,7 @@ func (s server) structure(ctx context.Context, name string, without []view, opti
 
 // dropAll drops all definitions that are in a database.
 func (s server) dropAll(ctx context.Context, name string) error {
-	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = %[1]s;
+	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s;
 		SELECT JSON_ARRAY('VIEW', TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %[1]s AND TABLE_TYPE = 'VIEW';
 		SELECT JSON_ARRAY('EVENT', EVENT_NAME) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %[1]s;
 		SELECT JSON_ARRAY(ROUTINE_TYPE, ROUTINE_NAME) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s ORDER BY ROUTINE_TYPE = 'PACKAGE';`, literal(name)))

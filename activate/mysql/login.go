@@ -88,7 +88,7 @@ func isLogin(name string) string {
 
 // definers are the accounts in whose name programs of a database run.
 func definers(name string) string {
-	return fmt.Sprintf(`SELECT DEFINER FROM information_schema.VIEWS WHERE TABLE_SCHEMA = %[1]s UNION SELECT DEFINER FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = %[1]s UNION
+	return fmt.Sprintf(`SELECT DEFINER FROM information_schema.VIEWS WHERE TABLE_SCHEMA = %[1]s UNION SELECT DEFINER FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s UNION
 		SELECT DEFINER FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s UNION SELECT DEFINER FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %[1]s`, literal(name))
 }
 

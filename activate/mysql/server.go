@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -187,23 +188,31 @@ func sessions(name string) string {
 	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM mysql.roles_mapping WHERE Role IN (%[2]s)));`, literal(name), granted)
 }
 
-// endSessions kills the sessions and waits until they are gone.
+// endSessions kills the sessions and waits until they are gone. A session counts when it is seen twice in a row: the server shows
+// any reader of information_schema in each database whose triggers it opens, for a moment.
 func (s server) endSessions(ctx context.Context, name string, patience time.Duration) error {
 	end := time.Now().Add(patience)
+	var seen []dbserver.Row
+	killed := false
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
 		rows, err := s.ask(ctx, sessions(name))
 		if err != nil || len(rows) == 0 {
 			return err
 		}
-		if time.Now().After(end) {
+		if killed && time.Now().After(end) {
 			return fmt.Errorf("%d sessions do not end", len(rows))
 		}
 		for _, r := range rows {
+			if time.Now().Before(end) && !slices.ContainsFunc(seen, func(o dbserver.Row) bool { return o.Text(0) == r.Text(0) }) {
+				continue
+			}
+			killed = true
 			// One that has ended by now is an error that means nothing: what is left is seen above.
 			if _, err := s.ask(ctx, "KILL CONNECTION "+r.Text(0)+";"); err != nil && ctx.Err() != nil {
 				return errors.Join(context.Cause(ctx), err)
 			}
 		}
+		seen = rows
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
