@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/isonomia-mesh/isonomia/model/config/functions"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
@@ -193,8 +194,8 @@ func fromHCL(d *hcl.Diagnostic) Diagnostic {
 		out.Summary, out.Detail = fmt.Sprintf("%s is set twice", at[1]), ""
 		out.Related = []Range{{File: at[2], Line: line, Column: column, EndColumn: column + utf8.RuneCountInString(at[1]), Note: "the first"}}
 	}
-	if call, ok := hcl.DiagnosticExtra[hclsyntax.FunctionCallDiagExtra](d); ok && usage[call.CalledFunctionName()] != "" {
-		out.Hint = "Write " + usage[call.CalledFunctionName()] + "."
+	if call, ok := hcl.DiagnosticExtra[hclsyntax.FunctionCallDiagExtra](d); ok && functions.Usage[call.CalledFunctionName()] != "" {
+		out.Hint = "Write " + functions.Usage[call.CalledFunctionName()] + "."
 	}
 	switch {
 	case out.Hint != "":

@@ -2,10 +2,14 @@ package config
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/isonomia-mesh/isonomia/model/ids"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
@@ -52,23 +56,23 @@ func (p *parser) ids(b block) {
 	r := DefaultIDs(b.name.text)
 	r.Range = b.at
 	c := p.read.content(b.body, shape("ids", fmt.Sprintf("ids %q", b.name.text)))
-	private, shared := rangeOf{what: "private", at: b.at, IDRange: r.Private}, rangeOf{what: "shared", at: b.at, IDRange: r.Shared}
+	private, shared := rangeOf{what: "private", at: b.at, Range: r.Private}, rangeOf{what: "shared", at: b.at, Range: r.Shared}
 	for _, x := range []*rangeOf{&private, &shared} {
 		if text, ok := p.read.stringOf(c.has(x.what), "8000-8999"); ok {
 			x.at = c.has(x.what).expr.Range()
-			x.IDRange = idRange(p.rep, located{text, x.at}, highest)
+			x.Range = idRange(p.rep, located{text, x.at}, highest)
 		}
 	}
-	r.Private, r.Shared = private.IDRange, shared.IDRange
+	r.Private, r.Shared = private.Range, shared.Range
 	apart(p.rep, private, shared)
 	for _, x := range p.read.pairsOf(c.has("nodes")) {
 		checkName(p.rep, "node", x.key)
-		own := rangeOf{what: fmt.Sprintf("node %q", x.key.text), at: x.value.at, IDRange: idRange(p.rep, x.value, highest)}
+		own := rangeOf{what: fmt.Sprintf("node %q", x.key.text), at: x.value.at, Range: idRange(p.rep, x.value, highest)}
 		apart(p.rep, own, shared)
 		if r.Nodes == nil {
-			r.Nodes = map[string]IDRange{}
+			r.Nodes = map[string]ids.Range{}
 		}
-		r.Nodes[x.key.text] = own.IDRange
+		r.Nodes[x.key.text] = own.Range
 	}
 	if p.first(b, fmt.Sprintf("ids %q", b.name.text)) {
 		p.model.IDs[b.name.text] = r
@@ -77,23 +81,23 @@ func (p *parser) ids(b block) {
 
 // rangeOf is a range with its place: for a default one, that of the block.
 type rangeOf struct {
-	IDRange
+	ids.Range
 	what string
 	at   hcl.Range
 }
 
 // apart refuses two ranges that share a number.
 func apart(rep *Reporter, a, b rangeOf) {
-	if !a.Overlaps(b.IDRange) {
+	if !a.Overlaps(b.Range) {
 		return
 	}
 	first, second := a, b
 	if first.at.Start.Byte > second.at.Start.Byte {
 		first, second = second, first
 	}
-	rep.add(Diagnostic{Summary: fmt.Sprintf("the ranges %s %v and %s %v overlap", a.what, a.IDRange, b.what, b.IDRange),
+	rep.add(Diagnostic{Summary: fmt.Sprintf("the ranges %s %v and %s %v overlap", a.what, a.Range, b.what, b.Range),
 		Detail: "A shared number must mean the same on every node.", Hint: "Make them apart. A range that is not written has its default.",
-		Subject: toRange(second.at), Related: []Range{Noted(first.at, "%s %v", first.what, first.IDRange)}})
+		Subject: toRange(second.at), Related: []Range{Noted(first.at, "%s %v", first.what, first.Range)}})
 }
 
 // pins reads { SERVICE = [NODE ...] }. Only Compose can know whether the nodes are members.
@@ -140,4 +144,34 @@ func (p *parser) pinned(pin item, nodes []item) []string {
 		out = append(out, name)
 	}
 	return out
+}
+
+// idRange parses pieces such as "80, 443, 3000-3999". It reports a mistake and returns no range.
+func idRange(rep *Reporter, s located, highest int) (r ids.Range) {
+	for piece := range strings.SplitSeq(s.text, ",") {
+		from, to, found := strings.Cut(piece, "-")
+		if !found {
+			to = from
+		}
+		lowest, err1 := strconv.ParseUint(strings.TrimSpace(from), 10, 31)
+		most, err2 := strconv.ParseUint(strings.TrimSpace(to), 10, 31)
+		next := ids.Span{Min: int(lowest), Max: int(most)}
+		switch {
+		case err1 != nil || err2 != nil:
+			rep.fail(s.at, `Write numbers, or the first and the last of several: "80, 8000-8999".`, "%q is not a range", s.text)
+			return nil
+		case next.Min > next.Max:
+			rep.fail(s.at, fmt.Sprintf(`Write the lower number first: "%d-%d".`, next.Max, next.Min), "the range %q ends before it begins", s.text)
+			return nil
+		case next.Min < 1 || next.Max > highest:
+			rep.fail(s.at, fmt.Sprintf("Stay between 1 and %d.", highest), "the range %q goes too far", s.text)
+			return nil
+		case r.Overlaps(ids.Range{next}):
+			rep.fail(s.at, "Write each number once.", "the range %q has %v twice", s.text, next)
+			return nil
+		}
+		r = append(r, next)
+	}
+	slices.SortFunc(r, func(a, b ids.Span) int { return a.Min - b.Min })
+	return r
 }

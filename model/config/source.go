@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/isonomia-mesh/isonomia/model/ids"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -175,8 +176,8 @@ type NodeDecl struct {
 
 // IDRanges are the ranges of one resource.
 type IDRanges struct {
-	Private, Shared IDRange
-	Nodes           map[string]IDRange // private range of a single node
+	Private, Shared ids.Range
+	Nodes           map[string]ids.Range // private range of a single node
 	Range           hcl.Range
 }
 
@@ -184,9 +185,9 @@ type IDRanges struct {
 func DefaultIDs(resource string) IDRanges {
 	switch resource {
 	case "ports":
-		return IDRanges{Private: IDRange{{8000, 8999}}, Shared: IDRange{{3000, 3999}}}
+		return IDRanges{Private: ids.Range{{Min: 8000, Max: 8999}}, Shared: ids.Range{{Min: 3000, Max: 3999}}}
 	case "uids": // clear of the ranges of Debian (1000-59999), systemd (61184-65519) and container tools (100000-)
-		return IDRanges{Shared: IDRange{{70000, 79999}}}
+		return IDRanges{Shared: ids.Range{{Min: 70000, Max: 79999}}}
 	}
 	return IDRanges{}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/cycles"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
@@ -357,10 +358,21 @@ func unknownInstance(ports []string) map[string]cty.Value {
 
 // checkCycles finds services that wait for each other. For each such group it reports one shortest cycle.
 func checkCycles(services map[string]*serviceDecl, rep *Reporter) {
-	for _, knot := range knots(services) {
-		if cycle := shortestCycle(services, knot); len(cycle) > 0 && !rep.full() {
-			tellCycle(rep, cycle)
+	awaited := func(name string) (targets []string) {
+		for _, e := range orderEdges(services, name) {
+			targets = append(targets, e.target.text)
 		}
+		return targets
+	}
+	for _, names := range cycles.Find(state.SortedKeys(services), awaited) {
+		if rep.full() {
+			return
+		}
+		cycle := make([]edge, len(names))
+		for i, name := range names {
+			cycle[i] = orderEdges(services, name)[slices.Index(awaited(name), names[(i+1)%len(names)])]
+		}
+		tellCycle(rep, cycle)
 	}
 }
 
@@ -380,117 +392,6 @@ func orderEdges(services map[string]*serviceDecl, name string) []edge {
 	}
 	slices.SortStableFunc(out, func(a, b edge) int { return strings.Compare(a.target.text, b.target.text) })
 	return slices.CompactFunc(out, func(a, b edge) bool { return a.target.text == b.target.text })
-}
-
-// knots returns the groups of services that all wait for each other, each in name order. It is Tarjan's algorithm with
-// a stack of its own, because chains may be long.
-func knots(services map[string]*serviceDecl) [][]string {
-	t := tarjan{index: map[string]int{}, low: map[string]int{}, on: map[string]bool{}, edges: func(name string) []edge { return orderEdges(services, name) }}
-	for _, name := range state.SortedKeys(services) {
-		if _, seen := t.index[name]; !seen {
-			t.visit(name)
-		}
-	}
-	return t.knots
-}
-
-type tarjan struct {
-	index, low map[string]int
-	on         map[string]bool
-	stack      []string
-	edges      func(string) []edge
-	knots      [][]string
-}
-
-// visited is a service whose edges are being followed.
-type visited struct {
-	name string
-	rest []edge
-	self bool // it waits for itself
-}
-
-func (t *tarjan) enter(name string) *visited {
-	t.index[name], t.low[name] = len(t.index), len(t.index)
-	t.stack, t.on[name] = append(t.stack, name), true
-	return &visited{name: name, rest: t.edges(name)}
-}
-
-func (t *tarjan) visit(root string) {
-	calls := []*visited{t.enter(root)}
-	for len(calls) > 0 {
-		v := calls[len(calls)-1]
-		if len(v.rest) == 0 {
-			t.leave(v)
-			if calls = calls[:len(calls)-1]; len(calls) > 0 {
-				up := calls[len(calls)-1].name
-				t.low[up] = min(t.low[up], t.low[v.name])
-			}
-			continue
-		}
-		to := v.rest[0].target.text
-		v.rest, v.self = v.rest[1:], v.self || to == v.name
-		if _, seen := t.index[to]; !seen {
-			calls = append(calls, t.enter(to))
-		} else if t.on[to] {
-			t.low[v.name] = min(t.low[v.name], t.index[to])
-		}
-	}
-}
-
-func (t *tarjan) leave(v *visited) {
-	if t.low[v.name] != t.index[v.name] {
-		return
-	}
-	start := len(t.stack) - 1
-	for t.stack[start] != v.name {
-		start--
-	}
-	knot := slices.Clone(t.stack[start:])
-	t.stack = t.stack[:start]
-	for _, name := range knot {
-		t.on[name] = false
-	}
-	if len(knot) > 1 || v.self {
-		slices.Sort(knot)
-		t.knots = append(t.knots, knot)
-	}
-}
-
-// shortestCycle returns a shortest cycle through the first service of a knot. The search is breadth-first, so the
-// result is always the same.
-func shortestCycle(services map[string]*serviceDecl, knot []string) []edge {
-	in := map[string]bool{}
-	for _, name := range knot {
-		in[name] = true
-	}
-	came := map[string]edge{}
-	for queue := []string{knot[0]}; len(queue) > 0; queue = queue[1:] {
-		for _, e := range orderEdges(services, queue[0]) {
-			to := e.target.text
-			if _, seen := came[to]; seen || !in[to] {
-				continue
-			}
-			came[to] = e
-			if to == knot[0] {
-				return trail(came, to)
-			}
-			queue = append(queue, to)
-		}
-	}
-	return nil
-}
-
-// trail goes back from a service to itself.
-func trail(came map[string]edge, to string) []edge {
-	var out []edge
-	for at := to; ; {
-		e := came[at]
-		out = append(out, e)
-		if at = e.from; at == to {
-			slices.Reverse(out)
-			return out
-		}
-	}
 }
 
 func tellCycle(rep *Reporter, cycle []edge) {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/ids"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -103,7 +104,7 @@ func (a *allotter) strangerHas(r state.Reservation, n int, nodes iter.Seq[string
 }
 
 // next takes the number after the last one given out, skipping those taken; it ends after one round.
-func (a *allotter) next(counter string, r state.Reservation, within config.IDRange) (int, bool) {
+func (a *allotter) next(counter string, r state.Reservation, within ids.Range) (int, bool) {
 	last, ok := a.moved[counter]
 	if !ok {
 		last, ok = a.counters.Get(counter)
@@ -124,7 +125,7 @@ func (a *allotter) next(counter string, r state.Reservation, within config.IDRan
 }
 
 // holders names who has the numbers of a range where r needs one.
-func (a *allotter) holders(r state.Reservation, within config.IDRange) string {
+func (a *allotter) holders(r state.Reservation, within ids.Range) string {
 	const most = 5
 	var names []string
 	others, n := 0, 0
@@ -224,18 +225,18 @@ func (c *composer) keepNumbers(s *config.Service) {
 	}
 }
 
-func (in Compose) rangeOf(r state.Reservation) config.IDRange {
-	ids, ok := in.Model.IDs[r.Resource]
+func (in Compose) rangeOf(r state.Reservation) ids.Range {
+	all, ok := in.Model.IDs[r.Resource]
 	if !ok {
-		ids = config.DefaultIDs(r.Resource)
+		all = config.DefaultIDs(r.Resource)
 	}
 	if r.Scope == state.PortShared {
-		return ids.Shared
+		return all.Shared
 	}
-	if own, ok := ids.Nodes[in.State.NodeName(r.Node)]; ok {
+	if own, ok := all.Nodes[in.State.NodeName(r.Node)]; ok {
 		return own
 	}
-	return ids.Private
+	return all.Private
 }
 
 func (c *composer) take(r state.Reservation) {
