@@ -15,7 +15,8 @@ func TestStartsAreCountedWhereTheLogIsSeenLate(t *testing.T) {
 service "dies" {
   type = "process"
   run {
-    command = ["/bin/false"]
+    command        = ["/bin/false"]
+    start_deadline = "5s" # a fourth try would come after 7 s
   }
 }
 distribution {

@@ -101,7 +101,15 @@ func TestRecoverOfTwo(t *testing.T) {
 	voter.PowerOff()
 	Await(t, "a recovery", smokeTimeout, func() error { return cli(t, at, "recover", "--yes").Failure() })
 	deployed(t, at.Deploy(m.WithVersion("2")))
+	recovered := index(t, at)
 	voter.switchOnUnready(t)
+	Await(t, "the former voter to give up its own log, with which it leads at first", smokeTimeout, func() error {
+		s, err := voter.Status()
+		if err == nil && s.Index < recovered {
+			err = fmt.Errorf("it is at index %d, not %d", s.Index, recovered)
+		}
+		return err
+	})
 	awaitMember(t, at, voter.Name, "alive")
 	c.AwaitMembers(2)
 	deployed(t, voter.Deploy(m.WithVersion("3")))

@@ -21,6 +21,9 @@ func flat(s *state.State) map[string]any {
 	v := reflect.ValueOf(*s)
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
+		if !f.IsExported() { // what a reader remembers is not a part of State
+			continue
+		}
 		if !strings.HasPrefix(f.Type.Name(), "Table[") {
 			out[f.Name] = v.Field(i).Interface()
 			continue
