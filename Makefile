@@ -44,7 +44,7 @@ test: deps check ## all tests that CI runs: vet, unit, property and cluster test
 check: ## formatting, vet, the architecture
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt -w needed: $$out"; exit 1; fi
 	go vet ./...
-	go test -run 'TestImports|TestModelIsPure|TestRoomsAreSmall|TestMainIsThin' .
+	go test -count 1 .
 
 lint: ## what golangci-lint finds beyond vet (.golangci.yml says which linters and why)
 	@command -v golangci-lint >/dev/null || { echo "golangci-lint is missing: go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0"; exit 1; }

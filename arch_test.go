@@ -6,8 +6,10 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,6 +40,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/suggest":           {nil, nil},
 	"model/screen":            {nil, nil},
 	"model/quantity":          {[]string{"model/state"}, nil},
+	"model/rights":            {[]string{"model/state", "model/types"}, nil},
 	"model/ids":               {nil, nil},
 	"model/config/cycles":     {nil, nil},
 	"model/config/functions":  {[]string{"model/config/written", "model/state"}, []string{"github.com/zclconf/go-cty"}},
@@ -46,9 +49,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/config/diagnostic": {[]string{"model/screen", "model/state"}, nil},
 	"model/config/limits":     {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/config/written":    {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
-	"model/config":            {[]string{"model/config/...", "model/ids", "model/state", "model/types", "model/schedule", "model/suggest", "model/screen", "model/quantity", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
+	"model/config":            {[]string{"model/rights", "model/config/...", "model/ids", "model/state", "model/types", "model/schedule", "model/suggest", "model/screen", "model/quantity", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/migration":         {[]string{"model/state"}, nil},
-	"model/plan":              {[]string{"model/state", "model/types", "model/config", "model/suggest", "model/quantity", "model/ids", "model/migration", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
+	"model/plan":              {[]string{"model/rights", "model/state", "model/types", "model/config", "model/suggest", "model/quantity", "model/ids", "model/migration", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/plan/placement":    {nil, nil},
 	"model/reconcile":         {[]string{"model/state", "model/schedule", "model/config", "model/plan"}, nil},
 	"model/modeltest":         {[]string{"model/state", "model/types", "model/config", "model/plan", "model/reconcile"}, []string{"github.com/google/go-cmp"}},
@@ -66,9 +69,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/address":        {[]string{"activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":        {nil, []string{"golang.org/x/sys"}},
 	"activate/keeper/logs":    {nil, nil},
-	"activate/keeper":         {[]string{"model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
+	"activate/keeper":         {[]string{"model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
 	"activate/acceptor":       {nil, nil},
-	"activate/process":        {[]string{"activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
+	"activate/process":        {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.
 	"activate/runner":    {nil, []string{"golang.org/x/sys"}},
 	"activate/statedir":  {[]string{"activate", "activate/runner"}, []string{"golang.org/x/sys"}},
@@ -94,7 +97,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/session":    {[]string{"activate/runner", "activate/process", "node/api"}, nil},
 	"node/events":     {[]string{"node/api"}, nil},
 	"node/disk":       {[]string{"raftfsm", "node/api"}, []string{"golang.org/x/sys"}},
-	"node/facts":      {[]string{"activate/confine", "activate/dysnomia", "model/state", "model/types", "node/agent", "node/disk"}, []string{"golang.org/x/sys"}},
+	"node/facts":      {[]string{"model/rights", "activate/confine", "activate/dysnomia", "model/state", "model/types", "node/agent", "node/disk"}, []string{"golang.org/x/sys"}},
 	"node/journal":    {[]string{"model/state", "raftfsm/codec"}, nil},
 	"node/peer":       {[]string{"mesh", "node/api"}, nil},
 	"node/relay":      {[]string{"model/state", "activate", "node/api"}, nil},
@@ -108,7 +111,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/trust":      {[]string{"mesh", "model/state", "node/peer"}, []string{"github.com/fxamacker/cbor", "filippo.io/age"}},
 	"node/secrets":    {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/agent/data": {[]string{"activate", "model/state", "snapshotstore", "node/disk"}, nil},
-	"node/agent":      {[]string{"activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/api", "node/disk", "node/peer"}, nil},
+	"node/agent":      {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/api", "node/disk", "node/peer"}, nil},
 	// hcl: the agent's configuration file has the model's syntax.
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
 		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor", "github.com/hashicorp/hcl"}},
@@ -237,6 +240,38 @@ func TestModelIsPure(t *testing.T) {
 			}
 			return true
 		})
+	}
+}
+
+// startsPrograms are the packages that may start programs themselves, with what for. All others go through activate/runner.
+var startsPrograms = map[string]string{
+	"activate/runner":    "work on a state, as its owner and in a view",
+	"activate/keeper":    "services",
+	"activate/confine":   "prlimit for a service",
+	"activate/acceptor":  "a program for each connection, inside a service",
+	"activate/process":   "health checks and commands beside a service",
+	"activate/statetest": "tests",
+	"node":               "asking whether the machine shuts down",
+	"node/build":         "builds, in their sandbox",
+}
+
+// TestWorkGoesThroughTheRunner keeps the modules and the agent from starting a program with the agent's own rights and files.
+func TestWorkGoesThroughTheRunner(t *testing.T) {
+	starts := regexp.MustCompile(`exec\.Command|exec\.Cmd\{|\.ForkExec\(|\.StartProcess\(`)
+	for _, p := range list(t) {
+		name := strings.TrimPrefix(p.ImportPath, module)
+		if top, _, _ := strings.Cut(name, "/"); top == "cli" || top == "testcluster" || name == "internal/testkit" || startsPrograms[name] != "" {
+			continue
+		}
+		for _, file := range p.GoFiles {
+			text, err := os.ReadFile(filepath.Join(p.Dir, file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if call := starts.Find(text); call != nil {
+				t.Errorf("%s/%s has %s: use activate/runner", name, file, call)
+			}
+		}
 	}
 }
 

@@ -30,6 +30,7 @@ type agentFlags struct {
 	certLife                            time.Duration
 	stopServices, printUnit, rejoin     bool
 	allowRoot                           bool
+	allowCapabilities, allowPaths       []string
 	backWithin                          time.Duration
 }
 
@@ -72,6 +73,8 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringToStringVar(&f.attributes, "attribute", nil, "`NAME=VALUE`, an attribute that models can use for placement (repeatable)")
 	flags.Lookup("attribute").DefValue = "" // not "[]"
 	flags.BoolVar(&f.allowRoot, "allow-root", false, "let services run as root on this node, if their model says so")
+	flags.StringSliceVar(&f.allowCapabilities, "allow-capability", nil, "let services have the capability `NAME`, such as NET_RAW, if their model says so (repeatable)")
+	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "let models name paths below `DIR` in mounts and targetDir (repeatable)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
 	flags.BoolVar(&f.stopServices, "stop-services", false, "stop all services when the agent stops")
 	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` within which an agent that was stopped is back, while its services go on; 0: it counts as dead at once")
@@ -127,13 +130,13 @@ func untilPowerFails(ctx context.Context) (told context.Context, stop func()) {
 // unitArguments returns the flags that were given and that an agent needs each time it is started; the unit names the data
 // directory anyway.
 func unitArguments(cmd *cobra.Command) (args []string, err error) {
-	for _, name := range []string{"config", "bind", "advertise", "name", "attribute", "allow-root", "log-format", "stop-services", "back-within"} {
+	for _, name := range []string{"config", "bind", "advertise", "name", "attribute", "allow-root", "allow-capability", "allow-path", "log-format", "stop-services", "back-within"} {
 		if !cmd.Flags().Changed(name) {
 			continue
 		}
 		value := cmd.Flags().Lookup(name).Value.String()
 		switch name {
-		case "attribute":
+		case "attribute", "allow-capability", "allow-path":
 			value = strings.Trim(value, "[]")
 		case "config":
 			if value, err = filepath.Abs(value); err != nil {
@@ -274,6 +277,8 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 		cfg.Token = f.token
 	}
 	cfg.Bootstrap, cfg.StopServices, cfg.Rejoin, cfg.CertLife = f.bootstrap, f.stopServices, f.rejoin, f.certLife
-	cfg.BackWithin, cfg.AllowRoot = f.backWithin, cfg.AllowRoot || f.allowRoot
+	cfg.BackWithin, cfg.Allowed.Root = f.backWithin, cfg.Allowed.Root || f.allowRoot
+	cfg.Allowed.Capabilities = append(cfg.Allowed.Capabilities, f.allowCapabilities...)
+	cfg.Allowed.Paths = append(cfg.Allowed.Paths, f.allowPaths...)
 	return cfg, nil
 }

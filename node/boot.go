@@ -94,7 +94,7 @@ func bootstrap(cfg Config, id *mesh.Identity) (*trust.Cluster, error) {
 
 // selfNode returns this node's record for State. announced are the attributes that it announced last.
 func selfNode(cfg Config, id *mesh.Identity, announced map[string]string) state.Node {
-	return state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.AllowRoot),
+	return state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.Allowed),
 		Host: ownHost(cfg), Version: Version, StateMax: state.StateVersion}
 }
 

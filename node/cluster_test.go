@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -51,7 +52,7 @@ func nodeDir(t testing.TB) string {
 // startNode starts an agent; without another to join it makes a cluster. It ends with the test, services and all.
 func startNode(t testing.TB, name string, join *testNode) *testNode {
 	t.Helper()
-	cfg := Config{Dir: nodeDir(t), Name: name, Bind: ownAddress() + ":0", Bootstrap: join == nil, StopServices: true, AllowRoot: true, Log: testLog().With("at", name)}
+	cfg := Config{Dir: nodeDir(t), Name: name, Bind: ownAddress() + ":0", Bootstrap: join == nil, StopServices: true, Allowed: rights.Allowed{Root: true}, Log: testLog().With("at", name)}
 	if join != nil {
 		tok, err := join.CreateToken(t.Context(), api.TokenRequest{})
 		if err != nil {

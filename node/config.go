@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclsimple"
 
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
 	"github.com/isonomia-mesh/isonomia/node/trust"
@@ -31,7 +32,7 @@ type Config struct {
 	Join       []string          // addresses of members
 	Token      string            // for joining
 	Attributes map[string]string // zone and other facts
-	AllowRoot  bool              // services may run as root here
+	Allowed    rights.Allowed    // what services may have here beyond the usual
 	LogFormat  string            // text (default) or json
 	Rejoin     bool              // come back after having left
 	// StopServices ends services and keeper with the agent.
@@ -60,15 +61,17 @@ func DefaultDir() string {
 
 // configFile is the HCL form of Config.
 type configFile struct {
-	Data       string            `hcl:"data,optional"`
-	Bind       string            `hcl:"bind,optional"`
-	Advertise  string            `hcl:"advertise,optional"`
-	Name       string            `hcl:"name,optional"`
-	Join       []string          `hcl:"join,optional"`
-	TokenFile  string            `hcl:"token_file,optional"`
-	Attributes map[string]string `hcl:"attributes,optional"`
-	AllowRoot  bool              `hcl:"allow_root,optional"`
-	LogFormat  string            `hcl:"log_format,optional"`
+	Data              string            `hcl:"data,optional"`
+	Bind              string            `hcl:"bind,optional"`
+	Advertise         string            `hcl:"advertise,optional"`
+	Name              string            `hcl:"name,optional"`
+	Join              []string          `hcl:"join,optional"`
+	TokenFile         string            `hcl:"token_file,optional"`
+	Attributes        map[string]string `hcl:"attributes,optional"`
+	AllowRoot         bool              `hcl:"allow_root,optional"`
+	AllowCapabilities []string          `hcl:"allow_capabilities,optional"`
+	AllowPaths        []string          `hcl:"allow_paths,optional"`
+	LogFormat         string            `hcl:"log_format,optional"`
 }
 
 // LoadConfig reads an agent's configuration file (HCL).
@@ -85,7 +88,8 @@ func LoadConfig(path string) (Config, error) {
 	if err := hclsimple.Decode(name, text, nil, &f); err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
-	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, AllowRoot: f.AllowRoot, LogFormat: f.LogFormat}
+	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,
+		Allowed: rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths}}
 	if f.TokenFile != "" {
 		b, err := os.ReadFile(f.TokenFile)
 		if err != nil {
@@ -123,6 +127,9 @@ func (c Config) complete() (Config, error) {
 		return c, fmt.Errorf("resolve %q: %w", c.Dir, err)
 	}
 	c.Dir = dir
+	if err := c.Allowed.Check(); err != nil {
+		return c, err
+	}
 	if c.Bind == "" {
 		c.Bind = "0.0.0.0:7878"
 	}

@@ -47,7 +47,7 @@ func (n *server) postExec(w http.ResponseWriter, r *http.Request) {
 		writeError(w, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: fmt.Sprintf("%s has no process on %s at the moment", req.Service, s.NodeName(inst.Node)), Hint: "See isonomia status."})
 		return
 	}
-	shell, err := agent.Shell(n.agent, inst)
+	shell, err := agent.Shell(n.agent, inst, len(req.Command) > 0)
 	if err != nil {
 		writeError(w, err)
 		return

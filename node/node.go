@@ -336,7 +336,7 @@ func (n *Node) openAgent(context.Context) error {
 		return err
 	}
 	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchWith, Send: n.sendObjects, Log: n.log})
-	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, AllowRoot: n.cfg.AllowRoot,
+	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Replica: replica{n.fsm, n.disk}, Keeper: n.keeper, States: n.states, Peers: n.peers, Log: n.log,
 		Emit: n.emit, Journal: n.journal.Read, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {

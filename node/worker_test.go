@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -28,7 +29,7 @@ func startWorker(t *testing.T, name string, join *testNode) *testNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return runNode(t, Config{Dir: nodeDir(t), Name: name, Bind: ownAddress() + ":0", StopServices: true, AllowRoot: true, Log: testLog().With("at", name),
+	return runNode(t, Config{Dir: nodeDir(t), Name: name, Bind: ownAddress() + ":0", StopServices: true, Allowed: rights.Allowed{Root: true}, Log: testLog().With("at", name),
 		Token: tok.Token, Join: []string{join.mesh.Addr()}})
 }
 

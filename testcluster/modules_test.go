@@ -248,7 +248,7 @@ service "other" {
 
 // TestForeignModules: they are listed, and run by hand. A deployment whose module hangs goes back, and says which operation of which service hung where.
 func TestForeignModules(t *testing.T) {
-	c := real(t, 1)
+	c := real(t, 1, WithAgentArgs("--allow-root"))
 	n := c.Node(0)
 	model := func(greeting string) string {
 		dir := writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(foreignModel, greeting),

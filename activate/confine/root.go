@@ -25,10 +25,13 @@ type Root struct {
 	Binds []Bind   `json:"binds,omitempty"`
 }
 
-// Bind is a directory that is seen at another path.
+// Bind is a directory or a file that is seen at another path.
 type Bind struct {
-	From string `json:"from"`
-	At   string `json:"at"`
+	From     string `json:"from"`
+	At       string `json:"at"`
+	ReadOnly bool   `json:"read_only,omitempty"`
+	// NoLinks refuses a From with a symbolic link anywhere in it: a service may have made that link.
+	NoLinks bool `json:"no_links,omitempty"`
 }
 
 // Make returns the namespace, in which nothing runs yet. The files of the image, which are root's, belong to a user there: owner is a user
@@ -112,21 +115,50 @@ func (r Root) pieces() (all []piece, err error) {
 			add(real, dir, own, false)
 		}
 	}
-	for _, b := range slices.SortedFunc(slices.Values(r.Binds), func(a, b Bind) int { return len(a.At) - len(b.At) }) {
-		add(b.From, b.At, own, false)
+	for _, b := range slices.SortedStableFunc(slices.Values(r.Binds), func(a, b Bind) int { return len(a.At) - len(b.At) }) {
+		fd, failed := b.clone(own)
+		if failed != nil {
+			return all, failed
+		}
+		all = append(all, piece{fd: fd, at: b.At})
 	}
 	return all, err
 }
 
+// clone returns a mount of From with the given attributes.
+func (b Bind) clone(attr uint64) (int, error) {
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC | unix.O_NOFOLLOW}
+	if b.NoLinks {
+		how = unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
+	}
+	if b.ReadOnly {
+		attr |= unix.MOUNT_ATTR_RDONLY
+	}
+	from, err := unix.Openat2(unix.AT_FDCWD, b.From, &how)
+	if errors.Is(err, unix.ELOOP) {
+		err = errors.New("the path has a symbolic link; write where that leads")
+	}
+	if err != nil {
+		return -1, &fs.PathError{Op: "mount", Path: b.From, Err: err}
+	}
+	defer unix.Close(from)
+	return cloneAt(from, "", true, &unix.MountAttr{Attr_set: attr})
+}
+
 // clone returns a mount of what is at a path, which may be no link, and with all of what is mounted below.
 func clone(path string, below bool, attr *unix.MountAttr) (int, error) {
-	flags := uint(unix.OPEN_TREE_CLONE | unix.OPEN_TREE_CLOEXEC | unix.AT_SYMLINK_NOFOLLOW)
+	return cloneAt(unix.AT_FDCWD, path, below, attr)
+}
+
+// cloneAt is clone of a path that begins at a descriptor.
+func cloneAt(dir int, path string, below bool, attr *unix.MountAttr) (int, error) {
+	flags := uint(unix.OPEN_TREE_CLONE | unix.OPEN_TREE_CLOEXEC | unix.AT_SYMLINK_NOFOLLOW | unix.AT_EMPTY_PATH)
 	change := uint(unix.AT_EMPTY_PATH)
 	if below {
 		flags |= unix.AT_RECURSIVE
 		change |= unix.AT_RECURSIVE
 	}
-	fd, err := unix.OpenTree(unix.AT_FDCWD, path, flags)
+	fd, err := unix.OpenTree(dir, path, flags)
 	if err != nil {
 		return -1, &fs.PathError{Op: "show", Path: path, Err: err}
 	}
@@ -194,7 +226,7 @@ func (p piece) attach() error {
 		if p.optional {
 			return nil
 		}
-		if err := os.MkdirAll(p.at, 0o755); err != nil {
+		if err := p.makePlace(); err != nil {
 			return err
 		}
 	}
@@ -205,6 +237,15 @@ func (p piece) attach() error {
 		_ = unix.Mount("proc", p.at, "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "hidepid=invisible")
 	}
 	return nil
+}
+
+// makePlace makes what the piece is mounted on: a directory for a directory, else a file.
+func (p piece) makePlace() error {
+	var st unix.Stat_t
+	if err := unix.Fstat(p.fd, &st); err != nil || st.Mode&unix.S_IFMT == unix.S_IFDIR {
+		return errors.Join(err, os.MkdirAll(p.at, 0o755))
+	}
+	return errors.Join(os.MkdirAll(filepath.Dir(p.at), 0o755), unix.Mknod(p.at, unix.S_IFREG|0o644, 0))
 }
 
 func makeDir(dir string, u User) error {

@@ -37,7 +37,7 @@ func TestRoot(t *testing.T) {
 	link("data", "../../../etc")
 	link("var", "/")
 	r := Root{Files: filepath.Join(dir, "files"), Work: filepath.Join(dir, "work"), Dir: "/srv/app", Tmp: filepath.Join(dir, "tmp"), Keep: []string{filepath.Join(dir, "home")},
-		Binds: []Bind{{filepath.Join(dir, "volume"), "/data/deep"}}}
+		Binds: []Bind{{From: filepath.Join(dir, "volume"), At: "/data/deep"}}}
 	ns, err := r.Make(nil, User{UID: 54321, GID: 54321})
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestRoot(t *testing.T) {
 	link("elsewhere", outside) // which the image does not have
 	link("up", "../../../../.."+outside)
 	for _, at := range []string{"/elsewhere/a", "/up/b"} {
-		r.Binds = []Bind{{filepath.Join(dir, "volume"), at}}
+		r.Binds = []Bind{{From: filepath.Join(dir, "volume"), At: at}}
 		if ns, err := r.Make(nil, User{UID: 54321, GID: 54321}); err == nil {
 			ns.Close()
 			t.Errorf("a volume is mounted at %s", at)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 
 // drainPatience is how long output is waited for once no process is left, and then the disk.
@@ -126,6 +128,9 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	sys := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	if spec.User != nil {
 		sys.Credential = &syscall.Credential{Uid: spec.User.UID, Gid: spec.User.GID, Groups: spec.User.Groups}
+		for name := range strings.FieldsSeq(spec.Launch.Capabilities) {
+			sys.AmbientCaps = append(sys.AmbientCaps, uintptr(slices.Index(rights.Capabilities, name)))
+		}
 	}
 	relative := &kin{mark: k.home.mark, id: spec.ID}
 	var err error

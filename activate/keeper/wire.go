@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -444,6 +446,11 @@ func (s *Spec) check() error {
 	}
 	if s.Launch.Umask != "" && s.umask() < 0 {
 		return bad("umask %.40q", s.Launch.Umask)
+	}
+	for name := range strings.FieldsSeq(s.Launch.Capabilities) {
+		if !slices.Contains(rights.Capabilities, name) || s.User == nil {
+			return bad("capability %.40q: it is not known, or the agent is not root", name)
+		}
 	}
 	if s.stopSignal() == 0 {
 		return bad("stop signal %.40q", s.Launch.StopSignal)

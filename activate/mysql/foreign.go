@@ -17,7 +17,6 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
 // What comes from elsewhere, in a file or from another cluster, brings no rights. A dump is a program, and the triggers, views and events in it keep the
@@ -104,14 +103,6 @@ func (s server) runForeign(ctx context.Context, database string, dump io.Reader)
 	defer r.Close() // so that copying ends with the client
 	go func() { w.CloseWithError(withoutDefiners(w, dump)) }()
 	return s.run(ctx, database, r)
-}
-
-// nobody is whom the client runs as when it reads what somebody else wrote; nil: the agent's own user, which is not root.
-func nobody() *runner.User {
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	return &runner.User{UID: 65534, GID: 65534}
 }
 
 // definer is how mariadb-dump and mysqldump name one.

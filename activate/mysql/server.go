@@ -81,7 +81,7 @@ func (s server) client(database string, args ...string) runner.Command {
 	}
 	c := s.command("mariadb", all...)
 	if s.as != "" {
-		c.Env, c.User = []string{"MYSQL_PWD=" + s.secret}, nobody()
+		c.Env, c.User = []string{"MYSQL_PWD=" + s.secret}, runner.Nobody()
 	}
 	c.Timeout = dbserver.LoadTimeout
 	return c

@@ -1,6 +1,8 @@
 package mysql
 
 import (
+	"os"
+
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
@@ -10,5 +12,10 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	s := serverOf(in.Settings)
 	c := s.command("mariadb", "--database="+databaseOf(in))
 	c.Env = append(c.Env, "MYSQL_UNIX_PORT="+s.socket)
+	if s.password != "" {
+		c.User = runner.Nobody()
+	} else if !in.Spec.MayBeRoot && c.User == nil && os.Geteuid() == 0 {
+		c.Args, c.Closed = append(c.Args, "--sandbox", "--local-infile=0"), true // the server knows root by the kernel only
+	}
 	return c, nil
 }

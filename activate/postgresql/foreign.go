@@ -36,7 +36,7 @@ func (c component) fillForeign(ctx context.Context, name string, p activate.Payl
 	}
 	return c.asOwner(ctx, name, func(own server) error {
 		if guard == "" { // this psql runs what a dump says: not as somebody whom the server knows
-			own.by = nobody()
+			own.by = runner.Nobody()
 		}
 		load := func(file string) error {
 			f, err := os.Open(filepath.Join(p.Dir, file))
@@ -102,14 +102,6 @@ func powerless(role, password string) string {
 // made makes a role that may do nothing, if there is none of that name.
 func made(role string) string {
 	return fmt.Sprintf("SELECT format('CREATE ROLE %%I', %[1]s) WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %[1]s) \\gexec\n", literal(role))
-}
-
-// nobody is a user without rights; nil: the agent's own, which is not root.
-func nobody() *runner.User {
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	return &runner.User{UID: 65534, GID: 65534}
 }
 
 // claims are the lines of a dump that say what only administrators may say, or set a key as psql's own.

@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -132,6 +133,9 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 	}
 	for _, v := range c.Volumes {
 		r.Binds = append(r.Binds, confine.Bind{From: filepath.Join(in.StateDir, image.VolumeDir(v)), At: v})
+	}
+	for _, m := range rights.Mounts(in.Spec.Launch) {
+		r.Binds = append(r.Binds, confine.Bind{From: m.From, At: m.At, ReadOnly: m.ReadOnly, NoLinks: true})
 	}
 	return r
 }

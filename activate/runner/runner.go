@@ -51,6 +51,8 @@ type Command struct {
 	Stdout  io.Writer // nil: dropped
 	// Stderr gets what is said there too, beside the error; nil: nobody else does.
 	Stderr io.Writer
+	// Closed says of a shell that its user can neither run other programs by it nor read files.
+	Closed bool
 }
 
 // User is whom a program runs as.
@@ -60,21 +62,29 @@ type User struct {
 }
 
 // LookupUser returns whom to run as so that a server that asks the kernel sees name: nil if the agent is not root, or is
-// that user already, or there is no such user.
+// that user already. If the machine has no such user it returns Nobody.
 func LookupUser(name string) *User {
 	if os.Geteuid() != 0 || name == "" || name == "root" {
 		return nil
 	}
 	u, err := user.Lookup(name)
 	if err != nil {
-		return nil
+		return Nobody()
 	}
 	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)
-	if err1 != nil || err2 != nil {
-		return nil
+	if err1 != nil || err2 != nil || uid == 0 {
+		return Nobody()
 	}
 	return &User{UID: uint32(uid), GID: uint32(gid)}
+}
+
+// Nobody returns the user who owns nothing; nil if the agent is not root.
+func Nobody() *User {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	return &User{UID: 65534, GID: 65534}
 }
 
 // Error says how a program failed.

@@ -58,7 +58,8 @@ func (n *Agent) Launch(exe string, how ...string) error {
 		return err
 	}
 	defer log.Close()
-	args := []string{"agent", "--data", n.dir, "--bind", n.Address, "--advertise", n.Address, "--name", n.Name, "--stop-services"}
+	args := []string{"agent", "--data", n.dir, "--bind", n.Address, "--advertise", n.Address, "--name", n.Name, "--stop-services",
+		"--allow-root"} // the machine and the model have one owner
 	n.cmd = exec.Command(exe, append(args, how...)...)
 	n.cmd.Env = append(os.Environ(), "ISONOMIA_TOKEN="+n.Token)
 	n.cmd.Stdout, n.cmd.Stderr = log, log

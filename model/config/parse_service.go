@@ -12,6 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -428,6 +429,7 @@ func (p *parser) run(d *serviceDecl, b block) {
 		}
 		d.Run.Launch.Umask = mask
 	}
+	p.read.rights(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")
 	if name, ok := p.read.stringOf(c.has("stop_signal"), "SIGQUIT"); ok {
@@ -436,6 +438,28 @@ func (p *parser) run(d *serviceDecl, b block) {
 		}
 		d.Run.Launch.StopSignal = name
 	}
+}
+
+// rights reads what a program asks of its node beyond the usual.
+func (r *reader) rights(d *serviceDecl, c content) {
+	var capabilities, mounts []string
+	for _, x := range r.stringsOf(c.has("capabilities"), nil) {
+		name, ok := rights.Capability(x.text)
+		if !ok {
+			r.rep.fail(x.at, suggest.WayOut(name, rights.Capabilities, ""), "there is no capability %q", x.text)
+		}
+		capabilities = append(capabilities, name)
+	}
+	for _, x := range r.stringsOf(c.has("mounts"), nil) {
+		if _, ok := rights.ParseMount(x.text); !ok {
+			r.rep.fail(x.at, `Write the path on the node and that in the image: "/srv/media:/media", or "/srv/media:/media:ro".`, "%q is not a mount", x.text)
+		} else if !d.HasImage() {
+			r.rep.fail(x.at, "Remove it: a program without an image sees the files of its node.", "service %q has mounts and no image", d.Name)
+		}
+		mounts = append(mounts, x.text)
+	}
+	slices.Sort(capabilities)
+	d.Run.Launch.Capabilities, d.Run.Launch.Mounts = strings.Join(slices.Compact(capabilities), " "), strings.Join(mounts, "\n")
 }
 
 // stopSignals are those that ask a program to end. SIGKILL is not among them; grace = "100ms" has the same effect.

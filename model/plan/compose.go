@@ -288,6 +288,7 @@ func (c *composer) resolve(s *config.Service) {
 			c.forUpdates(s, &r, deps)
 		}
 		c.checkOnDemand(s, r)
+		checkRights(c, s, r)
 		if r.Key == "" {
 			r.Key = c.key(r)
 		}
@@ -489,8 +490,8 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 		sp.Dir = c.string(s.Run.Dir, sc)
 		sp.User, sp.Grace, sp.StartWait = s.Run.User, s.Run.Grace, s.Run.StartWait
 		sp.Launch = s.Run.Launch
-		if (sp.Launch.Image || sp.Launch.Own != "") && c.in.State.Version < 3 {
-			c.fail(s.Range, fmt.Sprintf("service %q cannot have an image, or a port with to, yet", s.Name), "Upgrade isonomia on the remaining nodes: isonomia members shows their versions.")
+		if c.in.State.Version < 3 && sp.Launch != (state.Launch{Umask: sp.Launch.Umask, StopSignal: sp.Launch.StopSignal}) {
+			c.fail(s.Range, fmt.Sprintf("service %q is to run in a way that not all nodes know yet", s.Name), "Upgrade isonomia on the remaining nodes: isonomia members shows their versions.")
 		}
 	}
 	if h := s.Health; h != nil {

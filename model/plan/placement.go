@@ -483,14 +483,17 @@ func (c *composer) refusal(s *config.Service, id string) string {
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
 		return "it runs no systemd, or its agent is not root"
-	case runsAsRoot(s) && n.Attributes[state.AttrRoot] == "no" && !c.in.isThere(s, id):
-		return "it lets no service run as root (isonomia agent --allow-root)"
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return "it runs no container images, and no programs whose port block has to: its agent is not root, or may not mount"
 	case !c.declares(n.Name):
 		return "the model has node blocks, and none for it"
 	case !c.in.pinAllows(s.Name, n.Name):
 		return "pinned to " + shortList(c.in.Model.Distribution.Pin[s.Name])
+	}
+	if asked, some := asks(s); some {
+		if why := c.in.deniedRights(s, asked, id); why != "" {
+			return "it " + why
+		}
 	}
 	if why := lacksWhatItNeeds(c, s, id); why != "" {
 		return why
@@ -596,8 +599,8 @@ func (c *composer) askedOf(s *config.Service) string {
 		fmt.Fprintf(&b, " sticky %t %q", s.State != nil && s.State.Managed, c.previous[s.Name])
 	}
 	present := c.sick
-	if runsAsRoot(s) {
-		b.WriteString(" root " + s.Type)
+	if asked, some := asks(s); some {
+		fmt.Fprintf(&b, " rights %s %v", s.Type, asked)
 		present = c.nodes
 	}
 	if needsRootAgent(s) {

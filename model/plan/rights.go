@@ -7,15 +7,39 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// root is the one user who may do everything on a node. Nodes know others that are the same, and refuse them themselves.
-const root = "root"
+// asks returns the rights that a service asks for, as far as that is known before its settings are; ok is false if there are none.
+func asks(s *config.Service) (a rights.Asked, ok bool) {
+	spec := state.Spec{Type: s.Type}
+	if s.Run != nil {
+		spec.User, spec.Launch = s.Run.User, s.Run.Launch
+	}
+	a = rights.Of(spec)
+	return a, a.Root || len(a.Capabilities)+len(a.Mounts) > 0
+}
 
-func runsAsRoot(s *config.Service) bool {
-	return s.Run != nil && s.Run.User == root || s.Type == types.SystemdUnit
+// deniedRights returns why a node does not give a service the rights that it asks for; "" if it does, or has the service already.
+func (in Compose) deniedRights(s *config.Service, asked rights.Asked, node string) string {
+	why := rights.Announced(in.State.Nodes.At(node).Attributes).Refusal(asked)
+	if why != "" && in.isThere(s, node) {
+		return ""
+	}
+	return why
+}
+
+// checkRights refuses an instance whose settings ask for more than its node allows.
+func checkRights(c *composer, s *config.Service, r state.InstanceSpec) {
+	if len(r.Spec.Settings) == 0 || c.in.Adapt {
+		return
+	}
+	if why := c.in.deniedRights(s, rights.Of(r.Spec), r.Node); why != "" {
+		c.fail(s.Range, fmt.Sprintf("the settings of service %q ask too much of node %s: it %s", s.Name, c.in.State.NodeName(r.Node), why),
+			"Change the settings, start that agent with the flag, or pin the service to nodes that have it.")
+	}
 }
 
 // lacksSystemd reports whether a service needs systemd, and a node runs none for it.
@@ -28,18 +52,22 @@ func needsRootAgent(s *config.Service) bool {
 	return s.Run != nil && (s.Run.Launch.Image || s.Run.Launch.Own != "")
 }
 
-// tellRights names the services that are about to get all rights on their nodes.
+// tellRights names the services that are about to get more rights than others.
 func (p *Plan) tellRights(s *state.State) []string {
-	on := map[string][]string{}
+	on, asked := map[string][]string{}, map[string]rights.Asked{}
 	for _, r := range p.Added {
-		if r.Spec.User == root || r.Spec.Type == types.SystemdUnit {
-			on[r.Service] = append(on[r.Service], s.NodeName(r.Node))
+		if a := rights.Of(r.Spec); a.Root || a.Gains() != "" {
+			on[r.Service], asked[r.Service] = append(on[r.Service], s.NodeName(r.Node)), a
 		}
 	}
 	var out []string
 	for _, service := range state.SortedKeys(on) {
 		slices.Sort(on[service])
-		out = append(out, fmt.Sprintf("%s runs as root on %s: it may do everything there", service, strings.Join(on[service], ", ")))
+		if nodes := strings.Join(on[service], ", "); asked[service].Root {
+			out = append(out, fmt.Sprintf("%s runs as root on %s: it may do everything there", service, nodes))
+		} else {
+			out = append(out, fmt.Sprintf("%s %s on %s", service, asked[service].Gains(), nodes))
+		}
 	}
 	return out
 }

@@ -16,6 +16,7 @@ const (
 	AttrDysnomia = "dysnomia"  // paths of modules with Dysnomia's protocol, with commas between; or None
 	AttrLimits   = "limits"    // resources to which it holds services, with commas between; or None
 	AttrRoot     = "root"      // "yes" if services may run as root there, else "no"
+	AttrAllows   = "allows"    // capabilities and paths that services may have there, with commas between; or None
 	AttrImages   = "images"    // "yes" if container images run there, and programs with ports of their own, else "no"
 	AttrLacks    = "lacks"     // programs that services required and that are not there, with commas between
 )
@@ -25,5 +26,5 @@ const None = "none"
 
 // FactNames returns the attributes that every node finds out itself, in order.
 func FactNames() []string {
-	return []string{AttrArch, AttrCores, DataAttribute, AttrDisk, AttrDiskFree, AttrDysnomia, AttrImages, AttrLimits, AttrMemory, AttrModules, AttrOS, AttrRoot, AttrServers}
+	return []string{AttrAllows, AttrArch, AttrCores, DataAttribute, AttrDisk, AttrDiskFree, AttrDysnomia, AttrImages, AttrLimits, AttrMemory, AttrModules, AttrOS, AttrRoot, AttrServers}
 }

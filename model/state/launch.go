@@ -31,6 +31,10 @@ type Launch struct {
 	Bare bool `cbor:"8,keyasint,omitempty" json:"bare,omitempty"`
 	// Own are ports on which the program listens under numbers of its own, whatever it is told: "admin=8080 http=80". Since Version 3.
 	Own string `cbor:"9,keyasint,omitempty" json:"own,omitempty"`
+	// Capabilities are those that it has without being root, as package rights names them: "NET_ADMIN NET_RAW". Since Version 3.
+	Capabilities string `cbor:"10,keyasint,omitempty" json:"capabilities,omitempty"`
+	// Mounts are paths of the node that the program of an image sees, one on each line: "/srv/media:/media:ro". Since Version 3.
+	Mounts string `cbor:"11,keyasint,omitempty" json:"mounts,omitempty"`
 }
 
 // OwnPorts returns Own by the names of the ports.

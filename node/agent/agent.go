@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -52,14 +53,14 @@ type Config struct {
 	Node     string // this node's id
 	Name     string // and its name
 	Program  string // the path of this program, for the keeper
-	// AllowRoot says that services may run as root here.
-	AllowRoot bool
-	Secrets   Secrets
-	Replica   Replica
-	Keeper    *keeper.Client
-	States    *data.Store // of services
-	Peers     *peer.Client
-	Log       *slog.Logger
+	// Allowed is what services may have here beyond the usual.
+	Allowed rights.Allowed
+	Secrets Secrets
+	Replica Replica
+	Keeper  *keeper.Client
+	States  *data.Store // of services
+	Peers   *peer.Client
+	Log     *slog.Logger
 
 	Emit         func(api.Event)
 	Journal      func() (*state.State, error)                  // what this node knew of State before it started

@@ -183,6 +183,9 @@ func (a demand) arm(ctx context.Context, s *state.State, r state.Instance) {
 	armer, ok := m.Module.(interface {
 		Arm(context.Context, activate.Instance) error
 	})
+	if err == nil {
+		err = a.instances.checkRights(ctx, s, r)
+	}
 	if err == nil && ok {
 		err = armer.Arm(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
 	}

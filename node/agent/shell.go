@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"os"
-
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
@@ -10,11 +8,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-const nobody = 65534
-
 // Shell returns the program with which people look at the data of an instance here: what its module says, else a shell among its files. A process
-// has a shell beside it.
-func Shell(a *Agent, r state.Instance) (runner.Command, error) {
+// has a shell beside it. withCommand says that the person names the program. Unless the node allows root, that is never run as root.
+func Shell(a *Agent, r state.Instance, withCommand bool) (runner.Command, error) {
+	c, err := shellOf(a, r)
+	if asRoot := c.User == nil || c.User.UID == 0; asRoot && !a.cfg.Allowed.Root && (withCommand || !c.Closed) {
+		c.User = runner.Nobody()
+	}
+	return c, err
+}
+
+func shellOf(a *Agent, r state.Instance) (runner.Command, error) {
 	in := a.instances.of(a.cfg.Replica.State(), r.InstanceSpec, r.Claim)
 	m, err := a.instances.modules.get(r.Spec.Type)
 	if err != nil {
@@ -27,9 +31,7 @@ func Shell(a *Agent, r state.Instance) (runner.Command, error) {
 	}
 	c := runner.Command{Program: "sh"}
 	if r.Spec.Type == types.Package || r.Spec.Type == types.SystemdUnit { // nobody in particular owns these files, and whoever asks may not be root here
-		if c.Dir = in.Package; os.Geteuid() == 0 {
-			c.User = &runner.User{UID: nobody, GID: nobody}
-		}
+		c.Dir, c.User = in.Package, runner.Nobody()
 		return c, nil
 	}
 	if types.Runs(r.Spec.Type) || !types.Of(r.Spec.Type).StateDir && !types.Of(r.Spec.Type).Owner {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/dysnomia"
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -28,11 +29,12 @@ import (
 const sizeDigits = 7
 
 // Of returns this machine's facts, under the names that models use. dir is the data directory, and announced are those that it announced last. The
-// operator's own attributes win over facts, except for the data directory: the paths of states are made from it. root: services may run as root here.
-func Of(dir string, own, announced map[string]string, root bool) map[string]string {
-	out := map[string]string{state.AttrLimits: cmp.Or(strings.Join(confine.Held(), ","), state.None), state.AttrRoot: map[bool]string{true: "yes", false: "no"}[root],
+// operator's own attributes win over facts, except for the data directory: the paths of states are made from it.
+func Of(dir string, own, announced map[string]string, allowed rights.Allowed) map[string]string {
+	out := map[string]string{state.AttrLimits: cmp.Or(strings.Join(confine.Held(), ","), state.None),
 		state.AttrOS: runtime.GOOS, state.AttrArch: runtime.GOARCH, state.AttrCores: strconv.Itoa(runtime.NumCPU()),
 		state.AttrModules: strings.Join(agent.AvailableTypes(), ",")}
+	allowed.Announce(out)
 	out[state.AttrDysnomia] = cmp.Or(strings.Join(dysnomia.Installed(), ","), state.None)
 	out[state.AttrServers] = cmp.Or(strings.Join(servers(), ","), state.None)
 	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]

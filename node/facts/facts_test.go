@@ -6,13 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 func TestFacts(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	got := Of(dir, map[string]string{"zone": "a", "cores": "7", "data": "/elsewhere"}, nil, true)
+	got := Of(dir, map[string]string{"zone": "a", "cores": "7", "data": "/elsewhere"}, nil, rights.Allowed{})
 	for _, name := range []string{state.AttrMemory, state.AttrDisk, state.AttrDiskFree} {
 		if n, err := strconv.ParseUint(got[name], 10, 64); err != nil || n == 0 {
 			t.Errorf("%s is %q", name, got[name])

@@ -65,6 +65,8 @@ var Blocks = byName(
 		{"secrets", "secrets that the program finds as files in `$CREDENTIALS_DIRECTORY`: see [Secrets](#secrets)", `["tls-key"]`, "those that `env` and `files` name"},
 		{"dir", "working directory", `"/srv"`, "the package"},
 		{"user", "account on the node to run as. `\"root\"` needs nodes whose agent has `--allow-root`", `"www-data"`, "a user id of the service's own; the agent's account if that is not root"},
+		{"capabilities", "single rights of root, as `man 7 capabilities` names them. They need nodes whose agent has `--allow-capability NAME`", `["NET_RAW"]`, "none"},
+		{"mounts", "with an image: files and directories of the node that it sees, as `FROM:AT`, or `FROM:AT:ro` to read only. They need nodes whose agent has `--allow-path DIR`", `["/srv/media:/media:ro"]`, "none"},
 		{"stop_signal", "what tells the program to end. It goes to the program's first process; others get SIGTERM once that has ended", `"SIGQUIT"`, "`\"SIGTERM\"`"},
 		{"grace", "time between that and SIGKILL", `"1m"`, "`\"10s\"`"},
 		{"start_deadline", "time until the service must be ready. A program that ends before is started again, at ever longer intervals", `"5m"`, "`\"30s\"`"},

@@ -1,0 +1,175 @@
+// Package rights says what a service asks of its node beyond the usual, and whether the node allows it.
+//
+// The leader asks when it places a service. The node asks again before each start, with its own configuration, so no model can overrule that.
+package rights
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// Capabilities are the names of capabilities(7) without CAP_. The index of each is its number.
+var Capabilities = []string{"CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP", "LINUX_IMMUTABLE",
+	"NET_BIND_SERVICE", "NET_BROADCAST", "NET_ADMIN", "NET_RAW", "IPC_LOCK", "IPC_OWNER", "SYS_MODULE", "SYS_RAWIO", "SYS_CHROOT", "SYS_PTRACE",
+	"SYS_PACCT", "SYS_ADMIN", "SYS_BOOT", "SYS_NICE", "SYS_RESOURCE", "SYS_TIME", "SYS_TTY_CONFIG", "MKNOD", "LEASE", "AUDIT_WRITE",
+	"AUDIT_CONTROL", "SETFCAP", "MAC_OVERRIDE", "MAC_ADMIN", "SYSLOG", "WAKE_ALARM", "BLOCK_SUSPEND", "AUDIT_READ", "PERFMON", "BPF", "CHECKPOINT_RESTORE"}
+
+// Capability returns the name in Capabilities of what people write, such as "cap_net_raw", and whether there is one.
+func Capability(written string) (name string, ok bool) {
+	name = strings.TrimPrefix(strings.ToUpper(written), "CAP_")
+	return name, slices.Contains(Capabilities, name)
+}
+
+// Mount is a file or directory of the node that the program of an image sees.
+type Mount struct {
+	From, At string
+	ReadOnly bool
+}
+
+// ParseMount reads FROM:AT, FROM:AT:ro or FROM:AT:rw, as docker run --volume does. Both paths are absolute.
+func ParseMount(text string) (m Mount, ok bool) {
+	from, rest, _ := strings.Cut(text, ":")
+	at, mode, _ := strings.Cut(rest, ":")
+	m = Mount{path.Clean(from), path.Clean(at), mode == "ro"}
+	return m, path.IsAbs(from) && path.IsAbs(at) && m.At != "/" && (mode == "" || mode == "ro" || mode == "rw") && !strings.ContainsAny(text, "\n\x00")
+}
+
+// Mounts returns those of a process.
+func Mounts(l state.Launch) (all []Mount) {
+	for line := range strings.SplitSeq(l.Mounts, "\n") {
+		if m, ok := ParseMount(line); ok {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// Asked is what a service asks of its node. The zero value is what every service gets.
+type Asked struct {
+	Root         bool // a program that the model chooses runs as root
+	Capabilities []string
+	Mounts       []Mount
+	Link         string // where the agent makes a link to the service's files
+}
+
+// Of returns what an instance asks for.
+func Of(s state.Spec) Asked {
+	const root = "root"
+	a := Asked{Root: s.User == root, Capabilities: strings.Fields(s.Launch.Capabilities), Mounts: Mounts(s.Launch)}
+	switch s.Type {
+	case types.SystemdUnit, types.Dysnomia: // settings are a module's environment, so the model decides what even an installed one does
+		a.Root = true
+	case types.PostgreSQL: // psql runs the shell commands that it finds in a package's files
+		a.Root = types.PostgreSQLUsername.In(s.Settings) == root
+	case types.MySQL:
+		programs := types.MySQLPrograms.In(s.Settings)
+		a.Root = types.MySQLUsername.In(s.Settings) == root && programs != "" && !below(programs, []string{"/usr"})
+	case types.Fileset:
+		a.Link = types.FilesetTargetDir.In(s.Settings)
+	case types.Package:
+		a.Link = types.PackageTargetDir.In(s.Settings)
+	}
+	return a
+}
+
+// Gains describes the capabilities and mounts for a plan; "" if there are none.
+func (a Asked) Gains() string {
+	var parts []string
+	for _, c := range a.Capabilities {
+		parts = append(parts, "has the capability "+c)
+	}
+	for _, m := range a.Mounts {
+		verb := "may change "
+		if m.ReadOnly {
+			verb = "may read "
+		}
+		parts = append(parts, verb+m.From)
+	}
+	return strings.Join(parts, " and ")
+}
+
+// Allowed is what the configuration of a node lets services have.
+type Allowed struct {
+	Root         bool     // and so everything else
+	Capabilities []string // as Capability reads them
+	Paths        []string // absolute directories, with all below them
+}
+
+// LinkDirs are the places that the Filesystem Hierarchy Standard has for added programs and for served files. Every node allows links below them.
+var LinkDirs = []string{"/opt", "/srv", "/var/www"}
+
+// Check returns what is wrong with an operator's choice, or nil.
+func (l Allowed) Check() error {
+	for _, c := range l.Capabilities {
+		if _, ok := Capability(c); !ok {
+			return fmt.Errorf("--allow-capability: there is no capability %q; see man 7 capabilities", c)
+		}
+	}
+	for _, p := range l.Paths {
+		if !path.IsAbs(p) || strings.Contains(p, ",") {
+			return fmt.Errorf("--allow-path: %q must begin with a slash, and have no comma", p)
+		}
+	}
+	return nil
+}
+
+// Announce writes what is allowed into the attributes of a node.
+func (l Allowed) Announce(attributes map[string]string) {
+	attributes[state.AttrRoot] = "no"
+	if l.Root {
+		attributes[state.AttrRoot] = "yes"
+	}
+	attributes[state.AttrAllows] = cmp.Or(strings.Join(slices.Concat(l.Capabilities, l.Paths), ","), state.None)
+}
+
+// Announced returns what the attributes of a node allow. Releases that announce nothing allow everything.
+func Announced(attributes map[string]string) Allowed {
+	l := Allowed{Root: attributes[state.AttrRoot] != "no"}
+	for item := range strings.SplitSeq(attributes[state.AttrAllows], ",") {
+		if path.IsAbs(item) {
+			l.Paths = append(l.Paths, item)
+		} else if name, ok := Capability(item); ok {
+			l.Capabilities = append(l.Capabilities, name)
+		}
+	}
+	return l
+}
+
+// Refusal says what the node does not allow, with the flag that would allow it; "" if it allows all that is asked.
+// The text follows the node's name in a sentence.
+func (l Allowed) Refusal(a Asked) string {
+	if l.Root {
+		return ""
+	}
+	if a.Root {
+		return "lets no service run as root (isonomia agent --allow-root)"
+	}
+	for _, c := range a.Capabilities {
+		if !slices.ContainsFunc(l.Capabilities, func(written string) bool { name, _ := Capability(written); return name == c }) {
+			return fmt.Sprintf("gives no service the capability %[1]s (isonomia agent --allow-capability %[1]s)", c)
+		}
+	}
+	const noPath = "gives no service the path %[1]s (isonomia agent --allow-path %[1]s)"
+	for _, m := range a.Mounts {
+		if !below(m.From, l.Paths) {
+			return fmt.Sprintf(noPath, m.From)
+		}
+	}
+	if a.Link != "" && !below(a.Link, l.Paths) && !below(path.Dir(path.Clean(a.Link)), LinkDirs) {
+		return fmt.Sprintf(noPath, path.Clean(a.Link))
+	}
+	return ""
+}
+
+// below reports whether a path is one of the directories, or in one.
+func below(name string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		return strings.HasPrefix(path.Clean(name)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
+	})
+}
