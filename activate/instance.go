@@ -77,6 +77,7 @@ type Spec struct {
 	// Command is the program and its arguments. A program with a slash is a path in the package, or absolute; one
 	// without is looked up in PATH.
 	Command []string
+	Args    []string          // added to the command, be it that of an image
 	Env     map[string]string // added to the defaults, and stronger
 	// Files are texts that the program finds below FilesDir, by path.
 	Files map[string]string

@@ -60,3 +60,11 @@ type Exit struct {
 	OutOfMemory bool
 	Memory      int64
 }
+
+// Status returns the exit code as a shell has it: for a signal, 128 and its number.
+func (e Exit) Status() int {
+	if e.Signal != 0 {
+		return 128 + e.Signal
+	}
+	return e.Code
+}

@@ -22,7 +22,7 @@ const (
 )
 
 func (op *operation) adjusts() bool {
-	return slices.Contains([]string{restartKind, stopKind, startKind, scaleKind}, op.kind)
+	return slices.Contains([]string{runKind, restartKind, stopKind, startKind, scaleKind}, op.kind)
 }
 
 // adjustment completes a command that changes services: it does not ask, unless others change with them.
@@ -152,7 +152,7 @@ func adjusted(s api.Status, generation uint64) (over bool, failed *api.Instance)
 func (w *watcher) adjustment(last api.Status, took time.Duration) error {
 	if _, failed := adjusted(last, w.generation); failed != nil {
 		w.track.failed = failed
-		if failed.Container == jobType {
+		if failed.Container == "job" {
 			return w.track.failure(api.CodeFailed, "the job failed", failed.Reason)
 		}
 		what := fmt.Sprintf("the new %s does not work, and is tried again", failed.Service)

@@ -58,7 +58,7 @@ func (c *console) localModel(dir string, given []config.Argument) (*config.Model
 	if err := source.AddValues(src, given, c.getenv); err != nil {
 		return nil, err
 	}
-	m, err := c.parse(src, source.Texts(dir, src))
+	m, err := c.parse(src, source.Known(dir, src))
 	if err != nil {
 		return nil, err
 	}

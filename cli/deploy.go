@@ -47,9 +47,10 @@ type operation struct {
 	also                 []string      // other services that an adjustment is about
 	timeout              time.Duration // of watching; 0 means none
 	why                  string
-	settled              bool     // what is asked for runs already
-	notes                []string // on the packages, for the plan
-	changes              bool     // the plan starts, stops or replaces services
+	settled              bool      // what is asked for runs already
+	notes                []string  // on the packages, for the plan
+	shown                logPlaces // run: of the job's output
+	changes              bool      // the plan starts, stops or replaces services
 }
 
 func newDeployCommand(c *console) *cobra.Command {
@@ -249,6 +250,9 @@ func (op *operation) watch(ctx context.Context, reply api.DeployReply) error {
 	if op.noWait {
 		return op.result(reply, "running", "")
 	}
+	if op.kind == runKind {
+		return op.followJob(ctx, reply)
+	}
 	w := &watcher{console: op.console, client: op.client, system: op.req.System, intent: reply.Intent, generation: reply.Generation, kind: op.kind}
 	if op.adjusts() {
 		w.only = append(slices.Clone(op.req.Services), op.also...)
@@ -319,6 +323,10 @@ func (op *operation) plan(ctx context.Context) (api.Plan, error) {
 
 // consent shows the plan and asks.
 func (op *operation) consent(ctx context.Context, plan api.Plan) (bool, error) {
+	if op.kind == runKind {
+		op.skipOutput(ctx)
+		return true, nil
+	}
 	fmt.Fprint(op.talk(), renderPlan(plan, op.paint(), op.wrapWidth()))
 	others := op.others(plan)
 	if op.kind == stopKind {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/testcluster/pages"
@@ -43,7 +44,7 @@ func TestDocsModels(t *testing.T) {
 				continue
 			}
 			models++
-			if _, err := c.parse(state.Source{Files: map[string][]byte{"services.hcl": []byte(b.Text)}}, text); err != nil {
+			if _, err := c.parse(state.Source{Files: map[string][]byte{"services.hcl": []byte(b.Text)}}, config.Known{Modules: config.Types(), Text: text}); err != nil {
 				t.Errorf("%s: %v\n%s", b.Place(), err, strings.Join(explain(err).Diagnostics, "\n"))
 			}
 		}

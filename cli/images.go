@@ -56,7 +56,10 @@ func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
 func (s *shipment) unpackImage(ctx context.Context, dir, system string, svc *config.Service, pkg config.Package) (k pack.Known, err error) {
 	digest, lay := "", (func(to string) (image.Config, error))(nil)
 	if pkg.Registry {
-		p, err := pack.Pull(ctx, pkg.Location, system)
+		p, err := pack.Pull(ctx, pkg.Location, system, func(name string) []byte {
+			secret, _ := s.client.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
+			return secret.Value
+		})
 		if err != nil {
 			return k, imageError(ctx, svc, pkg, err)
 		}

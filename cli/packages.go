@@ -24,7 +24,7 @@ func (op *operation) packages(ctx context.Context, dir string, m *config.Model) 
 	show := op.display()
 	defer show.Close()
 	s := &shipment{remote: pack.RemoteStore(op.client), show: show, trees: map[string]string{}, cache: pack.CacheDir(op.getenv),
-		client: op.client, images: map[string]pack.Known{}}
+		client: op.client, system: op.req.System, images: map[string]pack.Known{}}
 	trees := map[string]string{}
 	services, _ := m.BuildOrder()
 	for _, svc := range services {
@@ -69,6 +69,7 @@ type shipment struct {
 	objects int               // sent so far
 
 	client  *api.Client
+	system  string                // that is deployed
 	members []api.Member          // nil: not asked for yet
 	images  map[string]pack.Known // by name and system
 	notes   []string              // for the plan

@@ -8,10 +8,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// parse reads a model and, when something is wrong with it, says all that is, each with its place. text reads the files that the
-// model names.
-func (c *console) parse(src state.Source, text func(name string) ([]byte, error)) (*config.Model, error) {
-	m, diags := config.Parse(src, config.Known{Modules: config.Types(), Text: text})
+// parse reads a model and, when something is wrong with it, says all that is, each with its place.
+func (c *console) parse(src state.Source, known config.Known) (*config.Model, error) {
+	m, diags := config.Parse(src, known)
 	if !diags.HasErrors() {
 		if len(diags) > 0 && !c.json {
 			fmt.Fprintln(c.err, diags.Text(src, c.width, c.colorErr))

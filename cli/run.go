@@ -1,55 +1,127 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// jobType is the type of services that run to their end.
-const jobType = "job"
+// runKind is the kind of operation that runs a job by hand.
+const runKind = "run"
+
+// jobLook is the time between two looks at a job that runs.
+const jobLook = 200 * time.Millisecond
 
 func newRunCommand(c *console) *cobra.Command {
-	op := &operation{console: c, kind: restartKind}
-	cmd := op.adjustment(&cobra.Command{
-		Use:   "run JOB",
-		Short: "Run a job again, and show its output",
-		Long: "Run a deployed service of type job again, wait for its end, and show what it wrote. Nothing else changes. The exit code is\n" +
-			"1 if the job fails.",
-		Example: "  isonomia run migrate\n  isonomia run backup --why 'before the move'",
-		Args:    exactlyOne,
-	}, op.services)
-	again := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		client, err := c.client()
-		if err != nil {
-			return err
-		}
-		status, err := client.Status(cmd.Context(), op.req.System, true)
-		if err != nil {
-			return err
-		}
-		if i := slices.IndexFunc(status.Instances, func(in api.Instance) bool { return in.Service == args[0] && !in.Obsolete }); i >= 0 && status.Instances[i].Container != jobType {
-			return usagef("isonomia restart "+args[0]+" starts it anew", "%s is no job", oneLine(args[0]))
-		}
-		began := c.now().Add(-time.Second) // the node's clock may be a little behind
-		failed := again(cmd, args)
-		if op.noWait || c.json {
-			return failed
-		}
-		for line, err := range client.Logs(cmd.Context(), api.LogQuery{System: op.req.System, Service: args[0], Tail: -1, Since: began}) {
-			if err != nil {
-				return fmt.Errorf("read the output of %s: %w", args[0], err)
-			}
-			if err := c.showLine(line); err != nil {
-				return err
-			}
-		}
-		return failed
+	op := &operation{console: c, kind: runKind}
+	return op.adjustment(&cobra.Command{
+		Use:   "run JOB [-- ARGUMENT...]",
+		Short: "Run a job now, and show its output",
+		Long: "Run a deployed job now, whether it has a schedule or not, and show its output while it runs. The arguments are added to its\n" +
+			"command, for this run only. The job's exit code becomes that of this command.\n\n" +
+			"Ctrl-C ends only the waiting: the job goes on.",
+		Example: "  isonomia run migrate\n  isonomia run report -- --month 2030-01",
+		Args:    between(1, -1),
+	}, func(args []string) error {
+		op.req.Services, op.req.Args = args[:1], args[1:]
+		return nil
+	})
+}
+
+// followJob shows the output of the run that a generation has begun, until that has ended.
+func (op *operation) followJob(ctx context.Context, reply api.DeployReply) error {
+	if op.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, op.timeout)
+		defer cancel()
 	}
-	return cmd
+	name, began := op.req.Services[0], op.now()
+	for again := newRetry(op.patience(watchPatience)); ctx.Err() == nil; wait.For(ctx, jobLook) {
+		look := time.Now()
+		status, err := op.client.Status(ctx, op.req.System, false)
+		if err == nil {
+			err = op.showOutput(ctx) // after the status, so that a job that has ended has said all
+		}
+		if err != nil && ctx.Err() == nil && !again.wait(ctx) {
+			return withHint(err, "the job goes on; see isonomia status on another node")
+		}
+		if err != nil || status.Generation < reply.Generation {
+			continue
+		}
+		again = newRetry(op.patience(watchPatience))
+		i := slices.IndexFunc(status.Instances, func(in api.Instance) bool {
+			return in.Service == name && in.Run != nil && in.Run.Generation == reply.Generation
+		})
+		if i < 0 {
+			return &api.Error{Code: api.CodeConflict, Where: name, Message: "the run of " + name + " was cut off by another change", Hint: "see isonomia history"}
+		}
+		switch in := status.Instances[i]; in.Run.Outcome {
+		case api.RunDone:
+			op.sayf("%s in %s.", op.paint().green("Done"), op.now().Sub(began).Round(100*time.Millisecond))
+			return op.result(reply, api.RunDone, "")
+		case api.RunFailed:
+			code := op.fail(&api.Error{Code: api.CodeFailed, Where: name, Message: fmt.Sprintf("job %s failed on %s: %s", name, in.Node, in.Run.Reason)})
+			return exitStatus(max(code, in.Run.ExitCode))
+		}
+		wait.Rest(ctx, look) // a long log costs its node more
+	}
+	return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the job goes on", Hint: "see isonomia status, and isonomia logs --follow " + name}
+}
+
+// logPlaces says how far a log was shown.
+type logPlaces struct {
+	since   time.Time // all before it
+	streams map[string]logPlace
+}
+
+// logPlace is a time, and how many lines of a stream with that time were shown.
+type logPlace struct {
+	at    time.Time
+	lines int
+}
+
+// streamLag is how much later than the lines of one stream those of the other may reach a log.
+const streamLag = 5 * time.Second
+
+// skipOutput notes where the job's log ends before the run, by the clock of the job's node.
+func (op *operation) skipOutput(ctx context.Context) {
+	op.shown.streams = map[string]logPlace{}
+	for line, err := range op.client.Logs(ctx, api.LogQuery{System: op.req.System, Service: op.req.Services[0], Tail: 1}) {
+		if err == nil { // else earlier runs are shown, too
+			op.shown.since = line.At.Add(time.Nanosecond)
+		}
+	}
+}
+
+// showOutput shows the lines of the job that were not shown yet.
+func (op *operation) showOutput(ctx context.Context) error {
+	read, to := map[string]logPlace{}, map[string]io.Writer{"stdout": op.talk(), "stderr": op.err}
+	for line, err := range op.client.Logs(ctx, api.LogQuery{System: op.req.System, Service: op.req.Services[0], Tail: -1, Since: op.shown.since}) {
+		if err != nil {
+			return err
+		}
+		place, shown := logPlace{line.At, 1}, op.shown.streams[line.Stream]
+		if last := read[line.Stream]; last.at.Equal(line.At) {
+			place.lines += last.lines
+		}
+		if read[line.Stream] = place; to[line.Stream] == nil || cmp.Or(place.at.Compare(shown.at), place.lines-shown.lines) <= 0 {
+			continue
+		}
+		if !line.Cut {
+			line.Text += "\n"
+		}
+		fmt.Fprint(to[line.Stream], line.Text)
+		if op.shown.streams[line.Stream] = place; line.At.Sub(op.shown.since) > streamLag {
+			op.shown.since = line.At.Add(-streamLag)
+		}
+	}
+	return nil
 }

@@ -40,7 +40,7 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if err := source.AddValues(src, op.given, op.getenv); err != nil {
 		return err
 	}
-	m, err := op.parse(src, source.Texts(dir, src))
+	m, err := op.parse(src, source.Known(dir, src))
 	if err != nil {
 		return err
 	}

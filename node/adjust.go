@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -79,8 +80,7 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	switch req.Kind {
 	case state.KindRestart:
 		if by := haltedBy(s, system, req.Services[0]); by != "" {
-			return change{}, &api.Error{Code: api.CodeConflict, Where: req.Services[0], Message: fmt.Sprintf("%s was stopped by %s", req.Services[0], by),
-				Hint: "Start it: isonomia start " + req.Services[0]}
+			return change{}, halted(req.Services[0], by)
 		}
 		return restart(s, in, plan.Restart{Services: req.Services, Node: node})
 	case state.KindScale:
@@ -97,6 +97,42 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 		d.Scaled = plan.WithCount(in.Scaled, req.Services[0], req.Instances)
 	}
 	return change{plan: p, draft: d, same: p.Empty()}, nil
+}
+
+// maxArgs bounds the arguments of a run by hand, in bytes.
+const maxArgs = 32 << 10
+
+// planRun runs a job by hand: its instance is replaced by one that runs at once.
+func planRun(s *state.State, system string, req api.PlanRequest) (change, error) {
+	if args := strings.Join(req.Args, " "); len(req.Services) != 1 || len(args) > maxArgs || strings.Contains(args, "\x00") {
+		return change{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("name one job, with at most %d KB of text as arguments", maxArgs>>10)}
+	}
+	name := req.Services[0]
+	in, err := adjustable(s, system)
+	if err != nil {
+		return change{}, err
+	}
+	for _, r := range s.ServiceInstances(system, name) {
+		switch {
+		case !r.Job && !r.IsJob():
+			return change{}, &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is no job", Hint: "isonomia restart " + name + " starts it anew."}
+		case r.Halted != "":
+			return change{}, halted(name, r.Halted)
+		case r.Phase.Alive() || r.Run.Open():
+			return change{}, &api.Error{Code: api.CodeConflict, Where: name, Message: name + " runs already", Hint: "Wait for its end: isonomia logs --follow " + name}
+		}
+	}
+	u, err := restart(s, in, plan.Restart{Services: req.Services, Args: req.Args})
+	if err == nil && !slices.ContainsFunc(u.plan.Added, func(r state.InstanceSpec) bool { return r.Service == name }) {
+		_, err = deployed(s, system, req.Services, "") // a job that a rollback left out is still in the model, so this is asked last
+		err = cmp.Or[error](err, &api.Error{Code: api.CodeConflict, Where: name, Message: "no node can run " + name + " now", Hint: "See isonomia members."})
+	}
+	u.draft.Kind, u.draft.Why = state.KindRun, "run "+name
+	return u, err
+}
+
+func halted(service, by string) error {
+	return &api.Error{Code: api.CodeConflict, Where: service, Message: fmt.Sprintf("%s was stopped by %s", service, by), Hint: "Start it: isonomia start " + service}
 }
 
 // haltedBy names who stopped a service; "" if nobody did.

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -33,7 +34,15 @@ func startRegistry(t *testing.T, c *Cluster) (server *http.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server = &http.Server{Handler: registry.New(registry.Logger(log.New(io.Discard, "", 0)))}
+	images := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
+	server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user, password, _ := r.BasicAuth(); user != "ann" || password != "se:same" {
+			w.Header().Set("WWW-Authenticate", `Basic realm="images"`)
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		images.ServeHTTP(w, r)
+	})}
 	go func() { _ = server.Serve(l) }() // until Close
 	t.Cleanup(func() { server.Close() })
 
@@ -65,7 +74,7 @@ func startRegistry(t *testing.T, c *Cluster) (server *http.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := remote.Write(ref, img, remote.WithTransport(&http.Transport{DialContext: c.Node(0).DialContext})); err != nil {
+	if err := remote.Write(ref, img, remote.WithAuth(&authn.Basic{Username: "ann", Password: "se:same"}), remote.WithTransport(&http.Transport{DialContext: c.Node(0).DialContext})); err != nil {
 		t.Fatal(err)
 	}
 	return server
@@ -94,10 +103,13 @@ func TestImages(t *testing.T) {
 		t.Fatal(err)
 	}
 	asImage := strings.NewReplacer(`package = "./package"`, fmt.Sprintf("image = \"%s:%d/web\"", ObserverHost, registryPort), `command = ["bin/testservice"]`, "",
-		`assign = "private"`, "to = 80", "HOST = self.host", "", "PORT = self.port.http", "").Replace(string(text))
+		`"process"`, `"image"`, `assign = "private"`, "to = 80", "HOST = self.host", "", "PORT = self.port.http", "").Replace(string(text))
 	if err := os.WriteFile(path, []byte(asImage), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	secret := fmt.Sprintf("registry-%s-%d", strings.ReplaceAll(ObserverHost, ".", "-"), registryPort)
+	says(t, c.Node(1).DeployDir(dir), ExitFailed, "isonomia secret set "+secret)
+	deployed(t, cli(t, c.Node(1), "secret", "set", secret, "--file", writeModel(t, map[string]string{"login": "ann:se:same\n"}, nil)+"/login"))
 	deployed(t, c.Node(1).DeployDir(dir))
 	answers(t, c, c.AwaitSettled(smokeTimeout, 1), "1")
 

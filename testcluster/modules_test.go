@@ -20,7 +20,11 @@ func writeModel(t *testing.T, files map[string]string, programs map[string]strin
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		mode := os.FileMode(0o644)
+		if strings.HasPrefix(text, "#!") {
+			mode = 0o755
+		}
+		if err := os.WriteFile(path, []byte(text), mode); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -251,12 +255,8 @@ func TestForeignModules(t *testing.T) {
 	c := real(t, 1, WithAgentArgs("--allow-root"))
 	n := c.Node(0)
 	model := func(greeting string) string {
-		dir := writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(foreignModel, greeting),
+		return writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(foreignModel, greeting),
 			"accounts/libexec/dysnomia/notes": "#!/bin/sh\n[ \"$greeting\" != hang ] || [ $1 != activate ] || sleep 1000\necho \"$1 $(basename $2) $3 $greeting\"\n[ $1 != restore ] || exit 7\n"}, nil)
-		if err := os.Chmod(filepath.Join(dir, "accounts/libexec/dysnomia/notes"), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		return dir
 	}
 	deployed(t, n.DeployDir(model("hello")))
 	if r := n.CLI(t.Context(), "module", "run", "accounts", "snapshot"); r.Code != 0 || r.Stdout != "snapshot accounts notes hello\n" {

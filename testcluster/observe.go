@@ -161,7 +161,7 @@ func litter(h *host, dir string, files *[]File) error {
 
 // isTemporary reports whether a file is temporary by its name, and should be gone.
 func isTemporary(name string) bool {
-	return strings.Contains(name, ".tmp") || strings.HasSuffix(name, "~") || strings.HasSuffix(name, ".partial")
+	return strings.Contains(strings.TrimSuffix(name, ".tmpl"), ".tmp") || strings.HasSuffix(name, "~") || strings.HasSuffix(name, ".partial")
 }
 
 // Service lists the processes of a service, without their children. It leaves out children of the agent, which are

@@ -116,7 +116,7 @@ func find(in activate.Instance) (string, error) {
 
 // wrapper is Dysnomia's module for components that manage themselves: it only calls the program bin/wrapper of their package, without its path. It is not
 // needed for that.
-const wrapper = "wrapper"
+const wrapper = types.Wrapper
 
 // work is what is done with a module for one instance.
 type work struct {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -47,7 +48,7 @@ func makeDirs(in activate.Instance, user *keeper.User) error {
 			return err
 		}
 	}
-	return errors.Join(writeFiles(in.Service, in.FilesDir(), in.Spec.Files, user), furnish(in, user))
+	return errors.Join(writeFiles(in.Service, in.FilesDir(), in.Spec.Files, user), copyPackage(in, user), furnish(in, user))
 }
 
 // writeFiles writes the files of an instance, for its user alone to read.
@@ -65,8 +66,12 @@ func writeFiles(service, dir string, files map[string]string, user *keeper.User)
 	defer root.Close()
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		err := root.MkdirAll(filepath.Dir(name), 0o700)
+		mode := fs.FileMode(0o600)
+		if strings.HasPrefix(files[name], "#!") {
+			mode = 0o700
+		}
 		if err == nil {
-			err = root.WriteFile(name, []byte(files[name]), 0o600)
+			err = root.WriteFile(name, []byte(files[name]), mode)
 		}
 		if err != nil {
 			return fmt.Errorf("write the file %q of %q: %w", name, service, err)

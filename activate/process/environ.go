@@ -29,6 +29,9 @@ func environ(in activate.Instance, id identity, notify string) ([]string, error)
 		}
 		env[name] = v
 	}
+	for _, name := range slices.Backward(strings.Fields(in.Spec.Launch.Path)) {
+		env["PATH"] = filepath.Join(in.Uses[name], "bin") + ":" + env["PATH"]
+	}
 	env["STATE_DIRECTORY"] = in.StateDir
 	env["ISONOMIA_SERVICE"] = in.Service
 	env["ISONOMIA_NODE"] = in.Node

@@ -178,7 +178,7 @@ func probeCommand(in activate.Instance) (probe, error) {
 	}
 	return func(ctx context.Context, pid int) error {
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-		cmd.Env, cmd.Dir = env, workDir(in)
+		cmd.Env, cmd.Dir = env, inCopy(in, workDir(in))
 		attr := sys
 		cmd.SysProcAttr = &attr
 		if l := in.Spec.Launch; pid != 0 && (l.Image || l.Own != "") { // only there the service's ports are found under its own numbers

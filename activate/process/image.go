@@ -80,7 +80,7 @@ func find(in activate.Instance, argv, env []string) ([]string, error) {
 	if in.Spec.Launch.Image {
 		return resolveIn(in, argv, env)
 	}
-	return resolve(in.Package, argv, env)
+	return resolveFilled(in, argv, env)
 }
 
 // resolveIn finds a program among the files of the instance's image, and returns its path there.

@@ -260,7 +260,7 @@ func TestPull(t *testing.T) {
 	pull := func(name string) (image.Config, string, []string, error) {
 		dir := t.TempDir()
 		var came int64
-		p, err := Pull(t.Context(), host+"/"+name, "linux/amd64")
+		p, err := Pull(t.Context(), host+"/"+name, "linux/amd64", func(string) []byte { return nil })
 		if err != nil {
 			return image.Config{}, "", nil, err
 		}

@@ -15,6 +15,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // Pulled is an image that a registry has. Its layers come when it is laid out.
@@ -24,8 +26,9 @@ type Pulled struct {
 	progress func(came, total int64)
 }
 
-// Pull asks a registry for an image. Passwords are those that docker login has kept on this machine.
-func Pull(ctx context.Context, at, system string) (*Pulled, error) {
+// Pull asks a registry for an image. Passwords are those that docker login has kept on this machine. If the registry refuses those,
+// secret is asked for USER:PASSWORD under a name such as registry-ghcr-io; it returns nil if there is none.
+func Pull(ctx context.Context, at, system string, secret func(name string) []byte) (*Pulled, error) {
 	ref, err := name.ParseReference(at)
 	if err != nil {
 		return nil, err
@@ -34,9 +37,21 @@ func Pull(ctx context.Context, at, system string) (*Pulled, error) {
 	if err != nil {
 		return nil, err
 	}
-	img, err := remote.Image(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(authn.DefaultKeychain), remote.WithPlatform(*platform), remote.WithTransport(client.Transport))
+	ask := func(auth remote.Option) (v1.Image, error) {
+		return remote.Image(ref, remote.WithContext(ctx), auth, remote.WithPlatform(*platform), remote.WithTransport(client.Transport))
+	}
+	img, err := ask(remote.WithAuthFromKeychain(authn.DefaultKeychain))
+	secretName := secretOf(ref.Context().RegistryStr())
+	if errors.Is(refusal(err), errRefused) {
+		if user, password, ok := strings.Cut(strings.TrimRight(string(secret(secretName)), "\r\n"), ":"); ok {
+			img, err = ask(remote.WithAuth(&authn.Basic{Username: user, Password: password}))
+		}
+	}
+	if err = refusal(err); errors.Is(err, errRefused) {
+		return nil, fmt.Errorf("%w: give USER:PASSWORD to isonomia secret set %s, or use docker login", err, secretName)
+	}
 	if err != nil {
-		return nil, refusal(err)
+		return nil, err
 	}
 	m, err := img.Manifest()
 	if err != nil {
@@ -74,6 +89,14 @@ func Pull(ctx context.Context, at, system string) (*Pulled, error) {
 	return p, nil
 }
 
+// secretOf names the secret with the login for a registry.
+func secretOf(registry string) string {
+	name := "registry-" + strings.NewReplacer(".", "-", ":", "-", "[", "", "]", "").Replace(registry)
+	return name[:min(len(name), state.MaxNameLength)]
+}
+
+var errRefused = errors.New("the registry refuses it")
+
 // refusal says what a registry's answer means, in one line.
 func refusal(err error) error {
 	var said *transport.Error
@@ -82,7 +105,7 @@ func refusal(err error) error {
 	}
 	switch said.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return fmt.Errorf("the registry refuses it (%s): docker login keeps a password for it", http.StatusText(said.StatusCode))
+		return fmt.Errorf("%w (%s)", errRefused, http.StatusText(said.StatusCode))
 	case http.StatusNotFound:
 		return errors.New("the registry has no such image")
 	}

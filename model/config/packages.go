@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
@@ -64,6 +65,12 @@ func checkPackages(p *parser) {
 		for _, e := range d.exprs {
 			used = append(used, usedIn(e.expr.Variables())...)
 		}
+		path := onPath(p.services, d, nil)
+		if used = append(used, path...); d.Run != nil {
+			for _, s := range path {
+				d.Run.Launch.Path = strings.TrimSpace(d.Run.Launch.Path + " " + s.name)
+			}
+		}
 		if d.Uses = checkUsed(p, used, all); d.Build != nil {
 			d.Build.Uses = checkUsed(p, d.builtWith, all)
 		}
@@ -82,6 +89,19 @@ func checkPackages(p *parser) {
 	if _, around := p.model.BuildOrder(); around != nil {
 		p.rep.fail(around.Range, "Build one of them without the other.", "package %q is built with itself", around.Name)
 	}
+}
+
+// onPath adds to found the packages that a service names in uses, each followed by those that it names itself.
+func onPath(services map[string]*serviceDecl, d *serviceDecl, found []step) []step {
+	for _, s := range d.uses {
+		if slices.ContainsFunc(found, func(o step) bool { return o.name == s.name }) {
+			continue
+		}
+		if found = append(found, s); services[s.name] != nil {
+			found = onPath(services, services[s.name], found)
+		}
+	}
+	return found
 }
 
 func checkUsed(p *parser, used []step, packages []string) []string {

@@ -22,6 +22,8 @@ type Known struct {
 	// Text reads a file that the model names with file or template, and which is then added to the Source; nil: all that there is
 	// are in the Source.
 	Text func(name string) ([]byte, error)
+	// Templates returns the files *.tmpl below a directory, with names as Text takes them; nil as for Text.
+	Templates func(dir string) []string
 }
 
 // Parse reads and validates a model: the *.hcl and *.hcl.json files of a Source, as a whole. The order of files and
@@ -53,21 +55,22 @@ func parseSource(src state.Source, known Known) (*Model, Diagnostics) {
 		p.validate()
 	}
 	if p.failed() {
-		return nil, p.rep.Result()
+		return nil, p.templates.hint(p.rep.Result())
 	}
 	return p.model, p.rep.Result()
 }
 
 // parser turns one Source into a Model.
 type parser struct {
-	src      state.Source
-	known    Known
-	rep      *Reporter
-	read     *reader
-	model    *Model
-	services map[string]*serviceDecl // by name; of two with one name the first
-	nodes    map[string]*NodeDecl
-	common   []common // constraints of the distribution
+	src       state.Source
+	known     Known
+	rep       *Reporter
+	read      *reader
+	model     *Model
+	services  map[string]*serviceDecl // by name; of two with one name the first
+	nodes     map[string]*NodeDecl
+	templates templates
+	common    []common // constraints of the distribution
 	// systemGiven is the system's name in a file with values, which counts before that in the model.
 	systemGiven *attribute
 	once        map[string]hcl.Range // blocks that may stand once, by how they begin
@@ -75,10 +78,11 @@ type parser struct {
 
 func newParser(src state.Source, known Known) *parser {
 	rep := &Reporter{}
+	read := &reader{src: src, rep: rep, text: known.Text, texts: usesTexts(src.Files)}
 	return &parser{
-		src: src, known: known, rep: rep, read: &reader{src: src, rep: rep, text: known.Text, texts: usesTexts(src.Files)},
+		src: src, known: known, rep: rep, read: read,
 		model:    &Model{IDs: map[string]IDRanges{}, Inventory: map[string]*NodeDecl{}, Distribution: emptyDistribution()},
-		services: map[string]*serviceDecl{}, nodes: map[string]*NodeDecl{}, once: map[string]hcl.Range{},
+		services: map[string]*serviceDecl{}, nodes: map[string]*NodeDecl{}, once: map[string]hcl.Range{}, templates: templates{read, known.Templates, map[string][]string{}},
 	}
 }
 

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -13,27 +14,55 @@ import (
 // defaultIdle is for how long nobody must have called a service for it to sleep.
 const defaultIdle = 5 * time.Minute
 
+// longest bounds the times in an on_demand block.
+const longest = 365 * 24 * time.Hour
+
 // onDemand reads when a service sleeps.
 func (p *parser) onDemand(d *serviceDecl, b block) {
-	const longest = 365 * 24 * time.Hour
 	c := p.read.content(b.body, shape("on_demand", "on_demand"))
 	d.OnDemand = &OnDemand{
 		Idle:      p.read.durationOf(c.has("idle"), 100*time.Millisecond, longest, defaultIdle),
 		MinUptime: p.read.durationOf(c.has("min_uptime"), 0, longest, 0),
 		MaxAge:    p.read.durationOf(c.has("max_age"), time.Second, longest, 0),
 		MaxMemory: p.read.memory(c.has("max_memory")),
-		Every:     p.read.durationOf(c.has("every"), time.Second, longest, 0),
-		Schedule:  p.read.schedule(c.has("schedule")),
 		Range:     b.at,
-	}
-	if a := c.has("overlap"); a != nil {
-		d.OnDemand.Queue = p.read.oneOf(a, []string{"skip", "queue"}, "", "overlap cannot be %q") == "queue"
 	}
 	if a := c.has("on_idle"); a != nil {
 		d.OnDemand.Stored = p.read.oneOf(a, []string{"snapshot"}, "", "on_idle cannot be %q") == "snapshot"
 	}
-	if a := c.has("every"); a != nil && d.OnDemand.Schedule != "" {
-		p.rep.fail(a.expr.Range(), "Remove one of them.", "a service has either schedule or every")
+	p.read.timetable(d.OnDemand, c)
+}
+
+// timetable reads when something runs.
+func (r *reader) timetable(d *OnDemand, c content) {
+	d.Every, d.Schedule = r.durationOf(c.has("every"), time.Second, longest, 0), r.schedule(c.has("schedule"))
+	d.Queue = r.oneOf(c.has("overlap"), []string{"skip", "queue"}, "", "overlap cannot be %q") == "queue"
+	if a := c.has("every"); a != nil && d.Schedule != "" {
+		r.rep.fail(a.expr.Range(), "Remove one of them.", "a service has either schedule or every")
+	}
+}
+
+// scheduled reads a timetable that stands in the service itself. A job with one is no step of a deployment: it is a process that sleeps
+// between its runs.
+func (r *reader) scheduled(d *serviceDecl, c content) {
+	switch a := cmp.Or(c.has("schedule"), c.has("every"), c.has("overlap")); {
+	case a == nil || d.badType:
+	case a.name == "overlap":
+		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove it.`, "service %q has overlap and no schedule", d.Name)
+	case !types.Runs(d.Type):
+		r.rep.fail(a.nameAt, `Remove it. For snapshots, write state { every = "1h" }.`, "a service of type %q has no %s", d.Type, a.name)
+	case d.OnDemand != nil:
+		r.rep.fail(a.nameAt, "Remove the block, or move it there.", "service %q has %s beside an on_demand block", d.Name, a.name)
+	case len(d.before) > 0:
+		r.rep.fail(a.nameAt, "Make two jobs of it.", "job %q has %s and before: it runs either at given times or in deployments", d.Name, a.name)
+	default:
+		d.OnDemand = &OnDemand{Idle: defaultIdle, Range: a.nameAt}
+		r.timetable(d.OnDemand, c)
+		if d.Type == types.Job && d.Run != nil {
+			checkModule(r.rep, d)
+			d.OnDemand.MaxAge = d.Run.StartWait
+		}
+		d.Type = types.Process
 	}
 }
 

@@ -32,6 +32,7 @@ type serviceDecl struct {
 	apart       []located // services that it names in anti_affinity
 	container   located   // the service that it names as the provider of its container
 	provided    []provided
+	uses        []step // packages that its attribute uses names
 	builtWith   []step // packages that its build names
 }
 
@@ -68,6 +69,9 @@ func (p *parser) service(b block) {
 	p.serviceType(d, c)
 	p.servicePackage(d, c)
 	p.requires(d, c.has("requires"))
+	for _, s := range p.read.stringsOf(c.has("uses"), nil) {
+		d.uses = append(d.uses, step{name: s.text, at: s.at})
+	}
 	p.links(d, c)
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
@@ -81,6 +85,7 @@ func (p *parser) service(b block) {
 	}
 	p.serviceBlocks(d, c)
 	p.asImage(d)
+	p.read.scheduled(d, c)
 	p.settings(d, c.has("settings"))
 	defaultState(d)
 	if p.first(b, fmt.Sprintf("service %q", d.Name)) {
@@ -88,6 +93,8 @@ func (p *parser) service(b block) {
 		p.model.Services = append(p.model.Services, d.Service)
 	}
 }
+
+const imageHint = `Write type = "image", and image = "registry.example.org/web:1.4" or image = "./web.tar".`
 
 func (p *parser) serviceType(d *serviceDecl, c content) {
 	a := c.has("type")
@@ -101,11 +108,21 @@ func (p *parser) serviceType(d *serviceDecl, c content) {
 		d.badType = true
 		return
 	}
+	switch d.Type { // other names for what there is
+	case "image":
+		if d.Type = types.Process; c.has("image") == nil {
+			d.badType = true
+			p.rep.fail(a.expr.Range(), imageHint, "service %q names no image", d.Name)
+		}
+	case types.Wrapper:
+		d.Type = types.Dysnomia
+		d.Settings = map[string]hcl.Expression{types.DysnomiaModule.String(): a.expr}
+	}
 	if !slices.Contains(p.known.Modules, d.Type) {
 		d.badType = true
 		hint := suggest.WayOut(d.Type, p.known.Modules, "There are no modules at all.")
-		if d.Type == "image" || d.Type == "container" {
-			hint = `Write type = "process", and image = "registry.example.org/web:1.4" or image = "./web.tar".`
+		if d.Type == "container" || d.Type == "docker" {
+			hint = imageHint
 		}
 		p.rep.fail(a.expr.Range(), hint, "there is no module %q for the type of service %q", d.Type, d.Name)
 	}
@@ -256,7 +273,7 @@ func (p *parser) serviceBlocks(d *serviceDecl, c content) {
 		case "port":
 			p.port(d, b)
 		case "run":
-			p.run(d, b)
+			p.run(d, b, slices.ContainsFunc(c.blocks, func(o block) bool { return o.kind == "build" }))
 		case "health":
 			p.health(d, b)
 		case "update":
@@ -396,7 +413,7 @@ func (p *parser) assign(port *Port, a *attribute) {
 	}
 }
 
-func (p *parser) run(d *serviceDecl, b block) {
+func (p *parser) run(d *serviceDecl, b block, built bool) {
 	c := p.read.content(b.body, shape("run", "run"))
 	d.Run = &Run{Range: b.at,
 		Grace:     p.read.durationOf(c.has("grace"), 100*time.Millisecond, time.Hour, types.Grace),
@@ -413,7 +430,7 @@ func (p *parser) run(d *serviceDecl, b block) {
 	d.Run.Command = p.later(d, c.has("command"), wantStrings)
 	d.Run.Env = p.later(d, c.has("env"), wantMap)
 	p.read.checkEnv(c.has("env"))
-	d.Run.Files = p.later(d, c.has("files"), wantMap)
+	d.Run.Files = p.later(d, p.templates.files(d, c, built), wantMap)
 	p.read.checkFiles(c.has("files"))
 	p.secrets(d, c.has("secrets"))
 	d.Run.Dir = p.later(d, c.has("dir"), wantString)
@@ -605,7 +622,9 @@ func (p *parser) settings(d *serviceDecl, a *attribute) {
 	if given == nil {
 		return
 	}
-	d.Settings = map[string]hcl.Expression{}
+	if d.Settings == nil {
+		d.Settings = map[string]hcl.Expression{}
+	}
 	for _, name := range state.SortedKeys(given) {
 		d.Settings[name] = given[name]
 		d.exprs = append(d.exprs, boundExpr{"settings", wantString, given[name]})

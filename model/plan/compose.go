@@ -283,7 +283,9 @@ func (c *composer) resolve(s *config.Service) {
 		if r.Managed {
 			r.Spec.Timeline, r.Copies = c.in.timeline(s.Name, r.Container), copyMode(s.Type)
 		}
-		r.Spec.Restarted = c.restarted(r)
+		if r.Spec.Restarted = c.restarted(r); c.in.Restart.of(r) {
+			r.Args = c.in.Restart.Args
+		}
 		if r.OnDemand = onDemand(c.in.State, s); c.updates(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
 			c.forUpdates(s, &r, deps)
 		}
@@ -522,6 +524,8 @@ func (c *composer) files(s *config.Service, sc config.Scope) map[string]string {
 		}
 	}
 	switch {
+	case size > config.MaxFiles && s.Run.Launch.Templates != "":
+		c.fail(at, fmt.Sprintf("the templates of service %q have %d KB, more than %d", s.Name, size>>10, config.MaxFiles>>10), config.TemplatesHint)
 	case size > config.MaxFiles:
 		c.fail(at, fmt.Sprintf("the files of service %q have %d KB, more than %d", s.Name, size>>10, config.MaxFiles>>10), "Put what is the same everywhere into its package.")
 	case c.in.State.Version < 3:

@@ -17,6 +17,7 @@ type Restart struct {
 	Node     string // id: only there; "" = everywhere
 	// Useless says that what they replace does not serve anybody, so that the first moment in which the new ones do is good enough.
 	Useless bool
+	Args    []string // for the run of a job
 }
 
 func (r *Restart) of(i state.InstanceSpec) bool {

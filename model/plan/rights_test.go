@@ -87,3 +87,14 @@ func TestPortsOfAProgramsOwn(t *testing.T) {
 		t.Errorf("%v", diags)
 	}
 }
+
+// A program that is told only one of its ports binds the other one's reserved number, so the keeper must not hold that.
+func TestPortThatIsNotTold(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Run("service \"web\" {\n type = \"process\"\n port \"http\" {}\n port \"admin\" { assign = 9000 }\n run { command = [\"web\", self.port.http] }\n}")
+	if s := c.Instance("web").Spec; s.Floating {
+		t.Errorf("%+v", s)
+	}
+}

@@ -180,7 +180,9 @@ func (f *filler) fits(text, wanted string) (string, bool) {
 	bare := text
 	for name := range f.ports {
 		mark := state.PortPlaceholder(name)
-		f.told[name] = f.told[name] || strings.Contains(text, mark)
+		if strings.Contains(text, mark) {
+			f.told[name] = true
+		}
 		bare = strings.ReplaceAll(bare, `"`+mark+`"`, mark)
 	}
 	for _, t := range []string{text, bare} {

@@ -15,6 +15,14 @@ func (t *turn) rest(r state.Instance) bool {
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
 		return true
 	}
+	if r.IsJob() && p.Running && r.OnDemand.MaxAge > 0 {
+		end := p.Since.Add(r.OnDemand.MaxAge)
+		if !t.now.Before(end) {
+			t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: fmt.Sprintf("it still ran after %v, which is all that it may take", r.OnDemand.MaxAge)})
+			return true
+		}
+		t.wakeAt(end)
+	}
 	done := p.Done && !t.called(r)
 	if r.OnDemand == nil || !done && !t.own.Idle[r.Key] || state.CanSleep(t.s, r) != "" {
 		return false
@@ -43,8 +51,11 @@ func (t *turn) asleep(r state.Instance) {
 		return
 	}
 	run, missed := t.run(r)
+	if r.Run.Open() { // it has arguments of its own, so it stands for no other run
+		run, missed = time.Time{}, 0
+	}
 	p := t.own.Processes[r.Key] // runs, if it was armed and somebody called it
-	called := t.called(r) || p.Running || !run.IsZero() || r.OnDemand == nil
+	called := t.called(r) || p.Running || !run.IsZero() || r.OnDemand == nil || r.Run.Open()
 	by := state.NeededBy(t.s, r.InstanceSpec)
 	switch {
 	case (called || by != "") && state.CanStart(t.s, r) == "":

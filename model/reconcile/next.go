@@ -63,6 +63,7 @@ type Failure struct {
 	At       time.Time
 	Reason   string
 	Output   string
+	ExitCode int  // of the last try, as a shell has it; 0: it did not end by itself
 	Missing  bool // the last try failed for want of something that other nodes have, one of which may come with it
 	// Since is when the program first ended by itself, for no reason that is known; zero: the last try failed otherwise.
 	Since time.Time

@@ -9,6 +9,9 @@ import (
 // its node finds and ends it. A lost exclusive instance stays until its node is fenced or removed: it may be running,
 // and no other of its service may start. An instance whose state another node waits for stays until that is saved.
 func (t *tx) setInstance(r Instance) {
+	if r.Run.Open() && (r.Phase == Lost || r.Phase == Failed) { // nobody knows how far it came, so it does not begin again
+		r.Run.Ended, r.Run.Reason = Failed, r.Reason
+	}
 	if r.Obsolete && r.Exclusive && r.MayRun && r.Phase.Gone() && r.Phase != Lost {
 		r.Phase, r.Reason, r.Claim, r.Epoch, r.MayRun = Stopping, "it may still run since its node was down", t.index, t.s.Nodes.At(r.Node).Epoch, false
 	}
@@ -44,6 +47,9 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 		}
 	} else {
 		r = Instance{InstanceSpec: spec, First: g.Number, Phase: Planned, At: at, Trial: onTrial(s, spec)}
+		if g.Kind == KindRun && spec.Spec.Restarted == g.Number {
+			r.Run.Generation = g.Number
+		}
 		r = sleepsFirst(s, r, g)
 		if n, ok := s.Nodes.Get(spec.Node); !ok || n.Down {
 			r.Phase, r.Reason = Lost, "node "+s.NodeName(spec.Node)+" is down"
@@ -175,7 +181,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	was := r.Phase
 	r.Alone = r.Alone || item.Alone
 	r.Phase, r.Reason, r.At, r.Attempts = item.Phase, cut(item.Reason, MaxOutput), c.At, item.Attempts
-	r.Output = cut(item.Output, MaxOutput)
+	r.Output, r.Run = cut(item.Output, MaxOutput), r.Run.after(r, item)
 	switch {
 	case r.Phase == Active && r.Job:
 		r.Phase = Done

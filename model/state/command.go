@@ -258,6 +258,8 @@ type Report struct {
 	Snapshot *Snapshot `cbor:"7,keyasint,omitempty"`
 	// Alone says of a prepared instance that the one that it replaces has to end before it starts.
 	Alone bool `cbor:"8,keyasint,omitempty"`
+	// ExitCode is that of a run by hand that failed.
+	ExitCode int `cbor:"9,keyasint,omitempty"`
 }
 
 // Finish gives an intent its outcome.

@@ -47,3 +47,28 @@ func (t *tx) loseJob(r Instance, why string) {
 	r.Phase, r.Reason = Failed, why
 	t.setInstance(r)
 }
+
+// Run is a run of a job that a person asked for. It has an outcome of its own, because a job with a timetable goes on after it.
+type Run struct {
+	Generation uint64 `cbor:"1,keyasint,omitempty"` // that asked for it
+	Ended      Phase  `cbor:"2,keyasint,omitempty"` // Done or Failed; "" = not yet
+	ExitCode   int    `cbor:"3,keyasint,omitempty"` // as a shell has it; 0 also if it is not known
+	Reason     string `cbor:"4,keyasint,omitempty"` // why it failed
+}
+
+// Open reports whether the run was asked for and has not ended.
+func (r Run) Open() bool { return r.Generation != 0 && r.Ended == "" }
+
+// after returns the run as a report of its instance leaves it.
+func (r Run) after(of Instance, item Report) Run {
+	switch {
+	case !r.Open():
+	case item.Phase == Failed:
+		r.Ended, r.ExitCode, r.Reason = Failed, item.ExitCode, of.Reason
+	case item.Phase == Stopped && (of.Job || of.Obsolete || of.Halted != ""):
+		r.Ended, r.Reason = Failed, "it was stopped"
+	case item.Phase == Stopped || item.Phase == Active && of.Job:
+		r.Ended = Done
+	}
+	return r
+}

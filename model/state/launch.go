@@ -8,6 +8,9 @@ import (
 // AcceptWait has the program get the listening socket as its standard input.
 const AcceptWait = "wait"
 
+// TemplateSuffix ends the name of a file in a package that is filled in.
+const TemplateSuffix = ".tmpl"
+
 // Launch has the attributes of a process that pass unchanged from the model to the keeper. docs/DESIGN.md says how to
 // add one.
 type Launch struct {
@@ -35,6 +38,10 @@ type Launch struct {
 	Capabilities string `cbor:"10,keyasint,omitempty" json:"capabilities,omitempty"`
 	// Mounts are paths of the node that the program of an image sees, one on each line: "/srv/media:/media:ro". Since Version 3.
 	Mounts string `cbor:"11,keyasint,omitempty" json:"mounts,omitempty"`
+	// Templates are those of its files that it also finds in its package, one on each line. Since Version 3.
+	Templates string `cbor:"12,keyasint,omitempty" json:"templates,omitempty"`
+	// Path are the packages whose directory bin is in its PATH, in that order: "python tools". Since Version 3.
+	Path string `cbor:"13,keyasint,omitempty" json:"path,omitempty"`
 }
 
 // OwnPorts returns Own by the names of the ports.

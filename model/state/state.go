@@ -195,6 +195,7 @@ const (
 	KindAuto     = "auto-rollback" // proposed by the leader after a failure or an abort
 	KindAdapt    = "adapt"         // only of a generation: composed anew for the nodes that are left
 	KindRestart  = "restart"       // only of a generation: services start anew
+	KindRun      = "run"           // only of a generation: a job runs by hand
 	KindStop     = "stop"          // only of a generation: services end, and stay so until they are started
 	KindStart    = "start"         // only of a generation
 	KindScale    = "scale"         // only of a generation: another number of instances
@@ -279,6 +280,8 @@ type InstanceSpec struct {
 	Job bool `cbor:"17,keyasint,omitempty" json:",omitempty"`
 	// Guest names the service in which it runs, such as a database server. It is not in the key. Since Version 3.
 	Guest string `cbor:"18,keyasint,omitempty" json:",omitempty"`
+	// Args are added to the command of a job, for the run by hand that made the instance. They are not in the key. Since Version 3.
+	Args []string `cbor:"19,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,
@@ -399,6 +402,8 @@ type Instance struct {
 	Called bool `cbor:"37,keyasint,omitempty"`
 	// Passed says, of an instance with a timetable, that the runs which were due up to then have begun, or are left out.
 	Passed time.Time `cbor:"38,keyasint,omitzero"`
+	// Run is the run by hand that made the instance of a job; zero: something else made it. Since Version 3.
+	Run Run `cbor:"39,keyasint,omitzero" json:",omitzero"`
 }
 
 // Phase is an instance's place in its life. Written only by claims and reports, and by the leader where the table says so.

@@ -32,6 +32,9 @@ const (
 	Dysnomia    = "dysnomia"     // an executable with Dysnomia's protocol
 )
 
+// Wrapper is Dysnomia's module for packages that manage themselves. As a type it is short for Dysnomia with that module.
+const Wrapper = "wrapper"
+
 // ProcessState is the output of a process with its state directory.
 const ProcessState = "state"
 

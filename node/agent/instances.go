@@ -146,6 +146,9 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		return err
 	}
 	in := i.of(s, r.InstanceSpec, r.Claim)
+	if r.Run.Open() {
+		in.Spec.Args = r.Args
+	}
 	// Nothing serves beside which it could prove itself later, and nothing waits for it.
 	if r.Phase != state.Active && !r.Trial && r.Update != nil && reconcile.Deployed(s, r) && len(s.UsersOf(r.InstanceSpec)) == 0 {
 		in.Spec.Steady = r.Update.Steady

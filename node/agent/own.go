@@ -291,7 +291,7 @@ func (o *own) countDeath(s *state.State, p activate.Running) bool {
 	if !f.Of(r) || p.Exit.After > reconcile.SteadyAfter {
 		f = reconcile.Failure{Claim: r.Claim, Retry: r.Retry, First: r.First}
 	}
-	f.Attempts, f.At, f.Reason, f.Output = f.Attempts+1, p.Exit.At, p.Exit.String(), ""
+	f.Attempts, f.At, f.Reason, f.Output, f.ExitCode = f.Attempts+1, p.Exit.At, p.Exit.String(), "", p.Exit.Status()
 	if f.Since.IsZero() {
 		f.Since = f.At
 	}

@@ -117,8 +117,10 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 	a.cfg.Log.Warn("starting", "service", r.Service, "reason", reason)
 	a.cfg.emit("start-failed", r.InstanceSpec, "%s", reason)
 	f := reconcile.Failure{Claim: r.Claim, Reason: reason, Output: output}
-	if exited := new(activate.ExitedError); errors.As(err, &exited) && exited.Cause == "" && exited.Exit.Code != 126 && exited.Exit.Code != 127 { // what a shell could not run
-		f.Since = time.Now()
+	if exited := new(activate.ExitedError); errors.As(err, &exited) {
+		if f.ExitCode = exited.Exit.Status(); exited.Cause == "" && f.ExitCode != 126 && f.ExitCode != 127 { // what a shell could not run
+			f.Since = time.Now()
+		}
 	}
 	a.own.fail(r, f)
 }
@@ -169,7 +171,11 @@ func (a *Agent) giveUp(ctx context.Context, s *state.State, r state.Instance, re
 		return
 	}
 	a.cfg.emit("failed", r.InstanceSpec, "%s", reason)
-	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Failed, Claim: r.Claim, Reason: reason, Attempts: f.Attempts, Output: f.Output})
+	failed := state.Report{Instance: r.Key, Phase: state.Failed, Claim: r.Claim, Reason: reason, Attempts: f.Attempts, Output: f.Output}
+	if r.Run.Open() && f.Of(r) {
+		failed.ExitCode = f.ExitCode
+	}
+	a.report(ctx, r, failed)
 	for _, id := range r.Spec.Packages() {
 		a.own.forgetFailure(reconcile.PackageStep(id)) // a later try may find a holder
 	}

@@ -87,6 +87,8 @@ type Instance struct {
 	NextTry  *time.Time `json:"next_try,omitempty"`
 	// NextRun is when a service with a timetable starts next.
 	NextRun *time.Time `json:"next_run,omitempty"`
+	// Run is the last run by hand, of a job.
+	Run *Run `json:"run,omitempty"`
 	// StoppedBy names who had it stopped: it stays so until it is started.
 	StoppedBy string `json:"stopped_by,omitempty"`
 	// Traffic is what went through its node's address for each port, by name. Instances of one service on one node share their addresses.
@@ -159,7 +161,7 @@ type HistoryEntry struct {
 	Generation uint64    `json:"generation"`
 	Base       uint64    `json:"base"`
 	Intent     uint64    `json:"intent"`
-	Kind       string    `json:"kind"` // deploy|rollback|undeploy|auto-rollback|adapt|restart|stop|start|scale
+	Kind       string    `json:"kind"` // deploy|rollback|undeploy|auto-rollback|adapt|restart|stop|start|scale|run
 	At         time.Time `json:"at"`
 	By         string    `json:"by"`
 	Why        string    `json:"why"`
@@ -237,6 +239,8 @@ type PlanRequest struct {
 	// everywhere.
 	Node     string `json:"node,omitempty"`
 	Snapshot uint64 `json:"snapshot,omitempty"`
+	// Args are added to the command of a job, for a run.
+	Args []string `json:"args,omitempty"`
 	// Instances is how many there are to be after a scale.
 	Instances int `json:"instances,omitempty"`
 	// Explain names services whose places a deploy's plan explains, at most MaxExplained. "*" means all that would
@@ -362,3 +366,17 @@ type Version struct {
 	Node    string `json:"node"`
 	ID      string `json:"id"`
 }
+
+// Run is a run of a job that a person asked for.
+type Run struct {
+	Generation uint64 `json:"generation"`
+	Outcome    string `json:"outcome,omitempty"` // RunDone or RunFailed; "": it has not ended
+	ExitCode   int    `json:"exit_code,omitempty"`
+	Reason     string `json:"reason,omitempty"`
+}
+
+// Outcomes of a Run.
+const (
+	RunDone   = "done"
+	RunFailed = "failed"
+)

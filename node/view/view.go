@@ -44,6 +44,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
 	}
+	if r.Run.Generation != 0 {
+		i.Run = &api.Run{Generation: r.Run.Generation, Outcome: string(r.Run.Ended), ExitCode: r.Run.ExitCode, Reason: r.Run.Reason}
+	}
 	o, observed := seen[r.Key]
 	switch {
 	case !observed && r.Phase == state.Active:
@@ -221,5 +224,5 @@ func Relayed(ways map[int]keeper.AddressStatus) string {
 }
 
 func isAdjustment(kind string) bool {
-	return slices.Contains([]string{state.KindRestart, state.KindStop, state.KindStart, state.KindScale}, kind)
+	return slices.Contains([]string{state.KindRun, state.KindRestart, state.KindStop, state.KindStart, state.KindScale}, kind)
 }
