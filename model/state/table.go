@@ -12,17 +12,17 @@ import (
 //
 // It is a radix tree, not a hash trie: every loop over a table must run in the same order on every node. Many queries
 // are for a prefix (instances of a node, generations of a system). The tree has pointers to values, which never change.
-// So the compiler makes one tree for all tables, and not one for each type in each package.
+// It does not know their type, or the compiler would make a tree for each type in each package that sees State.
 type Table[V any] struct {
-	tree *iradix.Tree[*V]
-	txn  *iradix.Txn[*V] // nil but between thaw and freeze
+	tree *iradix.Tree[any]
+	txn  *iradix.Txn[any] // nil but between thaw and freeze
 }
 
 // thaw returns a table that Set and Delete change in place until it is frozen: for Apply alone, which changes many keys at a time.
 // A loop over it still sees it as it was when the loop began.
 func (t Table[V]) thaw() Table[V] {
 	if t.tree == nil {
-		t.tree = iradix.New[*V]()
+		t.tree = iradix.New[any]()
 	}
 	t.txn = t.tree.Txn()
 	return t
@@ -41,7 +41,7 @@ func (t Table[V]) freeze() Table[V] {
 }
 
 // root returns where a loop begins; nil if the table is empty.
-func (t Table[V]) root() *iradix.Node[*V] {
+func (t Table[V]) root() *iradix.Node[any] {
 	switch {
 	case t.txn != nil:
 		return t.txn.Clone().Root() // what is changed from now on is copied first
@@ -60,12 +60,14 @@ func (t Table[V]) Get(key string) (V, bool) {
 	return zero, false
 }
 
-func (t Table[V]) find(key string) (p *V) {
+func (t Table[V]) find(key string) *V {
+	var found any
 	if t.txn != nil {
-		p, _ = t.txn.Get([]byte(key))
+		found, _ = t.txn.Get([]byte(key))
 	} else if t.tree != nil {
-		p, _ = t.tree.Get([]byte(key))
+		found, _ = t.tree.Get([]byte(key))
 	}
+	p, _ := found.(*V)
 	return p
 }
 
@@ -88,7 +90,7 @@ func (t Table[V]) Set(key string, v V) Table[V] {
 	}
 	tree := t.tree
 	if tree == nil {
-		tree = iradix.New[*V]()
+		tree = iradix.New[any]()
 	}
 	next, _, _ := tree.Insert([]byte(key), &v)
 	return Table[V]{tree: next}
@@ -131,7 +133,7 @@ func (t Table[V]) Prefix(prefix string) iter.Seq2[string, V] {
 		it := root.Iterator()
 		it.SeekPrefix([]byte(prefix))
 		for k, v, ok := it.Next(); ok; k, v, ok = it.Next() {
-			if !yield(string(k), *v) {
+			if !yield(string(k), *v.(*V)) {
 				return
 			}
 		}
@@ -151,5 +153,5 @@ func (t Table[V]) Last(prefix string) (string, V, bool) {
 	if !ok || !strings.HasPrefix(string(k), prefix) {
 		return "", zero, false
 	}
-	return string(k), *v, true
+	return string(k), *v.(*V), true
 }
