@@ -14,24 +14,27 @@ import (
 )
 
 // benchTree makes about 782 MB in 15,000 files: a third does not compress, a third is text, a third is records.
-func benchTree(tb testing.TB) string {
+func benchTree(tb testing.TB) string { return treeOfSize(tb, benchFiles, 51_000) }
+
+// treeOfSize makes so many files, which have 1,000 bytes more than mean on average.
+func treeOfSize(tb testing.TB, files int, mean float64) string {
 	tb.Helper()
 	dir := outDir(tb)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	text := []byte(sampleText())
 	words := bytes.Fields(text)
-	for i := range benchFiles {
+	for i := range files {
 		sub := filepath.Join(dir, fmt.Sprintf("d%03d", i/100))
 		if i%100 == 0 {
 			check(tb, os.Mkdir(sub, 0o755))
 		}
-		check(tb, os.WriteFile(filepath.Join(sub, fmt.Sprintf("file%d", i)), benchFile(rnd, i, words), 0o644))
+		check(tb, os.WriteFile(filepath.Join(sub, fmt.Sprintf("file%d", i)), benchFile(rnd, i, mean, words), 0o644))
 	}
 	return dir
 }
 
-func benchFile(rnd *rand.Rand, i int, words [][]byte) []byte {
-	size := 1000 + int(rnd.ExpFloat64()*51_000)
+func benchFile(rnd *rand.Rand, i int, mean float64, words [][]byte) []byte {
+	size := 1000 + int(rnd.ExpFloat64()*mean)
 	var b bytes.Buffer
 	for b.Len() < size {
 		switch i % 3 {
@@ -162,11 +165,15 @@ func borg(tb testing.TB, dir, repo string) *contender {
 }
 
 // BenchmarkState compares with restic and borg where they are installed, each on the same tree in the same run: first
-// snapshot, unchanged, one file of a hundred changed, restored. restic encrypts, borg and we do not; restic and borg do
-// not bring a restored tree to disk, we do. Files are older than the racy window of each. Wall and processor seconds
+// snapshot, unchanged, one file of a hundred changed, restored. restic and isonomia encrypt, borg and plain do not.
+// A restore counts until all is on disk. Files are older than the racy window of each. Wall and processor seconds
 // are medians of the runs.
-func BenchmarkState(b *testing.B) {
-	dir := benchTree(b)
+func BenchmarkState(b *testing.B) { compareStores(b, benchTree(b)) }
+
+// BenchmarkSmallFiles is BenchmarkState with 50,000 files of about 2 kB, of which 150 change.
+func BenchmarkSmallFiles(b *testing.B) { compareStores(b, treeOfSize(b, 50_000, 1000)) }
+
+func compareStores(b *testing.B, dir string) {
 	total := diskUse(b, dir)
 	steps := []string{"first", "unchanged", "changed", "restore"}
 	costs := map[string][]cost{}
@@ -186,7 +193,7 @@ func BenchmarkState(b *testing.B) {
 					changeSome(b, dir)
 					age(b, dir)
 				case "restore":
-					do = func() { c.restore(filepath.Join(out, c.name+"-restored")) }
+					do = func() { c.restore(filepath.Join(out, c.name+"-restored")); syscall.Sync() }
 				}
 				costs[c.name+"-"+step] = append(costs[c.name+"-"+step], measured(b, do))
 				if step == "first" {
