@@ -90,8 +90,9 @@ type Spec struct {
 	GID    int
 	Groups []int // supplementary, in both cases
 
-	Host  string         // the address to bind; empty: all
-	Ports map[string]int // TCP ports, by name: the program binds them itself, unless it is Floating
+	Host    string            // the address to bind; empty: all
+	Ports   map[string]int    // TCP ports, by name: the program binds them itself, unless it is Floating
+	Sockets map[string]string // paths of the addresses of those Ports that are Unix sockets
 	// Floating has each start listen on numbers of its own, which stand behind the Ports. In Command, Env, Files and Health the placeholders of
 	// state.PortPlaceholder are filled with them.
 	Floating bool

@@ -85,7 +85,7 @@ func (s Socket) overlaps(host string, port int) bool {
 // Listening lists the TCP addresses that a process listens on for which its is true, in the order of their numbers.
 func Listening(its func(pid int) bool) []netip.AddrPort {
 	sockets, at := map[string]bool{}, map[string]netip.AddrPort{}
-	for s := range tcpSockets() {
+	for s := range socketsOf("tcp") {
 		if s.Listens() {
 			name := fmt.Sprintf("socket:[%d]", s.Inode)
 			sockets[name], at[name] = true, s.Local
@@ -105,10 +105,21 @@ func Listening(its func(pid int) bool) []netip.AddrPort {
 	return slices.Compact(out)
 }
 
-// tcpSockets returns those of this network namespace.
-func tcpSockets() iter.Seq[Socket] {
+// TakesDatagrams reports whether a UDP socket waits for anybody's datagrams at host:port.
+func TakesDatagrams(host string, port int) bool {
+	const unconnected = 7
+	for s := range socketsOf("udp") {
+		if s.State == unconnected && s.overlaps(host, port) {
+			return true
+		}
+	}
+	return false
+}
+
+// socketsOf returns those of this network namespace, for "tcp" or "udp".
+func socketsOf(protocol string) iter.Seq[Socket] {
 	return func(yield func(Socket) bool) {
-		for _, name := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		for _, name := range []string{"/proc/net/" + protocol, "/proc/net/" + protocol + "6"} {
 			f, err := os.Open(name)
 			if err != nil {
 				continue
@@ -126,7 +137,7 @@ func tcpSockets() iter.Seq[Socket] {
 // portHolders finds the processes that have a socket in the way of host:port, listening ones before others.
 func portHolders(host string, port int) []int {
 	inodes := map[string]bool{} // to whether it listens
-	for s := range tcpSockets() {
+	for s := range socketsOf("tcp") {
 		if s.overlaps(host, port) {
 			inodes[fmt.Sprintf("socket:[%d]", s.Inode)] = s.Listens()
 		}

@@ -105,6 +105,8 @@ func portNote(r api.Reservation) string {
 	}
 	for _, w := range r.Ways {
 		switch {
+		case w.Socket != "":
+			parts = append(parts, "the Unix socket "+w.Socket)
 		case w.Way == "relay":
 			parts = append(parts, "relayed on "+w.Node+": "+w.Why)
 		case w.Held > 0:

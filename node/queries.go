@@ -86,7 +86,7 @@ func (n *server) getPorts(r *http.Request) (any, error) {
 	out := []api.Reservation{}
 	for key, r := range s.Reservations.All() {
 		a := view.Reservation(s, r)
-		a.Ways = view.Ways(s, r, ways)
+		a.Ways, a.Last = view.Ways(s, r, ways), s.Counters.At(r.Counter())
 		a.NotAnswering = slices.Sorted(maps.Keys(unanswered[key]))
 		out = append(out, a)
 	}

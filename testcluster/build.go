@@ -74,6 +74,11 @@ func build(name, pkg string, race bool, flags ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return buildIn(root, name, pkg, race, flags...)
+}
+
+// buildIn is build for the module in a directory.
+func buildIn(root, name, pkg string, race bool, flags ...string) (string, error) {
 	key := sha256.Sum256(fmt.Append(nil, root, name, race))
 	dir := filepath.Join(baseDir(), "build", hex.EncodeToString(key[:6]))
 	unlock, err := lock(dir)

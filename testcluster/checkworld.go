@@ -100,7 +100,7 @@ func portListens(o Observation) (bad []string) {
 			continue
 		}
 		for _, name := range sorted(i.Ports) {
-			if who := w.listening(i.Ports[name]); !slices.Contains(who, i.Service) && !slices.Contains(who, "") {
+			if who := w.listening(i.Ports[name]); i.Sockets[name] == "" && !slices.Contains(who, i.Service) && !slices.Contains(who, "") {
 				say(&bad, "port %s (%d) of %s on %s is not listened on by it but by %q", name, i.Ports[name], i.Service, i.Node, who)
 			}
 		}

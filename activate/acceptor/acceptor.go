@@ -51,7 +51,7 @@ func Run(atOnce int, argv []string) error {
 		}
 		programs.Go(func() {
 			defer func() { <-slots }()
-			if err := serve(c.(*net.TCPConn), argv); err != nil {
+			if err := serve(c, argv); err != nil {
 				fmt.Fprintln(os.Stderr, err)
 			}
 		})
@@ -59,16 +59,18 @@ func Run(atOnce int, argv []string) error {
 }
 
 // serve runs the program for a connection. How it ends is its own affair.
-func serve(c *net.TCPConn, argv []string) error {
-	from := c.RemoteAddr().(*net.TCPAddr)
-	f, err := c.File()
+func serve(c net.Conn, argv []string) error {
+	from := c.RemoteAddr()
+	f, err := c.(interface{ File() (*os.File, error) }).File()
 	c.Close()
 	if err != nil {
 		return err
 	}
 	program := exec.Command(argv[0], argv[1:]...)
 	program.Stdin, program.Stdout, program.Stderr = f, f, os.Stderr
-	program.Env = append(os.Environ(), "REMOTE_ADDR="+from.IP.String(), fmt.Sprintf("REMOTE_PORT=%d", from.Port))
+	if from, ok := from.(*net.TCPAddr); ok {
+		program.Env = append(os.Environ(), "REMOTE_ADDR="+from.IP.String(), fmt.Sprintf("REMOTE_PORT=%d", from.Port))
+	}
 	err = syscall.SetNonblock(int(f.Fd()), false) // programs do not expect anything else
 	if err == nil {
 		err = program.Start()

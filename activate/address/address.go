@@ -1,7 +1,6 @@
 package address
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -43,7 +42,7 @@ type address struct {
 
 // held is a connection that no instance has yet.
 type held struct {
-	*net.TCPConn
+	stream
 	since, until time.Time // then it is reset
 }
 
@@ -51,7 +50,10 @@ func newAddress(t *Table, d *door, s Spec) *address {
 	a := &address{t: t, door: d, spec: s, leading: -1, called: time.Now(), slots: make(chan struct{}, maxHeld)}
 	a.again = time.AfterFunc(time.Hour, a.lookAgain)
 	a.again.Stop()
-	a.udp = openDatagrams(a)
+	if d.path == "" {
+		t.tried.Do(func() { t.sockets.try(d.at) })
+		a.udp = openDatagrams(a)
+	}
 	t.traffic.watch(d.at.Port())
 	t.work.Go(func() { d.accept(a.take) })
 	return a
@@ -69,7 +71,10 @@ func (a *address) status() Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.look(firstLook)
-	s := Status{Spec: a.spec, Way: a.way, Why: a.why, Held: len(a.slots), Relayed: a.relayed, Traffic: a.t.traffic.of(a.door.at.Port())}
+	s := Status{Spec: a.spec, Way: a.way, Why: a.why, Held: len(a.slots), Relayed: a.relayed}
+	if a.way != Kernel || a.t.traffic.byKernel() {
+		s.Traffic = new(a.t.traffic.of(a.door.at.Port()))
+	}
 	if a.leading >= 0 {
 		s.Leading = a.spec.Targets[a.leading].ID
 	} else if to, ok := a.findReceiver(); ok {
@@ -103,7 +108,7 @@ func (a *address) close() {
 }
 
 // take holds a connection until there is an instance for it, which may be now. It waits while there are too many.
-func (a *address) take(d *door, c *net.TCPConn) {
+func (a *address) take(d *door, c stream) {
 	taken := 0
 	for _, slots := range []chan struct{}{a.t.slots, a.slots} {
 		select {
@@ -141,7 +146,7 @@ func (a *address) look(pause time.Duration) {
 		a.wakeOne()
 	}
 	if a.leading >= 0 {
-		to := a.spec.Targets[a.leading].Port
+		to := a.spec.Targets[a.leading]
 		for _, c := range a.held {
 			a.t.work.Go(func() { a.relay(c, to) })
 		}
@@ -195,6 +200,10 @@ func (a *address) find() (unsettled bool) {
 		if !a.t.starts.Alive(target.ID) {
 			continue
 		}
+		if a.door.path != "" { // the keeper has made its socket
+			a.leading, a.way = i, Unix
+			return false
+		}
 		if s, ok := a.t.sockets.listener(a.behind(target.Port)); ok {
 			a.leading = i
 			a.lead(target, s)
@@ -240,7 +249,7 @@ func (a *address) leave() {
 
 // refuse ends a connection that got no instance.
 func (a *address) refuse(c held) {
-	reset(c.TCPConn)
+	reset(c.stream)
 	<-a.slots
 	<-a.t.slots
 }

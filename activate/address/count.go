@@ -25,6 +25,7 @@ type past struct {
 
 type traces struct {
 	numbers  []uint16        // of the addresses that led to it
+	unix     int             // open connections by Unix sockets, of which the kernel is not asked
 	halfOpen map[uint64]bool // cookies of connections that were on their way when an address left it
 }
 
@@ -48,6 +49,15 @@ func (p *past) note(s Spec, alive func(id string) bool) {
 	}
 }
 
+// relay notes that a start has so many more connections by Unix sockets.
+func (p *past) relay(id string, more int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.starts[id]; t != nil {
+		t.unix = max(0, t.unix+more)
+	}
+}
+
 // halfOpenFor is after what time the kernel has given up a connection that its client has not confirmed: a minute with its usual five tries.
 const halfOpenFor = 5 * time.Minute
 
@@ -68,7 +78,7 @@ func (p *past) of(id string) (t traces) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if known := p.starts[id]; known != nil {
-		t = traces{slices.Clone(known.numbers), maps.Clone(known.halfOpen)}
+		t = traces{slices.Clone(known.numbers), known.unix, maps.Clone(known.halfOpen)}
 	}
 	return t
 }
@@ -81,6 +91,7 @@ func (t *Table) Connections(id string, ports []int) (n int, err error) {
 	for _, p := range ports {
 		numbers = append(numbers, uint16(p))
 	}
+	n = past.unix
 	var some []socket
 	all, err := t.sockets.at(numbers...)
 	for _, s := range all {

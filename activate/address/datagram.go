@@ -115,6 +115,7 @@ func (d *datagrams) take(b []byte, from netip.AddrPort) {
 	}
 	d.mu.Unlock()
 	if f != nil {
+		d.a.t.traffic.add(d.a.door.at.Port(), Traffic{Received: uint64(len(b))})
 		f.send(b)
 	}
 }
@@ -179,7 +180,9 @@ func (d *datagrams) attend(ctx context.Context, f *flow) {
 			f.mu.Lock()
 			f.last = time.Now()
 			f.mu.Unlock()
-			_, _ = d.l.WriteToUDPAddrPort(b, f.client)
+			if n, err := d.l.WriteToUDPAddrPort(b, f.client); err == nil {
+				d.a.t.traffic.add(d.a.door.at.Port(), Traffic{Sent: uint64(n)})
+			}
 		})
 		if errors.Is(err, os.ErrDeadlineExceeded) && time.Now().Before(f.end(answered)) {
 			continue // the client has said something meanwhile

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
@@ -22,9 +23,23 @@ import (
 // door is a listener of ours, below an address or beside it.
 type door struct {
 	at     netip.AddrPort
-	l      *net.TCPListener
+	path   string // of a Unix socket, for which at only has the number; "": TCP
+	l      listener
 	closed chan struct{}
 }
+
+// listener and stream are those of TCP or of a Unix socket.
+type (
+	listener interface {
+		net.Listener
+		syscall.Conn
+	}
+	stream interface {
+		net.Conn
+		syscall.Conn
+		CloseWrite() error
+	}
+)
 
 // openDoor binds HOST:PORT.
 func openDoor(ctx context.Context, at string) (*door, error) {
@@ -39,11 +54,11 @@ func openDoor(ctx context.Context, at string) (*door, error) {
 }
 
 // accept takes connections until the door is closed.
-func (d *door) accept(take func(*door, *net.TCPConn)) {
+func (d *door) accept(take func(*door, stream)) {
 	for {
-		c, err := d.l.AcceptTCP()
+		c, err := d.l.Accept()
 		if err == nil {
-			take(d, c)
+			take(d, c.(stream))
 			continue
 		}
 		select {

@@ -13,11 +13,12 @@ import (
 
 // Kept is what a process leaves of its Table to the program that it becomes: descriptors, and where they belong.
 type Kept struct {
-	Addresses []KeptAddress `json:"addresses,omitempty"`
-	Map       int           `json:"map,omitempty"`   // of sockets; 0: the kernel leads nowhere
-	Calls     int           `json:"calls,omitempty"` // the map of calls; 0: an earlier release had none
-	Link      int           `json:"link,omitempty"`  // of the BPF program
-	Traffic   *KeptTraffic  `json:"traffic,omitempty"`
+	Addresses []KeptAddress      `json:"addresses,omitempty"`
+	Map       int                `json:"map,omitempty"`   // of sockets; 0: the kernel leads nowhere
+	Calls     int                `json:"calls,omitempty"` // the map of calls; 0: an earlier release had none
+	Link      int                `json:"link,omitempty"`  // of the BPF program
+	Traffic   *KeptTraffic       `json:"traffic,omitempty"`
+	Counted   map[uint16]Traffic `json:"counted,omitempty"` // by port, beside what the kernel has
 }
 
 // KeptAddress is an address with its listener.
@@ -64,6 +65,7 @@ func (t *Table) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 		}
 		k.Addresses = append(k.Addresses, kept)
 	}
+	k.Counted = t.traffic.besides()
 	if k.Traffic, err = t.traffic.keep(inherit); err != nil {
 		return k, err
 	}
@@ -95,16 +97,14 @@ func (t *Table) Adopt(k Kept) error {
 	if k.Traffic != nil {
 		errs = append(errs, t.traffic.adopt(k.Traffic))
 	}
+	t.traffic.begin(k.Counted)
 	for _, kept := range k.Addresses {
-		d, err := adoptDoor(kept.Door)
+		d, err := adoptDoor(kept.Door, kept.Spec)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("take over address %s: %w", kept.Spec.name(), err))
 			continue
 		}
 		t.mu.Lock()
-		if len(t.addresses) == 0 {
-			t.sockets.try(d.at)
-		}
 		a := newAddress(t, d, kept.Spec)
 		t.addresses[kept.Spec.name()] = a
 		t.mu.Unlock()
@@ -155,12 +155,15 @@ func renew(l link.Link, sockets *ebpf.Map) (*ebpf.Map, error) {
 	return calls, nil
 }
 
-func adoptDoor(fd int) (*door, error) {
+func adoptDoor(fd int, s Spec) (*door, error) {
 	f := os.NewFile(uintptr(fd), "address")
 	defer f.Close()
 	l, err := net.FileListener(f)
 	if err != nil {
 		return nil, err
+	}
+	if local, ok := l.(*net.UnixListener); ok {
+		return unixDoor(s, local), nil
 	}
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {

@@ -8,14 +8,19 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // relay leads one connection to the instance port of a target, until it ends. If the target does not take it, it is held as before.
-func (a *address) relay(c held, port int) {
+func (a *address) relay(c held, to Target) {
 	ctx, cancel := context.WithDeadline(a.t.ctx, c.until)
 	defer cancel()
-	dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
-	near, err := dialer.DialContext(ctx, "tcp", a.behind(port).String())
+	if a.door.path != "" {
+		a.t.past.relay(to.ID, 1)
+		defer a.t.past.relay(to.ID, -1)
+	}
+	near, err := a.dial(ctx, c, to.Port)
 	a.mu.Lock()
 	if err != nil {
 		defer a.mu.Unlock()
@@ -31,29 +36,43 @@ func (a *address) relay(c held, port int) {
 	<-a.slots
 	a.relayed++
 	a.mu.Unlock()
-	join(a.t.ctx, c.TCPConn, near.(*net.TCPConn))
+	if carried := join(a.t.ctx, c.stream, near.(stream)); a.door.path != "" || !a.t.traffic.byKernel() {
+		a.t.traffic.add(a.door.at.Port(), carried)
+	}
 	<-a.t.slots
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.relayed--
 }
 
-// join passes on what either side says until both have ended: an end as an end, a reset as a reset.
-func join(ctx context.Context, a, b *net.TCPConn) {
+// dial connects to the target with an instance port, for a client.
+func (a *address) dial(ctx context.Context, c held, port int) (net.Conn, error) {
+	if client, ok := c.stream.(*net.UnixConn); ok {
+		return dialAs(ctx, client, types.InstanceSocket(a.door.path, port))
+	}
+	dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
+	return dialer.DialContext(ctx, "tcp", a.behind(port).String())
+}
+
+// join passes on what either side says until both have ended: an end as an end, a reset as a reset. a is the client.
+func join(ctx context.Context, a, b stream) Traffic {
+	carried := Traffic{Connections: 1}
 	defer context.AfterFunc(ctx, func() { reset(a); reset(b) })()
 	var back sync.WaitGroup
-	back.Go(func() { pass(a, b) })
-	pass(b, a)
+	back.Go(func() { carried.Sent = pass(a, b) })
+	carried.Received = pass(b, a)
 	back.Wait()
 	_ = a.Close()
 	_ = b.Close()
+	return carried
 }
 
-// pass copies (with splice: nothing comes to this process) until from has ended.
-func pass(to, from *net.TCPConn) {
-	if _, err := io.Copy(to, from); err == nil {
+// pass copies (with splice: nothing comes to this process) until from has ended, and returns how many bytes.
+func pass(to, from stream) uint64 {
+	n, err := io.Copy(to, from)
+	if err == nil {
 		_ = to.CloseWrite()
-		return
+		return uint64(n)
 	}
 	for range 100 { // what was said before the reset arrives, as it does without a relay
 		if unsent(to) == 0 {
@@ -63,10 +82,11 @@ func pass(to, from *net.TCPConn) {
 	}
 	reset(to)
 	reset(from)
+	return uint64(n)
 }
 
 // unsent returns how many bytes the other side has not confirmed yet; 0 for a connection that is dead.
-func unsent(c *net.TCPConn) (n int) {
+func unsent(c stream) (n int) {
 	if raw, err := c.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 	}
@@ -74,7 +94,9 @@ func unsent(c *net.TCPConn) (n int) {
 }
 
 // reset closes a connection so that the other side sees an error: an orderly end would look like an empty answer.
-func reset(c *net.TCPConn) {
-	_ = c.SetLinger(0)
+func reset(c stream) {
+	if tcp, ok := c.(*net.TCPConn); ok { // a Unix socket has no reset
+		_ = tcp.SetLinger(0)
+	}
 	_ = c.Close()
 }

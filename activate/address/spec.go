@@ -3,6 +3,7 @@ package address
 import (
 	"fmt"
 	"net"
+	"path/filepath"
 	"strconv"
 	"time"
 )
@@ -14,6 +15,8 @@ const DefaultHold = time.Minute
 type Spec struct {
 	Host string `json:"host"`
 	Port int    `json:"port"`
+	// Path makes the address a Unix socket there. Host and Port only name it then.
+	Path string `json:"path,omitempty"`
 	// Targets in the order in which they are wanted: new connections go to the first that is alive and listens.
 	Targets []Target `json:"targets,omitempty"`
 	// Hold is how long a connection may wait for a target before it is reset; 0 means DefaultHold.
@@ -33,6 +36,7 @@ type Way string
 const (
 	Kernel Way = "kernel" // the instance accepts them itself: they cost nothing
 	Relay  Way = "relay"  // through this process
+	Unix   Way = "unix"   // likewise, from a Unix socket
 )
 
 // Status is an address as it is at the moment.
@@ -50,7 +54,7 @@ type Status struct {
 
 // Check returns what is wrong with s, or nil.
 func (s Spec) Check() error {
-	if s.Host == "" || !isPort(s.Port) || s.Hold < 0 {
+	if s.Host == "" || !isPort(s.Port) || s.Hold < 0 || s.Path != "" && !filepath.IsAbs(s.Path) {
 		return fmt.Errorf("address %.80q, held for %v", s.name(), s.Hold)
 	}
 	for _, t := range s.Targets {

@@ -43,6 +43,7 @@ type Table struct {
 	past    past
 	waiting waiting
 	traffic traffic
+	tried   sync.Once // whether the kernel tells of sockets
 
 	mu        sync.Mutex // guards addresses; held while a socket is opened or closed
 	addresses map[string]*address
@@ -59,7 +60,7 @@ func New(starts Starts) *Table {
 		limit = int(min(uint64(limit), files.Cur/8+1)) // a relayed one needs six descriptors: two sockets and two pipes
 	}
 	t := &Table{starts: starts, sockets: new(sockets), kernel: new(kernel), slots: make(chan struct{}, limit),
-		flows: make(chan struct{}, min(limit, maxFlows)), addresses: map[string]*address{},
+		flows: make(chan struct{}, min(limit, maxFlows)), addresses: map[string]*address{}, traffic: traffic{own: map[uint16]Traffic{}},
 		sides: sides{doors: map[netip.AddrPort]*door{}, given: map[netip.Addr]bool{}}, past: past{starts: map[string]*traces{}},
 		waiting: waiting{at: map[netip.AddrPort]struct{}{}, watchers: map[chan struct{}]struct{}{}}}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -81,9 +82,6 @@ func (t *Table) Set(s Spec) error {
 			t.mu.Unlock()
 			return err
 		}
-		if len(t.addresses) == 0 {
-			t.sockets.try(d.at)
-		}
 		a = newAddress(t, d, s)
 		t.addresses[s.name()] = a
 	}
@@ -95,6 +93,9 @@ func (t *Table) Set(s Spec) error {
 
 // open binds the address below its instances.
 func (t *Table) open(s Spec) (*door, error) {
+	if s.Path != "" {
+		return openUnix(s)
+	}
 	d, err := openDoor(t.ctx, s.name())
 	if errors.Is(err, syscall.EADDRINUSE) && (t.gaveUp(s.name()) || askNeighbours(s.name())) {
 		d, err = openDoor(t.ctx, s.name())

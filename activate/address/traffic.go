@@ -1,14 +1,19 @@
 package address
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"os"
 	"sync"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
 // Traffic is what the connections of an address carried that have ended: bytes as their clients sent and received them, without headers, and without
@@ -27,7 +32,11 @@ type traffic struct {
 	ended  *ebpf.Map  // by port: Traffic; nil until there is an address
 	halves *ebpf.Map  // by socket that has said all: what it had received by then
 	link   link.Link
-	err    error // why nothing is counted
+	err    error              // why the kernel counts nothing
+	own    map[uint16]Traffic // by port: what an earlier process counted, and what the kernel does not see
+
+	saving sync.Mutex // guards saved; held while the file is written
+	saved  map[uint16]Traffic
 }
 
 // Count has the traffic of all addresses counted. group is the directory of a control group of version 2 that this process and all starts are in.
@@ -111,24 +120,24 @@ func (c *traffic) open() error {
 	if c.group == "" {
 		return errors.New("there are no control groups of version 2")
 	}
-	maps := [2]*ebpf.Map{}
+	made := [2]*ebpf.Map{}
 	var p *ebpf.Program
 	for i, spec := range []ebpf.MapSpec{{Name: "isonomia_ended", KeySize: 4, ValueSize: 24}, {Name: "isonomia_halves", KeySize: 8, ValueSize: 8}} {
 		spec.Type, spec.MaxEntries, spec.Flags = ebpf.Hash, 1<<16, unix.BPF_F_NO_PREALLOC
-		if maps[i], c.err = ebpf.NewMap(&spec); c.err != nil {
+		if made[i], c.err = ebpf.NewMap(&spec); c.err != nil {
 			break
 		}
 	}
 	if c.err == nil {
 		p, c.err = ebpf.NewProgram(&ebpf.ProgramSpec{Name: "isonomia_ends", Type: ebpf.SockOps, AttachType: ebpf.AttachCGroupSockOps, License: "GPL",
-			Instructions: countEnded(maps[0], maps[1])})
+			Instructions: countEnded(made[0], made[1])})
 	}
 	if c.err == nil {
 		c.link, c.err = link.AttachCgroup(link.CgroupOptions{Path: c.group, Attach: ebpf.AttachCGroupSockOps, Program: p})
 		p.Close()
 	}
 	if c.err != nil {
-		for _, m := range maps {
+		for _, m := range made {
 			if m != nil {
 				m.Close()
 			}
@@ -136,7 +145,7 @@ func (c *traffic) open() error {
 		c.err = fmt.Errorf("count traffic by BPF: %w", c.err)
 		return c.err
 	}
-	c.ended, c.halves = maps[0], maps[1]
+	c.ended, c.halves = made[0], made[1]
 	return nil
 }
 
@@ -144,6 +153,7 @@ func (c *traffic) open() error {
 func (c *traffic) watch(port uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.own[port] = c.own[port].plus(Traffic{})
 	if c.open() == nil {
 		_ = c.ended.Update(uint32(port), Traffic{}, ebpf.UpdateNoExist) // or it is counted already
 	}
@@ -152,20 +162,86 @@ func (c *traffic) watch(port uint16) {
 func (c *traffic) forget(port uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	delete(c.own, port)
 	if c.ended != nil {
 		_ = c.ended.Delete(uint32(port))
 	}
 }
 
-// of returns what was counted at a port; nil: nothing is counted.
-func (c *traffic) of(port uint16) *Traffic {
+func (t Traffic) plus(o Traffic) Traffic {
+	return Traffic{t.Connections + o.Connections, t.Received + o.Received, t.Sent + o.Sent}
+}
+
+// byKernel reports whether the kernel counts the connections of TCP.
+func (c *traffic) byKernel() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var t Traffic
-	if c.ended == nil || c.ended.Lookup(uint32(port), &t) != nil {
+	return c.ended != nil
+}
+
+// add counts what the kernel does not see, unless the address is gone.
+func (c *traffic) add(port uint16, more Traffic) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t, ok := c.own[port]; ok {
+		c.own[port] = t.plus(more)
+	}
+}
+
+// besides returns what was counted beside the kernel, and begin goes on from that.
+func (c *traffic) besides() map[uint16]Traffic {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.own)
+}
+
+func (c *traffic) begin(counted map[uint16]Traffic) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.Copy(c.own, counted)
+}
+
+// of returns what was counted at a port.
+func (c *traffic) of(port uint16) (t Traffic) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ended != nil {
+		_ = c.ended.Lookup(uint32(port), &t) // no entry: nothing
+	}
+	return t.plus(c.own[port])
+}
+
+// SaveTraffic writes all counts to a file, if they have changed.
+func (t *Table) SaveTraffic(path string) error {
+	c := &t.traffic
+	if !c.saving.TryLock() {
+		return nil // the disk is still busy with the last ones
+	}
+	defer c.saving.Unlock()
+	all := map[uint16]Traffic{}
+	for port := range c.besides() {
+		if sum := c.of(port); sum != (Traffic{}) {
+			all[port] = sum
+		}
+	}
+	if maps.Equal(all, c.saved) {
 		return nil
 	}
-	return &t
+	text, err := json.Marshal(all)
+	if err == nil {
+		err = durable.WriteFile(path, text, 0o600)
+	}
+	if err == nil {
+		c.saved = all
+	}
+	return err
+}
+
+// LoadTraffic has a new Table go on from the counts in a file. Without a readable one they begin at zero.
+func (t *Table) LoadTraffic(path string) {
+	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &t.traffic.saved) == nil {
+		t.traffic.begin(t.traffic.saved)
+	}
 }
 
 func (c *traffic) close() {

@@ -200,6 +200,7 @@ func (k *keeper) confined(in *instance, sys *syscall.SysProcAttr) func(pid int) 
 // discard undoes a launch that did not get as far as a process.
 func (in *instance) discard() {
 	closeAll(in.out.ends[:])
+	in.spec.removeSockets()
 	if in.notify != nil {
 		in.notify.Close()
 		_ = os.Remove(in.spec.Notify)
@@ -220,6 +221,7 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 		k.log.Warn("what is left of a service that runs out of memory goes on", "id", in.spec.ID, "error", err)
 	}
 	k.outlive(in, exit)
+	in.spec.removeSockets()
 	in.out.drain(drainPatience)
 	if in.notify != nil {
 		in.notify.Close()

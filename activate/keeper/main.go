@@ -19,6 +19,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 const (
@@ -81,7 +82,7 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 	groups := &confine.Tree{}
 	if left == nil {
 		clearLeftovers(h, log)
-		if err := clearNotify(h.dir); err != nil {
+		if err := errors.Join(clearNotify(h.dir), os.RemoveAll(filepath.Join(h.dir, types.SocketDir))); err != nil {
 			return err
 		}
 	}
@@ -97,6 +98,9 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 	}
 	defer lease.timer.Close()
 	k := newKeeper(h, children, groups, lease, log)
+	if left == nil {
+		k.addresses.LoadTraffic(trafficFile(h.dir))
+	}
 	l, boot, err := k.inherit(left)
 	stopReaping = children.reap()
 	if l == nil && err == nil {
@@ -204,6 +208,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	}
 	l.Close()
 	<-served
+	k.saveTraffic()
 	k.addresses.Close()
 	return nil
 }
@@ -212,8 +217,12 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 	look := time.NewTicker(homeEvery)
 	defer look.Stop()
+	save := time.NewTicker(trafficEvery)
+	defer save.Stop()
 	for {
 		select {
+		case <-save.C:
+			go s.k.saveTraffic() // a disk that hangs must not hold up the keeper's end
 		case <-s.quit:
 			return
 		case sig := <-ends:
@@ -226,5 +235,19 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 				return
 			}
 		}
+	}
+}
+
+// trafficEvery is how often the counts of the addresses are written down. A power cut loses what came since.
+const trafficEvery = time.Minute
+
+func trafficFile(dir string) string { return filepath.Join(dir, "traffic.json") }
+
+func (k *keeper) saveTraffic() {
+	if k.home.replaced() {
+		return
+	}
+	if err := k.addresses.SaveTraffic(trafficFile(k.home.dir)); err != nil {
+		k.log.Warn("saving what the addresses have carried", "error", err)
 	}
 }

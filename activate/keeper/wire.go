@@ -146,6 +146,8 @@ type Spec struct {
 	Ports map[string]int `json:"ports,omitempty"`
 	// Host is where the sockets listen that Launch.Sockets names; their numbers are in Ports.
 	Host string `json:"host,omitempty"`
+	// Sockets are the addresses of those that are Unix sockets: see types.InstanceSocket.
+	Sockets map[string]string `json:"sockets,omitempty"`
 	// Limits are what its processes may take together.
 	Limits confine.Limits `json:"limits,omitzero"`
 	// Tmp is the directory that it sees as /tmp; "": that of the machine.

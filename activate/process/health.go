@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // maxProbeOutput is how much of what a probe says is kept, in bytes.
@@ -58,8 +59,7 @@ func newProbe(in activate.Instance) (probe, error) {
 	if !strings.HasPrefix(h.HTTP, "/") {
 		return nil, fmt.Errorf("health check of %q: path %q does not begin with a slash", in.Service, h.HTTP)
 	}
-	url := "http://" + address(in.Spec, name) + h.HTTP
-	return func(ctx context.Context, _ int) error { return probeHTTP(ctx, url, asToldTo(in.Spec, name)) }, nil
+	return func(ctx context.Context, _ int) error { return probeHTTP(ctx, in.Spec, name) }, nil
 }
 
 // asToldTo returns the number of a port that people know its program to listen on. It may have another one instead.
@@ -94,11 +94,21 @@ func address(s activate.Spec, name string) string {
 	return net.JoinHostPort(host, strconv.Itoa(s.Ports[name]))
 }
 
-// probeAllPorts is well when every port accepts connections.
+// dial connects to the instance's own socket of a port.
+func dial(ctx context.Context, s activate.Spec, name string) (net.Conn, error) {
+	if path := s.Sockets[name]; path != "" {
+		return new(net.Dialer).DialContext(ctx, "unix", types.InstanceSocket(path, s.Ports[name]))
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address(s, name))
+}
+
+// probeAllPorts is well when every port accepts connections or takes datagrams. Datagrams count only after a moment: many programs open both kinds.
 func probeAllPorts(in activate.Instance) probe {
+	began := time.Now()
 	return func(ctx context.Context, _ int) error {
 		for _, name := range sortedPorts(in.Spec) {
-			if err := probePort(ctx, in.Spec, name); err != nil {
+			err := probePort(ctx, in.Spec, name)
+			if err != nil && (time.Since(began) < aliveFor/2 || !activate.TakesDatagrams(in.Spec.Host, in.Spec.Ports[name])) {
 				return err
 			}
 		}
@@ -107,7 +117,7 @@ func probeAllPorts(in activate.Instance) probe {
 }
 
 func probePort(ctx context.Context, s activate.Spec, name string) error {
-	c, err := new(net.Dialer).DialContext(ctx, "tcp", address(s, name))
+	c, err := dial(ctx, s, name)
 	if err != nil {
 		return fmt.Errorf("port %d (%s): %w", asToldTo(s, name), name, shorten(err))
 	}
@@ -130,16 +140,17 @@ func shorten(err error) error {
 	return err
 }
 
-// probeHTTP asks as a stranger would: no proxy, no connection kept, no redirect followed. port is the number that its errors name.
-func probeHTTP(ctx context.Context, url string, port int) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+// probeHTTP asks as a stranger would: no proxy, no connection kept, no redirect followed.
+func probeHTTP(ctx context.Context, s activate.Spec, name string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address(s, name)+s.Health.HTTP, nil)
 	if err != nil {
 		return err
 	}
 	req.Header.Set("User-Agent", "isonomia-health")
 	said := *req.URL
-	said.Host = net.JoinHostPort(said.Hostname(), strconv.Itoa(port))
-	t := &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute}
+	said.Host = net.JoinHostPort(said.Hostname(), strconv.Itoa(asToldTo(s, name)))
+	t := &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, s, name) }}
 	defer t.CloseIdleConnections()
 	resp, err := t.RoundTrip(req)
 	if err != nil {

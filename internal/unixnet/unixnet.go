@@ -32,8 +32,8 @@ func Release(l net.Listener) {
 
 // Peer is the process that opened the other end of a Unix socket, as the kernel noted it then.
 type Peer struct {
-	UID, PID int
-	handle   int // a pidfd, so that another process with the same number is not taken for this one; -1 where the kernel has none
+	UID, GID, PID int
+	handle        int // a pidfd, so that another process with the same number is not taken for this one; -1 where the kernel has none
 }
 
 // PeerOf returns who is at the other end. The caller closes the Peer.
@@ -54,7 +54,7 @@ func PeerOf(c *net.UnixConn) (Peer, error) {
 	if err := errors.Join(err, failed); err != nil {
 		return Peer{}, fmt.Errorf("read who is at the other end: %w", err)
 	}
-	return Peer{UID: int(cred.Uid), PID: int(cred.Pid), handle: handle}, nil
+	return Peer{UID: int(cred.Uid), GID: int(cred.Gid), PID: int(cred.Pid), handle: handle}, nil
 }
 
 // Close gives back what the kernel holds for the Peer.

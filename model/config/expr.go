@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/big"
@@ -14,6 +15,7 @@ import (
 	"github.com/zclconf/go-cty/cty/convert"
 
 	"github.com/isonomia-mesh/isonomia/model/config/functions"
+	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
@@ -24,6 +26,8 @@ import (
 type Scope struct {
 	Host, Node, Service string                // self.host, self.node, self.service
 	Ports               map[string]int        // self.port.NAME
+	IDs                 map[string]int        // self.id.RESOURCE
+	Sockets             map[string]string     // self.address.NAME of ports that are Unix sockets
 	Deps                map[string][]DepScope // dep.ALIAS; the instance preferred comes first
 	NodeAttrs           map[string]string     // node.ATTRIBUTE; node.name is Node
 	Files               bool                  // self.files: the instance is given files
@@ -38,6 +42,8 @@ type Scope struct {
 type DepScope struct {
 	Host, Node, Service string
 	Ports               map[string]int
+	IDs                 map[string]int
+	Sockets             map[string]string
 	Outputs             map[string]string // of its module: dep.ALIAS.NAME
 }
 
@@ -111,10 +117,11 @@ func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Repo
 
 // names returns everything that an expression may refer to.
 func (s Scope) names() names {
-	n := names{service: s.Service, files: s.Files, secrets: s.Secrets, credentials: s.Credentials, ports: state.SortedKeys(s.Ports), deps: map[string]depNames{}, attrs: state.SortedKeys(s.NodeAttrs), placed: s.Node}
+	n := names{service: s.Service, files: s.Files, secrets: s.Secrets, credentials: s.Credentials, ports: state.SortedKeys(s.Ports), ids: state.SortedKeys(s.IDs), deps: map[string]depNames{}, attrs: state.SortedKeys(s.NodeAttrs), placed: s.Node}
 	for alias, instances := range s.Deps {
 		d := depNames{service: alias, empty: len(instances) == 0}
 		if !d.empty {
+			d.ids = state.SortedKeys(instances[0].IDs)
 			d.service, d.ports, d.outputs = instances[0].Service, state.SortedKeys(instances[0].Ports), state.SortedKeys(instances[0].Outputs)
 		}
 		n.deps[alias] = d
@@ -164,7 +171,7 @@ func (s Scope) context(references []hcl.Traversal, with late) *hcl.EvalContext {
 	}
 	variables := map[string]cty.Value{}
 	if roots["self"] {
-		self := instanceValue(s.Host, s.Node, s.Service, s.Ports, with)
+		self := DepScope{Host: s.Host, Node: s.Node, Service: s.Service, Ports: s.Ports, IDs: s.IDs, Sockets: s.Sockets}.value(with)
 		if s.PortTexts != nil {
 			texts := map[string]cty.Value{}
 			for name, text := range s.PortTexts {
@@ -213,7 +220,7 @@ func depValue(instances []DepScope, with late) cty.Value {
 	all := make([]cty.Value, len(instances))
 	var first map[string]cty.Value
 	for i, d := range instances {
-		m := instanceValue(d.Host, d.Node, d.Service, d.Ports, with)
+		m := d.value(with)
 		for k, v := range d.Outputs { // "port" may be an output, if services of the type have no ports of their own
 			if (k != types.ProcessState || with.states) && (k != types.LoginURL || with.urls) {
 				m[k] = cty.StringVal(v)
@@ -224,26 +231,23 @@ func depValue(instances []DepScope, with late) cty.Value {
 			first = maps.Clone(m)
 		}
 	}
-	first["all"] = oneList(all)
+	first["all"] = kind.List(all)
 	return cty.ObjectVal(first)
 }
 
-// oneList returns a list if all values have one type, which the checks before placement assume, else a tuple.
-func oneList(vals []cty.Value) cty.Value {
-	for _, v := range vals[1:] {
-		if !v.Type().Equals(vals[0].Type()) {
-			return cty.TupleVal(vals)
-		}
-	}
-	return cty.ListVal(vals)
-}
-
-func instanceValue(host, node, service string, ports map[string]int, with late) map[string]cty.Value {
+func (d DepScope) value(with late) map[string]cty.Value {
 	numbers, addresses := map[string]cty.Value{}, map[string]cty.Value{}
-	for name, n := range ports {
-		numbers[name], addresses[name] = cty.NumberIntVal(int64(n)), cty.StringVal(types.HostPort(host, strconv.Itoa(n)))
+	for name, n := range d.Ports {
+		numbers[name], addresses[name] = cty.NumberIntVal(int64(n)), cty.StringVal(cmp.Or(d.Sockets[name], types.HostPort(d.Host, strconv.Itoa(n))))
 	}
-	out := map[string]cty.Value{"host": cty.StringVal(host), "node": cty.StringVal(node), "service": cty.StringVal(service), "port": cty.ObjectVal(numbers)}
+	out := map[string]cty.Value{"host": cty.StringVal(d.Host), "node": cty.StringVal(d.Node), "service": cty.StringVal(d.Service), "port": cty.ObjectVal(numbers)}
+	if len(d.IDs) > 0 {
+		id := map[string]cty.Value{}
+		for name, n := range d.IDs {
+			id[name] = cty.NumberIntVal(int64(n))
+		}
+		out["id"] = cty.ObjectVal(id)
+	}
 	if with.addresses {
 		out["address"] = cty.ObjectVal(addresses)
 	}
@@ -268,7 +272,7 @@ func (it item) text(rep *Reporter) (string, bool) {
 		return "", false
 	}
 	if it.value.Type() != cty.DynamicPseudoType && !it.value.Type().IsPrimitiveType() {
-		rep.fail(it.at, stringHint(it.value), "%s where a string is needed", kindOf(it.value))
+		rep.fail(it.at, kind.StringHint(it.value), "%s where a string is needed", kind.Of(it.value))
 		return "", false
 	}
 	if it.value.Type() == cty.Number && it.value.IsKnown() {
@@ -285,38 +289,6 @@ func (it item) text(rep *Reporter) (string, bool) {
 	}
 	rep.fail(it.at, "A program cannot be given that character: leave it out.", "a string with a zero character")
 	return "", false
-}
-
-func stringHint(v cty.Value) string {
-	if isList(v) {
-		return `Make one string of it, as join(",", ...) does.`
-	}
-	return `Take one of its attributes, or make a string of it, as jsonencode(...) does.`
-}
-
-// kindOf returns the name of a value's type as users of the language know it.
-func kindOf(v cty.Value) string {
-	t := v.Type()
-	switch {
-	case v.IsNull():
-		return "null"
-	case t == cty.String:
-		return "a string"
-	case t == cty.Number:
-		return "a number"
-	case t == cty.Bool:
-		return "a boolean"
-	case isList(v):
-		return "a list"
-	case t.IsObjectType() || t.IsMapType():
-		return "a map"
-	}
-	return "a value not known yet"
-}
-
-func isList(v cty.Value) bool {
-	t := v.Type()
-	return t.IsTupleType() || t.IsListType() || t.IsSetType()
 }
 
 // ValueOf evaluates an expression and explains what went wrong.
@@ -372,8 +344,8 @@ func listItems(expr hcl.Expression, ctx *hcl.EvalContext, needed need, rep *Repo
 	if !ok || v.Type() == cty.DynamicPseudoType && !v.IsNull() {
 		return nil
 	}
-	if v.IsNull() || !isList(v) {
-		rep.fail(expr.Range(), needed.hint, "%s where %s is needed", kindOf(v), needed.what)
+	if v.IsNull() || !kind.IsList(v) {
+		rep.fail(expr.Range(), needed.hint, "%s where %s is needed", kind.Of(v), needed.what)
 		return nil
 	}
 	return elements(v, expr.Range())
@@ -407,7 +379,7 @@ func mapItems(expr hcl.Expression, ctx *hcl.EvalContext, needed need, rep *Repor
 		return nil
 	}
 	if v.IsNull() || !v.Type().IsObjectType() && !v.Type().IsMapType() {
-		rep.fail(expr.Range(), needed.hint, "%s where %s is needed", kindOf(v), needed.what)
+		rep.fail(expr.Range(), needed.hint, "%s where %s is needed", kind.Of(v), needed.what)
 		return nil
 	}
 	return elements(v, expr.Range())
@@ -447,7 +419,7 @@ type names struct {
 	seen    string // the attribute whose value others see
 
 	credentials bool // it names secrets that it gets as files
-	ports       []string
+	ports, ids  []string
 	deps        map[string]depNames
 	attrs       []string        // of the node
 	placed      string          // the node's name; "" before placement, when its attributes are not known
@@ -456,12 +428,12 @@ type names struct {
 
 // depNames are the names that an expression may use of a dependency.
 type depNames struct {
-	service string
-	ports   []string
-	outputs []string
-	open    bool // the module may have outputs that are known only later
-	empty   bool // there is no instance
-	unknown bool // there is no such service, which was told
+	service    string
+	ports, ids []string
+	outputs    []string
+	open       bool // the module may have outputs that are known only later
+	empty      bool // there is no instance
+	unknown    bool // there is no such service, which was told
 }
 
 // rootNames are the only variables.
@@ -512,7 +484,7 @@ func (n names) checkSelf(path []step, rep *Reporter) {
 		rep.fail(path[1].at, `Name them in its run block: secrets = ["tls-key"].`, "service %q is given no secrets as files", n.service)
 		return
 	}
-	n.checkInstance(path, 1, fmt.Sprintf("service %q", n.service), depNames{service: n.service, ports: n.ports}, extra, rep)
+	n.checkInstance(path, 1, fmt.Sprintf("service %q", n.service), depNames{service: n.service, ports: n.ports, ids: n.ids}, extra, rep)
 }
 
 func (n names) unknownRoot(root step, rep *Reporter) {
@@ -573,6 +545,11 @@ func (n names) checkInstance(path []step, i int, what string, d depNames, extra 
 	known := slices.Concat([]string{"host", "node", "service", "port", "address"}, extra, d.outputs)
 	s := path[i]
 	switch {
+	case s.name == "id":
+		if len(path) > i+1 && !d.unknown && !slices.Contains(d.ids, path[i+1].name) {
+			id := path[i+1]
+			rep.fail(id.at, suggest.WayOut(id.name, d.ids, fmt.Sprintf("Add ids = [%q] to service %q.", id.name, d.service)), "service %q has no number of %q", d.service, id.name)
+		}
 	case !slices.Contains(known, s.name):
 		if !d.open {
 			rep.fail(s.at, suggest.WayOut(s.name, known, ""), "%s has no attribute %q", what, s.name)
@@ -641,20 +618,26 @@ func checkCalls(expr hcl.Expression, rep *Reporter) {
 	})
 }
 
-// local reports whether an output of a type is valid on the instance's node only.
-func local(typ, name string) bool {
-	o, ok := types.Of(typ).Output(name)
+// local reports whether what a reference names of a service is valid on its node only: an output of its type, or the address of a Unix socket.
+func local(s *Service, path []step) bool {
+	if s == nil {
+		return false
+	}
+	if path[0].name == "address" && len(path) > 1 {
+		return slices.ContainsFunc(s.Ports, func(p *Port) bool { return p.Name == path[1].name && p.Protocol == ProtocolUnix })
+	}
+	o, ok := types.Of(s.Type).Output(path[0].name)
 	return ok && o.Local
 }
 
 // LocalOutput finds dep.ALIAS.NAME or dep.ALIAS.all[N].NAME in a reference.
-func LocalOutput(t hcl.Traversal, typeOf func(alias string) string) (alias, output string, at hcl.Range, ok bool) {
+func LocalOutput(t hcl.Traversal, target func(alias string) *Service) (alias, output string, at hcl.Range, ok bool) {
 	path := stepsOf(t)
 	i := 2
 	if len(path) > 4 && path[2].name == "all" && path[3].index {
 		i = 4
 	}
-	if len(path) <= i || path[0].name != "dep" || !local(typeOf(path[1].name), path[i].name) {
+	if len(path) <= i || path[0].name != "dep" || !local(target(path[1].name), path[i:]) {
 		return "", "", hcl.Range{}, false
 	}
 	return path[1].name, path[i].name, path[i].at, true

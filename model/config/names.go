@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -118,7 +119,7 @@ func spread(e hclsyntax.Expression) hclsyntax.Expression {
 		return e
 	}
 	v, marks := literal.Val.Unmark()
-	if v.IsNull() || !v.IsKnown() || !isList(v) && !v.Type().IsObjectType() && !v.Type().IsMapType() {
+	if v.IsNull() || !v.IsKnown() || !kind.IsList(v) && !v.Type().IsObjectType() && !v.Type().IsMapType() {
 		return e
 	}
 	part := func(v cty.Value) hclsyntax.Expression {
@@ -132,7 +133,7 @@ func spread(e hclsyntax.Expression) hclsyntax.Expression {
 		list.Exprs = append(list.Exprs, part(x))
 		object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: part(k), ValueExpr: part(x)})
 	}
-	if isList(v) {
+	if kind.IsList(v) {
 		return list
 	}
 	return object

@@ -70,7 +70,8 @@ type parser struct {
 	services  map[string]*serviceDecl // by name; of two with one name the first
 	nodes     map[string]*NodeDecl
 	templates templates
-	common    []common // constraints of the distribution
+	idBlocks  []located // the names of ids blocks
+	common    []common  // constraints of the distribution
 	// systemGiven is the system's name in a file with values, which counts before that in the model.
 	systemGiven *attribute
 	once        map[string]hcl.Range // blocks that may stand once, by how they begin

@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/ids"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
 
@@ -41,18 +40,14 @@ func (p *parser) node(b block) {
 	}
 }
 
-// resources returns the kinds of reserved numbers, with the highest number of each.
-func resources() map[string]int {
-	return map[string]int{"ports": 65535, "uids": 1<<31 - 2, "gids": 1<<31 - 2}
-}
-
 // ids reads the ranges of one resource. Missing ones stay as in DefaultIDs.
 func (p *parser) ids(b block) {
-	highest, ok := resources()[b.name.text]
-	if !ok {
-		p.rep.fail(b.name.at, suggest.WayOut(b.name.text, state.SortedKeys(resources()), ""), "there are no ids %q", b.name.text)
+	checkName(p.rep, "resource", b.name)
+	highest := 1<<31 - 2
+	if b.name.text == "ports" {
 		highest = 65535
 	}
+	p.idBlocks = append(p.idBlocks, b.name)
 	r := DefaultIDs(b.name.text)
 	r.Range = b.at
 	c := p.read.content(b.body, shape("ids", fmt.Sprintf("ids %q", b.name.text)))
@@ -74,8 +69,48 @@ func (p *parser) ids(b block) {
 		}
 		r.Nodes[x.key.text] = own.Range
 	}
+	r.Assigned, r.Last, r.LastOn = p.read.numbersOf(c.has("assigned"), highest), p.read.intOf(c.has("last"), 1, highest, 0), p.read.numbersOf(c.has("last_on"), highest)
 	if p.first(b, fmt.Sprintf("ids %q", b.name.text)) {
 		p.model.IDs[b.name.text] = r
+	}
+}
+
+// numbersOf reads a map of numbers from 1 to highest.
+func (r *reader) numbersOf(a *attribute, highest int) (out map[string]int) {
+	for _, x := range r.pairsOf(a) {
+		n, err := strconv.Atoi(x.value.text)
+		if err != nil || n < 1 || n > highest {
+			r.rep.fail(x.value.at, fmt.Sprintf("Write a number from 1 to %d.", highest), "%q cannot be the number of %s", x.value.text, x.key.text)
+		}
+		if out == nil {
+			out = map[string]int{}
+		}
+		out[x.key.text] = n
+	}
+	return out
+}
+
+// checkIDs holds the resources that services ask for against the ranges. A range that no service asks for may be a mistyped usual one.
+func checkIDs(p *parser) {
+	usual, asked := []string{"gids", "ports", "uids"}, map[string]bool{}
+	for _, name := range p.serviceNames() {
+		d := p.services[name]
+		for _, x := range d.ids {
+			r := p.model.IDs[x.text]
+			switch asked[x.text], d.IDs = true, append(d.IDs, x.text); {
+			case x.text == "ports":
+				p.rep.fail(x.at, `Write port "main" {} instead.`, "ports have blocks of their own")
+			case x.text != "uids" && r.Shared == nil && r.Private == nil:
+				p.rep.fail(x.at, fmt.Sprintf(`Add ids %q { shared = "100-199" } to the model.`, x.text), "there is no range of %q", x.text)
+			}
+		}
+		slices.Sort(d.IDs)
+		d.IDs = slices.Compact(d.IDs)
+	}
+	for _, x := range p.idBlocks {
+		if !asked[x.text] && !slices.Contains(usual, x.text) && suggest.Name(x.text, usual) != "" {
+			p.rep.fail(x.at, suggest.WayOut(x.text, usual, ""), "there are no ids %q", x.text)
+		}
 	}
 }
 
@@ -126,7 +161,7 @@ func (p *parser) pins(a *attribute, d *Distribution) {
 
 func (p *parser) pinned(pin item, nodes []item) []string {
 	var out []string
-	if len(nodes) == 0 && isList(pin.value) {
+	if len(nodes) == 0 && kind.IsList(pin.value) {
 		p.rep.fail(pin.at, "Name the nodes where it may run, or remove the line: it then runs anywhere.", "service %q is pinned to no node", pin.key)
 	}
 	seen := map[string]hcl.Range{}
@@ -146,32 +181,11 @@ func (p *parser) pinned(pin item, nodes []item) []string {
 	return out
 }
 
-// idRange parses pieces such as "80, 443, 3000-3999". It reports a mistake and returns no range.
-func idRange(rep *Reporter, s located, highest int) (r ids.Range) {
-	for piece := range strings.SplitSeq(s.text, ",") {
-		from, to, found := strings.Cut(piece, "-")
-		if !found {
-			to = from
-		}
-		lowest, err1 := strconv.ParseUint(strings.TrimSpace(from), 10, 31)
-		most, err2 := strconv.ParseUint(strings.TrimSpace(to), 10, 31)
-		next := ids.Span{Min: int(lowest), Max: int(most)}
-		switch {
-		case err1 != nil || err2 != nil:
-			rep.fail(s.at, `Write numbers, or the first and the last of several: "80, 8000-8999".`, "%q is not a range", s.text)
-			return nil
-		case next.Min > next.Max:
-			rep.fail(s.at, fmt.Sprintf(`Write the lower number first: "%d-%d".`, next.Max, next.Min), "the range %q ends before it begins", s.text)
-			return nil
-		case next.Min < 1 || next.Max > highest:
-			rep.fail(s.at, fmt.Sprintf("Stay between 1 and %d.", highest), "the range %q goes too far", s.text)
-			return nil
-		case r.Overlaps(ids.Range{next}):
-			rep.fail(s.at, "Write each number once.", "the range %q has %v twice", s.text, next)
-			return nil
-		}
-		r = append(r, next)
+// idRange parses a range. It reports a mistake and returns no range.
+func idRange(rep *Reporter, s located, highest int) ids.Range {
+	r, problem, hint := ids.Parse(s.text, highest)
+	if problem != "" {
+		rep.fail(s.at, hint, "%s", problem)
 	}
-	slices.SortFunc(r, func(a, b ids.Span) int { return a.Min - b.Min })
 	return r
 }

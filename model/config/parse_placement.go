@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/plan/placement"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
@@ -94,7 +95,7 @@ func (r *reader) comparison(k *Constraint, c content) *Constraint {
 	if value != nil && !known {
 		return nil
 	}
-	if known && !v.IsNull() && isList(v) {
+	if known && !v.IsNull() && kind.IsList(v) {
 		k.Operator = OpIn
 	}
 	if op, ok := r.stringOf(c.has("operator"), "="); ok {
@@ -122,7 +123,7 @@ func (r *reader) values(k *Constraint, c content, v cty.Value) *Constraint {
 		return nil
 	}
 	items := []item{{value: v, at: value.expr.Range()}}
-	if !v.IsNull() && isList(v) {
+	if !v.IsNull() && kind.IsList(v) {
 		items = elements(v, value.expr.Range())
 	}
 	for _, it := range items {

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -33,6 +34,7 @@ type serviceDecl struct {
 	container   located   // the service that it names as the provider of its container
 	provided    []provided
 	uses        []step // packages that its attribute uses names
+	ids         []located
 	builtWith   []step // packages that its build names
 }
 
@@ -72,6 +74,7 @@ func (p *parser) service(b block) {
 	for _, s := range p.read.stringsOf(c.has("uses"), nil) {
 		d.uses = append(d.uses, step{name: s.text, at: s.at})
 	}
+	d.ids = p.read.stringsOf(c.has("ids"), nil)
 	p.links(d, c)
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
@@ -173,7 +176,7 @@ func (p *parser) linksOf(a *attribute) []link {
 		return nil
 	}
 	var items []item
-	if v, diags := a.expr.Value(ctx); !diags.HasErrors() && isList(v) {
+	if v, diags := a.expr.Value(ctx); !diags.HasErrors() && kind.IsList(v) {
 		for _, it := range listItems(a.expr, ctx, listOfStrings, p.rep) {
 			it.key, it.keyAt = "", it.at
 			items = append(items, it)
@@ -337,6 +340,19 @@ func (p *parser) port(d *serviceDecl, b block) {
 		p.rep.fail(a.expr.Range(), `Remove listen until a later version: the service listens itself.`, `listen = "agent" is not available yet`)
 	default:
 		p.rep.fail(a.expr.Range(), suggest.WayOut(listen, []string{"service", "fds"}, ""), "listen cannot be %q", listen)
+	}
+	p.read.protocol(port, c.has("protocol"))
+}
+
+// protocol reads which kind of socket a port is.
+func (r *reader) protocol(port *Port, a *attribute) {
+	switch port.Protocol = r.oneOf(a, []string{"tcp", ProtocolUDP, ProtocolUnix}, "", "protocol cannot be %q"); {
+	case port.Protocol == ProtocolUDP && port.Accept != "" && port.Accept != state.AcceptWait:
+		r.rep.fail(a.nameAt, `Write accept = "wait".`, "UDP has no connections to accept")
+	case port.Protocol == ProtocolUnix && !port.Handed:
+		r.rep.fail(a.nameAt, `Add listen = "fds" or accept = "nowait". A program that makes its socket itself needs no port block.`, "a Unix socket must be handed to its program")
+	case port.Protocol == ProtocolUnix && port.Assign != state.PortPrivate:
+		r.rep.fail(a.nameAt, "Remove assign.", "a Unix socket has no number, and answers on its own node only")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -59,7 +60,7 @@ func (r *reader) value(a *attribute) (cty.Value, bool) {
 
 // wrong says what an attribute must be.
 func (r *reader) wrong(a *attribute, v cty.Value, must, example string) {
-	r.rep.fail(a.expr.Range(), fmt.Sprintf("Write %s = %s.", a.name, example), "%s must be %s, not %s", a.name, must, kindOf(v))
+	r.rep.fail(a.expr.Range(), fmt.Sprintf("Write %s = %s.", a.name, example), "%s must be %s, not %s", a.name, must, kind.Of(v))
 }
 
 func (r *reader) stringOf(a *attribute, example string) (string, bool) {

@@ -58,6 +58,9 @@ type Service struct {
 	Instances int  // default 1; 0 when All
 	All       bool // one on every node that fits
 
+	// IDs are the resources beside ports of which it has a number, in name order.
+	IDs []string
+
 	Build  *Build
 	Ports  []*Port // in name order
 	Run    *Run
@@ -93,15 +96,22 @@ type Build struct {
 
 // Port is a number that a service listens on.
 type Port struct {
-	Name   string
-	Assign state.PortAssign
-	Number int    // only for PortFixed
-	Bound  bool   // the program binds the number itself, whatever it is told
-	Handed bool   // the program is handed a socket that listens
-	Accept string // as state.Launch has it
-	To     int    // the program listens on this number, whatever it is told; 0: on the one that it is told
-	Range  hcl.Range
+	Name     string
+	Assign   state.PortAssign
+	Number   int    // only for PortFixed
+	Bound    bool   // the program binds the number itself, whatever it is told
+	Handed   bool   // the program is handed a socket that listens
+	Protocol string // of a socket that is handed over: ProtocolUDP or ProtocolUnix; else TCP
+	Accept   string // as state.Launch has it
+	To       int    // the program listens on this number, whatever it is told; 0: on the one that it is told
+	Range    hcl.Range
 }
+
+// Protocols of a port.
+const (
+	ProtocolUDP  = "udp"
+	ProtocolUnix = "unix"
+)
 
 // Run says what a service of type process executes.
 type Run struct {
@@ -178,6 +188,9 @@ type NodeDecl struct {
 type IDRanges struct {
 	Private, Shared ids.Range
 	Nodes           map[string]ids.Range // private range of a single node
+	Assigned        map[string]int       // for services that have no number yet: by SERVICE[.PORT][@NODE]
+	Last            int                  // shared number that counts as given out last while State knows of none; 0 = none
+	LastOn          map[string]int       // the same for private ones, by the node's name
 	Range           hcl.Range
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 )
@@ -93,7 +94,7 @@ func (n *named) content(call *hclsyntax.FunctionCallExpr) (name string, content 
 		return "", nil, false
 	}
 	if v.IsNull() || !v.IsKnown() || v.Type() != cty.String {
-		r.rep.fail(arg.Range(), "Write "+example+".", "%s needs the name of a file, not %s", call.Name, kindOf(v))
+		r.rep.fail(arg.Range(), "Write "+example+".", "%s needs the name of a file, not %s", call.Name, kind.Of(v))
 		return "", nil, false
 	}
 	name = path.Clean(v.AsString())

@@ -22,6 +22,7 @@ func (p *parser) validate() {
 	p.orderJobs()
 	p.enterContainers()
 	checkPackages(p)
+	checkIDs(p)
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		p.checkLinks(d)
@@ -60,14 +61,18 @@ func (p *parser) checkLinks(d *serviceDecl) {
 }
 
 func checkRun(rep *Reporter, d *serviceDecl) {
-	var handed []string
+	var handed, datagrams []string
 	for _, port := range d.Ports {
 		if port.Handed {
 			handed = append(handed, port.Name)
 		}
+		if port.Handed && port.Protocol == ProtocolUDP {
+			datagrams = append(datagrams, port.Name)
+		}
 	}
 	if d.Run != nil {
 		d.Run.Launch.Sockets, d.Run.Launch.Own = strings.Join(handed, ":"), ownPorts(rep, d)
+		d.Run.Launch.Datagrams = strings.Join(datagrams, ":")
 	}
 	switch {
 	case d.badType:
@@ -223,15 +228,15 @@ func (p *parser) checkExprs(d *serviceDecl) {
 // checkLocalUses refuses an output that is valid on one node only, unless the user depends on its service: that must
 // start first and stop last.
 func (p *parser) checkLocalUses(d *serviceDecl) {
-	typeOf := func(alias string) string {
+	target := func(alias string) *Service {
 		if t := p.services[d.ConnectsTo[alias]]; t != nil {
-			return t.Type
+			return t.Service
 		}
-		return ""
+		return nil
 	}
 	for _, e := range d.exprs {
 		for _, t := range e.expr.Variables() {
-			if alias, output, at, ok := LocalOutput(t, typeOf); ok {
+			if alias, output, at, ok := LocalOutput(t, target); ok {
 				p.rep.fail(at, fmt.Sprintf("Move %s from connects_to to depends_on.", alias), "dep.%s.%s needs depends_on: it holds only on the node of service %q", alias, output, d.ConnectsTo[alias])
 			}
 		}
@@ -294,7 +299,7 @@ func dryRun(rep *Reporter, e boundExpr, ctx *hcl.EvalContext) {
 
 // namesFor returns the names that the expressions of a service may refer to.
 func namesFor(services map[string]*serviceDecl, d *serviceDecl) names {
-	n := names{service: d.Name, files: d.Run != nil && d.Run.Files != nil, credentials: d.Run != nil && len(d.Run.Secrets) > 0, ports: d.portNames(), deps: map[string]depNames{}, others: map[string]bool{}}
+	n := names{service: d.Name, files: d.Run != nil && d.Run.Files != nil, credentials: d.Run != nil && len(d.Run.Secrets) > 0, ports: d.portNames(), ids: d.IDs, deps: map[string]depNames{}, others: map[string]bool{}}
 	for _, l := range d.links {
 		target, ok := services[l.target.text]
 		switch {
@@ -304,7 +309,7 @@ func namesFor(services map[string]*serviceDecl, d *serviceDecl) names {
 			n.deps[l.alias.text] = depNames{service: l.target.text, open: true, unknown: true}
 		default:
 			m, known := types.Known(target.Type)
-			n.deps[l.alias.text] = depNames{service: l.target.text, ports: target.portNames(), outputs: m.OutputNames(), open: target.badType || !known}
+			n.deps[l.alias.text] = depNames{service: l.target.text, ports: target.portNames(), ids: target.IDs, outputs: m.OutputNames(), open: target.badType || !known}
 		}
 	}
 	for _, e := range d.exprs { // only what is asked for: the model may have thousands
@@ -326,7 +331,7 @@ func (n names) unknownContext(instances int) *hcl.EvalContext {
 			deps[alias] = cty.DynamicVal
 			continue
 		}
-		one := unknownInstance(d.ports)
+		one := unknownInstance(d.ports, d.ids)
 		for _, o := range d.outputs {
 			one[o] = cty.UnknownVal(cty.String)
 		}
@@ -337,7 +342,7 @@ func (n names) unknownContext(instances int) *hcl.EvalContext {
 		one["all"] = all
 		deps[alias] = cty.ObjectVal(one)
 	}
-	self := unknownInstance(n.ports)
+	self := unknownInstance(n.ports, n.ids)
 	if n.files {
 		self["files"] = cty.UnknownVal(cty.String)
 	}
@@ -347,13 +352,17 @@ func (n names) unknownContext(instances int) *hcl.EvalContext {
 	return newContext(map[string]cty.Value{"self": cty.ObjectVal(self), "dep": cty.ObjectVal(deps), "node": cty.DynamicVal, "secret": cty.DynamicVal, "package": cty.DynamicVal})
 }
 
-func unknownInstance(ports []string) map[string]cty.Value {
+func unknownInstance(ports, resources []string) map[string]cty.Value {
 	numbers, addresses := map[string]cty.Value{}, map[string]cty.Value{}
 	for _, name := range ports {
 		numbers[name], addresses[name] = cty.UnknownVal(cty.Number), cty.UnknownVal(cty.String)
 	}
 	text := cty.UnknownVal(cty.String)
-	return map[string]cty.Value{"host": text, "node": text, "service": text, "port": cty.ObjectVal(numbers), "address": cty.ObjectVal(addresses)}
+	id := map[string]cty.Value{}
+	for _, name := range resources {
+		id[name] = cty.UnknownVal(cty.Number)
+	}
+	return map[string]cty.Value{"id": cty.ObjectVal(id), "host": text, "node": text, "service": text, "port": cty.ObjectVal(numbers), "address": cty.ObjectVal(addresses)}
 }
 
 // checkCycles finds services that wait for each other. For each such group it reports one shortest cycle.

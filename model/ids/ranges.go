@@ -64,3 +64,29 @@ func (r Range) Overlaps(o Range) bool {
 	}
 	return false
 }
+
+// Parse reads pieces such as "80, 443, 3000-3999". For a mistake it returns no range, but what is wrong and what to do.
+func Parse(text string, highest int) (r Range, problem, hint string) {
+	for piece := range strings.SplitSeq(text, ",") {
+		from, to, found := strings.Cut(piece, "-")
+		if !found {
+			to = from
+		}
+		lowest, err1 := strconv.ParseUint(strings.TrimSpace(from), 10, 31)
+		most, err2 := strconv.ParseUint(strings.TrimSpace(to), 10, 31)
+		next := Span{Min: int(lowest), Max: int(most)}
+		switch {
+		case err1 != nil || err2 != nil:
+			return nil, fmt.Sprintf("%q is not a range", text), `Write numbers, or the first and the last of several: "80, 8000-8999".`
+		case next.Min > next.Max:
+			return nil, fmt.Sprintf("the range %q ends before it begins", text), fmt.Sprintf(`Write the lower number first: "%d-%d".`, next.Max, next.Min)
+		case next.Min < 1 || next.Max > highest:
+			return nil, fmt.Sprintf("the range %q goes too far", text), fmt.Sprintf("Stay between 1 and %d.", highest)
+		case r.Overlaps(Range{next}):
+			return nil, fmt.Sprintf("the range %q has %v twice", text, next), "Write each number once."
+		}
+		r = append(r, next)
+	}
+	slices.SortFunc(r, func(a, b Span) int { return a.Min - b.Min })
+	return r, "", ""
+}

@@ -58,6 +58,9 @@ type Manifest struct {
 	Placements []Placement // of the services to explain
 }
 
+// upgradeHint is the way out for a model with something that not all members know.
+const upgradeHint = "Upgrade isonomia on the remaining nodes: isonomia members shows their versions."
+
 // composer holds one composition while it is made.
 type composer struct {
 	in        Compose
@@ -236,7 +239,7 @@ func instanceReservations(r state.InstanceSpec) []state.Reservation {
 	if r.Spec.UID != 0 {
 		out = append(out, state.Reservation{System: r.System, Service: r.Service, Resource: "uids", Scope: state.PortShared, Number: r.Spec.UID})
 	}
-	return out
+	return append(out, r.Spec.IDs...)
 }
 
 // dependenciesFirst returns the services so that each comes after those it depends on. Parse has refused cycles.
@@ -291,6 +294,7 @@ func (c *composer) resolve(s *config.Service) {
 		}
 		c.checkOnDemand(s, r)
 		checkRights(c, s, r)
+		checkSockets(c, s, r.Spec)
 		if r.Key == "" {
 			r.Key = c.key(r)
 		}
@@ -399,7 +403,7 @@ func (c *composer) attributes(id string) map[string]string {
 func (c *composer) scope(s *config.Service, node string) config.Scope {
 	n := c.in.State.Nodes.At(node)
 	ports, _ := c.portNumbers(s, node)
-	sc := config.Scope{Host: n.Host, Node: n.Name, Service: s.Name, Ports: ports, Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
+	sc := config.Scope{Host: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
 		Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Credentials: s.Run != nil && len(s.Run.Secrets) > 0}
 	for _, links := range []map[string]string{s.ConnectsTo, s.DependsOn} {
 		for alias, target := range links {
@@ -415,7 +419,7 @@ func (c *composer) depScopes(user, target, from string) []config.DepScope {
 	for _, id := range c.preferredNodes(target, from) {
 		n := c.in.State.Nodes.At(id)
 		ports, _ := c.portNumbers(t, id)
-		out = append(out, config.DepScope{Host: n.Host, Node: n.Name, Service: target, Ports: ports, Outputs: c.outputs(user, t, id, from)})
+		out = append(out, config.DepScope{Host: n.Host, Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
 	}
 	return out
 }
@@ -481,7 +485,15 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 	uid := c.reserved[state.Reservation{System: c.in.System, Service: s.Name, Resource: "uids"}.Key()].Number
 	system := config.SystemOf(sc.NodeAttrs)
 	pkg, _ := s.PackageFor(system, c.in.Packages)
-	sp := state.Spec{Type: s.Type, Package: pkg, Uses: uses(c, s, system), Host: sc.Host, Ports: ports, Scopes: scopes, UID: uid, Schema: c.in.schema(s)}
+	sp := state.Spec{Type: s.Type, Package: pkg, Uses: uses(c, s, system), Host: sc.Host, Ports: ports, Scopes: scopes, UID: uid, Sockets: sc.Sockets, Schema: c.in.schema(s)}
+	for _, resource := range s.IDs {
+		if resource != "uids" {
+			sp.IDs = append(sp.IDs, c.reserved[c.in.idOf(s, resource, node).Key()])
+		}
+	}
+	if len(sp.IDs) > 0 && c.in.State.Version < 3 {
+		c.fail(s.Range, fmt.Sprintf("service %q cannot have ids yet", s.Name), upgradeHint)
+	}
 	if len(s.Packages) > 0 && sp.Package == "" {
 		c.fail(s.Range, fmt.Sprintf("the package of service %q was not packed", s.Name), "Deploy through the command line, which packs packages.")
 	}
@@ -493,7 +505,7 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 		sp.User, sp.Grace, sp.StartWait = s.Run.User, s.Run.Grace, s.Run.StartWait
 		sp.Launch = s.Run.Launch
 		if c.in.State.Version < 3 && sp.Launch != (state.Launch{Umask: sp.Launch.Umask, StopSignal: sp.Launch.StopSignal}) {
-			c.fail(s.Range, fmt.Sprintf("service %q is to run in a way that not all nodes know yet", s.Name), "Upgrade isonomia on the remaining nodes: isonomia members shows their versions.")
+			c.fail(s.Range, fmt.Sprintf("service %q is to run in a way that not all nodes know yet", s.Name), upgradeHint)
 		}
 	}
 	if h := s.Health; h != nil {
@@ -505,7 +517,7 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 	}
 	var diags config.Diagnostics
 	if sp.Secrets, diags = given(s, sp, c.secrets, c.in.State.Version >= 3); len(sp.Secrets) > 0 && c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q cannot be given secrets yet", s.Name), "Upgrade isonomia on the remaining nodes: isonomia members shows their versions.")
+		c.fail(s.Range, fmt.Sprintf("service %q cannot be given secrets yet", s.Name), upgradeHint)
 	}
 	c.diags = append(c.diags, diags...)
 	return sp
@@ -529,7 +541,7 @@ func (c *composer) files(s *config.Service, sc config.Scope) map[string]string {
 	case size > config.MaxFiles:
 		c.fail(at, fmt.Sprintf("the files of service %q have %d KB, more than %d", s.Name, size>>10, config.MaxFiles>>10), "Put what is the same everywhere into its package.")
 	case c.in.State.Version < 3:
-		c.fail(at, fmt.Sprintf("service %q cannot be given files yet", s.Name), "Upgrade isonomia on the remaining nodes: isonomia members shows their versions.")
+		c.fail(at, fmt.Sprintf("service %q cannot be given files yet", s.Name), upgradeHint)
 	}
 	return files
 }

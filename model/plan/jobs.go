@@ -52,7 +52,7 @@ func (c *composer) settleJob(s *config.Service) bool {
 func refuseJobs(c *composer) {
 	for _, s := range c.services {
 		if s.Type == types.Job {
-			c.fail(s.Range, "service "+s.Name+" is a job, which not all nodes know yet", "Upgrade isonomia on the remaining nodes: isonomia members shows their versions.")
+			c.fail(s.Range, "service "+s.Name+" is a job, which not all nodes know yet", upgradeHint)
 		}
 	}
 }

@@ -52,12 +52,7 @@ func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 	}
 	for _, e := range s.Expressions() {
 		for _, t := range e.Variables() {
-			alias, output, at, ok := config.LocalOutput(t, func(alias string) string {
-				if t := target(alias); t != nil {
-					return t.Type
-				}
-				return ""
-			})
+			alias, output, at, ok := config.LocalOutput(t, target)
 			if ok {
 				out = append(out, localUse{service: s, target: target(alias), alias: alias, output: output, at: at})
 			}

@@ -13,7 +13,7 @@ func uses(c *composer, s *config.Service, system string) map[string]string {
 		return nil
 	}
 	if c.in.State.Version < 3 {
-		c.fail(s.Range, fmt.Sprintf("service %q cannot use packages yet", s.Name), "Upgrade isonomia on the remaining nodes: isonomia members shows their versions.")
+		c.fail(s.Range, fmt.Sprintf("service %q cannot use packages yet", s.Name), upgradeHint)
 	}
 	out := map[string]string{}
 	for _, name := range s.Uses {

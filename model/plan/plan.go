@@ -283,6 +283,12 @@ func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now map[stri
 	for _, k := range changedKeys(x.Ports, y.Ports) {
 		add("port %s: %s", k, fromTo(x.Ports[k], y.Ports[k]))
 	}
+	if !slices.Equal(x.IDs, y.IDs) {
+		add("its ids changed")
+	}
+	if !maps.Equal(x.Sockets, y.Sockets) {
+		add("its Unix sockets changed")
+	}
 	if x.Host != y.Host {
 		add("the address of %s changed from %s to %s", s.NodeName(b.Node), x.Host, y.Host)
 	}

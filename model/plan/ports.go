@@ -1,9 +1,11 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -103,15 +105,16 @@ func (a *allotter) strangerHas(r state.Reservation, n int, nodes iter.Seq[string
 	return false
 }
 
-// next takes the number after the last one given out, skipping those taken; it ends after one round.
-func (a *allotter) next(counter string, r state.Reservation, within ids.Range) (int, bool) {
+// next takes the number after the last one given out, skipping those taken; it ends after one round. before counts as the last one while there is none.
+func (a *allotter) next(r state.Reservation, within ids.Range, before int) (int, bool) {
+	counter := r.Counter()
 	last, ok := a.moved[counter]
 	if !ok {
 		last, ok = a.counters.Get(counter)
 	}
 	n := within.After(last)
 	if !ok {
-		n = within.After(0)
+		n = within.After(before)
 	}
 	for range within.Size() {
 		_, fixed := a.fixed[r.Resource][n] // on whatever node; one that was given out before stays, though
@@ -161,12 +164,87 @@ func (c *composer) reserve() {
 	}
 	c.keepOwners()
 	for _, scope := range []state.PortAssign{state.PortFixed, state.PortShared, state.PortPrivate} {
+		if scope == state.PortShared && len(c.in.Model.IDs) > 0 {
+			takeAssigned(c)
+		}
 		for _, s := range c.services {
 			for _, r := range c.wanted(s) {
 				if _, have := c.reserved[r.Key()]; !have && r.Scope == scope {
 					c.assign(s, r)
 				}
 			}
+		}
+	}
+}
+
+// takeAssigned gives services without a number the one that the model has brought along for them, if that is possible.
+func takeAssigned(c *composer) {
+	for _, s := range c.services {
+		for _, r := range c.wanted(s) {
+			assigned, node := c.in.Model.IDs[r.Resource].Assigned, "@"+c.in.State.NodeName(r.Node)
+			r.Number = cmp.Or(assigned[holder(r)+node], assigned[holder(r)], assigned[s.Name+node], assigned[s.Name])
+			if _, have := c.reserved[r.Key()]; have || r.Number == 0 {
+				continue
+			}
+			switch by, taken := c.numbers.takenFor(r, r.Number); {
+			case !c.in.rangeOf(r).Contains(r.Number):
+				c.warn("%s does not get its assigned number %d: the %s %s are %v", holder(r), r.Number, r.Scope, r.Resource, c.in.rangeOf(r))
+			case taken || c.numbers.strangerHas(r, r.Number, slices.Values(c.where[s.Name])):
+				c.warn("%s does not get its assigned number %d: %s has it", holder(r), r.Number, cmp.Or(by, "another program"))
+			default:
+				c.take(r)
+			}
+		}
+	}
+}
+
+// idOf returns the reservation, without its number, that a service needs of a resource on a node. A resource with a shared range has one for all nodes.
+func (in Compose) idOf(s *config.Service, resource, node string) state.Reservation {
+	r := state.Reservation{System: in.System, Service: s.Name, Resource: resource, Scope: state.PortShared}
+	if in.rangeOf(r) == nil {
+		r.Scope, r.Node = state.PortPrivate, node
+	}
+	return r
+}
+
+// idNumbers returns the numbers that an instance has asked for, by resource.
+func idNumbers(c *composer, s *config.Service, node string) map[string]int {
+	if len(s.IDs) == 0 {
+		return nil
+	}
+	out := map[string]int{}
+	for _, resource := range s.IDs {
+		out[resource] = c.reserved[c.in.idOf(s, resource, node).Key()].Number
+	}
+	return out
+}
+
+// sockets returns the paths of an instance's ports that are Unix sockets.
+func (in Compose) sockets(s *config.Service, node string) (paths map[string]string) {
+	for _, p := range s.Ports {
+		if p.Protocol != config.ProtocolUnix {
+			continue
+		}
+		if paths == nil {
+			paths = map[string]string{}
+		}
+		paths[p.Name] = path.Join(in.State.Nodes.At(node).Attributes[state.DataAttribute], types.SocketDir, in.System+"."+s.Name+"."+p.Name)
+	}
+	return paths
+}
+
+// maxSocket bounds the path of a Unix socket, in bytes. The kernel takes 107, and the socket of an instance has its number behind.
+const maxSocket = 101
+
+// checkSockets refuses Unix sockets that the keeper could not hold.
+func checkSockets(c *composer, s *config.Service, spec state.Spec) {
+	for _, name := range state.SortedKeys(spec.Sockets) {
+		switch path := spec.Sockets[name]; {
+		case c.in.Adapt:
+		case len(path) > maxSocket:
+			c.fail(portRange(s, name), fmt.Sprintf("the socket %s has more than %d characters", path, maxSocket), "Give the service or its port a shorter name.")
+		case !spec.Floating:
+			c.fail(portRange(s, name), fmt.Sprintf("service %q has a Unix socket, and listens on a number itself", s.Name), `Give it all other ports by self.port.NAME or listen = "fds".`)
 		}
 	}
 }
@@ -185,7 +263,16 @@ func (c *composer) wanted(s *config.Service) []state.Reservation {
 			out = append(out, r)
 		}
 	}
-	if types.Of(s.Type).Owner {
+	for _, resource := range s.IDs {
+		if r := c.in.idOf(s, resource, ""); r.Scope == state.PortShared {
+			out = append(out, r)
+			continue
+		}
+		for _, node := range c.where[s.Name] {
+			out = append(out, c.in.idOf(s, resource, node))
+		}
+	}
+	if types.Of(s.Type).Owner && !slices.Contains(s.IDs, "uids") {
 		out = append(out, state.Reservation{System: c.in.System, Service: s.Name, Resource: "uids", Scope: state.PortShared})
 	}
 	return out
@@ -254,11 +341,11 @@ func (c *composer) assign(s *config.Service, r state.Reservation) {
 		c.take(r)
 		return
 	}
-	counter := r.Resource + "/shared"
+	last := c.in.Model.IDs[r.Resource].Last
 	if r.Scope == state.PortPrivate {
-		counter = r.Resource + "/private/" + r.Node
+		last = c.in.Model.IDs[r.Resource].LastOn[c.in.State.NodeName(r.Node)]
 	}
-	n, ok := c.numbers.next(counter, r, c.in.rangeOf(r))
+	n, ok := c.numbers.next(r, c.in.rangeOf(r), last)
 	c.assigned(s, r, n, ok, portRange(s, r.Name))
 }
 

@@ -14,6 +14,7 @@ type Address struct {
 	Host      string
 	Port      int
 	Name      string   // of the port
+	Path      string   // of the Unix socket that it is; "": it is the number itself
 	Instances []string // keys of those that may be reached, in the order in which they are to be tried
 }
 
@@ -47,6 +48,7 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 			return cmp.Or(rank(a, last)-rank(b, last), cmp.Compare(b.Claim, a.Claim))
 		})
 		a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(at[0], port)}
+		a.Path = at[0].Spec.Sockets[a.Name]
 		for _, r := range at {
 			if r.Phase == state.Active || r.Phase == state.Lost || wakes(r) { // what was given up with this node may still run
 				a.Instances = append(a.Instances, r.Key)

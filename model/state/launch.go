@@ -42,6 +42,8 @@ type Launch struct {
 	Templates string `cbor:"12,keyasint,omitempty" json:"templates,omitempty"`
 	// Path are the packages whose directory bin is in its PATH, in that order: "python tools". Since Version 3.
 	Path string `cbor:"13,keyasint,omitempty" json:"path,omitempty"`
+	// Datagrams are those of Sockets that are for UDP, in the same form. Since Version 3.
+	Datagrams string `cbor:"14,keyasint,omitempty" json:"datagrams,omitempty"`
 }
 
 // OwnPorts returns Own by the names of the ports.

@@ -333,6 +333,10 @@ type Spec struct {
 	Secrets map[string]uint64 `cbor:"20,keyasint,omitempty" json:",omitempty"`
 	// Uses are packages of others whose files it is given the place of, by service: tree ids. PackagePlaceholder stands for each. Since Version 3.
 	Uses map[string]string `cbor:"21,keyasint,omitempty" json:",omitempty"`
+	// IDs are its numbers of other resources than ports and uids. Since Version 3.
+	IDs []Reservation `cbor:"22,keyasint,omitempty" json:",omitempty"`
+	// Sockets are the paths of those Ports whose address is a Unix socket. Since Version 3.
+	Sockets map[string]string `cbor:"23,keyasint,omitempty" json:",omitempty"`
 	// Schema is what the migrations of a database's package make; nil: it has none.
 	Schema *Schema `cbor:"30,keyasint,omitempty" json:",omitempty"`
 }
@@ -453,7 +457,7 @@ type Reservation struct {
 	System   string     `cbor:"1,keyasint"`
 	Service  string     `cbor:"2,keyasint"`
 	Name     string     `cbor:"3,keyasint"` // of the port; "" for uids
-	Resource string     `cbor:"4,keyasint"` // ports, uids
+	Resource string     `cbor:"4,keyasint"` // ports, uids, or a range of the model
 	Scope    PortAssign `cbor:"5,keyasint"`
 	Node     string     `cbor:"6,keyasint"` // id, for private ones
 	Number   int        `cbor:"7,keyasint"`
@@ -462,6 +466,14 @@ type Reservation struct {
 // Key orders reservations by system and service.
 func (r Reservation) Key() string {
 	return r.System + "/" + r.Service + "/" + r.Resource + "/" + r.Name + "/" + r.Node
+}
+
+// Counter returns the key of the last number that was given out in the reservation's range.
+func (r Reservation) Counter() string {
+	if r.Scope == PortPrivate {
+		return r.Resource + "/private/" + r.Node
+	}
+	return r.Resource + "/shared"
 }
 
 // NumberKey returns the reservation's key in the Numbers index: numbers with scope private are taken on their node only.

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -245,6 +246,12 @@ func (o Output) value(service, stateDir string, settings map[string]string) stri
 	}
 	return path.Join(stateDir, o.Below)
 }
+
+// SocketDir has the Unix sockets of services, below a node's data directory.
+const SocketDir = "sockets"
+
+// InstanceSocket returns where the start with an instance port listens, behind the Unix socket of its service.
+func InstanceSocket(address string, port int) string { return address + "." + strconv.Itoa(port) }
 
 // StatePath returns where a service's state is, below a node's data directory.
 func StatePath(system, service string) string { return path.Join("state", system, service) }

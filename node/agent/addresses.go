@@ -50,7 +50,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 	wanted := map[int]keeper.Address{}
 	ill, well := a.own.conditions()
 	for _, w := range reconcile.Addresses(s, a.node, ports, ill, well, time.Now()) {
-		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Targets: a.targets(w)}
+		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Path: w.Path, Targets: a.targets(w)}
 	}
 	present := maps.Keys(a.set)
 	if len(ports) > 0 {
@@ -66,7 +66,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 			w, ok = keeper.Address{Host: have.Host, Port: port}, true
 			wanted[port] = w
 		}
-		if ok && w.Host == have.Host {
+		if ok && w.Host == have.Host && w.Path == have.Path {
 			continue
 		}
 		if err := a.keeper.DropAddress(ctx, have.Host, port); err != nil {

@@ -42,7 +42,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		Managed: r.Managed, Exclusive: r.Exclusive, Cluster: s.Cluster.ID, System: r.System, Known: r.Managed && s.Custody.At(r.CustodyKey()).Node == i.cfg.Node, Attempt: i.own.nextAttempt(r.Key, claim), Epoch: claim,
 		StateDir: i.dir.state(r.System, r.Service), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
 		Spec: activate.Spec{Command: r.Spec.Command, Env: r.Spec.Env, Files: r.Spec.Files, Dir: r.Spec.Dir, User: r.Spec.User, UID: r.Spec.UID, GID: r.Spec.UID,
-			Host: r.Spec.Host, Ports: r.Spec.Ports, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
+			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
 			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root},
 		Settings: r.Spec.Settings, Credential: s.Credential(r.System, r.Service)}
 	if after, ever := plan.RestartAfter(r); ever {

@@ -87,6 +87,8 @@ type Instance struct {
 	NextTry  *time.Time `json:"next_try,omitempty"`
 	// NextRun is when a service with a timetable starts next.
 	NextRun *time.Time `json:"next_run,omitempty"`
+	// Sockets are the paths of those Ports that are Unix sockets: nothing listens on their numbers.
+	Sockets map[string]string `json:"sockets,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
 	// StoppedBy names who had it stopped: it stays so until it is started.
@@ -133,6 +135,8 @@ type Reservation struct {
 	Number   int    `json:"number"`
 	Scope    string `json:"scope"`          // private|shared|fixed
 	Node     string `json:"node,omitempty"` // name, for private
+	// Last is the number that was given out last in its range.
+	Last int `json:"last,omitempty"`
 	// NotAnswering names the nodes that cannot answer a shared port, because another program there has the number.
 	NotAnswering []string `json:"not_answering,omitempty"`
 	// Ways says how connections get to the service, where the number is an address. A service that binds it itself has none.
@@ -147,6 +151,8 @@ type PortWay struct {
 	Held int    `json:"held,omitempty"` // that wait
 	// Traffic is nil where nothing is counted.
 	Traffic *Traffic `json:"traffic,omitempty"`
+	// Socket is the path of an address that is a Unix socket.
+	Socket string `json:"socket,omitempty"`
 }
 
 // Traffic is what connections carried that have ended, in bytes as their clients sent and received them.

@@ -39,7 +39,7 @@ func Systems(s *state.State) []string {
 // Instance joins an instance with what its node has observed of it.
 func Instance(s *state.State, r state.Instance, seen map[string]agent.Observation) api.Instance {
 	i := api.Instance{System: r.System, Service: r.Service, Node: s.NodeName(r.Node), Address: r.Spec.Host, Container: r.Container,
-		Phase: string(r.Phase), Reason: r.Reason, Generation: s.InstanceGeneration(r), Ports: r.Spec.Ports, Since: r.At, Row: r.Key,
+		Phase: string(r.Phase), Reason: r.Reason, Generation: s.InstanceGeneration(r), Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Since: r.At, Row: r.Key,
 		Obsolete: r.Obsolete, Managed: r.Managed, Attempts: r.Attempts, Output: r.Output}
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
@@ -189,7 +189,7 @@ func Ways(s *state.State, r state.Reservation, ways map[string]map[int]keeper.Ad
 		if !ok || r.Node != "" && r.Node != id {
 			continue
 		}
-		w := api.PortWay{Node: s.NodeName(id), Way: string(st.Way), Why: st.Why, Held: st.Held, Traffic: (*api.Traffic)(st.Traffic)}
+		w := api.PortWay{Node: s.NodeName(id), Way: string(st.Way), Why: st.Why, Held: st.Held, Socket: st.Path, Traffic: (*api.Traffic)(st.Traffic)}
 		if st.Leading == "" {
 			w.Way = "held"
 		}

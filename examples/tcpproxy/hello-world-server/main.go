@@ -1,4 +1,5 @@
-// A server that says hello over TCP on $HOST:$PORT.
+// A server that says hello over TCP on $HOST:$PORT. Built with -tags activation,
+// it is handed its socket instead.
 //
 //	client:  hello      server:  Hello world!   ($GREETING, if set)
 //	client:  quit       server closes
@@ -44,10 +45,7 @@ func main() {
 // run serves until ctx ends; then each client's line under way is answered,
 // and the connections are closed.
 func run(ctx context.Context, log *slog.Logger) error {
-	if os.Getenv("PORT") == "" {
-		return errors.New("PORT is not set")
-	}
-	ln, err := net.Listen("tcp", net.JoinHostPort(os.Getenv("HOST"), os.Getenv("PORT")))
+	ln, err := listen()
 	if err != nil {
 		return err
 	}

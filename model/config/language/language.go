@@ -35,6 +35,7 @@ var Blocks = byName(
 		{"package", "where the service's files come from: see [Packages](#packages). The service cannot write there", `"./greeter"`, "none"},
 		{"image", "instead of a package, a container image: see [Images](#images)", `"nginx:1.28"`, "none"},
 		{"uses", "packages whose programs it finds in its `PATH`: see [Files that several services need](#files-that-several-services-need)", `["python"]`, "none"},
+		{"ids", "resources of which it gets a number, `self.id.RESOURCE`: see [ids](#ids-resource)", `["uids"]`, "none"},
 		{"requires", "programs that its nodes must have. It moves away from nodes that turn out not to have them", `["nginx", "python3 >= 3.11"]`, ""},
 		{"depends_on", "services that start before this one and stop after it. In a map they get another name: this one is `dep.db`", `{ db = "store" }`, "none"},
 		{"connects_to", "services whose address this one needs, in any order", `["store"]`, "none"},
@@ -57,6 +58,7 @@ var Blocks = byName(
 	Block{Name: "port", Label: "NAME", Attributes: []Attribute{
 		{"assign", "`\"private\"`, `\"shared\"` or a number: see below", `"shared"`, "`\"private\"`"},
 		{"listen", "`\"service\"`: the program binds the number itself. `\"fds\"`: it is handed a socket that listens", `"fds"`, "it listens on `self.port`"},
+		{"protocol", "the kind of socket that the program is handed: `\"tcp\"`, `\"udp\"` or `\"unix\"`", `"udp"`, "`\"tcp\"`"},
 		{"to", "the number on which the program listens whatever it is told, such as that of an image: see [Images](#images)", `80`, "it listens on `self.port`"},
 		{"accept", "as with inetd. `\"nowait\"`: a process for each connection. `\"wait\"`: one that gets the listening socket", `"nowait"`, "none"},
 		{"at_once", "how many connections are served at one time, with `accept = \"nowait\"`", `100`, "40"},
@@ -155,6 +157,9 @@ var Blocks = byName(
 		{"private", "the range of numbers that are unique on their node", `"10000-10999"`, "`\"8000-8999\"` for ports"},
 		{"shared", "the range of numbers that are unique in the cluster", `"4000-4099"`, "`\"3000-3999\"` for ports, `\"70000-79999\"` for uids"},
 		{"nodes", "the private range of single nodes", `{ n1 = "11000-11999" }`, ""},
+		{"assigned", "numbers for services that have none yet, by `SERVICE` or `SERVICE.PORT`, also with `@NODE` behind", `{ web = 8004 }`, ""},
+		{"last", "the shared number after which a new cluster goes on counting", `3003`, ""},
+		{"last_on", "the same for the private numbers of nodes", `{ n1 = 8004 }`, ""},
 	}},
 	Block{Name: "distribution", Blocks: []string{"distribution constraint"}, Attributes: []Attribute{
 		{"strategy", "how to choose among the nodes that the rules allow and that have room: see [PLACEMENT.md](PLACEMENT.md#distribution)", `"greedy"`, "`\"spread\"`"},

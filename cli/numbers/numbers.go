@@ -1,0 +1,169 @@
+// Package numbers has the commands that bring reserved numbers from Dynamic Disnix or another cluster, and take them there.
+package numbers
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/people"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/ids"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Command returns isonomia ids. systemFlag adds --system to a command, and some requires at least one argument.
+func Command(c people.Console, systemFlag func(*cobra.Command, *string), some cobra.PositionalArgs) *cobra.Command {
+	var system string
+	export := &cobra.Command{
+		Use:   "export",
+		Short: "Print the numbers of a system's services, as an ids.nix",
+		Long: "Print the ports, user ids and other numbers of a system's services, in the form of Dynamic Disnix's ids.nix. A service with\n" +
+			"several ports has an entry SERVICE.PORT for each. A number that differs on another node has an entry that ends in @NODE.",
+		Example: "  isonomia ids export > ids.nix\n  isonomia ids export --system prod --json",
+		Args:    c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			client, err := c.Client()
+			if err != nil {
+				return err
+			}
+			all, err := client.Ports(cmd.Context())
+			if err != nil {
+				return err
+			}
+			a := assignments(all, system)
+			return c.Answer(a, a.Nix)
+		},
+	}
+	systemFlag(export, &system)
+	cmd := &cobra.Command{
+		Use:     "ids",
+		Short:   "Export and import the numbers that services have",
+		Example: "  isonomia ids export > ids.nix\n  isonomia ids import ids.nix > shop/ids.hcl",
+		Args:    c.None,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(export, &cobra.Command{
+		Use:   "import FILE...",
+		Short: "Print files with ranges and numbers as blocks for a model",
+		Long: "Read ids.nix, idresources.nix or ports.nix of Dynamic Disnix, or what isonomia ids export has printed, and print ids blocks.\n" +
+			"With these in its model, a service gets the number that it had. No cluster is asked.",
+		Example: "  isonomia ids import idresources.nix ids.nix > shop/ids.hcl",
+		Args:    some,
+		RunE: func(_ *cobra.Command, files []string) error {
+			all := ids.Resources{}
+			for _, name := range files {
+				if err := read(all, name); err != nil {
+					return &api.Error{Code: api.CodeInvalidModel, Where: name, Message: err.Error()}
+				}
+			}
+			text := blocks(all)
+			return c.Answer(map[string]string{"model": text}, func() string { return text })
+		},
+	})
+	return cmd
+}
+
+func read(into ids.Resources, name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, ids.MaxFile+1))
+	if err != nil {
+		return err
+	}
+	return into.Read(text)
+}
+
+// assignments returns the numbers that were given to the services of a system. Fixed ones are in its model already.
+func assignments(all []api.Reservation, system string) ids.Assignments {
+	all = slices.DeleteFunc(all, func(r api.Reservation) bool { return r.System != system })
+	slices.SortStableFunc(all, func(a, b api.Reservation) int { return strings.Compare(a.Node, b.Node) })
+	a := ids.Assignments{IDs: map[string]map[string]int{}, Last: map[string]int{}, LastOn: map[string]map[string]int{}}
+	ports := map[string]map[string]int{}
+	for _, r := range all {
+		if r.Name != "" {
+			put(ports, r.Service, r.Name, r.Number)
+		}
+	}
+	for _, r := range all {
+		if r.Scope == string(state.PortFixed) {
+			continue
+		}
+		key := r.Service
+		if r.Name != "" && len(ports[r.Service]) > 1 {
+			key += "." + r.Name
+		}
+		if n, ok := a.IDs[r.Resource][key]; ok && n != r.Number {
+			key += "@" + r.Node
+		}
+		switch put(a.IDs, r.Resource, key, r.Number); {
+		case r.Last == 0:
+		case r.Node == "":
+			a.Last[r.Resource] = r.Last
+		default:
+			put(a.LastOn, r.Node, r.Resource, r.Last)
+		}
+	}
+	return a
+}
+
+func put(m map[string]map[string]int, outer, inner string, n int) {
+	if m[outer] == nil {
+		m[outer] = map[string]int{}
+	}
+	m[outer][inner] = n
+}
+
+// blocks returns the resources as a model has them.
+func blocks(all ids.Resources) string {
+	var b strings.Builder
+	for _, name := range state.SortedKeys(all) {
+		r := all[name]
+		fmt.Fprintf(&b, "\nids %q {\n", modelName(name))
+		if usual := config.DefaultIDs(name); r.Shared == nil && r.Private.Overlaps(usual.Shared) { // the two ranges must lie apart
+			r.Shared = after(r.Private)
+		} else if r.Private == nil && r.Shared.Overlaps(usual.Private) {
+			r.Private = after(r.Shared)
+		}
+		if r.Private != nil {
+			fmt.Fprintf(&b, "private = %q\n", r.Private)
+		}
+		if r.Shared != nil {
+			fmt.Fprintf(&b, "shared = %q\n", r.Shared)
+		}
+		if r.Last > 0 {
+			fmt.Fprintf(&b, "last = %d\n", r.Last)
+		}
+		b.WriteString(table("nodes", "%q", r.Nodes) + table("last_on", "%d", r.LastOn) + table("assigned", "%d", r.Assigned) + "}\n")
+	}
+	return string(config.Format([]byte(strings.TrimPrefix(b.String(), "\n"))))
+}
+
+// after returns a thousand numbers behind a range.
+func after(r ids.Range) ids.Range {
+	end := r[len(r)-1].Max
+	return ids.Range{{Min: end + 1, Max: end + 1000}}
+}
+
+// table returns an attribute with a map, whose values are written by verb; "" for an empty one.
+func table[V any](name, verb string, m map[string]V) string {
+	if len(m) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	for _, key := range state.SortedKeys(m) {
+		fmt.Fprintf(&b, "%q = "+verb+"\n", modelName(key), m[key])
+	}
+	return name + " = {\n" + b.String() + "}\n"
+}
+
+// modelName returns a name of Nix as a model can have it: hello_World is hello-world.
+func modelName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }

@@ -1,0 +1,48 @@
+// Package kind sorts the values of expressions as users of the language do: tuples and sets are lists to them, and objects are maps.
+package kind
+
+import "github.com/zclconf/go-cty/cty"
+
+// StringHint says how to make a string of a list or a map.
+func StringHint(v cty.Value) string {
+	if IsList(v) {
+		return `Make one string of it, as join(",", ...) does.`
+	}
+	return `Take one of its attributes, or make a string of it, as jsonencode(...) does.`
+}
+
+// Of returns the name of a value's type as users of the language know it.
+func Of(v cty.Value) string {
+	t := v.Type()
+	switch {
+	case v.IsNull():
+		return "null"
+	case t == cty.String:
+		return "a string"
+	case t == cty.Number:
+		return "a number"
+	case t == cty.Bool:
+		return "a boolean"
+	case IsList(v):
+		return "a list"
+	case t.IsObjectType() || t.IsMapType():
+		return "a map"
+	}
+	return "a value not known yet"
+}
+
+// IsList reports whether a value is a list, a tuple or a set.
+func IsList(v cty.Value) bool {
+	t := v.Type()
+	return t.IsTupleType() || t.IsListType() || t.IsSetType()
+}
+
+// List returns a list if all values have one type, which the checks before placement assume, else a tuple.
+func List(vals []cty.Value) cty.Value {
+	for _, v := range vals[1:] {
+		if !v.Type().Equals(vals[0].Type()) {
+			return cty.TupleVal(vals)
+		}
+	}
+	return cty.ListVal(vals)
+}
