@@ -43,7 +43,7 @@ func TestAdoptedDatabase(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb")
 	c := real(t, 1)
 	n := c.Node(0)
-	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*smokeTimeout) // for all steps together
 	defer cancel()
 	deployed(t, n.Exec(ctx, "/bin/sh", "-ec", `mkdir -m 755 /tmp/tools; echo fails > /tmp/tools/mode; printf %s "$0" > /tmp/tools/pg_dump; chmod 755 /tmp/tools/pg_dump`, failingDump))
 	model := func(more string) string {

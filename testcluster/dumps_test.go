@@ -36,7 +36,7 @@ func TestBadDumpIsNoGeneration(t *testing.T) {
 	}
 	c := real(t, 3)
 	m := &mover{c: c, leader: c.Node(0), from: c.Node(1), to: c.Node(2)}
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*timeout) // for a dozen dumps and loads, not for one step
 	defer cancel()
 	for _, n := range c.Nodes() {
 		deployed(t, n.Exec(ctx, "/bin/sh", "-ec", `mkdir -m 755 /tmp/tools; echo well > /tmp/tools/mode; printf %s "$0" > /tmp/tools/pg_dump; chmod 755 /tmp/tools/pg_dump`, failingDump))

@@ -228,3 +228,45 @@ func TestNobodyNoticesAFault(t *testing.T) {
 	leader.PowerOn()
 	web.undisturbed()
 }
+
+// TestCrashPointsOfAnUpdate: at each stage of an update the service's node, or the leader, dies in each way. The new version serves in the end. Visitors
+// notice nothing, unless the service's own processes die.
+func TestCrashPointsOfAnUpdate(t *testing.T) {
+	soakOnly(t)
+	t.Parallel()
+	stages := map[string]func(*visited){
+		"accepted": func(*visited) {},
+		"started":  func(v *visited) { v.event(EventStart, "2") },
+		"on trial": func(v *visited) { v.event(EventReady, "2"); v.more(150) },
+		"draining": func(v *visited) { v.event(EventReady, "2"); v.more(500) },
+		"ending":   func(v *visited) { v.event(EventStop, "1") },
+	}
+	for stage, reach := range stages {
+		for _, death := range deaths {
+			for _, whose := range []string{"own", "leader's"} {
+				t.Run(stage+", "+whose+" "+death.name, func(t *testing.T) {
+					c := real(t, 3, WithSystems("web"))
+					c.AwaitVoters(3)
+					victim := c.WaitLeader()
+					home, other := c.Node((victim.index+1)%3), c.Node((victim.index+2)%3)
+					v := visit(t, other, Model{Services: []Service{{Name: "web", Pin: []string{home.Name}, Extra: quick}}})
+					v.deploy(v.model.WithVersion("2"), ExitDone, "--no-wait")
+					reach(v)
+					if whose == "own" {
+						victim = home
+					}
+					death.strike(victim)
+					victim.Revive()
+					c.AwaitMembers(3)
+					if v.settled(); victim == home && death.name != "agent" {
+						_ = v.Leave()                                // requests have failed with the processes
+						v.deploy(v.model.WithVersion("2"), ExitDone) // a death on trial may count against the version
+					} else {
+						v.undisturbed()
+					}
+					Await(t, "the new version", smokeTimeout, func() error { return answer(c, v.status(), "2") })
+				})
+			}
+		}
+	}
+}

@@ -320,6 +320,9 @@ func TestCgroupsOfADeadKeeperAreSwept(t *testing.T) {
 	kill9(t, b.PID())
 	b.await("nothing in its cgroups", func() string {
 		events, err := os.ReadFile(filepath.Join(roots[0], "cgroup.events"))
+		if errors.Is(err, os.ErrNotExist) {
+			return "" // the keeper of another test has swept them
+		}
 		if err != nil || strings.Contains(string(events), "populated 1") {
 			return fmt.Sprintf("%v %s", err, events)
 		}
