@@ -16,19 +16,20 @@ import (
 
 // Group is that of one start.
 type Group struct {
-	FD     *os.File // of its directory in version 2, for its first process to be born in; nil: that is there, or the group holds no family
-	dir    string   // in version 2; "": it holds no family
-	limits Limits
-	holds  []string          // controllers in version 2
-	old    map[string]string // by controller: its directory in version 1
-	alarm  *os.File          // see OnOutOfMemory
+	FD      *os.File // of its directory in version 2, for its first process to be born in; nil: that is there, or the group holds no family
+	dir     string   // in version 2; "": it holds no family
+	limits  Limits
+	holds   []string          // controllers in version 2
+	old     map[string]string // by controller: its directory in version 1
+	counted bool              // its first process was born in its pids group of version 1
+	alarm   *os.File          // see OnOutOfMemory
 }
 
 // Group makes the group of a start, with its limits.
 func (t *Tree) Group(id string, l Limits) (*Group, error) {
 	g := &Group{limits: l, holds: t.holds, old: map[string]string{}}
 	for c, root := range t.old {
-		if c != "cpu" || l.CPU > 0 { // entering costs milliseconds there
+		if c == "pids" || c == "cpu" && l.CPU > 0 || c == "memory" && l.Memory > 0 { // entering costs milliseconds there
 			g.old[c] = filepath.Join(root, nameOf(id))
 		}
 	}
@@ -64,6 +65,27 @@ func (t *Tree) Find(id string, l Limits) (*Group, error) {
 	}
 	return g, err
 }
+
+// Fork calls fork on a thread that is in the group's pids group of version 1 meanwhile, so that the new process is born there. The caller has locked
+// its thread. A thread moves itself in microseconds; to move another process the kernel waits for all processors, some 10 ms.
+func (g *Group) Fork(fork func()) {
+	dir := g.old["pids"]
+	if dir == "" || g.limits.Tasks == 1 { // the thread would be one too many
+		fork()
+		return
+	}
+	home, err := os.OpenFile(filepath.Join(dir, "..", "..", "tasks"), os.O_WRONLY, 0) // above the keeper's root
+	if err == nil {
+		defer home.Close()
+		g.counted = enterThread(dir) == nil
+	}
+	if fork(); g.counted {
+		_, _ = home.WriteString("0") // no limit refuses a move
+	}
+}
+
+// enterThread moves the calling thread into a group of version 1.
+func enterThread(dir string) error { return os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0) }
 
 // Born closes FD, which costs each later fork. The first process is there.
 func (g *Group) Born() {
@@ -153,7 +175,7 @@ func Join(pid int) error {
 		if err != nil || unix.Access(dir, unix.W_OK) != nil {
 			continue
 		}
-		if err := os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0); err != nil {
+		if err := enterThread(dir); err != nil {
 			return fmt.Errorf("enter the control group of the service: %w", err)
 		}
 	}

@@ -106,7 +106,7 @@ func (g *Group) Stops(u *User) bool { return len(g.old) > 0 || len(g.rlimits(u))
 // meanwhile.
 func (g *Group) Admit(pid int, u *User) error {
 	for _, c := range controllers {
-		if dir := g.old[c]; dir != "" {
+		if dir := g.old[c]; dir != "" && (c != "pids" || !g.counted) {
 			if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0); err != nil {
 				return fmt.Errorf("enter control group for %s: %w", c, err)
 			}

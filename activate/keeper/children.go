@@ -33,13 +33,14 @@ type children struct {
 }
 
 type forkJob struct {
-	path string
-	argv []string
-	attr *syscall.ProcAttr
-	mask int // umask; -1: the keeper's own
-	hold func(pid int) error
-	root *os.File // the mount namespace in which it begins; nil: the keeper's
-	done chan forked
+	path  string
+	argv  []string
+	attr  *syscall.ProcAttr
+	mask  int // umask; -1: the keeper's own
+	hold  func(pid int) error
+	root  *os.File       // the mount namespace in which it begins; nil: the keeper's
+	group *confine.Group // in which it begins; nil: the keeper's
+	done  chan forked
 
 	instead func() error // unless nil, called on the forking thread in the place of a fork
 }
@@ -160,8 +161,17 @@ func (c *children) forkStill(j forkJob) (f forked, still bool) {
 	return f, true
 }
 
-// exec forks the process of a job in its root directory.
-func (c *children) exec(j forkJob) (int, error) {
+// exec forks the process of a job in its group.
+func (c *children) exec(j forkJob) (pid int, err error) {
+	if j.group == nil {
+		return c.execInRoot(j)
+	}
+	j.group.Fork(func() { pid, err = c.execInRoot(j) })
+	return pid, err
+}
+
+// execInRoot forks the process of a job in its root directory.
+func (c *children) execInRoot(j forkJob) (int, error) {
 	if j.root != nil {
 		if !c.ownMask {
 			return 0, errors.New("this kernel gives a thread no root directory of its own, which images need")

@@ -163,7 +163,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	}
 	var exit <-chan syscall.WaitStatus
 	in.started = time.Now()
-	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), hold: k.confined(in, sys), root: root})
+	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), hold: k.confined(in, sys), root: root, group: in.group})
 	relative.main = in.pid
 	in.group.Born()
 	if in.pid != 0 { // the agent's may be lower, so that it outlives services when memory is short
