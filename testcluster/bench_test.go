@@ -21,7 +21,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -262,10 +264,10 @@ func milliseconds(f func()) float64 {
 	return float64(time.Since(start).Microseconds()) / 1000
 }
 
-// keepersAlone has so many keepers start the same processes as plainLoop and waits until each lived for a second: what a
+// keepersAlone has so many keepers start the same processes as plainLoop, with the limits and the view of every service, and waits until each lived for a second: what a
 // deploy costs without anything to decide, to agree on or to remember.
 func keepersAlone(t testing.TB, n, keepers int) time.Duration {
-	exe := Build(t)
+	exe, tmp := Build(t), t.TempDir()
 	var clients []*keeper.Client
 	var dirs []string
 	for range keepers {
@@ -283,7 +285,8 @@ func keepersAlone(t testing.TB, n, keepers int) time.Duration {
 			all.Go(func() error {
 				id := fmt.Sprint("process:s", j, "#1")
 				st, err := k.Start(t.Context(), keeper.Spec{ID: id, Argv: []string{"/usr/bin/sleep", "1000000"}, Env: []string{"VERSION=1"}, Dir: "/", User: &keeper.User{UID: 30000, GID: 30000},
-					LogDir: dirs[i], LogName: fmt.Sprint("s", j), Notify: k.NotifyPath(id), Grace: time.Second})
+					LogDir: dirs[i], LogName: fmt.Sprint("s", j), Notify: k.NotifyPath(id), Grace: time.Second,
+					Limits: confine.Limits{Tasks: types.Tasks}, Tmp: tmp})
 				time.Sleep(time.Second - st.Age) // it is ready then
 				return err
 			})

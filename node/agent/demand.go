@@ -70,8 +70,8 @@ func (a demand) lookAtUses(ctx context.Context, uses map[string]use) (next time.
 	s, may := a.cfg.Replica.State(), map[string]bool{}
 	var looks sync.WaitGroup // together, as the keeper answers many such questions at the cost of one
 	var mu sync.Mutex        // guards uses and next
-	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
-		if r.OnDemand == nil || r.IsJob() || r.Phase != state.Active || r.Obsolete || r.Trial {
+	for r := range a.instances.active(s) {
+		if r.OnDemand == nil || r.IsJob() || r.Obsolete || r.Trial {
 			continue
 		}
 		may[r.Key] = true

@@ -23,8 +23,8 @@ func (i *instances) watchStates(ctx context.Context) {
 		case <-t.C:
 		}
 		s, gone := i.cfg.Replica.State(), map[string]string{}
-		for _, r := range s.Instances.Prefix(i.cfg.Node + "/") {
-			if r.Phase != state.Active || r.Obsolete || i.own.busy(r.Key) {
+		for r := range i.active(s) {
+			if r.Obsolete || i.own.busy(r.Key) {
 				continue
 			}
 			if err := i.checkStateDir(ctx, s, r); err != nil {

@@ -57,8 +57,8 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 	var probes sync.WaitGroup
 	slots := make(chan struct{}, maxProbes)
 	active := map[string]bool{}
-	for _, r := range s.Instances.Prefix(i.cfg.Node + "/") {
-		if r.Phase != state.Active || r.Spec.Health == nil {
+	for r := range i.active(s) {
+		if r.Spec.Health == nil {
 			continue
 		}
 		m := i.modules.of(r.Spec.Type)

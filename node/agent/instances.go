@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,11 +30,39 @@ type instances struct {
 	own     *own
 	wake    func() // has the loop look again
 
-	sentAway atomic.Bool // State has this node as the holder of a snapshot that went to another one
+	lastActive atomic.Pointer[activeList]
+	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one
 
 	memory   *disk.Memory
 	guarding sync.Mutex // held while the list of a package's readers is written; guards what follows
 	guards   map[string]guarded
+}
+
+// activeList has this node's active instances in one State.
+type activeList struct {
+	of   *state.State
+	keys []string
+}
+
+// active yields this node's active instances. Loops that look every few seconds use it, so that sleeping services cost them nothing.
+func (i *instances) active(s *state.State) iter.Seq[state.Instance] {
+	l := i.lastActive.Load()
+	if l == nil || l.of != s {
+		l = &activeList{of: s}
+		for key, r := range s.Instances.Prefix(i.cfg.Node + "/") {
+			if r.Phase == state.Active {
+				l.keys = append(l.keys, key)
+			}
+		}
+		i.lastActive.Store(l)
+	}
+	return func(yield func(state.Instance) bool) {
+		for _, key := range l.keys {
+			if !yield(s.Instances.At(key)) {
+				return
+			}
+		}
+	}
 }
 
 // of returns an instance as the modules know it.
