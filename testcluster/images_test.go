@@ -107,7 +107,7 @@ func TestImages(t *testing.T) {
 	if err := os.WriteFile(path, []byte(asImage), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	secret := fmt.Sprintf("registry-%s-%d", strings.ReplaceAll(ObserverHost, ".", "-"), registryPort)
+	secret := fmt.Sprintf("registry-%s_%d", strings.ReplaceAll(ObserverHost, ".", "-"), registryPort)
 	says(t, c.Node(1).DeployDir(dir), ExitFailed, "isonomia secret set "+secret)
 	deployed(t, cli(t, c.Node(1), "secret", "set", secret, "--file", writeModel(t, map[string]string{"login": "ann:se:same\n"}, nil)+"/login"))
 	deployed(t, c.Node(1).DeployDir(dir))

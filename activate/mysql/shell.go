@@ -15,7 +15,8 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	if s.password != "" {
 		c.User = runner.Nobody()
 	} else if !in.Spec.MayBeRoot && c.User == nil && os.Geteuid() == 0 {
-		c.Args, c.Closed = append(c.Args, "--sandbox", "--local-infile=0"), true // the server knows root by the kernel only
+		c.Args, c.Closed = append(c.Args, "--sandbox", "--local-infile=0"), true                    // the server knows root by the kernel only
+		c.Env = append(c.Env, "EDITOR=/bin/false", "VISUAL=/bin/false", "MYSQL_HISTFILE=/dev/null") // the sandbox still opens an editor
 	}
 	return c, nil
 }

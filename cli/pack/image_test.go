@@ -28,6 +28,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -311,5 +312,17 @@ func TestPull(t *testing.T) {
 	}
 	if len(digests) != 2 {
 		t.Errorf("two images are %v", digests)
+	}
+}
+
+func TestEachRegistryHasItsOwnSecret(t *testing.T) {
+	t.Parallel()
+	long, hosts := strings.Repeat("a", 60), map[string]string{}
+	for _, host := range []string{"a.corp.com", "a-corp.com", "a-.corp.com", "a.-corp.com", "a.com:5", "a.com.5", "a.com_5", "[::1]:5", long + ".com", long + ".org"} {
+		name := secretOf(host)
+		if other, twice := hosts[name]; twice || !state.ValidSecret(name) {
+			t.Errorf("%s has the secret %q; so has %q", host, name, other)
+		}
+		hosts[name] = host
 	}
 }

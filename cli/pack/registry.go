@@ -2,6 +2,7 @@ package pack
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -89,10 +90,13 @@ func Pull(ctx context.Context, at, system string, secret func(name string) []byt
 	return p, nil
 }
 
-// secretOf names the secret with the login for a registry.
+// secretOf names the secret with the login for a registry. No other host has that name, or it could ask for the password.
 func secretOf(registry string) string {
-	name := "registry-" + strings.NewReplacer(".", "-", ":", "-", "[", "", "]", "").Replace(registry)
-	return name[:min(len(name), state.MaxNameLength)]
+	name := "registry-" + strings.NewReplacer(".", "-", "-", "--", ":", "_").Replace(registry)
+	if !state.ValidSecret(name) || strings.Contains(registry, "_") || strings.Contains(name, "---") {
+		return fmt.Sprintf("registry_%.16x", sha256.Sum256([]byte(registry)))
+	}
+	return name
 }
 
 var errRefused = errors.New("the registry refuses it")

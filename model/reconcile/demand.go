@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -8,11 +9,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
+// CutOff is why a run has failed whose process is gone without an exit code.
+const CutOff = "its run was cut off, and it is not known how far it came"
+
 // rest has an instance go to sleep that nobody uses, or that has ended itself. It reports whether there is nothing else to do for it.
 func (t *turn) rest(r state.Instance) bool {
 	p := t.own.Processes[r.Key]
-	if f := t.failure(r); r.IsJob() && !p.Running && !p.Done && f.Attempts > 0 && !r.Obsolete && r.Halted == "" {
-		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
+	if f := t.failure(r); r.IsJob() && !p.Running && !p.Done && !r.Obsolete && r.Halted == "" {
+		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: cmp.Or(f.Reason, CutOff)})
 		return true
 	}
 	if r.IsJob() && p.Running && r.OnDemand.MaxAge > 0 {

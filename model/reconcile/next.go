@@ -440,6 +440,7 @@ func (t *turn) unwell(r state.Instance) {
 func (t *turn) repair(r state.Instance) {
 	f := t.failure(r)
 	switch {
+	case r.IsJob(): // its next run starts it
 	case !r.Obsolete && Deployed(t.s, r) && f.Attempts >= t.startAttempts(r):
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
 	case t.due(f):

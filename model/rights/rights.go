@@ -69,7 +69,7 @@ func Of(s state.Spec) Asked {
 		a.Root = types.PostgreSQLUsername.In(s.Settings) == root
 	case types.MySQL:
 		programs := types.MySQLPrograms.In(s.Settings)
-		a.Root = types.MySQLUsername.In(s.Settings) == root && programs != "" && !below(programs, []string{"/usr"})
+		a.Root = types.MySQLUsername.In(s.Settings) == root && programs != "" && (!below(programs, []string{"/usr"}) || strings.Contains(programs, ":")) // it goes into a PATH
 	case types.Fileset:
 		a.Link = types.FilesetTargetDir.In(s.Settings)
 	case types.Package:

@@ -27,6 +27,7 @@ func TestRefusal(t *testing.T) {
 		{set(types.MySQL, "mysqlPrograms", "/usr/local/mysql/bin"), ""},
 		{set(types.MySQL, "mysqlPrograms", "/usr/../tmp"), "--allow-root"},
 		{set(types.MySQL, "mysqlPrograms", state.PackagePlaceholder("tools")), "--allow-root"},
+		{set(types.MySQL, "mysqlPrograms", "/usr/bin:/opt/x"), "--allow-root"},
 		{set(types.Package, "targetDir", "/opt/tools"), ""},
 		{set(types.Package, "targetDir", "/var/www"), "--allow-path /var/www"},
 		{set(types.Package, "targetDir", state.PackagePlaceholder("tools")+"/../../x"), "--allow-path"},

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -175,6 +176,14 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		return err
 	}
 	in := i.of(s, r.InstanceSpec, r.Claim)
+	if r.IsJob() { // a run that was begun is waited for, and never begun again
+		switch last, runs := i.own.lastAttempt(r.Key); {
+		case claimOf(last) == r.Claim:
+			in.Attempt = last
+		case r.MayRun && !runs:
+			return errors.New(reconcile.CutOff)
+		}
+	}
 	if r.Run.Open() {
 		in.Spec.Args = r.Args
 	}
@@ -193,6 +202,9 @@ func (i *instances) stop(ctx context.Context, in activate.Instance) error {
 	m, err := i.modules.get(in.Type)
 	if err != nil {
 		return err
+	}
+	if i.checkModule(in) != nil && i.own.typeOf(in.ID) == "" {
+		return nil // it was refused here, and nothing of it runs
 	}
 	defer m.changed()
 	return m.Stop(ctx, in)
@@ -251,7 +263,7 @@ func (i *instances) stage(r state.InstanceSpec) data.Stage {
 // target returns what it takes to work on a state. in is r as its module knows it.
 func (i *instances) target(r state.InstanceSpec, in activate.Instance) (data.Target, error) {
 	m, err := i.modules.stateful(r.Spec.Type)
-	return data.Target{Spec: r, Instance: in, Module: m, Stage: i.stage(r)}, err
+	return data.Target{Spec: r, Instance: in, Module: m, Stage: i.stage(r)}, cmp.Or(err, i.checkModule(in))
 }
 
 // dump puts the state of an instance into the store.

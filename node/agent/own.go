@@ -61,11 +61,16 @@ const tryBits = 12
 
 func claimOf(attempt int) uint64 { return uint64(attempt) >> tryBits }
 
-func (o *own) nextAttempt(inst string, claim uint64) int {
+// lastAttempt returns the number of the newest start of an instance, or 0, and whether that runs.
+func (o *own) lastAttempt(inst string) (attempt int, runs bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	last := o.starts[inst].Attempt
-	if o.seen[inst].Running {
+	return o.starts[inst].Attempt, o.seen[inst].Running
+}
+
+func (o *own) nextAttempt(inst string, claim uint64) int {
+	last, runs := o.lastAttempt(inst)
+	if runs {
 		return last // it runs already, since before this agent or before its node was marked down: it is taken over
 	}
 	return max(last+1, int(claim)<<tryBits)

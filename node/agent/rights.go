@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -26,6 +27,16 @@ func (i *instances) checkRights(_ context.Context, s *state.State, r state.Insta
 			}
 		}
 	}
+	return refusal(allowed, asked)
+}
+
+// checkModule refuses to have a module work as root, by the settings of an instance, where this node does not allow that. An instance that never
+// started is stopped and saved, too.
+func (i *instances) checkModule(in activate.Instance) error {
+	return refusal(i.cfg.Allowed, rights.Asked{Root: rights.Of(state.Spec{Type: in.Type, Settings: in.Settings}).Root})
+}
+
+func refusal(allowed rights.Allowed, asked rights.Asked) error {
 	if why := allowed.Refusal(asked); why != "" {
 		return errors.New("this node " + why)
 	}
