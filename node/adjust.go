@@ -123,9 +123,13 @@ func planRun(s *state.State, system string, req api.PlanRequest) (change, error)
 		}
 	}
 	u, err := restart(s, in, plan.Restart{Services: req.Services, Args: req.Args})
-	if err == nil && !slices.ContainsFunc(u.plan.Added, func(r state.InstanceSpec) bool { return r.Service == name }) {
+	ofJob := func(r state.InstanceSpec) bool { return r.Service == name }
+	if err == nil && !slices.ContainsFunc(u.plan.Added, ofJob) {
 		_, err = deployed(s, system, req.Services, "") // a job that a rollback left out is still in the model, so this is asked last
 		err = cmp.Or[error](err, &api.Error{Code: api.CodeConflict, Where: name, Message: "no node can run " + name + " now", Hint: "See isonomia members."})
+	}
+	if i := slices.IndexFunc(u.plan.Added, ofJob); i >= 0 && slices.ContainsFunc(u.plan.Added[i+1:], ofJob) {
+		err = &api.Error{Code: api.CodeUsage, Where: name, Message: name + " has several instances, and a run by hand needs one"}
 	}
 	u.draft.Kind, u.draft.Why = state.KindRun, "run "+name
 	return u, err

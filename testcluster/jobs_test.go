@@ -4,6 +4,7 @@ package testcluster
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -51,7 +52,22 @@ service %q {
 	says(t, cli(t, n, "run", "reprot"), ExitFailed, `"report"`)
 	deployed(t, cli(t, n, "run", "report", "--no-wait", "--", "0", "1000"))
 	says(t, cli(t, n, "run", "report"), ExitFailed, "runs already")
-	deployed(t, cli(t, n, "undeploy", "--yes"))
+
+	report := func(phase string) {
+		t.Helper()
+		Await(t, "report to be "+phase, smokeTimeout, func() error {
+			s, err := n.Status()
+			if !slices.ContainsFunc(s.Instances, func(i Instance) bool { return i.Service == "report" && i.Phase == phase }) {
+				return fmt.Errorf("%s, %v", phases(s), err)
+			}
+			return nil
+		})
+	}
+	report(phaseActive)
+	c.Node(0).KillAgentAndKeeper() // the run that is cut off is not begun again
+	c.Node(0).Revive()
+	report(phaseSleeping)
+	says(t, cli(t, n, "run", "report"), 0, "run 5 with 0\n")
 }
 
 // TestTemplatesOfAPackage: two services with one package find its templates filled with their own values, and the programs of the packages that they use.

@@ -102,13 +102,13 @@ func dial(ctx context.Context, s activate.Spec, name string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address(s, name))
 }
 
-// probeAllPorts is well when every port accepts connections or takes datagrams. Datagrams count only after a moment: many programs open both kinds.
+// probeAllPorts is well when every port accepts connections or takes datagrams. Datagrams count only after three seconds: many programs open both kinds.
 func probeAllPorts(in activate.Instance) probe {
 	began := time.Now()
 	return func(ctx context.Context, _ int) error {
 		for _, name := range sortedPorts(in.Spec) {
 			err := probePort(ctx, in.Spec, name)
-			if err != nil && (time.Since(began) < aliveFor/2 || !activate.TakesDatagrams(in.Spec.Host, in.Spec.Ports[name])) {
+			if err != nil && (time.Since(began) < min(3*aliveFor, in.Spec.ReadyWithin()/2) || !activate.TakesDatagrams(in.Spec.Host, in.Spec.Ports[name])) {
 				return err
 			}
 		}

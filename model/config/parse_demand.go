@@ -53,6 +53,8 @@ func (r *reader) scheduled(d *serviceDecl, c content) {
 		r.rep.fail(a.nameAt, `Remove it. For snapshots, write state { every = "1h" }.`, "a service of type %q has no %s", d.Type, a.name)
 	case d.OnDemand != nil:
 		r.rep.fail(a.nameAt, "Remove the block, or move it there.", "service %q has %s beside an on_demand block", d.Name, a.name)
+	case d.All || d.Instances > 1:
+		r.rep.fail(d.instancesAt, "Remove instances.", "service %q has %s and more than one instance, and one node does each run", d.Name, a.name)
 	case len(d.before) > 0:
 		r.rep.fail(a.nameAt, "Make two jobs of it.", "job %q has %s and before: it runs either at given times or in deployments", d.Name, a.name)
 	default:

@@ -151,3 +151,19 @@ func TestJobByHand(t *testing.T) {
 	deploy(t, c, text+modeltest.Service("more", ""))
 	c.Settle()
 }
+
+// A run by hand that fails before it is prepared does not keep its generation closed: all later repairs would wait for that.
+func TestRunThatCannotBePrepared(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	deploy(t, c, migration+modeltest.Service("web", ""))
+	c.Settle()
+	in := c.Intent(1)
+	p, _ := plan.Restarting(config.ParseKnown, c.S, in, plan.Restart{Services: []string{"migrate"}})
+	c.Must(p.Commands(plan.Draft{ID: "run", Kind: state.KindRun, Intent: in.Number, At: modeltest.Epoch})...)
+	c.Report(c.Instance("migrate"), state.Failed, "")
+	if g, _ := c.S.Generation("default", 2); !g.Opened || c.Instance("migrate").Run.Ended != state.Failed {
+		t.Errorf("%+v, %+v", g, c.Instance("migrate").Run)
+	}
+}

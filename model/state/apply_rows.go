@@ -286,7 +286,7 @@ func reportFits(r Instance, item Report) bool {
 }
 
 // openGeneration marks the newest generation as opened once none of its new instances is still planned. New are those that no
-// opened generation had: an instance that failed long ago does not keep others from moving off a dead node.
+// opened generation had: an instance that failed long ago does not keep others from moving off a dead node, nor does a run by hand.
 func openGeneration(s *State, system string) {
 	sys := s.Systems.At(system)
 	g, ok := s.Generation(system, sys.Generation)
@@ -295,7 +295,7 @@ func openGeneration(s *State, system string) {
 	}
 	known := lastOpened(s, g)
 	for _, phase := range []Phase{Planned, Failed} {
-		if s.HasInstanceIn(system, phase, func(r Instance) bool { return !r.Obsolete && r.First > known }) {
+		if s.HasInstanceIn(system, phase, func(r Instance) bool { return !r.Obsolete && r.First > known && r.Run.Ended != Failed }) {
 			return
 		}
 	}

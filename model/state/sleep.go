@@ -170,7 +170,7 @@ func sleepsFirst(s *State, r Instance, g Generation) Instance {
 	if r.Passed.IsZero() && r.OnDemand.Timed() {
 		r.Passed = g.At
 	}
-	if g.Kind != KindAdapt {
+	if g.Kind != KindAdapt && g.Kind != KindRun {
 		return r
 	}
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
