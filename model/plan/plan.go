@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Action is what a plan does with an instance.
@@ -179,6 +180,9 @@ func (p *Plan) explain(s *state.State, now map[string]state.Instance, wanted map
 			} else if old.Spec.Timeline != r.Spec.Timeline {
 				c.Reasons = append(c.Reasons, describeReturn(s, r, p.Returns))
 			}
+		}
+		if t := types.Of(r.Spec.Type); !paired && t.HasLogin() {
+			c.Reasons = append(c.Reasons, fmt.Sprintf("its database is called %q", t.Database(r.Service, r.Spec.Settings)))
 		}
 		p.Changes = append(p.Changes, c)
 	}

@@ -98,3 +98,11 @@ func TestPortThatIsNotTold(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 }
+
+func TestPlanNamesDatabases(t *testing.T) {
+	t.Parallel()
+	p := modeltest.NewCluster(t, 1).Plan("service \"a\" { type = \"postgresql-database\" }\nservice \"b\" {\n type = \"mysql-database\"\n settings = { mysqlDatabase = \"prod\" }\n}")
+	if len(p.Changes) != 2 || !slices.Contains(p.Changes[0].Reasons, `its database is called "a"`) || !slices.Contains(p.Changes[1].Reasons, `its database is called "prod"`) {
+		t.Errorf("%+v", p.Changes)
+	}
+}

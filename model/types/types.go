@@ -188,8 +188,13 @@ func HostPort(host, port string) string {
 
 // URL returns the output LoginURL of a service for a user of it. password may stand for one that is known later.
 func (t Type) URL(service, user, host, password string, settings map[string]string) string {
-	database := cmp.Or(t.login.database.In(settings), service)
+	database := t.Database(service, settings)
 	return t.login.scheme + "://" + escapePath(Login(database, user)) + ":" + password + "@" + HostPort(host, t.login.port.In(settings)) + "/" + escapePath(database)
+}
+
+// Database returns the name of a service's database on its server, for a type that HasLogin.
+func (t Type) Database(service string, settings map[string]string) string {
+	return cmp.Or(t.login.database.In(settings), service)
 }
 
 // server says how a database is reached from elsewhere.
