@@ -33,6 +33,8 @@ deps: ## install by apt what the tests need and this machine lacks
 	    DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 install $${missing[*]} >/dev/null && \
 	    go clean -testcache; fi; fi # go would repeat that tests were skipped for want of these
 
+# The compiler and the simulations spend a fifth of their time on garbage otherwise.
+test: export GOGC ?= 300
 test: deps check ## all tests that CI runs: vet, unit, property and cluster tests of all modules
 	@# Clusters wait more than they compute, so their tests run beside the others, and say what they have to say at the end.
 	@packages=$$(go list ./... | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \

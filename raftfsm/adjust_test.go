@@ -24,7 +24,7 @@ func (s *sim) adjust() {
 	switch s.rng.IntN(4) {
 	case 0:
 		s.adjustTo(state.KindRestart, func(in state.Intent) (plan.Plan, config.Diagnostics) {
-			return plan.Restarting(config.ParseKnown, s.state, in, plan.Restart{Services: []string{service}, Useless: s.rng.IntN(2) == 0})
+			return plan.Restarting(s.parse, s.state, in, plan.Restart{Services: []string{service}, Useless: s.rng.IntN(2) == 0})
 		}, nil)
 	case 1:
 		s.halt(true, service)
@@ -34,7 +34,7 @@ func (s *sim) adjust() {
 		n := 1 + s.rng.IntN(3)
 		in, _ := s.state.Intent(simSystem, s.state.Systems.At(simSystem).Intent)
 		s.adjustTo(state.KindScale, func(in state.Intent) (plan.Plan, config.Diagnostics) {
-			return plan.Scaling(config.ParseKnown, s.state, in, service, n)
+			return plan.Scaling(s.parse, s.state, in, service, n)
 		}, plan.WithCount(in.Scaled, service, n))
 	}
 }
@@ -42,7 +42,7 @@ func (s *sim) adjust() {
 func (s *sim) halt(on bool, services ...string) {
 	kind := map[bool]string{true: state.KindStop, false: state.KindStart}[on]
 	s.adjustTo(kind, func(in state.Intent) (plan.Plan, config.Diagnostics) {
-		return plan.Halting(config.ParseKnown, s.state, in, services, on)
+		return plan.Halting(s.parse, s.state, in, services, on)
 	}, nil)
 }
 

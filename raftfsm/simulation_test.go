@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
@@ -24,6 +23,7 @@ import (
 type sim struct {
 	t       *testing.T
 	rng     *rand.Rand
+	parsed  map[string]*config.Model // by source
 	now     time.Time
 	log     []*state.State // every State by log position
 	entries [][]byte       // what made them, from position 1
@@ -223,7 +223,7 @@ func (s *sim) simModel(n int, version string, broken string) state.Source {
 }
 
 func (s *sim) deploy(id string, src state.Source) {
-	m, diags := config.ParseKnown(src)
+	m, diags := s.parse(src)
 	if diags.HasErrors() {
 		s.t.Fatalf("parse: %v", diags)
 	}
@@ -423,7 +423,7 @@ func (s *sim) tookOver(cmds []state.Command, results []state.Result) {
 }
 
 func (s *sim) view() reconcile.View {
-	v := reconcile.View{Self: "", Silent: map[string]time.Duration{}, Gone: map[string]reconcile.Gone{}}
+	v := reconcile.View{Self: "", Parse: s.parse, Silent: map[string]time.Duration{}, Gone: map[string]reconcile.Gone{}}
 	if s.leader != nil {
 		for id, d := range s.leader.downs {
 			v.Gone[id] = reconcile.Gone{Epoch: d.epoch, For: s.now.Sub(d.at)}
@@ -804,7 +804,7 @@ func (s *sim) quiet() string {
 		want[r.Key], may[r.Key] = r.OnDemand == nil && r.Halted == "", true
 	}
 	in, _ := s.state.Intent(simSystem, s.state.Systems.At(simSystem).Intent)
-	if m, diags := config.Parse(in.Source, config.Known{Modules: types.Names()}); !diags.HasErrors() {
+	if m, diags := s.parse(in.Source); !diags.HasErrors() {
 		for _, service := range m.Services {
 			if len(s.state.ServiceInstances(simSystem, service.Name)) == 0 {
 				return "nothing of " + service.Name
@@ -909,6 +909,18 @@ func (s *sim) announce(n *simNode) {
 func (s *sim) back(n *simNode) {
 	s.note("%s: back", n.id)
 	n.up, n.since = true, s.now
+}
+
+// parse parses each source once, as a leader does.
+func (s *sim) parse(src state.Source) (m *config.Model, diags config.Diagnostics) {
+	key := fmt.Sprintf("%s", src.Files)
+	if s.parsed == nil {
+		s.parsed = map[string]*config.Model{}
+	}
+	if s.parsed[key] == nil {
+		s.parsed[key], diags = config.ParseKnown(src)
+	}
+	return s.parsed[key], diags
 }
 
 // TestSimulation runs random systems through deploys, crashes, cuts and returns, and waits for each to settle.
