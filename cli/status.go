@@ -94,7 +94,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
 	for _, in := range sortedInstances(s.Instances) {
 		phase, paint := shownPhase(in), p.byPhase(in)
-		t.row(plain(in.Service), plain(in.Node), cell{phase, paint}, plain(portList(in.Ports)), plain(ago(now, in.Since)),
+		t.row(plain(in.Service), plain(in.Node), cell{phase, paint}, plain(portList(in.Ports, in.Sockets)), plain(ago(now, in.Since)),
 			plain(instanceNote(in, s.Generation, now)))
 	}
 	b.WriteString("\n" + t.render(width))
@@ -204,13 +204,17 @@ func instanceNote(in api.Instance, newest uint64, now time.Time) string {
 }
 
 // portList returns "8001" for a single port, "admin=8001 http=8002" for several.
-func portList(ports map[string]int) string {
+func portList(ports map[string]int, sockets map[string]string) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(ports)) {
-		if len(ports) == 1 {
-			return fmt.Sprint(ports[name])
+		at := fmt.Sprint(ports[name])
+		if sockets[name] != "" {
+			at = "unix"
 		}
-		parts = append(parts, fmt.Sprintf("%s=%d", name, ports[name]))
+		if len(ports) == 1 {
+			return at
+		}
+		parts = append(parts, name+"="+at)
 	}
 	return strings.Join(parts, " ")
 }

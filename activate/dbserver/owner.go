@@ -32,7 +32,7 @@ func (e *ForeignError) Error() string {
 	}
 	cluster, rest, _ := strings.Cut(e.Owner, "/")
 	system, service, _ := strings.Cut(rest, "/")
-	return fmt.Sprintf("database %q belongs to service %s of system %s, cluster %.8s: give this service another one", e.Database, service, system, cluster)
+	return fmt.Sprintf("database %q belongs to service %s of system %s, cluster %.8s: give this service another one, by the setting postgresqlDatabase or mysqlDatabase", e.Database, service, system, cluster)
 }
 
 // Claim reports whether a database with such a mark may be changed for an instance, and whether its mark has to be written first.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
 )
 
@@ -46,6 +47,7 @@ func TestServer(t *testing.T) {
 			statetest.Migrate(t, statetest.Migrated{Module: New(t.TempDir()), In: in, Halves: true, Ask: func(ctx context.Context, statement string) (string, error) { return d.sql(ctx, in, statement) }})
 		})
 		t.Run("login", func(t *testing.T) { t.Parallel(); login(t, d) })
+		t.Run("shell", func(t *testing.T) { t.Parallel(); closedShell(t, d) })
 		t.Run("random", func(t *testing.T) { t.Parallel(); atRandom(t, d) })
 		t.Run("patterns", func(t *testing.T) { t.Parallel(); patterns(t, d) })
 	})
@@ -649,4 +651,26 @@ func login(t *testing.T, d *daemon) {
 	statetest.Logins(t, m, in, ask, statetest.Uses{Make: "CREATE TABLE own (a INT); CREATE VIEW seen AS SELECT a FROM own",
 		Use:    "INSERT INTO `re \"cords` (name) VALUES (UUID()); ALTER TABLE own ADD COLUMN b INT; ALTER TABLE own DROP COLUMN b; SELECT * FROM seen",
 		Barred: []string{"CREATE USER x", "CREATE DATABASE x", "CREATE DATABASE logxin", "SELECT * FROM mysql.user"}})
+}
+
+// closedShell has root's client, on a node that allows nothing as root, run statements and no programs.
+func closedShell(t *testing.T, d *daemon) {
+	in := d.instance(t, "mysql")
+	delete(in.Settings, "mysqlPassword")
+	c, err := New(t.TempDir()).Shell(in)
+	if err != nil || c.Closed != (os.Geteuid() == 0) {
+		t.Fatalf("%+v, %v", c, err)
+	}
+	if !c.Closed {
+		return
+	}
+	dir := t.TempDir()
+	statetest.Program(t, dir, "vi", "echo escaped")
+	statetest.Program(t, dir, "editor", "echo escaped")
+	c.Dirs, c.Env, c.Args = []string{dir}, append(c.Env, "MYSQL_PWD="+password), append(c.Args, "--force")
+	var out strings.Builder
+	c.Stdin, c.Stdout = strings.NewReader("SELECT 6*7;\n\\! echo escaped\n\\e\n"), &out
+	if err := runner.Run(t.Context(), c); !strings.Contains(out.String(), "42") || strings.Contains(out.String(), "escaped") {
+		t.Errorf("%q, %v", out.String(), err)
+	}
 }

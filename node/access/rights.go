@@ -58,7 +58,7 @@ func rightOf(by caller, s *state.State, self, leader string) (Right, string) {
 		return Look, s.NodeName(by.node) + " is a worker"
 	case by.person != "":
 		role := s.People.At(by.person).Role
-		return rightsOf[role], fmt.Sprintf("%s is %s", by.name, cmp.Or(role, "let in no more"))
+		return rightsOf[role], fmt.Sprintf("%s is %s", by.name, cmp.Or(role, "let in no more (the access was revoked)"))
 	default:
 		return See, n.Name + " is a worker"
 	}

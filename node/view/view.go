@@ -66,7 +66,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if o.Trouble != "" && i.Reason == "" {
 		i.Reason = o.Trouble
 	}
-	if !o.Next.IsZero() && r.Phase != state.Failed && r.Halted == "" {
+	if !o.Next.IsZero() && r.Phase != state.Failed && !r.IsJob() && r.Halted == "" {
 		i.NextTry = &o.Next
 	}
 	if in, ok := s.Intent(r.System, s.Systems.At(r.System).Intent); ok && r.Phase == state.Failed && !r.Obsolete && !in.Next.IsZero() {
