@@ -8,7 +8,7 @@ import (
 // Module activates the instances of one type. All methods are idempotent and safe for concurrent use, one instance at
 // a time: callers never have two under way for the same one.
 //
-// What a type with state needs beyond this is in Stateful, which such a module implements as well.
+// The module of a type with state implements Stateful as well.
 type Module interface {
 	// Prepare says whether the instance could be started once what it replaces is gone. It changes nothing.
 	Prepare(ctx context.Context, in Instance) error

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Usage is who uses an address. Whoever asks the instance itself, at its own port, does not use the address.
+// Usage is who uses an address. A health check, which asks the instance port, does not use the address.
 type Usage struct {
 	Open int `json:"open,omitempty"` // connections and flows of datagrams, and callers that wait
 	// Quiet is the time since the last call, or since the address was made.
@@ -43,7 +43,7 @@ func (a *address) usage() (Usage, error) {
 	if u.Open > 0 || known && !empty.IsZero() && u.Quiet > began.Sub(empty)+callSettles {
 		return u, nil // there was no connection then, and none has come since
 	}
-	// None of them is ours: what there is at the address is an instance's. What is not accepted yet belongs to no process.
+	// None of them is ours: what there is at the address is an instance's. A connection that is not accepted yet belongs to no process.
 	here := a.places()
 	all, err := a.t.sockets.at(number)
 	for _, s := range all {

@@ -16,7 +16,7 @@ import (
 // the machine. It is a mount namespace, so nothing of it is left when the last process has ended.
 type Root struct {
 	Files string `json:"files"` // the directory with the image's files, which stays as it is
-	// Work is a directory for what the program changes. What is in its directory "upper" stands in the place of the image's files.
+	// Work is a directory for what the program changes. Files in its directory "upper" cover those of the image.
 	Work string `json:"work"`
 	Dir  string `json:"dir"` // working directory; it is made if the image has none
 	Tmp  string `json:"tmp"` // what is /tmp and /var/tmp

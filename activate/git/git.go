@@ -312,7 +312,7 @@ const badObjects = 1 | 4
 const notThere = 2
 
 // blemish matches fsck's message about an undamaged object that a careful git would not make today, such as an old
-// commit without an address, and about a name for a branch that does not exist.
+// commit without an address. It also matches that about a name for a branch that does not exist.
 var blemish = regexp.MustCompile(`(?m)^(error in (commit|tag|tree|blob) [0-9a-f]+: \w+: .*|error: refs/.*: invalid sha1 pointer 0+|notice: .*)$`)
 
 var emptyName = regexp.MustCompile(`(?m)^error: refs/.*: invalid sha1 pointer 0+$`)

@@ -142,7 +142,7 @@ func (m *Module) Stop(_ context.Context, in activate.Instance) error {
 	return errors.Join(m.marks.Deactivate(marked(in)), m.marks.Deleted(marked(in)))
 }
 
-// Observe returns what is shown. What somebody else has removed is to be shown again.
+// Observe returns what is shown. A link that somebody has removed is left out, so that it is made again.
 func (m *Module) Observe(context.Context) ([]activate.Running, error) {
 	return m.marks.Running(func(e registry.Entry) (bool, error) {
 		_, err := os.Stat(m.target(e.Instance()))

@@ -7,7 +7,7 @@ import (
 // A start may be armed: nothing of it is there but its spec, until somebody calls an address that has it among its targets. Then the keeper starts it
 // by itself, be there an agent or not.
 
-// arm keeps spec ready. What there is under its id already stays as it is.
+// arm keeps spec ready. A start that has its id already stays as it is.
 func (k *keeper) arm(spec Spec) (Status, error) {
 	if spec.Leased {
 		return Status{}, fmt.Errorf("%w: whoever has the lease decides when %q starts", ErrBadRequest, spec.ID)

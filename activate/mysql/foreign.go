@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
-// What comes from elsewhere, in a file or from another cluster, brings no rights. A dump is a program, and the triggers, views and events in it keep the
+// A dump from a file or from another cluster brings no rights. A dump is a program, and the triggers, views and events in it keep the
 // rights of who defined them. So an account loads it that may use this one database and nothing else, and that account stays their definer.
 
 const ownerEnd = ".owner" // of the name of the account, after that of the component's database
@@ -43,7 +43,7 @@ func (s server) asOwner(ctx context.Context, component, name string, work func(o
 	return work(own)
 }
 
-// fillForeign loads a payload from elsewhere into the empty database called name. What belongs to the name of a database is then asked of the server: texts
+// fillForeign loads a payload from elsewhere into the empty database called name. Its definitions are then asked of the server: texts
 // of others are never run by an administrator.
 func (c *component) fillForeign(ctx context.Context, name string, p activate.Payload) (*definitions, error) {
 	var said definitions

@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// What comes from elsewhere, in a file or from another cluster, brings no rights. A dump is a program, and the functions and views in it keep the rights of
+// A dump from a file or from another cluster brings no rights. A dump is a program, and the functions and views in it keep the rights of
 // their owner. So a role loads it that owns this one database and may do nothing else, and what is in it stays that role's.
 
 const ownerEnd = ".owner" // of the name of the role, after that of the component's database

@@ -309,7 +309,7 @@ func ownPorts(s activate.Spec) (list []keeper.Own, err error) {
 }
 
 // Dress makes the files of an image, as they were laid out from a package, what the image says of them: its user may change what was read-only there, and
-// has some for himself. A package that is no image stays as it is. What was done is not done again.
+// has some for himself. A package that is no image stays as it is. A second call does nothing.
 func Dress(pkg string) error {
 	root, err := os.OpenRoot(filepath.Join(pkg, image.Root))
 	if err != nil {

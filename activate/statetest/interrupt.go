@@ -238,7 +238,7 @@ var (
 )
 
 // distinct returns the numbers of calls that differ. Of those that do the same to files of one directory there are the first, the last and one
-// between: a tree of a thousand files is no thousand cases. What is written to a new process counts each time, for each is another step.
+// between: a tree of a thousand files is no thousand cases. A write to a new process counts each time, for each is another step.
 func distinct(calls []string, random *rand.Rand) (some []int) {
 	alike := map[string][]int{}
 	for n, call := range calls {

@@ -116,7 +116,7 @@ func openIndex(files *os.Root, raw []byte, system string, more int) (layered, er
 	return l, nil
 }
 
-// choose returns the only image, or the one for a system. What says that it is for no system is no program: a signature, or a list of ingredients.
+// choose returns the only image, or the one for a system. An entry for no system is no program: a signature, or a list of ingredients.
 func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 	all = slices.DeleteFunc(slices.Clone(all), func(d v1.Descriptor) bool { return d.Platform != nil && d.Platform.OS == "unknown" })
 	all = slices.CompactFunc(all, func(a, b v1.Descriptor) bool { return a.Digest == b.Digest }) // each tag has a line

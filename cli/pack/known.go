@@ -49,7 +49,7 @@ func Recall(ctx context.Context, cache, digest, system string, node *Remote) (k 
 	return k, true
 }
 
-// Remember keeps what became of an image. Whoever cannot keep it does the work again.
+// Remember keeps what became of an image. If that fails, the next deployment does the work again.
 func Remember(cache, digest, system string, k Known) {
 	if digest == "" {
 		return

@@ -44,7 +44,7 @@ func (r *Reporter) count() int { return len(r.list) + r.dropped + r.told }
 // again notes a problem that comes from another one, which was told.
 func (r *Reporter) again() { r.told++ }
 
-// hide keeps a value, and all that is in it, out of the messages. What is very short says nothing, and would be found everywhere.
+// hide keeps a value, and all that is in it, out of the messages. A very short value says nothing, and would be found everywhere.
 func (r *Reporter) hide(v cty.Value) {
 	v, _ = v.UnmarkDeep()
 	switch {

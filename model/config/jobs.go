@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A job runs to its end once in each deployment. Who needs it waits for that; it has no address and no outputs. So every link to a job is an
+// A job runs to its end once in each deployment. A service that needs it waits for that; it has no address and no outputs. So every link to a job is an
 // activates_after.
 
 // orderJobs checks jobs, and gives the services that wait for one the link to it.

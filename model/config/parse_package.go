@@ -141,7 +141,7 @@ func (s *Service) PackageFor(system string, trees map[string]string) (tree strin
 	return trees[s.Name], len(s.Systems(trees)) == 0
 }
 
-// Systems returns those for which a deployment has a package of the service; nil: for all. What was built, and an image, are for one system each, also if the
+// Systems returns those for which a deployment has a package of the service; nil: for all. A built package and an image are for one system each, also if the
 // model has one source for all.
 func (s *Service) Systems(trees map[string]string) (out []string) {
 	for _, system := range systems {

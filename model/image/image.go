@@ -90,7 +90,7 @@ func VolumeDir(volume string) string {
 	return strings.NewReplacer("/", "-", "-", "%2d", "%", "%25").Replace(strings.TrimPrefix(volume, "/"))
 }
 
-// Account returns /etc/passwd or /etc/group of an image with the numbers of whom it runs as in the place of his own. Who has no line there gets
+// Account returns /etc/passwd or /etc/group of an image with the numbers of the service's user in the place of the image's. A user without a line gets
 // one: programs look up their own name.
 func Account(text, name string, line func(old []string) []string) string {
 	var b strings.Builder

@@ -10,7 +10,7 @@ import (
 )
 
 // WantedHolders returns the nodes that should hold a snapshot: those that do and are up, as many as the policy wants, and
-// if these are too few, others: managers first, and of other zones first, then by rendezvous. Whoever holds a copy can read it, and managers can
+// if these are too few, others: managers first, and of other zones first, then by rendezvous. The holder of a copy can read it, and managers can
 // anyway. A worker could say that it is alone in its zone.
 func WantedHolders(s *state.State, snap state.Snapshot) []string {
 	copies := s.Policy(snap.System, snap.Service).Copies

@@ -9,7 +9,7 @@ import (
 // Jobs says what a composition does with the jobs of its model.
 type Jobs int
 
-// What happens with jobs.
+// Values of Jobs.
 const (
 	JobsStay Jobs = iota // nothing: those that ran are not run again
 	JobsRun              // a deployment has each run once

@@ -47,7 +47,7 @@ func announces(n state.Node, attribute, value string) bool {
 	return slices.Contains(strings.Split(n.Attributes[attribute], ","), value)
 }
 
-// needsModule reports whether nodes differ in whether they can run a service of the type. What another service hosts is where that is.
+// needsModule reports whether nodes differ in whether they can run a service of the type. A service in a container goes where the provider is.
 func needsModule(s *config.Service) bool {
 	return !types.Runs(s.Type) && s.Type != types.SystemdUnit && s.Container == ""
 }

@@ -28,7 +28,7 @@ type Launch struct {
 	Tasks int `cbor:"5,keyasint,omitempty" json:"tasks,omitempty"`
 	// Tmp is whose /tmp it sees: TmpPrivate or TmpShared; "" = its own, unless it is given a path in that of the node.
 	Tmp string `cbor:"6,keyasint,omitempty" json:"tmp,omitempty"`
-	// Image says that the package is a container image, among whose files the program runs. What the model does not say, the image does. Since Version 3.
+	// Image says that the package is a container image, among whose files the program runs. The image has defaults for the model. Since Version 3.
 	Image bool `cbor:"7,keyasint,omitempty" json:"image,omitempty"`
 	// Bare leaves the image's entry point out.
 	Bare bool `cbor:"8,keyasint,omitempty" json:"bare,omitempty"`

@@ -18,7 +18,7 @@ func IsPersonRole(role string) bool {
 	return role == RoleAdmin || role == RoleDeployer || role == RoleReader
 }
 
-// Person is a key with which somebody operates the cluster from his own machine. Who has several machines has several.
+// Person is a key with which somebody operates the cluster from another machine. A person has a key for each machine.
 type Person struct {
 	ID      string    `cbor:"1,keyasint"` // of the key, as a node's
 	Name    string    `cbor:"2,keyasint"`

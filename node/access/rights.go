@@ -31,7 +31,7 @@ func (r Right) String() string {
 	return [...]string{"do nothing", "look", "see logs", "deploy", "operate the cluster"}[r]
 }
 
-// rightsOf has what people may by their roles. Who was revoked has none.
+// rightsOf has what people may by their roles. A revoked person has no role.
 var rightsOf = map[string]Right{state.RoleAdmin: Operate, state.RoleDeployer: Deploy, state.RoleReader: See}
 
 // Routes are requests of the API that need the same right, by method and path.

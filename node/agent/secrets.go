@@ -27,7 +27,7 @@ func (i *instances) secretsDir(key string) string {
 	return filepath.Join(dir, filepath.Base(key))
 }
 
-// withSecrets gives an instance the values of its secrets. What cannot be read is told by readSecrets, before the instance starts.
+// withSecrets gives an instance the values of its secrets. readSecrets reports unreadable ones, before the instance starts.
 func (i *instances) withSecrets(s *state.State, r state.InstanceSpec, in activate.Instance) activate.Instance {
 	if len(r.Spec.Secrets) == 0 {
 		return in

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// What a build has written down of its own place would lead nowhere on the nodes that run the package. So absolute links into ${out} become relative ones,
+// Paths into a build's own directory would lead nowhere on the nodes that run the package. So absolute links into ${out} become relative ones,
 // and scripts find an interpreter that is in the package by their own place. A link to a program of the machine, as in a Python venv, becomes that program.
 
 const (

@@ -53,7 +53,7 @@ func inMemory(path string) bool {
 	return err == nil && (int64(fs.Type) == unix.TMPFS_MAGIC || int64(fs.Type) == unix.RAMFS_MAGIC)
 }
 
-// ownedDir makes a directory in which only this agent makes others. Whoever may write above it may have been quicker.
+// ownedDir makes a directory in which only this agent makes others. Another user may have made it first.
 func ownedDir(dir string) error {
 	if err := os.Mkdir(dir, 0o711); err != nil && !errors.Is(err, os.ErrExist) {
 		return err

@@ -1,5 +1,5 @@
 // Package trust knows who is a member, and keeps what makes this node one: its certificate, the keys of gossip, and on managers the key of
-// the CA. What a removed node knew it replaces.
+// the CA. It replaces the keys that a removed node knew.
 package trust
 
 import (

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// What only managers may read is encrypted with a key that they make of the CA's key, as that of gossip. A removed manager knows it, and so it changes
-// with the CA. What was encrypted before stays so: State has the former keys, encrypted with the present one.
+// Data for managers only are encrypted with a key that they make of the CA's key, as that of gossip. A removed manager knows it, and so it changes
+// with the CA. Older data stay as they are: State has the former keys, encrypted with the present one.
 
 const managersKeySize = 32
 
