@@ -131,6 +131,7 @@ var planted = []struct {
 		insert(o, 4, Event{Seq: 9, Kind: EventStop, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5"})
 		o.Holds = append(o.Holds, Hold{Service: "a", Node: "n1", Boot: "a1", Epoch: "5", From: 7, To: 8})
 	}},
+	{"moved under a dependent among overtaking deployments", RuleStopOrder, "a@1 was stopped", func(o *Observation) { overtaken(o, "1") }},
 	{"active without process", RuleState, "b is active on n1, but has no process", func(o *Observation) {
 		o.Nodes[0].Processes = o.Nodes[0].Processes[:2]
 	}},
@@ -199,6 +200,7 @@ func TestExcuses(t *testing.T) {
 				Event{Seq: 6, Kind: EventStart, Service: "a", Version: "1", Node: "n1", Boot: "a2", Epoch: "5", Address: "10.20.0.1:8000"},
 				Event{Seq: 7, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a2", Epoch: "5", Address: "10.20.0.1:8000"})
 		},
+		"upgrade in place overtaken by a move": func(o *Observation) { overtaken(o, "2") },
 		"dependent lost its power": func(o *Observation) {
 			insert(o, 4, Event{Seq: 8, Kind: EventFault, Node: "n1", Detail: "power off"},
 				Event{Seq: 9, Kind: EventStop, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "4"},
@@ -280,4 +282,13 @@ func long(rounds int) (list []Event) {
 		}
 	}
 	return list
+}
+
+// overtaken stops the exclusive service a under its dependent; its next process has the version.
+func overtaken(o *Observation, version string) {
+	o.Overtaking = true
+	insert(o, 4, Event{Seq: 7, Kind: EventStop, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5"},
+		Event{Seq: 8, Kind: EventReady, Service: "a", Version: version, Node: "n2", Boot: "a2", Epoch: "6"},
+		Event{Seq: 9, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a3", Epoch: "7"})
+	o.Holds = append(o.Holds, Hold{Service: "a", Node: "n1", Boot: "a1", Epoch: "5", From: 5, To: 6})
 }

@@ -140,6 +140,9 @@ func stopOrder(o Observation) (bad []string) {
 		if stop.Kind != EventStop || h.lastStart[stop.claim()] > stop.Seq || alone[stop.Boot] && h.leaseOver(stop) || h.succeeded(stop) {
 			continue
 		}
+		if o.Overtaking && alone[stop.Boot] && h.upgraded(stop) {
+			continue // it made room for a new version in its place, which a later deployment moved before it started
+		}
 		for _, start := range h.dependents(stop) {
 			if start.Seq < stop.Seq && start.dependsOn(stop) && h.runs(start, stop.Seq) {
 				say(&bad, "%s@%s was stopped on %s (event %d) while %s@%s still ran on %s", stop.Service, stop.Version,
@@ -156,6 +159,13 @@ func (h *history) succeeded(stop Event) bool {
 	return stop.Address != "" && slices.ContainsFunc(h.ready[named{stop.Service, ""}], func(e Event) bool {
 		return e.Address == stop.Address && e.Boot != stop.Boot && !h.ended(e, stop.Seq, EventStop) && !h.ended(e, stop.Seq, EventExit)
 	})
+}
+
+// upgraded reports whether the next process of the stopped one's service has another version.
+func (h *history) upgraded(stop Event) bool {
+	ready := h.ready[named{stop.Service, ""}]
+	next := slices.IndexFunc(ready, func(e Event) bool { return e.Seq > stop.Seq })
+	return next >= 0 && ready[next].Version != stop.Version
 }
 
 func (e Event) dependsOn(other Event) bool {

@@ -44,6 +44,7 @@ type config struct {
 	args       []string
 	first      []string // of the agent that makes the cluster
 	ignored    map[string]bool
+	overtaking bool
 	systems    []string
 	invariants bool
 	cgroups    bool
@@ -75,6 +76,9 @@ func WithoutInvariants() Option { return func(c *config) { c.invariants = false 
 
 // WithoutRule leaves out one rule of Invariants; a comment must say why.
 func WithoutRule(rule string) Option { return func(c *config) { c.ignored[rule] = true } }
+
+// WithOvertaking says that the test deploys again before the last deployment has settled.
+func WithOvertaking() Option { return func(c *config) { c.overtaking = true } }
 
 // WithSystems makes the invariants check these systems instead of the one named default. No two of them may have a
 // service of the same name.

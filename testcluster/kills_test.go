@@ -48,7 +48,7 @@ func TestKillRounds(t *testing.T) {
 		seed = v
 	}
 	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
-	k := startKills(t, real(t, 5), seed)
+	k := startKills(t, real(t, 5, WithOvertaking()), seed)
 	for round := range rounds {
 		k.round(round)
 		if t.Failed() {

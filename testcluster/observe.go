@@ -28,6 +28,8 @@ type Observation struct {
 	Settling string
 	// Updating is true if State was not settled when the nodes were looked at: an instance may run beside the one that it replaces.
 	Updating bool
+	// Overtaking is true in a cluster that was started WithOvertaking.
+	Overtaking bool
 }
 
 // NodeWorld is one node of an Observation.
@@ -51,7 +53,7 @@ type File struct {
 // Observe looks at everything. Nodes are looked at in parallel, each at one
 // moment of its own.
 func (c *Cluster) Observe() (Observation, error) {
-	o := Observation{Nodes: make([]NodeWorld, len(c.nodes))}
+	o := Observation{Nodes: make([]NodeWorld, len(c.nodes)), Overtaking: c.config.overtaking}
 	before := c.ask(&Observation{})
 	var mu sync.Mutex
 	err := c.each(c.nodes, func(n *Node) error {
