@@ -20,7 +20,7 @@ import (
 )
 
 // A dump from a file or from another cluster brings no rights. A dump is a program, and the triggers, views and events in it keep the
-// rights of who defined them. So an account loads it that may use this one database and nothing else, and that account stays their definer.
+// rights of their definer. So an account loads it that may use this one database and nothing else, and that account stays their definer.
 
 const ownerEnd = ".owner" // of the name of the account, after that of the component's database
 

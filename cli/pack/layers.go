@@ -27,7 +27,7 @@ const (
 const maxLinks = 40 // on the way to a file
 
 // layers applies the layers of an image to a directory, one after the other. Nothing of them gets out of it, wherever their names and links lead. Files
-// belong to whoever calls, who may read and write all of them; what is lost by that is in modes.
+// belong to the caller, with the right to read and write them. The field modes keeps the permissions that this changes.
 type layers struct {
 	root    *os.Root
 	modes   map[string]fs.FileMode // of what not everybody may read

@@ -139,8 +139,8 @@ func CanSleep(s *State, r Instance) string {
 	return ""
 }
 
-// sleepsOnceReady reports whether an instance that is prepared need not start before it is called: it has proved itself, and its data are here. What
-// may still run since its node was down is taken over instead.
+// sleepsOnceReady reports whether an instance that is prepared need not start before it is called: it has proved itself, and its data are here. An
+// instance that may still run since its node was down is taken over instead.
 func sleepsOnceReady(s *State, r Instance) bool {
 	if r.OnDemand == nil || !r.Slept || r.Obsolete || r.Halted != "" || r.MayRun {
 		return false

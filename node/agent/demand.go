@@ -42,7 +42,7 @@ func (a demand) watchCallers(ctx context.Context) {
 	}
 }
 
-// use is what is known of who uses an instance that may sleep.
+// use describes the clients of an instance that may sleep.
 type use struct {
 	claim uint64
 	began time.Time // it was seen awake first

@@ -156,8 +156,9 @@ func newStateKey(managers, sealTo []byte, node, component string, number uint64)
 	return c, err
 }
 
-// mayHave reports whether a node may read the snapshots of a component: a manager may, and who has the state, is to have it, or is to hold a copy. Who
-// could read them before may go on. That a worker has a copy is its own word, and does not count.
+// mayHave reports whether a node may read the snapshots of a component: a manager may.
+// So may a node that has the state, is to have it, or is to hold a copy.
+// A node that could read them before may go on. That a worker has a copy is its own word, and does not count.
 func mayHave(s *state.State, node, component string) bool {
 	n, member := s.Nodes.Get(node)
 	if !member || n.Removed {
