@@ -13,10 +13,11 @@ import (
 // KeepEnv, set to anything, leaves the directory of a cluster behind.
 const KeepEnv = "ISONOMIA_TEST_KEEP"
 
-// How much a failed test prints: lines per agent, events of the journal.
+// How much a failed test prints: lines per agent and keeper, events of the journal.
 const (
-	reportLines  = 60
-	reportEvents = 200
+	reportLines       = 60
+	reportKeeperLines = 10
+	reportEvents      = 200
 )
 
 // LogFile is where the output of all agents of this node goes.
@@ -50,6 +51,9 @@ func (c *Cluster) report() {
 	for _, n := range c.nodes {
 		if n.everStarted() {
 			fmt.Fprintf(&b, "=== agent of %s\n%s\n", n.Name, n.LogTail(reportLines))
+			if said, err := os.ReadFile(filepath.Join(n.DataDir(), "keeper.log")); err == nil {
+				fmt.Fprintf(&b, "=== keeper of %s\n%s\n", n.Name, tail(said, reportKeeperLines))
+			}
 		}
 	}
 	if s := c.hostLog.String(); s != "" {

@@ -40,7 +40,7 @@ func GiveOwn(group *os.File, ports []Own, all bool) (err error) {
 		return nil
 	}
 	if group == nil {
-		return errors.New("give the program port numbers of its own: this needs control groups of version 2, and the agent can make none")
+		return errors.New("give the program port numbers of its own: this needs control groups of version 2, and the keeper can make none; keeper.log in the data directory says why")
 	}
 	g := giver{group: int(group.Fd())}
 	defer g.close()

@@ -17,9 +17,13 @@ import (
 // TestSystemd runs TestInside where systemd is the first process.
 func TestSystemd(t *testing.T) {
 	t.Parallel()
+	others := testkit.Cgroup(t)
 	said, err := testkit.Systemd(t, os.Args[0]+" -test.run='^TestInside$' -test.v")
 	if err != nil || !strings.Contains(said, "--- PASS: TestInside") {
 		t.Fatalf("%v\n%s", err, said)
+	}
+	if _, err := os.Stat(others.Name()); err != nil {
+		t.Errorf("the test's systemd removed a control group that is not its own: %v", err)
 	}
 }
 

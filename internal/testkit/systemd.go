@@ -4,6 +4,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -39,13 +41,41 @@ func Systemd(t testing.TB, script string) (said string, err error) {
 	if _, err := os.Stat("/lib/systemd/systemd"); err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root and systemd")
 	}
-	dir := t.TempDir()
+	dir, home := t.TempDir(), Cgroup(t) // systemd removes every empty control group that it sees, also those of other tests
 	if err := os.WriteFile(filepath.Join(dir, "command"), []byte(script), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "timeout", "-k", "2", "150", "unshare", "-m", "-p", "-u", "-i", "-C", "-n", "--fork", "--kill-child", "sh", "-c", boot, "sh", dir)
 	cmd.Env = append(os.Environ(), "TMPDIR="+OpenDir(t))
+	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(home.Fd())}
 	out, err := cmd.CombinedOutput()
 	inside, _ := os.ReadFile(filepath.Join(dir, "said"))
 	return string(out) + string(inside), err
+}
+
+// Cgroup makes an empty control group of version 2 and returns its directory. The test's end removes it, with all groups below it.
+func Cgroup(t testing.TB) *os.File {
+	t.Helper()
+	mount, err := exec.Command("findmnt", "--first-only", "--noheadings", "--types", "cgroup2", "--output", "TARGET").Output()
+	if err != nil || os.Geteuid() != 0 {
+		t.Skip("needs root and control groups of version 2")
+	}
+	own, err := os.ReadFile("/proc/self/cgroup")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, below, _ := strings.Cut(string(own), "0::")
+	dir, err := os.MkdirTemp(filepath.Join(strings.TrimSpace(string(mount)), strings.TrimSpace(below)), "test-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		f.Close()
+		_ = exec.Command("find", dir, "-depth", "-type", "d", "-delete").Run() // a group with a dying process stays, and harms no other test
+	})
+	return f
 }
