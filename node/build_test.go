@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -65,6 +66,30 @@ func TestBuildOnce(t *testing.T) {
 	}
 	if got := len(n1.noted("build")) + len(n2.noted("build")); got != 3 {
 		t.Errorf("%d builds are noted", got)
+	}
+}
+
+// A record that its builder did not sign spares no build, and is replaced.
+func TestForgedBuildRecord(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "n1", nil)
+	startWorker(t, "w1", n) // State has its newest version then
+	req := sh(putSource(t, n.Node, map[string]string{"f": "source"}), `cat f > ${out}/built`)
+	first, _, err := n.request(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, record := range n.fsm.State().Builds.All() {
+		record.Output = putSource(t, n.Node, map[string]string{"built": "evil"})
+		if _, err := n.fsm.Propose(t.Context(), state.RecordBuild{Build: record, Replace: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if ev, log, err := n.request(req); err != nil || ev.Output != first.Output || !strings.Contains(log, "not signed by n1") {
+		t.Errorf("%+v, %q, %v", ev, log, err)
+	}
+	if ev, _, err := n.request(req); err != nil || ev.Output != first.Output || !ev.Cached {
+		t.Errorf("%+v, %v", ev, err)
 	}
 }
 

@@ -120,14 +120,14 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// TestBuildElsewhere: a package is built by a node of each kind of machine, and runs there only. Without a node of the kind that the model names, the error
+// TestBuildElsewhere: a package is built by a node of each kind of machine, also by a worker, and runs there only. Without a node of the kind that the model names, the error
 // says which there are.
 func TestBuildElsewhere(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := New(t, 2)
 	c.Node(0).Start()
-	c.Node(1).Start(WithArgs("--attribute", "arch=arm64")) // it says so
+	startWorker(t, c.Node(1), c.Node(0), WithArgs("--attribute", "arch=arm64")) // it says so
 	c.AwaitMembers(2)
 	model := func(pkg string) string {
 		return writeModel(t, map[string]string{"web/README": "", "services.hcl": fmt.Sprintf(`
@@ -147,7 +147,7 @@ service "web" {
 	deployed(t, c.Node(0).DeployDir(model(`"./web"`)))
 	c.AwaitSettled(smokeTimeout, 1)
 	for _, n := range c.Nodes() {
-		if r := n.CLI(t.Context(), "exec", "web@"+n.Name, "--", "cat", "host"); strings.TrimSpace(r.Stdout) != n.Name {
+		if r := c.Node(0).CLI(t.Context(), "exec", "web@"+n.Name, "--", "cat", "host"); strings.TrimSpace(r.Stdout) != n.Name {
 			t.Errorf("what runs on %s was built on %q: %v", n.Name, r.Stdout, r.Failure())
 		}
 	}

@@ -104,14 +104,7 @@ func TestRecoveryKey(t *testing.T) {
 	if err := os.Rename(filepath.Join(manager.DataDir(), "recovery.key"), kept); err != nil {
 		t.Fatal(err)
 	}
-	Await(t, "a token for a worker", smokeTimeout, func() error {
-		token, err := manager.CreateToken("--role", "worker")
-		if err == nil {
-			err = worker.WriteEtc("worker", token)
-		}
-		return err
-	})
-	worker.Start(WithJoin("--join", manager.Bind(), "--token-file", filepath.Join(etcDir, "worker")))
+	startWorker(t, worker, manager)
 	c.AwaitMembers(2)
 	setSecret(t, manager, "canary")
 	since := time.Now()
@@ -176,4 +169,17 @@ func TestSnapshotsAreEncrypted(t *testing.T) {
 	if r := cli(t, c.Node(0), "exec", "web", "--", "sh", "-c", "cat $STATE_DIRECTORY/canary"); r.Stdout != canary+"\n" {
 		t.Errorf("after the move: %q %s", r.Stdout, r.Stderr)
 	}
+}
+
+// startWorker has a node join a manager's cluster as a worker.
+func startWorker(t *testing.T, worker, manager *Node, options ...StartOption) {
+	t.Helper()
+	Await(t, "a token for a worker", smokeTimeout, func() error {
+		token, err := manager.CreateToken("--role", "worker")
+		if err == nil {
+			err = worker.WriteEtc("worker", token)
+		}
+		return err
+	})
+	worker.Start(append(options, WithJoin("--join", manager.Bind(), "--token-file", filepath.Join(etcDir, "worker")))...)
 }

@@ -494,6 +494,8 @@ type BuildRecord struct {
 	Output string    `cbor:"2,keyasint"`
 	At     time.Time `cbor:"3,keyasint"`
 	Origin string    `cbor:"4,keyasint"` // node id that built it
+	// Signature is that of Origin's key. A node checks it before it uses Output. Records of releases before State version 3 have none.
+	Signature []byte `cbor:"5,keyasint,omitempty"`
 }
 
 // Pending is a generation being written, part by part.

@@ -13,6 +13,7 @@ package build
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -47,8 +48,9 @@ type Replica interface {
 
 // Config is what a Builder needs.
 type Config struct {
-	Dir     string // the data directory, which no build can see
-	Node    string // this node's id
+	Dir     string             // the data directory, which no build can see
+	Node    string             // this node's id
+	Key     ed25519.PrivateKey // this node's key, which signs the records of its builds
 	Replica Replica
 	Store   *snapshotstore.Store
 	Fetch   func(ctx context.Context, tree string) error                 // brings a tree into Store, from whichever node has it
@@ -175,7 +177,7 @@ func (b *Builder) Build(ctx context.Context, req api.BuildRequest, send func(lin
 
 func (b *Builder) build(ctx context.Context, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
 	input := inputOf(req)
-	if out, _, ok := b.known(ctx, b.cfg.Replica.State(), input, req.Rebuild); ok {
+	if out, _ := b.known(ctx, b.cfg.Replica.State(), input, req); out != "" {
 		return api.BuildEvent{Output: out, Cached: true}, nil
 	}
 	if req.For != "" && req.For != b.own() {
@@ -186,9 +188,12 @@ func (b *Builder) build(ctx context.Context, req api.BuildRequest, log func(stri
 		return api.BuildEvent{}, err
 	}
 	defer release()
-	out, lost, ok := b.known(ctx, b.newestState(ctx), input, req.Rebuild)
-	if ok { // built while this one waited, or on another node a moment ago
+	out, unusable := b.known(ctx, b.newestState(ctx), input, req)
+	if out != "" { // built while this one waited, or on another node a moment ago
 		return api.BuildEvent{Output: out, Cached: true}, nil
+	}
+	if unusable != nil {
+		log("building again: " + unusable.Error())
 	}
 	start := time.Now()
 	tree, err := b.run(ctx, req, log)
@@ -198,8 +203,12 @@ func (b *Builder) build(ctx context.Context, req api.BuildRequest, log func(stri
 		return api.BuildEvent{}, err
 	}
 	b.emit(req, fmt.Sprintf("built %.12s in %.1f s", tree, time.Since(start).Seconds()))
-	return b.record(ctx, state.RecordBuild{Replace: req.Rebuild || lost,
-		Build: state.BuildRecord{Input: input, Output: tree, At: time.Now().UTC(), Origin: b.cfg.Node}})
+	s := b.cfg.Replica.State()
+	if s.Nodes.At(b.cfg.Node).Role() == state.RoleWorker { // a worker's package serves only the deployment that asked for it
+		return api.BuildEvent{Output: tree}, nil
+	}
+	return b.record(ctx, state.RecordBuild{Replace: req.Rebuild || unusable != nil,
+		Build: sign(s, b.cfg.Key, state.BuildRecord{Input: input, Output: tree, At: time.Now().UTC(), Origin: b.cfg.Node})})
 }
 
 // newestState is the leader's State if that can be had soon, else this node's own.
@@ -231,18 +240,20 @@ func (b *Builder) record(ctx context.Context, c state.RecordBuild) (api.BuildEve
 	return api.BuildEvent{Output: res[0].Value}, b.cfg.Fetch(ctx, res[0].Value)
 }
 
-// known returns the output that State has for an input, once it is on this node. An output that no node has any more is lost:
-// the source is built again, and the new output replaces it.
-func (b *Builder) known(ctx context.Context, s *state.State, input string, rebuild bool) (out string, lost, ok bool) {
+// known returns the output that State has for an input, once it is on this node; else "". The error says why a record cannot be used. Then the source
+// is built again, and the new record replaces that one.
+func (b *Builder) known(ctx context.Context, s *state.State, input string, req api.BuildRequest) (out string, unusable error) {
 	has, known := s.Builds.Get(input)
-	if !known || rebuild {
-		return "", false, false
+	if !known || req.Rebuild {
+		return "", nil
+	}
+	if err := checkRecord(s, system(req), has); err != nil {
+		return "", err
 	}
 	if err := b.cfg.Fetch(ctx, has.Output); err != nil {
-		b.cfg.Log.Warn("a known build cannot be had; building again", "output", has.Output, "err", err)
-		return "", true, false
+		return "", fmt.Errorf("no node has the package of the last build: %w", err)
 	}
-	return has.Output, false, true
+	return has.Output, nil
 }
 
 // run builds, and returns the resulting tree in the store.

@@ -1,0 +1,42 @@
+package build
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// signedText returns what the builder of a record signs.
+func signedText(s *state.State, r state.BuildRecord) []byte {
+	return fmt.Appendf(nil, "isonomia build %x %x %x", s.Cluster.ID, r.Input, r.Output)
+}
+
+// sign returns the record with its builder's signature, unless some member may be of a release that cannot read one.
+func sign(s *state.State, key ed25519.PrivateKey, r state.BuildRecord) state.BuildRecord {
+	if s.Version >= 3 {
+		r.Signature = ed25519.Sign(key, signedText(s, r))
+	}
+	return r
+}
+
+// checkRecord returns why a record must not spare a system its build; nil if it may. In earlier releases every member could write records, and none
+// signed them. Such a record counts only for a package that is deployed already, so that an upgrade restarts nothing.
+func checkRecord(s *state.State, system string, r state.BuildRecord) error {
+	builder := s.Nodes.At(r.Origin)
+	newest, _ := s.Intent(system, s.Systems.At(system).Intent)
+	switch {
+	case len(r.Signature) == 0 && (s.Version < 3 || slices.Contains(slices.Collect(maps.Values(newest.Packages)), r.Output)):
+		return nil
+	case !s.IsMember(r.Origin):
+		return errors.New("the last build was done by a node that was removed")
+	case builder.Role() != state.RoleManager:
+		return fmt.Errorf("the last build was done by %s, which is a worker", builder.Name)
+	case len(builder.Key) != ed25519.PublicKeySize || !ed25519.Verify(builder.Key, signedText(s, r), r.Signature):
+		return fmt.Errorf("the record of the last build is not signed by %s", builder.Name)
+	}
+	return nil
+}
