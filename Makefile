@@ -13,7 +13,7 @@ TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux pgrep:procps 
   initdb:postgresql mariadbd:mariadb-server-core mariadb-dump:mariadb-client git:git svnadmin:subversion redis-server:redis-server python3:python3 setcap:libcap2-bin setfacl:acl getfattr:attr systemctl:systemd
 
 # What benchmarks compare with.
-bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy podman:podman runc:runc inetd:openbsd-inetd systemd-socket-activate:systemd
+bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 
 .PHONY: help build test check lint race bench fuzz demo soak deps clean
 
@@ -67,10 +67,11 @@ fuzz: ## every fuzz target for FUZZTIME (default 20s)
 	    grep -q 'context deadline exceeded' $$log && ! grep -q 'Failing input\|panic:' $$log || exit 1; fi; done; done
 
 soak: TOOLS += nginx:nginx-light gunicorn:gunicorn curl:curl flask:python3-flask psycopg2:python3-psycopg2 redis-py:python3-redis # for examples/shop
+soak: TOOLS += dockerd:docker.io docker-registry:docker-registry
 soak: deps build ## the long suites: every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestConformance|TestAtRandom' ./activate/... ./node/agent/data
-	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestStateMovesThroughDeaths|TestBadDump|TestPartitions|TestKillRounds|TestReconstruct|TestNobodyNotices|TestSleepCycles|TestShop|TestSoak' ./testcluster
+	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestStateMovesThroughDeaths|TestBadDump|TestPartitions|TestKillRounds|TestReconstruct|TestNobodyNotices|TestSleepCycles|TestShop|TestImagesOfDocker|TestSoak' ./testcluster
 
 demo: build ## a three-node cluster here: StaffTracker, leader killed, upgraded through another node
 	go run ./testcluster/demo -bin $(BIN)

@@ -11,6 +11,7 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -23,6 +24,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 const registryPort = 5000
@@ -125,4 +128,64 @@ func TestImages(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// nginxImage fills the directory $0 with the files of Debian's nginx, as its packages have them, and with a Dockerfile.
+const nginxImage = `cd "$0"; mkdir -p files/run files/var/log/nginx files/var/lib/nginx files/var/www/html
+cp -R --parents /etc/nginx /etc/passwd /etc/group files
+rm -f files/etc/nginx/modules-enabled/*
+cp -L --parents /usr/sbin/nginx $(ldd /usr/sbin/nginx | grep -o '/lib[^ ]*') files
+tar -C files -cf files.tar .
+echo from an image > index.html
+printf 'FROM scratch\nADD files.tar /\nCOPY index.html /var/www/html/\nSTOPSIGNAL SIGQUIT\nCMD ["nginx", "-g", "daemon off;"]\n' > Dockerfile`
+
+// TestImagesOfDocker runs an nginx that Docker has built and saved: from that file, and from Docker's registry program. The last node joins when the
+// registry is off. The test needs much software, and runs in make soak.
+func TestImagesOfDocker(t *testing.T) {
+	if os.Getenv("ISONOMIA_SOAK") == "" {
+		t.Skip("make soak runs it")
+	}
+	needs(t, "/usr/sbin/nginx", "/usr/sbin/dockerd", "/usr/bin/docker-registry")
+	Require(t)
+	c := New(t, 4, WithoutInvariants()) // they ask test services
+	for _, n := range c.Nodes()[:3] {
+		n.Start()
+	}
+	c.AwaitMembers(3)
+	at := fmt.Sprintf("%s:%d", c.Node(0).Address(), registryPort)
+	const service = "service %q {\n type = \"image\"\n image = %q\n instances = \"all\"\n port \"http\" {\n  assign = %d\n  to = 80\n }\n}\n"
+	dir := writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(service+service, "saved", "./nginx.tar", 8080, "pulled", at+"/nginx:1", 8081)}, nil)
+
+	docker, source, saved := testkit.Docker(t), t.TempDir(), filepath.Join(dir, "nginx.tar")
+	if out, err := exec.Command("sh", "-ec", nginxImage, source).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	t.Setenv("DOCKER_BUILDKIT", "0") // Debian has no plugin for it
+	docker("build", "--tag", "nginx:1", source)
+	docker("save", "--output", saved, "nginx:1")
+
+	if err := c.Node(0).WriteEtc("registry.yml", fmt.Sprintf("{version: 0.1, storage: {filesystem: {rootdirectory: /tmp/images}}, http: {addr: %q}}", at)); err != nil {
+		t.Fatal(err)
+	}
+	registry, err := c.Node(0).Spawn(nil, "/usr/bin/docker-registry", "serve", filepath.Join(etcDir, "registry.yml"))
+	img, err2 := tarball.ImageFromPath(saved, nil)
+	ref, err3 := name.ParseReference(at + "/nginx:1")
+	if err := errors.Join(err, err2, err3); err != nil {
+		t.Fatal(err)
+	}
+	Await(t, "the registry to take the image", smokeTimeout, func() error {
+		return remote.Write(ref, img, remote.WithTransport(&http.Transport{DialContext: c.Node(0).DialContext}))
+	})
+	deployed(t, c.Node(1).DeployDir(dir))
+	registry.Stop()
+	c.Node(3).Start()
+	for _, n := range c.Nodes() {
+		Await(t, "both on "+n.Name, smokeTimeout, func() error {
+			r := c.Node(0).Exec(t.Context(), "/usr/bin/curl", "-sSm5", fmt.Sprintf("http://%s:8080", n.Address()), fmt.Sprintf("http://%s:8081", n.Address()))
+			if r.Stdout != "from an image\nfrom an image\n" {
+				return errors.New(r.Stdout + r.Stderr)
+			}
+			return nil
+		})
+	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -212,24 +213,17 @@ func BenchmarkImage(b *testing.B) {
 			}
 		})
 	}
-	b.Run("podman", func(b *testing.B) { inPodman(b, filepath.Join(inside.Package, image.Root)) })
+	b.Run("docker", func(b *testing.B) { inDocker(b, filepath.Join(inside.Package, image.Root)) })
 }
 
-// inPodman starts the program of an image as people do without Isonomia, and awaits its end.
-func inPodman(b *testing.B, root string) {
-	tar := filepath.Join(b.TempDir(), "image.tar")
+// inDocker starts the program of an image as people do without Isonomia. It takes the cheapest way: no network of its own, and no wait for the program's end.
+func inDocker(b *testing.B, root string) {
+	docker, tar := testkit.Docker(b), filepath.Join(b.TempDir(), "image.tar")
 	if out, err := exec.Command("tar", "-C", root, "-cf", tar, ".").CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
-	const name = "isonomia-bench:1"
-	if out, err := exec.Command("podman", "import", tar, name).CombinedOutput(); err != nil {
-		b.Skipf("%v: %s", err, out)
-	}
-	defer func() { _ = exec.Command("podman", "rmi", "--force", name).Run() }()
-	run := []string{"--runtime", "runc", "run", "--rm", "--network", "none", "--ulimit", "nofile=1024:1024", "--ulimit", "nproc=1000:1000", name, "/bin/look", "nothing", "here"}
+	docker("import", tar, "look")
 	for b.Loop() {
-		if out, err := exec.Command("podman", run...).CombinedOutput(); err != nil {
-			b.Skipf("%v: %s", err, out)
-		}
+		docker("run", "--detach", "--network", "host", "look", "/bin/look", "nothing", "here")
 	}
 }
