@@ -30,6 +30,8 @@ func TestBuildOnce(t *testing.T) {
 	n1 := startNode(t, "n1", nil)
 	n2 := startNode(t, "n2", n1)
 	defer func() { n2.stop(); n1.stop() }()
+	awaitRoles(t, n1) // an earlier record would have no signature, and soon count no more
+	awaitRoles(t, n2)
 	files := map[string]string{"f": "source"}
 	src := putSource(t, n1.Node, files)
 	req := sh(src, `echo building; cat f > ${out}/f; head -c 20 /dev/urandom | od -x > ${out}/random`) // no two builds are the same
@@ -73,7 +75,7 @@ func TestBuildOnce(t *testing.T) {
 func TestForgedBuildRecord(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "n1", nil)
-	startWorker(t, "w1", n) // State has its newest version then
+	awaitRoles(t, n)
 	req := sh(putSource(t, n.Node, map[string]string{"f": "source"}), `cat f > ${out}/built`)
 	first, _, err := n.request(req)
 	if err != nil {
@@ -98,6 +100,8 @@ func TestTheFirstBuildWins(t *testing.T) {
 	n1 := startNode(t, "n1", nil)
 	n2 := startNode(t, "n2", n1)
 	defer func() { n2.stop(); n1.stop() }()
+	awaitRoles(t, n1) // an earlier record would have no signature, and soon count no more
+	awaitRoles(t, n2)
 	files := map[string]string{"f": "source"}
 	src := putSource(t, n1.Node, files)
 	putSource(t, n2.Node, files)

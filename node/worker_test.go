@@ -16,15 +16,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// startWorker starts an agent that joins as a worker.
-func startWorker(t *testing.T, name string, join *testNode) *testNode {
+// awaitRoles waits for the version of State that has roles and signed build records.
+func awaitRoles(t *testing.T, n *testNode) {
 	t.Helper()
 	await(t, 60*time.Second, func() string {
-		if join.fsm.State().Version < 3 {
+		if n.fsm.State().Version < 3 {
 			return "the cluster knows no workers yet"
 		}
 		return ""
 	})
+}
+
+// startWorker starts an agent that joins as a worker.
+func startWorker(t *testing.T, name string, join *testNode) *testNode {
+	t.Helper()
+	awaitRoles(t, join)
 	tok, err := join.CreateToken(t.Context(), api.TokenRequest{Role: state.RoleWorker})
 	if err != nil {
 		t.Fatal(err)

@@ -125,9 +125,19 @@ func TestPackages(t *testing.T) {
 func TestBuildElsewhere(t *testing.T) {
 	Require(t)
 	t.Parallel()
+	t.Run("manager", func(t *testing.T) { buildElsewhere(t, false) })
+	t.Run("worker", func(t *testing.T) { buildElsewhere(t, true) })
+}
+
+func buildElsewhere(t *testing.T, byWorker bool) {
 	c := New(t, 2)
 	c.Node(0).Start()
-	startWorker(t, c.Node(1), c.Node(0), WithArgs("--attribute", "arch=arm64")) // it says so
+	arm := WithArgs("--attribute", "arch=arm64") // it says so
+	if byWorker {
+		startWorker(t, c.Node(1), c.Node(0), arm)
+	} else {
+		c.Node(1).Start(arm)
+	}
 	c.AwaitMembers(2)
 	model := func(pkg string) string {
 		return writeModel(t, map[string]string{"web/README": "", "services.hcl": fmt.Sprintf(`

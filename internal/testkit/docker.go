@@ -10,7 +10,7 @@ import (
 )
 
 // Docker starts a Docker daemon for one test, and returns a function that runs the command docker with it. The daemon has a network, mounts and
-// processes of its own, so it changes nothing of the machine. The test is skipped without root or dockerd.
+// processes of its own; it shares the machine's control groups. The test is skipped without root or dockerd.
 func Docker(t testing.TB) (docker func(args ...string)) {
 	t.Helper()
 	if _, err := exec.LookPath("dockerd"); err != nil || os.Geteuid() != 0 {

@@ -24,7 +24,7 @@ func sign(s *state.State, key ed25519.PrivateKey, r state.BuildRecord) state.Bui
 }
 
 // checkRecord returns why a record must not spare a system its build; nil if it may. In earlier releases every member could write records, and none
-// signed them. Such a record counts only for a package that is deployed already, so that an upgrade restarts nothing.
+// signed them. An unsigned record counts only if its package is deployed. So an upgrade restarts nothing.
 func checkRecord(s *state.State, system string, r state.BuildRecord) error {
 	builder := s.Nodes.At(r.Origin)
 	newest, _ := s.Intent(system, s.Systems.At(system).Intent)
