@@ -103,9 +103,9 @@ func (ps *packs) has(num uint32) bool {
 
 // checkObject verifies one record. f stays open when the pack is renamed or removed, so that neither looks like damage.
 func (ps *packs) checkObject(f *os.File, where string, e packEntry) (Problem, bool) {
-	stored, err := readRecord(f, e)
+	stored, err := readRecord(f, e, nil)
 	if err == nil {
-		_, err = ps.verify(e.id, stored)
+		_, err = ps.verify(e.id, stored, nil)
 	}
 	if err == nil {
 		return Problem{}, false

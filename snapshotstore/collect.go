@@ -210,7 +210,7 @@ func (c *collect) copyAll(keep []packEntry) error {
 		if err := c.ctx.Err(); err != nil {
 			return err
 		}
-		stored, _, err := c.packs.read(e.id)
+		stored, _, err := c.packs.read(e.id, nil)
 		var corrupt *CorruptError
 		if errors.Is(err, ErrMissing) || errors.As(err, &corrupt) {
 			continue // it is damaged, and was moved aside

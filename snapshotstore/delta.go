@@ -211,11 +211,11 @@ func (s *Store) delta(want Want, whole []byte) ([]byte, error) {
 	if err := c.fill(s, want.Bases[:min(len(want.Bases), maxBases)]); err != nil {
 		return nil, err
 	}
-	open, by, err := s.keys.unseal(whole)
+	open, by, err := s.keys.unseal(whole, nil)
 	if err != nil {
 		return nil, err
 	}
-	plain, info, err := s.packs.codec.decode(open)
+	plain, info, err := s.packs.codec.decode(open, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -239,7 +239,7 @@ func (s *Store) putDelta(id ID, stored []byte, bases []ID) error {
 	}
 	var plain []byte
 	var info storedInfo
-	open, by, err := s.keys.unseal(stored)
+	open, by, err := s.keys.unseal(stored, nil)
 	if err == nil {
 		plain, info, err = c.decode(open)
 	}

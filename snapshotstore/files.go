@@ -42,11 +42,9 @@ func (s *Store) PackageFiles(ctx context.Context, root ID, dir, suffix string, m
 			if err != nil {
 				return nil, err
 			}
-			b, err := s.trees.Chunk(leaf)
-			if err != nil {
+			if err := s.trees.Chunk(leaf, func(b []byte) error { content = append(content, b...); return nil }); err != nil {
 				return nil, err
 			}
-			content = append(content, b...)
 		}
 		files[e.Name] = content
 	}

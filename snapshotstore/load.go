@@ -147,12 +147,12 @@ func openSized(path string) (*os.File, int64, error) {
 
 // isGood reads one object.
 func (ps *packs) isGood(id ID, l loc) bool {
-	stored, err := readAt(ps.pathLocked(l.pack), id, l)
+	stored, err := readAt(ps.pathLocked(l.pack), id, l, nil)
 	return err == nil && ps.goodRecord(id, stored)
 }
 
 func (ps *packs) goodRecord(id ID, stored []byte) bool {
-	_, err := ps.verify(id, stored)
+	_, err := ps.verify(id, stored, nil)
 	if errors.Is(err, ErrNoKey) { // its checksum is right, and the key may come later
 		return true
 	}

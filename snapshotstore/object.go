@@ -14,8 +14,9 @@ const (
 	storedHeader = 9
 	codecRaw     = 1
 	codecZstd    = 2
-	codecDelta   = 3 // a difference from other objects: in streams only
-	minSaving    = 3 // per cent that zstd must save
+	codecDelta   = 3  // a difference from other objects: in streams only
+	minSaving    = 3  // per cent that zstd must save
+	decodeSlack  = 16 // bytes behind its output with which zstd copies 16 bytes at a time
 
 	// MaxStored bounds the stored bytes of an object.
 	MaxStored = storedHeader + tree.MaxObject + sealOverhead
@@ -97,7 +98,7 @@ func parseStored(stored []byte, codecs ...byte) (storedInfo, []byte, error) {
 
 // decode returns the plain bytes of a stored object: at most MaxObject, whatever stored contains. They may share the
 // memory of stored.
-func (c *codec) decode(stored []byte) ([]byte, storedInfo, error) {
+func (c *codec) decode(stored []byte, in *tree.Scratch) ([]byte, storedInfo, error) {
 	info, payload, err := parseStored(stored, codecRaw, codecZstd)
 	if err != nil {
 		return nil, info, err
@@ -105,7 +106,7 @@ func (c *codec) decode(stored []byte) ([]byte, storedInfo, error) {
 	if info.codec == codecRaw {
 		return payload, info, nil
 	}
-	plain, err := c.dec.DecodeAll(payload, make([]byte, 0, info.plain))
+	plain, err := c.dec.DecodeAll(payload, in.Take(info.plain + decodeSlack)[:0])
 	if err != nil {
 		return nil, info, err
 	}

@@ -7,24 +7,29 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // Get returns the plain bytes of an object, which are what id names. A damaged object is a *CorruptError and is moved
 // aside, so that it can be put again.
-func (s *Store) Get(id ID) ([]byte, error) {
-	_, plain, err := s.packs.read(id)
+func (s *Store) Get(id ID) ([]byte, error) { return s.packs.plain(id, nil) }
+
+func (ps *packs) plain(id ID, in *tree.Scratch) ([]byte, error) {
+	_, plain, err := ps.read(id, in)
 	return plain, err
 }
 
 // GetRaw returns an object as stored, for PutRaw of another store. It is verified as in Get.
 func (s *Store) GetRaw(id ID) ([]byte, error) {
-	stored, _, err := s.packs.read(id)
+	stored, _, err := s.packs.read(id, nil)
 	return stored, err
 }
 
 // read reads and verifies one object. Between the look at the index and the read, the pack may get another name or be
 // removed; then it looks again.
-func (ps *packs) read(id ID) (stored, plain []byte, err error) {
+func (ps *packs) read(id ID, in *tree.Scratch) (stored, plain []byte, err error) {
 	for range 10 {
 		ps.mu.RLock()
 		l, ok := ps.index.lookup(id)
@@ -40,12 +45,12 @@ func (ps *packs) read(id ID) (stored, plain []byte, err error) {
 		if !ok {
 			return nil, nil, &MissingError{id}
 		}
-		stored, err = readAt(path, id, l)
+		stored, err = readAt(path, id, l, in)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err == nil {
-			plain, err = ps.verify(id, stored)
+			plain, err = ps.verify(id, stored, in)
 		}
 		if err == nil {
 			return stored, plain, nil
@@ -68,26 +73,39 @@ func (ps *packs) pathLocked(num uint32) string {
 
 // openPackFile opens a pack where pathLocked found it. If it has been sealed since then, it has another name.
 func openPackFile(path string) (*os.File, error) {
-	f, err := os.Open(path)
+	f, err := openPlain(path)
 	if name, open := strings.CutSuffix(path, ".open"); open && errors.Is(err, fs.ErrNotExist) {
-		return os.Open(name + ".pack")
+		return openPlain(name + ".pack")
 	}
 	return f, err
 }
 
+// openPlain is os.Open for a regular file. It spares the five system calls by which os.Open finds out that the file cannot be polled.
+func openPlain(path string) (*os.File, error) {
+	for {
+		switch fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0); {
+		case err == nil:
+			return os.NewFile(uintptr(fd), path), nil
+		case !errors.Is(err, syscall.EINTR):
+			return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+		}
+	}
+}
+
 // readAt reads the record of an object and returns the stored bytes, even if they are damaged.
-func readAt(path string, id ID, l loc) ([]byte, error) {
+func readAt(path string, id ID, l loc, in *tree.Scratch) ([]byte, error) {
 	f, err := openPackFile(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return readRecord(f, packEntry{id, l.offset, l.length})
+	return readRecord(f, packEntry{id, l.offset, l.length}, in)
 }
 
-func readRecord(f io.ReaderAt, e packEntry) ([]byte, error) {
-	record := make([]byte, recordHeader+e.length)
-	_, err := f.ReadAt(record, int64(e.offset)-recordHeader)
+func readRecord(f io.ReaderAt, e packEntry, in *tree.Scratch) ([]byte, error) {
+	record := in.Take(recordHeader + int(e.length))
+	n, err := f.ReadAt(record, int64(e.offset)-recordHeader)
+	clear(record[n:]) // a damaged record is kept on disk, and must have no plain bytes of another object
 	if err == io.EOF {
 		err = io.ErrUnexpectedEOF
 	}
@@ -105,12 +123,12 @@ func readRecord(f io.ReaderAt, e packEntry) ([]byte, error) {
 var errDamaged = errors.New("damaged")
 
 // verify decodes a stored object and compares it with its name.
-func (ps *packs) verify(id ID, stored []byte) ([]byte, error) {
-	open, by, err := ps.keys.unseal(stored)
+func (ps *packs) verify(id ID, stored []byte, in *tree.Scratch) ([]byte, error) {
+	open, by, err := ps.keys.unseal(stored, in)
 	if err != nil {
 		return nil, err
 	}
-	plain, info, err := ps.codec.decode(open)
+	plain, info, err := ps.codec.decode(open, in)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}

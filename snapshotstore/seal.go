@@ -47,8 +47,8 @@ func (k *sealer) seal(dst, stored []byte) []byte {
 }
 
 // open is the inverse of seal.
-func (k *sealer) open(sealed []byte) ([]byte, error) {
-	stored := make([]byte, storedHeader, len(sealed))
+func (k *sealer) open(sealed []byte, in *tree.Scratch) ([]byte, error) {
+	stored := in.Take(len(sealed))[:storedHeader]
 	copy(stored, sealed)
 	clear(stored[1:5])
 	return k.aead.Open(stored, nil, sealed[storedHeader:], sealed[:storedHeader])
@@ -87,7 +87,7 @@ func (r *keyring) sealer(secret *[32]byte) (*sealer, error) {
 }
 
 // unseal returns an object as it was before it was encrypted, and by what; nil: it was not.
-func (r *keyring) unseal(stored []byte) ([]byte, *sealer, error) {
+func (r *keyring) unseal(stored []byte, in *tree.Scratch) ([]byte, *sealer, error) {
 	if len(stored) < storedHeader {
 		return stored, nil, nil
 	}
@@ -99,7 +99,7 @@ func (r *keyring) unseal(stored []byte) ([]byte, *sealer, error) {
 	keys := r.sealers[number]
 	r.mu.RUnlock()
 	for _, k := range keys {
-		if open, err := k.open(stored); err == nil {
+		if open, err := k.open(stored, in); err == nil {
 			return open, k, nil
 		}
 	}
@@ -137,7 +137,7 @@ func (s *Store) keyOf(root ID) (*tree.Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, by, err := s.keys.unseal(stored)
+	_, by, err := s.keys.unseal(stored, nil)
 	if err != nil {
 		return nil, err
 	}

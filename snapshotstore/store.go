@@ -121,7 +121,7 @@ func newStoreAt(dir string, opts Options) *Store {
 	keys := &keyring{}
 	keys.use(opts.Keys)
 	s := &Store{dir: dir, opts: opts, disk: opts.disk, keys: keys, log: opts.Log, packs: newPacks(dir, keys, opts)}
-	s.trees = &tree.Reader{Get: s.Get, Packages: opts.Limits, Snapshots: opts.StateLimits}
+	s.trees = &tree.Reader{Get: s.packs.plain, Packages: opts.Limits, Snapshots: opts.StateLimits}
 	s.dirs = &directory.Writer{Trees: s.trees, Workers: opts.workers, Key: s.keyOf, Now: opts.Now, Log: opts.Log,
 		Cache: func(dest string, key *tree.Key) *scancache.Cache { return s.openCache("warm", dest, key) }}
 	return s
@@ -213,7 +213,7 @@ func (s *Store) Put(naming Naming, plain []byte) (ID, error) {
 // If the object is not what id names, PutRaw stores nothing and returns a *CorruptError, or ErrNoKey if it can not
 // know.
 func (s *Store) PutRaw(id ID, stored []byte) error {
-	if _, err := s.packs.verify(id, stored); errors.Is(err, ErrNoKey) {
+	if _, err := s.packs.verify(id, stored, nil); errors.Is(err, ErrNoKey) {
 		return fmt.Errorf("put object %s: %w", id, err)
 	} else if err != nil {
 		return &CorruptError{ID: id, Reason: err.Error()}

@@ -389,7 +389,7 @@ func FuzzStored(f *testing.F) {
 		f.Add(c.encode(nil, []byte(plain), KeyedNaming))
 	}
 	f.Fuzz(func(t *testing.T, stored []byte) {
-		plain, info, err := c.decode(stored)
+		plain, info, err := c.decode(stored, nil)
 		if err == nil && (len(plain) != info.plain || len(plain) > tree.MaxObject) {
 			t.Fatalf("%d bytes, announced %d", len(plain), info.plain)
 		}

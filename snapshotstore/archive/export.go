@@ -78,11 +78,10 @@ var zeros [tree.HoleGrain]byte
 
 func (x *exporter) leaf(l tree.Leaf) error {
 	if !l.ID.IsZero() {
-		plain, err := x.trees.Chunk(l)
-		if err == nil {
-			_, err = x.w.Write(plain)
-		}
-		return err
+		return x.trees.Chunk(l, func(plain []byte) error {
+			_, err := x.w.Write(plain)
+			return err
+		})
 	}
 	for n := l.Bytes; n > 0; n -= min(n, tree.HoleGrain) {
 		if _, err := x.w.Write(zeros[:min(n, tree.HoleGrain)]); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -108,6 +109,17 @@ func setTimeAt(dir *os.File, name string, t tree.Time) error {
 	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Sec: t.Sec, Nsec: int64(t.Nsec)}}
 	return pathError("set time of", name, retry(func() error {
 		return unix.UtimesNanoAt(int(dir.Fd()), name, times, unix.AT_SYMLINK_NOFOLLOW)
+	}))
+}
+
+// setTime is setTimeAt for an open file: futimens(3), which package unix lacks.
+func setTime(f *os.File, t tree.Time) error {
+	times := [2]unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Sec: t.Sec, Nsec: int64(t.Nsec)}}
+	return pathError("set time of", f.Name(), retry(func() error {
+		if _, _, errno := unix.Syscall6(unix.SYS_UTIMENSAT, f.Fd(), 0, uintptr(unsafe.Pointer(&times)), 0, 0, 0); errno != 0 {
+			return errno
+		}
+		return nil
 	}))
 }
 

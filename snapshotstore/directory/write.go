@@ -38,7 +38,8 @@ type Writer struct {
 // files, and ten times as long for 1,000.
 const syncEachMost = 48
 
-// writing is one tree on its way to a directory. One goroutine goes through the directories, workers write the files.
+// writing is one tree on its way to a directory. One goroutine goes through the directories and opens the files, and workers fill them.
+// So workers do not wait for a directory's lock, and a directory is finished without waiting for its files.
 type writing struct {
 	version tree.Version
 	key     *tree.Key // of a snapshot
@@ -54,15 +55,17 @@ type writing struct {
 	bare    bool  // new files and directories have no attributes
 	each    int64 // files and directories that are synced one by one
 	top     *os.File
-	workers tree.Workers
-	files   sync.WaitGroup
+	workers int
+	opened  chan openFile
+	files   sync.WaitGroup // of the files that are open
+	flush   chan struct{}  // holds one: another flushEvery bytes were written
 
 	written, reused atomic.Uint64
 	dirty           atomic.Int64 // files and directories to bring to disk
 }
 
 func (w *Writer) writing(version tree.Version) *writing {
-	return &writing{version: version, trees: w.Trees, workers: make(tree.Workers, w.Workers), isRoot: os.Geteuid() == 0}
+	return &writing{version: version, trees: w.Trees, workers: w.Workers, isRoot: os.Geteuid() == 0}
 }
 
 // run makes a directory of a parent the tree, until it is on disk. It returns where the records of the directory are in
@@ -83,7 +86,10 @@ func (x *writing) run(ctx context.Context, parent *os.Root, name string, e *tree
 	x.ctx, x.cancel = context.WithCancelCause(ctx)
 	defer x.cancel(nil)
 	d := &outputDir{writing: x, f: x.top, rel: ".", known: x.known, fresh: x.fresh}
+	flushed, filled := x.flushBeside(), x.startWorkers()
 	cached, err = d.write(e)
+	filled()
+	flushed()
 	if cause := context.Cause(x.ctx); cause != nil {
 		return 0, cause // the first error; err may be only its consequence
 	}
@@ -91,6 +97,37 @@ func (x *writing) run(ctx context.Context, parent *os.Root, name string, e *tree
 		err = syncFS(x.top)
 	}
 	return cached, err
+}
+
+// flushEvery is after how many bytes the disk is set to work. The kernel would wait until a tenth of its memory is to be written.
+const flushEvery = 16 << 20
+
+// flushBeside brings written bytes to disk while more are unpacked, until the returned function is called. A failure ends the writing: the kernel
+// reports it only once.
+func (x *writing) flushBeside() (wait func()) {
+	x.flush = make(chan struct{}, 1)
+	var flusher sync.WaitGroup
+	flusher.Go(func() {
+		for range x.flush {
+			if err := syncFS(x.top); err != nil {
+				x.cancel(err)
+			}
+		}
+	})
+	return func() {
+		close(x.flush)
+		flusher.Wait()
+	}
+}
+
+// wrote counts bytes of files.
+func (x *writing) wrote(n uint64) {
+	if x.written.Add(n)%flushEvery < n && x.dirty.Load() > x.each { // a few files are synced one by one, without the writes of others
+		select {
+		case x.flush <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // open opens the top directory. A new one is not in the cache, but may have inherited attributes from its parent.
@@ -150,7 +187,6 @@ func (d *outputDir) write(e *tree.Entry) (cached uint64, err error) {
 	if err != nil {
 		d.cancel(tree.At(d.rel, err))
 	}
-	d.files.Wait() // the directory's own time comes after everything in it
 	if err := context.Cause(d.ctx); err != nil {
 		return 0, err
 	}

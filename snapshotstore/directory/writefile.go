@@ -2,6 +2,7 @@ package directory
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"iter"
@@ -12,29 +13,47 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// startFile lets a worker write a file.
+// openAhead is how many open files may wait for a worker. Making a file may wait for the disk, and workers go on meanwhile.
+const openAhead = 256
+
+// openFile is a file that waits for its content.
+type openFile struct {
+	*os.File
+	entry *output
+	rel   string
+}
+
+// startWorkers has files filled and closed as they are opened. The returned function waits for the last one.
+func (x *writing) startWorkers() (wait func()) {
+	x.opened = make(chan openFile, openAhead)
+	var workers sync.WaitGroup
+	for range x.workers {
+		workers.Go(func() {
+			for f := range x.opened {
+				err := x.ctx.Err()
+				if err == nil {
+					err = x.writeFile(f.File, f.entry)
+				}
+				if err = cmp.Or(err, f.Close()); err != nil {
+					x.cancel(&tree.EntryError{Path: f.rel, Err: err})
+				}
+				x.files.Done()
+			}
+		})
+	}
+	return func() {
+		close(x.opened)
+		workers.Wait()
+	}
+}
+
+// startFile opens a file and hands it to the workers. When they are done with it, x.stat describes it.
 func (d *outputDir) startFile(x *output, rel string) error {
 	if x.exists {
 		if known := d.known.File(x.Name); known != nil && unchanged(known, &x.stat) {
 			x.known = known
 		}
 	}
-	select {
-	case d.workers <- struct{}{}:
-	case <-d.ctx.Done():
-		return context.Cause(d.ctx)
-	}
-	d.files.Go(func() {
-		if err := d.file(x); err != nil {
-			d.cancel(&tree.EntryError{Path: rel, Err: err})
-		}
-		<-d.workers
-	})
-	return nil
-}
-
-// file makes one file. Then x.stat describes it.
-func (d *outputDir) file(x *output) error {
 	if x.known != nil && tree.SameContent(&x.known.Entry, &x.Entry) && d.hasMeta(x) {
 		d.reused.Add(1)
 		return nil
@@ -51,11 +70,9 @@ func (d *outputDir) file(x *output) error {
 	if err != nil {
 		return err
 	}
-	err = d.writeFile(f, x)
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	d.files.Add(1)
+	d.opened <- openFile{f, x, rel}
+	return context.Cause(d.ctx)
 }
 
 // hasMeta reports whether a file that the cache knows has the right metadata.
@@ -65,83 +82,83 @@ func (d *outputDir) hasMeta(x *output) bool {
 		slices.Equal(x.known.Entry.Xattrs, x.Xattrs)
 }
 
-func (d *outputDir) writeFile(f *os.File, x *output) error {
-	written, err := d.content(f, x)
+func (x *writing) writeFile(f *os.File, o *output) error {
+	written, err := x.content(f, o)
 	if err != nil {
 		return err
 	}
-	if x.exists && written == 0 {
-		d.reused.Add(1)
+	if o.exists && written == 0 {
+		x.reused.Add(1)
 	}
-	d.written.Add(written)
 	st, err := statFile(f)
 	if err != nil {
 		return err
 	}
-	if _, err := d.meta(f, &x.Entry, &st, !x.exists); err != nil {
+	if _, err := x.meta(f, &o.Entry, &st, !o.exists); err != nil {
 		return err
 	}
-	if d.version == tree.Snapshot {
-		if err := setTimeAt(d.f, x.Name, x.Time); err != nil {
+	if x.version == tree.Snapshot {
+		if err := setTime(f, o.Time); err != nil {
 			return err
 		}
 	}
-	if err := d.settle(f); err != nil || d.next == nil {
+	if err := x.settle(f); err != nil || x.next == nil {
 		return err
 	}
-	x.stat, err = statFile(f)
+	o.stat, err = statFile(f)
 	return err
 }
 
 // content makes the bytes of a file right and returns how many it wrote.
-func (d *outputDir) content(f *os.File, x *output) (written uint64, err error) {
+func (x *writing) content(f *os.File, o *output) (written uint64, err error) {
 	var size uint64 // up to where the file is known to reach
-	if x.exists {
-		if size = x.stat.size; size > x.Size {
-			if err := f.Truncate(int64(x.Size)); err != nil {
+	if o.exists {
+		if size = o.stat.size; size > o.Size {
+			if err := f.Truncate(int64(o.Size)); err != nil {
 				return 0, err
 			}
-			size = x.Size
+			size = o.Size
 		}
 	}
-	existing := d.openExisting(f, x)
+	existing := x.openExisting(f, o)
 	defer existing.close()
-	for l, err := range d.trees.Leaves(d.ctx, &x.Entry, d.version) {
+	for l, err := range x.trees.Leaves(x.ctx, &o.Entry, x.version) {
 		if err != nil {
 			return written, err
 		}
 		if existing.matches(l) {
 			continue
 		}
-		n, end, err := d.leaf(f, l, x.exists)
+		n, end, err := x.leaf(f, l, o.exists)
+		x.wrote(n)
 		written, size = written+n, max(size, end)
 		if err != nil {
 			return written, err
 		}
 	}
-	if size != x.Size { // it ends with a hole
-		err = f.Truncate(int64(x.Size))
+	if size != o.Size { // it ends with a hole
+		err = f.Truncate(int64(o.Size))
 	}
 	return written, err
 }
 
 // leaf writes a chunk or makes a hole. It returns the size of the chunk, and up to where the file reaches at least.
-func (d *outputDir) leaf(f *os.File, l tree.Leaf, exists bool) (n, end uint64, err error) {
+func (x *writing) leaf(f *os.File, l tree.Leaf, exists bool) (n, end uint64, err error) {
 	if l.ID.IsZero() {
 		if exists {
 			err = punchHole(f, l.At, l.Bytes)
 		}
 		return 0, 0, err
 	}
-	plain, err := d.trees.Chunk(l)
-	if err != nil {
-		return 0, 0, err
-	}
-	if exists {
-		_, err = f.WriteAt(plain, int64(l.At))
-		return l.Bytes, l.At + l.Bytes, err
-	}
-	end, err = writeSparse(f, plain, l.At)
+	err = x.trees.Chunk(l, func(plain []byte) (err error) {
+		if exists {
+			end = l.At + l.Bytes
+			_, err = f.WriteAt(plain, int64(l.At))
+		} else {
+			end, err = writeSparse(f, plain, l.At)
+		}
+		return err
+	})
 	return l.Bytes, end, err
 }
 
@@ -180,21 +197,21 @@ type existingFile struct {
 	at    tree.Leaf
 }
 
-func (d *outputDir) openExisting(f *os.File, x *output) *existingFile {
-	e := &existingFile{key: d.key, close: func() {}}
-	if !x.exists {
+func (x *writing) openExisting(f *os.File, o *output) *existingFile {
+	e := &existingFile{key: x.key, close: func() {}}
+	if !o.exists {
 		return e
 	}
-	e.f, e.size = f, x.stat.size
-	if x.known != nil && d.hasLists(&x.known.Entry) {
-		e.next, e.close = iter.Pull2(d.trees.Leaves(d.ctx, &x.known.Entry, d.version))
+	e.f, e.size = f, o.stat.size
+	if o.known != nil && x.hasLists(&o.known.Entry) {
+		e.next, e.close = iter.Pull2(x.trees.Leaves(x.ctx, &o.known.Entry, x.version))
 	}
 	return e
 }
 
 // hasLists reports whether the store has the lists of a file. It need not have the chunks.
-func (d *outputDir) hasLists(e *tree.Entry) bool {
-	for _, err := range d.trees.Leaves(d.ctx, e, d.version) {
+func (x *writing) hasLists(e *tree.Entry) bool {
+	for _, err := range x.trees.Leaves(x.ctx, e, x.version) {
 		if err != nil {
 			return false
 		}

@@ -9,8 +9,8 @@ import (
 
 // Reader reads trees.
 type Reader struct {
-	// Get returns the plain bytes of an object, which it has verified.
-	Get func(ID) ([]byte, error)
+	// Get returns the plain bytes of an object, which it has verified. They may be in the Scratch.
+	Get func(ID, *Scratch) ([]byte, error)
 	// Packages and Snapshots bound the trees that are read, as their roots state the totals.
 	Packages, Snapshots Limits
 }
@@ -34,7 +34,7 @@ func (r *Reader) Object(c Child) (*Object, error) {
 
 // Unbounded is Object without limits.
 func (r *Reader) Unbounded(c Child) (*Object, error) {
-	plain, err := r.Get(c.ID)
+	plain, err := r.Get(c.ID, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -152,13 +152,19 @@ func (r *Reader) eachLeaf(ctx context.Context, c Child, at *uint64, yield func(L
 	return true
 }
 
-// Chunk returns the bytes of a leaf that is no hole.
-func (r *Reader) Chunk(l Leaf) ([]byte, error) {
-	plain, err := r.Get(l.ID)
-	if err == nil && uint64(len(plain)) != l.Bytes {
-		err = &Error{l.ID, fmt.Sprintf("%d bytes where %d are expected", len(plain), l.Bytes)}
+// Chunk calls use with the bytes of a leaf that is no hole. They are valid until use returns.
+func (r *Reader) Chunk(l Leaf, use func(plain []byte) error) error {
+	in := scratches.Get().(*Scratch)
+	defer scratches.Put(in)
+	in.used = 0
+	plain, err := r.Get(l.ID, in)
+	if err != nil {
+		return err
 	}
-	return plain, err
+	if uint64(len(plain)) != l.Bytes {
+		return &Error{l.ID, fmt.Sprintf("%d bytes where %d are expected", len(plain), l.Bytes)}
+	}
+	return use(plain)
 }
 
 // Walk calls each for an entry of a snapshot and, if it is a directory, for all beneath it. A directory comes before

@@ -52,7 +52,7 @@ func TestEmptyDirectory(t *testing.T) {
 			objects[id] = append([]byte(nil), plain...)
 			return id, nil
 		}
-		r := Reader{Get: func(id ID) ([]byte, error) { return objects[id], nil }}
+		r := Reader{Get: func(id ID, _ *Scratch) ([]byte, error) { return objects[id], nil }}
 		dir, _, err := NewSnapshot(1, key, emit).Dir().Finish()
 		check(t, err)
 		if len(objects) != 1 {

@@ -1,0 +1,21 @@
+package tree
+
+import "sync"
+
+// Scratch is memory for reading one object: as stored, decrypted and decompressed. To reuse it spares the garbage collector three times the bytes that
+// are read. A nil Scratch allocates.
+type Scratch struct {
+	used int
+	room [3*MaxObject + 1024]byte
+}
+
+var scratches = sync.Pool{New: func() any { return new(Scratch) }}
+
+// Take returns n bytes, which may have any content.
+func (s *Scratch) Take(n int) []byte {
+	if s == nil || s.used+n > len(s.room) {
+		return make([]byte, n)
+	}
+	s.used += n
+	return s.room[s.used-n : s.used : s.used]
+}
