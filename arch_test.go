@@ -34,7 +34,7 @@ func lineOf(name string) string {
 // (see TestModelIsPure, which also restricts the standard library there).
 var allowed = map[string]struct{ ours, others []string }{
 	"model":                   {nil, nil},
-	"model/state":             {nil, []string{"github.com/hashicorp/go-immutable-radix"}},
+	"model/state":             {nil, []string{"github.com/tidwall/btree"}},
 	"model/types":             {nil, nil},
 	"model/schedule":          {nil, nil},
 	"model/suggest":           {nil, nil},
@@ -49,6 +49,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/config/language":   {nil, nil},
 	"model/config/diagnostic": {[]string{"model/screen", "model/state"}, nil},
 	"model/config/limits":     {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
+	"model/config/syntax":     {[]string{"model/config/limits", "model/config/written"}, []string{"github.com/hashicorp/hcl"}},
 	"model/config/written":    {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/config":            {[]string{"model/rights", "model/config/...", "model/ids", "model/state", "model/types", "model/schedule", "model/suggest", "model/screen", "model/quantity", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/migration":         {[]string{"model/state"}, nil},
@@ -61,6 +62,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"raftfsm/voting":          {nil, nil},
 	"raftfsm/diskwatch":       {nil, []string{"github.com/hashicorp/raft"}},
 	"internal/durable":        {nil, nil},
+	"internal/memo":           {nil, nil},
 	"internal/wait":           {nil, nil},
 	"internal/unixnet":        {nil, []string{"golang.org/x/sys"}},
 	"internal/testkit":        {nil, []string{"golang.org/x/sys"}},

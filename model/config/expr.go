@@ -106,11 +106,13 @@ func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Repo
 	checkCalls(expr, rep)
 	checkBlind(expr, rep)
 	references := expr.Variables()
+	var mentioned late
 	if len(references) > 0 {
 		scope.names().checkAll(references, rep)
+		mentioned = mentions(expr)
 	}
 	if !rep.Result().HasErrors() {
-		run(scope.context(references, late{mentions(expr, "address"), mentions(expr, types.ProcessState), mentions(expr, types.LoginURL)}), rep)
+		run(scope.context(references, mentioned), rep)
 	}
 	return rep.Result()
 }
@@ -129,17 +131,17 @@ func (s Scope) names() names {
 	return n
 }
 
-// mentions reports whether an expression reads an attribute of that name anywhere, even in a loop.
-func mentions(expr hcl.Expression, attribute string) (found bool) {
+// mentions returns which of the late attributes an expression reads anywhere, even in a loop.
+func mentions(expr hcl.Expression) (found late) {
 	node, ok := expr.(hclsyntax.Node)
 	if !ok {
-		return true
+		return late{true, true, true}
 	}
 	in := func(t hcl.Traversal) {
-		found = found || slices.ContainsFunc(t, func(part hcl.Traverser) bool {
-			a, ok := part.(hcl.TraverseAttr)
-			return ok && a.Name == attribute
-		})
+		for _, part := range t {
+			a, _ := part.(hcl.TraverseAttr)
+			found = late{found.addresses || a.Name == "address", found.states || a.Name == types.ProcessState, found.urls || a.Name == types.LoginURL}
+		}
 	}
 	_ = hclsyntax.VisitAll(node, func(n hclsyntax.Node) hcl.Diagnostics {
 		switch n := n.(type) {

@@ -7,12 +7,11 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/hashicorp/hcl/v2/json"
 
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
-	"github.com/isonomia-mesh/isonomia/model/config/written"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -128,15 +127,9 @@ func readFile(src state.Source, rep *Reporter, name string) *hcl.File {
 func unixLines(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) }
 
 func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
-	text := unixLines(src.Files[name])
-	tokens, _ := hclsyntax.LexConfig(text, name, hcl.InitialPos)
-	if !rep.within(limits.Tokens(tokens)) {
-		return nil
-	}
-	f, diags := hclsyntax.ParseConfig(text, name, hcl.InitialPos)
-	rep.addHCL(firstSyntaxError(diags))
-	if !diags.HasErrors() {
-		written.Numbers(f.Body.(*hclsyntax.Body), text)
+	f, diags, too := syntax.Parse(unixLines(src.Files[name]), name)
+	if rep.within(too) {
+		rep.addHCL(firstSyntaxError(diags))
 	}
 	return f
 }

@@ -34,12 +34,12 @@ type tx struct {
 
 // thaw makes the tables that one entry may change a thousand times ready for that.
 func (s *State) thaw() {
-	s.Instances, s.Specs = s.Instances.thaw(), s.Specs.thaw()
+	s.Instances, s.Specs, s.Reservations, s.Numbers = s.Instances.thaw(), s.Specs.thaw(), s.Reservations.thaw(), s.Numbers.thaw()
 	s.ByService, s.Dependents, s.Unsettled, s.Listening = s.ByService.thaw(), s.Dependents.thaw(), s.Unsettled.thaw(), s.Listening.thaw()
 }
 
 func (s *State) freeze() {
-	s.Instances, s.Specs = s.Instances.freeze(), s.Specs.freeze()
+	s.Instances, s.Specs, s.Reservations, s.Numbers = s.Instances.freeze(), s.Specs.freeze(), s.Reservations.freeze(), s.Numbers.freeze()
 	s.ByService, s.Dependents, s.Unsettled, s.Listening = s.ByService.freeze(), s.Dependents.freeze(), s.Unsettled.freeze(), s.Listening.freeze()
 }
 

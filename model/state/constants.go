@@ -54,3 +54,6 @@ const (
 	placeMark   = "@"            // begins a place among instance keys, which begin with a node's id
 	madeEnd     = ".password"    // behind the name of a service in that of the secret which is its password
 )
+
+// tableDegree is half the number of children that a node of a Table may have. A change alters speed and memory, and no State.
+const tableDegree = 8

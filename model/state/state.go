@@ -569,9 +569,11 @@ func (s *State) Manifest(system string, generation uint64) ([]string, bool) {
 }
 
 // SystemInstances returns every instance of a system, newest generation and obsolete, in key order of (service, instance).
-func (s *State) SystemInstances(system string) []Instance {
-	var instances []Instance
-	prefix := system + "/"
+func (s *State) SystemInstances(system string) []Instance { return s.instancesUnder(system + "/") }
+
+// instancesUnder returns those whose key in ByService has a prefix.
+func (s *State) instancesUnder(prefix string) []Instance {
+	instances := slices.Grow([]Instance(nil), s.ByService.Count(prefix))
 	for k := range s.ByService.Prefix(prefix) {
 		instances = append(instances, s.Instances.At(instanceOfServiceKey(k)))
 	}
@@ -660,10 +662,7 @@ func (s *State) ServiceInstances(system, service string) []Instance {
 			return known
 		}
 	}
-	var instances []Instance
-	for k := range s.ByService.Prefix(system + "/" + service + "/") {
-		instances = append(instances, s.Instances.At(instanceOfServiceKey(k)))
-	}
+	instances := s.instancesUnder(system + "/" + service + "/")
 	if s.answers != nil {
 		s.answers.services[[2]string{system, service}] = instances
 	}

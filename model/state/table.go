@@ -4,71 +4,71 @@ import (
 	"iter"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
+	"github.com/tidwall/btree"
 )
 
-// Table is a persistent map with ordered keys. Set and Delete return a new Table in O(key length) and leave the old one
+// Table is a persistent map with ordered keys. Set and Delete return a new Table in O(log n) and leave the old one
 // as it was. So a State may be read while the next one is made. The zero Table is empty.
 //
-// It is a radix tree, not a hash trie: every loop over a table must run in the same order on every node. Many queries
-// are for a prefix (instances of a node, generations of a system). The tree has pointers to values, which never change.
-// It does not know their type, or the compiler would make a tree for each type in each package that sees State.
+// It is a B-tree, not a hash trie: every loop over a table must run in the same order on every node. Many queries
+// are for a prefix (instances of a node, generations of a system).
 type Table[V any] struct {
-	tree *iradix.Tree[any]
-	txn  *iradix.Txn[any] // nil but between thaw and freeze
+	frozen *tree
+	draft  *draft // nil but between thaw and freeze
+}
+
+// tree has pointers to values, which never change. It does not know their type, or the compiler would make a tree for each type in each package that
+// sees State.
+type tree = btree.Map[string, any]
+
+// draft is a tree that is changed in place.
+type draft struct {
+	tree  *tree // nil before the first change
+	loops int   // that are under way, and must not see a change
 }
 
 // thaw returns a table that Set and Delete change in place until it is frozen: for Apply alone, which changes many keys at a time.
 // A loop over it still sees it as it was when the loop began.
-func (t Table[V]) thaw() Table[V] {
-	if t.tree == nil {
-		t.tree = iradix.New[any]()
+func (t Table[V]) thaw() Table[V] { return Table[V]{t.frozen, &draft{}} }
+
+// freeze returns the table that a thawed one has become. If nothing was changed, it equals the one that was thawed.
+func (t Table[V]) freeze() Table[V] {
+	if t.Len() == 0 {
+		return Table[V]{}
 	}
-	t.txn = t.tree.Txn()
+	return Table[V]{frozen: t.tree()}
+}
+
+// tree returns the tree to read.
+func (t Table[V]) tree() *tree {
+	switch {
+	case t.draft != nil && t.draft.tree != nil:
+		return t.draft.tree
+	case t.frozen != nil:
+		return t.frozen
+	}
+	return btree.NewMap[string, any](tableDegree)
+}
+
+// writable returns a table with the same content, whose tree no reader has.
+func (t Table[V]) writable() Table[V] {
+	if t.draft != nil && t.draft.tree != nil && t.draft.loops == 0 {
+		return t
+	}
+	head := *t.tree() // Copy writes to its receiver, which other goroutines read
+	if t.draft == nil {
+		return Table[V]{frozen: head.Copy()}
+	}
+	t.draft.tree = head.Copy()
 	return t
 }
 
-// freeze returns the table that a thawed one has become.
-func (t Table[V]) freeze() Table[V] {
-	next := t.txn.Commit()
-	if next.Root() == t.tree.Root() {
-		next = t.tree // nothing was changed: it is the same table
-	}
-	if next.Len() == 0 {
-		next = nil
-	}
-	return Table[V]{tree: next}
-}
-
-// root returns where a loop begins; nil if the table is empty.
-func (t Table[V]) root() *iradix.Node[any] {
-	switch {
-	case t.txn != nil:
-		return t.txn.Clone().Root() // what is changed from now on is copied first
-	case t.tree != nil:
-		return t.tree.Root()
-	}
-	return nil
-}
-
 // Get finds the value of key.
-func (t Table[V]) Get(key string) (V, bool) {
-	if p := t.find(key); p != nil {
-		return *p, true
+func (t Table[V]) Get(key string) (v V, ok bool) {
+	if p, ok := t.tree().Get(key); ok {
+		return *p.(*V), true
 	}
-	var zero V
-	return zero, false
-}
-
-func (t Table[V]) find(key string) *V {
-	var found any
-	if t.txn != nil {
-		found, _ = t.txn.Get([]byte(key))
-	} else if t.tree != nil {
-		found, _ = t.tree.Get([]byte(key))
-	}
-	p, _ := found.(*V)
-	return p
+	return v, false
 }
 
 // At is Get without the flag: the zero value where key is absent.
@@ -79,46 +79,28 @@ func (t Table[V]) At(key string) V {
 
 // Has reports whether key is present.
 func (t Table[V]) Has(key string) bool {
-	return t.find(key) != nil
+	_, ok := t.tree().Get(key)
+	return ok
 }
 
 // Set returns a table in which key has value v.
 func (t Table[V]) Set(key string, v V) Table[V] {
-	if t.txn != nil {
-		t.txn.Insert([]byte(key), &v)
-		return t
-	}
-	tree := t.tree
-	if tree == nil {
-		tree = iradix.New[any]()
-	}
-	next, _, _ := tree.Insert([]byte(key), &v)
-	return Table[V]{tree: next}
+	t = t.writable()
+	t.tree().Set(key, &v)
+	return t
 }
 
 // Delete returns a table without key.
 func (t Table[V]) Delete(key string) Table[V] {
-	if t.txn != nil {
-		t.txn.Delete([]byte(key))
-		return t
+	if t.Has(key) {
+		t = t.writable()
+		t.tree().Delete(key)
 	}
-	if t.tree == nil {
-		return t
-	}
-	next, _, _ := t.tree.Delete([]byte(key))
-	return Table[V]{tree: next}
+	return t
 }
 
 // Len returns the number of keys.
-func (t Table[V]) Len() int {
-	if t.txn != nil {
-		return t.txn.Clone().Commit().Len()
-	}
-	if t.tree == nil {
-		return 0
-	}
-	return t.tree.Len()
-}
+func (t Table[V]) Len() int { return t.tree().Len() }
 
 // All yields every key and value in key order.
 func (t Table[V]) All() iter.Seq2[string, V] { return t.Prefix("") }
@@ -126,32 +108,29 @@ func (t Table[V]) All() iter.Seq2[string, V] { return t.Prefix("") }
 // Prefix yields the keys that begin with prefix, in order.
 func (t Table[V]) Prefix(prefix string) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		root := t.root()
-		if root == nil {
-			return
+		if t.draft != nil {
+			t.draft.loops++
+			defer func() { t.draft.loops-- }()
 		}
-		it := root.Iterator()
-		it.SeekPrefix([]byte(prefix))
-		for k, v, ok := it.Next(); ok; k, v, ok = it.Next() {
-			if !yield(string(k), *v.(*V)) {
-				return
-			}
-		}
+		t.tree().Ascend(prefix, func(key string, p any) bool { return strings.HasPrefix(key, prefix) && yield(key, *p.(*V)) })
 	}
 }
 
+// Count returns the number of keys that begin with prefix.
+func (t Table[V]) Count(prefix string) (n int) {
+	for range t.Prefix(prefix) {
+		n++
+	}
+	return n
+}
+
 // Last returns the greatest key under prefix.
-func (t Table[V]) Last(prefix string) (string, V, bool) {
-	var zero V
-	root := t.root()
-	if root == nil {
-		return "", zero, false
-	}
-	it := root.ReverseIterator()
-	it.SeekReverseLowerBound([]byte(prefix + "\xff"))
-	k, v, ok := it.Previous()
-	if !ok || !strings.HasPrefix(string(k), prefix) {
-		return "", zero, false
-	}
-	return string(k), *v.(*V), true
+func (t Table[V]) Last(prefix string) (last string, v V, ok bool) {
+	t.tree().Descend(prefix+"\xff", func(key string, p any) bool {
+		if strings.HasPrefix(key, prefix) {
+			last, v, ok = key, *p.(*V), true
+		}
+		return false
+	})
+	return last, v, ok
 }

@@ -35,6 +35,37 @@ type level struct {
 	opened    bool // nothing but line ends was seen in it
 }
 
+// Text is Tokens of a text. It does not scan one that has too few brackets, signs and digits to exceed a limit: that is half of the cost of parsing.
+func Text(text []byte, file string, start hcl.Pos) *Excess {
+	if small(text) {
+		return nil
+	}
+	tokens, _ := hclsyntax.LexConfig(text, file, start)
+	return Tokens(tokens)
+}
+
+func small(text []byte) bool {
+	levels, operators, number := 1, 0, 0 // at most; number is the length of what may be one
+	for _, c := range text {
+		digit := '0' <= c && c <= '9'
+		switch {
+		case number > 0 && c|0x20 == 'e', number == maxNumber:
+			return false
+		case digit, number > 0 && c == '.':
+			number++
+		default:
+			number = 0
+		}
+		switch {
+		case c == '{' || c == '[' || c == '(' || c == '"' || c == '<':
+			levels, operators = levels+1, operators+1
+		case !digit && c != ' ' && (c|0x20 < 'a' || c|0x20 > 'z'):
+			operators++
+		}
+	}
+	return levels <= maxDepth && operators <= maxOperators
+}
+
 // Tokens refuses deep nesting, and numbers with enormous exponents.
 func Tokens(tokens hclsyntax.Tokens) *Excess {
 	levels := []level{{lines: true}}

@@ -1,0 +1,80 @@
+// Package syntax parses the native form of HCL, within the limits of a model.
+package syntax
+
+import (
+	"bytes"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/written"
+)
+
+// Parse parses a file. Its numbers are marked as they are written. If the text exceeds a limit, there is no file.
+func Parse(text []byte, name string) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
+	if body := inPieces(text, name); body != nil {
+		return &hcl.File{Body: body, Bytes: text}, nil, nil
+	}
+	return parse(text, name, piece{hcl.InitialPos, len(text)})
+}
+
+// piece is a part of a text.
+type piece struct {
+	start hcl.Pos
+	end   int
+}
+
+func parse(text []byte, name string, p piece) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
+	part := text[p.start.Byte:p.end]
+	if too := limits.Text(part, name, p.start); too != nil {
+		return nil, nil, too
+	}
+	f, diags := hclsyntax.ParseConfig(part, name, p.start)
+	if !diags.HasErrors() {
+		written.Numbers(f.Body.(*hclsyntax.Body), text)
+	}
+	return f, diags, nil
+}
+
+// cut ends pieces where a block seems to end: at a line with only a brace. If that is within a text, a comment or another block, the piece has errors.
+func cut(text []byte) (pieces []piece) {
+	const blockEnd = "\n}\n"
+	for at := hcl.InitialPos; at.Byte < len(text); {
+		from, end := at.Byte, len(text)
+		if i := bytes.Index(text[from:], []byte(blockEnd)); i >= 0 {
+			end = from + i + len(blockEnd)
+		}
+		pieces = append(pieces, piece{at, end})
+		at = hcl.Pos{Line: at.Line + bytes.Count(text[at.Byte:end], []byte("\n")), Column: 1, Byte: end}
+	}
+	return pieces
+}
+
+// inPieces parses a text piece by piece: the library's tokens take a hundred times the bytes of their text, and those of a piece stay in the cache.
+// It returns nil if there is anything to say of one: only the whole text gives the right message.
+func inPieces(text []byte, name string) *hclsyntax.Body {
+	pieces := cut(text)
+	if len(pieces) < 2 || bytes.Contains(text, []byte("\ufeff")) { // the library skips a byte order mark at the start of each piece
+		return nil
+	}
+	whole := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, Blocks: hclsyntax.Blocks{}}
+	for i, p := range pieces {
+		f, diags, too := parse(text, name, p)
+		if too != nil || len(diags) > 0 {
+			return nil
+		}
+		b := f.Body.(*hclsyntax.Body)
+		for name, a := range b.Attributes {
+			if whole.Attributes[name] != nil {
+				return nil
+			}
+			whole.Attributes[name] = a
+		}
+		if i == 0 {
+			whole.SrcRange = b.SrcRange
+		}
+		whole.Blocks, whole.SrcRange.End, whole.EndRange = append(whole.Blocks, b.Blocks...), b.SrcRange.End, b.EndRange
+	}
+	return whole
+}

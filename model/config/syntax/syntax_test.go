@@ -1,0 +1,45 @@
+package syntax
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/isonomia-mesh/isonomia/model/config/limits"
+)
+
+const block = "service \"wéb\" {\n  mode = 0640 # a comment\n  env = { A = \"${self.name}\" }\n}\n"
+
+func TestBlocksAreParsedInPieces(t *testing.T) {
+	t.Parallel()
+	if body := inPieces([]byte(strings.Repeat(block, 100)), "a.hcl"); body == nil || len(body.Blocks) != 100 {
+		t.Fatalf("got %v, want 100 blocks", body)
+	}
+}
+
+// FuzzPieces: pieces give the same tree as the whole text, with the same places, or none. A text that is not scanned is within the limits.
+func FuzzPieces(f *testing.F) {
+	for _, between := range []string{"", "a = 1\n", "a = 1\n" + block + "a = 2\n", "a = <<E\n}\nb {\n}\nE\n", "/*\n}\nb {\n}\n# */\n", "a {\nb {\n}\n}\n", "\ufeff", "a = {\n}\n[0]\n"} {
+		f.Add(block + between + block)
+	}
+	for _, value := range []string{"1.e999", strings.Repeat("(", 40), strings.Repeat("1", 41), strings.Repeat("!", 500)} {
+		f.Add("a = " + value)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		got := inPieces([]byte(text), "a.hcl")
+		tokens, _ := hclsyntax.LexConfig([]byte(text), "a.hcl", hcl.InitialPos)
+		if got, want := limits.Text([]byte(text), "a.hcl", hcl.InitialPos), limits.Tokens(tokens); !reflect.DeepEqual(got, want) {
+			t.Fatalf("the text exceeds %v, its tokens %v", got, want)
+		}
+		if got == nil {
+			return
+		}
+		want, diags, too := parse([]byte(text), "a.hcl", piece{hcl.InitialPos, len(text)})
+		if too != nil || len(diags) > 0 || !reflect.DeepEqual(got, want.Body) {
+			t.Fatalf("the whole text gives another result: %v, %v", too, diags)
+		}
+	})
+}
