@@ -5,14 +5,20 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
 	maxHeld   = 1024                   // of one address
 	firstLook = time.Millisecond       // until it is looked again whether a target listens
+	closeLook = 100 * time.Microsecond // likewise, during the HeadStart
 	heldLook  = 250 * time.Millisecond // at most, while connections wait for one; a thirtieth of how long they have waited already
 	idleLook  = 2 * time.Second        // at most, while another target has the connections; doubled each time
 )
+
+// HeadStart is how long a program that a caller woke has the processors before the agent tells the cluster of it.
+const HeadStart = 15 * time.Millisecond
 
 // address is one that stays. Its listener gets what no instance accepts by itself.
 type address struct {
@@ -32,6 +38,7 @@ type address struct {
 	why     string
 	tried   time.Time // to have the kernel lead to last
 	held    []held
+	woken   string // id of the target that was watched closely last
 	relayed int
 	asking  int         // flows of datagrams that wait for an instance
 	called  time.Time   // by a connection that came here, or a flow
@@ -176,14 +183,32 @@ func (a *address) look(pause time.Duration) {
 func (a *address) wakeOne() {
 	for _, t := range a.spec.Targets {
 		if a.t.starts.Wake(t.ID) {
+			if a.woken != t.ID && len(a.held) > 0 && a.t.closely.CompareAndSwap(nil, a) {
+				a.woken = t.ID
+				a.t.work.Go(a.watchClosely)
+			}
 			return
 		}
 	}
 }
 
+// watchClosely looks often whether a program listens that was just woken. Go's timers are a millisecond late, so this sleeps in a thread of its own.
+func (a *address) watchClosely() {
+	pause := unix.NsecToTimespec(int64(closeLook))
+	for began, over := time.Now(), false; !over; {
+		_ = unix.Nanosleep(&pause, nil) // a signal only shortens it
+		a.mu.Lock()
+		if over = len(a.held) == 0 || time.Since(began) > HeadStart; over {
+			a.t.closely.Store(nil)
+		}
+		a.look(firstLook)
+		a.mu.Unlock()
+	}
+}
+
 // tellWaiting notes whether anybody waits here for an instance. Called with mu held.
 func (a *address) tellWaiting() {
-	a.t.waiting.note(a.door.at, !a.closed && len(a.held)+a.asking > 0)
+	a.t.waiting.note(a.door.at, !a.closed && len(a.held)+a.asking > 0 && a.t.closely.Load() != a)
 }
 
 func (a *address) lookAgain() {

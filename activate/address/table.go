@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -43,7 +44,8 @@ type Table struct {
 	past    past
 	waiting waiting
 	traffic traffic
-	tried   sync.Once // whether the kernel tells of sockets
+	closely atomic.Pointer[address] // the one whose program has its HeadStart; nil: none
+	tried   sync.Once               // whether the kernel tells of sockets
 
 	mu        sync.Mutex // guards addresses; held while a socket is opened or closed
 	addresses map[string]*address

@@ -99,8 +99,10 @@ func (g *Group) limit() error {
 // User is whom the processes of a start run as, and nobody else does. nil: the user of this process.
 type User struct{ UID, GID uint32 }
 
-// Stops reports whether a new process has to stand still until Admit has been called with it.
-func (g *Group) Stops(u *User) bool { return len(g.old) > 0 || len(g.rlimits(u)) > 0 }
+// Stops reports whether a new process has to stand still until Admit has been called with it. The caller is within Fork.
+func (g *Group) Stops(u *User) bool {
+	return len(g.old) > 1 || len(g.old) == 1 && !g.counted || len(g.rlimits(u)) > 0
+}
 
 // Admit puts a process that has not done anything yet within the limits that it is not born into. Nobody else waits for children of this process
 // meanwhile.

@@ -260,6 +260,16 @@ func makeDir(dir string, u User) error {
 
 // Enter has the calling thread, which shares its root with no other, see what is in a mount namespace, until leave is called.
 func Enter(ns *os.File) (leave func(), err error) {
+	return visit(func() error {
+		if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNS); err != nil {
+			return fmt.Errorf("enter the root directory of an image: %w", err)
+		}
+		return nil
+	})
+}
+
+// visit calls move, which takes the calling thread to another mount namespace or fails without effect. leave brings the thread back.
+func visit(move func() error) (leave func(), err error) {
 	home, err := os.Open("/proc/thread-self/ns/mnt")
 	if err != nil {
 		return nil, err
@@ -277,10 +287,10 @@ func Enter(ns *os.File) (leave func(), err error) {
 			time.Sleep(time.Millisecond)
 		}
 	}
-	if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNS); err != nil {
+	if err := move(); err != nil {
 		home.Close()
 		root.Close()
-		return nil, fmt.Errorf("enter the root directory of an image: %w", err)
+		return nil, err
 	}
 	return leave, nil
 }

@@ -33,14 +33,17 @@ func CanView() bool {
 	}) == nil
 }
 
-// Give gives it to a process that was born in a mount namespace of its own, and has not done anything yet.
-func (v View) Give(pid int) error {
-	return onOwnThread(func() error {
-		if err := enter(pid); err != nil {
-			return err
-		}
-		return v.mount()
-	})
+// Enter gives the view to the calling thread, and to what it forks, until leave is called. The thread shares its root with no other.
+func (v View) Enter() (leave func(), err error) {
+	leave, err = visit(func() error { return os.NewSyscallError("unshare", unix.Unshare(unix.CLONE_NEWNS)) })
+	if err != nil {
+		return nil, err
+	}
+	if err := v.mount(); err != nil {
+		leave()
+		return nil, err
+	}
+	return leave, nil
 }
 
 // onOwnThread calls f on a thread that ends with it, and with it all that f has changed of its own view.
@@ -51,19 +54,6 @@ func onOwnThread(f func() error) error {
 		done <- f()
 	}()
 	return <-done
-}
-
-// enter has the calling thread see what a process sees.
-func enter(pid int) error {
-	ns, err := unix.Open(fmt.Sprintf("/proc/%d/ns/mnt", pid), unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(ns)
-	if err := unix.Unshare(unix.CLONE_FS); err != nil { // a thread that shares its root with others may not leave it
-		return err
-	}
-	return unix.Setns(ns, unix.CLONE_NEWNS)
 }
 
 func (v View) mount() error {

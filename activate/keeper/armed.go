@@ -2,10 +2,15 @@ package keeper
 
 import (
 	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/activate/address"
 )
 
 // A start may be armed: nothing of it is there but its spec, until somebody calls an address that has it among its targets. Then the keeper starts it
 // by itself, be there an agent or not.
+
+// HeadStart is how long an agent waits before it acts on a start that a caller woke.
+const HeadStart = address.HeadStart
 
 // arm keeps spec ready. A start that has its id already stays as it is.
 func (k *keeper) arm(spec Spec) (Status, error) {

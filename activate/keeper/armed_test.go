@@ -15,7 +15,9 @@ func TestArmed(t *testing.T) {
 	inEachMode(t, func(b *bench) {
 		host := ownHost()
 		at := net.JoinHostPort(host, "8000")
-		if err := b.Arm(b.Context(), b.server("a", host, 20010)); err != nil {
+		slow := b.server("a", host, 20010) // callers are told of only after the HeadStart
+		slow.Argv = append([]string{"/bin/sh", "-c", `sleep 0.3; exec "$0" "$@"`}, slow.Argv...)
+		if err := b.Arm(b.Context(), slow); err != nil {
 			b.Fatal(err)
 		}
 		states := func() (all []State) {

@@ -38,8 +38,9 @@ type forkJob struct {
 	attr  *syscall.ProcAttr
 	mask  int // umask; -1: the keeper's own
 	hold  func(pid int) error
-	root  *os.File       // the mount namespace in which it begins; nil: the keeper's
-	group *confine.Group // in which it begins; nil: the keeper's
+	view  func() (leave func(), err error) // enters the mount namespace in which it begins; nil: the keeper's
+	user  *confine.User                    // for the limits of group
+	group *confine.Group                   // in which it begins, and which decides on hold; nil: the keeper's
 	done  chan forked
 
 	instead func() error // unless nil, called on the forking thread in the place of a fork
@@ -118,7 +119,7 @@ func (c *children) forkLoop() {
 
 // forkOne forks the process of a job. Its hold is called beside the next fork: what it does is mostly waiting for the kernel.
 func (c *children) forkOne(j forkJob) {
-	f, still := c.forkStill(j)
+	f, still := c.forkStill(&j)
 	if !still {
 		j.done <- f
 		return
@@ -135,21 +136,10 @@ func (c *children) forkOne(j forkJob) {
 
 // forkStill forks a process. If its job has a hold, still says that the process stands at its first instruction, and holds is held for
 // reading: the kernel stops traced programs there.
-func (c *children) forkStill(j forkJob) (f forked, still bool) {
+func (c *children) forkStill(j *forkJob) (f forked, still bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if j.mask >= 0 {
-		if !c.ownMask {
-			return forked{err: errors.New("this kernel gives a thread no umask of its own: leave umask out")}, false
-		}
-		defer syscall.Umask(syscall.Umask(j.mask)) // a child has that of the thread that forks it
-	}
-	j.attr.Sys.Ptrace = j.hold != nil
-	pid, err := c.exec(j)
-	if errors.Is(err, syscall.EPERM) && j.attr.Sys.Ptrace { // the keeper is traced itself, or nobody may trace here
-		j.attr.Sys.Ptrace = false
-		pid, err = c.exec(j)
-	}
+	pid, err := c.execInGroup(j)
 	if err != nil {
 		return forked{err: err}, false
 	}
@@ -161,28 +151,42 @@ func (c *children) forkStill(j forkJob) (f forked, still bool) {
 	return f, true
 }
 
-// exec forks the process of a job in its group.
-func (c *children) exec(j forkJob) (pid int, err error) {
+// execInGroup forks the process of a job in its group. The job gets a hold if the group has limits that a process cannot be born into.
+func (c *children) execInGroup(j *forkJob) (pid int, err error) {
 	if j.group == nil {
-		return c.execInRoot(j)
+		return c.exec(j)
 	}
-	j.group.Fork(func() { pid, err = c.execInRoot(j) })
+	j.group.Fork(func() {
+		if j.group.Stops(j.user) {
+			j.hold = func(pid int) error { return j.group.Admit(pid, j.user) }
+		}
+		pid, err = c.exec(j)
+	})
 	return pid, err
 }
 
-// execInRoot forks the process of a job in its root directory.
-func (c *children) execInRoot(j forkJob) (int, error) {
-	if j.root != nil {
-		if !c.ownMask {
-			return 0, errors.New("this kernel gives a thread no root directory of its own, which images need")
-		}
-		leave, err := confine.Enter(j.root)
+// exec forks the process of a job with its view and its umask. A child has those of the thread that forks it.
+func (c *children) exec(j *forkJob) (int, error) {
+	if !c.ownMask && (j.view != nil || j.mask >= 0) {
+		return 0, errors.New("this kernel gives a thread no umask and no root directory of its own: do without umask and images")
+	}
+	if j.view != nil {
+		leave, err := j.view()
 		if err != nil {
 			return 0, err
 		}
 		defer leave()
 	}
-	return syscall.ForkExec(j.path, j.argv, j.attr)
+	if j.mask >= 0 {
+		defer syscall.Umask(syscall.Umask(j.mask))
+	}
+	j.attr.Sys.Ptrace = j.hold != nil
+	pid, err := syscall.ForkExec(j.path, j.argv, j.attr)
+	if errors.Is(err, syscall.EPERM) && j.attr.Sys.Ptrace { // the keeper is traced itself, or nobody may trace here
+		j.attr.Sys.Ptrace = false
+		return syscall.ForkExec(j.path, j.argv, j.attr)
+	}
+	return pid, err
 }
 
 // stands waits until a traced process stands still, and reports whether it does: somebody may be quicker to kill it. Called with mu held.

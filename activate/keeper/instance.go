@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
@@ -126,7 +124,9 @@ func closeAll(files []*os.File) {
 func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitStatus, error) {
 	spec := in.spec
 	sys := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	var user *confine.User
 	if spec.User != nil {
+		user = &confine.User{UID: spec.User.UID, GID: spec.User.GID}
 		sys.Credential = &syscall.Credential{Uid: spec.User.UID, Gid: spec.User.GID, Groups: spec.User.Groups}
 		for name := range strings.FieldsSeq(spec.Launch.Capabilities) {
 			sys.AmbientCaps = append(sys.AmbientCaps, uintptr(slices.Index(rights.Capabilities, name)))
@@ -163,38 +163,28 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	}
 	var exit <-chan syscall.WaitStatus
 	in.started = time.Now()
-	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), hold: k.confined(in, sys), root: root, group: in.group})
+	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), view: k.viewOf(spec, root), user: user, group: in.group})
 	relative.main = in.pid
 	in.group.Born()
 	if in.pid != 0 { // the agent's may be lower, so that it outlives services when memory is short
 		_ = os.WriteFile(procPath(in.pid, "oom_score_adj"), []byte("0"), 0)
 	}
 	var errno syscall.Errno
-	if in.pid == 0 && errors.As(err, &errno) {
+	if in.pid == 0 && errors.As(err, &errno) && errors.Unwrap(err) == nil { // a wrapped one is the view's
 		err = &ExecError{Path: spec.Argv[0], Errno: errno}
 	}
 	return exit, err
 }
 
-// confined returns what is done to the process of a start before its program does anything; nil: nothing.
-func (k *keeper) confined(in *instance, sys *syscall.SysProcAttr) func(pid int) error {
-	spec := in.spec
-	var user *confine.User
-	if spec.User != nil {
-		user = &confine.User{UID: spec.User.UID, GID: spec.User.GID}
+// viewOf returns how the forking thread comes to see what a start is to see; nil: it does already. root is that of its image, if it has one.
+func (k *keeper) viewOf(spec Spec, root *os.File) func() (leave func(), err error) {
+	switch {
+	case root != nil:
+		return func() (func(), error) { return confine.Enter(root) }
+	case spec.Tmp != "" && k.views:
+		return confine.View{Tmp: spec.Tmp, Keep: []string{k.home.dir}}.Enter
 	}
-	view := spec.Tmp != "" && k.views && spec.Root == nil
-	if view {
-		sys.Cloneflags |= unix.CLONE_NEWNS
-	} else if !in.group.Stops(user) {
-		return nil
-	}
-	return func(pid int) error {
-		if err := in.group.Admit(pid, user); err != nil || !view {
-			return err
-		}
-		return confine.View{Tmp: spec.Tmp, Keep: []string{k.home.dir}}.Give(pid)
-	}
+	return nil
 }
 
 // discard undoes a launch that did not get as far as a process.

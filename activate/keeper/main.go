@@ -219,6 +219,7 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 	defer look.Stop()
 	save := time.NewTicker(trafficEvery)
 	defer save.Stop()
+	var seen, freed uint64 // the count of changes at the last look, and when memory was given back
 	for {
 		select {
 		case <-save.C:
@@ -234,9 +235,18 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 				s.k.log.Error("the data directory is gone: stopping all services", "dir", h.dir)
 				return
 			}
+			if now := s.k.count(); now != seen {
+				seen = now
+			} else if now-freed > manyChanges {
+				debug.FreeOSMemory()
+				freed = now
+			}
 		}
 	}
 }
+
+// manyChanges leave garbage that is worth giving back once the keeper is idle. The runtime would take minutes.
+const manyChanges = 200
 
 // trafficEvery is how often the counts of the addresses are written down. A power cut loses what came since.
 const trafficEvery = time.Minute

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
@@ -42,13 +44,14 @@ func search(name, list string) (string, error) {
 			continue
 		}
 		path := filepath.Join(dir, name)
+		if unix.Access(path, unix.F_OK) != nil {
+			continue
+		}
 		err := executable(path, name, "PATH "+list)
 		if err == nil {
 			return path, nil
 		}
-		if _, missing := os.Stat(path); missing == nil {
-			reason = err
-		}
+		reason = err
 	}
 	return "", reason
 }

@@ -27,6 +27,7 @@ func privateTmp(in activate.Instance, id identity, home string) string {
 	shared := in.Spec.Launch.Tmp == state.TmpShared || id.user == nil || id.user.UID == 0
 	if in.Spec.Launch.Tmp == "" {
 		given := append(slices.Collect(maps.Values(in.Spec.Env)), in.Spec.Command...)
+		given = append(given, workDir(in))
 		if h := in.Spec.Health; h != nil {
 			given = append(given, h.Command...)
 		}

@@ -157,7 +157,7 @@ func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []activate.Running
+	all := make([]activate.Running, 0, len(list))
 	for _, s := range list {
 		if inst, attempt, ok := m.parseID(s.ID); ok {
 			all = append(all, running(inst, attempt, s))

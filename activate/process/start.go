@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 const (
@@ -150,7 +151,12 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	news, watched := make(chan keeper.Status), make(chan error, 1)
 	helpers.Go(func() { watched <- m.follow(waiting, st.ID, news) })
 	probed := make(chan error)
-	helpers.Go(func() { ready.probeUntilWell(waiting, probed) })
+	helpers.Go(func() {
+		if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
+			wait.Until(waiting, began.Add(firstProbe))
+		}
+		ready.probeUntilWell(waiting, probed)
+	})
 	alive := time.NewTimer(ready.alive - st.Age)
 	defer alive.Stop()
 	for {
