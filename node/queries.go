@@ -135,7 +135,7 @@ func (n *server) getWatch(w http.ResponseWriter, r *http.Request) {
 }
 
 // watchShare says how long to rest after a line of a watch, as a multiple of the time that it took to make.
-const watchShare = 10
+const watchShare = 20
 
 func (n *server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)

@@ -33,9 +33,9 @@ const (
 	maxRest   = 100 * time.Millisecond
 )
 
-// Rest lets a loop rest after work that began at began.
-func Rest(ctx context.Context, began time.Time) {
-	For(ctx, min(restShare*time.Since(began), maxRest))
+// Rest lets a loop rest after work that began at began. One of the signals ends the rest early.
+func Rest(ctx context.Context, began time.Time, signals ...<-chan struct{}) {
+	For(ctx, min(restShare*time.Since(began), maxRest), signals...)
 }
 
 func receive[T any](c <-chan T) reflect.SelectCase {

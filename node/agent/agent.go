@@ -166,7 +166,7 @@ func (a *Agent) loop(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		next := a.turn(ctx)
-		wait.Rest(ctx, began)
+		wait.Rest(ctx, began, a.own.stepsOver)
 		wait.Until(ctx, next, changed, a.changed)
 	}
 }
@@ -197,6 +197,7 @@ func (a *Agent) catchUp(ctx context.Context) {
 // turn looks at State and at this node once and starts what Next asks for: first all claims of the turn in one log
 // entry, then the steps whose claim was accepted. Losing a claim is normal; State has moved and the next turn sees it.
 func (a *Agent) turn(ctx context.Context) time.Time {
+	busy := a.own.busyKeys() // before State: a step that ends during this turn has done what this State does not show, and must not be done again
 	s := a.cfg.Replica.State()
 	a.cfg.States.UseKey(s)
 	a.observe(ctx, s)
@@ -205,7 +206,11 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	if a.addresses.arrange(ctx, s, nil) {
 		a.wakeLater(time.Second)
 	}
-	steps, wake := reconcile.Next(s, a.cfg.Node, a.own.forNext(s, a.lease.held()), time.Now())
+	known := a.own.forNext(s, a.lease.held())
+	for _, key := range busy {
+		known.Busy[key] = true
+	}
+	steps, wake := reconcile.Next(s, a.cfg.Node, known, time.Now())
 	var claims []reconcile.Step
 	for _, st := range steps {
 		if !a.own.reserve(st.Key(), st.Kind) {

@@ -36,6 +36,8 @@ const maxBatch = 200
 const (
 	entryBeat  = 200 * time.Millisecond
 	entryBurst = 3
+	// entryLinger is how long an entry of the burst waits for other steps: those that began together end together.
+	entryLinger = 10 * time.Millisecond
 )
 
 func newBatcher(node string, r Replica, more func() bool) *batcher {
@@ -66,7 +68,7 @@ func (b *batcher) run(ctx context.Context) {
 			return
 		case first := <-b.in:
 			now := time.Now()
-			until := now
+			until := now.Add(entryLinger)
 			if paid.Sub(now) > entryBurst*entryBeat {
 				until = now.Truncate(entryBeat).Add(entryBeat)
 			}

@@ -68,6 +68,9 @@ func (a demand) watchUse(ctx context.Context) {
 // lookAtUses brings uses up to date, and returns when to do that again.
 func (a demand) lookAtUses(ctx context.Context, uses map[string]use) (next time.Time) {
 	s, may := a.cfg.Replica.State(), map[string]bool{}
+	if len(uses) == 0 && !a.instances.traits(s).onDemand {
+		return next
+	}
 	var looks sync.WaitGroup // together, as the keeper answers many such questions at the cost of one
 	var mu sync.Mutex        // guards uses and next
 	for r := range a.instances.active(s) {

@@ -142,9 +142,12 @@ const silence = "it does not say any more that it lives (WATCHDOG=1)"
 
 // hangs takes an instance for ill that has fallen silent: it had all its time already. o.mu is held.
 func (o *own) hangs(s *state.State, p activate.Running) {
+	now, ill := o.ill[p.ID]
+	if !ill && !p.Hung {
+		return
+	}
 	r := s.Instances.At(p.ID)
-	after, ever := plan.RestartAfter(r.InstanceSpec)
-	switch now, ill := o.ill[p.ID]; {
+	switch after, ever := plan.RestartAfter(r.InstanceSpec); {
 	case p.Hung && ever && p.Exit == nil && r.Phase == state.Active:
 		if now.why != silence {
 			o.ill[p.ID] = illness{why: silence, probes: ailsAfter, since: time.Now().Add(-after), asked: now.asked, sure: true}

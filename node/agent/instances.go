@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -31,7 +32,8 @@ type instances struct {
 	own     *own
 	wake    func() // has the loop look again
 
-	lastActive atomic.Pointer[activeList]
+	lastActive memo.Last[state.Table[state.Instance], []string]
+	lastTraits memo.Last[state.Table[state.InstanceSpec], traits]
 	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one
 
 	memory   *disk.Memory
@@ -39,26 +41,30 @@ type instances struct {
 	guards   map[string]guarded
 }
 
-// activeList has this node's active instances in one State.
-type activeList struct {
-	of   *state.State
-	keys []string
+// traits say what any instance of this node may be. Specs change with a generation only, so a loop that asks first spares a walk after each log entry.
+type traits struct{ exclusive, onDemand bool }
+
+func (i *instances) traits(s *state.State) traits {
+	return i.lastTraits.Get(s.Specs, func(specs state.Table[state.InstanceSpec]) (t traits) {
+		for _, r := range specs.Prefix(i.cfg.Node + "/") {
+			t = traits{t.exclusive || r.Exclusive, t.onDemand || r.OnDemand != nil}
+		}
+		return t
+	})
 }
 
 // active yields this node's active instances. Loops that look every few seconds use it, so that sleeping services cost them nothing.
 func (i *instances) active(s *state.State) iter.Seq[state.Instance] {
-	l := i.lastActive.Load()
-	if l == nil || l.of != s {
-		l = &activeList{of: s}
-		for key, r := range s.Instances.Prefix(i.cfg.Node + "/") {
+	keys := i.lastActive.Get(s.Instances, func(all state.Table[state.Instance]) (keys []string) {
+		for key, r := range all.Prefix(i.cfg.Node + "/") {
 			if r.Phase == state.Active {
-				l.keys = append(l.keys, key)
+				keys = append(keys, key)
 			}
 		}
-		i.lastActive.Store(l)
-	}
+		return keys
+	})
 	return func(yield func(state.Instance) bool) {
-		for _, key := range l.keys {
+		for _, key := range keys {
 			if !yield(s.Instances.At(key)) {
 				return
 			}

@@ -19,13 +19,21 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 				m.changed()
 			}
 		}
-		a.wake()
 	}
 	go a.renewKeeper(ctx)
 	for ctx.Err() == nil {
 		changed()
+		a.wake()
 		life := a.cfg.Keeper.Boot()
-		err := a.cfg.Keeper.Watch(ctx, "", func(keeper.Status) bool { changed(); return true })
+		err := a.cfg.Keeper.Watch(ctx, "", func(st keeper.Status) bool {
+			changed()
+			if st.Woken && st.State == keeper.Running {
+				a.wakeLater(keeper.HeadStart - st.Age)
+			} else {
+				a.wake()
+			}
+			return true
+		})
 		if ctx.Err() != nil {
 			return
 		}

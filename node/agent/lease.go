@@ -103,7 +103,7 @@ func (a *Agent) holdLease(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
 	for ctx.Err() == nil {
-		if began := time.Now(); !reconcile.NeedsLease(a.cfg.Replica.State(), a.cfg.Node) {
+		if s, began := a.cfg.Replica.State(), time.Now(); !a.instances.traits(s).exclusive || !reconcile.NeedsLease(s, a.cfg.Node) {
 			a.lease.set(0)
 			wait.Rest(ctx, began)
 			wait.Until(ctx, time.Time{}, changed)

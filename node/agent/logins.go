@@ -65,7 +65,7 @@ func (i *instances) loginsTo(s *state.State, r state.InstanceSpec) (map[string][
 
 // settle makes the logins of all databases here those that State asks for.
 func (l *Logins) settle(ctx context.Context, s *state.State) {
-	for _, r := range s.Instances.Prefix(l.cfg.Node + "/") {
+	for r := range l.active(s) {
 		if err := l.set(ctx, s, r); err != nil && ctx.Err() == nil {
 			l.cfg.Log.Warn("logins to a database", "service", r.Service, "err", err) // it is tried again
 		}

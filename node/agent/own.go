@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +20,9 @@ import (
 // own is what the agent knows of its own node, from which reconcile.Own is made. Nothing of it is in the log, and all of it can
 // be observed again after a restart.
 type own struct {
-	node     string // its id
-	packages string // the directory where packages are laid out
+	node      string        // its id
+	packages  string        // the directory where packages are laid out
+	stepsOver chan struct{} // holds one: the last step under way has ended, so a rest would gather nothing more
 
 	mu       sync.Mutex // guards what follows
 	running  map[string]runningStep
@@ -50,7 +52,7 @@ type runningStep struct {
 }
 
 func newOwn(node, packages string) *own {
-	return &own{node: node, packages: packages, running: map[string]runningStep{}, failures: map[string]reconcile.Failure{},
+	return &own{node: node, packages: packages, stepsOver: make(chan struct{}, 1), running: map[string]runningStep{}, failures: map[string]reconcile.Failure{},
 		laidOut: map[string]bool{}, counted: map[string]int{}, ill: map[string]illness{},
 		revived: map[string]revival{}, well: map[string]time.Time{}, starts: map[string]activate.Running{}, armless: map[string]bool{}}
 }
@@ -80,7 +82,7 @@ func (o *own) nextAttempt(inst string, claim uint64) int {
 func (o *own) forNext(s *state.State, leased bool) reconcile.Own {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	out := reconcile.Own{Processes: maps.Clone(o.seen), Packages: maps.Clone(o.laidOut), Busy: map[string]bool{},
+	out := reconcile.Own{Processes: maps.Clone(o.seen), Packages: maps.Clone(o.laidOut), Busy: make(map[string]bool, len(o.running)),
 		Failures: maps.Clone(o.failures), Leased: leased, Well: maps.Clone(o.well), Ill: o.complaints(ailsAfter), Unwell: o.unwell(s),
 		Callers: maps.Clone(o.callers), Idle: maps.Clone(o.idle), Worn: o.wornOut(s), Armless: maps.Clone(o.armless)}
 	for k := range o.running {
@@ -92,6 +94,13 @@ func (o *own) forNext(s *state.State, leased bool) reconcile.Own {
 		}
 	}
 	return out
+}
+
+// busyKeys returns the keys of the steps under way.
+func (o *own) busyKeys() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Collect(maps.Keys(o.running))
 }
 
 // reserve makes a key busy, unless it is.
@@ -144,7 +153,13 @@ func (o *own) clearRunning(key string) {
 	if o.running[key].kind != reconcile.StepRepair { // else it is looked for again
 		delete(o.gone, key)
 	}
-	delete(o.running, key)
+	reported := o.running[key].reported // a step that failed may come again at once
+	if delete(o.running, key); reported && len(o.running) == 0 {
+		select {
+		case o.stepsOver <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // cancelObsolete gives up the start of instances that are not wanted any more, so that stopping them need not wait for a
@@ -227,7 +242,7 @@ func (o *own) take(s *state.State, looks []look) (deaths []death) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	seen, starts, types := o.seen, o.starts, o.types
-	o.seen, o.starts, o.types, o.blind = map[string]reconcile.Process{}, map[string]activate.Running{}, map[string]string{}, map[string]error{}
+	o.seen, o.starts, o.types, o.blind = make(map[string]reconcile.Process, len(seen)), make(map[string]activate.Running, len(seen)), make(map[string]string, len(seen)), map[string]error{}
 	for _, l := range looks {
 		if l.err != nil {
 			o.blind[l.typ] = l.err

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -195,7 +196,7 @@ func decodeLine[T any](raw []byte) (T, error) {
 	var failure struct {
 		Error *Error `json:"error"`
 	}
-	if json.Unmarshal(raw, &failure) == nil && failure.Error != nil {
+	if bytes.Contains(raw, []byte(`"error"`)) && json.Unmarshal(raw, &failure) == nil && failure.Error != nil {
 		if failure.Error.Code == "" {
 			failure.Error.Code = CodeFailed
 		}

@@ -31,7 +31,7 @@ const sizeDigits = 7
 // Of returns this machine's facts, under the names that models use. dir is the data directory, and announced are those that it announced last. The
 // operator's own attributes win over facts, except for the data directory: the paths of states are made from it.
 func Of(dir string, own, announced map[string]string, allowed rights.Allowed) map[string]string {
-	out := map[string]string{state.AttrLimits: cmp.Or(strings.Join(confine.Held(), ","), state.None),
+	out := map[string]string{state.AttrLimits: cmp.Or(strings.Join(limits(), ","), state.None),
 		state.AttrOS: runtime.GOOS, state.AttrArch: runtime.GOARCH, state.AttrCores: strconv.Itoa(runtime.NumCPU()),
 		state.AttrModules: strings.Join(agent.AvailableTypes(), ",")}
 	allowed.Announce(out)
@@ -96,3 +96,6 @@ func steadyFree(free uint64, announced string) string {
 	}
 	return strconv.FormatUint(roundSize(free, 2), 10)
 }
+
+// limits is looked up once: that reads all mounts several times, which was a twentieth of what an idle agent did.
+var limits = sync.OnceValue(confine.Held)

@@ -26,7 +26,7 @@ func (u *Upkeep) Renew(ctx context.Context) error {
 		due, err := renewalDue(f.Leaf)
 		ca := u.cfg.Replica.State().Cluster.CA
 		if now := time.Now(); err == nil && now.Before(due) && (len(ca) == 0 || bytes.Equal(ca, f.CA)) && u.rightRole(f.Leaf) {
-			wait.Rest(ctx, now)
+			wait.For(ctx, renewRest)
 			wait.Until(ctx, now.Add(min(due.Sub(now), renewLook)), changed)
 			continue
 		}
@@ -50,9 +50,10 @@ func (u *Upkeep) rightRole(leaf []byte) bool {
 }
 
 const (
-	renewSoon = time.Second      // after the first failure: a node that starts knows no leader yet
-	renewLate = 30 * time.Second // at the most
-	renewLook = 10 * time.Minute // timers stop while a machine is suspended, certificates go on expiring
+	renewRest = 100 * time.Millisecond // between two looks while State changes: each parses the certificate
+	renewSoon = time.Second            // after the first failure: a node that starts knows no leader yet
+	renewLate = 30 * time.Second       // at the most
+	renewLook = 10 * time.Minute       // timers stop while a machine is suspended, certificates go on expiring
 )
 
 func (u *Upkeep) renew(ctx context.Context) error {
