@@ -88,27 +88,11 @@ func BenchmarkFailover(b *testing.B) {
 		w := startWitness(b)
 		var calm, late []time.Duration
 		for range kills {
-			leader := c.WaitLeader()
-			other := c.Up()[0]
-			if other == leader {
-				other = c.Up()[1]
-			}
-			w.worst()
-			start := time.Now()
-			leader.KillAgent()
-			Await(b, "a committed write", smokeTimeout, func() error {
-				_, err := other.CreateToken()
-				return err
-			})
-			took := time.Since(start)
-			if w.worst() > 100*time.Millisecond {
+			if took, disturbed := failOver(b, c, w); disturbed {
 				late = append(late, took)
 			} else {
 				calm = append(calm, took)
 			}
-			leader.Revive()
-			c.AwaitMembers(3)
-			c.AwaitVoters(3)
 		}
 		slices.Sort(calm)
 		b.ReportMetric(percentile(calm, 0.5).Seconds(), "p50-s")
@@ -121,6 +105,76 @@ func BenchmarkFailover(b *testing.B) {
 		}
 		b.ReportMetric(0, "ns/op")
 	}
+}
+
+// failOver kills the leader of three nodes, and brings it back. It returns how long no write was committed, and whether the machine stalled meanwhile.
+func failOver(t testing.TB, c *Cluster, w *witness) (took time.Duration, disturbed bool) {
+	leader := c.WaitLeader()
+	w.worst()
+	start := time.Now()
+	leader.KillAgent()
+	Await(t, "a committed write", smokeTimeout, func() error {
+		_, err := c.Node((leader.index + 1) % 3).CreateToken()
+		return err
+	})
+	took, disturbed = time.Since(start), w.worst() > 100*time.Millisecond
+	leader.Revive()
+	c.AwaitMembers(3)
+	c.AwaitVoters(3)
+	return took, disturbed
+}
+
+// BenchmarkEarlierRelease has a cluster of this build and one of earlierBuild take turns. Elections wait for random times, so failover needs many rounds.
+func BenchmarkEarlierRelease(b *testing.B) {
+	clusters := [2]*Cluster{Start(b, 3, WithoutInvariants(), WithAgent(earlierBuild(b))), Start(b, 3, WithoutInvariants())}
+	compare := func(name string, rounds int, measure func(*testing.B, *Cluster) float64) {
+		b.Run(name, func(b *testing.B) {
+			m := medians{}
+			for i := range 2 * rounds {
+				which := (i + 1) / 2 % 2 // each is the first as often as the other
+				m.add([]string{"earlier", "now"}[which], measure(b, clusters[which]))
+			}
+			m.add("ratio", m.of("now")/m.of("earlier"))
+			m.report(b)
+		})
+	}
+	compare("idle-%cpu", 5, func(b *testing.B, c *Cluster) float64 {
+		c.AwaitVoters(3)
+		_, percent := idleCost(b, c, 5*time.Second)
+		return percent
+	})
+	for _, services := range []int{10, 100} {
+		dir := Independent(services).Write(b)
+		compare(fmt.Sprintf("deploy-%d-ms", services), 15, func(b *testing.B, c *Cluster) float64 {
+			return deployOnce(b, c.Node((c.WaitLeader().index+1)%3), dir)
+		})
+	}
+	w := startWitness(b)
+	compare("failover-ms", 61, func(b *testing.B, c *Cluster) float64 {
+		took, _ := failOver(b, c, w)
+		return took.Seconds() * 1000
+	})
+}
+
+// deployOnce deploys a model and undeploys it. It returns the milliseconds of the first.
+func deployOnce(t testing.TB, n *Node, dir string) float64 {
+	ctx, cancel := context.WithTimeout(t.Context(), deployTimeout)
+	defer cancel()
+	var err error
+	took := milliseconds(func() { err = n.DeployDir(dir).Failure() })
+	if err := errors.Join(err, n.CLI(ctx, "undeploy", "--yes", "--json").Failure()); err != nil {
+		t.Fatal(err)
+	}
+	return took
+}
+
+// idleCost lets some time pass. It returns the resident KiB of a node, and its percent of one processor meanwhile.
+func idleCost(t testing.TB, c *Cluster, watch time.Duration) (kb int, percent float64) {
+	_, before := agentCost(t, c)
+	began := time.Now()
+	time.Sleep(watch)
+	kb, after := agentCost(t, c)
+	return kb, (after - before).Seconds() / time.Since(began).Seconds() * 100
 }
 
 // BenchmarkPlannedStop stops the leader in good order: it hands over first.
@@ -318,17 +372,7 @@ func BenchmarkHealthyServices(b *testing.B) {
 		}
 		for range benchRounds {
 			m.add("loop-s", healthyLoop(b, services).Seconds())
-			dir := model.Write(b)
-			m.add("deploy-s", milliseconds(func() {
-				if err := n.DeployDir(dir).Failure(); err != nil {
-					b.Fatal(err)
-				}
-			})/1000)
-			ctx, cancel := context.WithTimeout(context.Background(), deployTimeout)
-			if err := n.CLI(ctx, "undeploy", "--yes", "--json").Failure(); err != nil {
-				b.Fatal(err)
-			}
-			cancel()
+			m.add("deploy-s", deployOnce(b, n, model.Write(b))/1000)
 		}
 		m.report(b)
 	}
@@ -416,7 +460,7 @@ func agentCost(t testing.TB, c *Cluster) (rss int, cpu time.Duration) {
 func procCost(n *Node, pid int) (own, mapped int, cpu time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	r := n.Exec(ctx, "/bin/cat", fmt.Sprintf("/proc/%d/status", pid), fmt.Sprintf("/proc/%d/stat", pid))
+	r := n.Exec(ctx, "/bin/sh", "-c", fmt.Sprintf("cd /proc/%d && cat status task/*/schedstat", pid))
 	for line := range strings.Lines(r.Stdout) {
 		if v, ok := strings.CutPrefix(line, "RssAnon:"); ok {
 			fmt.Sscan(v, &own)
@@ -424,14 +468,16 @@ func procCost(n *Node, pid int) (own, mapped int, cpu time.Duration) {
 		if v, ok := strings.CutPrefix(line, "RssFile:"); ok {
 			fmt.Sscan(v, &mapped)
 		}
-		if strings.HasPrefix(line, strconv.Itoa(pid)+" (") {
-			f := strings.Fields(line[strings.LastIndexByte(line, ')')+1:])
-			user, _ := strconv.Atoi(f[11])
-			sys, _ := strconv.Atoi(f[12])
-			cpu = time.Duration(user+sys) * 10 * time.Millisecond
-		}
+		cpu += timeRun(line)
 	}
 	return own, mapped, cpu
+}
+
+// timeRun returns how long a thread has run, by its line in schedstat; 0 for another line. The ticks in stat are too coarse for an idle process.
+func timeRun(line string) time.Duration {
+	first, _, _ := strings.Cut(line, " ")
+	ns, _ := strconv.ParseInt(first, 10, 64)
+	return time.Duration(ns)
 }
 
 // BenchmarkIdle measures a cluster that does nothing, next to bare raft and serf with the same timers and with lazier ones.
@@ -440,10 +486,7 @@ func BenchmarkIdle(b *testing.B) {
 	for range b.N {
 		c := Start(b, 3)
 		c.AwaitVoters(3)
-		_, before := agentCost(b, c)
-		time.Sleep(watch) // what is measured is this time passing
-		rss, after := agentCost(b, c)
-		own := (after - before).Seconds() / watch.Seconds() * 100
+		rss, own := idleCost(b, c, watch)
 		b.ReportMetric(float64(rss)/1024, "agent+keeper-MB")
 		b.ReportMetric(own, "agent+keeper-%cpu")
 		c.StopGracefully()
@@ -499,15 +542,11 @@ func bareCost(t testing.TB, watch time.Duration, heartbeat, lease string) (mb, c
 
 func cpuOf(cmds []*exec.Cmd) (sum time.Duration) {
 	for _, cmd := range cmds {
-		raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", cmd.Process.Pid))
-		s := string(raw)
-		f := strings.Fields(s[strings.LastIndexByte(s, ')')+1:])
-		if len(f) < 13 {
-			continue
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", cmd.Process.Pid))
+		for _, path := range threads {
+			line, _ := os.ReadFile(path)
+			sum += timeRun(string(line))
 		}
-		user, _ := strconv.Atoi(f[11])
-		sys, _ := strconv.Atoi(f[12])
-		sum += time.Duration(user+sys) * 10 * time.Millisecond
 	}
 	return sum
 }

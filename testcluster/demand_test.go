@@ -469,16 +469,10 @@ func endAll(t testing.TB, n *Node, program string) {
 
 // BenchmarkSleeping measures what services cost that sleep: the memory of agent and keeper for each, and their processor time, before and with them.
 func BenchmarkSleeping(b *testing.B) {
-	const services, watch = 1000, 10 * time.Second
+	const services, watch = 1000, 30 * time.Second
 	for range b.N {
 		c := Start(b, 1)
-		idle := func() (kb int, percent float64) {
-			_, before := agentCost(b, c)
-			time.Sleep(watch) // what is measured is this time passing
-			kb, after := agentCost(b, c)
-			return kb, (after - before).Seconds() / watch.Seconds() * 100
-		}
-		had, alone := idle()
+		had, alone := idleCost(b, c, watch)
 		m := Independent(services)
 		for i := range m.Services {
 			m.Services[i].NoHealth, m.Services[i].Env, m.Services[i].Extra = true, map[string]string{"JOURNAL": ""}, "  on_demand {\n    idle = \"100ms\"\n  }\n"
@@ -488,7 +482,7 @@ func BenchmarkSleeping(b *testing.B) {
 		}
 		asleep(b, c, 1)
 		time.Sleep(watch) // until what deploying took is given back
-		has, with := idle()
+		has, with := idleCost(b, c, watch)
 		b.ReportMetric(float64(has-had)/services, "kB-each")
 		b.ReportMetric(alone, "without-%cpu")
 		b.ReportMetric(with, "with-%cpu")

@@ -93,7 +93,7 @@ func TestNewReleaseRestartsNothing(t *testing.T) {
 }
 
 // earlierBuild compiles the commit that $ISONOMIA_UPGRADE_FROM names, or else the last one with the StateVersion before this one.
-func earlierBuild(t *testing.T) string {
+func earlierBuild(t testing.TB) string {
 	t.Helper()
 	const checkout = `from=${ISONOMIA_UPGRADE_FROM:-$(git log -1 --format=%H -G'^const StateVersion' -- model/state)^}
 git archive "$from" | tar -x -C "$0"`
