@@ -190,7 +190,7 @@ func TestOnDemand(t *testing.T) {
 	wake("after a drain")
 }
 
-// TestSleepCycles: services fall asleep and are woken over and over, while agents die and the leader changes. Every call is answered, and nothing is
+// TestSleepCycles: services fall asleep and are woken over and over, while agents die, the leader changes and a keeper is upgraded. Every call is answered, and nothing is
 // left over. With ISONOMIA_SOAK there are 10,000 cycles, or as many as fit into ISONOMIA_SOAK_FOR.
 func TestSleepCycles(t *testing.T) {
 	cycles, services, until := 200, 24, time.Time{}
@@ -201,7 +201,7 @@ func TestSleepCycles(t *testing.T) {
 		}
 	}
 	c := real(t, 3)
-	m := Independent(services)
+	m, later := Independent(services), c.AddProgram(LaterBuild(t), "isonomia-later")
 	for i := range m.Services {
 		m.Services[i].Extra, m.Services[i].NoHealth = "  on_demand {\n    idle = \"100ms\"\n  }\n"+quick, i%2 == 0
 	}
@@ -241,6 +241,10 @@ func TestSleepCycles(t *testing.T) {
 	leader := c.WaitLeader()
 	leader.KillAgent()
 	leader.Revive()
+	c.AwaitMembers(3)
+	upgraded := c.Node((leader.index + 1) % 3)
+	upgraded.Restart(WithProgram(later))
+	awaitNewKeeper(t, upgraded)
 	await(cycles)
 	over.Store(true)
 	clients.Wait()

@@ -62,7 +62,7 @@ func newAddress(t *Table, d *door, s Spec) *address {
 		a.udp = openDatagrams(a)
 	}
 	t.traffic.watch(d.at.Port())
-	t.work.Go(func() { d.accept(a.take) })
+	t.work.Go(func() { d.accept(a) })
 	return a
 }
 

@@ -329,6 +329,33 @@ func TestHeldUntilAnInstanceListens(t *testing.T) {
 	})
 }
 
+// TestFrozenAcceptsNothing: a connection that the keeper accepted now would end when it becomes another program.
+func TestFrozenAcceptsNothing(t *testing.T) {
+	t.Parallel()
+	b := newBench(t)
+	b.set(0)
+	busy, thaw := b.Freeze()
+	var clients []*client
+	for range 50 {
+		clients = append(clients, b.dial())
+	}
+	thaw = sync.OnceFunc(thaw)
+	defer thaw()
+	b.await("all in the backlog", func() string {
+		if l, _ := b.sockets.listener(b.doors()[0].at); busy != "" || l.queue != len(clients) {
+			return fmt.Sprintf("%d are; busy: %q", l.queue, busy)
+		}
+		return ""
+	})
+	thaw()
+	b.set(0, b.start("v1", 20001))
+	for _, c := range clients {
+		if got := c.ask("who"); got != "v1" {
+			t.Fatalf("%q answered", got)
+		}
+	}
+}
+
 func TestHeldNoLongerThanAsked(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)
@@ -671,6 +698,15 @@ func TestAllAddressesOfAMachine(t *testing.T) {
 		t.Errorf("%s answers at ::1", got)
 	}
 	other.expect("theirs")
+	// A keeper that is replaced while the service sleeps keeps all doors.
+	b.set(0)
+	_, thaw := b.Freeze()
+	kept, err := b.Keep(syscall.Dup)
+	thaw()
+	next := newBench(t)
+	if err := errors.Join(err, next.Adopt(kept)); err != nil || len(next.doors()) != len(others) {
+		t.Errorf("%d doors were taken over: %v", len(next.doors()), err)
+	}
 }
 
 func TestIPv6(t *testing.T) {

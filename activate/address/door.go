@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -32,6 +33,7 @@ type door struct {
 type (
 	listener interface {
 		net.Listener
+		SetDeadline(time.Time) error
 		syscall.Conn
 	}
 	stream interface {
@@ -53,18 +55,50 @@ func openDoor(ctx context.Context, at string) (*door, error) {
 	return &door{at: netip.AddrPortFrom(own.Addr().Unmap(), own.Port()), l: l.(*net.TCPListener), closed: make(chan struct{})}, nil
 }
 
-// accept takes connections until the door is closed.
-func (d *door) accept(take func(*door, stream)) {
+// gate is before all doors of a Table. While it is shut, connections stay in the kernel's backlog, which outlives this program.
+type gate struct {
+	shut    sync.RWMutex // held for reading by each door that accepts
+	passing atomic.Int64 // connections that were accepted, and that their address does not count yet
+}
+
+func (g *gate) accept(d *door) (net.Conn, error) {
+	g.shut.RLock()
+	defer g.shut.RUnlock()
+	c, err := d.l.Accept()
+	if err == nil {
+		g.passing.Add(1)
+	}
+	return c, err
+}
+
+// close returns when none of the doors accepts any more.
+func (g *gate) close(doors []*door) (open func()) {
+	acceptUntil := func(t time.Time) {
+		for _, d := range doors {
+			_ = d.l.SetDeadline(t) // only a closed door refuses
+		}
+	}
+	acceptUntil(time.Now())
+	g.shut.Lock()
+	return func() {
+		acceptUntil(time.Time{})
+		g.shut.Unlock()
+	}
+}
+
+// accept takes connections for an address until the door is closed.
+func (d *door) accept(a *address) {
 	for {
-		c, err := d.l.Accept()
+		c, err := a.t.gate.accept(d)
 		if err == nil {
-			take(d, c.(stream))
+			a.take(d, c.(stream))
+			a.t.gate.passing.Add(-1)
 			continue
 		}
 		select {
 		case <-d.closed:
 			return
-		case <-time.After(10 * time.Millisecond): // out of descriptors: some will come back
+		case <-time.After(10 * time.Millisecond): // the gate was shut, or descriptors are out and some will come back
 		}
 	}
 }
@@ -108,8 +142,8 @@ func (t *Table) arrange(a *address, s socket, port uint16) (at []netip.AddrPort)
 		delete(wanted, d.at)
 	}
 	for where := range wanted {
-		if d := t.openSide(a, where); d != nil {
-			a.sides = append(a.sides, d)
+		if d, err := openDoor(t.ctx, where.String()); err == nil { // else somebody listens there, another address of ours maybe
+			t.addSide(a, d)
 		}
 	}
 	for _, d := range a.sides {
@@ -118,18 +152,14 @@ func (t *Table) arrange(a *address, s socket, port uint16) (at []netip.AddrPort)
 	return at
 }
 
-// openSide returns nil if somebody listens there, another address of ours maybe.
-func (t *Table) openSide(a *address, at netip.AddrPort) *door {
+// addSide has a door accept for an address. Called with the lock of sides held.
+func (t *Table) addSide(a *address, d *door) {
 	if t.sides.asked == nil && t.listenToNeighbours() != nil {
-		return nil // it could not be given up
+		d.close() // it could not be given up
+		return
 	}
-	d, err := openDoor(t.ctx, at.String())
-	if err != nil {
-		return nil
-	}
-	t.sides.doors[at] = d
-	t.work.Go(func() { d.accept(a.take) })
-	return d
+	t.sides.doors[d.at], a.sides = d, append(a.sides, d)
+	t.work.Go(func() { d.accept(a) })
 }
 
 // shut closes a door beside an address. Called with the lock of sides held.

@@ -3,9 +3,11 @@ package address
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
@@ -25,6 +27,20 @@ type Kept struct {
 type KeptAddress struct {
 	Spec Spec `json:"spec"`
 	Door int  `json:"door"`
+	// Sides are the doors beside it. Those of a service that sleeps would not be opened again before it is woken.
+	Sides []int `json:"sides,omitempty"`
+}
+
+// Descriptors returns all that k names; 0 stands for none.
+func (k Kept) Descriptors() []int {
+	all := []int{k.Map, k.Calls, k.Link}
+	if t := k.Traffic; t != nil {
+		all = append(all, t.Ended, t.Halves, t.Link)
+	}
+	for _, a := range k.Addresses {
+		all = append(append(all, a.Door), a.Sides...)
+	}
+	return all
 }
 
 // Freeze stops everything that the Table does, until thaw is called. busy says what would be lost if the process ended now: connections that it
@@ -43,7 +59,14 @@ func (t *Table) Freeze() (busy string, thaw func()) {
 			busy = fmt.Sprintf("address %s holds or relays %d connections", a.spec.name(), n)
 		}
 	}
+	open := func() {}
+	if busy == "" {
+		if open = t.gate.close(t.doors()); t.gate.passing.Load() > 0 {
+			busy = "a connection is arriving"
+		}
+	}
 	return busy, func() {
+		open()
 		for _, a := range frozen {
 			a.mu.Unlock()
 		}
@@ -51,17 +74,23 @@ func (t *Table) Freeze() (busy string, thaw func()) {
 	}
 }
 
+// doors returns all that are open. Called with mu held, and that of each address, so that no other is opened.
+func (t *Table) doors() []*door {
+	t.sides.mu.Lock()
+	defer t.sides.mu.Unlock()
+	all := slices.Collect(maps.Values(t.sides.doors))
+	for _, a := range t.addresses {
+		all = append(all, a.door)
+	}
+	return all
+}
+
 // Keep describes a frozen Table. inherit makes a copy of a descriptor that stays open.
 func (t *Table) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	for _, a := range t.addresses {
-		kept := KeptAddress{Spec: a.spec}
-		raw, err := a.door.l.SyscallConn()
+		kept, err := a.keep(inherit)
 		if err != nil {
 			return k, err
-		}
-		var failed error
-		if err := raw.Control(func(fd uintptr) { kept.Door, failed = inherit(int(fd)) }); err != nil || failed != nil {
-			return k, errors.Join(err, failed)
 		}
 		k.Addresses = append(k.Addresses, kept)
 	}
@@ -88,6 +117,28 @@ func (t *Table) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	return k, err
 }
 
+func (a *address) keep(inherit func(fd int) (int, error)) (KeptAddress, error) {
+	a.t.sides.mu.Lock()
+	defer a.t.sides.mu.Unlock()
+	var fds []int
+	for _, d := range append([]*door{a.door}, a.sides...) {
+		if d != a.door && a.t.sides.doors[d.at] != d {
+			continue // it was given up
+		}
+		raw, err := d.l.SyscallConn()
+		if err != nil {
+			return KeptAddress{}, err
+		}
+		var kept int
+		var failed error
+		if err := raw.Control(func(fd uintptr) { kept, failed = inherit(int(fd)) }); err != nil || failed != nil {
+			return KeptAddress{}, errors.Join(err, failed)
+		}
+		fds = append(fds, kept)
+	}
+	return KeptAddress{Spec: a.spec, Door: fds[0], Sides: fds[1:]}, nil
+}
+
 // Adopt takes over what was kept. The starts must be known to the Table already.
 func (t *Table) Adopt(k Kept) error {
 	var errs []error
@@ -108,6 +159,13 @@ func (t *Table) Adopt(k Kept) error {
 		a := newAddress(t, d, kept.Spec)
 		t.addresses[kept.Spec.name()] = a
 		t.mu.Unlock()
+		t.sides.mu.Lock()
+		for _, fd := range kept.Sides {
+			if d, err := adoptDoor(fd, kept.Spec); err == nil {
+				t.addSide(a, d)
+			}
+		}
+		t.sides.mu.Unlock()
 		t.past.note(kept.Spec, t.starts.Alive)
 		a.set(kept.Spec)
 	}

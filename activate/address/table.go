@@ -40,6 +40,7 @@ type Table struct {
 	slots   chan struct{} // one for each connection that is held or relayed
 	flows   chan struct{} // one for each flow of datagrams
 	work    sync.WaitGroup
+	gate    gate
 	sides   sides
 	past    past
 	waiting waiting

@@ -300,10 +300,7 @@ func readWill() (*will, error) {
 	if w.Version > willVersion {
 		return nil, fmt.Errorf("its will has version %d", w.Version)
 	}
-	kept := []int{w.Lock, w.Socket, w.Addresses.Map, w.Addresses.Calls, w.Addresses.Link}
-	for _, a := range w.Addresses.Addresses {
-		kept = append(kept, a.Door)
-	}
+	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket)
 	for _, b := range w.Starts {
 		kept = append(kept, b.Output[0], b.Output[1], b.Notify)
 	}

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 )
 
 // newProgram copies this one: another release, as far as the keeper sees.
@@ -136,7 +138,15 @@ func TestKeeperIsReplacedInPlace(t *testing.T) {
 		if st := b.exited("talker"); st.Exit == nil || st.Exit.Code != 7 {
 			b.Errorf("the exit status came to nobody: %+v", st)
 		}
-		if got := b.said("talker", 'o'); !slices.Equal(got, []string{"first half, second half"}) {
+		var got []string // a half is written by itself after a second
+		for l, err := range logs.Whole(logs.Read(b.Context(), b.dir, "talker", logs.Options{}), false) {
+			if err != nil {
+				b.Fatal(err)
+			} else if l.Stream == 'o' {
+				got = append(got, l.Text)
+			}
+		}
+		if !slices.Equal(got, []string{"first half, second half"}) {
 			b.Errorf("stdout %q", got)
 		}
 		if err := syscall.Kill(server.PID, 0); err != nil {

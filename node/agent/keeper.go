@@ -50,12 +50,12 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 	}
 }
 
-// renewEvery is how often a keeper is asked again that was busy.
+// renewEvery is the longest pause before a keeper is asked again that was busy.
 const renewEvery = time.Minute
 
 // renewKeeper has a keeper of another release become this program. Its services go on.
 func (a *Agent) renewKeeper(ctx context.Context) {
-	for ctx.Err() == nil && a.cfg.Keeper.Outdated(a.cfg.Program) {
+	for pause := time.Second; ctx.Err() == nil && a.cfg.Keeper.Outdated(a.cfg.Program); pause = min(2*pause, renewEvery) {
 		err := a.cfg.Keeper.Replace(ctx, a.cfg.Program)
 		switch {
 		case err == nil:
@@ -68,6 +68,6 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 		case ctx.Err() == nil:
 			a.cfg.Log.Info("the keeper stays as it is for now", "reason", err)
 		}
-		wait.For(ctx, renewEvery)
+		wait.For(ctx, pause)
 	}
 }
