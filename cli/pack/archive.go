@@ -39,7 +39,10 @@ var kinds = []struct {
 
 // Package unpacks the archive of a package into a directory: tar, with gzip, bzip2 or zstd or plain, or zip. Files belong to whoever calls, and
 // keep no rights but those to read, write and execute.
-func Package(file, dir string) error {
+func Package(file, dir string) error { return PackageFiles(file, dir, "") }
+
+// PackageFiles is Package for those files whose names have a suffix.
+func PackageFiles(file, dir, suffix string) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return err
@@ -58,6 +61,7 @@ func Package(file, dir string) error {
 		return err
 	}
 	return unpack(dir, false, maxBytes, func(u *Unpacker) error {
+		u.suffix = suffix
 		if bytes.HasPrefix(begin, []byte("PK")) {
 			return u.zip(f, info.Size())
 		}

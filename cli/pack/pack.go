@@ -27,6 +27,7 @@ type Unpacker struct {
 	root    *os.Root
 	owners  bool    // entries get the archive's owners
 	dirs    []entry // their modes and times come last: they may be read-only
+	suffix  string  // files and links without it are left out
 	entries int
 	room    int64
 }
@@ -114,14 +115,14 @@ func (u *Unpacker) directory(e entry) error {
 }
 
 func (u *Unpacker) link(e entry, make func() error) error {
-	if err := u.parent(e); err != nil {
+	if err := u.parent(e); err != nil || !strings.HasSuffix(e.name, u.suffix) {
 		return err
 	}
 	return make()
 }
 
 func (u *Unpacker) file(e entry, content io.Reader) error {
-	if err := u.parent(e); err != nil {
+	if err := u.parent(e); err != nil || !strings.HasSuffix(e.name, u.suffix) {
 		return err
 	}
 	f, err := u.root.OpenFile(e.name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -111,23 +110,6 @@ func Texts(dir string, src state.Source) func(string) ([]byte, error) {
 		}
 		return root.ReadFile(name)
 	}
-}
-
-// Known returns what the parser needs to find the files of a model in dir.
-func Known(dir string, src state.Source) config.Known {
-	return config.Known{Modules: config.Types(), Text: Texts(dir, src), Templates: func(pkg string) (names []string) {
-		_ = fs.WalkDir(os.DirFS(dir), pkg, func(name string, d fs.DirEntry, err error) error {
-			switch {
-			case err != nil: // sending the package reports it
-			case d.IsDir() && name != pkg && config.HasNoTemplates(d.Name()):
-				return fs.SkipDir
-			case !d.IsDir() && filepath.Ext(name) == state.TemplateSuffix:
-				names = append(names, name)
-			}
-			return nil
-		})
-		return names
-	}}
 }
 
 // beside names the file that was probably meant.

@@ -2,6 +2,7 @@ package source
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -60,6 +61,30 @@ func TestTexts(t *testing.T) {
 	for name, want := range map[string]string{"conf/web.cnf": `there is "conf/web.conf"`, "conf": "not a regular file", "large": "larger than", "out": "escapes"} {
 		if _, err := read(name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
+		}
+	}
+}
+
+// TestTemplatesOfAnArchive: they become a part of the Source, in which a node finds them.
+func TestTemplatesOfAnArchive(t *testing.T) {
+	t.Parallel()
+	dir, files := t.TempDir(), t.TempDir()
+	writeFiles(t, files, map[string]string{"conf/web.conf.tmpl": "${self.host}", "vendor/page.tmpl": "${no}", "run": "x"})
+	writeFiles(t, dir, map[string]string{"services.hcl": "service \"web\" {\n type = \"process\"\n package = \"./web.tgz\"\n run { command = [\"./run\"] }\n}\n"})
+	if out, err := exec.Command("tar", "-C", files, "-czf", filepath.Join(dir, "web.tgz"), ".").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	src, err := Read(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, known := range []config.Known{Known(dir, src), {Modules: config.Types()}} {
+		m, diags := config.Parse(src, known)
+		if diags.HasErrors() {
+			t.Fatal(diags)
+		}
+		if got := m.Service("web").Run.Launch.Templates; got != "conf/web.conf" {
+			t.Errorf("the templates are %q", got)
 		}
 	}
 }
