@@ -286,11 +286,11 @@ func TestWildModules(t *testing.T) {
 
 // TestDysnomiasOwn takes Dysnomia's modules as they are through a life, where $DYSNOMIA_MODULES says in which directory they are.
 func TestDysnomiasOwn(t *testing.T) {
-	t.Parallel()
 	dir := os.Getenv("DYSNOMIA_MODULES")
 	if dir == "" {
 		t.Skip("DYSNOMIA_MODULES is not set")
 	}
+	t.Setenv("DYSNOMIA_MODULES_PATH", dir)
 	for module, tc := range map[string]struct {
 		files    map[string]string // of the package
 		settings func(dir string) map[string]string
@@ -305,7 +305,6 @@ func TestDysnomiasOwn(t *testing.T) {
 		}, "svn mkdir --parents -q -m $0 file://$PWD/accounts/$0", "svn ls file://$PWD/accounts | tail -1 | tr -d /"},
 	} {
 		t.Run(module, func(t *testing.T) {
-			t.Parallel()
 			m, ctx := New(t.TempDir()), t.Context()
 			here, there := t.TempDir(), t.TempDir()
 			instance := func(dir string) activate.Instance {

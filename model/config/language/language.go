@@ -79,7 +79,7 @@ var Blocks = byName(
 		{"start_deadline", "time until the service must be ready. A program that ends before is started again, at ever longer intervals", `"5m"`, "`\"30s\"`"},
 		{"umask", "mask for the files that the program makes, as octal digits; this one keeps them from others", `"0027"`, "`\"0022\"`"},
 		{"tasks", "how many processes and threads it may have", `10000`, "4096"},
-		{"tmp", "`\"private\"`: `/tmp` and `/var/tmp` are its own `TMPDIR`. `\"shared\"`: they are the node's", `"shared"`, "private, unless `command`, `env` or the health check names a path there"},
+		{"tmp", "`\"private\"`: `/tmp` and `/var/tmp` are its own `TMPDIR`. `\"shared\"`: they are the node's", `"shared"`, "private, unless `command`, `env`, `dir` or the health check names a path there"},
 	}},
 	Block{Name: "provides_container", Label: "TYPE", Attributes: []Attribute{
 		{"settings", "what services of that type get as settings. `self` is the service that has this block", `{ postgresqlPort = self.port.main }`, ""},
