@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -34,10 +35,11 @@ func (n *server) postWhatIf(r *http.Request) (any, error) {
 		}
 		ids = append(ids, node.ID)
 	}
-	return whatIf(s, func(m state.Node) state.Node {
+	plans, err := whatIf(s, func(m state.Node) state.Node {
 		m.Down, m.Draining = m.Down || !req.Drained, m.Draining || req.Drained
 		return m
 	}, ids)
+	return slices.DeleteFunc(plans, func(p api.Plan) bool { return !access.MaySee(r.Context(), s, p.System) }), err
 }
 
 // whatIf plans the adaptation of every system to changed nodes.

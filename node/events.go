@@ -88,6 +88,8 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path strin
 			}
 		}
 	}
+	hidden := func(e api.Event) bool { return !access.MaySee(r.Context(), n.fsm.State(), e.System) }
+	all = slices.DeleteFunc(all, hidden)
 	slices.SortStableFunc(all, func(a, b api.Event) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
 	out := newLines(w)
 	sendEvents(out, all[max(0, len(all)-tail):])
@@ -107,7 +109,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path strin
 		case <-r.Context().Done():
 			return
 		case e := <-merged:
-			if out.send(e) != nil {
+			if !hidden(e) && out.send(e) != nil {
 				return
 			}
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,7 +42,7 @@ func TestPersonFromElsewhere(t *testing.T) {
 	}
 
 	c := ann.Client()
-	deploy := func(system string) error {
+	deploy := func(c *api.Client, system string) error {
 		req := api.PlanRequest{Kind: "deploy", System: system, Files: map[string][]byte{"services.hcl": []byte(`service "db" { type = "sqlite-database" }`)}}
 		plan, err := c.Plan(t.Context(), req)
 		if err != nil {
@@ -50,11 +51,17 @@ func TestPersonFromElsewhere(t *testing.T) {
 		_, err = c.Deploy(t.Context(), api.DeployRequest{PlanRequest: req, Proposal: "of-" + system, Base: plan.Base, Digest: plan.Digest, By: "the-boss"})
 		return err
 	}
-	if err := deploy("shop"); err != nil {
+	if err := deploy(c, "shop"); err != nil {
 		t.Error(err)
 	}
-	if err := deploy(""); api.CodeOf(err) != api.CodeDenied {
+	if _, err := c.Deploy(t.Context(), api.DeployRequest{PlanRequest: api.PlanRequest{Kind: "deploy"}, Proposal: "p"}); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("she deployed another system: %v", err)
+	}
+	if err := deploy(n.Client, "other"); err != nil {
+		t.Fatal(err)
+	}
+	if seen := systemsSeen(t, c); !slices.Equal(seen, []string{"", "shop"}) {
+		t.Errorf("her events and ports are of the systems %q", seen)
 	}
 	if _, err := c.CreateToken(t.Context(), api.TokenRequest{}); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("she made a token for a machine: %v", err)
@@ -86,4 +93,24 @@ func TestPersonFromElsewhere(t *testing.T) {
 	if _, err := enter("ann"); err == nil {
 		t.Error("she is in again")
 	}
+}
+
+// systemsSeen returns the systems of all events and reservations that a client is told of.
+func systemsSeen(t *testing.T, c *api.Client) (seen []string) {
+	t.Helper()
+	ports, err := c.Ports(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range ports {
+		seen = append(seen, r.System)
+	}
+	for e, err := range c.Events(t.Context(), api.EventQuery{Tail: -1}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen = append(seen, e.System)
+	}
+	slices.Sort(seen)
+	return slices.Compact(seen)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -90,7 +91,7 @@ func (n *server) getPorts(r *http.Request) (any, error) {
 		a.NotAnswering = slices.Sorted(maps.Keys(unanswered[key]))
 		out = append(out, a)
 	}
-	return out, nil
+	return slices.DeleteFunc(out, func(a api.Reservation) bool { return !access.MaySee(r.Context(), s, a.System) }), nil
 }
 
 func (n *server) getHistory(r *http.Request) (any, error) {

@@ -84,11 +84,10 @@ func (a subject) String() string {
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), " ")
 }
 
-// about reads what a request is about, and leaves its body as it was.
-func about(r *http.Request) (subject, error) {
-	a := subject{System: r.URL.Query().Get("system"), Service: r.URL.Query().Get("service")}
+// about reads what a request is about, and leaves its body as it was. It reads where the handler does: the body of a POST, else the query.
+func about(r *http.Request) (a subject, err error) {
 	if r.Method != http.MethodPost {
-		return a, nil
+		return subject{System: r.URL.Query().Get("system"), Service: r.URL.Query().Get("service")}, nil
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, api.MaxRequest+1))
 	if err != nil {
@@ -99,19 +98,31 @@ func about(r *http.Request) (subject, error) {
 	return a, nil
 }
 
+// ofNoSystem are the paths that are about the whole cluster. Where their answers tell of systems, the handler asks MaySee.
+var ofNoSystem = []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
+	"/v1/ports", "/v1/whatif", "/v1/events"}
+
+// MaySee reports whether the caller may be told of a system. "" stands for the cluster itself.
+func MaySee(ctx context.Context, s *state.State, system string) bool {
+	person := callerOf(ctx).person
+	p, known := s.People.Get(person)
+	return person == "" || known && (system == "" || p.May(system))
+}
+
 // Answer has a handler answer those who may ask.
 func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		by, s := callerOf(req.Context()), g.State()
 		a, err := subject{}, error(nil)
-		if by.node == "" && needs > Look {
+		if by.node == "" && (needs > Look || by.person != "") {
 			a, err = about(req)
 		}
 		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: "Ask an admin, or on a manager: isonomia members shows those."}
 		}
-		if p := s.People.At(by.person); err == nil && needs > Look && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !strings.HasPrefix(req.URL.Path, "/v1/objects") {
-			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", "))}
+		if p := s.People.At(by.person); err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !slices.Contains(ofNoSystem, req.URL.Path) {
+			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", ")),
+				Hint: "Name the system: --system " + p.Systems[0]}
 		}
 		if err != nil {
 			g.note(needs, req, by, a, err.Error())
