@@ -38,7 +38,7 @@ func TestEvalString(t *testing.T) {
 		`self.host`: "10.0.0.1", `self.node`: "n1", `self.service`: "web", `self.port.http`: "8080", `self.port["my-port"]`: "9", `self.port.my-port`: "9",
 		`"${self.host}:${self.port.http}"`: "10.0.0.1:8080", `dep.db.host`: "10.0.0.2", `dep.db.port.sql`: "5432", `dep.db.service`: "postgres",
 		`dep["db"].host`: "10.0.0.2", `dep.db.path`: "/data", `dep.db.all[1].host`: "10.0.0.3", `join(",", dep.db.all[*].host)`: "10.0.0.2,10.0.0.3",
-		`length(dep.none.all)`: "0", `length(dep.db.all)`: "2", `node.name`: "n1", `node.zone`: "a", `true`: "true", `1.5`: "1.5", `-3`: "-3",
+		`length("né")`: "2", `length({ a = 1 })`: "1", `length([0640])`: "1", `length(dep.none.all)`: "0", `length(dep.db.all)`: "2", `node.name`: "n1", `node.zone`: "a", `true`: "true", `1.5`: "1.5", `-3`: "-3",
 		`self.port.http + 1`: "8081", `self.port.http > 8000 ? "high" : "low"`: "high", `format("%s-%d", self.host, 3)`: "10.0.0.1-3",
 		`upper("a")`: "A", `replace("a.b", ".", "-")`: "a-b", `trimspace(" a ")`: "a", `lookup({a = "b"}, "c", "d")`: "d", `coalesce("", "x")`: "",
 		`tostring(1)`: "1", `tonumber("8")`: "8", `min(1, 2)`: "1", `max(1, 2)`: "2", `lower("A")`: "a", `element(split(",", "a,b"), 1)`: "b",

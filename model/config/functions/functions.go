@@ -16,7 +16,7 @@ var All = written.Functions(map[string]function.Function{
 	"abs": stdlib.AbsoluteFunc, "ceil": stdlib.CeilFunc, "coalesce": stdlib.CoalesceFunc, "compact": stdlib.CompactFunc,
 	"concat": stdlib.ConcatFunc, "contains": stdlib.ContainsFunc, "distinct": stdlib.DistinctFunc, "element": stdlib.ElementFunc,
 	"flatten": stdlib.FlattenFunc, "floor": stdlib.FloorFunc, "format": stdlib.FormatFunc, "join": stdlib.JoinFunc,
-	"jsonencode": stdlib.JSONEncodeFunc, "keys": stdlib.KeysFunc, "length": stdlib.LengthFunc, "lookup": stdlib.LookupFunc,
+	"jsonencode": stdlib.JSONEncodeFunc, "keys": stdlib.KeysFunc, "length": length, "lookup": stdlib.LookupFunc,
 	"lower": stdlib.LowerFunc, "max": stdlib.MaxFunc, "merge": stdlib.MergeFunc, "min": stdlib.MinFunc,
 	"replace": stdlib.ReplaceFunc, "reverse": stdlib.ReverseListFunc, "sort": stdlib.SortFunc, "split": stdlib.SplitFunc,
 	"substr": stdlib.SubstrFunc, "tobool": stdlib.MakeToFunc(cty.Bool), "tonumber": stdlib.MakeToFunc(cty.Number),
@@ -32,12 +32,27 @@ var urlencode = function.New(&function.Spec{
 	},
 })
 
+// length also counts the characters of a text and the attributes of an object, as Terraform's does.
+var length = function.New(&function.Spec{
+	Params: []function.Parameter{{Name: "value", Type: cty.DynamicPseudoType, AllowDynamicType: true, AllowUnknown: true}},
+	Type:   function.StaticReturnType(cty.Number),
+	Impl: func(args []cty.Value, _ cty.Type) (cty.Value, error) {
+		switch t := args[0].Type(); {
+		case t == cty.String:
+			return stdlib.Strlen(args[0])
+		case t.IsObjectType():
+			return cty.NumberIntVal(int64(len(t.AttributeTypes()))), nil
+		}
+		return stdlib.Length(args[0])
+	},
+})
+
 // Usage shows how each function is called, for hints.
 var Usage = map[string]string{
 	"abs": "abs(NUMBER)", "ceil": "ceil(NUMBER)", "coalesce": "coalesce(VALUE, ...)", "compact": "compact(LIST)",
 	"concat": "concat(LIST, ...)", "contains": "contains(LIST, VALUE)", "distinct": "distinct(LIST)", "element": "element(LIST, INDEX)",
 	"flatten": "flatten(LIST)", "floor": "floor(NUMBER)", "format": `format("%s:%d", VALUE, ...)`, "join": "join(SEPARATOR, LIST)",
-	"jsonencode": "jsonencode(VALUE)", "keys": "keys(MAP)", "length": "length(LIST)", "lookup": "lookup(MAP, KEY, DEFAULT)",
+	"jsonencode": "jsonencode(VALUE)", "keys": "keys(MAP)", "length": "length(LIST), length(MAP) or length(TEXT)", "lookup": "lookup(MAP, KEY, DEFAULT)",
 	"lower": "lower(TEXT)", "max": "max(NUMBER, ...)", "merge": "merge(MAP, ...)", "min": "min(NUMBER, ...)",
 	"replace": "replace(TEXT, OLD, NEW)", "reverse": "reverse(LIST)", "sort": "sort(LIST)", "split": "split(SEPARATOR, TEXT)",
 	"substr": "substr(TEXT, OFFSET, LENGTH)", "tobool": "tobool(VALUE)", "tonumber": "tonumber(VALUE)",
