@@ -137,8 +137,11 @@ func (n *server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 			Hint: fmt.Sprintf("See isonomia history --system %s.", r.System)}
 	}
 	for _, x := range n.fsm.State().ComponentSnapshots(r.CustodyKey()) {
-		if !x.At.Before(began) { // first what there was, then what there is
-			out.Safety, out.Now = cmp.Or(out.Now, x.Generation), x.Generation
+		if x.At.Before(began) {
+			continue
+		}
+		if out.Now = x.Generation; x.ID != snap.ID { // first what there was, unless that was gone or the same; then what there is
+			out.Safety = x.Generation
 		}
 	}
 	out.Pause = pause

@@ -116,6 +116,15 @@ service "papers" {
   settings = { stateDirs = "in" }
 }
 
+service "reader" {
+  type       = "process"
+  depends_on = ["papers"]
+  run {
+    command = ["sleep", "1000"]
+    env     = { PAPERS = dep.papers.path }
+  }
+}
+
 service "notes" {
   type = "process"
   run {
@@ -143,7 +152,7 @@ service "notes" {
 		statetest.Await(t, "all are "+want, func() error {
 			s, err := n.Status(t.Context(), "default", true)
 			for _, i := range s.Instances {
-				if i.Health != want || !strings.Contains(i.Reason, reason) {
+				if files[i.Service] != "" && (i.Health != want || !strings.Contains(i.Reason, reason)) {
 					err = fmt.Errorf("%s is %s: %s", i.Service, i.Health, i.Reason)
 				}
 			}
@@ -153,7 +162,10 @@ service "notes" {
 	health("degraded", "which is gone")
 	for service, file := range files {
 		statetest.Await(t, "a restore of "+service, func() error {
-			_, err := n.Restore(t.Context(), api.RestoreRequest{Service: service})
+			done, err := n.Restore(t.Context(), api.RestoreRequest{Service: service})
+			if done.Safety != 0 {
+				t.Errorf("the data of %s were gone, and are said to be snapshot %d", service, done.Safety)
+			}
 			return err
 		})
 		if b, err := os.ReadFile(filepath.Join(string(n.dir), "state", "default", service, file)); err != nil || string(b) != "precious" {

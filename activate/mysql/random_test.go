@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -82,6 +83,10 @@ func atRandom(t *testing.T, d *daemon) {
 // over the rows of each table, since a dump rounds numbers.
 func (d *daemon) said(t *testing.T) string {
 	dump := d.client(t, "", "mariadb-dump", "--skip-comments", "--hex-blob", "--routines", "--events", "--triggers", "--skip-extended-insert", "random")
+	// The rows of a table without a primary key have no order.
+	dump = regexp.MustCompile(`(?m)(^INSERT INTO .*\n)+`).ReplaceAllStringFunc(dump, func(rows string) string {
+		return strings.Join(slices.Sorted(strings.Lines(rows)), "")
+	})
 	sums := d.client(t, `SET group_concat_max_len = 1000000;
 		SELECT CONCAT('SELECT ', QUOTE(TABLE_NAME), ', COUNT(*), SUM(CRC32(CONCAT_WS(''|'', ',
 			GROUP_CONCAT('IFNULL(HEX(CONCAT("', REPLACE(COLUMN_NAME, '"', '""'), '"', IF(DATA_TYPE IN ('float', 'double'), ' + 0e0', ''), ')), ''-'')' ORDER BY ORDINAL_POSITION), '))) FROM "', REPLACE(TABLE_NAME, '"', '""'), '";')

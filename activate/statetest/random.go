@@ -63,7 +63,7 @@ func (r Random) one(t *testing.T, seed uint64) {
 	if err := errors.Join(m.Stop(t.Context(), in), m.Load(t.Context(), in, p), m.Verify(t.Context(), in, p), m.Start(t.Context(), in)); err != nil {
 		fail("restore", err)
 	} else if after := r.Said(); after != before {
-		a, b := strings.Split(before, "\n"), strings.Split(after, "\n")
+		a, b := strings.Split(before+"\n(the end)", "\n"), strings.Split(after+"\n(the end)", "\n")
 		for i := range min(len(a), len(b)) {
 			if a[i] != b[i] {
 				fail("it differs", fmt.Errorf("line %d was\n%.300s\nand is\n%.300s", i+1, a[i], b[i]))

@@ -62,7 +62,7 @@ type Restored struct {
 	Node       string        `json:"node"`
 	Generation uint64        `json:"generation"` // that was restored
 	Now        uint64        `json:"now"`        // the generation that its content has as the newest one
-	Safety     uint64        `json:"safety"`     // the generation of what there was before
+	Safety     uint64        `json:"safety"`     // the generation of what there was before; 0: there is nothing to bring back
 	Size       int64         `json:"size"`
 	Pause      time.Duration `json:"pause"` // nanoseconds
 }
