@@ -10,7 +10,7 @@ BIN := bin/isonomia
 # Programs that tests use on real machines: network namespaces, packet filter, system call faults, and the servers and
 # tools whose state is kept. Each as program:package.
 TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux pgrep:procps \
-  initdb:postgresql mariadbd:mariadb-server-core mariadb-dump:mariadb-client git:git svnadmin:subversion redis-server:redis-server python3:python3 setcap:libcap2-bin setfacl:acl getfattr:attr systemctl:systemd
+  initdb:postgresql mariadbd:mariadb-server-core mariadb-dump:mariadb-client git:git sqlite3:sqlite3 svnadmin:subversion redis-server:redis-server python3:python3 setcap:libcap2-bin setfacl:acl getfattr:attr systemctl:systemd
 
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd

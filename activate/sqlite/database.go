@@ -7,7 +7,9 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"math"
 	"net/url"
 	"os"
 	"strconv"
@@ -121,18 +123,16 @@ func copyPages(ctx context.Context, conn any, to string) error {
 	return errors.Join(err, b.Finish())
 }
 
-// examine checks the database's integrity and returns its size, the digest of its schema and the rows of each table.
+// examine checks the database's integrity and returns its size, the digests of its pages and its schema, and the rows of each table.
 func examine(ctx context.Context, path, mode string) (map[string]string, error) {
 	db, err := open(ctx, path, mode)
 	if err != nil {
 		return nil, err
 	}
 	defer db.close()
-	// An application's own functions and tables cannot be had here: such statements cannot be checked.
-	if verdict, err := db.text(ctx, "PRAGMA integrity_check(1)"); err != nil {
-		return nil, fmt.Errorf("check integrity: %w", err)
-	} else if verdict != "ok" {
-		return nil, fmt.Errorf("check integrity: %s", verdict)
+	whole := db.check(ctx, "1") // the first fault is enough
+	if whole != nil && !needsApplication(whole) {
+		return nil, whole
 	}
 	facts := map[string]string{}
 	if facts["size"], err = db.text(ctx, "SELECT page_count || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size"); err != nil {
@@ -142,9 +142,55 @@ func examine(ctx context.Context, path, mode string) (map[string]string, error) 
 	if err != nil {
 		return nil, err
 	}
+	if whole != nil {
+		for _, name := range tables {
+			if err := db.check(ctx, quote(name)); err != nil && !needsApplication(err) {
+				return nil, err
+			}
+		}
+	}
 	facts["schema"] = schema
 	facts["tables"] = strconv.Itoa(len(tables))
-	return facts, db.count(ctx, tables, facts)
+	if err := errors.Join(db.count(ctx, tables, facts), db.close()); err != nil {
+		return nil, err
+	}
+	facts[factPages], err = digestPages(path)
+	return facts, err
+}
+
+const factPages = "pages"
+
+// digestPages returns a digest of every byte but the header, whose counters a copy does not share.
+func digestPages(path string) (string, error) {
+	const header = 100
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	h := sha256.New()
+	_, err = io.Copy(h, io.NewSectionReader(f, header, math.MaxInt64-header))
+	return hex.EncodeToString(h.Sum(nil)[:16]), err
+}
+
+// check runs PRAGMA quick_check with an argument: a number of faults, or a table. Only damaged pages count, which SQLite tells first.
+// Rows that break a constraint are copied as they are. So are indexes, whose values another version of SQLite may have computed otherwise.
+func (d *database) check(ctx context.Context, argument string) error {
+	verdict, err := d.text(ctx, "PRAGMA quick_check("+argument+")")
+	if err == nil && strings.HasPrefix(verdict, "*** in database") {
+		err = errors.New(verdict)
+	}
+	if err != nil {
+		return fmt.Errorf("check integrity: %w", err)
+	}
+	return nil
+}
+
+// needsApplication reports whether a statement failed for want of a collation, function or module that only the application has. Damage has other codes.
+func needsApplication(err error) bool {
+	const generic = 1 // SQLITE_ERROR
+	var e *driver.Error
+	return errors.As(err, &e) && e.Code()&0xff == generic
 }
 
 // schema returns the digest of the schema and the names of the ordinary tables.
@@ -173,7 +219,10 @@ func (d *database) count(ctx context.Context, tables []string, facts map[string]
 		if i == maxTables {
 			return nil
 		}
-		n, err := d.text(ctx, "SELECT count(*) FROM "+quote(name))
+		n, err := d.text(ctx, "SELECT count(*) FROM "+quote(name)+" NOT INDEXED")
+		if needsApplication(err) {
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("count the rows of %q: %w", name, err)
 		}

@@ -171,16 +171,16 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 		return fmt.Errorf("load %q: what should be loaded has no file %q: it is no state of a %s", in.Service, file, Type)
 	}
 	return m.Directory.Load(in, p, true, func(dir string) error { return statedir.Take(p.Dir, dir) },
-		func(dir string) (map[string]string, error) { return look(ctx, dir, false) })
+		func(dir string) (map[string]string, error) { return look(ctx, dir, false, p) })
 }
 
 // Verify checks the database's integrity and counts its rows again.
 func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Payload) error {
-	return m.Compare(in, p, func(dir string, live bool) (map[string]string, error) { return look(ctx, dir, live) })
+	return m.Compare(in, p, func(dir string, live bool) (map[string]string, error) { return look(ctx, dir, live, p) })
 }
 
-// look examines the database of a state.
-func look(ctx context.Context, dir string, live bool) (map[string]string, error) {
+// look examines the database of a state, for a comparison with a payload.
+func look(ctx context.Context, dir string, live bool, p activate.Payload) (map[string]string, error) {
 	mode := "ro&immutable=1" // nothing is made beside it
 	if live {
 		mode = "ro"
@@ -189,5 +189,9 @@ func look(ctx context.Context, dir string, live bool) (map[string]string, error)
 	if err != nil {
 		return nil, err
 	}
-	return ask(ctx, dir, owner, runner.View{}, "examine", filepath.Join(dir, file), mode)
+	facts, err := ask(ctx, dir, owner, runner.View{}, "examine", filepath.Join(dir, file), mode)
+	if p.Facts[factPages] == "" { // an earlier release made it
+		delete(facts, factPages)
+	}
+	return facts, err
 }

@@ -45,11 +45,11 @@ func Seeds(t *testing.T, try func(seed uint64)) {
 
 func (r Random) one(t *testing.T, seed uint64) {
 	m, in := r.Begin()
-	mk, statements := &Maker{Rand: rand.New(rand.NewPCG(seed, 1)), of: r}, make([]string, 60)
+	mk, statements := &Maker{Rand: rand.New(rand.NewPCG(seed, 1)), of: r}, make([]string, 2*60)
 	for i := range statements {
 		statements[i] = r.Make(mk)
 	}
-	r.Run(statements)
+	r.Run(statements[:60])
 	before := r.Said()
 	t.Logf("seed %d: %d tables, %d bytes", seed, strings.Count(before, "CREATE TABLE"), len(before))
 	fail := func(what string, err error) {
@@ -59,6 +59,9 @@ func (r Random) one(t *testing.T, seed uint64) {
 	if err != nil {
 		fail("dump", err)
 		return
+	}
+	if r.Run(statements[60:]); r.Said() == before {
+		fail("change it after the dump", errors.New("the server's programs say the same"))
 	}
 	if err := errors.Join(m.Stop(t.Context(), in), m.Load(t.Context(), in, p), m.Verify(t.Context(), in, p), m.Start(t.Context(), in)); err != nil {
 		fail("restore", err)
