@@ -81,7 +81,8 @@ func contains(t *testing.T, file, want string) {
 	}
 }
 
-// TestLife: activated twice, dumped twice, changed, moved, restored, deactivated twice, collected.
+// TestLife: activated twice, dumped twice, changed, moved, restored, deactivated twice, collected. Of Disnix's defects it has D7 (generation 10 comes
+// before 2), D8 and D17 (settings that a shell would change), and D21 (a stop before any start).
 func TestLife(t *testing.T) {
 	t.Parallel()
 	in, file := subject(t, nil)
@@ -108,6 +109,12 @@ func TestLife(t *testing.T) {
 		t.Errorf("the same state is %v and %v", first.Facts, again.Facts)
 	}
 	check("change", os.WriteFile(file, []byte("second\n"), 0o644))
+	for range 10 {
+		later, err := m.Dump(ctx, in, t.TempDir(), false)
+		if check("dump later", err); later.Facts[factID] == first.Facts[factID] {
+			t.Fatal("a later dump is the first one")
+		}
+	}
 	if err := m.Delete(ctx, in); !errors.As(err, new(*activate.NotGarbageError)) {
 		t.Errorf("a live state was deleted: %v", err)
 	}
@@ -139,7 +146,7 @@ func TestLife(t *testing.T) {
 	}
 }
 
-// TestSuccessIsNotBelieved: a module that ends with 0 and has done nothing has failed.
+// TestSuccessIsNotBelieved: a module that ends with 0 and has done nothing has failed (Disnix's defect D9; D10 and D22 are in TestEmptySnapshots).
 func TestSuccessIsNotBelieved(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

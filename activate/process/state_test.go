@@ -1,12 +1,16 @@
 package process
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/statetest"
 )
 
 // TestStateDirectoryTravels runs a program that counts its starts, takes its state, lets it go on, and gives it back.
@@ -128,4 +132,35 @@ func TestOnlyMarkedStateIsDeleted(t *testing.T) {
 	if list, err := r.Garbage(t.Context()); err != nil || len(list) != 0 {
 		t.Errorf("%+v, %v", list, err)
 	}
+}
+
+const keeperEnv = "ISONOMIA_TEST_KEEPER" // the directory of the keeper that an interrupted load asks
+
+func init() {
+	statetest.Loads(func(marks string) activate.Stateful {
+		k, err := keeper.Connect(context.Background(), os.Getenv(keeperEnv))
+		if err != nil {
+			panic(err)
+		}
+		return New(marks, k, slog.New(slog.DiscardHandler))
+	})
+}
+
+func TestInterruptedLoads(t *testing.T) {
+	r := newRig(t)
+	t.Setenv(keeperEnv, r.dir)
+	in := r.sh("notes", "exec sleep 1000")
+	in.Managed, in.Spec.Health = true, &activate.Health{Command: []string{"true"}}
+	first := t.TempDir()
+	if err := os.WriteFile(filepath.Join(first, "old"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	statetest.Interrupt(t, statetest.Subject{In: in,
+		New: func(marks string) activate.Stateful { return New(marks, r.keeper, slog.New(slog.DiscardHandler)) },
+		Write: func(_ context.Context, name string) error {
+			return os.WriteFile(filepath.Join(in.StateDir, name), nil, 0o644)
+		},
+		Grow: func(context.Context) error { return os.MkdirAll(filepath.Join(in.StateDir, "a", "b"), 0o755) },
+		Read: func(context.Context) ([]string, error) { return filepath.Glob(filepath.Join(in.StateDir, "*")) },
+	}, activate.Payload{Dir: first})
 }

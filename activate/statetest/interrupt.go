@@ -66,7 +66,8 @@ func Loads(open func(marks string) activate.Stateful) {
 // some time.
 type fault struct {
 	how     string // as strace injects it; "": a death after some time
-	n       int    // the call
+	call    string // its name: strace counts each kind by itself
+	n       int    // which of these; 1 is the first
 	program int    // which program is killed, as they start: 1 is the first; 0: the agent
 	after   time.Duration
 }
@@ -74,7 +75,7 @@ type fault struct {
 func (f fault) String() string {
 	switch {
 	case f.how != "":
-		return fmt.Sprintf("%s at call %d", f.how, f.n)
+		return fmt.Sprintf("%s at %s number %d", f.how, f.call, f.n)
 	case f.program > 0:
 		return fmt.Sprintf("program %d killed after %v", f.program, f.after)
 	}
@@ -89,11 +90,12 @@ type interrupted struct {
 	states  [2]activate.Payload // two that it can have
 	records [2][]string
 	has     int // which of them it has
+	struck  int // faults that met their load
 }
 
-// interrupt has loads end in the middle: afterwards there is the old state or the new one, whole, which can be started or replaced, and deleted. first is
+// Interrupt has loads end in the middle: afterwards there is the old state or the new one, whole, which can be started or replaced, and deleted. first is
 // one of the two. With ISONOMIA_SOAK it does so with all faults, as far as ten minutes or ISONOMIA_SOAK_FOR suffice; else with three.
-func interrupt(t *testing.T, s Subject, first activate.Payload) {
+func Interrupt(t *testing.T, s Subject, first activate.Payload) {
 	t.Helper()
 	ctx := t.Context()
 	if !loads {
@@ -132,7 +134,10 @@ func interrupt(t *testing.T, s Subject, first activate.Payload) {
 		i.one(ctx, f, random.IntN(2) == 0)
 		done++
 	}
-	t.Logf("%d of %d faults were there in time", done, len(all))
+	t.Logf("%d of %d faults were tried in time, and %d met their load", done, len(all), i.struck)
+	if soak && i.struck < done/2 {
+		t.Error("most faults came too late")
+	}
 	i.must("delete", s.New(i.marks).Delete(ctx, i.s.In))
 	Gone(t, i.s.In)
 	if list, err := s.New(i.marks).Garbage(ctx); err != nil || len(list) > 0 {
@@ -147,7 +152,14 @@ func (i *interrupted) faults(ctx context.Context, random *rand.Rand) (all []faul
 	calls := i.calls(ctx)
 	for _, how := range []string{"signal=KILL", "error=EIO"} {
 		for _, n := range distinct(calls, random) {
-			all = append(all, fault{how: how, n: n + 1})
+			f := fault{how: how}
+			f.call, _, _ = strings.Cut(calls[n], "(")
+			for _, earlier := range calls[:n+1] {
+				if strings.HasPrefix(earlier, f.call+"(") {
+					f.n++
+				}
+			}
+			all = append(all, f)
 		}
 	}
 	programs, took := i.programs(ctx)
@@ -305,7 +317,7 @@ func (i *interrupted) one(ctx context.Context, f fault, again bool) {
 	var meanwhile func(pid int)
 	switch {
 	case f.how != "":
-		options = []string{"-e", fmt.Sprintf("inject=%s:%s:when=%d", changing, f.how, f.n)}
+		options = []string{"-e", fmt.Sprintf("inject=%s:%s:when=%d", f.call, f.how, f.n)}
 	case f.program > 0:
 		meanwhile = func(pid int) {
 			eachProgram(pid, func(nth, program int) bool {
@@ -322,7 +334,10 @@ func (i *interrupted) one(ctx context.Context, f fault, again bool) {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
-	_, failed := i.load(ctx, meanwhile, options...)
+	said, failed := i.load(ctx, meanwhile, options...)
+	if failed != nil || bytes.Contains(said, []byte("(INJECTED)")) {
+		i.struck++
+	}
 	if again { // an agent that was restoring goes on with that
 		i.must(fmt.Sprintf("%v (%v): load again", f, failed), i.s.New(i.marks).Load(ctx, i.s.In, keep(i.T, i.states[1-i.has], filepath.Join(i.TempDir(), "payload"))))
 	}

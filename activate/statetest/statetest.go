@@ -225,7 +225,7 @@ func Run(t *testing.T, s Subject) {
 	check("delete by what is remembered", m.Delete(ctx, garbage("loaded", true)))
 	Gone(t, s.In)
 
-	interrupt(t, s, interruptible)
+	Interrupt(t, s, interruptible)
 }
 
 // Gone fails if anything is left where the state's directory was.
