@@ -130,9 +130,8 @@ func examine(ctx context.Context, path, mode string) (map[string]string, error) 
 		return nil, err
 	}
 	defer db.close()
-	whole := db.check(ctx, "1") // the first fault is enough
-	if whole != nil && !needsApplication(whole) {
-		return nil, whole
+	if err := db.checkAll(ctx); err != nil {
+		return nil, err
 	}
 	facts := map[string]string{}
 	if facts["size"], err = db.text(ctx, "SELECT page_count || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size"); err != nil {
@@ -141,13 +140,6 @@ func examine(ctx context.Context, path, mode string) (map[string]string, error) 
 	schema, tables, err := db.schema(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if whole != nil {
-		for _, name := range tables {
-			if err := db.check(ctx, quote(name)); err != nil && !needsApplication(err) {
-				return nil, err
-			}
-		}
 	}
 	facts["schema"] = schema
 	facts["tables"] = strconv.Itoa(len(tables))
@@ -171,6 +163,23 @@ func digestPages(path string) (string, error) {
 	h := sha256.New()
 	_, err = io.Copy(h, io.NewSectionReader(f, header, math.MaxInt64-header))
 	return hex.EncodeToString(h.Sum(nil)[:16]), err
+}
+
+// checkAll checks the whole database. If that needs the application, it checks each table that does not.
+func (d *database) checkAll(ctx context.Context) error {
+	if err := d.check(ctx, "1"); !needsApplication(err) { // the first fault is enough
+		return err
+	}
+	_, tables, err := d.schema(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range tables {
+		if err := d.check(ctx, quote(name)); err != nil && !needsApplication(err) {
+			return err
+		}
+	}
+	return nil
 }
 
 // check runs PRAGMA quick_check with an argument: a number of faults, or a table. Only damaged pages count, which SQLite tells first.

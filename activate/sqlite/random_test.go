@@ -57,7 +57,7 @@ func TestAtRandom(t *testing.T) {
 		return cmd.CombinedOutput()
 	}
 	statetest.AtRandom(t, statetest.Random{Make: statement, Names: []string{"plain", "select", `a"quote`, "it's", "日本", "new\nline", "a.b"},
-		Quote: func(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` },
+		Quote: quote,
 		Begin: func() (activate.Stateful, activate.Instance) {
 			m := New(t.TempDir())
 			in = instance(t, "")

@@ -31,7 +31,7 @@ func Reindex(s *State) {
 func putInstance(s *State, r Instance) {
 	if r.Moving() {
 		s.Moving = s.Moving.Set(r.Key, struct{}{})
-	} else if s.Moving.Has(r.Key) {
+	} else {
 		s.Moving = s.Moving.Delete(r.Key)
 	}
 	unindexPhase(s, r.Key)
@@ -89,7 +89,7 @@ func unindexDependents(s *State, r InstanceSpec) {
 func putCustody(s *State, key string, c Custody) {
 	if c.Snapshot != "" {
 		s.Transit = s.Transit.Set(key, struct{}{})
-	} else if s.Transit.Has(key) {
+	} else {
 		s.Transit = s.Transit.Delete(key)
 	}
 	s.Custody = s.Custody.Set(key, c)

@@ -110,22 +110,21 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		err = a.instances.finishRestore(ctx, s, r)
 	}
 	var d data.Dumped
-	gone := false
-	if wanted := s.Custody.At(r.CustodyKey()).Wanted; err == nil && wanted == "" {
+	wanted := s.Custody.At(r.CustodyKey()).Wanted
+	if err == nil && wanted == "" {
 		d, err = a.instances.dumpFinal(ctx, s, r)
 	} else if err == nil {
-		if d, err = a.instances.dumpReplaced(ctx, s, r); err == nil && d.Snapshot.ID == "" { // it is gone: what it returns to is all that there is
-			d.Snapshot, _ = s.SnapshotByID(r.CustodyKey(), wanted)
-			gone = true
-		}
+		d, err = a.instances.dumpReplaced(ctx, s, r)
 	}
 	if err != nil {
 		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "saving its state", err)
 		return
 	}
 	snap := d.Snapshot
-	snap.Why = "its data were gone; this is the snapshot that it returns to"
-	if !gone {
+	if wanted != "" && snap.ID == "" {
+		snap, _ = s.SnapshotByID(r.CustodyKey(), wanted)
+		snap.Why = "its data were gone; this is the snapshot that it returns to"
+	} else {
 		snap.Why = whySaved(s, r) + d.Damage
 		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))

@@ -41,9 +41,9 @@ func parse(text []byte, name string, p piece) (*hcl.File, hcl.Diagnostics, *limi
 func cut(text []byte) (pieces []piece) {
 	const blockEnd = "\n}\n"
 	for at := hcl.InitialPos; at.Byte < len(text); {
-		from, end := at.Byte, len(text)
-		if i := bytes.Index(text[from:], []byte(blockEnd)); i >= 0 {
-			end = from + i + len(blockEnd)
+		end := len(text)
+		if i := bytes.Index(text[at.Byte:], []byte(blockEnd)); i >= 0 {
+			end = at.Byte + i + len(blockEnd)
 		}
 		pieces = append(pieces, piece{at, end})
 		at = hcl.Pos{Line: at.Line + bytes.Count(text[at.Byte:end], []byte("\n")), Column: 1, Byte: end}
