@@ -292,3 +292,14 @@ func overtaken(o *Observation, version string) {
 		Event{Seq: 9, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a3", Epoch: "7"})
 	o.Holds = append(o.Holds, Hold{Service: "a", Node: "n1", Boot: "a1", Epoch: "5", From: 5, To: 6})
 }
+
+// TestLeaseOfNodeThatIsCutOff: the cut excuses a stop only while a lease can end by it.
+func TestLeaseOfNodeThatIsCutOff(t *testing.T) {
+	h := newHistory([]Event{{Seq: 10, At: second(10), Kind: EventFault, Node: "n1", Detail: faultCutOff + "n2"},
+		{Seq: 20, At: second(20), Kind: EventFault, Node: "n1", Detail: faultHealed}})
+	for at, want := range map[int]bool{9: false, 11: false, 15: true, 21: true, 27: false} {
+		if got := h.leaseOver(Event{Seq: at, At: second(int64(at)), Node: "n1"}); got != want || h.leaseOver(Event{Seq: at, At: second(int64(at)), Node: "n3"}) {
+			t.Errorf("at second %d: %v", at, got)
+		}
+	}
+}

@@ -4,6 +4,7 @@ package testcluster
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -19,6 +20,10 @@ const (
 	faultKeeperKilled = "keeper killed"
 	faultPowerOff     = "power off"
 	agentStarted      = "agent started"
+	faultPartition    = "partition"
+	faultCutOff       = "cut off from "
+	faultDeaf         = "does not hear "
+	faultHealed       = "healed"
 )
 
 // mayBeLost is how long an agent may be silent before its cluster may give up its node's services: three seconds by
@@ -129,7 +134,7 @@ func (d Dep) is(e Event) bool {
 
 // stopOrder: a process that is told to stop has no running dependent. Exceptions are restarts in place, instances whose
 // address another one has, and dependents on nodes with a fault. Another is an exclusive service that ends with its
-// lease, because its node's agent was away.
+// lease, because its node's agent was away or cut off.
 func stopOrder(o Observation) (bad []string) {
 	h := newHistory(o.Events)
 	alone := map[string]bool{} // by boot
@@ -197,21 +202,25 @@ func (h *history) spokenByTheDead(e Event) bool {
 	return dead
 }
 
-// leaseOver reports whether the agent of e's node was away for so long that its lease may be over. The keeper then ends
+// leaseOver reports whether the agent of e's node was away or cut off for so long that its lease may be over. The keeper then ends
 // all exclusive services, in no order.
 func (h *history) leaseOver(e Event) bool {
-	away := false
+	away, cut := false, false
 	for _, f := range h.faults[e.Node] {
 		switch {
 		case f.Seq > e.Seq:
-			return away
+			return away || cut
 		case slices.Contains([]string{faultAgentKilled, faultAgentStopped, faultAgentFrozen}, f.Detail):
 			away = away || e.At.Sub(f.At) >= mayBeLost
 		case f.Detail == agentStarted || f.Detail == faultThawed:
 			away = away && e.At.Sub(f.At) < leaseTime
+		case f.Detail == faultPartition || strings.HasPrefix(f.Detail, faultCutOff) || strings.HasPrefix(f.Detail, faultDeaf):
+			cut = cut || e.At.Sub(f.At) >= mayBeLost
+		case f.Detail == faultHealed:
+			cut = cut && e.At.Sub(f.At) < leaseTime
 		}
 	}
-	return away
+	return away || cut
 }
 
 // silent reports whether a node's agent was away for so long, within a part of the journal, that its instances may have

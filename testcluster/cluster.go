@@ -338,7 +338,7 @@ func (c *Cluster) Partition(groups ...[]*Node) {
 	}
 	c.changeNetwork(faults{cut: between(numbers), lost: c.network.faults.lost})
 	for _, n := range c.nodes {
-		c.observer.Fault(n.Name, "partition")
+		c.observer.Fault(n.Name, faultPartition)
 	}
 }
 
@@ -350,8 +350,8 @@ func (c *Cluster) CutOneWay(a, b *Node) {
 		f.cut[pair] = true
 	}
 	c.changeNetwork(f)
-	c.observer.Fault(a.Name, "cut off from "+b.Name)
-	c.observer.Fault(b.Name, "does not hear "+a.Name)
+	c.observer.Fault(a.Name, faultCutOff+b.Name)
+	c.observer.Fault(b.Name, faultDeaf+a.Name)
 }
 
 // Lossy drops that percentage of the packets between nodes, at random.
@@ -371,7 +371,7 @@ func (c *Cluster) Heal() {
 	}
 	c.changeNetwork(faults{})
 	for _, n := range c.nodes {
-		c.observer.Fault(n.Name, "healed")
+		c.observer.Fault(n.Name, faultHealed)
 	}
 }
 

@@ -98,7 +98,7 @@ func askAll(from *Node, n int, url string, by *carriage) error {
 	errs := make([]error, n)
 	for i := range n {
 		all.Go(func() {
-			client := from.HTTP(5 * time.Second)
+			client := from.HTTP(ReadyTimeout + visitTimeout) // a call may wait for an agent that starts
 			client.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 				conn, err := from.DialContext(ctx, network, address)
 				if err == nil {
@@ -221,8 +221,11 @@ func TestSleepCycles(t *testing.T) {
 		clients.Go(func() {
 			from := c.Node(rand.IntN(3))
 			for !over.Load() {
+				began := time.Now()
 				if err := askAll(from, 1+rand.IntN(3), url, carried); err != nil {
 					t.Errorf("%s: %v", service.Name, err)
+				} else if took := time.Since(began); took > 3*time.Second {
+					t.Logf("%s answered a call of %s after %v", service.Name, began.Format(time.StampMilli), took)
 				}
 				asked.Add(1)
 				time.Sleep(time.Duration(rand.IntN(800)) * time.Millisecond) // the pause of a visitor, into which the sleep falls or not
@@ -238,13 +241,14 @@ func TestSleepCycles(t *testing.T) {
 		})
 	}
 	await(cycles / 2)
-	leader := c.WaitLeader()
+	leader, killed := c.WaitLeader(), time.Now()
 	leader.KillAgent()
 	leader.Revive()
 	c.AwaitMembers(3)
 	upgraded := c.Node((leader.index + 1) % 3)
 	upgraded.Restart(WithProgram(later))
 	awaitNewKeeper(t, upgraded)
+	t.Logf("agents were away from %s to %s", killed.Format(time.StampMilli), time.Now().Format(time.StampMilli))
 	await(cycles)
 	over.Store(true)
 	clients.Wait()
