@@ -80,7 +80,7 @@ func (v View) mount() error {
 		}
 	}
 	for path, fd := range kept {
-		if err := os.MkdirAll(path, 0o755); err != nil {
+		if err := makePlace(path); err != nil {
 			return err
 		}
 		if err := bind(fd, path); err != nil {
@@ -90,6 +90,17 @@ func (v View) mount() error {
 	// Of processes, each user sees his own: others may have secrets among their arguments. Some containers do not allow it.
 	_ = unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "hidepid=invisible")
 	return nil
+}
+
+// makePlace makes a directory below a shared one. That is the service's by now, so no link in it may lead out.
+func makePlace(path string) error {
+	top := shared[slices.IndexFunc(shared, func(dir string) bool { return strings.HasPrefix(path, dir+"/") })]
+	root, err := os.OpenRoot(top)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return root.MkdirAll(path[len(top)+1:], 0o755)
 }
 
 // open opens what is to be kept, by its path. A path may lead to its directory by a link, and either may be covered.

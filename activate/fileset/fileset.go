@@ -307,12 +307,25 @@ func (m *Module) Load(_ context.Context, in activate.Instance, p activate.Payloa
 			return err
 		}
 		for _, d := range dirs {
+			if err := noLinkAbove(dir, d); err != nil {
+				return err
+			}
 			if err := statedir.Adopt(filepath.Join(dir, d), owner); err != nil {
 				return err
 			}
 		}
 		return statedir.SetMarks(dir, p.Facts)
 	}, count)
+}
+
+// noLinkAbove refuses a state directory that is reached through a symbolic link: the agent would give away files at its other end.
+func noLinkAbove(root, dir string) error {
+	for above := filepath.Dir(dir); above != "."; above = filepath.Dir(above) {
+		if _, err := os.Readlink(filepath.Join(root, above)); err == nil {
+			return fmt.Errorf("%q is a symbolic link, and has to be the directory above %q", above, dir)
+		}
+	}
+	return nil
 }
 
 // Verify counts again. The caller has compared the files' contents when it restored them.

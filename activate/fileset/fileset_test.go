@@ -230,3 +230,19 @@ func TestStateDirs(t *testing.T) {
 		}
 	}
 }
+
+// TestLinkAboveStateDirectory loads a payload in which the way to a state directory leads out.
+func TestLinkAboveStateDirectory(t *testing.T) {
+	t.Parallel()
+	in, m, payload, outside := instance(t), New(t.TempDir()), t.TempDir(), t.TempDir()
+	in.Spec.UID, in.Spec.GID = 54321, 54321
+	if err := errors.Join(os.Mkdir(outside+"/data", 0o700), os.Symlink(outside, payload+"/app")); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.Load(t.Context(), in, activate.Payload{Dir: payload}); err == nil || !strings.Contains(err.Error(), "symbolic link") {
+		t.Errorf("loaded: %v", err)
+	}
+	if owner, err := statedir.OwnerAt(outside + "/data"); err != nil || owner != nil && owner.UID != 0 {
+		t.Errorf("the directory outside belongs to %v: %v", owner, err)
+	}
+}

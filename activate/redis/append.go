@@ -28,7 +28,11 @@ func appends(ctx context.Context, in activate.Instance, server string) error {
 	if err != nil || !w.appendOnly {
 		return err
 	}
-	said, err := runner.Output(ctx, runner.Command{Program: server, Args: []string{"--version"}})
+	owner, err := statedir.OwnerOf(in.Spec) // the model chooses the program
+	if err != nil {
+		return err
+	}
+	said, err := runner.Output(ctx, runner.Command{Program: server, Args: []string{"--version"}, User: owner.User()})
 	if err != nil {
 		return err
 	}

@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"hash/crc64"
 	"io"
-	"os"
 	"strconv"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
 // Redis' CRC-64 (Jones): it begins with 0 and is not inverted.
@@ -32,14 +33,7 @@ func sum(crc uint64, b []byte) uint64 {
 
 // examine checks that a dataset is whole: it begins with its version and ends with the checksum of all before it.
 func examine(path string) (map[string]string, error) {
-	fi, err := os.Lstat(path)
-	if err != nil {
-		return nil, err
-	}
-	if !fi.Mode().IsRegular() {
-		return nil, fmt.Errorf("dataset %q: not a regular file", path)
-	}
-	f, err := os.Open(path)
+	f, fi, err := statedir.Open(path)
 	if err != nil {
 		return nil, err
 	}

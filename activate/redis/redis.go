@@ -97,7 +97,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	if w, err := wishesOf(in); err != nil {
 		return err
 	} else if w.aclFile != "" {
-		if _, err := os.Stat(w.aclFile); err != nil {
+		if _, err := firstUsers(in, w.aclFile); err != nil {
 			return fmt.Errorf("redis %q: its file of users: %w", in.Service, err)
 		}
 	}
@@ -441,7 +441,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, from, dir strin
 			return nil, err
 		}
 	}
-	users, err := os.ReadFile(filepath.Join(from, usersFile))
+	users, err := statedir.ReadFile(filepath.Join(from, usersFile), maxUsers)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, usersFile), othersIn(users), 0o600)
 	}
@@ -457,7 +457,7 @@ func examineAll(dir string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	users, err := os.ReadFile(filepath.Join(dir, usersFile))
+	users, err := statedir.ReadFile(filepath.Join(dir, usersFile), maxUsers)
 	if err == nil {
 		sum := sha256.Sum256(othersIn(users))
 		facts["users"] = hex.EncodeToString(sum[:16])
@@ -470,7 +470,7 @@ func examineAll(dir string) (map[string]string, error) {
 // Load puts the payload's dataset in the place of the state.
 func (m *Module) Load(_ context.Context, in activate.Instance, p activate.Payload) error {
 	return m.Make(in, true, func(dir string) error {
-		if _, err := examine(filepath.Join(p.Dir, rdbFile)); err != nil {
+		if _, err := examineAll(p.Dir); err != nil {
 			return fmt.Errorf("load %q: %w", in.Service, err)
 		}
 		if err := os.Mkdir(dir, 0o700); err != nil {

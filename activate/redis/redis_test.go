@@ -520,3 +520,26 @@ func TestUsersTravel(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestNothingOfRootIsRead has a package and a state that name a file of the machine as that of their users.
+func TestNothingOfRootIsRead(t *testing.T) {
+	t.Parallel()
+	r, private := newRig(t), filepath.Join(t.TempDir(), "private")
+	if err := errors.Join(os.WriteFile(private, []byte("user root on\n"), 0o600), r.Start(t.Context(), r.in),
+		os.Symlink(private, filepath.Join(statedir.Place(r.in.StateDir).Live(), usersFile))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Dump(t.Context(), r.in, t.TempDir(), false); err == nil {
+		t.Error("a link in the state was followed")
+	}
+	in := r.in
+	in.Package, in.Settings, in.Spec.MayBeRoot = t.TempDir(), nil, false
+	for _, name := range []string{private, strings.Repeat("../", 20) + private} {
+		if err := os.WriteFile(filepath.Join(in.Package, "a.conf"), []byte("aclfile "+name+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.Prepare(t.Context(), in); err == nil || !strings.Contains(err.Error(), "is not in its package") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

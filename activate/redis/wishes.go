@@ -114,14 +114,17 @@ func userLine(name, password string) string {
 	return fmt.Sprintf("user %s reset on #%s ~* &* +@all\n", name, hex.EncodeToString(sum[:]))
 }
 
-const usersFile = "users.acl" // beside the dataset
+const (
+	usersFile = "users.acl" // beside the dataset
+	maxUsers  = 64 << 20    // bytes of it
+)
 
 // writeUsers gives the server a file of users that it can change: that of the state, or the package's where the state has none yet.
 func writeUsers(in activate.Instance, from, secret string) error {
 	path := filepath.Join(statedir.Place(in.StateDir).Live(), usersFile)
-	b, err := os.ReadFile(path)
+	b, err := statedir.ReadFile(path, maxUsers)
 	if errors.Is(err, fs.ErrNotExist) {
-		b, err = os.ReadFile(from)
+		b, err = firstUsers(in, from)
 	}
 	if err != nil {
 		return fmt.Errorf("read the users of %q: %w", in.Service, err)
@@ -134,6 +137,14 @@ func writeUsers(in activate.Instance, from, secret string) error {
 		return err
 	}
 	return os.Lchown(path, owner.UID, owner.GID)
+}
+
+// firstUsers reads the file of users that a package names. The agent can read more than the service, so a file of the machine needs its operator's leave.
+func firstUsers(in activate.Instance, path string) ([]byte, error) {
+	if path = filepath.Clean(path); !strings.HasPrefix(path, in.Package+"/") && !in.Spec.MayBeRoot {
+		return nil, fmt.Errorf("aclfile %q is not in its package: put it there (or isonomia agent --allow-root)", path)
+	}
+	return os.ReadFile(path)
 }
 
 // othersIn returns the lines of a file of users without the module's own one.

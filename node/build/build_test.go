@@ -261,8 +261,8 @@ func TestRelocateStaysInTheBox(t *testing.T) {
 		if err := errors.Join(os.RemoveAll(box.host("out")), os.Symlink(others, box.host("out"))); err != nil {
 			t.Fatal(err)
 		}
-		if err := box.relocate(); err != nil {
-			t.Fatal(err)
+		if box.relocate() == nil {
+			t.Error("a link counts as the output")
 		}
 		look("a link in the place of ${out}")
 	})
@@ -276,6 +276,11 @@ func TestBuildOutputThatIsNoPackage(t *testing.T) {
 		contains(t, fails(t, b, sh(src, `echo > $out/f; mkfifo $out/p`)), "cannot be a package", `"p"`)
 		contains(t, fails(t, b, sh(src, `echo > $out/f; mknod $out/null c 1 3`)), "exit status")
 		contains(t, fails(t, b, sh(src, `rm -r $out; ln -s /etc $out`)), "cannot be a package")
+		private := t.TempDir() // nothing in it is wrong for a package
+		if err := os.WriteFile(private+"/key", []byte("key"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		contains(t, fails(t, b, sh(src, `rm -r $out; ln -s `+private+` $out`)), "is no directory")
 		if got := builds(t, b, sh(src, `mkdir $out/ro; echo > $out/ro/f; chmod 0500 $out/ro; ln -s ro/f $out/l`)); len(got) != 1 {
 			t.Errorf("got %q", got)
 		}

@@ -157,6 +157,11 @@ func (s initSpec) mount() error {
 	if err := mountTmpfs("/dev/shm", "size=64m,mode=1777", 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	if !s.Network { // the machine's servers have their sockets there
+		if err := mountTmpfs("/run", "size=4k,nr_inodes=4,mode=0555", unix.MS_RDONLY); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
 	return mountProc()
 }
 

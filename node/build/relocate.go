@@ -28,7 +28,7 @@ func (b *sandbox) relocate() error {
 	}
 	defer box.Close()
 	if fi, err := box.Lstat("out"); err != nil || !fi.IsDir() {
-		return nil // no package, which is told
+		return errors.New("its output cannot be a package: ${out} is no directory any more")
 	}
 	root, err := box.OpenRoot("out")
 	if err != nil {
