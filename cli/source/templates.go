@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -41,7 +42,9 @@ func (t templates) list(pkg string) (names []string) {
 	work, err := os.MkdirTemp("", "isonomia-templates-")
 	if err == nil {
 		defer durable.RemoveAll(work)
-		err = pack.PackageFiles(file, work, state.TemplateSuffix)
+		if pack.PackageFiles(file, work, state.TemplateSuffix) != nil { // a template may be a hard link to another file
+			err = errors.Join(durable.RemoveAll(work), os.Mkdir(work, 0o700), pack.Package(file, work))
+		}
 	}
 	if err != nil {
 		return nil // sending the package reports it

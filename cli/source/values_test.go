@@ -71,7 +71,10 @@ func TestTemplatesOfAnArchive(t *testing.T) {
 	dir, files := t.TempDir(), t.TempDir()
 	writeFiles(t, files, map[string]string{"conf/web.conf.tmpl": "${self.host}", "vendor/page.tmpl": "${no}", "run": "x"})
 	writeFiles(t, dir, map[string]string{"services.hcl": "service \"web\" {\n type = \"process\"\n package = \"./web.tgz\"\n run { command = [\"./run\"] }\n}\n"})
-	if out, err := exec.Command("tar", "-C", files, "-czf", filepath.Join(dir, "web.tgz"), ".").CombinedOutput(); err != nil {
+	if err := os.Link(filepath.Join(files, "conf/web.conf.tmpl"), filepath.Join(files, "a-second-name")); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("tar", "--sort=name", "-C", files, "-czf", filepath.Join(dir, "web.tgz"), ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	src, err := Read(dir)
