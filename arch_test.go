@@ -109,11 +109,11 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/view":       {[]string{"activate/address", "activate/keeper", "model/plan", "model/reconcile", "model/state", "node/agent", "node/api"}, nil},
 	"node/leader":     {[]string{"mesh", "model/config", "model/plan", "model/reconcile", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/peer"}, nil},
 	"node/rebuild":    {[]string{"mesh", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/journal", "node/peer"}, nil},
-	"node/access":     {[]string{"model/state", "node/api"}, nil},
+	"node/access":     {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/fresh":      {[]string{"model/state"}, nil},
 	"node/trust":      {[]string{"mesh", "model/state", "node/peer"}, []string{"github.com/fxamacker/cbor", "filippo.io/age"}},
 	"node/secrets":    {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
-	"node/agent/data": {[]string{"activate", "model/state", "snapshotstore", "node/disk"}, nil},
+	"node/agent/data": {[]string{"activate", "model/state", "model/types", "snapshotstore", "node/disk"}, nil},
 	"node/agent":      {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/api", "node/disk", "node/peer"}, nil},
 	// hcl: the agent's configuration file has the model's syntax.
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
@@ -274,6 +274,32 @@ func TestWorkGoesThroughTheRunner(t *testing.T) {
 			}
 			if call := starts.Find(text); call != nil {
 				t.Errorf("%s/%s has %s: use activate/runner", name, file, call)
+			}
+		}
+	}
+}
+
+// TestWorkHasAUser keeps a command from running as the agent because its User was forgotten. A model can choose the programs of most modules.
+func TestWorkHasAUser(t *testing.T) {
+	exceptions := map[string]string{
+		"activate/dysnomia":             "needs a node that allows root",
+		"activate/systemd":              "needs a node that allows root",
+		"activate/statedir/statedir.go": "the machine's cp keeps owners",
+		"activate/redis/shell.go":       "the agent chooses the user of a shell",
+	}
+	for _, p := range list(t) {
+		name := strings.TrimPrefix(p.ImportPath, module)
+		for _, file := range p.GoFiles {
+			text, err := os.ReadFile(filepath.Join(p.Dir, file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for function := range strings.SplitSeq(string(text), "\nfunc ") {
+				runs := strings.Contains(function, "runner.Command{Program")
+				hasUser := strings.Contains(function, "User:") || strings.Contains(function, ".User = ")
+				if runs && !hasUser && exceptions[name]+exceptions[name+"/"+file] == "" {
+					t.Errorf("%s/%s: func %.40s... runs a program as the agent", name, file, function)
+				}
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			dir := fmt.Sprintf("%s-%d", service, snap.Generation)
+			dir := fmt.Sprintf("%s-%d", snap.Service, snap.Generation)
 			if len(args) == 2 {
 				dir = args[1]
 			}
@@ -43,7 +43,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 			err = pack.Appear(dir, func(work string) error {
 				r, w := io.Pipe()
 				go func() {
-					w.CloseWithError(client.ExportSnapshot(cmd.Context(), system, service, snap.Generation, w))
+					w.CloseWithError(client.ExportSnapshot(cmd.Context(), system, snap.Service+"/"+snap.Container, snap.Generation, w))
 				}()
 				err := pack.Snapshot(r, work)
 				r.CloseWithError(errors.Join(err, io.ErrClosedPipe))

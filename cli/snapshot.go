@@ -58,7 +58,15 @@ func newestSnapshots(list []api.Snapshot) []api.Snapshot {
 func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) string {
 	var t table
 	t.head(p, "SERVICE", "GEN", "AGO", "SIZE", "STORED", "FILES", "HOLDERS", "ID", "WHY")
+	last, several := map[string]string{}, map[string]bool{} // containers, by service: each counts its generations
 	for _, s := range list {
+		several[s.Service] = several[s.Service] || last[s.Service] != "" && last[s.Service] != s.Container
+		last[s.Service] = s.Container
+	}
+	for _, s := range list {
+		if several[s.Service] {
+			s.Service += "/" + s.Container
+		}
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
 			plain(strconv.FormatInt(s.Files, 10)), plain(strings.Join(s.Holders, ",")), cell{s.ID[:min(len(s.ID), 12)], p.dim}, plain(strayMark(s)+s.Why))
 	}

@@ -63,6 +63,10 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 		return false, nil
 	}
 	told := state.UpdateNode{ID: n.id.ID, Attributes: now.Attributes, Host: now.Host, Version: now.Version, StateMax: now.StateMax, Sick: sick, Taken: now.Taken}
+	if err := access.Vet(n.fsm.State(), n.id.ID, told); err != nil {
+		n.log.Error("the cluster does not take this node's facts: change them, and start the agent again", "err", err)
+		return true, nil // a try every second would not help
+	}
 	err = n.announceBy(ctx, told, announceTry)
 	if err != nil && sick != "" {
 		err = n.announceThrough(ctx, told)
@@ -113,6 +117,9 @@ func (n *Node) handleAnnounce(ctx context.Context, body []byte) ([]byte, error) 
 	}
 	if what.ID != access.Node(ctx) {
 		return nil, &api.Error{Code: api.CodeDenied, Message: "a node speaks for itself only"}
+	}
+	if err := access.Vet(n.fsm.State(), what.ID, what); err != nil { // the leader takes it as this node's word
+		return nil, &api.Error{Code: api.CodeDenied, Message: err.Error()}
 	}
 	return nil, n.announceBy(ctx, what, announceTry)
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -33,11 +34,9 @@ func (n *server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	if err != nil {
 		return state.Snapshot{}, snapshotstore.ID{}, err
 	}
-	system, service := systemOf(q.Get("system")), q.Get("service")
-	container := q.Get("container")
-	for _, snap := range s.ServiceSnapshots(system, service) {
-		container = cmp.Or(container, snap.Container)
-	}
+	system := systemOf(q.Get("system"))
+	service, container, _ := strings.Cut(q.Get("service"), "/")
+	container = cmp.Or(container, presentContainer(s, system, service))
 	snap, err := generationOf(s, state.CustodyKey(system, service, container), service, number)
 	if err == nil {
 		err = n.states.Fetch(r.Context(), s, snap)
@@ -47,6 +46,20 @@ func (n *server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	}
 	id, err := snapshotstore.ParseID(snap.ID)
 	return snap, id, err
+}
+
+// presentContainer returns that of a service's state, or else of its last snapshot. A service that has changed its type has snapshots in several.
+func presentContainer(s *state.State, system, service string) string {
+	if r, err := stateInstance(s, system, service); err == nil {
+		return r.Container
+	}
+	var last state.Snapshot
+	for _, snap := range s.ServiceSnapshots(system, service) {
+		if !snap.At.Before(last.At) {
+			last = snap
+		}
+	}
+	return last.Container
 }
 
 // getArchive sends a snapshot as a tar archive. After an error the connection is cut, so that nobody takes the archive

@@ -51,6 +51,31 @@ func TestArchiveOfADatabaseIsRestored(t *testing.T) {
 	}
 }
 
+// A name means the data of the service's present type. Those of its former type can still be had.
+func TestSnapshotsOfTwoTypes(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "n1", nil)
+	const other = "service \"other\" { type = \"sqlite-database\" }\n"
+	n.deploy(other+`service "notes" { type = "git-repository" }`, nil)
+	n.deploy(other, nil)
+	if _, err := n.GC(t.Context(), api.GCRequest{System: "default", Services: []string{"notes"}}); err != nil {
+		t.Fatal(err)
+	}
+	n.deploy(other+`service "notes" { type = "sqlite-database" }`, nil)
+	if _, err := n.TakeSnapshot(t.Context(), api.SnapshotRequest{Service: "notes"}); err != nil {
+		t.Fatal(err)
+	}
+	for name, file := range map[string]string{"notes": "database.sqlite", "notes/git-repository": "HEAD"} {
+		var archive bytes.Buffer
+		if err := n.ExportSnapshot(t.Context(), "default", name, 1, &archive); err != nil || !strings.Contains(archive.String(), file) {
+			t.Errorf("%s has no %s: %v", name, file, err)
+		}
+	}
+	if list, err := n.Snapshots(t.Context(), "default", "notes"); err != nil || len(list) != 2 || list[0].Container != "sqlite-database" {
+		t.Errorf("%+v, %v", list, err)
+	}
+}
+
 func tarOf(t testing.TB, files map[string]string) *bytes.Buffer {
 	t.Helper()
 	var b bytes.Buffer

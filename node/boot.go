@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/facts"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
@@ -223,17 +224,17 @@ func (n *Node) admit(ctx context.Context, key ed25519.PublicKey, request []byte)
 	if req.Person != "" && n.admits.Load() {
 		return n.enrol(ctx, key, req)
 	}
-	if req.Node.ID != mesh.NodeID(key) || !key.Equal(ed25519.PublicKey(req.Node.Key)) {
+	if !key.Equal(ed25519.PublicKey(req.Node.Key)) {
 		return nil, &mesh.Refused{Code: "invalid", Message: "the request names another key than the connection's"}
-	}
-	if !trust.NodeName.MatchString(req.Node.Name) {
-		return nil, &mesh.Refused{Code: "invalid", Message: fmt.Sprintf("%q is not a node name", req.Node.Name)}
 	}
 	if !n.admits.Load() {
 		return nil, &mesh.Refused{Code: "no_quorum", Message: "this node is still starting", Retry: true}
 	}
 	ask := state.Admit{Token: req.Token, Secret: hashSecret(req.Secret), Node: req.Node, Now: time.Now().UTC(), Proof: req.Proof}
 	s, err := n.fsm.State(), error(nil)
+	if err := access.Vet(s, "", ask); err != nil {
+		return nil, &mesh.Refused{Code: "invalid", Message: err.Error()}
+	}
 	if state.CheckAdmit(s, ask).Code != state.OK {
 		s, err = n.fsm.Read(ctx) // the token may be newer than this node's State
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsimple"
 
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
 	"github.com/isonomia-mesh/isonomia/node/trust"
@@ -150,8 +151,8 @@ func (c Config) complete() (Config, error) {
 	case c.CertLife != 0 && (c.CertLife < minCertLife || c.CertLife > maxCertLife):
 		return c, fmt.Errorf("certificates live from %v to %v, not %v (--cert-life)", minCertLife, maxCertLife, c.CertLife)
 	}
-	if c.BackWithin < 0 || c.BackWithin > maxAway {
-		return c, fmt.Errorf("an agent can be away for at most %v, not %v (--back-within)", maxAway, c.BackWithin)
+	if c.BackWithin < 0 || c.BackWithin > access.MaxAway {
+		return c, fmt.Errorf("an agent can be away for at most %v, not %v (--back-within)", access.MaxAway, c.BackWithin)
 	}
 	for name := range c.Attributes {
 		if strings.TrimSpace(name) == "" {

@@ -27,7 +27,6 @@ const (
 	farewell   = 3 * time.Second // for telling the cluster; without an answer the end counts as a death
 	stopWithin = time.Minute     // for the services of a machine that is switched off; systemd gives a unit 90 s
 	askWithin  = 2 * time.Second // for asking the service manager
-	maxAway    = time.Hour       // what a keeper accepts as a lease
 )
 
 // end says to the cluster why this agent ends, after its loops have. told is the context that it was told by.

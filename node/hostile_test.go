@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/binary"
 	"encoding/json"
@@ -77,10 +78,13 @@ func TestHostileWorker(t *testing.T) {
 	}
 
 	h := &hostile{t: t, ctx: ctx, w: w, to: n1}
-	h.states(snap.Generation)
+	h.relays()
+	h.passesOff(snap.ID)
 	before := decided(n1)
+	h.states(snap.Generation)
 	h.commands()
 	h.replays()
+	h.facts()
 	h.routes()
 	h.api()
 	h.objects(theirs, own)
@@ -193,7 +197,7 @@ func (h *hostile) routes() {
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
 		"GET /journal": answered, "GET /tail": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
-		"POST /handover": refused, "POST /shun": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /logins": refused, "POST /state-key": refused,
+		"POST /handover": refused, "POST /shun": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
 		"POST /state":   refused,                           // of which it is not the custodian
 		"POST /sign":    answered,                          // see below
 		"POST /objects": answered, "POST /deltas": refused, // without any; see objects
@@ -221,7 +225,7 @@ func (h *hostile) routes() {
 				path += "?of=default/theirs/process"
 			case "/warm":
 				body = []byte(`["default","theirs","process"]`)
-			case "/ahead":
+			case "/ahead", "/lock":
 				body = []byte(`{"system":"default","service":"theirs"}`)
 			}
 			ask := h.w.peers.Stream
@@ -365,10 +369,12 @@ func (h *hostile) states(generation uint64) {
 			continue
 		}
 		epoch := s.Nodes.At(h.w.id.ID).Epoch
-		claims := []state.Command{state.HoldSnapshots{Node: h.w.id.ID, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}},
-			state.TakeSnapshot{Epoch: epoch, Foreign: true, Snapshot: state.Snapshot{System: snap.System, Service: snap.Service, Container: snap.Container, ID: snap.ID, Node: h.w.id.ID, Stray: true}}}
-		if _, err := h.w.fsm.Propose(h.ctx, claims...); err != nil {
-			h.t.Fatal(err)
+		h.refused("a copy that nobody asked for", state.HoldSnapshots{Node: h.w.id.ID, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}})
+		for _, service := range []string{snap.Service, "invented"} {
+			for _, id := range []string{snap.ID, "other"} {
+				h.refused("a stray of "+service, state.TakeSnapshot{Epoch: epoch, Foreign: true,
+					Snapshot: state.Snapshot{System: snap.System, Service: service, Container: snap.Container, ID: id, Node: h.w.id.ID, Stray: true}})
+			}
 		}
 		component, _ := json.Marshal(state.CustodyKey(snap.System, snap.Service, snap.Container))
 		if _, err := h.w.peers.Call(h.ctx, h.to.id.ID, http.MethodPost, "/state-key", component); api.CodeOf(err) != api.CodeDenied {
@@ -380,4 +386,68 @@ func (h *hostile) states(generation uint64) {
 		return
 	}
 	h.t.Error("there is no snapshot")
+}
+
+// facts says things about the worker that models put into the files of services.
+func (h *hostile) facts() {
+	me := h.to.fsm.State().Nodes.At(h.w.id.ID)
+	h.refused("an absence of a year", state.GoAway{ID: me.ID, Epoch: me.Epoch, Within: 365 * 24 * time.Hour, Voters: []string{h.to.id.ID}})
+	for _, c := range []state.UpdateNode{
+		{Host: state.SecretPlaceholder("db")},
+		{Host: "w1;\ninclude /etc/*"},
+		{Host: me.Host, Attributes: map[string]string{"zone": state.SecretPlaceholder("db")}},
+		{Host: me.Host, Attributes: map[string]string{state.DataAttribute: "/$(id)"}},
+		{Host: me.Host, Attributes: map[string]string{"large": strings.Repeat("x", 100_000)}},
+		{Host: me.Host, Version: "\x1b[2J"},
+	} {
+		c.ID, c.StateMax = me.ID, me.StateMax
+		what := fmt.Sprintf("%.40q %.40q %q", c.Host, c.Attributes, c.Version)
+		h.refused(what, c)
+		body, _ := cbor.Marshal(c)
+		if _, err := h.w.peers.Call(h.ctx, h.to.id.ID, http.MethodPost, "/announce", body); err == nil {
+			h.t.Errorf("%s was announced", what)
+		}
+	}
+}
+
+// relays passes on the honest requests of a new manager and of a new admin, each with the id of a key that the worker has made.
+func (h *hostile) relays() {
+	honest, _, _ := ed25519.GenerateKey(nil)
+	own, _, _ := ed25519.GenerateKey(nil)
+	public, token, _ := ed25519.GenerateKey(nil)
+	for _, role := range []string{state.RoleManager, state.RoleAdmin} {
+		made := state.Token{ID: role, Key: public, Role: role, Person: "ann", UsesLeft: 2, Expires: time.Now().Add(time.Hour)}
+		if _, err := h.to.fsm.Propose(h.ctx, state.CreateToken{Token: made}); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	admit := state.Admit{Token: state.RoleManager, Node: state.Node{ID: mesh.NodeID(own), Name: "new", Host: "new", Key: honest, Server: true, StateMax: state.StateVersion}}
+	enrol := state.Enrol{Token: state.RoleAdmin, Name: "ann", ID: mesh.NodeID(own), Key: honest}
+	admit.Proof, enrol.Proof = ed25519.Sign(token, admit.Text()), ed25519.Sign(token, enrol.Text())
+	for _, c := range []state.Command{admit, enrol} {
+		if res, err := h.w.fsm.Propose(h.ctx, c); err == nil && res[0].Code == state.OK {
+			h.t.Errorf("%T with another id was taken", c)
+		}
+	}
+	enrol.ID = mesh.NodeID(honest)
+	if res, err := h.w.fsm.Propose(h.ctx, enrol); err != nil || res[0].Code != state.OK {
+		h.t.Errorf("the honest request: %+v, %v", res, err)
+	}
+}
+
+// passesOff says that another service's snapshot is one of the worker's own service. A manager can read both.
+func (h *hostile) passesOff(theirs string) {
+	if _, err := h.to.TakeSnapshot(h.ctx, api.SnapshotRequest{Service: "own"}); err != nil {
+		h.t.Fatal(err)
+	}
+	if err := h.to.ExportSnapshot(h.ctx, "default", "own", 0, io.Discard); err != nil {
+		h.t.Errorf("its honest snapshot: %v", err)
+	}
+	forged := state.Snapshot{System: "default", Service: "own", Container: "process", ID: theirs, Node: h.w.id.ID, Encrypted: true}
+	if _, _, err := h.w.agent.Catalogue.Add(h.ctx, forged, false); err != nil {
+		h.t.Fatal(err)
+	}
+	if err := h.to.ExportSnapshot(h.ctx, "default", "own", 0, &h.read); err == nil || !strings.Contains(err.Error(), "belongs to other data") {
+		h.t.Errorf("a forged snapshot: %v", err)
+	}
 }

@@ -240,8 +240,8 @@ func (n *Node) openRaft(context.Context) error {
 	n.fsm, err = raftfsm.Open(raftfsm.Config{ID: n.id.ID, Dir: n.dir.raft(), Listener: n.trust.Managers(n.mesh.Listener(mesh.ProtoRaft)),
 		Dial:    func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoRaft) },
 		Forward: n.peers.Forward, LeaderIndex: n.peers.ReadIndex, Feed: n.mesh.Listener(mesh.ProtoFeed),
-		DialFeed: n.dialFeed,
-		Members:  n.aliveMembers, Log: n.log})
+		DialFeed: n.dialFeed, Vet: access.Vet,
+		Members: n.aliveMembers, Log: n.log})
 	if err != nil {
 		return err
 	}

@@ -39,6 +39,7 @@ import (
 //	POST /warm           take a warm copy of a service's state  (where it is active)
 //	POST /state-key      let the asking node read a service's snapshots  (leader)
 //	POST /logins         make the logins to a database          (where it is active)
+//	POST /lock           ask an instance whether it may be replaced  (where it is active)
 //	POST /ahead          take a snapshot of a service's state ahead of an upgrade  (where it is active)
 //	*    /v1/...         the public API, passed on for a user of another node
 //
@@ -125,7 +126,8 @@ func (n *Node) peerRoutes() http.Handler {
 	mux.HandleFunc("POST /lease", n.handleBytes(n.handleLease))
 	mux.HandleFunc("POST /state-key", handle(n.door().handleKey))
 	mux.HandleFunc("POST /logins", n.handleBytes(n.agent.Logins.Handle))
-	mux.HandleFunc("POST /ahead", n.only(access.OfUser, agent.AheadOf, n.agent.HandleAhead))
+	mux.HandleFunc("POST /ahead", n.only(access.OfUser, agent.ServiceOf, n.agent.HandleAhead))
+	mux.HandleFunc("POST /lock", n.only(access.OfHolder, agent.ServiceOf, n.agent.Locks.Handle))
 	mux.HandleFunc("POST /warm", n.only(access.OfHolder, agent.WarmOf, n.agent.HandleWarm))
 	mux.Handle("/v1/", n.api.routes())
 	return mux

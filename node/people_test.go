@@ -54,6 +54,9 @@ func TestPersonFromElsewhere(t *testing.T) {
 	if err := deploy(c, "shop"); err != nil {
 		t.Error(err)
 	}
+	if err := deploy(c, ""); api.CodeOf(err) != api.CodeDenied {
+		t.Errorf("she planned for another system: %v", err)
+	}
 	if _, err := c.Deploy(t.Context(), api.DeployRequest{PlanRequest: api.PlanRequest{Kind: "deploy"}, Proposal: "p"}); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("she deployed another system: %v", err)
 	}
@@ -77,7 +80,7 @@ func TestPersonFromElsewhere(t *testing.T) {
 		record = append(record, e.By+": "+e.Message)
 	}
 	all := strings.Join(record, "\n")
-	contains(t, all, "ann: deploy deploy: done", "ann: deploy deploy: refused: ann is deployer of shop only", "ann: tokens: refused: ann is deployer, and so may not operate the cluster", "people ann deployer: done")
+	contains(t, all, "ann: deploy deploy: done", "ann: plan deploy: refused", "ann: deploy deploy: refused: ann is deployer of shop only", "ann: tokens: refused: ann is deployer, and so may not operate the cluster", "people ann deployer: done")
 
 	if err := n.RevokePerson(t.Context(), "ann"); err != nil {
 		t.Fatal(err)

@@ -49,11 +49,19 @@ func (n *server) getSnapshots(r *http.Request) (any, error) {
 	system, service := systemOf(r.URL.Query().Get("system")), r.URL.Query().Get("service")
 	out := []api.Snapshot{}
 	for _, snap := range s.Snapshots.Prefix(system + "/") {
-		if service == "" || snap.Service == service {
+		if service == "" || snap.Service == service || snap.Service+"/"+snap.Container == service {
 			out = append(out, n.describe(snap))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b api.Snapshot) int {
+		if a.Service == b.Service && a.Container != b.Container { // those of its present type come first
+			switch presentContainer(s, system, a.Service) {
+			case a.Container:
+				return -1
+			case b.Container:
+				return 1
+			}
+		}
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Container, b.Container), cmp.Compare(b.Generation, a.Generation))
 	})
 	return out, nil
@@ -182,6 +190,9 @@ func (n *server) postRestore(r *http.Request) (any, error) {
 	snap, err := generationOf(s, inst.CustodyKey(), inst.Service, req.Generation)
 	if err != nil {
 		return nil, err
+	}
+	if inst.IsJob() && inst.Phase == state.Active {
+		return nil, &api.Error{Code: api.CodeConflict, Message: inst.Service + " is in the middle of a run", Hint: "Try again when that has ended; see isonomia status."}
 	}
 	if _, _, stored := state.InStore(s, inst); stored || inst.Phase == state.Failed || len(s.UsersOf(inst.InstanceSpec)) > 0 {
 		return n.restoreInOrder(r.Context(), inst, snap)

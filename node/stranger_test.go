@@ -28,7 +28,7 @@ func TestStrangersLeaveNothingInTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	request, err := cbor.Marshal(joinRequest{Token: tok.ID, Secret: []byte("guess"),
-		Node: state.Node{ID: id.ID, Key: id.Public(), Name: "n2", StateMax: state.StateVersion}})
+		Node: state.Node{ID: id.ID, Key: id.Public(), Name: "n2", Host: "n2", StateMax: state.StateVersion}})
 	if err != nil {
 		t.Fatal(err)
 	}

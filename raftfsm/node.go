@@ -74,6 +74,8 @@ type Config struct {
 	Dial func(ctx context.Context, id string) (net.Conn, error)
 	// Forward carries a proposal to HandleForward on the leader and brings its reply.
 	Forward func(ctx context.Context, leaderID string, request []byte) (reply []byte, err error)
+	// Vet returns why the leader must not write a command that a node has forwarded. nil: it writes all.
+	Vet func(s *state.State, from string, c state.Command) error
 	// LeaderIndex asks HandleReadIndex on the leader.
 	LeaderIndex func(ctx context.Context, leaderID string) (uint64, error)
 

@@ -154,7 +154,7 @@ func (n *Node) HandleForward(ctx context.Context, from string, request []byte) (
 	if err != nil {
 		return nil, err
 	}
-	entry, said, err := signed(entry, from, n.State().Version)
+	entry, said, err := signed(entry, from, n.State(), n.cfg.Vet)
 	if err != nil {
 		return encodeReply(replyOf(nil, fmt.Errorf("%w: %w", errRefused, err)))
 	}
@@ -164,16 +164,21 @@ func (n *Node) HandleForward(ctx context.Context, from string, request []byte) (
 
 // signed encodes an entry anew, so that the log has only what our own encoder writes, and notes from which node it came, and when where that
 // counts. It returns how many commands that node said.
-func signed(entry []byte, from string, version int) ([]byte, int, error) {
+func signed(entry []byte, from string, s *state.State, vet func(*state.State, string, state.Command) error) ([]byte, int, error) {
 	cmds, err := codec.DecodeCommands(entry)
 	if err != nil {
 		return nil, 0, err
 	}
 	said := len(cmds)
 	for i, c := range cmds {
+		if vet != nil {
+			if err := vet(s, from, c); err != nil {
+				return nil, 0, err
+			}
+		}
 		cmds[i] = state.StampedBy(time.Now().UTC(), c)
 	}
-	if version >= 3 {
+	if s.Version >= 3 {
 		cmds = append([]state.Command{state.From{Node: from}}, cmds...)
 	}
 	entry, err = codec.EncodeCommands(cmds)

@@ -2,6 +2,9 @@ package snapshotstore
 
 import (
 	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
 
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -41,8 +44,41 @@ func (s *Store) Reach(ctx context.Context, root ID) (ids map[ID]struct{}, whole 
 	return ids, whole, nil
 }
 
-// OfPackage reports whether an object is here and belongs to a package, rather than to a snapshot. It reads one byte.
+// OfPackage reports whether an object is here and belongs to a package, rather than to a snapshot.
 func (s *Store) OfPackage(id ID) bool {
+	head, err := s.header(id)
+	return err == nil && Naming(head[0]>>4) == PlainNaming
+}
+
+// CheckKeys returns an error if a snapshot has objects of a package, or such that none of these keys has encrypted. Objects without encryption pass.
+// A store reads with all of its keys, so a forged snapshot could else bring the data of another state.
+func (s *Store) CheckKeys(ctx context.Context, root ID, keys ...[32]byte) error {
+	numbers := []uint32{0}
+	for _, k := range keys {
+		by, err := s.keys.sealer(&k)
+		if err != nil {
+			return err
+		}
+		numbers = append(numbers, by.number)
+	}
+	ids, _, err := s.Reach(ctx, root)
+	if err != nil {
+		return err
+	}
+	for id := range ids {
+		head, err := s.header(id)
+		if err != nil {
+			return err
+		}
+		if Naming(head[0]>>4) == PlainNaming || !slices.Contains(numbers, binary.LittleEndian.Uint32(head[1:])) {
+			return fmt.Errorf("its object %s belongs to other data", id)
+		}
+	}
+	return nil
+}
+
+// header reads the beginning of a stored object, without verifying it.
+func (s *Store) header(id ID) (head [storedHeader]byte, err error) {
 	s.packs.mu.RLock()
 	l, ok := s.packs.index.lookup(id)
 	path := ""
@@ -51,20 +87,17 @@ func (s *Store) OfPackage(id ID) bool {
 	}
 	s.packs.mu.RUnlock()
 	if !ok {
-		return false
+		return head, &MissingError{id}
 	}
-	var head [1]byte
 	f, err := openPackFile(path)
 	if err == nil {
 		_, err = f.ReadAt(head[:], int64(l.offset))
 		_ = f.Close()
 	}
 	if err != nil { // Collect has just moved it
-		stored, err := s.GetRaw(id)
-		if err != nil {
-			return false // nor can it be sent
-		}
-		head[0] = stored[0]
+		var stored []byte
+		stored, err = s.GetRaw(id)
+		copy(head[:], stored)
 	}
-	return Naming(head[0]>>4) == PlainNaming
+	return head, err
 }

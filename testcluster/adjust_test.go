@@ -114,17 +114,20 @@ service "shop" {
     env     = { VERSION = %q }
   }
   update {
-    lock   = ["sh", "-c", "echo locked >> $STATE_DIRECTORY/said; [ ! -e $STATE_DIRECTORY/busy ] || { echo an order is open; exit 1; }"]
+    lock   = ["sh", "-c", "echo locked >> $STATE_DIRECTORY/said; [ ! -e $STATE_DIRECTORY/slow ] || sleep 1000; [ ! -e $STATE_DIRECTORY/busy ] || { echo an order is open; exit 1; }"]
     unlock = ["sh", "-c", "echo unlocked >> $STATE_DIRECTORY/said"]
+
+    lock_deadline = "5s"
   }
 }
 %s`
 
 // TestLockedUpgrade: a service refuses to be replaced, then lets it happen, and hears when it stays after all.
 func TestLockedUpgrade(t *testing.T) {
-	c := real(t, 1)
-	n := c.Node(0)
+	c := real(t, 2)
+	n, place := c.Node(0), "n1"
 	model := func(version, more string) string {
+		more += fmt.Sprintf("distribution { pin = { shop = [%q] } }", place)
 		return writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(lockedModel, version, more)}, nil)
 	}
 	in := func(script, want string) {
@@ -147,5 +150,11 @@ func TestLockedUpgrade(t *testing.T) {
 	}
 	in("cat $STATE_DIRECTORY/said", "locked unlocked")
 	deployed(t, n.DeployDir(model("2", "")))
-	in("echo $VERSION", "2")
+	in("echo $VERSION; rm $STATE_DIRECTORY/said; touch $STATE_DIRECTORY/slow", "2")
+
+	place = "n2" // the node that it leaves asks it, once
+	says(t, n.DeployDir(model("3", "")), ExitRolledBack, "has not ended within 5s")
+	in("cat $STATE_DIRECTORY/said; rm -f $STATE_DIRECTORY/slow", "locked unlocked")
+	deployed(t, n.DeployDir(model("3", "")))
+	in("echo $VERSION", "3")
 }

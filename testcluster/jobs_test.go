@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -103,4 +104,48 @@ service "base" {
 	deployed(t, cli(t, n, "check"))
 	files["app/page.tmpl"] = "<script>\n`${user}`</script>"
 	says(t, cli(t, n, "plan", writeModel(t, files, nil)), ExitFailed, "app/page.tmpl:2", "templates = false")
+}
+
+// TestRunComesToItsEnd: no snapshot, restore, deployment, new secret or move cuts the run of a timed job short, or begins it again.
+func TestRunComesToItsEnd(t *testing.T) {
+	c := real(t, 2)
+	n := c.Node(0)
+	model := func(version, node string) string {
+		return writeModel(t, map[string]string{"key": version, "services.hcl": fmt.Sprintf(`
+service "report" {
+  type     = "job"
+  schedule = "0 3 29 2 *"
+  state { managed = true }
+  run {
+    command = ["sh", "-c", "cd $STATE_DIRECTORY; [ $# = 0 ] || exec cat runs; echo began $V >> runs; until rm go 2>&-; do sleep 0.1; done; echo ended >> runs", "sh"]
+    env     = { V = %q, KEY = secret.key }
+  }
+}
+distribution { pin = { report = [%q] } }`, version, node)}, nil)
+	}
+	status := func(text string) {
+		t.Helper()
+		Await(t, text, smokeTimeout, func() error {
+			if r := cli(t, n, "status", "--json"); !strings.Contains(r.Stdout, text) {
+				return errors.New(r.Stdout)
+			}
+			return nil
+		})
+	}
+	deployed(t, cli(t, n, "secret", "set", "key", "--file", model("1", "n1")+"/key"))
+	deployed(t, n.DeployDir(model("1", "n1")))
+	for _, change := range [][]string{{"deploy", "--yes", model("2", "n1")}, {"secret", "set", "key", "--file", model("2", "n1") + "/key"}, {"deploy", "--yes", model("3", "n2")}} {
+		deployed(t, cli(t, n, "run", "report", "--no-wait"))
+		status(`"active"`)
+		deployed(t, cli(t, n, "snapshot", "report"))
+		says(t, cli(t, n, "restore", "report", "--yes"), ExitFailed, "in the middle of a run")
+		changed := make(chan Result, 1)
+		go func() { changed <- cli(t, n, change...) }()
+		status("its present run has to end first")
+		cli(t, n, "exec", "report", "--", "sh", "-c", "touch $STATE_DIRECTORY/go") // it may end together with the job
+		deployed(t, <-changed)
+		status(`"sleeping"`)
+	}
+	says(t, cli(t, n, "run", "report", "--", "show"), 0, "began 1\nended\nbegan 2\nended\nbegan 2\nended\n")
+	says(t, cli(t, n, "check", "--restore"), 0, "of report can be restored")
 }

@@ -53,6 +53,19 @@ func WantedHolders(s *state.State, snap state.Snapshot) []string {
 	return wanted
 }
 
+// Hosts reports whether a node has the state of a component, or is to have it.
+func Hosts(s *state.State, node, component string) bool {
+	system, service, container := state.SplitCustodyKey(component)
+	return s.Custody.At(component).Node == node ||
+		slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Node == node && r.Container == container })
+}
+
+// MayHold reports whether a node has a reason to hold a snapshot, other than its own word that it does.
+func MayHold(s *state.State, node string, snap state.Snapshot) bool {
+	snap.Holders = slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return id == node })
+	return Hosts(s, node, state.CustodyKey(snap.System, snap.Service, snap.Container)) || slices.Contains(WantedHolders(s, snap), node)
+}
+
 // Garbage returns why the state of a component that lies on a node is wanted no more, and whether it is the only one: that of
 // a service that is not deployed, rather than what was left behind when the state went elsewhere. why is "" for a state
 // that must stay.

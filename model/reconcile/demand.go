@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/schedule"
@@ -37,6 +38,27 @@ func (t *turn) rest(r state.Instance) bool {
 	}
 	t.add(Step{Kind: StepSleep, Instance: r.Key, Generation: t.generation(r), Reason: why})
 	return true
+}
+
+// firstStep returns how an instance becomes active. A job with a timetable does not run just because its state has come.
+func (t *turn) firstStep(r state.Instance) StepKind {
+	if r.IsJob() && r.Phase == state.Restored && !r.Run.Open() {
+		if due, _ := t.run(r); due.IsZero() {
+			return StepTake
+		}
+	}
+	return StepStart
+}
+
+// RunsOut reports whether the successor of an instance waits for the end of its run, before anything is stopped. It does in a deployment and for a
+// new secret. A rollback, a restart, a drain and the loss of a node wait for no job.
+func RunsOut(s *state.State, old state.Instance) bool {
+	if !old.Obsolete || !old.IsJob() || old.Phase != state.Starting && old.Phase != state.Active {
+		return false
+	}
+	g, _ := s.Generation(old.System, s.Systems.At(old.System).Generation)
+	flees := func(key string) bool { n, ok := s.Nodes.Get(s.Specs.At(key).Node); return !ok || !n.Takes() }
+	return g.Kind == state.KindDeploy || g.Kind == state.KindAdapt && slices.Contains(g.Gone, old.Key) && !slices.ContainsFunc(g.Gone, flees)
 }
 
 // worn has an instance replaced that is too old or too large and always in use, if nobody notices that.

@@ -87,6 +87,7 @@ const (
 	StepRestart StepKind = "restart" // ask the leader to have an instance replaced that runs and does not work
 	StepSleep   StepKind = "sleep"   // unless somebody calls it now: claim stopping, stop, report stopped
 	StepCall    StepKind = "call"    // report whether somebody waits for an instance that sleeps
+	StepTake    StepKind = "take"    // claim starting, take custody of the restored state of a job, and have it sleep without a run
 	StepArm     StepKind = "arm"     // have the keeper start an instance that sleeps when somebody calls it
 )
 
@@ -211,7 +212,7 @@ func (t *turn) inst(r state.Instance) {
 			if !t.mayRun(r) {
 				return
 			}
-			t.add(Step{Kind: StepStart, Instance: r.Key, Claim: state.Starting, Generation: t.generation(r), Reason: "its dependencies are active"})
+			t.add(Step{Kind: t.firstStep(r), Instance: r.Key, Claim: state.Starting, Generation: t.generation(r), Reason: "its dependencies are active"})
 		case state.CanRestore(t.s, r) == "":
 			t.add(Step{Kind: StepRestore, Instance: r.Key, Claim: state.Restoring, Generation: t.generation(r), Reason: "its state is on its way here"})
 		}

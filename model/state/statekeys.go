@@ -10,6 +10,11 @@ type StateKeys struct {
 	Keys []StateKey `cbor:"1,keyasint"`
 }
 
+// ReadBy reports whether a node was given one of the keys.
+func (k StateKeys) ReadBy(node string) bool {
+	return slices.ContainsFunc(k.Keys, func(k StateKey) bool { return k.Readers[node] != nil })
+}
+
 // StateKey is one of them.
 type StateKey struct {
 	Number   uint64            `cbor:"1,keyasint"` // 1 first

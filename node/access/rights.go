@@ -43,7 +43,7 @@ type Guard struct {
 	State  func() *state.State
 	Leader func() string
 	Refuse func(http.ResponseWriter, error)
-	Record func(api.Event) // of what was asked for here and changes something
+	Record func(api.Event) // of what was asked for here and changes something, and of all that a person was refused
 }
 
 // rightOf returns what a request may ask for, and who asks. Other nodes decide for themselves what they take from this one. So whoever is at the
@@ -124,8 +124,11 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", ")),
 				Hint: "Name the system: --system " + p.Systems[0]}
 		}
+		changes := by.node == "" && needs >= Deploy && !strings.HasPrefix(req.URL.Path, "/v1/objects") // objects count when they are deployed
 		if err != nil {
-			g.note(needs, req, by, a, err.Error())
+			if by.person != "" || changes {
+				g.note(req, by, a, err.Error())
+			}
 			g.Refuse(w, err)
 			return
 		}
@@ -135,15 +138,14 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 		if answer.status >= http.StatusBadRequest {
 			outcome = "failed: " + answer.why()
 		}
-		g.note(needs, req, by, a, outcome)
+		if changes {
+			g.note(req, by, a, outcome)
+		}
 	}
 }
 
-// note records who asked this node for a change, and what came of it. Objects count when something is deployed that has them.
-func (g Guard) note(needs Right, req *http.Request, by caller, a subject, outcome string) {
-	if by.node != "" || needs < Deploy || strings.HasPrefix(req.URL.Path, "/v1/objects") {
-		return
-	}
+// note records a request, its sender and its outcome.
+func (g Guard) note(req *http.Request, by caller, a subject, outcome string) {
 	what := strings.TrimSpace(strings.TrimPrefix(req.URL.Path, "/v1/") + " " + a.String())
 	if req.Method != http.MethodPost {
 		what = strings.ToLower(req.Method) + " " + what

@@ -83,13 +83,13 @@ type Agent struct {
 	Garbage   *Garbage
 	Lacks     *Lacks
 	Logins    *Logins
+	Locks     *UpgradeLocks
 
 	cfg       Config
 	modules   modules
 	own       *own
 	instances *instances
 	addresses *addresses
-	locks     *upgradeLocks
 	lease     lease
 	strangers *strangers
 	batch     *batcher
@@ -111,7 +111,7 @@ func New(cfg Config) *Agent {
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: newBatcher(cfg.Node, cfg.Replica, all.own.willReport),
-		locks: &upgradeLocks{instances: all, held: map[string]struct{}{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
+		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	all.wake = a.wake
 	return a
 }
@@ -161,7 +161,7 @@ func (a *Agent) loop(ctx context.Context) {
 	a.instances.sweep(ctx)
 	a.catchUp(ctx)
 	a.instances.guardAll()
-	a.locks.restore()
+	a.Locks.restore()
 	a.comeBack(ctx)
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -202,7 +202,7 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	a.cfg.States.UseKey(s)
 	a.observe(ctx, s)
 	a.own.cancelObsolete(s)
-	a.locks.settle(ctx, s)
+	a.Locks.settle(ctx, s)
 	if a.addresses.arrange(ctx, s, nil) {
 		a.wakeLater(time.Second)
 	}

@@ -112,8 +112,8 @@ type ahead struct {
 	Generation uint64 `json:"generation"`
 }
 
-// AheadOf returns the system and the service of a request for HandleAhead.
-func AheadOf(body []byte) (system, service string, err error) {
+// ServiceOf returns the system and the service of a request for HandleAhead or UpgradeLocks.Handle.
+func ServiceOf(body []byte) (system, service string, err error) {
 	var of ahead
 	err = json.Unmarshal(body, &of)
 	return of.System, of.Service, err

@@ -24,7 +24,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"check", a.instances.check},
 		{"save ahead", a.saveAhead},
 		{"copy state", a.warm},
-		{"lock what it replaces", a.locks.lockOld},
+		{"lock what it replaces", a.Locks.lockOld},
 	}
 }
 

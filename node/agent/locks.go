@@ -3,26 +3,34 @@ package agent
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // A service may have a say in whether it is replaced. Before anything is stopped, the instance that goes is locked: its own command may take its time, and
 // may refuse, which ends the deployment. Rollbacks do not ask. It is unlocked if it stays after all. Modules of others have operations for that.
+// A job with a timetable has its say without a command: its run comes to an end first.
 
-// upgradeLocks has the instances that were locked here.
-type upgradeLocks struct {
+// UpgradeLocks has the instances that were locked here.
+type UpgradeLocks struct {
 	instances *instances
-	mu        sync.Mutex          // guards what follows
-	held      map[string]struct{} // by instance; each has a file, too
+	mu        sync.Mutex      // guards what follows
+	held      map[string]bool // by instance that was asked: whether it has agreed. Each has a file, too
 }
 
 const lockedFile = "locked" // in an instance's RunDir
@@ -34,44 +42,129 @@ type locker interface {
 }
 
 // restore finds what was locked before the agent started.
-func (l *upgradeLocks) restore() {
+func (l *UpgradeLocks) restore() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key := range l.instances.cfg.Replica.State().Instances.Prefix(l.instances.cfg.Node + "/") {
 		if _, err := os.Stat(l.file(key)); err == nil {
-			l.held[key] = struct{}{}
+			l.held[key] = false
 		}
 	}
 }
 
-func (l *upgradeLocks) file(key string) string {
+func (l *UpgradeLocks) file(key string) string {
 	return filepath.Join(l.instances.dir.run(key), lockedFile)
 }
 
-// lockOld locks the instances that r replaces on this node.
-func (l *upgradeLocks) lockOld(ctx context.Context, s *state.State, r state.Instance) error {
-	if g, _ := s.Generation(r.System, s.Systems.At(r.System).Generation); g.Kind != state.KindDeploy {
-		return nil // nobody may stand in the way back
-	}
-	for _, old := range s.ServiceInstances(r.System, r.Service) {
-		l.mu.Lock()
-		_, held := l.held[old.Key]
-		l.mu.Unlock()
-		if held || old.Node != l.instances.cfg.Node || !old.Obsolete || old.Phase != state.Active || !l.canLock(old) {
-			continue
+// errLate says that a command of an instance took too long.
+var errLate = errors.New("has not ended")
+
+// stays is the refusal of an instance to be replaced. No further try follows it.
+type stays struct{ error }
+
+// lockOld locks the instances that r replaces: on this node, and on nodes that the service leaves.
+func (l *UpgradeLocks) lockOld(ctx context.Context, s *state.State, r state.Instance) error {
+	all := s.ServiceInstances(r.System, r.Service)
+	for _, old := range all {
+		var err error
+		switch {
+		case !reconcile.RunsOut(s, old) && !l.mustAsk(s, old):
+		case old.Node == l.instances.cfg.Node:
+			err = l.lock(ctx, s, old)
+		case !slices.ContainsFunc(all, func(o state.Instance) bool { return o.Node == old.Node && !o.Obsolete }):
+			err = l.lockThere(ctx, old)
 		}
-		if err := l.hold(old.Key); err != nil { // before it is asked: it may have to be unlocked after a crash
+		if api.CodeOf(err) == api.CodeConflict {
+			return stays{err}
+		} else if err != nil {
 			return err
-		}
-		if err := l.ask(ctx, s, old); err != nil {
-			l.forget(old.Key)
-			return fmt.Errorf("it may not be replaced now: %w", err)
 		}
 	}
 	return nil
 }
 
-func (l *upgradeLocks) canLock(r state.Instance) bool {
+// lockRequest asks a node to lock one of its instances.
+type lockRequest struct {
+	System   string `json:"system"`
+	Service  string `json:"service"`
+	Instance string `json:"instance"`
+}
+
+// lockThere has no deadline of its own: the other node has that of the lock, and a silent connection ends by itself.
+func (l *UpgradeLocks) lockThere(ctx context.Context, old state.Instance) error {
+	body, err := json.Marshal(lockRequest{old.System, old.Service, old.Key})
+	if err == nil {
+		_, err = l.instances.cfg.Peers.Call(ctx, old.Node, http.MethodPost, "/lock", body)
+	}
+	return err
+}
+
+// Handle answers the lockRequest of a node to which a service moves.
+func (l *UpgradeLocks) Handle(ctx context.Context, body []byte) ([]byte, error) {
+	var req lockRequest
+	if err := json.Unmarshal(body, &req); err != nil {
+		return nil, fmt.Errorf("decode the request: %w", err)
+	}
+	s, err := l.instances.cfg.Replica.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if old := s.Instances.At(req.Instance); old.Node == l.instances.cfg.Node && old.System == req.System && old.Service == req.Service {
+		defer l.instances.wake() // to unlock it, if the deployment has ended meanwhile
+		return nil, l.lock(ctx, s, old)
+	}
+	return nil, nil
+}
+
+// lock returns when an instance of this node may be replaced. Its refusal has api.CodeConflict.
+func (l *UpgradeLocks) lock(ctx context.Context, s *state.State, old state.Instance) error {
+	if old.IsJob() {
+		if err := l.awaitRun(ctx, old.Key); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	agreed := l.held[old.Key]
+	l.mu.Unlock()
+	if agreed || !l.mustAsk(s, old) {
+		return nil
+	}
+	if err := l.hold(old.Key, false); err != nil { // before it is asked: it may have to be unlocked after a crash
+		return err
+	}
+	err := l.ask(ctx, s, old)
+	if err == nil {
+		return l.hold(old.Key, true)
+	}
+	if ctx.Err() == nil && !errors.Is(err, errLate) { // a lock that was cut off may be half done
+		l.forget(old.Key)
+	}
+	return &api.Error{Code: api.CodeConflict, Message: "it may not be replaced now: " + err.Error()}
+}
+
+// awaitRun waits for the process of a job to end. The agent loop ends one that takes longer than its model allows.
+func (l *UpgradeLocks) awaitRun(ctx context.Context, key string) error {
+	for ; ctx.Err() == nil; wait.For(ctx, 250*time.Millisecond) {
+		s := l.instances.cfg.Replica.State()
+		old := s.Instances.At(key)
+		if !reconcile.RunsOut(s, old) {
+			return nil
+		}
+		all, err := l.instances.modules.of(old.Spec.Type).Observe(ctx) // the loop's last look may be from before the start
+		if err == nil && old.Phase == state.Active && !slices.ContainsFunc(all, func(p activate.Running) bool { return p.ID == key && p.Exit == nil }) {
+			return nil
+		}
+	}
+	return ctx.Err()
+}
+
+// mustAsk reports whether an instance has a say. It has none in a rollback or after the loss of a node.
+func (l *UpgradeLocks) mustAsk(s *state.State, old state.Instance) bool {
+	g, _ := s.Generation(old.System, s.Systems.At(old.System).Generation)
+	return g.Kind == state.KindDeploy && old.Obsolete && old.Phase == state.Active && l.canLock(old)
+}
+
+func (l *UpgradeLocks) canLock(r state.Instance) bool {
 	m, err := l.instances.modules.get(r.Spec.Type)
 	if err != nil {
 		return false
@@ -80,7 +173,7 @@ func (l *upgradeLocks) canLock(r state.Instance) bool {
 	return own || r.Update != nil && len(r.Update.Lock) > 0
 }
 
-func (l *upgradeLocks) ask(ctx context.Context, s *state.State, old state.Instance) error {
+func (l *UpgradeLocks) ask(ctx context.Context, s *state.State, old state.Instance) error {
 	m, err := l.instances.modules.get(old.Spec.Type)
 	if err != nil {
 		return err
@@ -92,7 +185,7 @@ func (l *upgradeLocks) ask(ctx context.Context, s *state.State, old state.Instan
 }
 
 // command runs a command of the instance beside its process.
-func (l *upgradeLocks) command(ctx context.Context, r state.Instance, argv []string, within time.Duration) error {
+func (l *UpgradeLocks) command(ctx context.Context, r state.Instance, argv []string, within time.Duration) error {
 	pid := l.instances.own.pid(r.Key)
 	if pid == 0 {
 		return nil // nobody is there to be asked
@@ -101,7 +194,7 @@ func (l *upgradeLocks) command(ctx context.Context, r state.Instance, argv []str
 	defer cancel()
 	switch said, code, err := process.Ask(ctx, pid, argv); {
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s has not ended within %v", argv[0], within)
+		return fmt.Errorf("%s %w within %v", argv[0], errLate, within)
 	case err != nil:
 		return err
 	case code != 0:
@@ -110,17 +203,17 @@ func (l *upgradeLocks) command(ctx context.Context, r state.Instance, argv []str
 	return nil
 }
 
-func (l *upgradeLocks) hold(key string) error {
+func (l *UpgradeLocks) hold(key string, agreed bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.held[key] = struct{}{}
+	l.held[key] = agreed
 	if err := os.MkdirAll(filepath.Dir(l.file(key)), 0o755); err != nil {
 		return err
 	}
 	return os.WriteFile(l.file(key), nil, 0o600)
 }
 
-func (l *upgradeLocks) forget(key string) {
+func (l *UpgradeLocks) forget(key string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.held, key)
@@ -128,7 +221,7 @@ func (l *upgradeLocks) forget(key string) {
 }
 
 // settle unlocks what stays, and forgets what is gone.
-func (l *upgradeLocks) settle(ctx context.Context, s *state.State) {
+func (l *UpgradeLocks) settle(ctx context.Context, s *state.State) {
 	l.mu.Lock()
 	held := maps.Clone(l.held)
 	l.mu.Unlock()
@@ -149,7 +242,7 @@ func (l *upgradeLocks) settle(ctx context.Context, s *state.State) {
 }
 
 // successor returns what replaced an instance here.
-func (l *upgradeLocks) successor(s *state.State, old state.Instance) (state.Instance, bool) {
+func (l *UpgradeLocks) successor(s *state.State, old state.Instance) (state.Instance, bool) {
 	for _, r := range s.ServiceInstances(old.System, old.Service) {
 		if r.Node == l.instances.cfg.Node && !r.Obsolete {
 			return r, true
@@ -159,7 +252,7 @@ func (l *upgradeLocks) successor(s *state.State, old state.Instance) (state.Inst
 }
 
 // unlock does so once, in the background. Of a process that was replaced nothing is left to be unlocked.
-func (l *upgradeLocks) unlock(ctx context.Context, s *state.State, key string, r state.Instance) {
+func (l *UpgradeLocks) unlock(ctx context.Context, s *state.State, key string, r state.Instance) {
 	l.forget(key)
 	m, err := l.instances.modules.get(r.Spec.Type)
 	if err != nil {

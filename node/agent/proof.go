@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
@@ -51,10 +52,10 @@ var errNoProof = errors.New("only files are restored for a proof, for services t
 func (i *instances) prove(ctx context.Context, s *state.State, snap state.Snapshot) (err error) {
 	of := slices.IndexFunc(s.ServiceInstances(snap.System, snap.Service), func(r state.Instance) bool { return !r.Obsolete && r.Container == snap.Container })
 	m := i.modules.of(snap.Type)
-	if of < 0 || m == nil || m.underKeeper {
+	if of < 0 || m == nil {
 		return errNoProof
 	}
-	if _, files := m.Module.(stateFiles); !files {
+	if _, files := m.Module.(stateFiles); !files && snap.Type != types.Process {
 		return errNoProof
 	}
 	r := s.ServiceInstances(snap.System, snap.Service)[of].InstanceSpec

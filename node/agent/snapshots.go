@@ -69,7 +69,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	var t Taken
 	if warm := d.Snapshot.Stored; err == nil && d.Live && r.Phase == state.Active {
 		users, without := data.Ended, a.whileStopped
-		if a.instances.othersWrite(r.InstanceSpec) {
+		if a.instances.othersWrite(r.InstanceSpec) || r.IsJob() { // a run cannot be begun again
 			users, without = data.Still, a.whileStill
 		}
 		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
@@ -132,7 +132,7 @@ func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context
 			}
 		}
 	}()
-	for _, key := range a.cfg.Replica.State().UsersOf(r.InstanceSpec) {
+	for _, key := range append(a.cfg.Replica.State().UsersOf(r.InstanceSpec), r.Key) {
 		start, _ := a.own.startOf(key)
 		if start == "" {
 			continue

@@ -30,6 +30,9 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 			a.cfg.emit("run", r.InstanceSpec, "%s", st.Reason)
 		}
 		a.startClaimed(ctx, s, r)
+	case reconcile.StepTake: // custody comes with the first report; after the second a job sleeps, and it has no reason to show
+		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Active, Claim: r.Claim})
+		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Failed, Claim: r.Claim})
 	case reconcile.StepRepair:
 		a.repair(ctx, s, r)
 	case reconcile.StepProve:
@@ -76,7 +79,11 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: a.instances.sharesFiles(r.InstanceSpec)})
 	} else if ctx.Err() == nil {
 		a.strangers.meet(err)
-		a.own.fail(r, reconcile.Failure{Claim: r.Claim, Reason: err.Error()})
+		f := reconcile.Failure{Claim: r.Claim, Reason: err.Error()}
+		if errors.As(err, &stays{}) {
+			f.Attempts = reconcile.StartAttempts
+		}
+		a.own.fail(r, f)
 	}
 }
 
@@ -186,7 +193,7 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 	if spec, ok := s.Specs.Get(st.Instance); ok {
 		inst = a.instances.of(s, spec, 0)
 	}
-	a.cfg.Emit(api.Event{Kind: "kill", Service: inst.Service, Message: "ending a process that is not wanted: " + st.Reason})
+	a.cfg.Emit(api.Event{Kind: "kill", System: inst.System, Service: inst.Service, Message: "ending a process that is not wanted: " + st.Reason})
 	if err := a.instances.stop(ctx, inst); err != nil {
 		a.cfg.Log.Warn("ending a process", "instance", st.Instance, "err", err)
 		a.wakeLater(time.Second)

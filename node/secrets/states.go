@@ -48,6 +48,16 @@ func (v *Vault) Key(ctx context.Context, component string) (*[32]byte, error) {
 	return v.openState(component, keys[len(keys)-1])
 }
 
+// All returns the keys of a component's snapshots that this node can read.
+func (v *Vault) All(component string) (all [][32]byte) {
+	for _, k := range v.cfg.Replica.State().Keys.At(component).Keys {
+		if key, err := v.openState(component, k); err == nil {
+			all = append(all, *key)
+		}
+	}
+	return all
+}
+
 func (v *Vault) openState(component string, k state.StateKey) (*[32]byte, error) {
 	key, err := v.cfg.Identity.Open(statePurpose(component, k.Number), k.Readers[v.cfg.Identity.ID])
 	if err == nil && len(key) != 32 {
@@ -164,18 +174,6 @@ func mayHave(s *state.State, node, component string) bool {
 	if !member || n.Removed {
 		return false
 	}
-	reads := func(k state.StateKey) bool { return k.Readers[node] != nil }
-	if n.Server || s.Custody.At(component).Node == node || slices.ContainsFunc(s.Keys.At(component).Keys, reads) {
-		return true
-	}
-	system, service, container := state.SplitCustodyKey(component)
-	for _, r := range s.ServiceInstances(system, service) {
-		if r.Node == node && r.Container == container {
-			return true
-		}
-	}
-	return slices.ContainsFunc(s.ComponentSnapshots(component), func(snap state.Snapshot) bool {
-		snap.Holders = slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return id == node })
-		return !snap.Stray && slices.Contains(plan.WantedHolders(s, snap), node)
-	})
+	return n.Server || s.Keys.At(component).ReadBy(node) || plan.Hosts(s, node, component) ||
+		slices.ContainsFunc(s.ComponentSnapshots(component), func(snap state.Snapshot) bool { return !snap.Stray && plan.MayHold(s, node, snap) })
 }

@@ -133,6 +133,9 @@ func waitReason(s *state.State, r state.Instance) string {
 	if r.Phase == state.Prepared {
 		return state.CanStart(s, r)
 	}
+	if r.IsJob() && slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool { return reconcile.RunsOut(s, old) }) {
+		return "its present run has to end first (or: isonomia abort, isonomia stop " + r.Service + ")"
+	}
 	return "being prepared"
 }
 

@@ -14,6 +14,7 @@ package data
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"slices"
@@ -42,6 +43,8 @@ type Config struct {
 type Keys interface {
 	// Key returns the one for new snapshots of a component; nil: they are not encrypted. Objects can read all of its snapshots then.
 	Key(ctx context.Context, component string) (*[32]byte, error)
+	// All returns those of a component that this node can read.
+	All(component string) [][32]byte
 	// Use has Objects read all snapshots that this node may read.
 	Use(s *state.State) error
 }
@@ -100,7 +103,17 @@ func (d *Store) Fetch(ctx context.Context, s *state.State, snap state.Snapshot) 
 			return err
 		}
 	}
-	return d.fetchFacts(ctx, snap)
+	if err := d.fetchFacts(ctx, snap); err != nil || d.cfg.Keys == nil || s.Nodes.At(snap.Node).Server {
+		return err
+	}
+	for _, root := range []string{snap.ID, snap.Facts} { // a worker may have named any
+		if id, err := snapshotstore.ParseID(root); err == nil {
+			if err := d.cfg.Objects.CheckKeys(ctx, id, d.cfg.Keys.All(key)...); err != nil {
+				return fmt.Errorf("generation %d of %s, which %s took: %w", snap.Generation, snap.Service, s.NodeName(snap.Node), err)
+			}
+		}
+	}
+	return nil
 }
 
 func (d *Store) fetchFacts(ctx context.Context, snap state.Snapshot) error {

@@ -7,12 +7,14 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/fileset"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -142,5 +144,25 @@ func TestSweep(t *testing.T) {
 	}
 	if _, err := stage.Restoring(); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("after the end: %v", err)
+	}
+}
+
+// The agent reads a database's dump with its own rights, so a link in it must not reach the module.
+func TestDumpWithALink(t *testing.T) {
+	t.Parallel()
+	d, dir := newStore(t, nil), t.TempDir()
+	d.cfg.Objects.UseKeys([32]byte{})
+	if err := os.Symlink("/etc/shadow", filepath.Join(dir, "dump.sql")); err != nil {
+		t.Fatal(err)
+	}
+	info, err := d.cfg.Objects.PutState(t.Context(), dir, snapshotstore.StateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, typ := range []string{types.PostgreSQL, types.MySQL} {
+		target := Target{Instance: activate.Instance{Type: typ}, Stage: Stage(t.TempDir())}
+		if _, err := d.Load(t.Context(), target, state.Snapshot{ID: info.Root.String()}); err == nil || !strings.Contains(err.Error(), "not a regular file") {
+			t.Errorf("%s: %v", typ, err)
+		}
 	}
 }

@@ -169,6 +169,9 @@ func (d *Store) readFacts(ctx context.Context, stage Stage, root string) (map[st
 		return nil, err
 	}
 	defer d.discard(dir)
+	if err := onlyFiles(dir); err != nil {
+		return nil, err
+	}
 	b, err := os.ReadFile(filepath.Join(dir, factsFile))
 	if err != nil {
 		return nil, err

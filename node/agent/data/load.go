@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -40,6 +42,11 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 	if err != nil {
 		return Loaded{}, err
 	}
+	if types.Of(t.Instance.Type).HasLogin() { // the agent itself reads the dump of a database on a server
+		if err := onlyFiles(dir); err != nil {
+			return Loaded{}, err
+		}
+	}
 	facts, err := d.readFacts(ctx, t.Stage, snap.Facts)
 	if err != nil {
 		return Loaded{}, err
@@ -52,6 +59,16 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 		return Loaded{Replaced: true}, err
 	}
 	return Loaded{Written: written, Took: time.Since(began)}, nil
+}
+
+// onlyFiles refuses links, which could lead to files of this machine, and pipes, which would never end.
+func onlyFiles(dir string) error {
+	return fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() && !e.Type().IsRegular() {
+			err = fmt.Errorf("%q in the snapshot is not a regular file", name)
+		}
+		return err
+	})
 }
 
 // RoomFor returns an error that is disk.IsFull if there is no room to unpack a stored snapshot in a stage, beside the

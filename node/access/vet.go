@@ -1,0 +1,110 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+)
+
+// MaxAway bounds the absence of an agent, during which its exclusive services start nowhere else. A keeper accepts no longer lease.
+const MaxAway = time.Hour
+
+// Vet returns why a command of a node must not reach the log; nil if it may. from is "" for a machine that asks to join.
+//
+// state.MayPropose says which commands a worker has, and Vet looks at what they say. The leader calls it before it writes, so a new rule here
+// changes no result of an old log.
+func Vet(s *state.State, from string, c state.Command) error {
+	if isManager(s, from) || from != "" && s.Version < 3 { // there are no workers before that version
+		return nil
+	}
+	switch c := c.(type) {
+	case state.Admit:
+		return vetNewcomer(c.Node)
+	case state.Enrol:
+		return vetID(c.ID, c.Key)
+	case state.UpdateNode:
+		return vetFacts(c.Host, c.Version, c.Attributes)
+	case state.GoAway:
+		if c.Within > MaxAway {
+			return fmt.Errorf("an agent can be away for at most %v", MaxAway)
+		}
+	case state.TakeSnapshot:
+		return vetStray(s, from, c)
+	case state.HoldSnapshots:
+		for _, h := range c.Items {
+			if snap, ok := s.Snapshots.Get(h.Key); ok && !h.Lost && !plan.MayHold(s, from, snap) {
+				return fmt.Errorf("%s was not asked to keep a copy of %s", s.NodeName(from), snap.Service)
+			}
+		}
+	}
+	return nil
+}
+
+// vetID ties an id to its key. A token signs the key only, so the node that passes a request on could put another id beside it.
+func vetID(id string, key []byte) error {
+	if id != mesh.NodeID(key) {
+		return errors.New("the request has an id that is not its key's")
+	}
+	return nil
+}
+
+func vetNewcomer(n state.Node) error {
+	switch {
+	case !trust.NodeName.MatchString(n.Name):
+		return fmt.Errorf("%.80q is not a node name", n.Name)
+	case n.Removed || n.Fenced || n.Off || n.Draining || n.Away != 0:
+		return errors.New("the request says of the node what only the cluster decides")
+	}
+	return errors.Join(vetID(n.ID, n.Key), vetFacts(n.Host, n.Version, n.Attributes))
+}
+
+// maxFacts bounds the bytes of a node's attributes and version. Every member keeps them.
+const maxFacts = 64 << 10
+
+var hostName = regexp.MustCompile(`^[\w:][\w.:%-]{0,254}$`)
+
+// vetFacts looks at texts that expressions put into the files and variables of services. With braces, a text could stand for a secret.
+func vetFacts(host, version string, attributes map[string]string) error {
+	if !hostName.MatchString(host) {
+		return fmt.Errorf("%.80q is no host name and no IP address (--advertise)", host)
+	}
+	odd := func(r rune) bool { return unicode.IsControl(r) || r == '{' || r == '}' }
+	size := len(version)
+	for name, value := range attributes {
+		if size += len(name) + len(value); strings.ContainsFunc(name+value, odd) {
+			return fmt.Errorf("the attribute %.80q has a brace or a control character", name)
+		}
+	}
+	switch {
+	case size > maxFacts:
+		return fmt.Errorf("the attributes have %d bytes, and the limit is %d", size, maxFacts)
+	case strings.ContainsFunc(version, odd):
+		return fmt.Errorf("%.80q is no version", version)
+	case strings.ContainsAny(attributes[state.DataAttribute], "\"'`$;&|<>\\"): // services on other nodes are told paths below it
+		return errors.New("the path of the data directory has a character that means something to a shell (--data)")
+	}
+	return nil
+}
+
+// vetStray takes the snapshot of a stale copy only from a node that had the data. A second record of known content would hide the first.
+func vetStray(s *state.State, from string, c state.TakeSnapshot) error {
+	if !c.Foreign {
+		return nil // Apply asks for custody
+	}
+	component := state.CustodyKey(c.Snapshot.System, c.Snapshot.Service, c.Snapshot.Container)
+	if !s.Keys.At(component).ReadBy(from) {
+		return fmt.Errorf("%s never had the data of %.80q", s.NodeName(from), component)
+	}
+	if snap, known := s.SnapshotByID(component, c.Snapshot.ID); known && !plan.Hosts(s, from, component) {
+		return fmt.Errorf("generation %d of %s has these data already", snap.Generation, snap.Service)
+	}
+	return nil
+}
