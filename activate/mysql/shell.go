@@ -10,7 +10,7 @@ import (
 // Shell is the client program in the database.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	s := serverOf(in.Settings)
-	c := s.command("mariadb", "--database="+databaseOf(in))
+	c := s.command("mariadb", "--no-auto-rehash", "--database="+databaseOf(in)) // to complete names, the client would open all views
 	c.Env = append(c.Env, "MYSQL_UNIX_PORT="+s.socket)
 	if s.password != "" {
 		c.User = runner.Nobody()
