@@ -22,8 +22,8 @@ type grants []grant
 // accounts returns those that are granted something on the database, roles aside, and those in whose name its programs run.
 func (s server) accounts(ctx context.Context, name string) (grants, error) {
 	// Logins are made at each start, for whoever uses the database then.
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE Host <> '' AND %s IN (%s, %s) AND NOT (%s AND CONCAT(User, '@', Host) NOT IN (%s)) ORDER BY User, Host;",
-		plain("Db"), literal(name), literal(name+suffix), isLogin(name), definers(name)))
+	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE Host <> '' AND %s IN (%s, %s) AND NOT (%s AND CONCAT(User, '@', Host) NOT IN (%s)) AND NOT %s ORDER BY User, Host;",
+		plain("Db"), literal(name), literal(name+suffix), isLogin(name), definers(name), isHelper))
 	if err != nil {
 		return nil, err
 	}
@@ -66,12 +66,17 @@ func (s server) accounts(ctx context.Context, name string) (grants, error) {
 	return all, nil
 }
 
+// untrusted reports whether user is an account that the module makes for services or for dumps from elsewhere.
+func untrusted(name, user string) bool {
+	return strings.HasPrefix(user, name+types.LoginMark) || user == types.UsersRole(name) || user == name+ownerEnd
+}
+
 // grant makes the accounts that are not there, and withholds what they are granted until the start.
 func (gs grants) grant(name string) string {
 	var b strings.Builder
 	db := strings.NewReplacer("_", `\_`, "%", `\%`).Replace(name + suffix)
 	for _, g := range gs {
-		if strings.HasPrefix(g.User, name+types.LoginMark) || g.User == types.UsersRole(name) {
+		if untrusted(name, g.User) {
 			fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %s ACCOUNT LOCK;\n", account(g.User, g.Host))
 		} else if rest, ok := strings.CutPrefix(g.Create, "CREATE USER "); ok {
 			fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %s;\n", rest)

@@ -241,7 +241,7 @@ func (c *component) settle(ctx context.Context, d *definitions) error {
 		if err := d.put(ctx, s, c.name); err != nil {
 			return err
 		}
-		return s.run(ctx, c.name, strings.NewReader(d.Events))
+		return s.run(ctx, c.name, strings.NewReader(d.script(true)))
 	}
 	var err error
 	if d.Own {

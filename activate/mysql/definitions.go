@@ -22,6 +22,8 @@ type definitions struct {
 	Views      []view      `json:"views"`
 	Accounts   grants      `json:"accounts"`
 	Privileges []privilege `json:"privileges"`
+	// Each has what Programs and Events have, one by one. Where it is not nil, those scripts are only for imports and earlier releases.
+	Each []program `json:"each"`
 	// Own says that the programs, events and views are defined by the component's own account, as which they are made.
 	Own bool `json:"own,omitempty"`
 }
@@ -41,6 +43,11 @@ var partly = map[string][]string{
 
 // define takes the definitions of database name down. Grants are those of the component.
 func (s server) define(ctx context.Context, component, name string) (*definitions, error) {
+	s, drop, err := s.reader(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer drop()
 	var d definitions
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", literal(name)))
 	if err != nil || len(rows) != 1 {
@@ -56,6 +63,9 @@ func (s server) define(ctx context.Context, component, name string) (*definition
 	if d.Events, err = s.structure(ctx, name, d.Views, "--no-create-info", "--skip-triggers", "--events"); err != nil {
 		return nil, err
 	}
+	if d.Each, err = s.programs(ctx, name); err != nil {
+		return nil, err
+	}
 	err = s.permissions(ctx, component, &d)
 	return &d, err
 }
@@ -67,8 +77,8 @@ func (s server) permissions(ctx context.Context, component string, d *definition
 	}
 	var b strings.Builder
 	for _, table := range []string{"columns_priv", "procs_priv", "tables_priv"} {
-		fmt.Fprintf(&b, "SELECT JSON_ARRAY('%[1]s', %[2]s) FROM mysql.%[1]s WHERE %[3]s IN (%[4]s, %[5]s) ORDER BY %[2]s;\n",
-			table, strings.Join(partly[table], ", "), plain("Db"), literal(component), literal(component+suffix))
+		fmt.Fprintf(&b, "SELECT JSON_ARRAY('%[1]s', %[2]s) FROM mysql.%[1]s WHERE %[3]s IN (%[4]s, %[5]s) AND NOT %[6]s ORDER BY %[2]s;\n",
+			table, strings.Join(partly[table], ", "), plain("Db"), literal(component), literal(component+suffix), isHelper)
 	}
 	rows, err := s.ask(ctx, b.String())
 	for _, r := range rows {
@@ -154,7 +164,7 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 			return err
 		}
 	}
-	if err := s.run(ctx, name, strings.NewReader(d.Programs)); err != nil {
+	if err := s.run(ctx, name, strings.NewReader(d.script(false))); err != nil {
 		return err
 	}
 	return s.makeViews(ctx, name, d.Views)
@@ -183,11 +193,19 @@ func (d *definitions) open(ctx context.Context, s server, name string) error {
 
 // events lets the events of a database happen, or withholds them. Their definers stay who they are.
 func (s server) events(ctx context.Context, name string, happen bool) error {
+	return s.eventsWhere(ctx, name, happen, "TRUE")
+}
+
+// notWithheld is true of events whose definer needs no grant on the database, as an administrator does not.
+const notWithheld = "DEFINER IN (SELECT CONCAT(User, '@', Host) FROM mysql.user WHERE Event_priv = 'Y')"
+
+// eventsWhere is events for some of them. It reads a definer and then writes it: a body that is changed in between gets that definer.
+func (s server) eventsWhere(ctx context.Context, name string, happen bool, condition string) error {
 	from, to := "ENABLED", "DISABLE ON SLAVE"
 	if happen {
 		from, to = "SLAVESIDE_DISABLED", "ENABLE"
 	}
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_NAME, DEFINER) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %s AND STATUS = '%s';", literal(name), from))
+	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_NAME, DEFINER) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %s AND STATUS = '%s' AND %s;", literal(name), from, condition))
 	if err != nil || len(rows) == 0 {
 		return err
 	}

@@ -44,19 +44,24 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err != nil || !c.whole() || final && live {
 		return nil, errors.Join(err, errors.New("it is absent, not complete, or not stopped"))
 	}
-	before, err := c.schema(ctx, c.name)
+	reader, drop, err := c.reader(ctx, c.name)
 	if err != nil {
 		return nil, err
 	}
-	d, err := c.define(ctx, c.name, c.name)
+	defer drop()
+	before, err := reader.schema(ctx, c.name)
 	if err != nil {
 		return nil, err
 	}
-	structure, err := c.structure(ctx, c.name, d.Views, "--skip-triggers")
+	d, err := reader.define(ctx, c.name, c.name)
 	if err != nil {
 		return nil, err
 	}
-	tables, err := c.tables(ctx, c.name)
+	structure, err := reader.structure(ctx, c.name, d.Views, "--skip-triggers")
+	if err != nil {
+		return nil, err
+	}
+	tables, err := reader.tables(ctx, c.name)
 	if err != nil {
 		return nil, err
 	}
@@ -64,11 +69,11 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err != nil {
 		return nil, err
 	}
-	facts, err := c.say(ctx, c.name, tables, f)
+	facts, err := reader.say(ctx, c.name, tables, f)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	if err := c.describe(ctx, c.name, facts); err != nil {
+	if err := reader.describe(ctx, c.name, facts); err != nil {
 		return nil, err
 	}
 	if facts[dbserver.FactSchema] != before {

@@ -32,13 +32,12 @@ func (s server) asOwner(ctx context.Context, component, name string, work func(o
 	own := s
 	own.as, own.secret = component+ownerEnd, rand.Text()
 	who := account(own.as, "localhost")
-	on := identifier(strings.NewReplacer("_", `\_`, "%", `\%`).Replace(name))
-	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT ALL ON %[3]s.* TO %[1]s;", who, literal(own.secret), on))
+	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;", who, literal(own.secret), allOn(name)))
 	if err != nil {
 		return fmt.Errorf("make account %s: %w", who, err)
 	}
 	defer func() { // it stays the definer of what it made, and is granted the component's database like others
-		_, _ = s.ask(context.WithoutCancel(ctx), fmt.Sprintf("ALTER USER %s ACCOUNT LOCK;\nREVOKE ALL ON %s.* FROM %[1]s;", who, on))
+		_, _ = s.ask(context.WithoutCancel(ctx), fmt.Sprintf("ALTER USER %s ACCOUNT LOCK;\nREVOKE %s FROM %[1]s;", who, allOn(name)))
 	}()
 	return work(own)
 }

@@ -89,18 +89,17 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 // scaffold makes the payload's tables, without rows, where there is no state: the default of a column may be from a sequence, which it names with
 // its database, and which must be there. Another database says meanwhile that this is no state.
 func (c *component) scaffold(ctx context.Context, p activate.Payload) error {
-	f, err := os.Open(filepath.Join(p.Dir, tablesFile))
+	_, err := os.Stat(filepath.Join(p.Dir, tablesFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (c.whole() || fromElsewhere(p)) {
 		err = nil
 	} else if err == nil {
 		own := literal(marked(c.owner))
 		_, err = c.ask(ctx, fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s COMMENT = %s;\n", identifier(c.name+loading), own)+dropped(c.name)+fmt.Sprintf("CREATE DATABASE %s COMMENT = %s;", identifier(c.name), own))
 		if err == nil {
-			err = c.run(ctx, c.name, f)
+			err = c.loadTables(ctx, c.name, p.Dir, tablesFile)
 		}
 		c.there[loading] = c.owner
 	}
-	f.Close()
 	return err
 }
 
@@ -166,10 +165,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 	if err != nil {
 		return nil, fmt.Errorf("read %s of the payload: %w", definitionsFile, err)
 	}
-	if err := load(tablesFile); err != nil {
-		return nil, err
-	}
-	if err := load(rowsFile); err != nil {
+	if err := c.loadTables(ctx, name, p.Dir, tablesFile, rowsFile); err != nil {
 		return nil, err
 	}
 	return &d, d.put(ctx, c.server, name)

@@ -20,11 +20,19 @@ type migrated struct{ *component }
 func (d migrated) table() string { return identifier(d.name) + "." + identifier(migrationTable) }
 
 func (d migrated) Done(ctx context.Context) (all []migration.Done, err error) {
-	there, err := d.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s;", literal(d.name), literal(migrationTable)))
+	there, err := d.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(TABLE_TYPE) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s;", literal(d.name), literal(migrationTable)))
 	if err != nil || len(there) == 0 {
 		return nil, err
 	}
-	rows, err := d.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(name, digest, compatible, IF(done IS NULL, 0, 1), error) FROM %s ORDER BY name;", d.table()))
+	if there[0].Text(0) == "VIEW" { // the administrator is about to write to it
+		return nil, fmt.Errorf("%s is a view: drop it, or restore a snapshot", d.table())
+	}
+	reader, drop, err := d.reader(ctx, d.name) // a live service can still put a view there
+	if err != nil {
+		return nil, err
+	}
+	defer drop()
+	rows, err := reader.read(ctx, fmt.Sprintf("SELECT JSON_ARRAY(name, digest, compatible, IF(done IS NULL, 0, 1), error) FROM %s ORDER BY name;", d.table()))
 	for _, r := range rows {
 		all = append(all, migration.Done{Name: r.Text(0), Digest: r.Text(1), Compatible: r.Text(2) == "1", Finished: r.Text(3) == "1", Error: r.Text(4)})
 	}

@@ -179,13 +179,16 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	if err := m.Activate(in); err != nil {
 		return err
 	}
+	if err := c.eventsWhere(ctx, c.name, true, notWithheld); err != nil { // while no service can change them
+		return err
+	}
 	if _, err = c.ask(ctx, show(c.name)); err != nil {
 		return err
 	}
 	if err := c.logins(ctx, in); err != nil {
 		return err
 	}
-	return c.events(ctx, c.name, true)
+	return c.eventsWhere(ctx, c.name, true, "NOT "+notWithheld)
 }
 
 // Stop withholds what is granted on the database, and its events, and ends the sessions of those who had it.
@@ -207,6 +210,12 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	}
 	if err == nil {
 		_, err = c.ask(ctx, hide(c.name))
+	}
+	if err == nil {
+		err = c.eventsWhere(ctx, c.name, false, "NOT "+notWithheld)
+	}
+	if err == nil { // a session keeps its rights, and could change an administrator's event
+		err = c.end(ctx, sessions(c.name, "USER NOT IN (SELECT User FROM mysql.user WHERE Event_priv = 'Y')"), in.Spec.StopGrace())
 	}
 	if err == nil {
 		err = c.events(ctx, c.name, false)
@@ -242,6 +251,13 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 			return err
 		}
 		accounts := account(c.name+ownerEnd, "localhost")
+		helpers, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM mysql.user WHERE INSTR(User, %s) = 1;", literal(c.name+helperMark)))
+		if err != nil {
+			return err
+		}
+		for _, r := range helpers {
+			accounts += ", " + account(r.Text(0), "localhost")
+		}
 		for user := range logins {
 			accounts += ", " + account(user, "%")
 		}

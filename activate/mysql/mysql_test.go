@@ -40,6 +40,7 @@ func TestServer(t *testing.T) {
 		t.Run("others", func(t *testing.T) { t.Parallel(); others(t, d) })
 		t.Run("foreign", func(t *testing.T) { t.Parallel(); foreign(t, d) })
 		t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, d) })
+		t.Run("hostile", func(t *testing.T) { t.Parallel(); hostile(t, d); feigned(t, d) })
 		t.Run("deletion", func(t *testing.T) { t.Parallel(); deletionCutOff(t, d) })
 		t.Run("migrations", func(t *testing.T) {
 			t.Parallel()
@@ -578,7 +579,7 @@ func crash(t *testing.T, d *daemon) {
 	}
 	// mariadb-dump says what it has to say once the server is gone.
 	dir := t.TempDir()
-	client := " --no-defaults --socket=" + d.socket() + " --user=root "
+	client := " --no-defaults --socket=" + d.socket() + " --user=root --password=" + strconv.Quote(password) + " "
 	statetest.Program(t, dir, "mariadb-dump", `all=$(`+statetest.Need(t, "mariadb-dump")+` "$@"); mariadb`+client+`-e 'CREATE TABLE crash.dumped (a INT)'; while mariadb-admin`+client+`ping >/dev/null 2>&1; do sleep 0.02; done; echo "$all"`)
 	in.Settings["mysqlPrograms"] = dir
 	ended := make(chan error)

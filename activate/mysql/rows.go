@@ -31,7 +31,7 @@ const maxInsert = 1 << 20 // bytes of a statement, unless one row is longer
 
 // tables returns those of a database, by name.
 func (s server) tables(ctx context.Context, name string) ([]table, error) {
-	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('table', TABLE_NAME, TABLE_TYPE) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %[1]s AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE') ORDER BY TABLE_NAME;
+	rows, err := s.read(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('table', TABLE_NAME, TABLE_TYPE) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %[1]s AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE') ORDER BY TABLE_NAME;
 		SELECT JSON_ARRAY('column', TABLE_NAME, COLUMN_NAME, DATA_TYPE, IFNULL(GENERATION_EXPRESSION, '')) FROM information_schema.COLUMNS
 			WHERE TABLE_SCHEMA = %[1]s AND (IS_GENERATED = 'NEVER' OR GENERATION_EXPRESSION IN ('ROW START', 'ROW END')) ORDER BY TABLE_NAME, ORDINAL_POSITION;
 		SELECT JSON_ARRAY('key', TABLE_NAME, COLUMN_NAME) FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %[1]s AND INDEX_NAME = 'PRIMARY' ORDER BY TABLE_NAME, SEQ_IN_INDEX;`, literal(name)))
@@ -120,7 +120,7 @@ func (s server) say(ctx context.Context, name string, tables []table, w io.Write
 		return nil, err
 	}
 	defer r.Close()
-	c := s.command("mariadb", "--batch", "--raw", "--skip-column-names", "--quick", "--connect-timeout=10", unhurried, quiet, "--binary-mode", "--max-allowed-packet=1G")
+	c := s.batch("--raw", "--skip-column-names", "--quick")
 	c.Stdin, c.Stdout, c.Timeout = strings.NewReader(script(name, tables, w != nil)), out, dbserver.LoadTimeout
 	wait, err := runner.Start(ctx, c)
 	out.Close()
@@ -220,7 +220,7 @@ func (s server) schema(ctx context.Context, name string) (string, error) {
 		return fmt.Sprintf("SELECT JSON_ARRAY('%s', COUNT(*), CAST(IFNULL(SUM(CAST(CONV(LEFT(MD5(CONCAT_WS('|', %s)), 15), 16, 10) AS UNSIGNED)), 0) AS CHAR)) FROM information_schema.%s WHERE %s = %s;\n", kind, columns, from, where, literal(name))
 	}
 	notViews := "BINARY TABLE_NAME NOT IN (SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' AND TABLE_SCHEMA = " + literal(name) + ")"
-	rows, err := s.ask(ctx, sum("columns", "TABLE_NAME, COLUMN_NAME, ORDINAL_POSITION, COLUMN_TYPE, IS_NULLABLE, COLLATION_NAME, COLUMN_KEY, EXTRA, COLUMN_COMMENT", "COLUMNS", notViews+" AND TABLE_SCHEMA")+
+	rows, err := s.read(ctx, sum("columns", "TABLE_NAME, COLUMN_NAME, ORDINAL_POSITION, COLUMN_TYPE, IS_NULLABLE, COLLATION_NAME, COLUMN_KEY, EXTRA, COLUMN_COMMENT", "COLUMNS", notViews+" AND TABLE_SCHEMA")+
 		sum("tables", "TABLE_NAME, TABLE_TYPE, IF(TABLE_TYPE = 'VIEW', '', CONCAT_WS('|', ENGINE, TABLE_COLLATION, CREATE_OPTIONS LIKE '%partitioned%', TABLE_COMMENT))", "TABLES", "TABLE_SCHEMA")+
 		sum("indexes", "TABLE_NAME, INDEX_NAME, NON_UNIQUE, SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, INDEX_TYPE", "STATISTICS", "TABLE_SCHEMA")+
 		sum("constraints", "TABLE_NAME, CONSTRAINT_NAME, CONSTRAINT_TYPE", "TABLE_CONSTRAINTS", "TABLE_SCHEMA")+
@@ -238,6 +238,11 @@ func (s server) schema(ctx context.Context, name string) (string, error) {
 
 // look returns the facts about a database that nobody writes to, beside those that belong to its name.
 func (s server) look(ctx context.Context, name string) (map[string]string, error) {
+	s, drop, err := s.reader(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer drop()
 	tables, err := s.tables(ctx, name)
 	if err != nil {
 		return nil, err

@@ -42,18 +42,33 @@ func serverOf(settings map[string]string) server {
 
 // command runs a program of MariaDB's. The password is in its environment.
 func (s server) command(program string, args ...string) runner.Command {
-	all := []string{"--no-defaults", "--socket=" + s.socket, "--user=" + s.user, "--default-character-set=utf8mb4"}
+	all := []string{"--no-defaults", "--socket=" + s.socket, "--user=" + cmp.Or(s.as, s.user), "--default-character-set=utf8mb4"}
 	var env []string
-	if s.password != "" {
-		env = []string{"MYSQL_PWD=" + s.password}
+	if password := cmp.Or(s.secret, s.password); password != "" {
+		env = []string{"MYSQL_PWD=" + password}
 	}
 	return runner.Command{Program: program, Dirs: s.dirs, Args: append(all, args...), Env: env, User: runner.LookupUser(s.user), View: &runner.View{Read: []string{s.socket}}, Timeout: dbserver.AskTimeout}
 }
 
-// ask runs statements, of which each but the last ends in a semicolon, and decodes each line of the answer, a JSON
-// array. A statement that fails is the end of it.
+func (s server) administrator() server {
+	s.as, s.secret = "", ""
+	return s
+}
+
+// batch is the client for scripts. It sends no files, and in binary mode it runs no commands of its own, whatever a script or a server says.
+func (s server) batch(args ...string) runner.Command {
+	return s.command("mariadb", append([]string{"--batch", "--binary-mode", "--local-infile=0", "--connect-timeout=10", unhurried, quiet, "--max-allowed-packet=1G"}, args...)...)
+}
+
+// ask is read by the administrator. Its statements must not open a service's views.
 func (s server) ask(ctx context.Context, statements string) ([]dbserver.Row, error) {
-	c := s.command("mariadb", "--batch", "--raw", "--skip-column-names", "--connect-timeout=10", unhurried, quiet, "--database=mysql")
+	return s.administrator().read(ctx, statements)
+}
+
+// read runs statements, of which each but the last ends in a semicolon, and decodes each line of the answer, a JSON
+// array. A statement that fails is the end of it.
+func (s server) read(ctx context.Context, statements string) ([]dbserver.Row, error) {
+	c := s.batch("--raw", "--skip-column-names", "--database=mysql")
 	c.Stdin = strings.NewReader("SET SESSION sql_mode = '';\n" + statements)
 	out, err := runner.Output(ctx, c)
 	if _, gone := os.Stat(s.socket); err != nil && errors.Is(gone, fs.ErrNotExist) {
@@ -67,21 +82,17 @@ func (s server) ask(ctx context.Context, statements string) ([]dbserver.Row, err
 
 // texts runs one statement whose answer is lines of text.
 func (s server) texts(ctx context.Context, statement string) ([]string, error) {
-	c := s.command("mariadb", "--batch", "--raw", "--skip-column-names", "--connect-timeout=10", unhurried, quiet, "--database=mysql")
+	c := s.administrator().batch("--raw", "--skip-column-names", "--database=mysql")
 	c.Stdin = strings.NewReader(statement)
 	out, err := runner.Output(ctx, c)
 	return strings.Split(strings.TrimSuffix(out, "\n"), "\n"), err
 }
 
-// client runs statements in database. In binary mode the client runs no commands of its own, which a dump must not be able to give.
+// client runs statements in database.
 func (s server) client(database string, args ...string) runner.Command {
-	all := append([]string{"--batch", "--binary-mode", "--connect-timeout=10", unhurried, quiet, "--max-allowed-packet=1G", "--local-infile=0", "--database=" + database}, args...)
+	c := s.batch(append(args, "--database="+database)...)
 	if s.as != "" {
-		all = append(all, "--user="+s.as)
-	}
-	c := s.command("mariadb", all...)
-	if s.as != "" {
-		c.Env, c.User = []string{"MYSQL_PWD=" + s.secret}, runner.Nobody()
+		c.User = runner.Nobody()
 	}
 	c.Timeout = dbserver.LoadTimeout
 	return c
@@ -181,21 +192,26 @@ func (s server) patterns(ctx context.Context, name string) error {
 }
 
 // sessions returns those that use the database, or belong to an account that is granted something on it, itself or by a
-// role: such a one could commit what it began.
-func sessions(name string) string {
+// role: such a one could commit what it began. They meet the condition, too.
+func sessions(name, condition string) string {
 	granted := fmt.Sprintf("SELECT User FROM mysql.db WHERE %s IN (%s, %s)", plain("Db"), literal(name), literal(name+suffix))
 	return fmt.Sprintf(`SELECT JSON_ARRAY(ID) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND USER <> 'system user' AND COMMAND NOT IN ('Daemon', 'Binlog Dump')
-	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM mysql.roles_mapping WHERE Role IN (%[2]s)));`, literal(name), granted)
+	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM mysql.roles_mapping WHERE Role IN (%[2]s))) AND %[3]s;`, literal(name), granted, condition)
 }
 
 // endSessions kills the sessions and waits until they are gone. A session counts when it is seen twice in a row: the server shows
 // any reader of information_schema in each database whose triggers it opens, for a moment.
 func (s server) endSessions(ctx context.Context, name string, patience time.Duration) error {
+	return s.end(ctx, sessions(name, "TRUE"), patience)
+}
+
+// end is endSessions for those that a query returns.
+func (s server) end(ctx context.Context, query string, patience time.Duration) error {
 	end := time.Now().Add(patience)
 	var seen []dbserver.Row
 	killed := false
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
-		rows, err := s.ask(ctx, sessions(name))
+		rows, err := s.ask(ctx, query)
 		if err != nil || len(rows) == 0 {
 			return err
 		}

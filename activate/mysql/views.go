@@ -27,9 +27,17 @@ func (s server) views(ctx context.Context, name string) ([]view, error) {
 		FROM information_schema.VIEWS WHERE TABLE_SCHEMA = %s ORDER BY TABLE_NAME;`, literal(name)))
 	var all []view
 	for _, r := range rows {
-		all = append(all, view{r.Text(0), strings.ReplaceAll(r.Text(1), identifier(name)+".", ""), r.Text(2), r.Text(3), r.Text(4), r.Text(5), r.Text(6)})
+		all = append(all, view{r.Text(0), unqualified(r.Text(1), name), r.Text(2), r.Text(3), r.Text(4), r.Text(5), r.Text(6)})
 	}
 	return all, err
+}
+
+// quoted finds the texts and the dotted names in a query, as the server writes them.
+var quoted = regexp.MustCompile(`(?s)'(?:[^'\\]|\\.)*'|` + "(?:`[^`]*`\\.?)+")
+
+// unqualified takes a database out of the names in a query. To cut it out of the middle of a name would turn texts into code.
+func unqualified(query, database string) string {
+	return quoted.ReplaceAllStringFunc(query, func(s string) string { return strings.TrimPrefix(s, identifier(database)+".") })
 }
 
 func (v view) create() string {
@@ -38,8 +46,8 @@ func (v view) create() string {
 	if v.Check != "" && v.Check != "NONE" {
 		check = " WITH " + v.Check + " CHECK OPTION"
 	}
-	return fmt.Sprintf("SET collation_connection = %s;\nCREATE ALGORITHM=%s DEFINER=%s SQL SECURITY %s VIEW %s AS %s%s;\n",
-		literal(v.Collation), v.Algorithm, account(v.Definer[:max(at, 0)], v.Definer[at+1:]), v.Security, identifier(v.Name), v.Query, check)
+	return "SET collation_connection = " + literal(v.Collation) + ";\n" + alone(fmt.Sprintf("CREATE ALGORITHM=%s DEFINER=%s SQL SECURITY %s VIEW %s AS %s%s",
+		v.Algorithm, account(v.Definer[:max(at, 0)], v.Definer[at+1:]), v.Security, identifier(v.Name), v.Query, check))
 }
 
 const maxStandIns = 1000 // things that broken views lack
@@ -47,6 +55,14 @@ const maxStandIns = 1000 // things that broken views lack
 // makeViews makes views in whatever order they can be made in. Tables that broken views lack exist only while the views
 // are made, which are then as broken as before.
 func (s server) makeViews(ctx context.Context, name string, left []view) (err error) {
+	if s.as == "" && len(left) > 0 {
+		// To make a view runs functions in it. A function cannot define anything, so SET USER is of no use to it.
+		var drop func()
+		if s, drop, err = s.helper(ctx, name, allOn(name), "SET USER ON *.*"); err != nil {
+			return err
+		}
+		defer drop()
+	}
 	lacks := standIns{tables: map[string]bool{}, columns: map[string]bool{}, functions: map[string]int{}}
 	defer func() {
 		if drop := lacks.drop(); drop != "" {
@@ -101,8 +117,26 @@ var (
 	lacksTable    = regexp.MustCompile(`ERROR 1146 .*Table '(?:[^']*?\.)?([^'.]*)' doesn't exist`)
 	lacksColumn   = regexp.MustCompile(`ERROR 1054 .*Unknown column '(?:[^']*\.)?([^'.]*)' in`)
 	lacksFunction = regexp.MustCompile(`ERROR 1305 .*FUNCTION (?:.*\.)?(\S+) does not exist`)
+	lacksRight    = regexp.MustCompile(`ERROR (1044|1142|1143|1356|1370) `)
 	lacksArgument = regexp.MustCompile(`ERROR 1318 .*FUNCTION (?:.*\.)?(\S+); expected \d+, got (\d+)`)
 )
+
+// mayReachOut reports whether the administrator may make a view that needs rights on other databases.
+// A function can feign that need. So either none runs with its caller's rights, or the view is no service's and does name another database.
+func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
+	component := componentOf(name)
+	if s.as == component+ownerEnd {
+		return false
+	}
+	if !untrusted(component, v.Definer[:max(strings.LastIndexByte(v.Definer, '@'), 0)]) {
+		named, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(1) FROM information_schema.SCHEMATA WHERE INSTR(x'%x', CONCAT('`', SCHEMA_NAME, '`.'));", v.Query))
+		if err == nil && len(named) > 0 {
+			return true
+		}
+	}
+	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(name) FROM mysql.proc WHERE db IN (%s, %s) AND type <> 'PROCEDURE' AND security_type = 'INVOKER';", literal(name), literal(component)))
+	return err == nil && len(rows) == 0
+}
 
 // provide makes what one of the views lacks that is no view itself.
 func (l standIns) provide(ctx context.Context, s server, name string, views []view) error {
@@ -113,6 +147,9 @@ func (l standIns) provide(ctx context.Context, s server, name string, views []vi
 	var last error
 	for _, v := range views {
 		last = s.run(ctx, name, strings.NewReader(v.create()))
+		if last != nil && lacksRight.MatchString(last.Error()) && s.mayReachOut(ctx, name, v) {
+			last = s.administrator().run(ctx, name, strings.NewReader(v.create()))
+		}
 		if last == nil {
 			return nil
 		}

@@ -1,0 +1,95 @@
+package mysql
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// A service's code runs with the rights of whoever opens its views, even just to list their columns. And the server does not quote all
+// that it says of a table. So helpers do such work: accounts with few rights, which exist for one task.
+
+const helperMark = ".helper." // in a helper's name, between the component's database and a random end
+
+// isHelper is true of helpers' accounts.
+const isHelper = "User LIKE '%" + helperMark + "%'"
+
+// toRead lacks EXECUTE, so no function runs for a reader. These rights are global, so that a Stop does not withhold them.
+const toRead = "SELECT, SHOW VIEW, TRIGGER, EVENT ON *.*"
+
+func allOn(database string) string {
+	return "ALL ON " + identifier(strings.NewReplacer("_", `\_`, "%", `\%`).Replace(database)) + ".*"
+}
+
+// componentOf returns the name of a component's database, given that of any of its databases.
+func componentOf(database string) string {
+	name, _, _ := strings.Cut(database, ".")
+	return name
+}
+
+// helper returns the server as a new account reaches it. Rights are as GRANT takes them.
+func (s server) helper(ctx context.Context, database string, rights ...string) (_ server, drop func(), err error) {
+	s.as, s.secret = componentOf(database)+helperMark+rand.Text()[:8], rand.Text()+"aA1-" // a server may demand all kinds of characters
+	who := account(s.as, "localhost")
+	statements := fmt.Sprintf("CREATE USER %s IDENTIFIED BY %s;\n", who, literal(s.secret))
+	for _, right := range rights {
+		statements += fmt.Sprintf("GRANT %s TO %s;\n", right, who)
+	}
+	drop = func() { _, _ = s.ask(context.WithoutCancel(ctx), "DROP USER IF EXISTS "+who+";") } // Delete drops those that are left
+	if _, err := s.ask(ctx, statements); err != nil {
+		drop()
+		return s, nil, fmt.Errorf("make account %s: %w", who, err)
+	}
+	return s, drop, nil
+}
+
+// reader returns a helper that reads, unless s has another account than the administrator's already.
+func (s server) reader(ctx context.Context, database string) (_ server, drop func(), err error) {
+	if s.as != "" {
+		return s, func() {}, nil
+	}
+	return s.helper(ctx, database, toRead)
+}
+
+// loadTables has a helper run files of the payload in dir, which make tables and rows.
+func (s server) loadTables(ctx context.Context, database, dir string, files ...string) error {
+	rights, err := s.sequenceRights(ctx, dir)
+	if err != nil {
+		return err
+	}
+	s, drop, err := s.helper(ctx, database, append(rights, allOn(database), "REFERENCES ON *.*")...) // a foreign key may lead to another database
+	if err != nil {
+		return err
+	}
+	defer drop()
+	for _, file := range files {
+		f, err := os.Open(filepath.Join(dir, file))
+		if err == nil {
+			err = s.run(ctx, database, f)
+			f.Close()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sequenceRights returns the rights to use the sequences that a payload's columns have as defaults.
+func (s server) sequenceRights(ctx context.Context, dir string) (rights []string, err error) {
+	b, err := os.ReadFile(filepath.Join(dir, tablesFile))
+	tables := string(b)
+	if err != nil || !strings.Contains(tables, "val(`") {
+		return nil, err
+	}
+	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(TABLE_SCHEMA, TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_TYPE = 'SEQUENCE';")
+	for _, r := range rows {
+		if sequence := identifier(r.Text(0)) + "." + identifier(r.Text(1)); strings.Contains(tables, "val("+sequence) {
+			rights = append(rights, "SELECT, INSERT ON "+sequence)
+		}
+	}
+	return rights, err
+}
