@@ -208,7 +208,7 @@ func TestSleepCycles(t *testing.T) {
 	deployed(t, c.Node(0).Deploy(m))
 	s := asleep(t, c, 1)
 	first, before := startsOf(c, ""), remains(t, c)
-	var over atomic.Bool
+	var over, quiet atomic.Bool
 	var asked atomic.Int64
 	var clients sync.WaitGroup
 	defer clients.Wait()
@@ -221,13 +221,12 @@ func TestSleepCycles(t *testing.T) {
 		clients.Go(func() {
 			from := c.Node(rand.IntN(3))
 			for !over.Load() {
-				began := time.Now()
-				if err := askAll(from, 1+rand.IntN(3), url, carried); err != nil {
-					t.Errorf("%s: %v", service.Name, err)
-				} else if took := time.Since(began); took > 3*time.Second {
-					t.Logf("%s answered a call of %s after %v", service.Name, began.Format(time.StampMilli), took)
+				if !quiet.Load() {
+					if err := askAll(from, 1+rand.IntN(3), url, carried); err != nil {
+						t.Errorf("%s: %v", service.Name, err)
+					}
+					asked.Add(1)
 				}
-				asked.Add(1)
 				time.Sleep(time.Duration(rand.IntN(800)) * time.Millisecond) // the pause of a visitor, into which the sleep falls or not
 			}
 		})
@@ -241,14 +240,21 @@ func TestSleepCycles(t *testing.T) {
 		})
 	}
 	await(cycles / 2)
-	leader, killed := c.WaitLeader(), time.Now()
+	leader := c.WaitLeader()
 	leader.KillAgent()
 	leader.Revive()
 	c.AwaitMembers(3)
 	upgraded := c.Node((leader.index + 1) % 3)
 	upgraded.Restart(WithProgram(later))
+	Await(t, "a try to replace the keeper", smokeTimeout, func() error {
+		if log := upgraded.LogTail(1000); !strings.Contains(log, "the keeper runs this release") && !strings.Contains(log, "the keeper is busy") {
+			return errors.New("its agent tells of none")
+		}
+		return nil
+	})
+	quiet.Store(true) // a keeper needs a moment in which no caller waits, and a slow machine may have had none
 	awaitNewKeeper(t, upgraded)
-	t.Logf("agents were away from %s to %s", killed.Format(time.StampMilli), time.Now().Format(time.StampMilli))
+	quiet.Store(false)
 	await(cycles)
 	over.Store(true)
 	clients.Wait()

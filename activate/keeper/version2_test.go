@@ -34,7 +34,7 @@ sleep 100
 `
 
 // TestVersion2 runs tests where control groups are of version 2 only, as on most machines: in a virtual one. The kernel is that of ISONOMIA_KERNEL, or
-// one of /boot.
+// one of /boot, or else Debian's.
 func TestVersion2(t *testing.T) {
 	if os.Getenv("ISONOMIA_SOAK") == "" {
 		t.Skip("set ISONOMIA_SOAK=1")
@@ -44,8 +44,11 @@ func TestVersion2(t *testing.T) {
 	if found, _ := filepath.Glob("/boot/vmlinuz-*"); kernel == "" && len(found) > 0 {
 		kernel = found[0]
 	}
-	if err != nil || kernel == "" {
-		t.Skip("needs qemu-system-x86 and a kernel: ", err)
+	if err != nil {
+		t.Skip("needs qemu-system-x86: ", err)
+	}
+	if kernel == "" {
+		kernel = debianKernel(t)
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -128,4 +131,16 @@ func (a *archive) program(t *testing.T, path, name string) {
 		}
 		a.add(strings.TrimPrefix(lib, "/"), fs.ModePerm, b)
 	}
+}
+
+// debianKernel unpacks a kernel from its package. To install it would change how this machine boots.
+func debianKernel(t *testing.T) string {
+	t.Helper()
+	get := exec.CommandContext(t.Context(), "sh", "-ec", `apt-get download $(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ { print $2; exit }')
+dpkg-deb --fsys-tarfile *.deb | tar -xO --wildcards './boot/vmlinuz-*' > kernel`)
+	get.Dir = t.TempDir()
+	if out, err := get.CombinedOutput(); err != nil {
+		t.Skipf("no kernel by apt, so set ISONOMIA_KERNEL: %v: %s", err, out)
+	}
+	return filepath.Join(get.Dir, "kernel")
 }

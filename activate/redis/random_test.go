@@ -21,7 +21,7 @@ func statement(m *statetest.Maker) string {
 		return all
 	}
 	text := statetest.Pick(m, `SET KEY ""`, "INCRBYFLOAT KEY 0.1", "SETRANGE KEY 3000000 x", "GEOADD KEY 13.361389 38.115556 a", "RPUSH KEY"+members(""), "SADD KEY"+members(""), "PFADD KEY"+members(""),
-		"HSET KEY a b"+members("\nHSET KEY "+fmt.Sprintf(value, 1)), "ZADD KEY"+members(statetest.Pick(m, " -inf", " 0.1", " 1e308")),
+		"HSET KEY a"+members(" "+fmt.Sprintf(value, 1))+" last", "ZADD KEY"+members(statetest.Pick(m, " -inf", " 0.1", " 1e308")),
 		"XADD KEY 1 a b\nXADD KEY 2 c d\nXGROUP CREATE KEY g 0\nXREADGROUP GROUP g ann COUNT 1 STREAMS KEY >\nXDEL KEY 2",
 		`FUNCTION LOAD "#!lua name=lib\nredis.register_function('f', function() return 1 end)"`)
 	return strings.ReplaceAll(text+statetest.Pick(m, "", "", "\nEXPIRE KEY 999999", "\nMOVE KEY 15"), "KEY", key)

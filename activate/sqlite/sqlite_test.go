@@ -381,6 +381,12 @@ func TestDiskFull(t *testing.T) {
 // nothing, and after it nothing.
 func TestDeleteIsFinished(t *testing.T) {
 	t.Parallel()
+	for call, least := range map[string]int{"renameat": 2, "unlinkat": 5, "fsync": 2} { // strace counts each kind by itself
+		t.Run(call, func(t *testing.T) { killDeletions(t, call, least) })
+	}
+}
+
+func killDeletions(t *testing.T, call string, least int) {
 	strace := statetest.Need(t, "strace")
 	in, marks := instance(t, ""), t.TempDir()
 	m := New(marks)
@@ -396,9 +402,9 @@ func TestDeleteIsFinished(t *testing.T) {
 		if err := errors.Join(m.Start(t.Context(), in), m.Stop(t.Context(), in)); err != nil {
 			t.Fatal(err)
 		}
-		out, err := exec.CommandContext(t.Context(), strace, "-f", "-o", "/dev/null", "-e", "trace=renameat,unlinkat,fsync", "-e", fmt.Sprintf("inject=renameat,unlinkat,fsync:signal=KILL:when=%d", n),
+		out, err := exec.CommandContext(t.Context(), strace, "-f", "-o", "/dev/null", "-e", "trace="+call, "-e", fmt.Sprintf("inject=%s:signal=KILL:when=%d", call, n),
 			self, "delete", marks, string(b)).CombinedOutput()
-		if ended = err == nil; ended && n < 5 || n > 50 || err != nil && len(out) > 0 {
+		if ended = err == nil; ended && n < least || n > 50 || err != nil && len(out) > 0 {
 			t.Fatalf("%d steps: %v: %s", n, err, out)
 		}
 		dir, _, err := statedir.Place(in.StateDir).Find()
