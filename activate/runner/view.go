@@ -19,6 +19,8 @@ import (
 type View struct {
 	Read  []string // files and directories, with all below
 	Write []string // the same, to be changed too
+	// Sockets are shown only if they are sockets, so a model may name them.
+	Sockets []string
 }
 
 // system is what programs of the operating system need to run. Of /etc it is what everybody may read, and nothing that is secret: the
@@ -51,7 +53,7 @@ func (v *View) with(program string, dirs []string) *View {
 	if v == nil {
 		return nil
 	}
-	all := View{Read: append(slices.Clone(v.Read), program), Write: v.Write}
+	all := View{Read: append(slices.Clone(v.Read), program), Write: v.Write, Sockets: v.Sockets}
 	for _, dir := range dirs {
 		beside := []string{dir}
 		if filepath.Base(dir) == "bin" {
@@ -59,9 +61,31 @@ func (v *View) with(program string, dirs []string) *View {
 				beside = append(beside, filepath.Join(filepath.Dir(dir), name))
 			}
 		}
-		all.Read = append(all.Read, slices.DeleteFunc(beside, func(path string) bool { _, err := os.Stat(path); return err != nil })...)
+		for _, path := range beside {
+			// A model names dirs, and root mounts them: the view must not lead past a closed directory to other things than the program's.
+			if real, err := filepath.EvalSymlinks(path); err == nil && filepath.IsAbs(path) && (reachable(real) || installedWith(program, real)) {
+				all.Read = append(all.Read, path)
+			}
+		}
 	}
 	return &all
+}
+
+// reachable reports whether everybody may pass the directories above a path without links.
+func reachable(path string) bool {
+	for path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+		if fi, err := os.Stat(path); err != nil || fi.Mode()&0o001 == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// installedWith reports whether a path without links is the program's directory, or lies beside its bin.
+func installedWith(program, path string) bool {
+	dir, err := filepath.EvalSymlinks(filepath.Dir(program))
+	return err == nil && (path == dir || filepath.Base(dir) == "bin" && filepath.Dir(path) == filepath.Dir(dir))
 }
 
 // enter gives what the calling thread starts the view, and no way to more rights than its user has. It returns the capabilities that it
@@ -156,6 +180,18 @@ func (v *View) pieces() (all []piece, err error) {
 			return all, err
 		}
 		p.link = ""
+		all = append(all, p)
+	}
+	for _, path := range v.Sockets {
+		p, err := take(path, false, true)
+		if err != nil || p.link != "" {
+			continue // the program says that it reaches nobody
+		}
+		var st unix.Stat_t // of the mount, for the path may lead elsewhere by now
+		if unix.Fstat(p.fd, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFSOCK {
+			unix.Close(p.fd)
+			continue
+		}
 		all = append(all, p)
 	}
 	slices.SortStableFunc(all, func(a, b piece) int { return strings.Compare(a.path, b.path) })

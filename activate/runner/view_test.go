@@ -71,6 +71,19 @@ func TestView(t *testing.T) {
 	}
 }
 
+// TestViewOfNamed: what a model names as a socket or as programs does not lead past a closed directory.
+func TestViewOfNamed(t *testing.T) {
+	t.Parallel()
+	_, secret := state(t)
+	named := []string{filepath.Dir(secret)}
+	for _, c := range []Command{{View: &View{Sockets: named}}, {View: &View{}, Dirs: named}} {
+		c.Program, c.Args, c.User = "sh", []string{"-c", "cat " + secret + "; echo ran"}, nobody
+		if out, err := Output(t.Context(), c); err != nil || out != "ran\n" {
+			t.Errorf("%+v: %q, %v", c, out, err)
+		}
+	}
+}
+
 // TestSelf: work of this program's own runs in a process as the state's owner.
 func TestSelf(t *testing.T) {
 	t.Parallel()
