@@ -233,7 +233,7 @@ func (s server) discard(ctx context.Context, name string) error {
 	if _, opening := s.ask(ctx, admits(name, true)); opening != nil {
 		return errors.Join(err, opening)
 	}
-	if dissolving := s.run(ctx, name, strings.NewReader(dissolve)); dissolving != nil {
+	if dissolving := s.administer(ctx, name, dissolve); dissolving != nil {
 		return errors.Join(err, dissolving)
 	}
 	_, err = s.ask(ctx, drop(name))

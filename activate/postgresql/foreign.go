@@ -31,9 +31,6 @@ func (c component) fillForeign(ctx context.Context, name string, p activate.Payl
 	if err != nil {
 		return err
 	}
-	administrate := func(statements string) error {
-		return c.run(ctx, name, strings.NewReader("SET search_path = pg_catalog, pg_temp;\n"+statements))
-	}
 	return c.asOwner(ctx, name, func(own server) error {
 		if guard == "" { // this psql runs what a dump says: not as somebody whom the server knows
 			own.by = runner.Nobody()
@@ -53,7 +50,7 @@ func (c component) fillForeign(ctx context.Context, name string, p activate.Payl
 			return load(plainFile)
 		}
 		if !d.Public {
-			if err := administrate("DROP SCHEMA public;\n"); err != nil {
+			if err := c.administer(ctx, name, "DROP SCHEMA public;\n"); err != nil {
 				return err
 			}
 		}
@@ -61,7 +58,7 @@ func (c component) fillForeign(ctx context.Context, name string, p activate.Payl
 			if err := load(part.file); err != nil {
 				return err
 			}
-			if err := administrate(part.then); err != nil {
+			if err := c.administer(ctx, name, part.then); err != nil {
 				return err
 			}
 		}
@@ -79,18 +76,27 @@ func (c component) asOwner(ctx context.Context, name string, work func(own serve
 	defer func() {
 		_, _ = c.ask(context.WithoutCancel(ctx), fmt.Sprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL;", identifier(role))) // nobody has the password
 	}()
-	own := c.server
-	own.user, own.password, own.by = role, secret, runner.LookupUser(c.user)
+	own, err := c.as(ctx, name, role, secret)
+	if err != nil {
+		return err
+	}
+	return work(own)
+}
+
+// as returns how a role reaches a database with its password.
+func (s server) as(ctx context.Context, database, role, password string) (server, error) {
+	own := s
+	own.user, own.password, own.by = role, password, runner.LookupUser(s.user)
 	var refused error
-	for _, at := range []string{c.socket, "127.0.0.1"} {
+	for _, at := range []string{s.socket, "127.0.0.1"} {
 		own.socket = at
-		err := own.run(ctx, name, strings.NewReader("SELECT 1;\n"))
+		err := own.run(ctx, database, strings.NewReader("SELECT 1;\n"))
 		if err == nil {
-			return work(own)
+			return own, nil
 		}
 		refused = errors.Join(refused, err)
 	}
-	return fmt.Errorf("a dump from elsewhere is loaded without an administrator's rights, by role %q, which cannot log in with a password: let pg_hba.conf allow that (local all all scram-sha-256): %w",
+	return own, fmt.Errorf("what a service or an archive has defined is loaded without an administrator's rights, by role %q, which cannot log in with a password: let pg_hba.conf allow that (local all all scram-sha-256): %w",
 		role, refused)
 }
 

@@ -60,7 +60,7 @@ func (s server) command(database, program string, args ...string) runner.Command
 		by = runner.LookupUser(s.user)
 	}
 	if filepath.IsAbs(s.socket) { // else it is an address
-		view.Read = []string{s.socket}
+		view.Sockets = []string{filepath.Join(s.socket, ".s.PGSQL."+s.port)}
 	}
 	return runner.Command{Program: program, Dirs: s.dirs, Args: args, Env: env, User: by, View: view, Timeout: dbserver.AskTimeout}
 }
@@ -70,10 +70,18 @@ func (s server) psql(database string, args ...string) runner.Command {
 	return s.command(database, "psql", append([]string{"--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1", "--file=-"}, args...)...)
 }
 
+// pinned comes before the module's own statements. Without it the server may prefer a function or operator that a service has defined.
+const pinned = "SET search_path = pg_catalog, pg_temp; SET standard_conforming_strings = on; SET role = none; SET default_transaction_isolation = 'read committed';\n"
+
+// administer runs the module's own statements on database.
+func (s server) administer(ctx context.Context, database, statements string) error {
+	return s.run(ctx, database, strings.NewReader(pinned+statements))
+}
+
 // ask runs statements on the maintenance database, and decodes each line of the answer, a JSON array.
 func (s server) ask(ctx context.Context, statements string) ([]dbserver.Row, error) {
 	c := s.psql("postgres")
-	c.Stdin = strings.NewReader(statements)
+	c.Stdin = strings.NewReader(pinned + statements)
 	out, err := runner.Output(ctx, c)
 	if err != nil {
 		return nil, err
