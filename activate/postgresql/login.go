@@ -18,7 +18,7 @@ import (
 )
 
 // Each service that uses the output `url` has a role to log in with, and a password that the cluster made. A session is the users' role from its
-// beginning: so what one service makes, such as a table of a migration, belongs to all of them. That role may do everything with what is in the database,
+// beginning: so what one service makes, such as a table of a migration, belongs to all of them. That role may read and write what is in the database,
 // and nothing else on the server.
 
 // SetLogins makes the roles of in.Logins, and removes those of services that do not use the database any more.
@@ -47,13 +47,13 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	name, users := c.state(), types.UsersRole(c.name)
-	statements := "SET client_min_messages = warning;\n" + made(users)
+	statements := pinned + "SET client_min_messages = warning;\n" + made(users)
 	if shared == nil {
 		statements += fmt.Sprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL;\n", identifier(users))
 	} else if verifier := scram(shared, had[users]); verifier != had[users] {
 		statements += powerless(users, verifier)
 	}
-	statements += fmt.Sprintf(grants, identifier(users), identifier(name))
+	statements += grants(name, users)
 	for service, password := range in.Logins {
 		role := types.Login(c.name, service)
 		if verifier := scram(password, had[role]); verifier != had[role] {
@@ -97,10 +97,18 @@ func (c component) dropRole(ctx context.Context, role string) error {
 	return err
 }
 
-var grants = `GRANT ALL ON DATABASE %[2]s TO %[1]s;
-SELECT format('GRANT ALL ON SCHEMA %%1$I TO %[1]s; GRANT ALL ON ALL TABLES IN SCHEMA %%1$I TO %[1]s; GRANT ALL ON ALL SEQUENCES IN SCHEMA %%1$I TO %[1]s; GRANT ALL ON ALL ROUTINES IN SCHEMA %%1$I TO %[1]s', nspname)
-	FROM pg_namespace WHERE nspname <> 'isonomia' AND ` + strings.ReplaceAll(users, "%", "%%") + ` \gexec
-`
+// grants lets a role use all that is in a database. A superuser's tables get no triggers or foreign keys from that role.
+// The server would run these, and the casts that they need, as the table's owner.
+func grants(database, role string) string {
+	return fmt.Sprintf(`BEGIN;
+GRANT ALL ON DATABASE %[1]s TO %[2]s;
+SELECT format('GRANT ALL ON %%s %%I TO %%I', what, nspname, %[3]s)
+	FROM pg_namespace, unnest(ARRAY['SCHEMA', 'ALL TABLES IN SCHEMA', 'ALL SEQUENCES IN SCHEMA', 'ALL ROUTINES IN SCHEMA']) what WHERE nspname <> 'isonomia' AND %[4]s \gexec
+SELECT format('REVOKE TRIGGER, REFERENCES ON %%s FROM %%I CASCADE', c.oid::regclass, %[3]s) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner
+	WHERE rolsuper AND relkind IN ('r', 'p', 'v', 'f') AND nspname <> 'isonomia' AND %[4]s \gexec
+COMMIT;
+`, identifier(database), identifier(role), literal(role), users)
+}
 
 // scram returns what a server keeps of a password (RFC 5802, RFC 7677): so no log of statements has the password itself. If has is of the same password, it is
 // returned.
