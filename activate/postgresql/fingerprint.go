@@ -31,27 +31,37 @@ const users = `nspname NOT LIKE 'pg\_%' AND nspname <> 'information_schema'`
 // make the same everywhere, columns in the order of their names, which a dump may change. All schemas are searched, for an index may
 // use a function that does not say where what it calls is. Partitions by hash are looked at as one table: where a row of theirs is may depend on numbers
 // that each database has for itself, such as those of the values of an enum.
-const looking = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
+const looking = pinned + `BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT json_build_array('client', set_config('client_encoding', CASE WHEN getdatabaseencoding() IN ('SQL_ASCII', 'MULE_INTERNAL') THEN getdatabaseencoding() ELSE 'UTF8' END, true));
-SET LOCAL search_path = pg_catalog; SET LOCAL row_security = off; SET LOCAL datestyle = ISO; SET LOCAL intervalstyle = postgres; SET LOCAL timezone = UTC;
+SET LOCAL session_replication_role = replica; SET LOCAL row_security = off; SET LOCAL datestyle = ISO; SET LOCAL intervalstyle = postgres; SET LOCAL timezone = UTC;
 SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = hex; SET LOCAL lc_monetary = 'C'; SET LOCAL xmloption = content; SET LOCAL constraint_exclusion = off;
 SELECT json_build_array('snapshot', pg_export_snapshot());
 ` + properties + sequences + `
 SELECT json_build_array('objects', (SELECT count(*)::text FROM pg_largeobject_metadata) || ' ' ||
 	coalesce(sum(hashtextextended(loid || ' ' || pageno || ' ' || encode(btrim(data, '\x00'), 'hex'), 0)), 0)) FROM pg_largeobject WHERE btrim(data, '\x00') <> '';
-SELECT json_build_array('path', set_config('search_path', ` + path + `, true));
-WITH RECURSIVE hashed (part) AS (SELECT inhrelid FROM pg_catalog.pg_inherits JOIN pg_catalog.pg_partitioned_table ON partrelid = inhparent AND partstrat = 'h'
-	UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN hashed ON inhparent = part)
-SELECT pg_catalog.format('SELECT pg_catalog.json_build_array(''rows'', %L, pg_catalog.count(*), coalesce(pg_catalog.sum(pg_catalog.hashtextextended(ROW(%s)::pg_catalog.text, 0)), 0)::pg_catalog.text) FROM %s %I.%I t',
-		nspname || '.' || relname, (SELECT pg_catalog.string_agg(pg_catalog.format('t.%I', attname), ',' ORDER BY attname COLLATE "C") FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped),
-		CASE relkind WHEN 'r' THEN 'ONLY' ELSE '' END, nspname, relname)
-	FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
-	WHERE (relkind = 'r' OR relkind = 'p' AND c.oid IN (SELECT partrelid FROM pg_catalog.pg_partitioned_table WHERE partstrat = 'h')) AND c.oid NOT IN (SELECT part FROM hashed) AND ` + users + `
-	AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid AND d.deptype = 'e')
+WITH RECURSIVE hashed (part) AS (SELECT inhrelid FROM pg_inherits JOIN pg_partitioned_table ON partrelid = inhparent AND partstrat = 'h'
+	UNION SELECT inhrelid FROM pg_inherits JOIN hashed ON inhparent = part)
+SELECT format($$` + summing + `$$, format('%s %I.%I', CASE relkind WHEN 'r' THEN 'ONLY' END, nspname, relname), nspname || '.' || relname,
+		(SELECT string_agg(format('t.%I', attname), ',' ORDER BY attname COLLATE "C") FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped),
+		` + path + `, ` + reader + `), 'SELECT pg_temp.summed()', 'ROLLBACK TO summing; RELEASE summing'
+	FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner
+	WHERE (relkind = 'r' OR relkind = 'p' AND c.oid IN (SELECT partrelid FROM pg_partitioned_table WHERE partstrat = 'h')) AND c.oid NOT IN (SELECT part FROM hashed) AND ` + users + `
+	AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')
 	ORDER BY nspname, relname \gexec
-SET LOCAL search_path = pg_catalog;
 SELECT json_build_array('end');
 `
+
+// summing prepares the sum of one table. The planner runs functions of its indexes, statistics and partition keys, so a reader asks.
+// The administrator's view shows all rows whatever grants and policies say. SECURITY DEFINER forbids a change of role.
+// The rollback takes back what a function leaves for later, such as settings and cursors.
+const summing = `LOCK %1$s IN ACCESS SHARE MODE; SAVEPOINT summing;
+CREATE TEMP VIEW summed AS SELECT json_build_array('rows', %2$L::text, count(*), coalesce(sum(hashtextextended(ROW(%3$s)::text, 0)), 0)::text) FROM %1$s t;
+CREATE FUNCTION pg_temp.summed() RETURNS json LANGUAGE sql SECURITY DEFINER SET search_path = %4$s AS 'TABLE pg_temp.summed';
+GRANT SELECT ON pg_temp.summed TO %5$s; ALTER FUNCTION pg_temp.summed() OWNER TO %5$s; SET LOCAL transaction_read_only = on`
+
+// reader is the table's owner. A superuser's function may call an overload, so a weaker role reads where other roles own code.
+const reader = `coalesce(CASE WHEN rolsuper AND EXISTS (SELECT FROM pg_roles o WHERE NOT o.rolsuper AND o.oid IN
+	(SELECT proowner FROM pg_proc UNION SELECT oprowner FROM pg_operator UNION SELECT typowner FROM pg_type WHERE typtype = 'd')) THEN to_regrole('pg_read_all_data') END, relowner::regrole)`
 
 // sequences have values that belong to no moment: they are looked at before a dump and after it, and not compared if they changed.
 const sequences = `SELECT json_build_array('sequences', count(*) || ' ' || coalesce(sum(hashtextextended(schemaname || '.' || sequencename || ' ' || coalesce(last_value::text, ''), 0)), 0)) FROM pg_sequences;`
