@@ -29,8 +29,11 @@ type migrated struct {
 
 func (d migrated) Done(ctx context.Context) (all []migration.Done, err error) {
 	c := d.psql(d.name)
-	c.Stdin = strings.NewReader(`SELECT 'SELECT json_build_array(name, digest, compatible, done IS NOT NULL, error) FROM isonomia.migrations ORDER BY name'
-		WHERE to_regclass('isonomia.migrations') IS NOT NULL \gexec` + "\n")
+	c.Stdin = strings.NewReader(pinned + `SELECT to_regclass('isonomia.migrations') IS NOT NULL AS there \gset
+\if :there
+` + vet + `SELECT json_build_array(name, digest, compatible, done IS NOT NULL, error) FROM isonomia.migrations ORDER BY name;
+\endif
+`)
 	out, err := runner.Output(ctx, c)
 	if err != nil {
 		return nil, err
@@ -41,6 +44,37 @@ func (d migrated) Done(ctx context.Context) (all []migration.Done, err error) {
 	}
 	return all, err
 }
+
+// vet makes the table of migrations the administrator's alone, and refuses one that could run code. A service or an archive may have made it.
+const vet = `DO $$ DECLARE
+	supers oid[] := ARRAY(SELECT oid FROM pg_roles WHERE rolsuper);
+	t oid;
+	who text;
+BEGIN
+	IF NOT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = 'isonomia' AND relname = 'migrations' AND ARRAY[nspowner, relowner] <@ supers) THEN
+		ALTER SCHEMA isonomia OWNER TO CURRENT_USER;
+		ALTER TABLE isonomia.migrations OWNER TO CURRENT_USER;
+	END IF;
+	LOCK isonomia.migrations IN ROW EXCLUSIVE MODE;
+	t := to_regclass('isonomia.migrations');
+	FOR who IN SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END FROM pg_class, aclexplode(relacl)
+		WHERE oid = t AND grantee <> relowner AND privilege_type IN ('TRIGGER', 'REFERENCES')
+		UNION SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END FROM pg_attribute, aclexplode(attacl) WHERE attrelid = t LOOP
+		EXECUTE format('REVOKE TRIGGER, REFERENCES ON isonomia.migrations FROM %s CASCADE', who);
+	END LOOP;
+	IF EXISTS (SELECT FROM pg_class WHERE oid = t AND (relkind <> 'r' OR relchecks > 0 OR reloftype <> 0)
+		UNION ALL SELECT FROM pg_trigger WHERE tgrelid = t
+		UNION ALL SELECT FROM pg_rewrite WHERE ev_class = t
+		UNION ALL SELECT FROM pg_inherits WHERE t IN (inhrelid, inhparent)
+		UNION ALL SELECT FROM pg_statistic_ext WHERE stxrelid = t
+		UNION ALL SELECT FROM pg_index WHERE indrelid = t AND (indexprs IS NOT NULL OR indpred IS NOT NULL)
+		UNION ALL SELECT FROM pg_attrdef WHERE adrelid = t AND pg_get_expr(adbin, t) NOT IN ('now()', '"now"()', $e$''::text$e$, $e$''::"text"$e$)
+		UNION ALL SELECT FROM pg_attribute WHERE attrelid = t AND attnum > 0 AND NOT attisdropped AND atttypid <> ALL ('{text,bool,timestamptz}'::regtype[]))
+		OR (SELECT count(*) FROM pg_attribute WHERE attrelid = t AND attname IN ('name', 'digest', 'compatible', 'done', 'error')) <> 5 THEN
+		RAISE 'isonomia.migrations is not the plain table that Isonomia makes: remove what was added to it';
+	END IF;
+END $$;
+`
 
 // remember makes the table. From the first migration on the database does not have any more what it was seen to have.
 const remember = `SET client_min_messages = warning;
@@ -55,16 +89,17 @@ func (d migrated) Run(ctx context.Context, m migration.Migration, path string) e
 		return err
 	}
 	defer f.Close()
-	before := fmt.Sprintf("ALTER DATABASE %s RESET %s;\n%sINSERT INTO isonomia.migrations (name, digest, compatible) VALUES (%s, %s, %v);\n",
-		identifier(d.name), markHolds, remember, literal(m.Name), literal(m.Digest), m.Compatible)
-	after := fmt.Sprintf("\n;\nUPDATE isonomia.migrations SET done = clock_timestamp() WHERE name = %s;\n", literal(m.Name))
+	before := fmt.Sprintf("ALTER DATABASE %s RESET %s;\n%sINSERT INTO isonomia.migrations (name, digest, compatible) VALUES (%s, %s, %v);\nRESET ALL; RESET role;\n",
+		identifier(d.name), markHolds, remember+vet, literal(m.Name), literal(m.Digest), m.Compatible)
+	// This statement has the migration's search path, so each name has its schema.
+	after := fmt.Sprintf("\n;\nSET role = none; UPDATE isonomia.migrations SET done = pg_catalog.clock_timestamp() WHERE name OPERATOR(pg_catalog.=) %s; RESET role;\n", literal(m.Name))
 	if !m.Alone {
 		before, after = "BEGIN;\n"+before, after+"COMMIT;\n"
 	}
-	err = d.run(ctx, d.name, io.MultiReader(strings.NewReader(before), f, strings.NewReader(after)))
+	err = d.run(ctx, d.name, io.MultiReader(strings.NewReader(pinned+before), f, strings.NewReader(after)))
 	if err == nil || !m.Alone {
 		return err
 	}
 	note := fmt.Sprintf("UPDATE isonomia.migrations SET error = %s WHERE name = %s;\n", literal(err.Error()), literal(m.Name))
-	return errors.Join(err, d.run(context.WithoutCancel(ctx), d.name, strings.NewReader(note)))
+	return errors.Join(err, d.administer(context.WithoutCancel(ctx), d.name, note))
 }
