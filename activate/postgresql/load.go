@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -134,7 +133,7 @@ const allLoaded = `UPDATE pg_catalog.pg_proc SET proconfig = nullif(ARRAY(SELECT
 `
 
 // fill loads a payload into an empty database.
-func (c component) fill(ctx context.Context, name string, p activate.Payload, d *description) error {
+func (c component) fill(ctx context.Context, name string, p activate.Payload, d *description) (err error) {
 	tablespaces, err := c.tablespaces(ctx)
 	if err != nil {
 		return err
@@ -143,34 +142,22 @@ func (c component) fill(ctx context.Context, name string, p activate.Payload, d 
 	if err != nil {
 		return err
 	}
+	l := loader{component: c, database: name, guard: guard}
+	defer func() { err = errors.Join(err, l.close(context.WithoutCancel(ctx))) }()
 	if !d.Public {
-		guard += "DROP SCHEMA public;\n"
-	}
-	script := []io.Reader{strings.NewReader(guard)}
-	add := func(file, then string) error {
-		f, err := os.Open(filepath.Join(p.Dir, file))
-		if err == nil {
-			script = append(script, f, strings.NewReader(then))
-		}
-		return err
-	}
-	defer func() {
-		for _, r := range script {
-			if f, ok := r.(*os.File); ok {
-				f.Close()
-			}
-		}
-	}()
-	if d.Server == "" { // of an earlier release, or from elsewhere
-		if err := add(plainFile, ""); err != nil {
+		if err := c.administer(ctx, name, "DROP SCHEMA public;\n"); err != nil {
 			return err
 		}
-		return c.run(ctx, name, io.MultiReader(script...))
 	}
-	if err := errors.Join(add(beforeFile, forLoading+d.move(tablespaces, "rp")), add(rowsFile, rowsLoaded), add(afterFile, allLoaded+d.move(tablespaces, "miI"))); err != nil {
-		return err
+	if d.Server == "" { // of an earlier release
+		return l.load(ctx, filepath.Join(p.Dir, plainFile), "")
 	}
-	if err := c.run(ctx, name, io.MultiReader(script...)); err != nil {
+	for _, s := range []struct{ file, then string }{{beforeFile, forLoading + d.move(tablespaces, "rp")}, {rowsFile, rowsLoaded}, {afterFile, allLoaded + d.move(tablespaces, "miI")}} {
+		if err := l.load(ctx, filepath.Join(p.Dir, s.file), s.then); err != nil {
+			return err
+		}
+	}
+	if err := l.close(ctx); err != nil {
 		return err
 	}
 	_, err = c.ask(ctx, d.apply(name))

@@ -226,7 +226,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		if err != nil {
 			return err
 		}
-		for _, role := range append(slices.Sorted(maps.Keys(had)), c.name+ownerEnd) {
+		for _, role := range append(slices.Sorted(maps.Keys(had)), c.name+ownerEnd, c.loadRole("login"), c.loadRole("rights")) {
 			_, _ = c.ask(ctx, fmt.Sprintf("DROP ROLE IF EXISTS %s;", identifier(role))) // unless it owns something elsewhere
 		}
 	}

@@ -1,0 +1,112 @@
+package postgresql
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"strings"
+)
+
+// loader loads a snapshot of this cluster. The server runs a guest's code while it makes and fills the guest's objects.
+// That code can undo SET ROLE, so those parts get a login of their own.
+type loader struct {
+	component
+	database, guard string
+	secret          string  // of the login; "": there is no login
+	login           *server // nil: not tried yet
+}
+
+// loadRole names a role that is there during a load. The name is the same in all encodings.
+func (c component) loadRole(purpose string) string {
+	return fmt.Sprintf("isonomia_load_%s_%.8x", purpose, sha256.Sum256([]byte(c.name)))
+}
+
+// load loads a file part by part. The administrator says then in the end.
+func (l *loader) load(ctx context.Context, path, then string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	parts, err := split(f)
+	if err != nil {
+		return err
+	}
+	for i, p := range parts {
+		by, to, tail := l.server, int64(math.MaxInt64), "\nRESET client_encoding;\n"+pinned+then
+		if i+1 < len(parts) {
+			to, tail = parts[i+1].from, ""
+		}
+		head := l.guard + "SET synchronous_commit = off; SET role = none;\n" + p.head
+		if p.guest != "" {
+			if by, err = l.invite(ctx, p); err != nil {
+				return err
+			}
+			if p.guest != databaseOwner {
+				head += "SET ROLE " + identifier(p.guest) + ";\n"
+			}
+		}
+		if err := by.run(ctx, l.database, io.MultiReader(strings.NewReader(head), io.NewSectionReader(f, p.from, to-p.from), strings.NewReader(tail))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lend gives a role what a guest lacks to make its objects again. The dump's grants come later, or were revoked since.
+const lend = `DECLARE guest oid := %[1]s::regrole; what text; BEGIN
+FOR what IN WITH n AS (SELECT oid FROM pg_namespace WHERE %[3]s)
+	SELECT 'SCHEMA ' || oid::regnamespace FROM n
+	UNION ALL SELECT 'ROUTINE ' || oid::regprocedure FROM pg_proc WHERE pronamespace IN (TABLE n) AND NOT has_function_privilege(guest, oid, 'EXECUTE')
+	UNION SELECT 'TABLE ' || oid::regclass FROM pg_class, unnest('{SELECT,INSERT,TRIGGER}'::text[]) p WHERE relowner = guest AND relkind IN ('r', 'p', 'v', 'f') AND NOT has_table_privilege(guest, oid, p)
+LOOP EXECUTE 'GRANT ALL ON ' || what || ' TO %[2]s'; END LOOP; END`
+
+// invite makes the login anew, with the rights of the part's guest and of no other.
+func (l *loader) invite(ctx context.Context, p part) (server, error) {
+	if l.secret == "" {
+		l.secret = rand.Text()
+	}
+	login, rights, guest := l.loadRole("login"), l.loadRole("rights"), identifier(p.guest)
+	s := l.dismiss() + made(rights) + powerless(login, l.secret) + fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;\n", identifier(l.database), rights)
+	if p.guest == databaseOwner { // that role takes no members, and is none
+		s += fmt.Sprintf("ALTER DATABASE %s OWNER TO %s; GRANT %s TO %[2]s;\n", identifier(l.database), login, rights)
+	}
+	s += l.guard + p.head + pinned // names are in the dump's encoding from here on
+	if p.guest != databaseOwner {
+		s += fmt.Sprintf("GRANT %s TO %s; GRANT %[2]s TO %s;\n", rights, guest, login)
+	}
+	s += "DO " + literal(fmt.Sprintf(lend, literal(guest), rights, users)) + ";\n"
+	for _, need := range p.needs {
+		s += fmt.Sprintf("GRANT %s TO %s;\n", need, rights)
+	}
+	if err := l.administer(ctx, l.database, s); err != nil {
+		return server{}, fmt.Errorf("make a login for role %q: %w", p.guest, err)
+	}
+	if l.login == nil {
+		own, err := l.as(ctx, l.database, login, l.secret)
+		if err != nil {
+			return server{}, err
+		}
+		l.login = &own
+	}
+	return *l.login, nil
+}
+
+// dismiss removes the load's roles with all that they were lent. Event triggers rest meanwhile, for they may write rows.
+func (l *loader) dismiss() string {
+	return fmt.Sprintf(`SET synchronous_commit = off; SET session_replication_role = replica; ALTER DATABASE %s OWNER TO CURRENT_USER;
+SELECT format('DROP OWNED BY %%1$I; DROP ROLE %%1$I', rolname) FROM pg_roles WHERE rolname IN ('%s', '%s') \gexec
+`, identifier(l.database), l.loadRole("login"), l.loadRole("rights"))
+}
+
+func (l *loader) close(ctx context.Context) error {
+	if l.secret == "" {
+		return nil
+	}
+	l.secret, l.login = "", nil
+	return l.administer(ctx, l.database, l.dismiss())
+}
