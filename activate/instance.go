@@ -103,6 +103,8 @@ type Spec struct {
 	Needs map[string]int64
 	// MayBeRoot says that its node lets services run as root.
 	MayBeRoot bool
+	// LinkDirs are the directories in which its node lets a link to its files be; nil: all.
+	LinkDirs []string
 
 	Health        *Health       // nil: see the module
 	Grace         time.Duration // from TERM to KILL; 0: types.Grace

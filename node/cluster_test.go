@@ -102,13 +102,6 @@ func openNode(t testing.TB, cfg Config) *testNode {
 	return n
 }
 
-// again is the configuration with which an agent that was stopped starts again.
-func (n *testNode) again() Config {
-	cfg := n.cfg
-	cfg.Bootstrap, cfg.Join, cfg.Token, cfg.Bind = false, nil, "", n.mesh.Addr()
-	return cfg
-}
-
 func stopOnce(t testing.TB, name string, begin func(), ended <-chan error) func() {
 	var stopped atomic.Bool
 	return func() {

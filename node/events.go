@@ -146,7 +146,7 @@ func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only stri
 		if s.Nodes.At(id).Down {
 			return nil, errIsDown
 		}
-		resp, err := n.peers.Stream(ctx, id, http.MethodGet, path, nil)
+		resp, err := n.peers.Stream(ctx, id, http.MethodGet, path, nil) //nolint:bodyclose // peer.Read closes it
 		if err != nil {
 			return nil, err
 		}

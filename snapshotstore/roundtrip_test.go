@@ -13,9 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// The root of this content is part of the format: it must never change.
-const goldenRoot = "a88b845fd7c12d98ef24af6c9a7fb0f3acd6fd7cf3b52ece1339b004f8cff207"
-
 // treeGen draws the content of a small directory, for files().
 func treeGen() *rapid.Generator[map[string]string] {
 	name := rapid.StringMatching(`[a-c]{1,2}|\.x|é`)

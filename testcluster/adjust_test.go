@@ -134,7 +134,7 @@ func TestLockedUpgrade(t *testing.T) {
 		t.Helper()
 		Await(t, "the service", smokeTimeout, func() error {
 			if r := cli(t, n, "exec", "shop", "--", "sh", "-c", script); r.Code != 0 || strings.Join(strings.Fields(r.Stdout), " ") != want {
-				return fmt.Errorf("%s: %q, not %q; %v", script, r.Stdout, want, r.Failure())
+				return fmt.Errorf("%s: %q, not %q; %w", script, r.Stdout, want, r.Failure())
 			}
 			return nil
 		})

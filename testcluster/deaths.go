@@ -19,6 +19,7 @@ func (n *Node) AwaitExit(timeout time.Duration) int {
 	a := n.lastAgent()
 	if a == nil {
 		n.c.t.Fatalf("await exit of %s: no agent was started", n.Name)
+		return -1
 	}
 	a.expected()
 	select {

@@ -59,7 +59,7 @@ service %q {
 		Await(t, "report to be "+phase, smokeTimeout, func() error {
 			s, err := n.Status()
 			if !slices.ContainsFunc(s.Instances, func(i Instance) bool { return i.Service == "report" && i.Phase == phase }) {
-				return fmt.Errorf("%s, %v", phases(s), err)
+				return fmt.Errorf("%s, %w", phases(s), err)
 			}
 			return nil
 		})

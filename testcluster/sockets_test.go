@@ -63,7 +63,7 @@ service "client" {
 			s, err := n.API().Status(t.Context(), "", false)
 			i := slices.IndexFunc(s.Instances, func(i api.Instance) bool { return i.Service == name && i.Phase == phaseSleeping })
 			if err != nil || i < 0 {
-				return fmt.Errorf("%+v, %v", s.Instances, err)
+				return fmt.Errorf("%+v, %w", s.Instances, err)
 			}
 			found = s.Instances[i]
 			return nil
@@ -92,7 +92,7 @@ service "client" {
 			fmt.Fprint(conn, "abc")
 			_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
 			if size, err := conn.Read(answer); err != nil || string(answer[:size]) != "abcabc" {
-				return fmt.Errorf("%q, %v", answer[:size], err)
+				return fmt.Errorf("%q, %w", answer[:size], err)
 			}
 			return nil
 		})

@@ -95,5 +95,5 @@ func sayReady() {
 		_, _ = c.Write([]byte("READY=1"))
 		c.Close()
 	}
-	os.Unsetenv("NOTIFY_SOCKET") // the programs have nothing to say there
+	_ = os.Unsetenv("NOTIFY_SOCKET") // the programs have nothing to say there
 }

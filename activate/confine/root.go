@@ -78,14 +78,26 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 		return nil, err
 	}
 	// From here on every path begins in the image, wherever its links lead.
+	// Root makes places only while there is nothing but the image: later a path can lead to the machine's files. A failure here comes again below.
+	_ = makeDir(r.Dir, u)
 	for _, p := range pieces {
-		if err := p.attach(); err != nil {
+		if !p.optional {
+			_ = p.makePlace()
+		}
+	}
+	for _, p := range pieces {
+		if err := p.attach(u); err != nil {
 			return nil, err
 		}
 	}
-	if err := makeDir(r.Dir, u); err != nil {
+	if err := u.files(func() error { return makeDir(r.Dir, u) }); err != nil {
 		return nil, err
 	}
+	dir, err := unix.Openat2(unix.AT_FDCWD, r.Dir, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_MAGICLINKS})
+	if err != nil {
+		return nil, &fs.PathError{Op: "work in", Path: r.Dir, Err: err}
+	}
+	unix.Close(dir)
 	return os.Open("/proc/thread-self/ns/mnt")
 }
 
@@ -221,12 +233,21 @@ func pivot(root string) error {
 	return nil
 }
 
-func (p piece) attach() error {
+// files calls f with the user's rights to files. The thread is locked, and root's.
+func (u User) files(f func() error) error {
+	err := errors.Join(unix.Setgroups(nil), unix.Setfsgid(int(u.GID)), unix.Setfsuid(int(u.UID)))
+	if err == nil {
+		err = f()
+	}
+	return errors.Join(err, unix.Setfsuid(0), unix.Setfsgid(0))
+}
+
+func (p piece) attach(u User) error {
 	if _, err := os.Stat(p.at); errors.Is(err, fs.ErrNotExist) {
 		if p.optional {
 			return nil
 		}
-		if err := p.makePlace(); err != nil {
+		if err := u.files(p.makePlace); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package confine
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,6 +39,21 @@ func TestRoot(t *testing.T) {
 	link("var", "/")
 	r := Root{Files: filepath.Join(dir, "files"), Work: filepath.Join(dir, "work"), Dir: "/srv/app", Tmp: filepath.Join(dir, "tmp"), Keep: []string{filepath.Join(dir, "home")},
 		Binds: []Bind{{From: filepath.Join(dir, "volume"), At: "/data/deep"}}}
+	if err := os.Chown(r.Tmp, 54321, 54321); err != nil {
+		t.Fatal(err)
+	}
+	made := filepath.Join(dir, "home", "made")
+	for _, way := range []string{made, fmt.Sprintf("/proc/%d/root%s", os.Getppid(), made)} {
+		asDir, asVolume := r, r
+		asDir.Dir, asVolume.Binds = way, []Bind{{From: r.Binds[0].From, At: way}}
+		for _, hostile := range []Root{asDir, asVolume} {
+			hostile.Work = t.TempDir()
+			_, refused := hostile.Make(nil, User{UID: 54321, GID: 54321})
+			if _, err := os.Stat(made); err == nil || refused == nil {
+				t.Fatalf("%s was made on the machine: %v", way, refused)
+			}
+		}
+	}
 	ns, err := r.Make(nil, User{UID: 54321, GID: 54321})
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
-	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -206,14 +205,14 @@ func show(in activate.Instance, dirs []string) error {
 	if err := statedir.Replace(fresh, view(in)); err != nil {
 		return err
 	}
-	t := target(in)
-	if err := os.MkdirAll(filepath.Dir(t), 0o755); err != nil {
-		return err
+	return targetLink(in).Set(view(in))
+}
+
+func targetLink(in activate.Instance) statedir.Link {
+	if types.FilesetTargetDir.In(in.Settings) == "" {
+		return statedir.Link{Path: target(in)}
 	}
-	if err := os.Symlink(view(in), t); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(t))
+	return statedir.Link{Path: target(in), Within: in.Spec.LinkDirs}
 }
 
 // link makes the view of one directory that is above a state directory, or is the package itself: a directory of
@@ -264,7 +263,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if inTheWay(in) == nil { // somebody else's stays
-		if err := os.Remove(target(in)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := targetLink(in).Remove(); err != nil {
 			return err
 		}
 	}

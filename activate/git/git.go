@@ -249,18 +249,18 @@ func (w work) lend(ctx context.Context, fresh work, root *os.Root) error {
 	if err != nil {
 		return err
 	}
-	fresh.view.Write = []string{fresh.dir}
+	fresh.view.Write, fresh.view.Lent = []string{fresh.dir}, map[string]string{}
 	for other := range strings.Lines(string(list)) {
 		other = strings.TrimSuffix(other, "\n")
 		if !filepath.IsAbs(other) {
 			other = filepath.Join(w.dir, "objects", other)
 		}
+		fresh.view.Lent[other] = statedir.RealPath(other)
 		// Not in a view: what the owner cannot reach there he does not get here.
-		ask := runner.Command{Program: "ls", Args: []string{"--", other + "/pack"}, User: w.owner.User()}
+		ask := runner.Command{Program: "ls", Args: []string{"--", fresh.view.Lent[other] + "/pack"}, User: w.owner.User()}
 		if err := runner.Run(ctx, ask); err != nil {
 			return fmt.Errorf("the repository borrows objects of another one (objects/info/alternates), which its owner cannot read: %w", err)
 		}
-		fresh.view.Read = append(fresh.view.Read, other)
 	}
 	if err := fresh.run(ctx, "repack", "-a", "-d", "--quiet"); err != nil {
 		return fmt.Errorf("copy the objects that the repository borrows: %w", err)

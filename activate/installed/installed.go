@@ -17,7 +17,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
-	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -77,7 +77,21 @@ func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 	if t := m.target(in); !filepath.IsAbs(t) {
 		return fmt.Errorf("setting targetDir: %q is not absolute", t)
 	}
-	_, err := m.ours(in)
+	if there, err := m.ours(in); err != nil || !there {
+		return err
+	}
+	link, err := os.Lstat(m.target(in))
+	if err != nil {
+		return err
+	}
+	all, err := m.marks.Active()
+	for _, e := range all {
+		if other := e.Instance(); other.System != in.System {
+			if theirs, err := os.Lstat(m.target(other)); err == nil && os.SameFile(link, theirs) {
+				return fmt.Errorf("%s, where its files are to be: system %s has its own there", m.target(in), other.System)
+			}
+		}
+	}
 	return err
 }
 
@@ -89,28 +103,17 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if err := m.marks.Activate(marked(in)); err != nil {
 		return err
 	}
-	if err := show(m.target(in), in.Package); err != nil {
+	if err := m.link(in).Set(in.Package); err != nil {
 		return fmt.Errorf("show the files of %q: %w", in.Service, err)
 	}
 	return nil
 }
 
-// show has the link at path lead to a package. There is no moment without it.
-func show(path, pkg string) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
+func (m *Module) link(in activate.Instance) statedir.Link {
+	if types.PackageTargetDir.In(in.Settings) == "" {
+		return statedir.Link{Path: m.target(in)}
 	}
-	fresh := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
-	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := os.Symlink(pkg, fresh); err != nil {
-		return err
-	}
-	if err := os.Rename(fresh, path); err != nil {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(path))
+	return statedir.Link{Path: m.target(in), Within: in.Spec.LinkDirs}
 }
 
 // Stop removes the link, or has it lead to what another instance shows there: the next version, or the one before.
@@ -132,11 +135,11 @@ func (m *Module) Stop(_ context.Context, in activate.Instance) error {
 	switch {
 	case foreign != nil || !there: // somebody else's stays
 	case stays.ID != "":
-		err = show(path, stays.Settings[packageSetting])
+		err = m.link(in).Set(stays.Settings[packageSetting])
 	default:
-		err = os.Remove(path)
+		err = m.link(in).Remove()
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, statedir.ErrNotAllowed) {
 		return err
 	}
 	return errors.Join(m.marks.Deactivate(marked(in)), m.marks.Deleted(marked(in)))

@@ -3,6 +3,7 @@ package installed
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -64,4 +65,17 @@ func TestVersions(t *testing.T) {
 	leads(place, "third", 1)
 	do(m.Stop(ctx, elsewhere))
 	leads(place, "", 0)
+}
+
+func TestTargetOfAnotherSystem(t *testing.T) {
+	t.Parallel()
+	m := New(t.TempDir(), t.TempDir())
+	in := activate.Instance{ID: "n1/a", Service: "tools", System: "shop", Type: Type, Attempt: 1, Package: t.TempDir(), Settings: map[string]string{"targetDir": t.TempDir() + "/tools"}}
+	if err := m.Start(t.Context(), in); err != nil {
+		t.Fatal(err)
+	}
+	in.ID, in.System, in.Package = "n1/b", "other", t.TempDir()
+	if err := m.Start(t.Context(), in); err == nil || !strings.Contains(err.Error(), "system shop has its own there") {
+		t.Error(err)
+	}
 }

@@ -47,7 +47,7 @@ func (s server) command(program string, args ...string) runner.Command {
 	if password := cmp.Or(s.secret, s.password); password != "" {
 		env = []string{"MYSQL_PWD=" + password}
 	}
-	return runner.Command{Program: program, Dirs: s.dirs, Args: append(all, args...), Env: env, User: runner.LookupUser(s.user), View: &runner.View{Read: []string{s.socket}}, Timeout: dbserver.AskTimeout}
+	return runner.Command{Program: program, Dirs: s.dirs, Args: append(all, args...), Env: env, User: runner.LookupUser(s.user), View: &runner.View{Sockets: []string{s.socket}}, Timeout: dbserver.AskTimeout}
 }
 
 func (s server) administrator() server {

@@ -337,7 +337,7 @@ func Dress(pkg string) error {
 		mode, bad := strconv.ParseUint(text, 8, 9)
 		for _, name := range names {
 			if info, missing := root.Lstat(name); err == nil && bad == nil && missing == nil && info.Mode().Type() != fs.ModeSymlink {
-				err = root.Chmod(name, fs.FileMode(mode)|0o200)
+				err = root.Chmod(name, fs.FileMode(mode)&0o755|0o200) // no service may write into a package
 			}
 		}
 	}

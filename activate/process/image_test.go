@@ -76,7 +76,7 @@ func (r *rig) inImage(service string) activate.Instance {
 		r.Fatal(err)
 	}
 	said, err := json.Marshal(image.Config{Entrypoint: []string{"look"}, Cmd: []string{"in-image", "/srv"}, Env: []string{"FROM=image", "PATH=/bin"}, Dir: "/srv", User: "web", Home: "/",
-		Volumes: []string{"/data"}, Modes: map[string][]string{"600": {"etc/shadow"}}})
+		Volumes: []string{"/data"}, Modes: map[string][]string{"600": {"etc/shadow"}, "777": {"data"}}})
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -101,6 +101,9 @@ func (r *rig) inImage(service string) activate.Instance {
 	}
 	if err := Dress(in.Package); err != nil {
 		r.Fatal(err)
+	}
+	if fi, err := os.Stat(filepath.Join(root, "data")); err != nil || fi.Mode()&0o022 != 0 {
+		r.Fatalf("others may write into the package: %v", err)
 	}
 	if err := os.Chmod(in.Package, 0o700); err != nil { // nobody else reads it
 		r.Fatal(err)

@@ -32,7 +32,7 @@ func appends(ctx context.Context, in activate.Instance, server string) error {
 	if err != nil {
 		return err
 	}
-	said, err := runner.Output(ctx, runner.Command{Program: server, Args: []string{"--version"}, User: owner.User()})
+	said, err := runner.Output(ctx, runner.Command{Program: server, Args: []string{"--version"}, Dirs: []string{types.RedisPrograms.In(in.Settings)}, User: owner.User(), View: &runner.View{}})
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func secretPath(in activate.Instance) string { return filepath.Join(in.StateDir,
 
 // secret returns the own user's password. "": its server is of an earlier release.
 func secret(in activate.Instance) (string, error) {
-	b, err := os.ReadFile(secretPath(in))
+	b, err := statedir.ReadFile(secretPath(in), 1<<10)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

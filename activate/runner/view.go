@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -21,6 +22,8 @@ type View struct {
 	Write []string // the same, to be changed too
 	// Sockets are shown only if they are sockets, so a model may name them.
 	Sockets []string
+	// Lent are directories to read that a service has named, by their path in the view. The real path of each must have no link in it.
+	Lent map[string]string
 }
 
 // system is what programs of the operating system need to run. Of /etc it is what everybody may read, and nothing that is secret: the
@@ -53,7 +56,7 @@ func (v *View) with(program string, dirs []string) *View {
 	if v == nil {
 		return nil
 	}
-	all := View{Read: append(slices.Clone(v.Read), program), Write: v.Write, Sockets: v.Sockets}
+	all := View{Read: append(slices.Clone(v.Read), program), Write: v.Write, Sockets: v.Sockets, Lent: v.Lent}
 	for _, dir := range dirs {
 		beside := []string{dir}
 		if filepath.Base(dir) == "bin" {
@@ -182,6 +185,19 @@ func (v *View) pieces() (all []piece, err error) {
 		p.link = ""
 		all = append(all, p)
 	}
+	for at, real := range v.Lent {
+		fd, err := unix.Openat2(unix.AT_FDCWD, real, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
+		if err != nil {
+			return all, &fs.PathError{Op: "show", Path: real, Err: err}
+		}
+		p, err := take(fmt.Sprintf("/proc/thread-self/fd/%d", fd), false, true)
+		unix.Close(fd)
+		if err != nil {
+			return all, err
+		}
+		p.path = filepath.Clean(at)
+		all = append(all, p)
+	}
 	for _, path := range v.Sockets {
 		p, err := take(path, false, true)
 		if err != nil || p.link != "" {
@@ -287,7 +303,7 @@ func (v *View) restrict() error {
 		return errno
 	}
 	defer unix.Close(int(set))
-	for _, path := range slices.Concat(system, v.Read, v.Write) {
+	for _, path := range slices.Concat(system, v.Read, v.Write, slices.Collect(maps.Values(v.Lent))) {
 		access := uint64(mayRead)
 		if slices.Contains(v.Write, path) || strings.HasPrefix(path, "/dev/") {
 			access = handled

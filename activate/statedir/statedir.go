@@ -36,6 +36,9 @@ func (p Place) fresh() string { return filepath.Join(string(p), "kept", "new") }
 
 // Find returns where the state is now; "" if there is none.
 func (p Place) Find() (dir string, live bool, err error) {
+	if left, err := p.leftByProcess(); left {
+		return "", false, err
+	}
 	for _, dir := range []string{p.Live(), p.kept()} {
 		fi, err := os.Lstat(dir)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -52,6 +55,19 @@ func (p Place) Find() (dir string, live bool, err error) {
 	return "", false, nil
 }
 
+// leftByProcess reports whether the place belongs to a service, which can put links there for the agent to follow. That is an error unless it is empty.
+func (p Place) leftByProcess() (bool, error) {
+	fi, err := os.Stat(string(p))
+	if err != nil || os.Geteuid() != 0 || ownerOf(fi).UID == 0 {
+		return false, nil
+	}
+	entries, err := os.ReadDir(string(p))
+	if len(entries) > 0 {
+		err = fmt.Errorf("%s belongs to user %d, not to root: if a process of that name has left its files there, move them away", p, ownerOf(fi).UID)
+	}
+	return true, err
+}
+
 // Make puts what fill makes at a name in the place of the state: completely, or not at all. There may be a state already, which goes; it
 // must not be live. fill is given no more than a name whose parent is there. Whatever fails, and whenever the machine does, what was there is as it was.
 func (p Place) Make(fill func(dir string) error) error {
@@ -60,6 +76,11 @@ func (p Place) Make(fill func(dir string) error) error {
 			err = errors.New("replace a state: it is live")
 		}
 		return err
+	}
+	if left, _ := p.leftByProcess(); left {
+		if err := os.Remove(string(p)); err != nil {
+			return err
+		}
 	}
 	if err := os.MkdirAll(string(p), 0o755); err != nil {
 		return err
@@ -143,6 +164,9 @@ func (p Place) Close(ctx context.Context, patience time.Duration) error {
 // Delete removes the state, as a whole: after a crash there is all of it or nothing, and a Delete that goes on where the
 // first one ended. The directories that held it go too, unless something else is in them.
 func (p Place) Delete() error {
+	if left, err := p.leftByProcess(); left {
+		return err
+	}
 	_, live, err := p.Find()
 	if err != nil {
 		return err

@@ -64,7 +64,7 @@ func walk(dir *os.File, path string, visit func(e *Entry) error) error {
 		return err
 	}
 	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Compact(names) { // a name that is made anew meanwhile can come twice
 		e, err := look(dir, name, filepath.Join(path, name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue

@@ -45,7 +45,7 @@ func Loads(open func(marks string) activate.Stateful) {
 	if path == "" {
 		return
 	}
-	os.Unsetenv(loadEnv)
+	_ = os.Unsetenv(loadEnv)
 	runtime.LockOSThread()
 	var o order
 	b, err := os.ReadFile(path)

@@ -21,6 +21,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"check programs", a.Lacks.check},
 		{"read secrets", a.instances.readSecrets},
 		{"check rights", a.instances.checkRights},
+		{"park files of its user id", a.instances.parkFormer},
 		{"check", a.instances.check},
 		{"save ahead", a.saveAhead},
 		{"copy state", a.warm},

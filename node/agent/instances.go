@@ -79,7 +79,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		StateDir: i.dir.state(r.System, r.Service), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
 		Spec: activate.Spec{Command: r.Spec.Command, Env: r.Spec.Env, Files: r.Spec.Files, Dir: r.Spec.Dir, User: r.Spec.User, UID: r.Spec.UID, GID: r.Spec.UID,
 			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
-			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root},
+			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root, LinkDirs: linkDirs(i.cfg.Allowed)},
 		Settings: r.Spec.Settings, Credential: s.Credential(r.System, r.Service)}
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after
@@ -130,7 +130,7 @@ func (i *instances) forgotten(inst string) activate.Instance {
 	if m := i.modules.of(typ); m != nil {
 		in = m.forgotten(inst)
 	}
-	in.SecretsDir = i.secretsDir(inst)
+	in.SecretsDir, in.Spec.LinkDirs = i.secretsDir(inst), linkDirs(i.cfg.Allowed)
 	return in
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -12,8 +13,10 @@ import (
 	"strconv"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // checkRights refuses an instance that asks for more than this node's own configuration allows.
@@ -24,22 +27,34 @@ func (i *instances) checkRights(_ context.Context, s *state.State, r state.Insta
 	asked, allowed := rights.Of(r.Spec), i.cfg.Allowed
 	if filepath.IsAbs(asked.Link) { // a package that is shown in an allowed place may have links that lead out of it
 		dir, name := filepath.Split(filepath.Clean(asked.Link))
-		asked.Link = filepath.Join(realPath(dir), name)
+		asked.Link = filepath.Join(statedir.RealPath(dir), name)
 		allowed.Paths = slices.Clone(allowed.Paths)
 		for _, dir := range slices.Concat(allowed.Paths, rights.LinkDirs) {
-			if real := realPath(dir); real != dir {
+			if real := statedir.RealPath(dir); real != dir {
 				allowed.Paths = append(allowed.Paths, real)
 			}
 		}
 	}
-	return cmp.Or(refusal(allowed, asked), checkID(allowed, r.Spec.UID))
+	return cmp.Or(refusal(allowed, asked), checkID(allowed, r.Spec.UID), checkAccounts(allowed, r.Spec))
 }
 
 // checkModule refuses to have a module work as root, by the settings of an instance, where this node does not allow that. An instance that never
 // started is stopped and saved, too.
 func (i *instances) checkModule(in activate.Instance) error {
-	asked := rights.Asked{Root: rights.Of(state.Spec{Type: in.Type, Settings: in.Settings}).Root}
-	return cmp.Or(refusal(i.cfg.Allowed, asked), checkID(i.cfg.Allowed, in.Spec.UID))
+	return refusal(i.cfg.Allowed, rights.Asked{Root: rights.Of(state.Spec{Type: in.Type, Settings: in.Settings}).Root})
+}
+
+// checkAccounts refuses users that are as good as root: the agent's group may use its socket. The name root has rules of its own.
+func checkAccounts(allowed rights.Allowed, s state.Spec) error {
+	for _, name := range []string{s.User, s.Settings[types.PostgreSQLUsername.String()], s.Settings[types.MySQLUsername.String()]} {
+		if name == "" || name == "root" || allowed.Root || os.Geteuid() != 0 {
+			continue
+		}
+		if u, err := user.Lookup(name); err == nil && (u.Uid == "0" || u.Gid == "0" || u.Gid == strconv.Itoa(os.Getegid())) {
+			return fmt.Errorf("user %s has the id or the group of this node's agent: choose another one (or isonomia agent --allow-root)", name)
+		}
+	}
+	return nil
 }
 
 // firstFreeID is the lowest id that distributions do not keep for the system.
@@ -55,7 +70,7 @@ func checkID(allowed rights.Allowed, id int) error {
 		whose = "the group " + g.Name
 	} else if u, err := user.LookupId(strconv.Itoa(id)); err == nil {
 		whose = "the user " + u.Username
-	} else if id >= firstFreeID && id != os.Getegid() {
+	} else if id >= firstFreeID && id != parked.UID && id != os.Getegid() {
 		return nil
 	}
 	return fmt.Errorf("its user id %d belongs to %s on this node: choose another range in the block ids \"uids\" (or isonomia agent --allow-root)", id, whose)
@@ -68,11 +83,34 @@ func refusal(allowed rights.Allowed, asked rights.Asked) error {
 	return nil
 }
 
-// realPath follows the links in as much of an absolute path as exists.
-func realPath(path string) string {
-	path = filepath.Clean(path)
-	if real, err := filepath.EvalSymlinks(path); err == nil || path == "/" {
-		return real
+// linkDirs returns activate.Spec.LinkDirs.
+func linkDirs(allowed rights.Allowed) []string {
+	if allowed.Root {
+		return nil
 	}
-	return filepath.Join(realPath(filepath.Dir(path)), filepath.Base(path))
+	return slices.Concat(allowed.Paths, rights.LinkDirs)
+}
+
+// parked owns the files of a service whose user id was given to another system. No service gets that number.
+var parked = statedir.Owner{UID: math.MaxInt32, GID: math.MaxInt32}
+
+// parkFormer takes from an instance's user id what undeployed services of other systems have left with that id. They get it back with their next start.
+func (i *instances) parkFormer(_ context.Context, s *state.State, r state.Instance) error {
+	systems, _ := os.ReadDir(i.dir.state("", ""))
+	for _, system := range systems {
+		if system.Name() == r.System || r.Spec.UID == 0 {
+			continue
+		}
+		services, _ := os.ReadDir(i.dir.state(system.Name(), ""))
+		for _, service := range services {
+			dir := i.dir.state(system.Name(), service.Name())
+			here := func(o state.Instance) bool { return o.Node == r.Node }
+			if o, _ := statedir.OwnerAt(dir); o != nil && o.UID == r.Spec.UID && !slices.ContainsFunc(s.ServiceInstances(system.Name(), service.Name()), here) {
+				if err := statedir.Adopt(dir, &parked); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
