@@ -24,14 +24,14 @@ type reconstruction struct {
 func planReconstruction(found surveys, from string) (r reconstruction, err error) {
 	best := Survey{}
 	for _, id := range found.ids() {
-		if v := found[id]; v.known() && v.newer(best) && (from == "" || from == v.Name) {
+		if v := found[id]; v.known() && v.newer(best) && (from == "" && !v.worker || from == v.Name) {
 			best, r.source = v, id
 		}
 	}
 	if err := found.refuseIfLed(); err != nil {
 		return r, err
 	}
-	for _, id := range found.ids() {
+	for _, id := range found.believed() {
 		if v := found[id]; v.End.Epoch > 0 && v.End.Epoch >= best.Epoch { // a log of an earlier epoch is of no use any more
 			return r, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s still has its raft log, and what is in it is newer than any journal", v.Name),
 				Hint: "Start the other nodes that have theirs: a majority of the voters goes on by itself. If there is none any more: isonomia recover."}

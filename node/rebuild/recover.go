@@ -33,7 +33,7 @@ func planRecovery(found surveys) (r recovery, err error) {
 		return r, err
 	}
 	best := Survey{}
-	for _, id := range found.ids() {
+	for _, id := range found.believed() {
 		v := found[id]
 		if v.End.Reaches(best.End) {
 			best, r.log = v, id

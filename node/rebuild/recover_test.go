@@ -179,3 +179,18 @@ func TestInNewEpoch(t *testing.T) {
 		t.Errorf("the State that was given changed: %+v", s)
 	}
 }
+
+func TestWorkerThatKnowsMore(t *testing.T) {
+	t.Parallel()
+	forged := Survey{Name: "w1", Epoch: 9, Index: 99, End: raftfsm.LogEnd{Epoch: 9, Term: 9, Index: 99}, worker: true}
+	manager := Survey{Name: "n1", Epoch: 1, Index: 8}
+	for from, want := range map[string]string{"": "1", "w1": "2"} {
+		if r, err := planReconstruction(surveys{"1": manager, "2": forged}, from); err != nil || r.source != want {
+			t.Errorf("--from %q: %q, %v", from, r.source, err)
+		}
+	}
+	manager.End = raftfsm.LogEnd{Epoch: 1, Term: 1, Index: 8, Voters: []string{"1", "3", "4"}}
+	if r, err := planRecovery(surveys{"1": manager, "2": forged}); err != nil || r.log != "1" || r.known != "1" {
+		t.Errorf("%+v, %v", r, err)
+	}
+}

@@ -45,6 +45,7 @@ type Survey struct {
 	Error  string            `json:"error,omitempty"`
 
 	refused bool // the node does not take this one for a member
+	worker  bool // the node is a worker, and this one is a manager
 }
 
 // known reports whether a node knows any State to be committed.
@@ -131,7 +132,11 @@ func (r *Rebuilder) surveyThese(ctx context.Context, nodes []string) surveys {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	found := surveys{}
+	own, _ := r.Known()
 	for _, a := range peer.Each(nodes, func(id string) (Survey, error) { return r.surveyOf(ctx, id) }) {
+		if n, member := own.Nodes.Get(a.Node); member && !n.Server && own.Version >= 3 && own.Nodes.At(r.cfg.Node).Server {
+			a.Value.worker = true
+		}
 		if found[a.Node] = a.Value; a.Err != nil {
 			found[a.Node] = Survey{Error: a.Err.Error(), refused: errors.Is(a.Err, mesh.ErrUnauthorized)}
 		}
@@ -166,6 +171,11 @@ func (f surveys) ids() []string {
 	return slices.SortedFunc(maps.Keys(f), func(a, b string) int {
 		return cmp.Or(strings.Compare(f[a].Name, f[b].Name), strings.Compare(a, b))
 	})
+}
+
+// believed returns the ids of the nodes whose State may be chosen, by name. A worker could forge one, so it counts only if this node is one, too.
+func (f surveys) believed() []string {
+	return slices.DeleteFunc(f.ids(), func(id string) bool { return f[id].worker })
 }
 
 // answered returns the ids of the nodes that said what they have, by name.
