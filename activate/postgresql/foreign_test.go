@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -121,6 +122,19 @@ func FuzzWithoutRights(f *testing.F) {
 				t.Fatalf("%q is new", line)
 			}
 			rest = rest[at+len(line):]
+		}
+	})
+}
+
+// FuzzSplit: the parts of any dump are in order, and the administrator has the first and the last.
+func FuzzSplit(f *testing.F) {
+	f.Add("SET a = 'b';\n-- Name: t; Type: TABLE; Schema: public; Owner: db.user\nCREATE TABLE t (a) REFERENCES \"u\"(a) $x$;\n$x$\n" +
+		"-- Data for Name: t; Type: TABLE DATA; Schema: public; Owner: postgres\nCOPY t FROM stdin;\n'\n\\.\n")
+	f.Fuzz(func(t *testing.T, dump string) {
+		parts, err := split(strings.NewReader(dump))
+		last := parts[len(parts)-1]
+		if err != nil || parts[0].guest+last.guest != "" || last.from > int64(len(dump)) || !slices.IsSortedFunc(parts, func(a, b part) int { return int(a.from - b.from) }) {
+			t.Errorf("%+v, %v", parts, err)
 		}
 	})
 }

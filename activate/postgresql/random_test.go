@@ -14,6 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // names are such as people have, and such as they should not.
@@ -99,18 +100,27 @@ func atRandom(t *testing.T, c *cluster) {
 		Begin: func() (activate.Stateful, activate.Instance) {
 			m := New(t.TempDir())
 			in = c.instance(t, "random")
-			in.Package = t.TempDir()
+			in.Package, in.Logins = t.TempDir(), map[string][]byte{"web": []byte("secret")}
 			if err := m.Start(t.Context(), in); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := c.sql(t.Context(), in, prelude); err != nil {
 				t.Fatal(err)
 			}
+			in.Logins = nil // else the start after a restore adds grants on the new tables
 			return m, in
 		},
 		Run: func(statements []string) {
 			const each = "\\set ON_ERROR_STOP off\n" // what does not fit fails
-			_, _ = c.sql(t.Context(), in, each+strings.Join(statements, ";\n"+each)+";\n")
+			script := each + strings.Join(statements, ";\n"+each) + ";\n"
+			if len(script)%2 == 0 { // a restore takes another way for what a service has made
+				role := "SET ROLE " + identifier(types.UsersRole(databaseOf(in))) + ";\n"
+				if _, err := c.sql(t.Context(), in, role); err != nil {
+					t.Fatal(err)
+				}
+				script = role + script
+			}
+			_, _ = c.sql(t.Context(), in, script)
 		}})
 }
 
