@@ -91,6 +91,9 @@ func (g *gossip) start(t *transport, tags map[string]string, addr string) error 
 	if g.serf, err = serf.Create(conf); err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
+	// Serf changes its keys at the request of any member. So only memberlist keeps them; no packet is read yet.
+	keyless := *conf.MemberlistConfig
+	keyless.Keyring, keyless.SecretKey, conf.MemberlistConfig = nil, nil, &keyless
 	return nil
 }
 

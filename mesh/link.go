@@ -131,7 +131,14 @@ func (l *link) open(ctx context.Context, p Proto) (*Conn, error) {
 // else came from there lately either, one probe decides whether it is dropped,
 // long before QUIC's own idle timeout.
 func (l *link) doubt() {
-	if time.Duration(l.m.table.now()-l.received.Load()) < keepAlive || !l.doubted.CompareAndSwap(false, true) {
+	if time.Duration(l.m.table.now()-l.received.Load()) >= keepAlive {
+		l.closeIfSilent()
+	}
+}
+
+// closeIfSilent sends one probe in the background, and closes the link if that gets no answer.
+func (l *link) closeIfSilent() {
+	if !l.doubted.CompareAndSwap(false, true) {
 		return
 	}
 	l.m.spawn(func(ctx context.Context) {

@@ -279,10 +279,12 @@ func (m *Mesh) dropFailed(id string) {
 	})
 }
 
-// dropMoved closes the links to where the node was before.
+// dropMoved closes the links to where the node was before, unless they still answer: any member can gossip an address.
 func (m *Mesh) dropMoved(id string) {
 	now := m.table.active(id)
-	m.drop(connStale, "moved", func(l *link) bool { return l.id == id && l.remote != now })
+	for _, l := range m.links.list(func(l *link) bool { return l.id == id && l.remote != now }) {
+		l.closeIfSilent()
+	}
 }
 
 // dropUnused closes links that we dialled and nobody needs.

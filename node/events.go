@@ -80,10 +80,11 @@ func sendEvents(out *lines, events []api.Event) {
 
 func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path string, log *events.Log, own []api.Event, newest time.Time, tail int, follow bool) {
 	all := slices.Clone(own)
-	for _, events := range n.gather(w, r, fmt.Sprintf("%s?tail=%d", path, tail), "") {
+	for node, events := range n.gather(w, r, fmt.Sprintf("%s?tail=%d", path, tail), "") {
 		for _, line := range events {
 			var e api.Event
 			if json.Unmarshal([]byte(line), &e) == nil {
+				e.Node = node
 				all = append(all, e)
 			}
 		}
@@ -97,9 +98,10 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path strin
 		return
 	}
 	merged := make(chan api.Event, 64)
-	go n.followPeers(r.Context(), path+"?tail=0&follow=1", func(line []byte) {
+	go n.followPeers(r.Context(), path+"?tail=0&follow=1", func(node string, line []byte) {
 		var e api.Event
 		if json.Unmarshal(line, &e) == nil {
+			e.Node = node
 			_ = sendOrDone(r.Context(), merged, e) // the request has ended, and so will the stream
 		}
 	})
@@ -129,8 +131,8 @@ func sendOrDone[T any](ctx context.Context, c chan<- T, v T) error {
 const maxGathered = 64 << 20
 
 // gather asks every other live node for lines, for at most two seconds. The header of the answer names the nodes that
-// are down or do not answer. only, unless empty, is the one node to ask.
-func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only string) [][]string {
+// are down or do not answer. only, unless empty, is the one node to ask. The lines are by the name of their node, which a line could forge.
+func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only string) map[string][]string {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	s := n.fsm.State()
@@ -140,7 +142,7 @@ func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only stri
 			others = append(others, id)
 		}
 	}
-	var out [][]string
+	out := map[string][]string{}
 	var silent []string
 	for _, a := range peer.Each(others, func(id string) ([]byte, error) {
 		if s.Nodes.At(id).Down {
@@ -157,7 +159,7 @@ func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only stri
 			silent = append(silent, s.NodeName(a.Node))
 			continue
 		}
-		out = append(out, strings.Split(strings.TrimSpace(string(a.Value)), "\n"))
+		out[s.NodeName(a.Node)] = strings.Split(strings.TrimSpace(string(a.Value)), "\n")
 	}
 	if slices.Sort(silent); len(silent) > 0 {
 		w.Header().Set(api.UnansweredHeader, strings.Join(silent, ","))
@@ -166,7 +168,7 @@ func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only stri
 }
 
 // followPeers passes on the lines of every other node until ctx ends. It asks again after a broken connection.
-func (n *streams) followPeers(ctx context.Context, path string, line func([]byte)) {
+func (n *streams) followPeers(ctx context.Context, path string, line func(node string, text []byte)) {
 	var wg sync.WaitGroup
 	for id := range n.fsm.State().Nodes.All() {
 		if id == n.id.ID {
@@ -182,7 +184,7 @@ func (n *streams) followPeers(ctx context.Context, path string, line func([]byte
 	wg.Wait()
 }
 
-func (n *streams) followPeer(ctx context.Context, id, path string, line func([]byte)) {
+func (n *streams) followPeer(ctx context.Context, id, path string, line func(node string, text []byte)) {
 	resp, err := n.peers.Stream(ctx, id, http.MethodGet, path, nil)
 	if err != nil {
 		return
@@ -191,6 +193,6 @@ func (n *streams) followPeer(ctx context.Context, id, path string, line func([]b
 	sc := bufio.NewScanner(resp.Body)
 	sc.Buffer(nil, 1<<20)
 	for sc.Scan() {
-		line(sc.Bytes())
+		line(n.fsm.State().NodeName(id), sc.Bytes())
 	}
 }

@@ -77,10 +77,11 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 	all := n.ownLines(r.Context(), q)
 	once := q
 	once.follow = false
-	for _, lines := range n.gather(w, r, once.encode(), q.node) {
+	for node, lines := range n.gather(w, r, once.encode(), q.node) {
 		for _, line := range lines {
 			var l api.LogLine
 			if json.Unmarshal([]byte(line), &l) == nil {
+				l.Node = node
 				all = append(all, l)
 			}
 		}
@@ -185,9 +186,10 @@ func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery) {
 	merged := make(chan api.LogLine, 64)
 	q.tail = 0
 	go n.followOwn(ctx, q, func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
-	go n.followPeers(ctx, q.encode(), func(b []byte) {
+	go n.followPeers(ctx, q.encode(), func(node string, b []byte) {
 		var l api.LogLine
 		if json.Unmarshal(b, &l) == nil {
+			l.Node = node
 			_ = sendOrDone(ctx, merged, l)
 		}
 	})

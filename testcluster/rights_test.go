@@ -46,3 +46,18 @@ func TestWhatANodeAllows(t *testing.T) {
 		"x has the capability NET_RAW and may read /run/media/films")
 	says(t, cli(t, n, "logs", "x"), 0, "film film", "Read-only file system", "CapEff: 0000000000002000", "NoNewPrivs: 1")
 }
+
+// TestTypeAfterAProcess: the files that a process has left are no place for another type, and the process runs on. A shell in a fileset has the service's user.
+func TestTypeAfterAProcess(t *testing.T) {
+	n := real(t, 1).Node(0)
+	deploy := func(service string) Result {
+		return n.DeployDir(writeModel(t, map[string]string{"services.hcl": "service \"x\" {\n" + service + "\n}"}, nil))
+	}
+	const fileset = "type = \"fileset\"\nsettings = { stateDirs = \"up\" }"
+	deployed(t, deploy("type = \"process\"\nrun { command = [\"sleep\", \"1000\"] }"))
+	deployed(t, cli(t, n, "exec", "x", "--", "sh", "-c", "ln -s /etc $STATE_DIRECTORY/kept"))
+	says(t, deploy(fileset), ExitRolledBack, "move them away")
+	deployed(t, cli(t, n, "exec", "x", "--", "sh", "-c", "rm $STATE_DIRECTORY/kept"))
+	deployed(t, deploy(fileset))
+	says(t, cli(t, n, "exec", "x", "--", "sh", "-c", "touch up/file && id -u"), 0, "70000")
+}

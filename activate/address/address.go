@@ -229,7 +229,7 @@ func (a *address) find() (unsettled bool) {
 			a.leading, a.way = i, Unix
 			return false
 		}
-		if s, ok := a.t.sockets.listener(a.behind(target.Port)); ok {
+		if s, ok := a.t.sockets.listener(a.behind(target.Port)); ok && (s.cookie == a.last.cookie || a.t.mayHaveMade(target.ID, s)) {
 			a.leading = i
 			a.lead(target, s)
 			return unsettled

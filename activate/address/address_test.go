@@ -137,6 +137,7 @@ type bench struct {
 
 	mu     sync.Mutex
 	starts map[string]*exec.Cmd
+	user   *syscall.Credential // of the next start
 }
 
 const much = 64 << 20 // bytes that are sent
@@ -204,7 +205,7 @@ func (b *bench) startAt(id, host string, port int, env ...string) Target {
 	cmd := exec.Command("/proc/self/exe", "serve", net.JoinHostPort(host, strconv.Itoa(port)), id)
 	cmd.Env = append([]string{"GODEBUG=multipathtcp=0"}, env...)
 	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Credential: b.user}
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
 	}
@@ -903,4 +904,23 @@ func TestTraffic(t *testing.T) {
 			return ""
 		})
 	})
+}
+
+// TestListenerOfAnotherUser: a stranger has the port on which an instance does not listen yet, and gets none of its callers.
+func TestListenerOfAnotherUser(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	b := newBench(t)
+	b.user = &syscall.Credential{Uid: 54321, Gid: 54321}
+	stranger := b.start("stranger", 20001)
+	b.user = &syscall.Credential{Uid: 54322, Gid: 54322}
+	own := b.start("own", 20002)
+	for _, each := range []Target{stranger, own} { // until both listen
+		b.set(0, each)
+		b.expect(each.ID)
+	}
+	b.set(0, Target{ID: own.ID, Port: stranger.Port}, own)
+	b.expect("own")
 }

@@ -45,6 +45,7 @@ type socket struct {
 	cookie uint64 // never used again for another
 	queue  int    // of a listener: connections that wait to be accepted
 	inode  uint32 // 0: no process has it
+	uid    uint32 // of the process that made it; 0 also if that is not known
 }
 
 const (
@@ -304,6 +305,6 @@ func parseSocket(b []byte) socket {
 	return socket{
 		family: b[0], state: b[1], local: netip.AddrPortFrom(local.Unmap(), binary.BigEndian.Uint16(b[4:])),
 		cookie: binary.NativeEndian.Uint64(b[44:]), queue: int(binary.NativeEndian.Uint32(b[56:])),
-		inode: binary.NativeEndian.Uint32(b[68:]),
+		inode: binary.NativeEndian.Uint32(b[68:]), uid: binary.NativeEndian.Uint32(b[64:]),
 	}
 }

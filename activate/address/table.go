@@ -8,6 +8,7 @@ import (
 	"iter"
 	"net/netip"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -129,6 +130,20 @@ func (t *Table) lead(a *address, s socket, to Target) error {
 		t.kernel.drop(at...)
 	}
 	return err
+}
+
+// mayHaveMade reports whether a listener can be a start's. Another user may take the port while the start does not listen.
+func (t *Table) mayHaveMade(id string, s socket) bool {
+	if s.uid == 0 {
+		return true
+	}
+	for pid := range t.starts.Processes(id) {
+		var st unix.Stat_t
+		if unix.Stat("/proc/"+strconv.Itoa(pid), &st) == nil && (st.Uid == s.uid || st.Uid == 0) {
+			return true
+		}
+	}
+	return false
 }
 
 // leave has connections come to the doors.

@@ -51,6 +51,9 @@ func (t *Tree) Group(id string, l Limits) (*Group, error) {
 	return g, nil
 }
 
+// IsOfAStart reports whether a directory is that of a Group.
+func IsOfAStart(dir string) bool { return strings.HasPrefix(filepath.Base(dir), "s-") }
+
 // Find returns the group of a start that runs already, also of one that was made before this program became the keeper.
 func (t *Tree) Find(id string, l Limits) (*Group, error) {
 	if t.Former != "" {

@@ -93,11 +93,6 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 	if err := u.files(func() error { return makeDir(r.Dir, u) }); err != nil {
 		return nil, err
 	}
-	dir, err := unix.Openat2(unix.AT_FDCWD, r.Dir, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_MAGICLINKS})
-	if err != nil {
-		return nil, &fs.PathError{Op: "work in", Path: r.Dir, Err: err}
-	}
-	unix.Close(dir)
 	return os.Open("/proc/thread-self/ns/mnt")
 }
 
@@ -231,15 +226,6 @@ func pivot(root string) error {
 		return fmt.Errorf("leave the machine's root directory: %w", err)
 	}
 	return nil
-}
-
-// files calls f with the user's rights to files. The thread is locked, and root's.
-func (u User) files(f func() error) error {
-	err := errors.Join(unix.Setgroups(nil), unix.Setfsgid(int(u.GID)), unix.Setfsuid(int(u.UID)))
-	if err == nil {
-		err = f()
-	}
-	return errors.Join(err, unix.Setfsuid(0), unix.Setfsgid(0))
 }
 
 func (p piece) attach(u User) error {

@@ -177,6 +177,12 @@ func (c *children) exec(j *forkJob) (int, error) {
 		}
 		defer leave()
 	}
+	dir, opened, err := confine.WorkDir(j.attr.Dir, j.attr.Sys.Credential)
+	if err != nil {
+		return 0, err
+	}
+	defer opened()
+	j.attr.Dir = dir
 	if j.mask >= 0 {
 		defer syscall.Umask(syscall.Umask(j.mask))
 	}

@@ -122,7 +122,7 @@ func (b Beside) run(ctx context.Context, pid int) (int, error) {
 // bornBeside has a process be born in the control group of another one. The result is to be called once it is.
 func bornBeside(sys *syscall.SysProcAttr, pid int) (done func()) {
 	group, err := confine.Of(strconv.Itoa(pid))
-	if err != nil {
+	if err != nil || !confine.IsOfAStart(group) { // another group may take nobody in
 		return func() {}
 	}
 	f, err := os.Open(group)
@@ -135,10 +135,11 @@ func bornBeside(sys *syscall.SysProcAttr, pid int) (done func()) {
 
 // runUntil runs cmd. When ctx ends, the command's session is told to hang up, and is killed a moment later.
 func runUntil(ctx context.Context, cmd *exec.Cmd) (int, error) {
-	err := cmd.Start()
-	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.EACCES) && cmd.SysProcAttr.UseCgroupFD {
-		cmd.SysProcAttr.UseCgroupFD = false // the group takes nobody in
+	dir, done, err := confine.WorkDir(cmd.Dir, cmd.SysProcAttr.Credential)
+	if err == nil {
+		cmd.Dir = dir
 		err = cmd.Start()
+		done()
 	}
 	if err != nil {
 		return 0, fmt.Errorf("run %q: %w", cmd.Args[0], err)

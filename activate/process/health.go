@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -192,7 +193,7 @@ func probeCommand(in activate.Instance) (probe, error) {
 		cmd.Env, cmd.Dir = env, inCopy(in, workDir(in))
 		attr := sys
 		cmd.SysProcAttr = &attr
-		if l := in.Spec.Launch; pid != 0 && (l.Image || l.Own != "") { // only there the service's ports are found under its own numbers
+		if l := in.Spec.Launch; pid != 0 && (l.Image || l.Own != "" || id.user != nil) { // there it finds the service's own port numbers, and its children end with the service
 			defer bornBeside(&attr, pid)()
 		}
 		done := make(chan error)
@@ -214,11 +215,17 @@ func runProbe(ctx context.Context, cmd *exec.Cmd, pid int) error {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err
 	}
+	dir, done, err := confine.WorkDir(cmd.Dir, cmd.SysProcAttr.Credential)
+	if err != nil {
+		return err
+	}
+	defer done()
+	cmd.Dir = dir
 	var out capped
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
-	err := cmd.Run()
+	err = cmd.Run()
 	if cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what it left in the background
 	}

@@ -3,6 +3,7 @@ package process
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -499,5 +500,27 @@ func TestUmask(t *testing.T) {
 		if got := r.output(in); got != c.want {
 			t.Errorf("umask %q: the program has %q", c.mask, got)
 		}
+	}
+}
+
+// TestProbeHasOnlyTheServicesRights: a health command gets into no directory through the agent's descriptors, and its children end with the service.
+func TestProbeHasOnlyTheServicesRights(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	r := newRig(t)
+	in := r.sh("a", "cat /proc/self/cgroup > $TMPDIR/groups; exec sleep 1000")
+	in.Spec.User, in.Spec.UID, in.Spec.GID = "", 12345, 12345
+	in.Spec.Health = &activate.Health{Command: []string{"/bin/sh", "-c", `[ "$(grep ^0: /proc/self/cgroup)" = "$(grep ^0: $TMPDIR/groups)" ]`}}
+	r.mustStart(in)
+	open, err := os.Open("/usr")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer open.Close()
+	in.Spec.Dir = fmt.Sprintf("/proc/self/fd/%d", open.Fd())
+	if err := r.Check(t.Context(), in); err == nil || !strings.Contains(err.Error(), "work in") {
+		t.Errorf("a directory by a descriptor of the agent: %v", err)
 	}
 }

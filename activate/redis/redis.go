@@ -375,6 +375,9 @@ func (m *Module) end(ctx context.Context, in activate.Instance, addr string) err
 	if err := m.run.Stop(ctx, in); err != nil {
 		return err
 	}
+	if left, _ := statedir.Place(of.StateDir).LeftByProcess(); left {
+		return nil // no server has run there
+	}
 	if settled {
 		return os.RemoveAll(appended(of))
 	}

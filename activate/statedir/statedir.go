@@ -36,7 +36,7 @@ func (p Place) fresh() string { return filepath.Join(string(p), "kept", "new") }
 
 // Find returns where the state is now; "" if there is none.
 func (p Place) Find() (dir string, live bool, err error) {
-	if left, err := p.leftByProcess(); left {
+	if left, err := p.LeftByProcess(); left {
 		return "", false, err
 	}
 	for _, dir := range []string{p.Live(), p.kept()} {
@@ -55,8 +55,8 @@ func (p Place) Find() (dir string, live bool, err error) {
 	return "", false, nil
 }
 
-// leftByProcess reports whether the place belongs to a service, which can put links there for the agent to follow. That is an error unless it is empty.
-func (p Place) leftByProcess() (bool, error) {
+// LeftByProcess reports whether the place belongs to a service, which can put links there for the agent to follow. That is an error unless it is empty.
+func (p Place) LeftByProcess() (bool, error) {
 	fi, err := os.Stat(string(p))
 	if err != nil || os.Geteuid() != 0 || ownerOf(fi).UID == 0 {
 		return false, nil
@@ -77,7 +77,7 @@ func (p Place) Make(fill func(dir string) error) error {
 		}
 		return err
 	}
-	if left, _ := p.leftByProcess(); left {
+	if left, _ := p.LeftByProcess(); left {
 		if err := os.Remove(string(p)); err != nil {
 			return err
 		}
@@ -146,6 +146,9 @@ func (p Place) move(from, to string) error {
 // Close takes the state out of reach, and then waits until no process has files of it open. If ctx or the patience ends
 // first, the error is an *InUseError; the state is out of reach all the same.
 func (p Place) Close(ctx context.Context, patience time.Duration) error {
+	if left, _ := p.LeftByProcess(); left {
+		return nil // it was never opened
+	}
 	dir, live, err := p.Find()
 	if err != nil || dir == "" {
 		return err
@@ -164,7 +167,7 @@ func (p Place) Close(ctx context.Context, patience time.Duration) error {
 // Delete removes the state, as a whole: after a crash there is all of it or nothing, and a Delete that goes on where the
 // first one ended. The directories that held it go too, unless something else is in them.
 func (p Place) Delete() error {
-	if left, err := p.leftByProcess(); left {
+	if left, err := p.LeftByProcess(); left {
 		return err
 	}
 	_, live, err := p.Find()

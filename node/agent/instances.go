@@ -143,6 +143,11 @@ func (i *instances) check(ctx context.Context, s *state.State, r state.Instance)
 	if err != nil {
 		return err
 	}
+	if _, files := m.Module.(stateFiles); files && !types.Runs(r.Spec.Type) {
+		if _, err := statedir.Place(i.dir.state(r.System, r.Service)).LeftByProcess(); err != nil {
+			return err
+		}
+	}
 	return m.Prepare(ctx, i.of(s, r.InstanceSpec, 0))
 }
 

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,7 @@ func (i *instances) prove(ctx context.Context, s *state.State, snap state.Snapsh
 	in := i.of(s, r, 0)
 	in.ID, in.StateDir = in.ID+".proof", filepath.Join(string(stage), "restored")
 	t, err := i.target(r, in)
-	if err != nil {
+	if err = cmp.Or(err, checkID(i.cfg.Allowed, r.Spec.UID)); err != nil {
 		return err
 	}
 	t.Stage = stage

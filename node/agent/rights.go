@@ -104,7 +104,9 @@ func (i *instances) parkFormer(_ context.Context, s *state.State, r state.Instan
 		services, _ := os.ReadDir(i.dir.state(system.Name(), ""))
 		for _, service := range services {
 			dir := i.dir.state(system.Name(), service.Name())
-			here := func(o state.Instance) bool { return o.Node == r.Node }
+			here := func(o state.Instance) bool {
+				return o.Node == r.Node && (o.Spec.UID == r.Spec.UID || o.Spec.User != "" && o.Phase.Alive())
+			}
 			if o, _ := statedir.OwnerAt(dir); o != nil && o.UID == r.Spec.UID && !slices.ContainsFunc(s.ServiceInstances(system.Name(), service.Name()), here) {
 				if err := statedir.Adopt(dir, &parked); err != nil {
 					return err

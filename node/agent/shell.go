@@ -38,7 +38,7 @@ func shellOf(a *Agent, r state.Instance) (runner.Command, error) {
 		return c, nil
 	}
 	c.Dir = types.Of(r.Spec.Type).Values(in.Service, in.StateDir, in.Settings)["path"]
-	owner, err := statedir.OwnerAt(c.Dir)
+	owner, err := statedir.OwnerOf(in.Spec)
 	c.User = owner.User()
 	return c, err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -145,6 +146,9 @@ func describe(err error) (reason, output string) {
 	return err.Error(), ""
 }
 
+// stopRetry is the pause after a stop that failed. The step itself waits, because its end wakes the loop.
+const stopRetry = time.Second
+
 func (a *Agent) stop(ctx context.Context, s *state.State, r state.Instance) {
 	if r.Spec.Floating {
 		a.addresses.drain(ctx, a.cfg.Replica.State(), r)
@@ -152,7 +156,7 @@ func (a *Agent) stop(ctx context.Context, s *state.State, r state.Instance) {
 	}
 	if err := a.instances.stopInPlace(ctx, a.instances.of(s, r.InstanceSpec, r.Claim)); err != nil {
 		a.cfg.Log.Warn("stopping", "service", r.Service, "err", err)
-		a.wakeLater(time.Second)
+		wait.For(ctx, stopRetry)
 		return
 	}
 	a.own.forgetFailure(r.Key)
@@ -174,7 +178,7 @@ func (a *Agent) giveUp(ctx context.Context, s *state.State, r state.Instance, re
 	in.Stays = r.Phase == state.Saving // that was waited for
 	if err := a.instances.stopInPlace(ctx, in); err != nil {
 		a.cfg.Log.Warn("stopping what failed", "service", r.Service, "err", err)
-		a.wakeLater(time.Second)
+		wait.For(ctx, stopRetry)
 		return
 	}
 	a.cfg.emit("failed", r.InstanceSpec, "%s", reason)
@@ -196,7 +200,7 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 	a.cfg.Emit(api.Event{Kind: "kill", System: inst.System, Service: inst.Service, Message: "ending a process that is not wanted: " + st.Reason})
 	if err := a.instances.stop(ctx, inst); err != nil {
 		a.cfg.Log.Warn("ending a process", "instance", st.Instance, "err", err)
-		a.wakeLater(time.Second)
+		wait.For(ctx, stopRetry)
 	}
 }
 
