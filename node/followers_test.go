@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // TestTenthNodeFollows: it is no raft server, and does all that others do.
@@ -39,7 +41,14 @@ func TestTenthNodeFollows(t *testing.T) {
 	}
 	follower.deploy(echoModel(t, follower.cfg.Name, "1"), nil)
 	for _, n := range nodes {
-		s, err := n.Status(t.Context(), "", true)
+		var s api.Status
+		var err error
+		await(t, 60*time.Second, func() string { // ten nodes in one process hold elections on a busy machine
+			if s, err = n.Status(t.Context(), "", true); api.CodeOf(err) == api.CodeNoQuorum {
+				return err.Error()
+			}
+			return ""
+		})
 		if err != nil || !s.Settled || len(s.Instances) != 1 || s.Instances[0].Node != follower.cfg.Name {
 			t.Errorf("%s: %+v, %v", n.cfg.Name, s, err)
 		}

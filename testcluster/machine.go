@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -177,7 +178,8 @@ func (m *machine) signalAgent(sig syscall.Signal) error {
 		return err
 	}
 	for _, p := range processes {
-		if p.isAgent() {
+		forked := slices.ContainsFunc(processes, func(o Process) bool { return o.PID == p.PPID && o.isAgent() }) // a child looks the same until its exec
+		if p.isAgent() && !forked {
 			return h.signal(p.PID, sig)
 		}
 	}
