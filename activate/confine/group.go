@@ -77,18 +77,18 @@ func (g *Group) Fork(fork func()) {
 		fork()
 		return
 	}
-	home, err := os.OpenFile(filepath.Join(dir, "..", "..", "tasks"), os.O_WRONLY, 0) // above the keeper's root
+	home, err := unix.Open(filepath.Join(dir, "..", "..", "tasks"), unix.O_WRONLY|unix.O_CLOEXEC, 0) // above the keeper's root
 	if err == nil {
-		defer home.Close()
+		defer unix.Close(home)
 		g.counted = enterThread(dir) == nil
 	}
 	if fork(); g.counted {
-		_, _ = home.WriteString("0") // no limit refuses a move
+		_, _ = unix.Write(home, []byte("0")) // no limit refuses a move
 	}
 }
 
 // enterThread moves the calling thread into a group of version 1.
-func enterThread(dir string) error { return os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0) }
+func enterThread(dir string) error { return set(filepath.Join(dir, "tasks"), "0") }
 
 // Born closes FD, which costs each later fork. The first process is there.
 func (g *Group) Born() {

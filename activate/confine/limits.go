@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -65,15 +66,33 @@ func (l Limits) inVersion1() (list []setting) {
 
 func text(n int64) string { return strconv.FormatInt(n, 10) }
 
+// set writes to a file of a group. os.WriteFile would also truncate it and have it polled, which costs more than the write.
+func set(path, value string) error {
+	fd, err := unix.Open(path, unix.O_WRONLY|unix.O_CLOEXEC, 0)
+	if err == nil {
+		for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+			_, err = unix.Write(fd, []byte(value))
+		}
+		unix.Close(fd)
+	}
+	if err != nil {
+		return &fs.PathError{Op: "write", Path: path, Err: err}
+	}
+	return nil
+}
+
 // limit makes the directories of version 1, and writes the limits.
 func (g *Group) limit() error {
 	for c, dir := range g.old {
+		if unix.Mkdir(dir, 0o755) == nil { // the usual case, in one call
+			continue
+		}
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return fmt.Errorf("make control group for %s: %w", c, err)
 		}
 	}
 	write := func(dir string, s setting) error {
-		err := os.WriteFile(filepath.Join(dir, s.file), []byte(s.value), 0)
+		err := set(filepath.Join(dir, s.file), s.value)
 		if err != nil && !(s.optional && errors.Is(err, os.ErrNotExist)) {
 			return fmt.Errorf("limit what the service may take: %w", err)
 		}
@@ -109,7 +128,7 @@ func (g *Group) Stops(u *User) bool {
 func (g *Group) Admit(pid int, u *User) error {
 	for _, c := range controllers {
 		if dir := g.old[c]; dir != "" && (c != "pids" || !g.counted) {
-			if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0); err != nil {
+			if err := set(filepath.Join(dir, "cgroup.procs"), strconv.Itoa(pid)); err != nil {
 				return fmt.Errorf("enter control group for %s: %w", c, err)
 			}
 		}
