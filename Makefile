@@ -38,7 +38,7 @@ test: export GOGC ?= 300
 test: deps check ## all tests that CI runs: vet, unit, property and cluster tests of all modules
 	@# Clusters wait more than they compute, so their tests run beside the others, and say what they have to say at the end.
 	@packages=$$(go list ./... | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
-	go test -timeout 25m -parallel 6 ./testcluster >$$log 2>&1 & clusters=$$!; \
+	go test -timeout 25m -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
 	go test -timeout 20m $$packages || failed=1; \
 	wait $$clusters || failed=1; cat $$log; exit $$failed
 	for m in $$(find examples -name go.mod -exec dirname {} \; | sort); do (cd $$m && go vet ./... && go test -timeout 10m ./...); done
