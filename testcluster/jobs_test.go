@@ -123,10 +123,10 @@ service "report" {
 }
 distribution { pin = { report = [%q] } }`, version, node)}, nil)
 	}
-	status := func(text string) {
+	status := func(text string, gone ...string) {
 		t.Helper()
 		Await(t, text, smokeTimeout, func() error {
-			if r := cli(t, n, "status", "--json"); !strings.Contains(r.Stdout, text) {
+			if r := cli(t, n, "status", "--json"); !strings.Contains(r.Stdout, text) || slices.ContainsFunc(gone, func(s string) bool { return strings.Contains(r.Stdout, s) }) {
 				return errors.New(r.Stdout)
 			}
 			return nil
@@ -144,7 +144,7 @@ distribution { pin = { report = [%q] } }`, version, node)}, nil)
 		status("its present run has to end first")
 		cli(t, n, "exec", "report", "--", "sh", "-c", "touch $STATE_DIRECTORY/go") // it may end together with the job
 		deployed(t, <-changed)
-		status(`"sleeping"`)
+		status(`"sleeping"`, `"active"`, `"stopping"`) // secret set does not wait for the end of the former instance
 	}
 	says(t, cli(t, n, "run", "report", "--", "show"), 0, "began 1\nended\nbegan 2\nended\nbegan 2\nended\n")
 	says(t, cli(t, n, "check", "--restore"), 0, "of report can be restored")
