@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -31,7 +32,7 @@ type parsing struct {
 	diags  config.Diagnostics
 }
 
-// parseModel is config.ParseKnown, called once for each content. Callers must not change the model.
+// parseModel is config.ParseKnown on all processors, called once for each content. Callers must not change the model.
 func parseModel(src state.Source) (*config.Model, config.Diagnostics) {
 	sum, size := sourceSum(src)
 	parsed.Lock()
@@ -42,7 +43,7 @@ func parseModel(src state.Source) (*config.Model, config.Diagnostics) {
 		p = parsed.last[i]
 		parsed.last = slices.Delete(parsed.last, i, i+1)
 	} else {
-		p.model, p.diags = config.ParseKnown(src)
+		p.model, p.diags = config.Parse(src, config.Known{Modules: config.Types(), Each: wait.Each})
 	}
 	parsed.last = append(parsed.last, p)
 	total := 0

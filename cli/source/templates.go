@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -16,7 +17,7 @@ import (
 // Known returns what the parser needs to find the files of a model in dir.
 func Known(dir string, src state.Source) config.Known {
 	t := templates{dir, src, map[string]error{}}
-	return config.Known{Modules: config.Types(), Text: t.text, Templates: t.list}
+	return config.Known{Modules: config.Types(), Text: t.text, Templates: t.list, Each: wait.Each}
 }
 
 // templates finds those of the packages beside a model.

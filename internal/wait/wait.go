@@ -4,6 +4,9 @@ package wait
 import (
 	"context"
 	"reflect"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -35,9 +38,28 @@ const (
 
 // Rest lets a loop rest after work that began at began. One of the signals ends the rest early.
 func Rest(ctx context.Context, began time.Time, signals ...<-chan struct{}) {
-	For(ctx, min(restShare*time.Since(began), maxRest), signals...)
+	RestAtLeast(ctx, began, 0, signals...)
+}
+
+// RestAtLeast is Rest for no less than least. No rest is longer than 100 ms.
+func RestAtLeast(ctx context.Context, began time.Time, least time.Duration, signals ...<-chan struct{}) {
+	For(ctx, min(max(least, restShare*time.Since(began)), maxRest), signals...)
 }
 
 func receive[T any](c <-chan T) reflect.SelectCase {
 	return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)}
+}
+
+// Each calls do with 0 to n-1 on all processors, and waits for all calls.
+func Each(n int, do func(i int)) {
+	var next atomic.Int64
+	var all sync.WaitGroup
+	for range min(n, runtime.GOMAXPROCS(0)) {
+		all.Go(func() {
+			for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
+				do(i - 1)
+			}
+		})
+	}
+	all.Wait()
 }

@@ -23,6 +23,7 @@ type Known struct {
 	Text func(name string) ([]byte, error)
 	// Templates returns the files *.tmpl below a directory, with names as Text takes them; nil as for Text.
 	Templates func(dir string) []string
+	Each      syntax.Each // parses the pieces of a long file
 }
 
 // Parse reads and validates a model: the *.hcl and *.hcl.json files of a Source, as a whole. The order of files and
@@ -48,7 +49,7 @@ func ParseKnown(src state.Source) (*Model, Diagnostics) {
 
 func parseSource(src state.Source, known Known) (*Model, Diagnostics) {
 	p := newParser(src, known)
-	if files := readFiles(src, p.rep); !p.failed() {
+	if files := readFiles(src, p.rep, known.Each); !p.failed() {
 		p.readInventories()
 		p.decode(files)
 		p.validate()
@@ -89,7 +90,7 @@ func newParser(src state.Source, known Known) *parser {
 func (p *parser) failed() bool { return p.rep.dropped+p.rep.told > 0 || p.rep.list.HasErrors() }
 
 // readFiles parses the syntax of all files. Their meaning is checked only if all are well-formed.
-func readFiles(src state.Source, rep *Reporter) []*hcl.File {
+func readFiles(src state.Source, rep *Reporter, each syntax.Each) []*hcl.File {
 	total := 0
 	for _, text := range src.Files {
 		total += len(text)
@@ -101,7 +102,7 @@ func readFiles(src state.Source, rep *Reporter) []*hcl.File {
 	var files []*hcl.File
 	for _, name := range state.SortedKeys(src.Files) {
 		if IsModelFile(name) {
-			files = append(files, readFile(src, rep, name))
+			files = append(files, readFile(src, rep, name, each))
 		}
 	}
 	if len(files) == 0 {
@@ -116,18 +117,18 @@ func IsModelFile(name string) bool {
 }
 
 // readFile parses the syntax of one file. It returns nil if the file is refused.
-func readFile(src state.Source, rep *Reporter, name string) *hcl.File {
+func readFile(src state.Source, rep *Reporter, name string, each syntax.Each) *hcl.File {
 	if strings.HasSuffix(name, ".json") {
 		return readJSON(src, rep, name)
 	}
-	return readNative(src, rep, name)
+	return readNative(src, rep, name, each)
 }
 
 // unixLines has a text of several lines arrive as a program expects it, although an editor of Windows saved the model.
 func unixLines(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) }
 
-func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
-	f, diags, too := syntax.Parse(unixLines(src.Files[name]), name)
+func readNative(src state.Source, rep *Reporter, name string, each syntax.Each) *hcl.File {
+	f, diags, too := syntax.Parse(unixLines(src.Files[name]), name, each)
 	if rep.within(too) {
 		rep.addHCL(firstSyntaxError(diags))
 	}
@@ -279,7 +280,7 @@ func nearestName(s string) string {
 // CheckSyntax reports what keeps one file of a source from being parsed.
 func CheckSyntax(src state.Source, name string) Diagnostics {
 	rep := &Reporter{}
-	readFile(src, rep, name)
+	readFile(src, rep, name, nil)
 	return rep.Result()
 }
 

@@ -75,13 +75,13 @@ func (p *parser) servicePackage(d *serviceDecl, c content) {
 var sha256Hex = regexp.MustCompile("^[0-9a-f]{64}$")
 
 // imageName is roughly what a registry's name for an image looks like; whoever asks the registry knows exactly.
-var imageName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._:/@-]{0,511}$`)
+var imageName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._:/@-]*$`)
 
 // addPackage adds one, also if something is wrong with it: that it is missing would not be true.
 func (p *parser) addPackage(d *serviceDecl, pkg Package, text string) {
 	defer func() { d.Packages = append(d.Packages, pkg) }()
 	if pkg.Image && !strings.HasPrefix(text, ".") && !strings.HasPrefix(text, "/") {
-		if !imageName.MatchString(text) || strings.Contains(text, "://") {
+		if len(text) > 512 || !imageName.MatchString(text) || strings.Contains(text, "://") {
 			p.rep.fail(pkg.Range, `Write it as in "registry.example.org/web:1.4", or "./web.tar" for a file.`, "%q is not the name of an image", text)
 			return
 		}

@@ -57,7 +57,7 @@ func VariableNames(src state.Source) []string {
 		if IsVarsFile(name) || !strings.Contains(string(text), "variable") {
 			continue
 		}
-		for _, f := range readFiles(state.Source{Files: map[string][]byte{name: text}}, &Reporter{}) {
+		for _, f := range readFiles(state.Source{Files: map[string][]byte{name: text}}, &Reporter{}, nil) {
 			if f == nil || f.Body == nil {
 				continue
 			}
@@ -191,7 +191,7 @@ func (p *parser) readGiven(declared map[string]*variable) {
 
 // varsFile reads NAME = VALUE lines. A value for which there is no variable is only warned about: a file may serve several models.
 func (p *parser) varsFile(name string, declared map[string]*variable) {
-	f := readFile(p.src, p.rep, name)
+	f := readFile(p.src, p.rep, name, nil)
 	if f == nil || f.Body == nil {
 		return
 	}

@@ -11,9 +11,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 )
 
+// Each calls do with 0 to n-1, perhaps at the same time, and returns when all calls have. With nil, one call follows the other.
+type Each func(n int, do func(i int))
+
+func (each Each) run(n int, do func(i int)) {
+	if each != nil {
+		each(n, do)
+		return
+	}
+	for i := range n {
+		do(i)
+	}
+}
+
 // Parse parses a file. Its numbers are marked as they are written. If the text exceeds a limit, there is no file.
-func Parse(text []byte, name string) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
-	if body := inPieces(text, name); body != nil {
+func Parse(text []byte, name string, each Each) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
+	if body := inPieces(text, name, each); body != nil {
 		return &hcl.File{Body: body, Bytes: text}, nil, nil
 	}
 	return parse(text, name, piece{hcl.InitialPos, len(text)})
@@ -53,18 +66,23 @@ func cut(text []byte) (pieces []piece) {
 
 // inPieces parses a text piece by piece: the library's tokens take a hundred times the bytes of their text, and those of a piece stay in the cache.
 // It returns nil if there is anything to say of one: only the whole text gives the right message.
-func inPieces(text []byte, name string) *hclsyntax.Body {
+func inPieces(text []byte, name string, each Each) *hclsyntax.Body {
 	pieces := cut(text)
 	if len(pieces) < 2 || bytes.Contains(text, []byte("\ufeff")) { // the library skips a byte order mark at the start of each piece
 		return nil
 	}
+	bodies := make([]*hclsyntax.Body, len(pieces))
+	each.run(len(pieces), func(i int) {
+		defer func() { _ = recover() }() // the whole text panics again, where the caller can recover
+		if f, diags, too := parse(text, name, pieces[i]); too == nil && len(diags) == 0 {
+			bodies[i] = f.Body.(*hclsyntax.Body)
+		}
+	})
 	whole := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, Blocks: hclsyntax.Blocks{}}
-	for i, p := range pieces {
-		f, diags, too := parse(text, name, p)
-		if too != nil || len(diags) > 0 {
+	for i, b := range bodies {
+		if b == nil {
 			return nil
 		}
-		b := f.Body.(*hclsyntax.Body)
 		for name, a := range b.Attributes {
 			if whole.Attributes[name] != nil {
 				return nil

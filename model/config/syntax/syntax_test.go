@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 )
 
@@ -15,7 +16,7 @@ const block = "service \"wéb\" {\n  mode = 0640 # a comment\n  env = { A = \"${
 
 func TestBlocksAreParsedInPieces(t *testing.T) {
 	t.Parallel()
-	if body := inPieces([]byte(strings.Repeat(block, 100)), "a.hcl"); body == nil || len(body.Blocks) != 100 {
+	if body := inPieces([]byte(strings.Repeat(block, 100)), "a.hcl", nil); body == nil || len(body.Blocks) != 100 {
 		t.Fatalf("got %v, want 100 blocks", body)
 	}
 }
@@ -29,7 +30,7 @@ func FuzzPieces(f *testing.F) {
 		f.Add("a = " + value)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		got := inPieces([]byte(text), "a.hcl")
+		got := inPieces([]byte(text), "a.hcl", wait.Each)
 		tokens, _ := hclsyntax.LexConfig([]byte(text), "a.hcl", hcl.InitialPos)
 		if got, want := limits.Text([]byte(text), "a.hcl", hcl.InitialPos), limits.Tokens(tokens); !reflect.DeepEqual(got, want) {
 			t.Fatalf("the text exceeds %v, its tokens %v", got, want)
