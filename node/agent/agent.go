@@ -104,6 +104,9 @@ type Agent struct {
 // maxSteps bounds the steps under way on a node. Starting a process is mostly waiting for it.
 const maxSteps = 64
 
+// restPerStep lengthens the loop's rest. Each step under way wakes the loop several times, and each turn looks at all instances.
+const restPerStep = time.Millisecond
+
 // New returns an Agent that does nothing before Run.
 func New(cfg Config) *Agent {
 	dir := paths(cfg.Dir)
@@ -166,7 +169,7 @@ func (a *Agent) loop(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		next := a.turn(ctx)
-		wait.Rest(ctx, began, a.own.stepsOver)
+		wait.RestAtLeast(ctx, began, time.Duration(a.own.underWay())*restPerStep, a.own.stepsOver)
 		wait.Until(ctx, next, changed, a.changed)
 	}
 }

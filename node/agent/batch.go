@@ -18,6 +18,7 @@ type batcher struct {
 
 type pendingReport struct {
 	rep   state.Report
+	calm  bool // it can wait for the beat
 	reply chan reportReply
 }
 
@@ -38,15 +39,17 @@ const (
 	entryBurst = 3
 	// entryLinger is how long an entry of the burst waits for other steps: those that began together end together.
 	entryLinger = 10 * time.Millisecond
+	// crowd is the number of steps under way from which the reports of services that nothing depends on are calm.
+	crowd = 8
 )
 
 func newBatcher(node string, r Replica, more func() bool) *batcher {
 	return &batcher{node: node, replica: r, more: more, in: make(chan pendingReport, maxBatch)}
 }
 
-// report sends one report and waits for its verdict.
-func (b *batcher) report(ctx context.Context, rep state.Report) (uint64, state.Verdict, error) {
-	p := pendingReport{rep, make(chan reportReply, 1)}
+// report sends one report and waits for its verdict. A calm report begins no entry ahead of the beat.
+func (b *batcher) report(ctx context.Context, rep state.Report, calm bool) (uint64, state.Verdict, error) {
+	p := pendingReport{rep, calm, make(chan reportReply, 1)}
 	select {
 	case b.in <- p:
 	case <-ctx.Done():
@@ -69,7 +72,7 @@ func (b *batcher) run(ctx context.Context) {
 		case first := <-b.in:
 			now := time.Now()
 			until := now.Add(entryLinger)
-			if paid.Sub(now) > entryBurst*entryBeat {
+			if first.calm || paid.Sub(now) > entryBurst*entryBeat {
 				until = now.Truncate(entryBeat).Add(entryBeat)
 			}
 			batch := b.gather(ctx, first, until)

@@ -41,7 +41,7 @@ func TestReportsTravelTogether(t *testing.T) {
 		for range reports {
 			time.Sleep(every)
 			left.Add(-1)
-			go func() { _, _, _ = b.report(ctx, state.Report{}) }()
+			go func() { _, _, _ = b.report(ctx, state.Report{}, false) }()
 		}
 		synctest.Wait()
 		if took := time.Since(began); took != reports*every {
@@ -58,6 +58,24 @@ func TestReportsTravelTogether(t *testing.T) {
 		}
 		if !slices.Equal(r.entries[:entryBurst], []int{1, 1, 1}) {
 			t.Errorf("the first entries are %v", r.entries)
+		}
+	})
+}
+
+func TestCalmReportsWaitForTheBeat(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := &noted{}
+		b := newBatcher("n1", r, func() bool { return true })
+		go b.run(t.Context())
+		for range 3 {
+			go func() { _, _, _ = b.report(t.Context(), state.Report{}, true) }()
+			time.Sleep(2 * entryLinger)
+		}
+		time.Sleep(entryBeat)
+		synctest.Wait()
+		if !slices.Equal(r.entries, []int{3}) {
+			t.Errorf("the entries are %v", r.entries)
 		}
 	})
 }

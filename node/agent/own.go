@@ -103,6 +103,13 @@ func (o *own) busyKeys() []string {
 	return slices.Collect(maps.Keys(o.running))
 }
 
+// underWay returns the number of steps under way.
+func (o *own) underWay() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.running)
+}
+
 // reserve makes a key busy, unless it is.
 func (o *own) reserve(key string, kind reconcile.StepKind) bool {
 	o.mu.Lock()

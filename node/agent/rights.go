@@ -11,9 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
+	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -65,15 +68,47 @@ func checkID(allowed rights.Allowed, id int) error {
 	if allowed.Root || id == 0 || os.Geteuid() != 0 {
 		return nil
 	}
-	whose := "the system"
-	if g, err := user.LookupGroupId(strconv.Itoa(id)); err == nil {
-		whose = "the group " + g.Name
-	} else if u, err := user.LookupId(strconv.Itoa(id)); err == nil {
-		whose = "the user " + u.Username
-	} else if id >= firstFreeID && id != parked.UID && id != os.Getegid() {
+	whose := holderOfID(id)
+	if whose == "" && id >= firstFreeID && id != parked.UID && id != os.Getegid() {
 		return nil
 	}
-	return fmt.Errorf("its user id %d belongs to %s on this node: choose another range in the block ids \"uids\" (or isonomia agent --allow-root)", id, whose)
+	return fmt.Errorf("its user id %d belongs to %s on this node: choose another range in the block ids \"uids\" (or isonomia agent --allow-root)", id, cmp.Or(whose, "the system"))
+}
+
+// fileVersion differs after a file was written to or replaced.
+type fileVersion struct {
+	inode   uint64
+	size    int64
+	changed syscall.Timespec
+}
+
+func versionOf(path string) fileVersion {
+	var st syscall.Stat_t
+	_ = syscall.Stat(path, &st) // a missing file has the zero version
+	return fileVersion{st.Ino, st.Size, st.Ctim}
+}
+
+// freeIDs has the ids that were found in neither the present /etc/passwd nor /etc/group. Each look-up reads both files.
+var freeIDs memo.Last[[2]fileVersion, *sync.Map]
+
+// holderOfID names the group or the user that has an id on this machine; "" if none has.
+func holderOfID(id int) string {
+	known := freeIDs.Get([2]fileVersion{versionOf("/etc/passwd"), versionOf("/etc/group")}, func([2]fileVersion) *sync.Map { return new(sync.Map) })
+	if _, free := known.Load(id); free {
+		return ""
+	}
+	g, noGroup := user.LookupGroupId(strconv.Itoa(id))
+	if noGroup == nil {
+		return "the group " + g.Name
+	}
+	u, noUser := user.LookupId(strconv.Itoa(id))
+	if noUser == nil {
+		return "the user " + u.Username
+	}
+	if errors.As(noGroup, new(user.UnknownGroupIdError)) && errors.As(noUser, new(user.UnknownUserIdError)) {
+		known.Store(id, nil)
+	}
+	return ""
 }
 
 func refusal(allowed rights.Allowed, asked rights.Asked) error {

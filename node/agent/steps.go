@@ -208,7 +208,8 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 // node's own State shows it: until then the instance counts as busy, so that nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
-	index, verdict, err := a.batch.report(ctx, rep)
+	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.underWay() >= crowd && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
+	index, verdict, err := a.batch.report(ctx, rep, calm)
 	if err != nil {
 		if ctx.Err() == nil {
 			a.cfg.Log.Warn("reporting", "service", r.Service, "phase", rep.Phase, "err", err)
