@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,7 +39,7 @@ func (t *Tree) Group(id string, l Limits) (*Group, error) {
 		if err := os.Mkdir(g.dir, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
 			return nil, fmt.Errorf("make control group: %w", err)
 		}
-		fd, err := os.Open(g.dir)
+		fd, err := openPlain(g.dir)
 		if err != nil {
 			return nil, fmt.Errorf("open control group: %w", err)
 		}
@@ -113,15 +114,33 @@ func (g *Group) PIDs() (list []int) {
 }
 
 // Kill kills them.
-func (g *Group) Kill() { _ = os.WriteFile(filepath.Join(g.dir, "cgroup.kill"), []byte("1"), 0) }
+func (g *Group) Kill() { _ = set(filepath.Join(g.dir, "cgroup.kill"), "1") }
 
 // Empty says that none is left; zombies do not count.
 func (g *Group) Empty() bool {
-	b, err := os.ReadFile(filepath.Join(g.dir, "cgroup.events"))
+	b, err := g.events()
 	if err != nil {
 		return errors.Is(err, os.ErrNotExist)
 	}
 	return bytes.Contains(b, []byte("populated 0"))
+}
+
+func (g *Group) events() ([]byte, error) {
+	f, err := openPlain(filepath.Join(g.dir, "cgroup.events"))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(f)
+}
+
+// openPlain opens a file of the kernel for reading. os.Open would try to have it polled, with five more system calls.
+func openPlain(path string) (*os.File, error) {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+	}
+	return os.NewFile(uintptr(fd), path), nil
 }
 
 // Has reports whether a process is in the group.
@@ -138,12 +157,12 @@ func (g *Group) Freeze(still bool) error {
 	if still {
 		word, want = "1", []byte("frozen 1")
 	}
-	if err := os.WriteFile(filepath.Join(g.dir, "cgroup.freeze"), []byte(word), 0); err != nil {
+	if err := set(filepath.Join(g.dir, "cgroup.freeze"), word); err != nil {
 		return err
 	}
 	give := time.Now().Add(freezePatience)
 	for wait := time.Millisecond; ; wait *= 2 {
-		b, err := os.ReadFile(filepath.Join(g.dir, "cgroup.events"))
+		b, err := g.events()
 		switch {
 		case err != nil:
 			return err

@@ -277,11 +277,11 @@ func Enter(ns *os.File) (leave func(), err error) {
 
 // visit calls move, which takes the calling thread to another mount namespace or fails without effect. leave brings the thread back.
 func visit(move func() error) (leave func(), err error) {
-	home, err := os.Open("/proc/thread-self/ns/mnt")
+	home, err := openPlain("/proc/thread-self/ns/mnt")
 	if err != nil {
 		return nil, err
 	}
-	root, err := os.Open("/")
+	root, err := openPlain("/")
 	if err != nil {
 		home.Close()
 		return nil, err

@@ -20,13 +20,16 @@ import (
 
 // makeDirs makes what the instance needs before it starts. RunDir stays the agent's; what is in TMPDIR goes.
 func makeDirs(in activate.Instance, user *keeper.User) error {
-	for _, d := range []string{in.LogDir, in.RunDir} {
-		if err := os.MkdirAll(d, 0o755); err != nil {
+	if err := os.MkdirAll(in.LogDir, 0o755); err != nil {
+		return fmt.Errorf("make directory: %w", err)
+	}
+	if os.Mkdir(in.RunDir, 0o755) != nil { // a new one has nothing to remove
+		if err := os.MkdirAll(in.RunDir, 0o755); err != nil {
 			return fmt.Errorf("make directory: %w", err)
 		}
-	}
-	if err := os.RemoveAll(tempDir(in)); err != nil {
-		return fmt.Errorf("empty TMPDIR: %w", err)
+		if err := os.RemoveAll(tempDir(in)); err != nil {
+			return fmt.Errorf("empty TMPDIR: %w", err)
+		}
 	}
 	if err := adopt(in.StateDir, user); err != nil {
 		return fmt.Errorf("make directory %q: %w", in.StateDir, err)
@@ -103,11 +106,11 @@ func adopt(dir string, user *keeper.User) error {
 // descriptor of what is certainly a directory: a symbolic link in its place is an error, not a way to hand over
 // somebody else's. The files inside keep their owners.
 func ownDir(dir string, user *keeper.User) error {
-	// Other users must be able to pass through the directories above.
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
-		return err
+	err := os.Mkdir(dir, 0o700)
+	if errors.Is(err, os.ErrNotExist) { // other users must be able to pass through the directories above
+		err = cmp.Or(os.MkdirAll(filepath.Dir(dir), 0o755), os.Mkdir(dir, 0o700))
 	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	if err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
 	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)

@@ -84,9 +84,6 @@ func (r *readiness) why(st keeper.Status) string {
 
 // probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends.
 func (r *readiness) probeUntilWell(ctx context.Context, results chan<- error) {
-	if r.probe == nil {
-		return
-	}
 	for wait := firstProbe; ; wait = min(2*wait, probeAtMost) {
 		err := r.probeOnce(ctx)
 		if ctx.Err() != nil { // cut short: it says nothing about the instance

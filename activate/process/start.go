@@ -151,12 +151,14 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	news, watched := make(chan keeper.Status), make(chan error, 1)
 	helpers.Go(func() { watched <- m.follow(waiting, st.ID, news) })
 	probed := make(chan error)
-	helpers.Go(func() {
-		if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
-			wait.Until(waiting, began.Add(firstProbe))
-		}
-		ready.probeUntilWell(waiting, probed)
-	})
+	if ready.probe != nil {
+		helpers.Go(func() {
+			if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
+				wait.Until(waiting, began.Add(firstProbe))
+			}
+			ready.probeUntilWell(waiting, probed)
+		})
+	}
 	alive := time.NewTimer(ready.alive - st.Age)
 	defer alive.Stop()
 	for {
