@@ -117,9 +117,16 @@ func foldHelp(cmd *cobra.Command, width int) {
 	for _, sub := range cmd.Commands() {
 		foldHelp(sub, width)
 	}
-	if !cmd.HasParent() {
-		flags := fmt.Sprintf(".FlagUsagesWrapped %d | ", width)
-		cmd.SetUsageTemplate(strings.ReplaceAll(cmd.UsageTemplate(), ".FlagUsages | ", flags))
+	if plain := cmd.UsageFunc(); !cmd.HasParent() {
+		cmd.SetUsageFunc(func(c *cobra.Command) error { // a template would keep the linker from dropping unused methods
+			out, text := c.OutOrStderr(), &strings.Builder{}
+			c.SetOut(text)
+			defer c.SetOut(out)
+			err := plain(c)
+			own, above := c.LocalFlags(), c.InheritedFlags()
+			fmt.Fprint(out, strings.NewReplacer(own.FlagUsages(), own.FlagUsagesWrapped(width), above.FlagUsages(), above.FlagUsagesWrapped(width)).Replace(text.String()))
+			return err
+		})
 	}
 }
 

@@ -15,6 +15,8 @@ const (
 	busyGarbage = 64 << 20
 	calmAfter   = 2 * time.Second
 	calmPercent = 100 // Go's own
+	// A heap below smallHeap is collected in a millisecond, so a calm agent does that twice as often.
+	smallHeap   = 4 << 20
 	busyPercent = 400 // more saves next to nothing
 
 	// worthReturning is how many bytes there must be to give back to the machine at once: the runtime takes minutes.
@@ -35,7 +37,11 @@ func (n *Node) collectLoop(ctx context.Context) error {
 			}
 		}
 		debug.SetGCPercent(calmPercent)
-		if garbage() > worthReturning {
+		small := liveHeap() < smallHeap
+		if small {
+			debug.SetGCPercent(calmPercent / 2)
+		}
+		if small || garbage() > worthReturning {
 			debug.FreeOSMemory()
 		}
 	}

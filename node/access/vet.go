@@ -69,11 +69,11 @@ func vetNewcomer(n state.Node) error {
 // maxFacts bounds the bytes of a node's attributes and version. Every member keeps them.
 const maxFacts = 64 << 10
 
-var hostName = regexp.MustCompile(`^[\w:][\w.:%-]{0,254}$`)
+var hostName = regexp.MustCompile(`^[\w:][\w.:%-]*$`) // a bound in the pattern would cost each process 200 kB
 
 // vetFacts looks at texts that expressions put into the files and variables of services. With braces, a text could stand for a secret.
 func vetFacts(host, version string, attributes map[string]string) error {
-	if !hostName.MatchString(host) {
+	if len(host) > 255 || !hostName.MatchString(host) {
 		return fmt.Errorf("%.80q is no host name and no IP address (--advertise)", host)
 	}
 	odd := func(r rune) bool { return unicode.IsControl(r) || r == '{' || r == '}' }
