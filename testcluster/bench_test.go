@@ -4,6 +4,7 @@ package testcluster
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -277,10 +278,12 @@ func BenchmarkThousandServices(b *testing.B) {
 		m := medians{}
 		c := Start(b, 5, WithoutInvariants())
 		n := c.Node(1)
-		first, second := trivial(b, services, "1"), trivial(b, services, "2")
-		for range benchRounds {
+		for round := range benchRounds {
+			first, second := trivial(b, services, fmt.Sprint(round, "a")), trivial(b, services, fmt.Sprint(round, "b")) // no node has parsed these
 			m.add("plain-loop/s", float64(services)/plainLoop(b, services).Seconds())
-			m.add("keepers/s", float64(services)/keepersAlone(b, services, 5).Seconds())
+			deploy, upgrade := keepersAlone(b, services, 5)
+			m.add("keepers-deploy/s", float64(services)/deploy.Seconds())
+			m.add("keepers-upgrade/s", float64(services)/upgrade.Seconds())
 			run := func(what string, f func() Result) {
 				before := index(b, n)
 				start := time.Now()
@@ -292,10 +295,9 @@ func BenchmarkThousandServices(b *testing.B) {
 				m.add(what+"-entries", float64(index(b, n)-before))
 			}
 			run("deploy", func() Result { return n.DeployDir(first) })
-			rss, before := agentCost(b, c)
+			rss, _ := agentCost(b, c)
 			m.add("unchanged-ms", milliseconds(func() { _ = n.DeployDir(first) }))
-			_, after := agentCost(b, c)
-			m.add("unchanged-nodes-cpu-ms", float64((after-before).Milliseconds()*5))
+			m.add("unchanged-node-ms", planUnchanged(b, n, first))
 			m.add("agent+keeper-MB", float64(rss)/1024)
 			run("upgrade", func() Result { return n.DeployDir(second) })
 			run("undeploy", func() Result {
@@ -306,10 +308,26 @@ func BenchmarkThousandServices(b *testing.B) {
 		}
 		for _, what := range []string{"deploy", "upgrade"} {
 			b.ReportMetric(m.of(what+"/s")/m.of("plain-loop/s"), what+"/loop")
-			b.ReportMetric(m.of(what+"/s")/m.of("keepers/s"), what+"/keepers")
+			b.ReportMetric(m.of(what+"/s")/m.of("keepers-"+what+"/s"), what+"/keepers")
 		}
 		m.report(b)
 	}
+}
+
+// planUnchanged returns the milliseconds that a node takes to find a model of trivial deployed already, and to tell how its services are.
+func planUnchanged(t testing.TB, n *Node, dir string) float64 {
+	text, err := os.ReadFile(filepath.Join(dir, "services.hcl"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return milliseconds(func() {
+		if p, err := n.API().Plan(t.Context(), api.PlanRequest{Files: map[string][]byte{"services.hcl": text}}); err != nil || p.Settled == nil {
+			t.Fatalf("the model is not the deployed one: %v", err)
+		}
+		if _, err := n.API().Status(t.Context(), "", false); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 func milliseconds(f func()) float64 {
@@ -319,43 +337,55 @@ func milliseconds(f func()) float64 {
 }
 
 // keepersAlone has so many keepers start the same processes as plainLoop, with the limits and the view of every service, and waits until each lived for a second: what a
-// deploy costs without anything to decide, to agree on or to remember.
-func keepersAlone(t testing.TB, n, keepers int) time.Duration {
+// deploy costs without anything to decide, to agree on or to remember. Then they upgrade as trivial's model asks: a new process starts beside the old one,
+// which is stopped when the new one has been ready for a second.
+func keepersAlone(t testing.TB, n, keepers int) (deploy, upgrade time.Duration) {
 	exe, tmp := Build(t), t.TempDir()
 	var clients []*keeper.Client
-	var dirs []string
 	for range keepers {
 		dir := t.TempDir()
 		k, err := keeper.Ensure(t.Context(), dir, exe, []string{"keeper", dir})
 		if err != nil {
 			t.Fatal(err)
 		}
-		clients, dirs = append(clients, k), append(dirs, dir)
+		clients = append(clients, k)
+		go func() { _ = k.Watch(t.Context(), "", func(keeper.Status) bool { return true }) }() // else each Await would have all starts listed anew
 	}
-	start := time.Now()
-	var all errgroup.Group
-	for i, k := range clients {
-		for j := range n / keepers {
-			all.Go(func() error {
-				id := fmt.Sprint("process:s", j, "#1")
-				st, err := k.Start(t.Context(), keeper.Spec{ID: id, Argv: []string{"/usr/bin/sleep", "1000000"}, Env: []string{"VERSION=1"}, Dir: "/", User: &keeper.User{UID: 30000, GID: 30000},
-					LogDir: dirs[i], LogName: fmt.Sprint("s", j), Notify: k.NotifyPath(id), Grace: time.Second,
-					Limits: confine.Limits{Tasks: types.Tasks}, Tmp: tmp})
-				time.Sleep(time.Second - st.Age) // it is ready then
-				return err
-			})
+	id := func(service, version int) string { return fmt.Sprint("process:s", service, "#", version) }
+	start := func(k *keeper.Client, service, version int, lives time.Duration) error {
+		id := id(service, version)
+		st, err := k.Start(t.Context(), keeper.Spec{ID: id, Argv: []string{"/usr/bin/sleep", "1000000"}, Env: []string{"VERSION=1"}, Dir: "/", User: &keeper.User{UID: 30000, GID: 30000},
+			LogDir: k.Home(), LogName: fmt.Sprint("s", service), Notify: k.NotifyPath(id), Grace: time.Second,
+			Limits: confine.Limits{Tasks: types.Tasks}, Tmp: tmp})
+		time.Sleep(lives - st.Age)
+		return err
+	}
+	forAll := func(do func(k *keeper.Client, service int) error) time.Duration {
+		began := time.Now()
+		var all errgroup.Group
+		for service := range n {
+			all.Go(func() error { return do(clients[service%keepers], service) })
 		}
+		if err := all.Wait(); err != nil {
+			t.Fatal(err)
+		}
+		return time.Since(began)
 	}
-	if err := all.Wait(); err != nil {
-		t.Fatal(err)
-	}
-	took := time.Since(start)
+	deploy = forAll(func(k *keeper.Client, service int) error { return start(k, service, 1, time.Second) })
+	upgrade = forAll(func(k *keeper.Client, service int) error {
+		old := id(service, 1)
+		if err := errors.Join(start(k, service, 2, 2*time.Second), k.Stop(t.Context(), old, time.Second)); err != nil {
+			return err
+		}
+		_, err := k.Await(t.Context(), old)
+		return errors.Join(err, k.Forget(t.Context(), old))
+	})
 	for _, k := range clients {
 		if err := errors.Join(k.Shutdown(t.Context(), 0), k.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return took
+	return deploy, upgrade
 }
 
 // BenchmarkHealthyServices deploys 100 services with a health check on 5 nodes, next to the time that a plain loop takes to
@@ -368,7 +398,7 @@ func BenchmarkHealthyServices(b *testing.B) {
 		n := c.Node(1)
 		model := Model{}
 		for i := range services {
-			model.Services = append(model.Services, Service{Name: fmt.Sprintf("s%03d", i)})
+			model.Services = append(model.Services, Service{Name: fmt.Sprintf("s%03d", i), Env: map[string]string{"JOURNAL": ""}}) // as in the loop, they tell the test nothing
 		}
 		for range benchRounds {
 			m.add("loop-s", healthyLoop(b, services).Seconds())
@@ -549,4 +579,16 @@ func cpuOf(cmds []*exec.Cmd) (sum time.Duration) {
 		}
 	}
 	return sum
+}
+
+// TestUnusedMethodsAreDropped: one executed template has the linker keep every exported method, which is 4 MB of each node's memory.
+func TestUnusedMethodsAreDropped(t *testing.T) {
+	t.Parallel()
+	program, err := os.ReadFile(Build(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if bytes.Contains(program, []byte("text/template.(*state).evalField\x00")) {
+		t.Error("the program executes a template; go build -ldflags=-dumpdep shows where")
+	}
 }
