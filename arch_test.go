@@ -115,6 +115,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/secrets":    {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/agent/data": {[]string{"activate", "model/state", "model/types", "snapshotstore", "node/disk"}, nil},
 	"node/agent":      {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/api", "node/disk", "node/peer"}, nil},
+	"node/server":     {[]string{"activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor"}},
 	// hcl: the agent's configuration file has the model's syntax.
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
 		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor", "github.com/hashicorp/hcl"}},

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -67,7 +65,7 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 		n.log.Error("the cluster does not take this node's facts: change them, and start the agent again", "err", err)
 		return true, nil // a try every second would not help
 	}
-	err = n.announceBy(ctx, told, announceTry)
+	err = n.proposeFacts(ctx, told)
 	if err != nil && sick != "" {
 		err = n.announceThrough(ctx, told)
 	}
@@ -77,8 +75,8 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 // announceTry bounds one try to announce.
 const announceTry = 5 * time.Second
 
-func (n *Node) announceBy(ctx context.Context, what state.UpdateNode, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, within)
+func (n *Node) proposeFacts(ctx context.Context, what state.UpdateNode) error {
+	ctx, cancel := context.WithTimeout(ctx, announceTry)
 	defer cancel()
 	res, err := n.fsm.Propose(ctx, what)
 	if err != nil {
@@ -107,19 +105,4 @@ func (n *Node) announceThrough(ctx context.Context, what state.UpdateNode) error
 		}
 	}
 	return err
-}
-
-// handleAnnounce proposes the announcement of another node.
-func (n *Node) handleAnnounce(ctx context.Context, body []byte) ([]byte, error) {
-	var what state.UpdateNode
-	if err := cbor.Unmarshal(body, &what); err != nil {
-		return nil, fmt.Errorf("that is no announcement: %w", err)
-	}
-	if what.ID != access.Node(ctx) {
-		return nil, &api.Error{Code: api.CodeDenied, Message: "a node speaks for itself only"}
-	}
-	if err := access.Vet(n.fsm.State(), what.ID, what); err != nil { // the leader takes it as this node's word
-		return nil, &api.Error{Code: api.CodeDenied, Message: err.Error()}
-	}
-	return nil, n.announceBy(ctx, what, announceTry)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -21,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/facts"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
+	"github.com/isonomia-mesh/isonomia/node/server"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
@@ -208,12 +208,6 @@ func refusal(err error) error {
 	return nil
 }
 
-// hashSecret is what State keeps of a token's secret.
-func hashSecret(secret []byte) []byte {
-	sum := sha256.Sum256(secret)
-	return sum[:]
-}
-
 // admit answers a join request on behalf of the cluster: it forwards the request to the leader, which proposes it and
 // signs.
 func (n *Node) admit(ctx context.Context, key ed25519.PublicKey, request []byte) ([]byte, error) {
@@ -230,7 +224,7 @@ func (n *Node) admit(ctx context.Context, key ed25519.PublicKey, request []byte)
 	if !n.admits.Load() {
 		return nil, &mesh.Refused{Code: "no_quorum", Message: "this node is still starting", Retry: true}
 	}
-	ask := state.Admit{Token: req.Token, Secret: hashSecret(req.Secret), Node: req.Node, Now: time.Now().UTC(), Proof: req.Proof}
+	ask := state.Admit{Token: req.Token, Secret: server.HashSecret(req.Secret), Node: req.Node, Now: time.Now().UTC(), Proof: req.Proof}
 	s, err := n.fsm.State(), error(nil)
 	if err := access.Vet(s, "", ask); err != nil {
 		return nil, &mesh.Refused{Code: "invalid", Message: err.Error()}

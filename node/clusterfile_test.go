@@ -73,7 +73,8 @@ func TestDamagedClusterFile(t *testing.T) {
 	spoilt := func(spoil func(f *trust.File)) string {
 		f := tr.Get()
 		spoil(&f)
-		return string(mustJSON(f))
+		b, _ := json.Marshal(f)
+		return string(b)
 	}
 	for name, tc := range map[string]struct{ text, says string }{
 		"empty":         {"", "is damaged"},

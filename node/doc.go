@@ -3,12 +3,12 @@
 //
 // Two loops do the work. That of package agent runs on every node and does the node's part of what State wants. That of
 // package leader runs only on the leader, and proposes changes of State. This package makes or joins a cluster
-// (boot.go), opens and closes everything (node.go), and answers other nodes (peers.go) and people (api.go).
+// (boot.go), and opens and closes everything (node.go). Package server answers people and other nodes.
 //
 // # Files in the data directory
 //
 //	lock           held while an agent runs
-//	cluster.json   which cluster this is, the CA's certificate, this node's leaf, gossip keys (0600; see clusterfile.go)
+//	cluster.json   which cluster this is, the CA's certificate, this node's leaf, gossip keys (0600; see package trust)
 //	node.key ...   mesh's: identity, peers
 //	raft/          raftfsm's: log and checkpoints
 //	store/         snapshotstore's: objects of packages

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
 // An agent that is told to end says to the cluster what that means, while raft still runs here. Its services go on, and it is to be back soon: then
@@ -75,18 +75,6 @@ func switchedOff(told context.Context) string {
 	return ""
 }
 
-// voters returns the ids of the nodes that the log needs a majority of.
-func voters(fsm *raftfsm.Node) []string {
-	var ids []string
-	for _, s := range fsm.Servers() {
-		if s.Voter {
-			ids = append(ids, s.ID)
-		}
-	}
-	slices.Sort(ids)
-	return ids
-}
-
 // goAway writes to the log until when this node is to be back. Only then it tells its keeper that exclusive services
 // may go on for as long.
 func (n *Node) goAway() error {
@@ -97,7 +85,7 @@ func (n *Node) goAway() error {
 		return fmt.Errorf("ask the keeper: %w", err)
 	}
 	self := n.fsm.State().Nodes.At(n.id.ID)
-	if err := n.api.proposeOne(ctx, state.GoAway{ID: self.ID, Epoch: self.Epoch, Within: n.cfg.BackWithin, At: time.Now().UTC(), Voters: voters(n.fsm)}); err != nil {
+	if err := n.api.Propose(ctx, state.GoAway{ID: self.ID, Epoch: self.Epoch, Within: n.cfg.BackWithin, At: time.Now().UTC(), Voters: server.Voters(n.fsm)}); err != nil {
 		return err
 	}
 	return n.keeper.Renew(ctx, lease)
@@ -110,11 +98,11 @@ func (n *Node) switchOff() error {
 	if err := errors.Join(n.agent.StopAll(ctx), n.stopServices()); err != nil {
 		return err
 	}
-	s, voters := n.fsm.State(), voters(n.fsm)
+	s, voters := n.fsm.State(), server.Voters(n.fsm)
 	if slices.Equal(voters, []string{n.id.ID}) || state.MayBeAway(s, n.id.ID, voters) != "" {
 		return nil // nobody is left who could start anything
 	}
 	ctx, cancel = context.WithTimeout(context.Background(), farewell)
 	defer cancel()
-	return n.api.proposeOne(ctx, state.SwitchOff{ID: n.id.ID, Epoch: s.Nodes.At(n.id.ID).Epoch})
+	return n.api.Propose(ctx, state.SwitchOff{ID: n.id.ID, Epoch: s.Nodes.At(n.id.ID).Epoch})
 }

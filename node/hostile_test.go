@@ -203,7 +203,7 @@ func (h *hostile) routes() {
 		"POST /objects": answered, "POST /deltas": refused, // without any; see objects
 	}
 	routes := regexp.MustCompile(`HandleFunc\("([A-Z]+ /[^"]+)"`)
-	for _, file := range []string{"peers.go", "content/transfer.go"} {
+	for _, file := range []string{"server/peers.go", "content/transfer.go"} {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			h.t.Fatal(err)
@@ -229,7 +229,7 @@ func (h *hostile) routes() {
 				body = []byte(`{"system":"default","service":"theirs"}`)
 			}
 			ask := h.w.peers.Stream
-			if file != "peers.go" || path == "/journal" || path == "/tail" || strings.HasPrefix(path, "/state?") {
+			if file != "server/peers.go" || path == "/journal" || path == "/tail" || strings.HasPrefix(path, "/state?") {
 				ask = h.w.peers.Blob
 			}
 			resp, err := ask(h.ctx, h.to.id.ID, method, path, body)
@@ -258,7 +258,7 @@ func (h *hostile) api() {
 		pkgs[r.Service] = r.Spec.Package
 	}
 	body, _ := json.Marshal(api.PlanRequest{Kind: "rollback", To: 1, Packages: pkgs})
-	for needs, routes := range h.to.api.table() {
+	for needs, routes := range h.to.api.Routes() {
 		for pattern := range routes {
 			method, path, _ := strings.Cut(pattern, " ")
 			path = regexp.MustCompile(`\{.*\}`).ReplaceAllString(path, "db")

@@ -3,10 +3,7 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/http"
-
-	"github.com/isonomia-mesh/isonomia/node/access"
 )
 
 // askLease asks the leader whether this node may go on running its exclusive services.
@@ -19,12 +16,4 @@ func (n *Node) askLease(ctx context.Context, epoch uint64) error {
 		_, err := n.peers.Call(ctx, leader, http.MethodPost, "/lease", body)
 		return err
 	})
-}
-
-func (n *Node) handleLease(ctx context.Context, body []byte) ([]byte, error) {
-	var epoch uint64
-	if err := json.Unmarshal(body, &epoch); err != nil {
-		return nil, fmt.Errorf("that is no epoch: %w", err)
-	}
-	return nil, n.leader.GrantLease(ctx, access.Node(ctx), epoch)
 }

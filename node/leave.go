@@ -3,9 +3,7 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"time"
 
@@ -32,32 +30,6 @@ var (
 	errLeft    = errors.New("this node has left the cluster")
 	errRemoved = errors.New("this node was removed from the cluster")
 )
-
-// postLeave takes an empty node out of the cluster.
-func (n *server) postLeave(r *http.Request) (any, error) {
-	req, err := decode[api.DrainRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	s, node, err := n.memberNow(r.Context(), req.Node)
-	switch {
-	case err != nil:
-		return nil, err
-	case node.Left:
-		return api.Node{ID: node.ID, Name: node.Name}, nil
-	case node.Down:
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is down", node.Name), Hint: fmt.Sprintf("It cannot leave by itself: isonomia remove %s.", node.Name)}
-	}
-	if why := state.MayLeave(s, node.ID); why != "" {
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot leave yet: %s", node.Name, why),
-			Hint: "The state of a service that is not deployed stays where it is: deploy the service elsewhere, or delete its state with isonomia gc."}
-	}
-	if err := n.proposeOne(r.Context(), state.Leave{ID: node.ID, Epoch: node.Epoch}); err != nil {
-		return nil, err
-	}
-	n.emit(api.Event{Kind: "left", Message: "node " + node.Name + " has left, by request"})
-	return api.Node{ID: node.ID, Name: node.Name}, nil
-}
 
 // mayStart refuses to start a node that was removed, or that has left unless it is to rejoin.
 func (n *Node) mayStart() error {
@@ -107,7 +79,7 @@ func (n *Node) leaveLoop(ctx context.Context) error {
 // rejoin asks the cluster to take this node back, until somebody answers.
 func (n *Node) rejoin(ctx context.Context) error {
 	for ctx.Err() == nil {
-		err := n.api.proposeOne(ctx, state.Rejoin{ID: n.id.ID})
+		err := n.api.Propose(ctx, state.Rejoin{ID: n.id.ID})
 		if err == nil {
 			break
 		}

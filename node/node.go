@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -32,6 +34,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
 	"github.com/isonomia-mesh/isonomia/node/relay"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
+	"github.com/isonomia-mesh/isonomia/node/server"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -54,8 +57,7 @@ type Node struct {
 	peers   *peer.Client
 	states  *data.Store // of services
 	agent   *agent.Agent
-	api     *server
-	start   fresh.Start
+	api     *server.Server
 	socket  net.Listener // where people on this machine reach it
 	events  *events.Log
 	audit   *events.Log
@@ -248,7 +250,7 @@ func (n *Node) openRaft(context.Context) error {
 	n.onClose(n.closeRaft)
 	n.upkeep = trust.New(trust.Config{Cluster: n.trust, Identity: n.id, Mesh: n.mesh, Replica: n.fsm, Peers: n.peers, Log: n.log, RecoveryFile: n.dir.recoveryKey()})
 	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: n.fsm, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery,
-		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.door().askKey(ctx, component) }})
+		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.api.AskKey(ctx, component) }})
 	n.relay = relay.New(relay.Config{Node: n.id.ID, Replica: n.fsm, Emit: n.emit, Log: n.log,
 		Lead: func(ctx context.Context, number, to int) bool { return n.agent.LeadShared(ctx, number, to) },
 		Dial: func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoProxy) }})
@@ -260,16 +262,11 @@ func (n *Node) openRaft(context.Context) error {
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
 	n.admits.Store(true)
-	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: parseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, Emit: n.emit, Log: n.log})
+	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, Emit: n.emit, Log: n.log})
 	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.pins.Follow(n.fsm.State)
 	return nil
-}
-
-// door is for what other nodes and this one need of the vault.
-func (n *Node) door() vaultDoor {
-	return vaultDoor{self: n.id.ID, fsm: n.fsm, peers: n.peers, vault: n.vault}
 }
 
 // dialFeed connects to a raft server that this node may follow: whoever feeds it decides what it does.
@@ -336,18 +333,16 @@ func (n *Node) openAgent(context.Context) error {
 		return err
 	}
 	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchWith, Send: n.sendObjects, Log: n.log})
+	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
-		Replica: replica{n.fsm, n.disk}, Keeper: n.keeper, States: n.states, Peers: n.peers, Log: n.log,
+		Replica: replica, Keeper: n.keeper, States: n.states, Peers: n.peers, Log: n.log,
 		Emit: n.emit, Journal: n.journal.Read, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
-			return n.api.deploys.replace(ctx, r, why)
+			return n.api.Replace(ctx, r, why)
 		}})
-	cfg := serverConfig{Dir: n.cfg.Dir, Name: n.cfg.Name, Keeper: n.keeper.PID}
-	n.api = &server{cfg: cfg, log: n.log, id: n.id, fsm: n.fsm, store: n.store, peers: n.peers, states: n.states, agent: n.agent,
-		content: n.content, builds: n.builds, relay: n.relay, disk: n.disk, rebuild: n.rebuild, upkeep: n.upkeep, vault: n.vault, emit: n.emit, record: n.record,
-		members: &members{id: n.id, mesh: n.mesh, fsm: n.fsm, disk: n.disk},
-		deploys: &deploys{id: n.id, fsm: n.fsm, mesh: n.mesh, peers: n.peers, content: n.content, emit: n.emit},
-		streams: &streams{cfg: cfg, log: n.log, id: n.id, fsm: n.fsm, peers: n.peers, events: n.events, audit: n.audit}}
+	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
+		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
+		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
 	return nil
 }
 
@@ -358,11 +353,9 @@ func (n *Node) serve(told context.Context) error {
 	n.restart = func() { end(errRestart) }
 	g, ctx := errgroup.WithContext(life)
 	run := func(f func(context.Context) error) { g.Go(func() error { return f(ctx) }) }
-	n.start = fresh.Begin()
-	run(n.servePeers)
-	run(n.servePeople)
-	run(func(ctx context.Context) error { n.start.Follow(ctx, n.fsm, n.id.ID); return nil })
-	run(func(ctx context.Context) error { return n.api.run(ctx, n.socket, n.start) })
+	start := fresh.Begin()
+	run(func(ctx context.Context) error { start.Follow(ctx, n.fsm, n.id.ID); return nil })
+	run(func(ctx context.Context) error { return n.api.Run(ctx, n.socket, start) })
 	run(n.agent.Run)
 	run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })
 	run(n.content.Run)
@@ -429,4 +422,21 @@ func executable() (string, error) {
 		return "", fmt.Errorf("find this program: %w", err)
 	}
 	return filepath.Clean(exe), nil
+}
+
+// emit stores an event of this node.
+func (n *Node) emit(e api.Event) {
+	e.At, e.Node = time.Now().UTC(), n.cfg.Name
+	n.events.Add(e)
+}
+
+// record stores who asked this node for what.
+func (n *Node) record(e api.Event) {
+	e.At, e.Node = time.Now().UTC(), n.cfg.Name
+	n.audit.Add(e)
+}
+
+// sendObjects brings the objects of a component's state to another node.
+func (n *Node) sendObjects(ctx context.Context, node, component string, frames io.Reader) error {
+	return n.peers.Send(ctx, node, "/state?of="+url.QueryEscape(component), frames)
 }

@@ -1,26 +1,17 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
-
-// People operate the cluster from their own machines, each by a key that State knows, over the port that nodes have. A manager answers them, and
-// looks in State at each request: who was revoked has no right from that moment.
 
 // letIn returns nil for the key of a person.
 func (n *Node) letIn(pub ed25519.PublicKey) error {
@@ -30,25 +21,6 @@ func (n *Node) letIn(pub ed25519.PublicKey) error {
 	case !n.fsm.State().People.Has(mesh.NodeID(pub)):
 		return errors.New("nobody has that key")
 	}
-	return nil
-}
-
-// servePeople answers people until ctx ends.
-func (n *Node) servePeople(ctx context.Context) error {
-	srv := &http.Server{Handler: n.start.Hold(n.api.routes()), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, ErrorLog: quietLog(n.log),
-		ConnContext: access.OfPerson(func(key string) string { return n.fsm.State().People.At(key).Name })}
-	done := make(chan error, 1)
-	go func() { done <- srv.Serve(n.mesh.Listener(mesh.ProtoPerson)) }()
-	select {
-	case err := <-done:
-		if ctx.Err() == nil && !errors.Is(err, http.ErrServerClosed) {
-			return err
-		}
-		return nil
-	case <-ctx.Done():
-	}
-	_ = srv.Close()
-	<-done // that it was closed
 	return nil
 }
 
@@ -62,106 +34,11 @@ func (n *Node) enrol(ctx context.Context, key ed25519.PublicKey, req joinRequest
 	if r := state.CheckEnrol(s, ask); err == nil && r.Code != state.OK {
 		return nil, &mesh.Refused{Code: string(r.Code), Message: r.Message}
 	}
-	if err := n.api.proposeOne(ctx, ask); err != nil {
+	if err := n.api.Propose(ctx, ask); err != nil {
 		refused := (*state.ResultError)(nil)
 		return nil, &mesh.Refused{Code: "failed", Message: err.Error(), Retry: !errors.As(err, &refused)}
 	}
 	p := n.fsm.State().People.At(ask.ID)
 	n.emit(api.Event{Kind: "login", Message: fmt.Sprintf("%s may log in with another key, as %s, invited by %s", p.Name, p.Role, p.By)})
-	return json.Marshal(n.api.entrance(p))
-}
-
-// entrance returns where and how a person finds the cluster.
-func (n *server) entrance(p state.Person) api.Entrance {
-	s := n.fsm.State()
-	e := api.Entrance{Cluster: s.Cluster.ID, CA: s.Cluster.CA, Name: p.Name, Role: p.Role, Systems: p.Systems}
-	for id, node := range s.Nodes.All() {
-		addr, known := n.members.mesh.Resolve(id)
-		if known && node.Server && !node.Removed && !node.Left {
-			e.Managers = append(e.Managers, api.Entry{ID: id, Address: addr})
-		}
-	}
-	slices.SortFunc(e.Managers, func(a, b api.Entry) int { // this one answered
-		return cmp.Or(cmp.Compare(b2i(b.ID == n.id.ID), b2i(a.ID == n.id.ID)), cmp.Compare(a.ID, b.ID))
-	})
-	e.Managers = e.Managers[:min(len(e.Managers), api.MaxEntries)]
-	return e
-}
-
-func b2i(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}
-
-func (n *server) getEntrance(r *http.Request) (any, error) {
-	return n.entrance(n.fsm.State().People.At(access.Person(r.Context()))), nil
-}
-
-func (n *server) getPeople(*http.Request) (any, error) {
-	out := []api.Person{}
-	s := n.fsm.State()
-	for id, p := range s.People.All() {
-		out = append(out, api.Person{ID: id, Name: p.Name, Role: p.Role, Systems: p.Systems, InvitedBy: p.By, Since: &p.Since})
-	}
-	for _, t := range s.Tokens.All() {
-		if state.IsPersonRole(t.Role) && t.UsesLeft > 0 && t.Expires.After(time.Now()) {
-			out = append(out, api.Person{Name: t.Person, Role: t.Role, Systems: t.Systems, InvitedBy: t.By, Expires: &t.Expires})
-		}
-	}
-	slices.SortFunc(out, func(a, b api.Person) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
-	return out, nil
-}
-
-// postInvite makes a token with which one person gets access from one machine.
-func (n *server) postInvite(r *http.Request) (any, error) {
-	req, err := decode[api.Invitation](r)
-	if err != nil {
-		return nil, err
-	}
-	req.Role, req.TTL = cmp.Or(req.Role, state.RoleReader), cmp.Or(req.TTL, time.Hour)
-	switch {
-	case n.fsm.State().Version < 3:
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know people", Hint: "Upgrade every node first; isonomia members shows their versions."}
-	case !state.ValidSystem(req.Name):
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q cannot be the name of a person", req.Name), Hint: config.NameHint}
-	case !state.IsPersonRole(req.Role):
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no role %q", req.Role), Hint: "A person is an admin, a deployer or a reader."}
-	case req.Role == state.RoleAdmin && len(req.Systems) > 0:
-		return nil, &api.Error{Code: api.CodeUsage, Message: "an admin operates the cluster, not some systems"}
-	}
-	for _, system := range req.Systems {
-		if err := checkSystem(system); err != nil {
-			return nil, err
-		}
-	}
-	return n.createToken(r.Context(), state.Token{Role: req.Role, Person: req.Name, Systems: req.Systems, UsesLeft: 1, By: access.Asker(r.Context(), "")}, req.TTL)
-}
-
-func (n *server) deletePerson(r *http.Request) (any, error) {
-	if err := n.proposeOne(r.Context(), state.RevokePerson{Name: r.PathValue("name")}); err != nil {
-		return nil, err
-	}
-	n.emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("%s is let in no more, by %s", r.PathValue("name"), access.Asker(r.Context(), ""))})
-	return struct{}{}, nil
-}
-
-// createToken stores a token that lives so long, and shows it once.
-func (n *server) createToken(ctx context.Context, made state.Token, ttl time.Duration) (any, error) {
-	s := n.fsm.State()
-	ca, err := x509.ParseCertificate(s.Cluster.CA) // this node's own certificate may still be of a former one
-	if err != nil {
-		return nil, fmt.Errorf("read the CA's certificate: %w", err)
-	}
-	tok := mesh.NewToken((&mesh.CA{Cert: ca}).Fingerprint())
-	made.ID, made.Created = tok.ID, time.Now().UTC()
-	made.Expires = made.Created.Add(ttl)
-	if tok.Sent = s.Version < 3; tok.Sent {
-		made.Hash = hashSecret(tok.Secret)
-	} else {
-		made.Key = tok.Key().Public().(ed25519.PublicKey)
-	}
-	err = n.proposeOne(ctx, state.CreateToken{Token: made})
-	return api.TokenCreated{ID: tok.ID, Token: tok.String()}, err
+	return json.Marshal(n.api.Entrance(p))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/server"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
@@ -83,8 +84,8 @@ func TestRemovedNode(t *testing.T) {
 	n1 := startNode(t, "n1", nil)
 	n2, n3 := startNode(t, "n2", n1), startNode(t, "n3", n1)
 	await(t, 60*time.Second, func() string {
-		if s := n3.fsm.State(); s.Cluster.Sealed[n3.id.ID] == nil || s.Version < 3 || len(voters(n1.fsm)) != 3 {
-			return fmt.Sprintf("n3 has no key of the CA: version %d, voters %v", s.Version, voters(n1.fsm))
+		if s := n3.fsm.State(); s.Cluster.Sealed[n3.id.ID] == nil || s.Version < 3 || len(server.Voters(n1.fsm)) != 3 {
+			return fmt.Sprintf("n3 has no key of the CA: version %d, voters %v", s.Version, server.Voters(n1.fsm))
 		}
 		return ""
 	})
@@ -152,7 +153,7 @@ func TestDeposedLeader(t *testing.T) {
 	nodes := []*testNode{n1, n2, n3}
 	await(t, 60*time.Second, func() string {
 		for _, n := range nodes {
-			if len(voters(n.fsm)) != 3 || n.fsm.Leader() == "" || n.fsm.State().Version < 3 {
+			if len(server.Voters(n.fsm)) != 3 || n.fsm.Leader() == "" || n.fsm.State().Version < 3 {
 				return n.cfg.Name + " does not know three voters with a leader"
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
 // awaitRoles waits for the version of State that has roles and signed build records.
@@ -46,8 +47,8 @@ func TestWorkerDecidesNothing(t *testing.T) {
 	n1 := startNode(t, "n1", nil)
 	w := startWorker(t, "w1", n1)
 	n1.deploy(echoModel(t, "w1", "1"), nil) // its reports are taken
-	if n := n1.fsm.State().Nodes.At(w.id.ID); n.Role() != state.RoleWorker || len(voters(n1.fsm)) != 1 {
-		t.Fatalf("%+v, voters %v", n, voters(n1.fsm))
+	if n := n1.fsm.State().Nodes.At(w.id.ID); n.Role() != state.RoleWorker || len(server.Voters(n1.fsm)) != 1 {
+		t.Fatalf("%+v, voters %v", n, server.Voters(n1.fsm))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -75,8 +76,8 @@ func TestWorkerDecidesNothing(t *testing.T) {
 		method, path string
 		body         any
 	}{
-		{"POST", "/v1/tokens", api.TokenRequest{}}, {"POST", "/v1/deploy", deploy}, {"POST", "/v1/compose", origin{DeployRequest: deploy}},
-		{"POST", "/v1/compose", origin{DeployRequest: deploy, Useless: "nobody's"}}, {"POST", "/v1/exec", api.ExecRequest{Service: "echo", Command: []string{"id"}}},
+		{"POST", "/v1/tokens", api.TokenRequest{}}, {"POST", "/v1/deploy", deploy}, {"POST", "/v1/compose", deploy},
+		{"POST", "/v1/compose", replacement{deploy, "nobody's"}}, {"POST", "/v1/exec", api.ExecRequest{Service: "echo", Command: []string{"id"}}},
 		{"POST", "/v1/snapshots", api.SnapshotRequest{Service: "echo"}}, {"GET", "/v1/logs?service=echo", nil}, {"GET", "/v1/snapshots/archive?service=echo", nil},
 		{"POST", "/v1/recover", api.RecoverRequest{}}, {"POST", "/hold", nil}, {"POST", "/handover", nil}, {"POST", "/shun", nil},
 		{"POST", "/warm", [3]string{"default", "database", "process"}},
@@ -115,12 +116,18 @@ func TestRights(t *testing.T) {
 	may := map[string]bool{"GET /v1/version": true, "GET /v1/members": true, "GET /v1/infrastructure": true, "GET /v1/status": true, "GET /v1/ports": true,
 		"GET /v1/history": true, "GET /v1/tokens": true, "GET /v1/snapshots": true, "GET /v1/watch": true, "POST /v1/plan": true, "POST /v1/whatif": true,
 		"GET /v1/entrance": true, "POST /v1/compose": true} // which looks again
-	n := &server{id: &mesh.Identity{}, members: &members{}, deploys: &deploys{}, streams: &streams{}}
-	for needs, routes := range n.table() {
+	n := server.New(server.Config{Identity: &mesh.Identity{}})
+	for needs, routes := range n.Routes() {
 		for pattern := range routes {
 			if (needs == access.Look) != may[pattern] {
 				t.Errorf("%s: a worker may %v", pattern, needs)
 			}
 		}
 	}
+}
+
+// replacement is a node's request to have an instance replaced.
+type replacement struct {
+	api.DeployRequest
+	Useless string `json:"useless"`
 }

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"bufio"
@@ -22,22 +22,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-// emit stores an event of this node.
-func (n *Node) emit(e api.Event) {
-	e.At, e.Node = time.Now().UTC(), n.cfg.Name
-	n.events.Add(e)
-}
-
-// record stores who asked this node for what.
-func (n *Node) record(e api.Event) {
-	e.At, e.Node = time.Now().UTC(), n.cfg.Name
-	n.audit.Add(e)
-}
-
 // streams answers requests for the logs of services and for events: those of all nodes, merged, and followed if asked
 // for.
 type streams struct {
-	cfg    serverConfig
+	dir    string // the data directory
+	name   string // of this node
 	log    *slog.Logger
 	id     *mesh.Identity
 	fsm    *raftfsm.Node

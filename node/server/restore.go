@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -41,7 +41,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 		return change{}, err
 	}
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
-	parsed, diags := parseModel(in.Source)
+	parsed, diags := ParseModel(in.Source)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, in.Source)
 	}
@@ -87,7 +87,7 @@ func placedOn(s *state.State, system, service, node string) (instances []state.I
 }
 
 // takeOver has the state of a node that is down go on elsewhere, because an operator says so. done is false where the node is up.
-func (n *server) takeOver(ctx context.Context, s *state.State, req api.RestoreRequest) (out api.Restored, done bool, err error) {
+func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRequest) (out api.Restored, done bool, err error) {
 	r, err := stateInstance(s, req.System, req.Service)
 	if err != nil {
 		return out, false, err
@@ -109,19 +109,19 @@ func (n *server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 			Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
 	}
 	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: holder.ID, Epoch: holder.Epoch, Snapshot: snap.Generation, At: time.Now().UTC()}
-	if err := n.proposeOne(ctx, cmd); err != nil {
+	if err := n.Propose(ctx, cmd); err != nil {
 		return out, true, err
 	}
-	n.emit(leader.Event(n.fsm.State(), cmd))
+	n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
 	return api.Restored{Service: r.Service, Generation: snap.Generation, Size: snap.Size}, true, nil
 }
 
 // restoreInOrder restores a state that other services use, where it is, as a deployment does: they stop first and their clients wait, and if it
 // fails everything is as it was.
-func (n *server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
+func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
 	began := time.Now().UTC()
 	out := api.Restored{Service: r.Service, Node: n.cfg.Name, Generation: snap.Generation, Size: snap.Size}
-	if err := n.states.Fetch(ctx, n.fsm.State(), snap); err != nil { // or nothing need be begun
+	if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // or nothing need be begun
 		return out, err
 	}
 	rep, err := n.beginRestore(ctx, r, snap)
@@ -149,10 +149,10 @@ func (n *server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 }
 
 // beginRestore plans and deploys; again if somebody else was faster.
-func (n *server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot) (rep api.DeployReply, err error) {
+func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot) (rep api.DeployReply, err error) {
 	req := api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: n.cfg.Name, Snapshot: snap.Generation}
 	for range 3 {
-		s, err := n.readState(ctx)
+		s, err := n.cfg.Replica.Read(ctx)
 		if err != nil {
 			return rep, err
 		}
@@ -170,7 +170,7 @@ func (n *server) beginRestore(ctx context.Context, r state.Instance, snap state.
 }
 
 // awaitOutcome waits until an intent has ended, and says for how long the service was away.
-func (n *server) awaitOutcome(ctx context.Context, r state.Instance, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
+func (n *Server) awaitOutcome(ctx context.Context, r state.Instance, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
 	if _, err := n.fsm.Wait(ctx, rep.Index); err != nil {
 		return in, 0, err
 	}

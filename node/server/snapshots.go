@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ import (
 // Snapshots and restores by request are made on the node that has custody of the state; any other passes the request on.
 
 // describe is a snapshot as the API shows it.
-func (n *server) describe(snap state.Snapshot) api.Snapshot {
+func (n *Server) describe(snap state.Snapshot) api.Snapshot {
 	s := n.fsm.State()
 	out := api.Snapshot{System: snap.System, Service: snap.Service, Container: snap.Container, Component: snap.Service, ID: snap.ID,
 		Generation: snap.Generation, Size: snap.Size, Stored: snap.Stored, Files: snap.Files, At: snap.At, Node: s.NodeName(snap.Node), Why: snap.Why,
@@ -41,7 +41,7 @@ func known(t time.Time) *time.Time {
 	return &t
 }
 
-func (n *server) getSnapshots(r *http.Request) (any, error) {
+func (n *Server) getSnapshots(r *http.Request) (any, error) {
 	s, _, err := n.stateFor(r)
 	if err != nil {
 		return nil, err
@@ -87,8 +87,8 @@ func custodian(s *state.State, system, service string) (state.Instance, error) {
 }
 
 // custodianNow is custodian, on a State that is as new as the leader's.
-func (n *server) custodianNow(ctx context.Context, system, service string) (*state.State, state.Instance, error) {
-	s, err := n.readState(ctx)
+func (n *Server) custodianNow(ctx context.Context, system, service string) (*state.State, state.Instance, error) {
+	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
 		return nil, state.Instance{}, err
 	}
@@ -99,7 +99,7 @@ func (n *server) custodianNow(ctx context.Context, system, service string) (*sta
 var errIsDown = errors.New("it is down")
 
 // everyNode asks every node that is up, all at once; this one by here. The answers are in the order of names.
-func everyNode[T any](n *server, r *http.Request, path string, body any, here func() (T, error)) []peer.Answer[T] {
+func everyNode[T any](n *Server, r *http.Request, path string, body any, here func() (T, error)) []peer.Answer[T] {
 	s := n.fsm.State()
 	var ids []string
 	for id := range s.Nodes.All() {
@@ -119,7 +119,7 @@ func everyNode[T any](n *server, r *http.Request, path string, body any, here fu
 }
 
 // passOn sends a request to the node that has an instance, if that is another; the answer is its.
-func passOn[T any](n *server, r *http.Request, node, path string, body any) (out T, passed bool, err error) {
+func passOn[T any](n *Server, r *http.Request, node, path string, body any) (out T, passed bool, err error) {
 	if node == n.id.ID {
 		return out, false, nil
 	}
@@ -128,7 +128,7 @@ func passOn[T any](n *server, r *http.Request, node, path string, body any) (out
 	}
 	b, err := json.Marshal(body)
 	if err == nil {
-		b, err = n.peers.Call(r.Context(), node, http.MethodPost, path, b)
+		b, err = n.cfg.Peers.Call(r.Context(), node, http.MethodPost, path, b)
 		var unsent *url.Error
 		if errors.As(err, &unsent) {
 			err = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", n.fsm.State().NodeName(node), unsent.Err),
@@ -141,7 +141,7 @@ func passOn[T any](n *server, r *http.Request, node, path string, body any) (out
 	return out, true, err
 }
 
-func (n *server) postSnapshot(r *http.Request) (any, error) {
+func (n *Server) postSnapshot(r *http.Request) (any, error) {
 	req, err := decode[api.SnapshotRequest](r)
 	if err != nil {
 		return nil, err
@@ -157,20 +157,20 @@ func (n *server) postSnapshot(r *http.Request) (any, error) {
 	if out, passed, err := passOn[api.SnapshotTaken](n, r, inst.Node, "/v1/snapshots", req); passed {
 		return out, err
 	}
-	t, err := n.agent.TakeSnapshot(r.Context(), inst, cmp.Or(req.Why, "asked for"))
+	t, err := n.cfg.Agent.TakeSnapshot(r.Context(), inst, cmp.Or(req.Why, "asked for"))
 	if err != nil {
 		return nil, err
 	}
 	return api.SnapshotTaken{Snapshot: n.describe(t.Snapshot), New: t.New, Pause: t.Pause, LeftOut: append([]string{}, t.Left...)}, nil
 }
 
-func (n *server) postRestore(r *http.Request) (any, error) {
+func (n *Server) postRestore(r *http.Request) (any, error) {
 	req, err := decode[api.RestoreRequest](r)
 	if err != nil {
 		return nil, err
 	}
 	req.System = systemOf(req.System)
-	s, err := n.readState(r.Context())
+	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (n *server) postRestore(r *http.Request) (any, error) {
 	if _, _, stored := state.InStore(s, inst); stored || inst.Phase == state.Failed || len(s.UsersOf(inst.InstanceSpec)) > 0 {
 		return n.restoreInOrder(r.Context(), inst, snap)
 	}
-	return n.agent.Restore(r.Context(), inst, snap)
+	return n.cfg.Agent.Restore(r.Context(), inst, snap)
 }
 
 // generationOf finds a kept generation of a component; 0 is the newest.

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 )
 
 // postGC makes every live node delete its unwanted states, or list them, and drops snapshots.
-func (n *server) postGC(r *http.Request) (any, error) {
+func (n *Server) postGC(r *http.Request) (any, error) {
 	req, err := decode[api.GCRequest](r)
 	if err != nil {
 		return nil, err
@@ -24,7 +24,7 @@ func (n *server) postGC(r *http.Request) (any, error) {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "a number of snapshots to keep cannot be negative"}
 	}
 	if access.Node(r.Context()) != "" {
-		states, err := n.agent.Garbage.Collect(r.Context(), req)
+		states, err := n.cfg.Agent.Garbage.Collect(r.Context(), req)
 		return api.GC{States: states}, err
 	}
 	out := n.askAllForGarbage(r, req)
@@ -52,10 +52,10 @@ func unknownService(s *state.State, req api.GCRequest, found []api.CollectedStat
 	return nil
 }
 
-func (n *server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
+func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 	out := api.GC{States: []api.CollectedState{}, Unreached: []string{}}
 	for _, a := range everyNode(n, r, "/v1/gc", req, func() (api.GC, error) {
-		states, err := n.agent.Garbage.Collect(r.Context(), req)
+		states, err := n.cfg.Agent.Garbage.Collect(r.Context(), req)
 		return api.GC{States: states}, err
 	}) {
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {
@@ -71,12 +71,12 @@ func (n *server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 
 // dropBeyond drops the snapshots of the named services beyond the number to keep. That may be 0 for a service that is
 // not deployed and whose state is deleted.
-func (n *server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.DroppedSnapshot, error) {
+func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.DroppedSnapshot, error) {
 	out := []api.DroppedSnapshot{}
 	if req.Keep == nil && !req.Strays {
 		return out, nil
 	}
-	s, err := n.readState(ctx)
+	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
 		return out, err
 	}

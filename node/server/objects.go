@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 const maxMissing = 10_000 // ids in one question
 
 // postMissing answers which objects of a package this node lacks, so that a client sends only those.
-func (n *server) postMissing(r *http.Request) (any, error) {
+func (n *Server) postMissing(r *http.Request) (any, error) {
 	req, err := decode[api.MissingRequest](r)
 	if err != nil {
 		return nil, err
@@ -25,7 +25,7 @@ func (n *server) postMissing(r *http.Request) (any, error) {
 		return nil, err
 	}
 	out := api.MissingReply{IDs: []string{}}
-	for _, id := range n.store.Absent(ids) {
+	for _, id := range n.cfg.Store.Absent(ids) {
 		out.IDs = append(out.IDs, id.String())
 	}
 	return out, nil
@@ -43,8 +43,8 @@ func parseIDs(hex []string) ([]snapshotstore.ID, error) {
 }
 
 // putObjects takes a stream of objects into the store; each is verified before it counts.
-func (n *server) putObjects(r *http.Request) (any, error) {
-	if _, err := n.store.ReceiveObjects(r.Context(), r.Body); err != nil {
+func (n *Server) putObjects(r *http.Request) (any, error) {
+	if _, err := n.cfg.Store.ReceiveObjects(r.Context(), r.Body); err != nil {
 		return nil, fmt.Errorf("take in objects: %w", err)
 	}
 	// The frames end before the body does: an answer while the client still writes would cost it the connection.

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -18,10 +18,11 @@ import (
 
 // members answers requests about the members of the cluster and their health.
 type members struct {
-	id   *mesh.Identity
-	mesh *mesh.Mesh
-	fsm  *raftfsm.Node
-	disk *disk.Watch
+	id      *mesh.Identity
+	mesh    *mesh.Mesh
+	fsm     *raftfsm.Node
+	disk    *disk.Watch
+	faultOf func(state.Node, mesh.Member) string
 }
 
 func (n *members) list() api.Members {
@@ -53,7 +54,7 @@ func (n *members) getInfrastructure(r *http.Request) (any, error) {
 	system := systemOf(r.URL.Query().Get("system"))
 	var m *config.Model
 	if in, ok := s.Intent(system, s.Systems.At(system).Intent); ok && len(in.Source.Files) > 0 {
-		parsed, diags := parseModel(in.Source)
+		parsed, diags := ParseModel(in.Source)
 		if diags.HasErrors() {
 			return nil, invalid(diags, in.Source)
 		}
@@ -129,7 +130,7 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 	if node.ID == n.id.ID && n.fsm.Err() != nil {
 		return n.fsm.Err().Error()
 	}
-	if fault := faultOf(node, g); fault != "" {
+	if fault := n.faultOf(node, g); fault != "" {
 		return fault
 	}
 	if node.Removed {
@@ -198,7 +199,7 @@ func fewNodes(s *state.State) string {
 func (n *members) faults(s *state.State, gossip map[string]mesh.Member) string {
 	var out []string
 	for id, node := range s.Nodes.All() {
-		if fault := faultOf(node, gossip[id]); fault != "" && id != n.id.ID {
+		if fault := n.faultOf(node, gossip[id]); fault != "" && id != n.id.ID {
 			out = append(out, node.Name+" no longer applies the log: "+fault)
 		}
 	}
@@ -206,4 +207,16 @@ func (n *members) faults(s *state.State, gossip map[string]mesh.Member) string {
 		out = append(out, "this node no longer applies the log: "+err.Error())
 	}
 	return strings.Join(out, "; ")
+}
+
+// Voters returns the ids of the nodes that the log needs a majority of.
+func Voters(fsm *raftfsm.Node) []string {
+	var ids []string
+	for _, s := range fsm.Servers() {
+		if s.Voter {
+			ids = append(ids, s.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ import (
 )
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
-func (n *server) postExec(w http.ResponseWriter, r *http.Request) {
+func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, api.MaxRequest))
 	var req api.ExecRequest
 	if err == nil {
@@ -42,17 +42,17 @@ func (n *server) postExec(w http.ResponseWriter, r *http.Request) {
 		n.passTo(inst.Node, w, r)
 		return
 	}
-	pid := n.agent.Observed()[inst.Key].PID
+	pid := n.cfg.Agent.Observed()[inst.Key].PID
 	if inst.Node != n.id.ID || pid == 0 && types.Runs(inst.Spec.Type) {
 		writeError(w, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: fmt.Sprintf("%s has no process on %s at the moment", req.Service, s.NodeName(inst.Node)), Hint: "See isonomia status."})
 		return
 	}
-	shell, err := agent.Shell(n.agent, inst, len(req.Command) > 0)
+	shell, err := agent.Shell(n.cfg.Agent, inst, len(req.Command) > 0)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	n.emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: fmt.Sprintf("%s was run, by %s", filepath.Base(append(req.Command, shell.Program)[0]), access.Asker(r.Context(), r.Header.Get(askerHeader)))})
+	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: fmt.Sprintf("%s was run, by %s", filepath.Base(append(req.Command, shell.Program)[0]), access.Asker(r.Context(), r.Header.Get(askerHeader)))})
 	n.session(w, req, pid, shell)
 }
 
@@ -60,9 +60,9 @@ func (n *server) postExec(w http.ResponseWriter, r *http.Request) {
 const askerHeader = "Isonomia-Asker"
 
 // passTo hands a request, and the connection that comes of it, to another node.
-func (n *server) passTo(node string, w http.ResponseWriter, r *http.Request) {
+func (n *Server) passTo(node string, w http.ResponseWriter, r *http.Request) {
 	by := access.Asker(r.Context(), "")
-	proxy := &httputil.ReverseProxy{Transport: n.peers.Transport(), FlushInterval: -1, ErrorLog: quietLog(n.log),
+	proxy := &httputil.ReverseProxy{Transport: n.cfg.Peers.Transport(), FlushInterval: -1, ErrorLog: quietLog(n.cfg.Log),
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.URL.Scheme, pr.Out.URL.Host = "http", node
 			pr.Out.Header.Set(askerHeader, by)
@@ -108,7 +108,7 @@ func preference(r state.Instance, here string) (rank int) {
 }
 
 // session runs a command on the connection of a request.
-func (n *server) session(w http.ResponseWriter, req api.ExecRequest, pid int, shell runner.Command) {
+func (n *Server) session(w http.ResponseWriter, req api.ExecRequest, pid int, shell runner.Command) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		writeError(w, err)

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const (
 )
 
 // postRemove takes a node out of the cluster for ever, and bars its key.
-func (n *server) postRemove(r *http.Request) (any, error) {
+func (n *Server) postRemove(r *http.Request) (any, error) {
 	req, err := decode[api.RemoveRequest](r)
 	if err != nil {
 		return nil, err
@@ -43,16 +43,16 @@ func (n *server) postRemove(r *http.Request) (any, error) {
 	if err := n.depose(r.Context(), node); err != nil {
 		return nil, err
 	}
-	if err := n.proposeOne(r.Context(), state.RemoveNode{ID: node.ID, At: time.Now().UTC()}); err != nil {
+	if err := n.Propose(r.Context(), state.RemoveNode{ID: node.ID, At: time.Now().UTC()}); err != nil {
 		return nil, err
 	}
-	n.emit(api.Event{Kind: "removed", Message: fmt.Sprintf("node %s is removed, and its key barred, by %s", node.Name, access.Asker(r.Context(), ""))})
+	n.cfg.Emit(api.Event{Kind: "removed", Message: fmt.Sprintf("node %s is removed, and its key barred, by %s", node.Name, access.Asker(r.Context(), ""))})
 	return out, nil
 }
 
 // mayRemove returns why a node that is up cannot be removed through this one.
-func (n *server) mayRemove(s *state.State, node state.Node) error {
-	switch why := state.MayBeAway(s, node.ID, voters(n.fsm)); {
+func (n *Server) mayRemove(s *state.State, node state.Node) error {
+	switch why := state.MayBeAway(s, node.ID, Voters(n.fsm)); {
 	case node.ID == n.id.ID:
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is the node that you ask, and could not answer", node.Name), Hint: "Run this on another node."}
 	case node.Down:
@@ -67,24 +67,24 @@ func (n *server) mayRemove(s *state.State, node state.Node) error {
 
 // depose has another node lead than the one that is to be removed. It is asked to hand over. If it goes on, the voters end their connections with
 // it and elect another.
-func (n *server) depose(ctx context.Context, node state.Node) error {
+func (n *Server) depose(ctx context.Context, node state.Node) error {
 	if n.fsm.Leader() != node.ID {
 		return nil
 	}
 	ask, cancel := context.WithTimeout(ctx, askToHandOver)
 	defer cancel()
-	if _, err := n.peers.Call(ask, node.ID, http.MethodPost, "/handover", nil); err == nil && n.otherLeads(ask, node.ID) {
+	if _, err := n.cfg.Peers.Call(ask, node.ID, http.MethodPost, "/handover", nil); err == nil && n.otherLeads(ask, node.ID) {
 		return nil
 	}
 	elect, cancel := context.WithTimeout(ctx, electWithin)
 	defer cancel()
-	n.upkeep.Shun(node.ID, shunFor)
-	others := slices.DeleteFunc(voters(n.fsm), func(id string) bool { return id == node.ID || id == n.id.ID })
+	n.cfg.Upkeep.Shun(node.ID, shunFor)
+	others := slices.DeleteFunc(Voters(n.fsm), func(id string) bool { return id == node.ID || id == n.id.ID })
 	for _, a := range peer.Each(others, func(id string) ([]byte, error) {
-		return n.peers.Call(elect, id, http.MethodPost, "/shun", []byte(node.ID))
+		return n.cfg.Peers.Call(elect, id, http.MethodPost, "/shun", []byte(node.ID))
 	}) {
 		if a.Err != nil {
-			n.log.Warn("asking a voter to shun the leader", "voter", a.Node, "err", a.Err)
+			n.cfg.Log.Warn("asking a voter to shun the leader", "voter", a.Node, "err", a.Err)
 		}
 	}
 	if n.otherLeads(elect, node.ID) {
@@ -94,7 +94,7 @@ func (n *server) depose(ctx context.Context, node state.Node) error {
 }
 
 // otherLeads waits until another node than one leads, and reports whether that came about.
-func (n *server) otherLeads(ctx context.Context, id string) bool {
+func (n *Server) otherLeads(ctx context.Context, id string) bool {
 	for ctx.Err() == nil {
 		if l := n.fsm.Leader(); l != "" && l != id {
 			return true
@@ -104,37 +104,13 @@ func (n *server) otherLeads(ctx context.Context, id string) bool {
 	return false
 }
 
-// ofManager refuses requests of workers.
-func (n *Node) ofManager(answer func(context.Context, []byte) ([]byte, error)) func(context.Context, []byte) ([]byte, error) {
-	return func(ctx context.Context, body []byte) ([]byte, error) {
-		if err := access.OfManager(ctx, n.fsm.State()); err != nil {
-			return nil, err
-		}
-		return answer(ctx, body)
-	}
-}
-
-// only keeps requests about the state of a service for those who may make them.
-func (n *Node) only(may func(ctx context.Context, s *state.State, system, service string) error, of func(body []byte) (system, service string, err error), answer func(context.Context, []byte) ([]byte, error)) http.HandlerFunc {
-	return n.handleBytes(func(ctx context.Context, body []byte) ([]byte, error) {
-		system, service, err := of(body)
-		if err == nil {
-			err = may(ctx, n.fsm.State(), system, service)
-		}
-		if err != nil {
-			return nil, err
-		}
-		return answer(ctx, body)
-	})
-}
-
-func (n *Node) handleHandover(ctx context.Context, _ []byte) ([]byte, error) {
+func (n listeners) handleHandover(ctx context.Context, _ []byte) ([]byte, error) {
 	return nil, n.fsm.TransferLeadership(ctx)
 }
 
-func (n *Node) handleShun(ctx context.Context, id []byte) ([]byte, error) {
-	n.log.Warn("a node that leads is about to be removed: this one ends its connections with it", "node", string(id), "by", access.Node(ctx))
-	n.upkeep.Shun(string(id), shunFor)
+func (n listeners) handleShun(ctx context.Context, id []byte) ([]byte, error) {
+	n.cfg.Log.Warn("a node that leads is about to be removed: this one ends its connections with it", "node", string(id), "by", access.Node(ctx))
+	n.cfg.Upkeep.Shun(string(id), shunFor)
 	return nil, nil
 }
 

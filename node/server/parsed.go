@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -32,8 +32,8 @@ type parsing struct {
 	diags  config.Diagnostics
 }
 
-// parseModel is config.ParseKnown on all processors, called once for each content. Callers must not change the model.
-func parseModel(src state.Source) (*config.Model, config.Diagnostics) {
+// ParseModel is config.ParseKnown on all processors, called once for each content. Callers must not change the model.
+func ParseModel(src state.Source) (*config.Model, config.Diagnostics) {
 	sum, size := sourceSum(src)
 	parsed.Lock()
 	defer parsed.Unlock() // held while parsing: a second caller with the same source waits

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"context"
@@ -18,12 +18,12 @@ import (
 // the nodes are already gone, with the leader's own code.
 
 // postWhatIf answers what the leader would do if nodes were down or drained.
-func (n *server) postWhatIf(r *http.Request) (any, error) {
+func (n *Server) postWhatIf(r *http.Request) (any, error) {
 	req, err := decode[api.WhatIfRequest](r)
 	if err != nil {
 		return nil, err
 	}
-	s, err := n.readState(r.Context())
+	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +76,8 @@ func memberNamed(s *state.State, name string) (state.Node, error) {
 }
 
 // memberNow is memberNamed on a State as new as the leader's.
-func (n *server) memberNow(ctx context.Context, name string) (*state.State, state.Node, error) {
-	s, err := n.readState(ctx)
+func (n *Server) memberNow(ctx context.Context, name string) (*state.State, state.Node, error) {
+	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
 		return nil, state.Node{}, err
 	}
@@ -86,7 +86,7 @@ func (n *server) memberNow(ctx context.Context, name string) (*state.State, stat
 }
 
 // postDrain moves everything on a node elsewhere, or ends that.
-func (n *server) postDrain(r *http.Request) (any, error) {
+func (n *Server) postDrain(r *http.Request) (any, error) {
 	req, err := decode[api.DrainRequest](r)
 	if err != nil {
 		return nil, err
@@ -95,13 +95,39 @@ func (n *server) postDrain(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.proposeOne(r.Context(), state.DrainNode{ID: node.ID, On: !req.Undo}); err != nil {
+	if err := n.Propose(r.Context(), state.DrainNode{ID: node.ID, On: !req.Undo}); err != nil {
 		return nil, err
 	}
 	what := "is drained, by request"
 	if req.Undo {
 		what = "takes instances again, by request"
 	}
-	n.emit(api.Event{Kind: "drain", Message: "node " + node.Name + " " + what})
+	n.cfg.Emit(api.Event{Kind: "drain", Message: "node " + node.Name + " " + what})
+	return api.Node{ID: node.ID, Name: node.Name}, nil
+}
+
+// postLeave takes an empty node out of the cluster.
+func (n *Server) postLeave(r *http.Request) (any, error) {
+	req, err := decode[api.DrainRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	s, node, err := n.memberNow(r.Context(), req.Node)
+	switch {
+	case err != nil:
+		return nil, err
+	case node.Left:
+		return api.Node{ID: node.ID, Name: node.Name}, nil
+	case node.Down:
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is down", node.Name), Hint: fmt.Sprintf("It cannot leave by itself: isonomia remove %s.", node.Name)}
+	}
+	if why := state.MayLeave(s, node.ID); why != "" {
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot leave yet: %s", node.Name, why),
+			Hint: "The state of a service that is not deployed stays where it is: deploy the service elsewhere, or delete its state with isonomia gc."}
+	}
+	if err := n.Propose(r.Context(), state.Leave{ID: node.ID, Epoch: node.Epoch}); err != nil {
+		return nil, err
+	}
+	n.cfg.Emit(api.Event{Kind: "left", Message: "node " + node.Name + " has left, by request"})
 	return api.Node{ID: node.ID, Name: node.Name}, nil
 }

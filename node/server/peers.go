@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/fxamacker/cbor/v2"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -51,12 +53,12 @@ import (
 //	POST /state          take the state of a service that is to come here  (from the node that has it)
 
 // servePeers answers RPC and blob streams until ctx ends.
-func (n *Node) servePeers(ctx context.Context) error {
+func (n listeners) servePeers(ctx context.Context) error {
 	rpc := n.peerServer(n.peerRoutes())
 	blob := n.peerServer(n.blobRoutes())
 	errs := make(chan error, 2)
-	go func() { errs <- rpc.Serve(n.mesh.Listener(mesh.ProtoRPC)) }()
-	go func() { errs <- blob.Serve(n.mesh.Listener(mesh.ProtoBlob)) }()
+	go func() { errs <- rpc.Serve(n.cfg.Mesh.Listener(mesh.ProtoRPC)) }()
+	go func() { errs <- blob.Serve(n.cfg.Mesh.Listener(mesh.ProtoBlob)) }()
 	var err error
 	select {
 	case <-ctx.Done():
@@ -72,16 +74,16 @@ func (n *Node) servePeers(ctx context.Context) error {
 	return err
 }
 
-func (n *Node) peerServer(h http.Handler) *http.Server {
+func (n listeners) peerServer(h http.Handler) *http.Server {
 	return &http.Server{Handler: n.refuseBarred(h), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
-		ErrorLog:    quietLog(n.log),
+		ErrorLog:    quietLog(n.cfg.Log),
 		ConnContext: access.OfNode}
 }
 
 // refuseBarred answers nodes that were removed and whose connections have not ended yet.
-func (n *Node) refuseBarred(h http.Handler) http.Handler {
+func (n listeners) refuseBarred(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := n.trust.Barred(access.Node(r.Context())); err != nil {
+		if err := n.cfg.Barred(access.Node(r.Context())); err != nil {
 			writeError(w, &api.Error{Code: api.CodeDenied, Message: err.Error()})
 			return
 		}
@@ -89,7 +91,7 @@ func (n *Node) refuseBarred(h http.Handler) http.Handler {
 	})
 }
 
-func (n *Node) peerRoutes() http.Handler {
+func (n listeners) peerRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /raft/forward", n.handleBytes(func(ctx context.Context, b []byte) ([]byte, error) {
 		return n.fsm.HandleForward(ctx, access.Node(ctx), b)
@@ -102,39 +104,39 @@ func (n *Node) peerRoutes() http.Handler {
 		if len(b) != ed25519.PublicKeySize {
 			return nil, errors.New("that is no key")
 		}
-		return n.upkeep.SignHere(b)
+		return n.cfg.Upkeep.SignHere(b)
 	}))
-	mux.HandleFunc("GET /gossip", n.handleBytes(n.upkeep.HandleKeys))
+	mux.HandleFunc("GET /gossip", n.handleBytes(n.cfg.Upkeep.HandleKeys))
 	mux.HandleFunc("POST /handover", n.handleBytes(n.ofManager(n.handleHandover)))
 	mux.HandleFunc("POST /shun", n.handleBytes(n.ofManager(n.handleShun)))
 	mux.HandleFunc("GET /observed", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
-		return json.Marshal(n.agent.Observed())
+		return json.Marshal(n.cfg.Agent.Observed())
 	}))
 	mux.HandleFunc("GET /unanswered", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
-		return json.Marshal(n.relay.Unanswered())
+		return json.Marshal(n.cfg.Relay.Unanswered())
 	}))
 	mux.HandleFunc("GET /addresses", n.handleBytes(func(ctx context.Context, _ []byte) ([]byte, error) {
-		all, err := n.agent.Addresses(ctx)
+		all, err := n.cfg.Agent.Addresses(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return json.Marshal(all)
 	}))
-	mux.HandleFunc("POST /hold", n.handleBytes(n.ofManager(n.content.Hold)))
-	mux.HandleFunc("GET /survey", n.handleBytes(func(context.Context, []byte) ([]byte, error) { return json.Marshal(n.rebuild.Survey()) }))
+	mux.HandleFunc("POST /hold", n.handleBytes(n.ofManager(n.cfg.Content.Hold)))
+	mux.HandleFunc("GET /survey", n.handleBytes(func(context.Context, []byte) ([]byte, error) { return json.Marshal(n.cfg.Rebuild.Survey()) }))
 	mux.HandleFunc("POST /announce", n.handleBytes(n.handleAnnounce))
 	mux.HandleFunc("POST /lease", n.handleBytes(n.handleLease))
-	mux.HandleFunc("POST /state-key", handle(n.door().handleKey))
-	mux.HandleFunc("POST /logins", n.handleBytes(n.agent.Logins.Handle))
-	mux.HandleFunc("POST /ahead", n.only(access.OfUser, agent.ServiceOf, n.agent.HandleAhead))
-	mux.HandleFunc("POST /lock", n.only(access.OfHolder, agent.ServiceOf, n.agent.Locks.Handle))
-	mux.HandleFunc("POST /warm", n.only(access.OfHolder, agent.WarmOf, n.agent.HandleWarm))
-	mux.Handle("/v1/", n.api.routes())
+	mux.HandleFunc("POST /state-key", handle(n.door.handleKey))
+	mux.HandleFunc("POST /logins", n.handleBytes(n.cfg.Agent.Logins.Handle))
+	mux.HandleFunc("POST /ahead", n.only(access.OfUser, agent.ServiceOf, n.cfg.Agent.HandleAhead))
+	mux.HandleFunc("POST /lock", n.only(access.OfHolder, agent.ServiceOf, n.cfg.Agent.Locks.Handle))
+	mux.HandleFunc("POST /warm", n.only(access.OfHolder, agent.WarmOf, n.cfg.Agent.HandleWarm))
+	mux.Handle("/v1/", n.handler())
 	return mux
 }
 
 // handleBytes adapts a function of bytes to a handler, with a bounded body.
-func (n *Node) handleBytes(f func(ctx context.Context, body []byte) ([]byte, error)) http.HandlerFunc {
+func (n listeners) handleBytes(f func(ctx context.Context, body []byte) ([]byte, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, peer.MaxBody))
 		var out []byte
@@ -149,27 +151,22 @@ func (n *Node) handleBytes(f func(ctx context.Context, body []byte) ([]byte, err
 	}
 }
 
-func (n *Node) blobRoutes() http.Handler {
+func (n listeners) blobRoutes() http.Handler {
 	mux := http.NewServeMux()
-	n.content.HandleBlobs(mux)
-	mux.HandleFunc("GET /journal", n.sendState(n.rebuild.HandleJournal))
-	mux.HandleFunc("GET /tail", n.sendState(n.rebuild.HandleTail))
+	n.cfg.Content.HandleBlobs(mux)
+	mux.HandleFunc("GET /journal", n.sendState(n.cfg.Rebuild.HandleJournal))
+	mux.HandleFunc("GET /tail", n.sendState(n.cfg.Rebuild.HandleTail))
 	mux.HandleFunc("POST /state", n.takeObjects)
 	return mux
 }
 
-// sendObjects brings the objects of a component's state to another node's takeObjects.
-func (n *Node) sendObjects(ctx context.Context, node, component string, frames io.Reader) error {
-	return n.peers.Send(ctx, node, "/state?of="+url.QueryEscape(component), frames)
-}
-
 // takeObjects puts objects into the store that the node with custody of a state sends, if that is to come here.
-func (n *Node) takeObjects(w http.ResponseWriter, r *http.Request) {
+func (n listeners) takeObjects(w http.ResponseWriter, r *http.Request) {
 	s, component := n.fsm.State(), r.URL.Query().Get("of")
 	err := error(&api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the state of %s does not come here from %s", component, s.NodeName(access.Node(r.Context())))})
 	for _, inst := range s.Instances.Prefix(n.id.ID + "/") {
 		if inst.CustodyKey() == component && !inst.Obsolete && s.Custody.At(component).Node == access.Node(r.Context()) {
-			err = n.states.Take(r.Context(), s, component, r.Body)
+			err = n.cfg.States.Take(r.Context(), s, component, r.Body)
 			break
 		}
 	}
@@ -180,7 +177,7 @@ func (n *Node) takeObjects(w http.ResponseWriter, r *http.Request) {
 
 // sendState answers with a State. If that fails midway the connection is cut, and the reader notices that the checksum
 // is missing.
-func (n *Node) sendState(get func(http.Header, url.Values) (*state.State, error)) http.HandlerFunc {
+func (n listeners) sendState(get func(http.Header, url.Values) (*state.State, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s, err := get(w.Header(), r.URL.Query())
 		if err != nil {
@@ -188,8 +185,55 @@ func (n *Node) sendState(get func(http.Header, url.Values) (*state.State, error)
 			return
 		}
 		if err := codec.WriteState(w, s); err != nil {
-			n.log.Debug("sending State", "err", err)
+			n.cfg.Log.Debug("sending State", "err", err)
 			panic(http.ErrAbortHandler)
 		}
 	}
+}
+
+// ofManager refuses requests of workers.
+func (n listeners) ofManager(answer func(context.Context, []byte) ([]byte, error)) func(context.Context, []byte) ([]byte, error) {
+	return func(ctx context.Context, body []byte) ([]byte, error) {
+		if err := access.OfManager(ctx, n.fsm.State()); err != nil {
+			return nil, err
+		}
+		return answer(ctx, body)
+	}
+}
+
+// only keeps requests about the state of a service for those who may make them.
+func (n listeners) only(may func(ctx context.Context, s *state.State, system, service string) error, of func(body []byte) (system, service string, err error), answer func(context.Context, []byte) ([]byte, error)) http.HandlerFunc {
+	return n.handleBytes(func(ctx context.Context, body []byte) ([]byte, error) {
+		system, service, err := of(body)
+		if err == nil {
+			err = may(ctx, n.fsm.State(), system, service)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return answer(ctx, body)
+	})
+}
+
+func (n listeners) handleLease(ctx context.Context, body []byte) ([]byte, error) {
+	var epoch uint64
+	if err := json.Unmarshal(body, &epoch); err != nil {
+		return nil, fmt.Errorf("that is no epoch: %w", err)
+	}
+	return nil, n.cfg.GrantLease(ctx, access.Node(ctx), epoch)
+}
+
+// handleAnnounce proposes the announcement of another node.
+func (n listeners) handleAnnounce(ctx context.Context, body []byte) ([]byte, error) {
+	var what state.UpdateNode
+	if err := cbor.Unmarshal(body, &what); err != nil {
+		return nil, fmt.Errorf("that is no announcement: %w", err)
+	}
+	if what.ID != access.Node(ctx) {
+		return nil, &api.Error{Code: api.CodeDenied, Message: "a node speaks for itself only"}
+	}
+	if err := access.Vet(n.fsm.State(), what.ID, what); err != nil { // the leader takes it as this node's word
+		return nil, &api.Error{Code: api.CodeDenied, Message: err.Error()}
+	}
+	return nil, n.cfg.Announce(ctx, what)
 }

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -24,7 +24,7 @@ import (
 const maxDiff = 10_000 // paths in one answer
 
 // asked finds the snapshot that a query names, and fetches it to this node.
-func (n *server) asked(r *http.Request, generation string) (state.Snapshot, snapshotstore.ID, error) {
+func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snapshotstore.ID, error) {
 	q := r.URL.Query()
 	number, err := strconv.ParseUint(cmp.Or(q.Get(generation), "0"), 10, 64)
 	if err != nil {
@@ -39,7 +39,7 @@ func (n *server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	container = cmp.Or(container, presentContainer(s, system, service))
 	snap, err := generationOf(s, state.CustodyKey(system, service, container), service, number)
 	if err == nil {
-		err = n.states.Fetch(r.Context(), s, snap)
+		err = n.cfg.States.Fetch(r.Context(), s, snap)
 	}
 	if err != nil {
 		return state.Snapshot{}, snapshotstore.ID{}, err
@@ -64,21 +64,21 @@ func presentContainer(s *state.State, system, service string) string {
 
 // getArchive sends a snapshot as a tar archive. After an error the connection is cut, so that nobody takes the archive
 // for complete.
-func (n *server) getArchive(w http.ResponseWriter, r *http.Request) {
+func (n *Server) getArchive(w http.ResponseWriter, r *http.Request) {
 	_, id, err := n.asked(r, "generation")
 	if err != nil {
 		writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	if err := n.store.ExportTar(r.Context(), id, w); err != nil {
-		n.log.Warn("sending an archive", "snapshot", id, "err", err)
+	if err := n.cfg.Store.ExportTar(r.Context(), id, w); err != nil {
+		n.cfg.Log.Warn("sending an archive", "snapshot", id, "err", err)
 		panic(http.ErrAbortHandler)
 	}
 }
 
 // putArchive stores an archive as the newest snapshot of a service; nothing is restored.
-func (n *server) putArchive(r *http.Request) (any, error) {
+func (n *Server) putArchive(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	s, _, err := n.stateFor(r)
 	if err != nil {
@@ -88,8 +88,8 @@ func (n *server) putArchive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.states.UseKey(s)
-	key, err := n.states.Key(r.Context(), inst.CustodyKey())
+	n.cfg.States.UseKey(s)
+	key, err := n.cfg.States.Key(r.Context(), inst.CustodyKey())
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (n *server) putArchive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	info, err := n.store.ImportTar(r.Context(), r.Body, snapshotstore.ImportOptions{Foreign: true, Key: key, Limits: snapshotstore.Limits{Bytes: uint64(max(space.Free, 1))}})
+	info, err := n.cfg.Store.ImportTar(r.Context(), r.Body, snapshotstore.ImportOptions{Foreign: true, Key: key, Limits: snapshotstore.Limits{Bytes: uint64(max(space.Free, 1))}})
 	var entry *snapshotstore.EntryError
 	switch {
 	case errors.Is(err, snapshotstore.ErrTar), errors.As(err, &entry):
@@ -108,13 +108,13 @@ func (n *server) putArchive(r *http.Request) (any, error) {
 	case info.Files == 0:
 		return nil, &api.Error{Code: api.CodeUsage, Message: "the archive has no files", Hint: "An empty state would replace what there is."}
 	}
-	snap, fresh, err := n.agent.Catalogue.Add(r.Context(), state.Snapshot{System: inst.System, Service: inst.Service, Container: inst.Container, Type: inst.Spec.Type,
+	snap, fresh, err := n.cfg.Agent.Catalogue.Add(r.Context(), state.Snapshot{System: inst.System, Service: inst.Service, Container: inst.Container, Type: inst.Spec.Type,
 		ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: n.id.ID, At: time.Now().UTC(),
 		Ownership: true, Why: "imported", Encrypted: key != nil}, true)
 	return api.SnapshotTaken{Snapshot: n.describe(snap), New: fresh}, err
 }
 
-func (n *server) getDiff(r *http.Request) (any, error) {
+func (n *Server) getDiff(r *http.Request) (any, error) {
 	_, a, err := n.asked(r, "from")
 	if err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (n *server) getDiff(r *http.Request) (any, error) {
 		return nil, err
 	}
 	out := api.SnapshotDiff{Changes: []api.SnapshotChange{}}
-	err = n.store.DiffState(r.Context(), a, b, func(c snapshotstore.Change) error {
+	err = n.cfg.Store.DiffState(r.Context(), a, b, func(c snapshotstore.Change) error {
 		if len(out.Changes) == maxDiff {
 			out.More = true
 			return fs.SkipAll
@@ -147,18 +147,18 @@ func (n *server) getDiff(r *http.Request) (any, error) {
 }
 
 // checkStore reads everything in this node's store, and fetches damaged objects from other nodes.
-func (n *server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeCheck {
+func (n *Server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeCheck {
 	began := time.Now()
-	n.states.UseKey(n.fsm.State())
-	out, err := n.content.Check(ctx)
+	n.cfg.States.UseKey(n.fsm.State())
+	out, err := n.cfg.Content.Check(ctx)
 	if err == nil {
-		err = n.agent.Catalogue.VerifyHeld(ctx)
+		err = n.cfg.Agent.Catalogue.VerifyHeld(ctx)
 	}
 	if err != nil {
 		out.Error = err.Error()
 	}
 	if req.Restore {
-		done, failed := n.agent.Prove(ctx)
+		done, failed := n.cfg.Agent.Prove(ctx)
 		out.Restored, out.Problems = done, append(out.Problems, failed...)
 	}
 	out.Took = time.Since(began)
@@ -166,7 +166,7 @@ func (n *server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeC
 }
 
 // postCheck lets every live node check its store, all at once.
-func (n *server) postCheck(r *http.Request) (any, error) {
+func (n *Server) postCheck(r *http.Request) (any, error) {
 	req, err := decode[api.CheckRequest](r)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"net/http"
@@ -8,7 +8,7 @@ import (
 )
 
 // postBuild streams the log of the build, and the package's tree at the end.
-func (n *server) postBuild(w http.ResponseWriter, r *http.Request) {
+func (n *Server) postBuild(w http.ResponseWriter, r *http.Request) {
 	req, err := decode[api.BuildRequest](r)
 	if err == nil {
 		err = build.Check(&req)
@@ -18,7 +18,7 @@ func (n *server) postBuild(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	out := newLines(w)
-	ev, err := n.builds.Build(r.Context(), req, func(line string) error { return out.send(api.BuildEvent{Log: line}) })
+	ev, err := n.cfg.Builds.Build(r.Context(), req, func(line string) error { return out.send(api.BuildEvent{Log: line}) })
 	if err != nil {
 		ev = api.BuildEvent{Error: asError(err)}
 	}

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"bytes"
@@ -69,7 +69,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 }
 
 func planSource(s *state.State, system string, d plan.Draft) (change, error) {
-	parsed, diags := parseModel(d.Source)
+	parsed, diags := ParseModel(d.Source)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, d.Source)
 	}
@@ -243,7 +243,7 @@ func explain(s *state.State, req api.PlanRequest, u change, out *api.Plan) error
 	if req.Kind != state.KindDeploy && req.Kind != "" {
 		return &api.Error{Code: api.CodeUsage, Message: "only the plan of a deploy can be explained"}
 	}
-	m, diags := parseModel(u.draft.Source)
+	m, diags := ParseModel(u.draft.Source)
 	if diags.HasErrors() {
 		return invalid(diags, u.draft.Source)
 	}
@@ -352,7 +352,7 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 func mustJSON(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic("node: value does not encode: " + err.Error()) // plain data
+		panic("server: value does not encode: " + err.Error()) // plain data
 	}
 	return b
 }

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -84,10 +84,10 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 		}
 		return restart(s, in, plan.Restart{Services: req.Services, Node: node})
 	case state.KindScale:
-		p, diags = plan.Scaling(parseModel, s, in, req.Services[0], req.Instances)
+		p, diags = plan.Scaling(ParseModel, s, in, req.Services[0], req.Instances)
 		why += fmt.Sprintf(" to %d", req.Instances)
 	default:
-		p, diags = plan.Halting(parseModel, s, in, req.Services, req.Kind == state.KindStop)
+		p, diags = plan.Halting(ParseModel, s, in, req.Services, req.Kind == state.KindStop)
 	}
 	if diags.HasErrors() {
 		return change{}, invalid(diags, in.Source)
@@ -161,7 +161,7 @@ func unscaled(s *state.State, system string, m *config.Model) (warnings []string
 }
 
 func restart(s *state.State, in state.Intent, what plan.Restart) (change, error) {
-	p, diags := plan.Restarting(parseModel, s, in, what)
+	p, diags := plan.Restarting(ParseModel, s, in, what)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, in.Source)
 	}

@@ -1,8 +1,9 @@
-package node
+package server
 
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-func (n *server) getTokens(*http.Request) (any, error) {
+func (n *Server) getTokens(*http.Request) (any, error) {
 	out := []api.Token{}
 	for _, t := range n.fsm.State().Tokens.All() {
 		out = append(out, api.Token{ID: t.ID, Role: t.Role, UsesLeft: t.UsesLeft, Expires: t.Expires, Created: t.Created, By: t.By})
@@ -24,7 +25,7 @@ func (n *server) getTokens(*http.Request) (any, error) {
 }
 
 // postToken makes a token, stores the hash of its secret, and shows it once.
-func (n *server) postToken(r *http.Request) (any, error) {
+func (n *Server) postToken(r *http.Request) (any, error) {
 	req, err := decode[api.TokenRequest](r)
 	if err != nil {
 		return nil, err
@@ -51,13 +52,13 @@ func checkToken(req api.TokenRequest) error {
 	return nil
 }
 
-func (n *server) deleteToken(r *http.Request) (any, error) {
-	return struct{}{}, n.proposeOne(r.Context(), state.RevokeToken{ID: r.PathValue("id")})
+func (n *Server) deleteToken(r *http.Request) (any, error) {
+	return struct{}{}, n.Propose(r.Context(), state.RevokeToken{ID: r.PathValue("id")})
 }
 
-// proposeOne proposes a command from any node, and returns its refusal as an error. It waits until this node's State
+// Propose proposes a command from any node, and returns its refusal as an error. It waits until this node's State
 // has the change, so that the next request to this node sees it.
-func (n *server) proposeOne(ctx context.Context, c state.Command) error {
+func (n *Server) Propose(ctx context.Context, c state.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	res, err := n.fsm.Propose(ctx, c)
@@ -74,4 +75,10 @@ func awaitIndex(ctx context.Context, fsm *raftfsm.Node, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	_, _ = fsm.Wait(ctx, index)
+}
+
+// HashSecret is what State keeps of a token's secret.
+func HashSecret(secret []byte) []byte {
+	sum := sha256.Sum256(secret)
+	return sum[:]
 }

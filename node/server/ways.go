@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"context"
@@ -16,7 +16,7 @@ const maxWays = 100
 
 // ways asks nodes by which way connections get from their addresses to the instances: by node id and number. One that does not answer within half a
 // second is left out.
-func (n *server) ways(ctx context.Context, s *state.State) map[string]map[int]keeper.AddressStatus {
+func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]keeper.AddressStatus {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	var have []string
@@ -28,12 +28,12 @@ func (n *server) ways(ctx context.Context, s *state.State) map[string]map[int]ke
 	out := map[string]map[int]keeper.AddressStatus{}
 	for _, a := range peer.Each(have, func(id string) ([]keeper.AddressStatus, error) {
 		if id == n.id.ID {
-			return n.agent.Addresses(ctx)
+			return n.cfg.Agent.Addresses(ctx)
 		}
-		return peer.Ask[[]keeper.AddressStatus](ctx, n.peers, id, http.MethodGet, "/addresses", nil)
+		return peer.Ask[[]keeper.AddressStatus](ctx, n.cfg.Peers, id, http.MethodGet, "/addresses", nil)
 	}) {
 		if a.Err != nil {
-			n.log.Debug("asking for addresses", "node", a.Node, "err", a.Err)
+			n.cfg.Log.Debug("asking for addresses", "node", a.Node, "err", a.Err)
 		}
 		out[a.Node] = map[int]keeper.AddressStatus{}
 		for _, st := range a.Value {
@@ -53,7 +53,7 @@ func hasAddress(s *state.State, node string) bool {
 }
 
 // getMembers answers who is in the cluster, and which of the nodes relay connections.
-func (n *server) getMembers(r *http.Request) (any, error) {
+func (n *Server) getMembers(r *http.Request) (any, error) {
 	out := n.members.list()
 	ways := n.ways(r.Context(), n.fsm.State())
 	for i, m := range out.Members {

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -135,7 +135,7 @@ func (n *streams) ownLines(ctx context.Context, q logQuery) []api.LogLine {
 
 // readLines returns the lines of the newest records, and how many records there were.
 func (n *streams) readLines(ctx context.Context, q logQuery, records int) (out []api.LogLine, read int) {
-	log := logs.Read(ctx, agent.LogDir(n.cfg.Dir, q.system), q.service, logs.Options{Tail: records})
+	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: records})
 	counted := func(yield func(logs.Line, error) bool) {
 		for line, err := range log {
 			read++
@@ -156,7 +156,7 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int) (out [
 
 func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
 	stream := map[byte]string{'o': "stdout", 'e': "stderr", 'k': "keeper"}[l.Stream]
-	return api.LogLine{At: l.Time, Node: n.cfg.Name, Service: q.service, Stream: stream, Text: l.Text, Cut: l.Cut}
+	return api.LogLine{At: l.Time, Node: n.name, Service: q.service, Stream: stream, Text: l.Text, Cut: l.Cut}
 }
 
 func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery) {
@@ -174,7 +174,7 @@ func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery
 
 // followOwn passes on the lines that are written from now on.
 func (n *streams) followOwn(ctx context.Context, q logQuery, send func(api.LogLine) error) {
-	log := logs.Read(ctx, agent.LogDir(n.cfg.Dir, q.system), q.service, logs.Options{Since: time.Now(), Follow: true})
+	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Since: time.Now(), Follow: true})
 	for line, err := range logs.Whole(log, true) {
 		if err != nil || send(n.apiLine(q, line)) != nil {
 			return

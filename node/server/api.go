@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -7,73 +7,27 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"runtime"
 	"strconv"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/agent"
-	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/build"
-	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
-	"github.com/isonomia-mesh/isonomia/node/peer"
-	"github.com/isonomia-mesh/isonomia/node/rebuild"
-	"github.com/isonomia-mesh/isonomia/node/relay"
-	"github.com/isonomia-mesh/isonomia/node/secrets"
-	"github.com/isonomia-mesh/isonomia/node/trust"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
-	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// server answers the API, for users of this machine and for other nodes.
-type server struct {
-	cfg     serverConfig
-	log     *slog.Logger
-	id      *mesh.Identity
-	fsm     *raftfsm.Node
-	store   *snapshotstore.Store
-	peers   *peer.Client
-	states  *data.Store
-	agent   *agent.Agent
-	content *content.Store
-	builds  *build.Builder
-	relay   *relay.Relay
-	disk    *disk.Watch
-	rebuild *rebuild.Rebuilder
-	upkeep  *trust.Upkeep
-	vault   *secrets.Vault
-	emit    func(api.Event)
-	record  func(api.Event) // who asked for what
-
-	members *members
-	deploys *deploys
-	streams *streams
-}
-
-// serverConfig is what a server needs to know beside its handles.
-type serverConfig struct {
-	Dir    string     // the data directory
-	Name   string     // of this node
-	Keeper func() int // process id of this node's keeper
-}
-
-// routes returns the public API under /v1. Users of this machine and other nodes that forward a request get the same.
+// handler returns the public API under /v1. Users of this machine and other nodes that forward a request get the same.
 // Requests that only the leader can answer are forwarded to it.
-func (n *server) routes() http.Handler {
+func (n *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	guard := access.Guard{Node: n.id.ID, State: n.fsm.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.record}
-	for needs, routes := range n.table() {
+	guard := access.Guard{Node: n.id.ID, State: n.fsm.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record}
+	for needs, routes := range n.Routes() {
 		for pattern, answer := range routes {
 			mux.HandleFunc(pattern, guard.Answer(needs, answer))
 		}
@@ -84,9 +38,8 @@ func (n *server) routes() http.Handler {
 	return namesSystems(mux)
 }
 
-// table has the requests by what they need.
-func (n *server) table() map[access.Right]access.Routes {
-	door := vaultDoor{n.id.ID, n.fsm, n.peers, n.vault, n.proposeOne}
+// Routes returns the public API by the right that each request needs.
+func (n *Server) Routes() map[access.Right]access.Routes {
 	return map[access.Right]access.Routes{
 		access.Look: {
 			"GET /v1/version":        handle(n.getVersion),
@@ -105,7 +58,7 @@ func (n *server) table() map[access.Right]access.Routes {
 		},
 		access.See: {
 			"GET /v1/people":  handle(n.getPeople),
-			"GET /v1/secrets": handle(door.getSecrets),
+			"GET /v1/secrets": handle(n.door.getSecrets),
 			"GET /v1/logs":    n.streams.getLogs,
 			"GET /v1/events":  n.streams.merge("/v1/events", n.streams.events),
 		},
@@ -121,9 +74,9 @@ func (n *server) table() map[access.Right]access.Routes {
 			"GET /v1/snapshots/diff":    handle(n.getDiff),
 			"PUT /v1/snapshots/archive": handle(n.putArchive),
 			"POST /v1/exec":             n.postExec,
-			"POST /v1/secrets":          handle(door.postSecret),
-			"POST /v1/secrets/reveal":   handle(door.postReveal),
-			"DELETE /v1/secrets/{name}": handle(door.deleteSecret),
+			"POST /v1/secrets":          handle(n.door.postSecret),
+			"POST /v1/secrets/reveal":   handle(n.door.postReveal),
+			"DELETE /v1/secrets/{name}": handle(n.door.deleteSecret),
 		},
 		access.Operate: {
 			"POST /v1/tokens":          handle(n.postToken),
@@ -133,11 +86,11 @@ func (n *server) table() map[access.Right]access.Routes {
 			"POST /v1/drain":           handle(n.postDrain),
 			"POST /v1/leave":           handle(n.postLeave),
 			"POST /v1/remove":          handle(n.postRemove),
-			"POST /v1/recover":         handle(asked(n.rebuild.Recover)),
-			"POST /v1/reconstruct":     handle(asked(n.rebuild.Reconstruct)),
+			"POST /v1/recover":         handle(asked(n.cfg.Rebuild.Recover)),
+			"POST /v1/reconstruct":     handle(asked(n.cfg.Rebuild.Reconstruct)),
 			"POST /v1/gc":              handle(n.postGC),
 			"POST /v1/check":           handle(n.postCheck),
-			"POST /v1/recovery-key":    handle(door.postRecoveryKey),
+			"POST /v1/recovery-key":    handle(n.door.postRecoveryKey),
 			"GET /v1/audit":            n.streams.merge("/v1/audit", n.streams.audit),
 		},
 	}
@@ -235,10 +188,10 @@ func decode[T any](r *http.Request) (T, error) {
 	return v, nil
 }
 
-// run answers on the local socket, which belongs to the agent's user and group. Everybody who may open it may do
+// serveSocket answers on the local socket, which belongs to the agent's user and group. Everybody who may open it may do
 // everything, except for services.
-func (n *server) run(ctx context.Context, l net.Listener, start fresh.Start) error {
-	srv := &http.Server{Handler: start.Hold(n.routes()), ReadHeaderTimeout: 10 * time.Second, ErrorLog: quietLog(n.log),
+func (n listeners) serveSocket(ctx context.Context, l net.Listener, start fresh.Start) error {
+	srv := &http.Server{Handler: start.Hold(n.handler()), ReadHeaderTimeout: 10 * time.Second, ErrorLog: quietLog(n.cfg.Log),
 		ConnContext: access.OnSocket(n.cfg.Keeper), BaseContext: func(net.Listener) context.Context { return ctx }}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(l) }()
@@ -258,46 +211,8 @@ func (n *server) run(ctx context.Context, l net.Listener, start fresh.Start) err
 	return nil
 }
 
-// listenUnix makes the socket in a private directory, and moves it into place once its mode is right. So it is never
-// open to others, not for an instant; a umask would hold for the whole process. An existing file of that name is
-// replaced.
-func listenUnix(path string) (net.Listener, error) {
-	if err := fitsSocket(path); err != nil {
-		return nil, err
-	}
-	temp, err := os.MkdirTemp(filepath.Dir(path), ".a")
-	if err != nil {
-		return nil, fmt.Errorf("listen on %s: %w", path, err)
-	}
-	defer os.RemoveAll(temp)
-	made := filepath.Join(temp, "s")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: made, Net: "unix"})
-	if err != nil {
-		return nil, fmt.Errorf("listen on %s: %w", path, err)
-	}
-	l.SetUnlinkOnClose(false)
-	if err := errors.Join(os.Chmod(made, 0o660), os.Rename(made, path)); err != nil {
-		return nil, fmt.Errorf("listen on %s: %w", path, errors.Join(err, l.Close()))
-	}
-	return namedListener{l, path}, nil
-}
-
-// namedListener removes its socket's name when it is closed.
-type namedListener struct {
-	*net.UnixListener
-	path string
-}
-
-func (l namedListener) Close() error {
-	err := l.UnixListener.Close()
-	if err == nil {
-		err = os.Remove(l.path)
-	}
-	return err
-}
-
-func (n *server) getVersion(*http.Request) (any, error) {
-	return api.Version{Version: Version, Go: runtime.Version(), Node: n.cfg.Name, ID: n.id.ID}, nil
+func (n *Server) getVersion(*http.Request) (any, error) {
+	return api.Version{Version: n.cfg.Version, Go: runtime.Version(), Node: n.cfg.Name, ID: n.id.ID}, nil
 }
 
 // systemOf returns the system that a request names, or the default one.
@@ -323,33 +238,29 @@ func namesSystems(h http.Handler) http.Handler {
 }
 
 // stateFor returns State as new as the request wants it: consistent=1 asks the leader first.
-func (n *server) stateFor(r *http.Request) (*state.State, bool, error) {
+func (n *Server) stateFor(r *http.Request) (*state.State, bool, error) {
 	if r.URL.Query().Get("consistent") == "" {
 		return n.fsm.State(), true, nil
 	}
-	s, err := n.readState(r.Context())
+	s, err := n.cfg.Replica.Read(r.Context())
 	return s, false, err
 }
 
-// replica is this node's copy of State.
-type replica struct {
+// Replica is this node's copy of State.
+type Replica struct {
 	*raftfsm.Node
-	disk *disk.Watch
+	Disk *disk.Watch
 }
 
 // Read returns State as new as the leader's. If it fails while this node's disk is sick, the error names the disk.
-func (r replica) Read(ctx context.Context) (*state.State, error) {
+func (r Replica) Read(ctx context.Context) (*state.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	s, err := r.Node.Read(ctx)
-	if sick := r.disk.Sick(); err != nil && sick != "" {
+	if sick := r.Disk.Sick(); err != nil && sick != "" {
 		return nil, &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node does not know what the cluster does: %s (%v)", sick, err), Hint: "Ask another node."}
 	}
 	return s, err
-}
-
-func (n *server) readState(ctx context.Context) (*state.State, error) {
-	return replica{n.fsm, n.disk}.Read(ctx)
 }
 
 func intParam(r *http.Request, name string, otherwise int) (int, error) {

@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // notAnswering asks all live nodes which shared ports they cannot answer, and returns the reasons by reservation key
 // and node name. A node that does not reply within half a second is left out.
-func (n *server) notAnswering(ctx context.Context, s *state.State) map[string]map[string]string {
+func (n *Server) notAnswering(ctx context.Context, s *state.State) map[string]map[string]string {
 	out := map[string]map[string]string{}
 	if !relay.AnySharedPort(s) {
 		return out
@@ -30,12 +30,12 @@ func (n *server) notAnswering(ctx context.Context, s *state.State) map[string]ma
 	}
 	for _, a := range peer.Each(up, func(id string) (map[string]string, error) {
 		if id == n.id.ID {
-			return n.relay.Unanswered(), nil
+			return n.cfg.Relay.Unanswered(), nil
 		}
-		return peer.Ask[map[string]string](ctx, n.peers, id, http.MethodGet, "/unanswered", nil)
+		return peer.Ask[map[string]string](ctx, n.cfg.Peers, id, http.MethodGet, "/unanswered", nil)
 	}) {
 		if a.Err != nil {
-			n.log.Debug("asking for shared ports", "node", a.Node, "err", a.Err)
+			n.cfg.Log.Debug("asking for shared ports", "node", a.Node, "err", a.Err)
 		}
 		for key, why := range a.Value {
 			if out[key] == nil {

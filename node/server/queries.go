@@ -1,4 +1,4 @@
-package node
+package server
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
-func (n *server) getStatus(r *http.Request) (any, error) {
+func (n *Server) getStatus(r *http.Request) (any, error) {
 	s, stale, err := n.stateFor(r)
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (n *server) getStatus(r *http.Request) (any, error) {
 
 // status joins State's instances with what the nodes observe of their processes. It does not wait longer than half a
 // second for a node's observations.
-func (n *server) status(ctx context.Context, s *state.State, system string, stale bool) api.Status {
+func (n *Server) status(ctx context.Context, s *state.State, system string, stale bool) api.Status {
 	sys := s.Systems.At(system)
 	in, _ := s.Intent(system, sys.Intent)
 	out := api.Status{Cluster: s.Cluster.ID, System: system, Generation: sys.Generation, Index: s.Index, Stale: stale,
@@ -56,7 +56,7 @@ func (n *server) status(ctx context.Context, s *state.State, system string, stal
 	return out
 }
 
-func (n *server) observeAll(ctx context.Context, s *state.State, instances []state.Instance) map[string]agent.Observation {
+func (n *Server) observeAll(ctx context.Context, s *state.State, instances []state.Instance) map[string]agent.Observation {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	nodes := map[string]bool{}
@@ -69,19 +69,19 @@ func (n *server) observeAll(ctx context.Context, s *state.State, instances []sta
 	all := map[string]agent.Observation{}
 	for _, a := range peer.Each(slices.Collect(maps.Keys(nodes)), func(id string) (map[string]agent.Observation, error) {
 		if id == n.id.ID {
-			return n.agent.Observed(), nil
+			return n.cfg.Agent.Observed(), nil
 		}
-		return peer.Ask[map[string]agent.Observation](ctx, n.peers, id, http.MethodGet, "/observed", nil)
+		return peer.Ask[map[string]agent.Observation](ctx, n.cfg.Peers, id, http.MethodGet, "/observed", nil)
 	}) {
 		if a.Err != nil {
-			n.log.Debug("observing", "node", a.Node, "err", a.Err)
+			n.cfg.Log.Debug("observing", "node", a.Node, "err", a.Err)
 		}
 		maps.Copy(all, a.Value)
 	}
 	return all
 }
 
-func (n *server) getPorts(r *http.Request) (any, error) {
+func (n *Server) getPorts(r *http.Request) (any, error) {
 	s := n.fsm.State()
 	unanswered, ways := n.notAnswering(r.Context(), s), n.ways(r.Context(), s)
 	out := []api.Reservation{}
@@ -94,7 +94,7 @@ func (n *server) getPorts(r *http.Request) (any, error) {
 	return slices.DeleteFunc(out, func(a api.Reservation) bool { return !access.MaySee(r.Context(), s, a.System) }), nil
 }
 
-func (n *server) getHistory(r *http.Request) (any, error) {
+func (n *Server) getHistory(r *http.Request) (any, error) {
 	s, _, err := n.stateFor(r)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (n *server) getHistory(r *http.Request) (any, error) {
 }
 
 // getWatch streams the status whenever State has changed, until the given intent is over.
-func (n *server) getWatch(w http.ResponseWriter, r *http.Request) {
+func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 	system := systemOf(r.URL.Query().Get("system"))
 	number, err := intParam(r, "intent", 0)
 	if err != nil {
@@ -138,7 +138,7 @@ func (n *server) getWatch(w http.ResponseWriter, r *http.Request) {
 // watchShare says how long to rest after a line of a watch, as a multiple of the time that it took to make.
 const watchShare = 20
 
-func (n *server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
+func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)
 	ev := api.WatchEvent{Status: n.status(ctx, s, system, true), Outcome: string(in.Outcome), Why: in.Reason,
 		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number)}

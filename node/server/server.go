@@ -1,0 +1,104 @@
+// Package server answers requests: those of people on the node's socket and from their own machines, and those of other nodes.
+//
+// api.go has the routes of the public API, with the right that each needs. peers.go has the routes between nodes.
+package server
+
+import (
+	"context"
+	"log/slog"
+	"net"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/build"
+	"github.com/isonomia-mesh/isonomia/node/content"
+	"github.com/isonomia-mesh/isonomia/node/events"
+	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/rebuild"
+	"github.com/isonomia-mesh/isonomia/node/relay"
+	"github.com/isonomia-mesh/isonomia/node/secrets"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// Config is what a Server needs. All of it must be set.
+type Config struct {
+	Dir     string     // the data directory
+	Name    string     // of this node
+	Version string     // of this program
+	Keeper  func() int // returns the process id of this node's keeper
+
+	Log           *slog.Logger
+	Identity      *mesh.Identity
+	Mesh          *mesh.Mesh
+	Replica       Replica
+	Store         *snapshotstore.Store
+	Peers         *peer.Client
+	States        *data.Store
+	Agent         *agent.Agent
+	Content       *content.Store
+	Builds        *build.Builder
+	Relay         *relay.Relay
+	Rebuild       *rebuild.Rebuilder
+	Upkeep        *trust.Upkeep
+	Vault         *secrets.Vault
+	Events, Audit *events.Log
+
+	Emit, Record func(api.Event)                               // add to Events and to Audit
+	Barred       func(node string) error                       // returns an error for a node that was removed
+	FaultOf      func(state.Node, mesh.Member) string          // returns a member's fault in words; "" if it has none
+	Announce     func(context.Context, state.UpdateNode) error // proposes a node's facts
+	GrantLease   func(ctx context.Context, node string, epoch uint64) error
+}
+
+// Server answers the API, for people and for other nodes.
+type Server struct {
+	cfg     Config
+	members *members
+	deploys *deploys
+	streams *streams
+	door    vaultDoor
+	fsm     *raftfsm.Node
+	id      *mesh.Identity
+}
+
+// New returns a Server that answers nothing before Run.
+func New(cfg Config) *Server {
+	id, fsm := cfg.Identity, cfg.Replica.Node
+	n := &Server{cfg: cfg, id: id, fsm: fsm,
+		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
+		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit},
+		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, fsm: fsm, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
+	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
+	return n
+}
+
+// Run answers on the socket and on the mesh until ctx ends or a listener fails. People's requests wait for start.
+func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start) error {
+	g, ctx := errgroup.WithContext(ctx)
+	l := listeners{n}
+	g.Go(func() error { return l.servePeers(ctx) })
+	g.Go(func() error { return l.servePeople(ctx, start) })
+	g.Go(func() error { return l.serveSocket(ctx, socket, start) })
+	return g.Wait()
+}
+
+// listeners take requests from the socket and from the mesh. They answer those themselves that only nodes make.
+type listeners struct{ *Server }
+
+// Replace asks the leader to have an instance start anew that runs here and does not work.
+func (n *Server) Replace(ctx context.Context, r state.Instance, why string) error {
+	return n.deploys.replace(ctx, r, why)
+}
+
+// AskKey has the leader let this node read the snapshots of a component. It returns the log index from which that holds.
+func (n *Server) AskKey(ctx context.Context, component string) (uint64, error) {
+	return n.door.askKey(ctx, component)
+}
