@@ -363,3 +363,27 @@ func TestMainIsThin(t *testing.T) {
 		t.Errorf("main.go has %d lines", n)
 	}
 }
+
+// TestCommentsArePlain finds sentences that need two readings: long ones, and those whose subject has no name.
+func TestCommentsArePlain(t *testing.T) {
+	const maxWords = 25
+	table := regexp.MustCompile(`(?m)^[ \t].*$`)
+	end := regexp.MustCompile(`[.!?]\s|\n\n`)
+	nameless := regexp.MustCompile(`\b[Ww]hoever\b|(^|[:;]\s)[Ww]ho\b`)
+	for _, p := range list(t) {
+		for _, name := range p.GoFiles {
+			fset := token.NewFileSet()
+			f, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.ParseComments)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, c := range f.Comments {
+				for _, sentence := range end.Split(table.ReplaceAllString(c.Text(), ""), -1) {
+					if len(strings.Fields(sentence)) > maxWords || nameless.MatchString(sentence) {
+						t.Errorf("%s: name the subject, and use at most %d words: %q", fset.Position(c.Pos()), maxWords, sentence)
+					}
+				}
+			}
+		}
+	}
+}

@@ -34,8 +34,8 @@ func (in Instance) WithPlaces() Instance {
 	return in
 }
 
-// Filled returns the spec with something filled into all that the program is given: its command, environment and files, and the command
-// that asks how it is.
+// Filled returns the spec with something filled into all that the program is given: its command, environment and files, and its
+// health check.
 func (s Spec) Filled(fill func(string) string) Spec {
 	s.Command, s.Env, s.Files = filledList(s.Command, fill), filledMap(s.Env, fill), filledMap(s.Files, fill)
 	if h := s.Health; h != nil && len(h.Command) > 0 {

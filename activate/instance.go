@@ -24,13 +24,15 @@ type Instance struct {
 	Cluster, System string
 	// Credential is the password of a service that needs one and was given none.
 	Credential string `json:"-"`
-	// Logins are the passwords of the services that use it as a database, by their names; nil: they are not known, and stay as they are.
+	// Logins are the passwords of the services that use it as a database, by their names. With nil they are not known, and stay as
+	// they are.
 	Logins map[string][]byte `json:"-"`
-	// Known says that the cluster knows of a state of its here: where there is none it was lost, and nothing may begin anew in its place.
+	// Known says that the cluster knows of its state here. If that is missing it was lost, and nothing may begin anew in its place.
 	Known bool
 	// Exclusive says that it may run only while its node has a lease.
 	Exclusive bool
-	// Stays says that the state stays where it is when the instance stops. Then whoever else has files of it open may keep them.
+	// Stays says that the state stays where it is when the instance stops. Then other processes that have files of it open may keep
+	// them.
 	Stays bool
 	// Settings are those of its container, and of the service over them: how to reach a server, where to put files.
 	// Each module names what it reads and its defaults; it ignores the rest.

@@ -10,7 +10,7 @@ import (
 //
 // The module of a type with state implements Stateful as well.
 type Module interface {
-	// Prepare says whether the instance could be started once what it replaces is gone. It changes nothing.
+	// Prepare reports whether the instance could be started once what it replaces is gone. It changes nothing.
 	Prepare(ctx context.Context, in Instance) error
 
 	// Start returns nil when the instance is ready and healthy. When it returns an error that is not that of ctx,
@@ -56,7 +56,7 @@ type Exit struct {
 	After  time.Duration // since its start
 	// Unleased: it was ended because its node's lease was over; no fault of its own.
 	Unleased bool
-	// OutOfMemory: a process of it was killed for want of memory, of which it may take so many bytes; 0: as much as the machine has.
+	// OutOfMemory: a process of it was killed for want of memory. Memory is its limit in bytes; 0: as much as the machine has.
 	OutOfMemory bool
 	Memory      int64
 }

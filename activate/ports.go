@@ -19,8 +19,8 @@ import (
 	"syscall"
 )
 
-// CheckPort tries to bind host:port. If somebody has it, mine is asked whether the process is one that will make room
-// (pid 0 if it cannot be found); if not, the error is a *PortTakenError that names it.
+// CheckPort tries to bind host:port. If somebody has it, mine is asked whether the process is one that will make room (pid 0 if
+// it cannot be found). If not, the error is a *PortTakenError that names it.
 func CheckPort(ctx context.Context, name, host string, port int, mine func(pid int) bool) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 	if err == nil {

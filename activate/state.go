@@ -10,10 +10,10 @@ import (
 
 // Stateful is what a type whose instances have state does beyond Module.
 //
-// A state is kept for a component in a container, not for an instance: all instances of a service in one container have
-// the same one, one after the other. It is absent, stopped (nobody but the module can reach it) or live. Start makes it
-// live, after Create where there is none, and Stop makes it stopped: when Stop has returned nil, no user of the
-// component can write any more, and nothing has been deleted. A stopped state is garbage until it is started again.
+// A state is kept for a component in a container, not for an instance. All instances of a service in one container have the same
+// one, one after the other. It is absent, stopped (nobody but the module can reach it) or live. Start makes it live, after Create
+// where there is none, and Stop makes it stopped. When Stop has returned nil, no user of the component can write any more, and
+// nothing has been deleted. A stopped state is garbage until it is started again.
 //
 //	absent --Create--> stopped --Start--> live --Stop--> stopped --Delete--> absent
 //	                   stopped <--Load--- (Dump of another one)
@@ -34,20 +34,20 @@ type Stateful interface {
 
 	// Load replaces the state by what Dump gave: what was created since is gone. The state must not be live. The new one is made beside
 	// the old one and compared with the facts before it takes its place, by a rename. So an error or a crash leaves the old one or the new one,
-	// whole. Load may move what is in p.Dir away, so who calls it again gives it a new one; on the file system of StateDir that saves a copy.
+	// whole. Load may move what is in p.Dir away, so each call needs a new one. On the file system of StateDir that saves a copy.
 	Load(ctx context.Context, in Instance, p Payload) error
 
 	// Verify reads back what Load loaded and compares it with the facts. It changes nothing.
 	Verify(ctx context.Context, in Instance, p Payload) error
 
-	// Garbage returns whose states are marked as garbage on this node, in the order of instance ids: as much of each as
-	// is remembered, which is what Delete needs. A marked state may belong to an instance that is about to start. So
-	// the caller must check which states are still wanted, and call Stop before Delete.
+	// Garbage returns the instances whose states are marked as garbage on this node, in the order of instance ids. Each has what
+	// Delete needs. A marked state may belong to an instance that is about to start. So the caller must check which states are still
+	// wanted, and call Stop before Delete.
 	Garbage(ctx context.Context) ([]Instance, error)
 
-	// Delete removes the state for good, and its mark, if it is garbage; a *NotGarbageError says that it is not: it is
-	// live, or no Create, Load, Start or Stop of this module has ever seen it. Absent: nil. A deletion that was cut off
-	// is finished by the next one.
+	// Delete removes the state for good, and its mark, if it is garbage. A *NotGarbageError says that it is not: it is live, or no
+	// Create, Load, Start or Stop of this module has ever seen it. Absent: nil. A deletion that was cut off is finished by the next
+	// one.
 	Delete(ctx context.Context, in Instance) error
 }
 
@@ -69,8 +69,8 @@ type Payload struct {
 	// Left names what is no part of the payload and is not made anew by itself, for people: "app.sock (a socket)".
 	Left []string
 
-	// Live says that Dir is the state itself, which may change while it is read: good for a warm copy that saves time
-	// later, never for a snapshot that counts. Only where final was false.
+	// Live says that Dir is the state itself, which may change while it is read. That is good for a warm copy that saves time later,
+	// never for a snapshot that counts. Only where final was false.
 	Live bool
 }
 

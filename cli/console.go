@@ -65,7 +65,7 @@ func newConsole(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) s
 	return c
 }
 
-// terminal says whether f is one, and how many columns it has (0 when it does not say).
+// terminal reports whether f is one, and how many columns it has (0 when it does not say).
 func terminal(f any) (cols int, ok bool) {
 	file, isFile := f.(*os.File)
 	if !isFile || !term.IsTerminal(int(file.Fd())) {

@@ -183,7 +183,8 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 	}
 }
 
-// await waits until no instance of the systems is on the node, and says what is left, and why: each once, for what fails is tried again.
+// await waits until no instance of the systems is on the node. It says what is left and why, once for each, because a failure is
+// tried again.
 func (d *drain) await(ctx context.Context, client *api.Client, node string, plans []api.Plan) error {
 	if d.timeout > 0 {
 		var cancel context.CancelFunc
@@ -295,7 +296,7 @@ func removeQuestion(r api.Removal) string {
 	return fmt.Sprintf("Remove %s for ever?", oneLine(r.Node))
 }
 
-// exposedSecrets says which values are known to whoever has a removed node.
+// exposedSecrets says which values are known to the holder of a removed node.
 func exposedSecrets(r api.Removal) string {
 	return fmt.Sprintf("secrets that %s could read: %s. Change them where they are used, and here: isonomia secret set NAME", r.Node, strings.Join(r.Secrets, ", "))
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// sureOfSystem refuses to guess which system is meant, for a command that changes one and has no --system: what it is about must be part of
-// the default system alone. No services means the whole system.
+// sureOfSystem refuses to guess which system is meant, for a command that changes one and has no --system. The command's services
+// must be part of the default system alone. No services means the whole system.
 func (c *console) sureOfSystem(ctx context.Context, cmd *cobra.Command, client *api.Client, services []string) error {
 	if cmd.Flags().Changed("system") {
 		return nil

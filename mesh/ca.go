@@ -120,8 +120,8 @@ func (ca *CA) SignServer(pub crypto.PublicKey, hosts []string, now time.Time) (l
 	return der, nil
 }
 
-// leafTemplate begins a little in the past, for clocks that are behind: by an
-// hour, or by an eighth of its life if that is short.
+// leafTemplate begins a little in the past, for clocks that are behind. It allows an hour, or an eighth of its life if that is
+// short.
 func leafTemplate(name string, now time.Time, life time.Duration) *x509.Certificate {
 	life = cmp.Or(life, LeafLife)
 	return &x509.Certificate{

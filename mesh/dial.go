@@ -156,8 +156,7 @@ func (m *Mesh) candidates(id string) []string {
 	return addrs[:min(len(addrs), maxCandidates)]
 }
 
-// dialAddr connects to whoever is at addr and says hello. want "" accepts any
-// member. The link is in use (m.links) when it returns.
+// dialAddr connects to the node at addr and says hello. want "" accepts any member. The link is in use (m.links) when it returns.
 func (m *Mesh) dialAddr(ctx context.Context, addr, want string, c class) (*link, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)
 	defer cancel()

@@ -38,10 +38,9 @@ const (
 	addrTag = "_a"
 	nameTag = "name"
 
-	// A dead node is called failed after 2 to 3 s: a probe within half a second, half a second for its answer, then 1.5
-	// s in which the node may deny it. The last is three probe intervals, stretched with the logarithm of a cluster
-	// beyond ten nodes. A machine that is late itself slows its own probes down (memberlist's awareness) before it
-	// blames others.
+	// A dead node is called failed after 2 to 3 s. A probe comes within half a second, and waits as long. Then the node has 1.5 s to
+	// deny it. The last is three probe intervals, stretched with the logarithm of a cluster beyond ten nodes. A machine that is late
+	// itself slows its own probes down (memberlist's awareness) before it blames others.
 	probeInterval  = 500 * time.Millisecond
 	gossipProbe    = 300 * time.Millisecond
 	suspicionMult  = 3
@@ -109,7 +108,7 @@ func (g *gossip) serfConfig(t *transport) *serf.Config {
 	conf.ReconnectInterval = forgetNever      // rejoin does it
 	conf.ReconnectTimeout = forgetNever       // Forget does it
 	conf.TombstoneTimeout = 24 * time.Hour
-	conf.QueryResponseSizeLimit = 1 // none: serf would tell its keys to whoever has one of them
+	conf.QueryResponseSizeLimit = 1 // none: serf would tell its keys to any node that has one of them
 	conf.BroadcastTimeout = leaveBroadcast
 	conf.LeavePropagateDelay = leaveLinger
 	conf.MemberlistConfig = g.memberlistConfig(t, conf.Logger)

@@ -42,8 +42,7 @@ func quicConfig(c class) *quic.Config {
 	return conf
 }
 
-// link is one QUIC connection to an authenticated node. Streams may be opened
-// from both ends, whoever dialled.
+// link is one QUIC connection to an authenticated node. Streams may be opened from both ends, whichever dialled.
 type link struct {
 	m      *Mesh
 	qc     *quic.Conn
@@ -219,8 +218,8 @@ func (ls *links) pick(k linkKey) *link {
 	return nil
 }
 
-// add takes a greeted link and returns those that it makes obsolete: links to a
-// former life of the same node, and the oldest beyond the bound.
+// add takes a greeted link and returns those that it makes obsolete. These are links to a former life of the same node, and the
+// oldest beyond the bound.
 func (ls *links) add(l *link) (obsolete []*link, err error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -14,7 +14,7 @@ func linksTo(m *Mesh, id string) int {
 	return len(m.links.list(func(l *link) bool { return l.id == id }))
 }
 
-// A link that nobody needs is closed by whoever dialled it; the next stream gets
+// A link that nobody needs is closed by whichever dialled it; the next stream gets
 // a new one.
 func TestUnusedLinkIsClosed(t *testing.T) {
 	t.Parallel()

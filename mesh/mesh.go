@@ -271,8 +271,8 @@ func (m *Mesh) drop(code quic.ApplicationErrorCode, why string, match func(*link
 	}
 }
 
-// dropFailed closes the links to a node that gossip calls failed, unless it was
-// heard on one of them a moment ago: then gossip is wrong or soon will be.
+// dropFailed closes the links to a node that gossip calls failed, unless it was heard on one of them a moment ago. Then gossip is
+// wrong or soon will be.
 func (m *Mesh) dropFailed(id string) {
 	m.drop(connStale, "failed", func(l *link) bool {
 		return l.id == id && time.Duration(m.table.now()-l.received.Load()) > heardLately

@@ -37,7 +37,7 @@ type peer struct {
 // try, and any member may answer.
 type joinAddr struct {
 	addr  string
-	id    string // who answered last; "" = nobody yet
+	id    string // the node that answered last; "" = nobody yet
 	retry backoff
 }
 

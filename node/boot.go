@@ -126,7 +126,7 @@ type joinRequest struct {
 	Secret []byte     `cbor:"2,keyasint"` // nil if there is a proof
 	Node   state.Node `cbor:"3,keyasint"`
 	Proof  []byte     `cbor:"4,keyasint,omitempty"` // see state.Admit
-	Person string     `cbor:"5,keyasint,omitempty"` // who wants to log in; "" = a machine wants to join. The answer is an api.Entrance
+	Person string     `cbor:"5,keyasint,omitempty"` // the person who wants to log in; "" = a machine wants to join. The answer is an api.Entrance
 }
 
 // joinReply has all that a machine needs to be a member.

@@ -81,7 +81,7 @@ func (n *Node) goAway() error {
 	ctx, cancel := context.WithTimeout(context.Background(), farewell)
 	defer cancel()
 	lease := agent.LeaseUntil(keeper.Boottime() + n.cfg.BackWithin)
-	if err := n.keeper.CutLease(ctx, lease); err != nil { // who comes back has to be able to
+	if err := n.keeper.CutLease(ctx, lease); err != nil { // a node that comes back must be able to cut its lease
 		return fmt.Errorf("ask the keeper: %w", err)
 	}
 	self := n.fsm.State().Nodes.At(n.id.ID)

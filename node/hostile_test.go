@@ -355,7 +355,7 @@ func (h *hostile) protocols() {
 	if got := say(mesh.ProtoPerson, "GET /v1/logs?service=theirs HTTP/1.1\r\nHost: x\r\n\r\n"); got != "" && !strings.Contains(got, "403") {
 		h.t.Errorf("a worker is taken for a person: %q", got)
 	}
-	if c, err := h.to.dialFeed(h.ctx, h.w.id.ID); err == nil { // whoever feeds a node decides what it does
+	if c, err := h.to.dialFeed(h.ctx, h.w.id.ID); err == nil { // the feed decides what a node does
 		c.Close()
 		h.t.Error("a node would follow a worker")
 	}

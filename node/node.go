@@ -177,7 +177,7 @@ func (n *Node) openIdentity(ctx context.Context) error {
 		return err
 	}
 	n.cfg.Name = n.trust.Get().Name                             // as admitted; another --name later changes nothing
-	if n.socket, err = listenUnix(n.dir.socket()); err != nil { // who calls now is answered once all is open
+	if n.socket, err = listenUnix(n.dir.socket()); err != nil { // an early caller is answered once all is open
 		return err
 	}
 	n.onClose(func() { _ = n.socket.Close() })
@@ -269,7 +269,7 @@ func (n *Node) openRaft(context.Context) error {
 	return nil
 }
 
-// dialFeed connects to a raft server that this node may follow: whoever feeds it decides what it does.
+// dialFeed connects to a raft server that this node may follow: the feed decides what the node does.
 func (n *Node) dialFeed(ctx context.Context, id string) (net.Conn, error) {
 	c, err := n.mesh.Dial(ctx, id, mesh.ProtoFeed)
 	if err != nil {

@@ -16,8 +16,8 @@ const (
 
 var errBusy = errors.New("too many proposals under way")
 
-// calls are the proposals under way on this node, and the newest that are done. A try that comes again while the
-// first is under way, or after its reply was lost, joins it: within one leader's life a request is written once.
+// calls are the proposals under way on this node, and the newest that are done. A try that comes again while the first is under
+// way, or after its reply was lost, joins it. Within one leader's life a request is written once.
 type calls struct {
 	mu      sync.Mutex
 	byID    map[requestID]*call

@@ -99,8 +99,8 @@
 //	5 end      of the checkpoint
 //	6 check    index(8) digest(32) of State there
 //
-// Reasons: 1 no raft server, 2 full, 3 out of touch with the leader, 4 behind the follower, 5 the follower is a raft
-// server, 6 unable. Frames of unknown kinds are passed over; an entry that does not follow on State ends the feed.
+// Reasons: 1 no raft server, 2 full, 3 no leader heard, 4 behind the follower, 5 the follower is a raft server, 6 unable. Frames
+// of unknown kinds are passed over; an entry that does not follow on State ends the feed.
 //
 // # Files
 //

@@ -151,7 +151,7 @@ func (f *following) run() {
 		if f.round() {
 			pause = shortPause
 		} else {
-			f.n.roles.hear("") // who led by the last server's word may be gone with it
+			f.n.roles.hear("") // the leader that the last server named may be gone with it
 		}
 		if !f.sleep(pause/2 + rand.N(pause)) {
 			return
@@ -442,7 +442,7 @@ func (s *session) frame(k frameKind, body []byte) error {
 		return s.refused(body)
 	}
 	if s.f.n.Err() != nil {
-		return nil // what cannot be applied is not stored; who leads is still of interest
+		return nil // what cannot be applied is not stored; the leader's name is still of interest
 	}
 	switch k {
 	case frameEntry:

@@ -269,8 +269,8 @@ func (n *Node) Err() error { return n.machine.err() }
 // Failed is closed when Err becomes set.
 func (n *Node) Failed() <-chan struct{} { return n.machine.stop }
 
-// Eligible reports whether this server may lead. It must understand the log and not have been removed; its disk must
-// write in time; its raft must be sound; and SetFitness must not have said Unable.
+// Eligible reports whether this server may lead. It must understand the log and not have been removed. Its disk must write in
+// time, its raft must be sound, and SetFitness must not have said Unable.
 func (n *Node) Eligible() bool {
 	return n.machine.err() == nil && !n.follow.wasRemoved() && n.disk.Healthy() && !n.transfers.isStuck() && n.fitness() != Unable
 }

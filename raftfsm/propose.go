@@ -162,8 +162,8 @@ func (n *Node) HandleForward(ctx context.Context, from string, request []byte) (
 	return encodeReply(replyOf(results[max(0, len(results)-said):], err))
 }
 
-// signed encodes an entry anew, so that the log has only what our own encoder writes, and notes from which node it came, and when where that
-// counts. It returns how many commands that node said.
+// signed encodes an entry anew, so that the log has only what our own encoder writes. It notes from which node the entry came,
+// and when where that counts. It returns how many commands that node said.
 func signed(entry []byte, from string, s *state.State, vet func(*state.State, string, state.Command) error) ([]byte, int, error) {
 	cmds, err := codec.DecodeCommands(entry)
 	if err != nil {

@@ -21,12 +21,12 @@ var (
 //
 // It notes which server answered this leader, when, and how far its log goes: raft does not show that. It falls silent
 // while the disk is stalled, so that others elect a leader that can write. It gives no votes while the server does not
-// know which entries it has acknowledged: see voteGuard. It asks for no votes, and takes no leadership, while the
-// server is ineligible (sick disk, or an entry that it cannot decode); the server goes on storing the log and voting
-// for others. It holds a heartbeat back until one is due. raft sends one every 25 to 50 ms beside the requests for
-// entries, which renew the same contact, and each wakes two idle processes. It holds requests for entries back from a
-// silent server until that answers a heartbeat. raft doubles its pause with every failed request, up to 10 s, and keeps
-// to it when the server is back. It tells followers at once what is committed: see commits.
+// know which entries it has acknowledged: see voteGuard. It asks for no votes, and takes no leadership, while the server is
+// ineligible (sick disk, or an entry that it cannot decode). The server goes on storing the log and voting for others. It holds a
+// heartbeat back until one is due. raft sends one every 25 to 50 ms beside the requests for entries, which renew the same
+// contact, and each wakes two idle processes. It holds requests for entries back from a silent server until that answers a
+// heartbeat. raft doubles its pause with every failed request, up to 10 s, and keeps to it when the server is back. It tells
+// followers at once what is committed: see commits.
 type transport struct {
 	*raft.NetworkTransport
 	pace     time.Duration // longest silence towards a server that answers

@@ -9,9 +9,9 @@ import (
 
 // A server votes only for candidates that have every entry that it acknowledged. A server whose directory was lost has
 // forgotten which those are. With a server that lags it could elect a leader that lacks committed entries. So a server
-// with a new directory neither gives nor asks for votes until a leader has brought it up to date. That is so once it
-// has applied an entry of the term in which it first heard a leader: that leader had all that was committed before. A
-// server that is being added is brought up to date before it becomes a voter anyway.
+// with a new directory neither gives nor asks for votes until a leader has brought it up to date. That is so once it has applied
+// an entry of the term in which it first heard a leader. That leader had all that was committed before. A server that is being
+// added is brought up to date before it becomes a voter anyway.
 
 // wholeKey is the key in the stable store that says that the directory was once brought up to date.
 var wholeKey = []byte("Whole")

@@ -220,7 +220,7 @@ func (s *Store) delta(want Want, whole []byte) ([]byte, error) {
 		return nil, err
 	}
 	d, err := c.encode(plain, info.naming, len(open))
-	if d != nil && by != nil { // whoever asks need not be one who may read it
+	if d != nil && by != nil { // the asking node may have no right to read it
 		d = by.seal(nil, d)
 	}
 	return d, err

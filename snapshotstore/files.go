@@ -12,8 +12,8 @@ import (
 // ErrTooLarge says that files of a package are larger, or more, than the caller can take.
 var ErrTooLarge = errors.New("too large")
 
-// PackageFiles returns the content, by name, of the regular files with a suffix in a package's root, or in a directory
-// there if dir is not "". A package without that directory has none. Together they may have max bytes, else the error is ErrTooLarge.
+// PackageFiles returns the content, by name, of the regular files with a suffix in a package's root. If dir is not "", it looks
+// there instead. A package without that directory has none. Together they may have max bytes, else the error is ErrTooLarge.
 func (s *Store) PackageFiles(ctx context.Context, root ID, dir, suffix string, max uint64) (map[string][]byte, error) {
 	top, err := s.trees.Root(root, tree.Package)
 	if err != nil {

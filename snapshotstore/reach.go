@@ -9,7 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Reach returns the objects of a tree, as far as the lists and directories that are here lead to them, and whether all of those are here.
+// Reach returns the objects of a tree, as far as the lists and directories that are here lead to them. It also reports whether
+// all of those are here.
 func (s *Store) Reach(ctx context.Context, root ID) (ids map[ID]struct{}, whole bool, err error) {
 	ids, whole = map[ID]struct{}{root: {}}, true
 	seen := map[tree.Child]struct{}{} // lists and directories

@@ -184,8 +184,7 @@ func moduleRoot() (string, error) {
 	}
 }
 
-// place puts a program into dir under a name: as a link if it can, which is quick
-// and cannot be "busy", else as a copy.
+// place puts a program into dir under a name. It makes a link if it can, which is quick and cannot be "busy", else a copy.
 func place(program, dir, name string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

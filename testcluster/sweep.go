@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clusterPrefix begins the name of what a cluster leaves if its test process is
-// killed: its directory below baseDir, its cgroups, the mounts of its disks.
+// clusterPrefix begins the name of what a cluster leaves if its test process is killed. That is its directory below baseDir, its
+// cgroups, the mounts of its disks.
 // (Processes and namespaces end with the test process.)
 const clusterPrefix = "cluster-"
 

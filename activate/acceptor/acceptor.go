@@ -85,7 +85,7 @@ func serve(c net.Conn, argv []string) error {
 	return nil
 }
 
-// sayReady tells whoever started this that it accepts (sd_notify(3)).
+// sayReady tells the keeper that the acceptor accepts (sd_notify(3)).
 func sayReady() {
 	path := os.Getenv("NOTIFY_SOCKET")
 	if path == "" {

@@ -217,7 +217,7 @@ func (a *address) lookAgain() {
 	a.look(2 * a.pause)
 }
 
-// find sets leading to the first target that is alive and listens. It says whether one before that may listen later; if there is
+// find sets leading to the first target that is alive and listens. It reports whether one before that may listen later; if there is
 // none at all, the next connection finds it. Called with mu held.
 func (a *address) find() (unsettled bool) {
 	a.leading = -1

@@ -61,8 +61,8 @@ func (p *past) relay(id string, more int) {
 // halfOpenFor is after what time the kernel has given up a connection that its client has not confirmed: a minute with its usual five tries.
 const halfOpenFor = 5 * time.Minute
 
-// left remembers the connections that the kernel led to a start and whose clients have not confirmed yet. They will be in its queue a
-// round trip later: whoever ends the program before would break them.
+// left remembers the connections that the kernel led to a start and whose clients have not confirmed yet. They will be in its
+// queue a round trip later. To end the program earlier would break them.
 func (t *Table) left(id string, last socket, at netip.AddrPort) {
 	if ago, ok := t.kernel.called(at.Port()); ok && ago > halfOpenFor {
 		return
@@ -83,8 +83,8 @@ func (p *past) of(id string) (t traces) {
 	return t
 }
 
-// Connections counts those that others have to a start with these instance ports: accepted ones, and those that wait in the
-// queues of its listeners or are on their way there.
+// Connections counts the connections to a start with these instance ports. They are accepted, or in the queues of its listeners,
+// or on their way there.
 func (t *Table) Connections(id string, ports []int) (n int, err error) {
 	past := t.past.of(id)
 	numbers := past.numbers // where the kernel leads, an accepted connection has the address's number

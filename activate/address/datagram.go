@@ -39,7 +39,7 @@ const (
 	maxFlows     = 2048            // of all addresses
 	maxWaiting   = 16              // datagrams of a flow without an instance
 	maxDatagram  = 64 << 10        // bytes
-	datagramHold = 5 * time.Second // at most, for an instance: who uses datagrams repeats them
+	datagramHold = 5 * time.Second // at most, for an instance: a sender of datagrams repeats them
 	datagramLook = 100 * time.Millisecond
 	flowQuiet    = 2 * time.Minute  // then a flow is over
 	flowOnce     = 2 * time.Second  // if it was one question and its answer

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel is the fast way: a BPF program that the kernel runs when it looks for the socket that a new connection is for (Linux 5.9).
+// kernel is the fast way. It is a BPF program that the kernel runs when it looks for the socket of a new connection (Linux 5.9).
 // It finds the instance's own listening socket in a map. A socket that is closed leaves the map by itself.
 type kernel struct {
 	mu      sync.Mutex // guards what follows
@@ -139,8 +139,8 @@ func load(sockets *ebpf.Map) (*ebpf.Program, *ebpf.Map, error) {
 // callsKey is the end of a key.
 func callsKey(port uint16) uint32 { return unix.IPPROTO_TCP<<16 | uint32(port) }
 
-// called returns how long ago the kernel led a connection to an instance behind a port, or more than a lifetime if it never did; false if that is not
-// known.
+// called returns how long ago the kernel led a connection to an instance behind a port: more than a lifetime if it never did.
+// False means unknown.
 func (k *kernel) called(port uint16) (ago time.Duration, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -221,7 +221,7 @@ func (k *kernel) leads(at netip.AddrPort, s socket) bool {
 	return k.sockets != nil && k.sockets.Lookup(keyOf(at), &cookie) == nil && cookie == s.cookie
 }
 
-// drop gives connections for each address back to whoever listens there.
+// drop gives connections for each address back to the socket that listens there.
 func (k *kernel) drop(at ...netip.AddrPort) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

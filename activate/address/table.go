@@ -23,7 +23,7 @@ var ErrTaken = errors.New("address taken")
 
 // Starts is what a Table needs to know about the processes behind its addresses.
 type Starts interface {
-	// Alive says whether a start has any process.
+	// Alive reports whether a start has any process.
 	Alive(id string) bool
 	// Wake has a start begin that waits for a call; false if it does not.
 	Wake(id string) bool

@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// Traffic is what the connections of an address carried that have ended: bytes as their clients sent and received them, without headers, and without
-// what was sent again.
+// Traffic is what the ended connections of an address carried. It counts bytes as their clients sent and received them, without
+// headers and retransmissions.
 type Traffic struct {
 	Connections uint64 `json:"connections"`
 	Received    uint64 `json:"received"` // from clients

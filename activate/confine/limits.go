@@ -145,7 +145,8 @@ func (g *Group) Admit(pid int, u *User) error {
 	return nil
 }
 
-// limit is prlimit(2) by a program that runs as the user: a thread of ours that did could be killed by his other processes, and all services with it.
+// limit is prlimit(2) by a program that runs as the user. If a thread of the keeper did, the user's other processes could kill
+// it, and all services with it.
 // Where that program is not there the limit does not hold.
 func (u *User) limit(pid, which int, most uint64) error {
 	name := map[int]string{unix.RLIMIT_FSIZE: "fsize", unix.RLIMIT_DATA: "data", unix.RLIMIT_NPROC: "nproc", unix.RLIMIT_CORE: "core"}[which]
@@ -168,8 +169,8 @@ func (u *User) limit(pid, which int, most uint64) error {
 	return err
 }
 
-// rlimits returns the limits that each process has by itself. Where there are no control groups they are all that there is: the memory of one process
-// instead of all, and the tasks of a user.
+// rlimits returns the limits that each process has by itself. Without control groups they are the only limits: the memory of one
+// process instead of all, and the tasks of a user.
 func (g *Group) rlimits(u *User) map[int]uint64 {
 	l, out := g.limits, map[int]uint64{}
 	if l.NoCore {

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mostReaders is how many users and groups the access control list of a file has room for on every file system: ext4 has a block of 4 KiB for it.
+// mostReaders is how many users and groups the access control list of a file has room for on every file system. On ext4 there is
+// a block of 4 KiB for it.
 const mostReaders = 480
 
 // Readers has a directory admit its owner, some users and some groups, and nobody else unless everybody is set. File systems without access control lists

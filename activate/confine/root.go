@@ -12,8 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Root is what a program sees in the place of the machine's files: those of a container image, changed as it likes, and what every program needs of
-// the machine. It is a mount namespace, so nothing of it is left when the last process has ended.
+// Root is what a program sees in the place of the machine's files. It has a container image's files, which the program may
+// change, and what every program needs of the machine. It is a mount namespace, so nothing of it is left when the last process
+// has ended.
 type Root struct {
 	Files string `json:"files"` // the directory with the image's files, which stays as it is
 	// Work is a directory for what the program changes. Files in its directory "upper" cover those of the image.

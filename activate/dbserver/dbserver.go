@@ -1,5 +1,5 @@
-// Package dbserver is what modules have in common whose state is a database on a server that somebody else runs: waiting for
-// the server, reading the answers of its client program, counting rows, and the small files beside a dump.
+// Package dbserver is shared by the modules whose state is a database on a server. It waits for the server, reads the answers of
+// its client program, counts rows, and keeps the small files beside a dump.
 package dbserver
 
 import (

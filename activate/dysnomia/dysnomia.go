@@ -381,8 +381,8 @@ func (w *work) snapshots() (dir, generations string) {
 	return filepath.Join(w.state, "snapshots", of), filepath.Join(w.state, "generations", of)
 }
 
-// makeStore makes the directories for snapshots. Modules read them as the user of their server, whoever that is. So everybody may pass, and nobody may
-// look for the names of snapshots, which cannot be guessed.
+// makeStore makes the directories for snapshots. Modules read them as the user of their server, which may be any user. So
+// everybody may pass, and nobody may look for the names of snapshots, which cannot be guessed.
 func (w *work) makeStore() error {
 	dir, generations := w.snapshots()
 	return errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.MkdirAll(dir, 0o711), os.MkdirAll(filepath.Dir(generations), 0o755), os.MkdirAll(generations, 0o700))
@@ -470,8 +470,8 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, _ b
 	return activate.Payload{Dir: to, Facts: map[string]string{factID: id}}, nil
 }
 
-// Load has the module restore a snapshot. The state that was there is kept as a snapshot until that has been seen to have an effect, and comes back
-// if it has not.
+// Load has the module restore a snapshot. The former state is kept as a snapshot until that has been seen to have an effect. It
+// comes back if it has not.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	w, err := begin(in)
 	if err != nil {

@@ -1,10 +1,10 @@
-// Package fileset is the module fileset: the files of a package, and among them directories that can be written to and
-// whose contents are the state.
+// Package fileset is the module fileset: the files of a package. Among them are writable directories, whose contents are the
+// state.
 //
-// Settings: `stateDirs`, the paths of those directories in the package, separated by spaces (none: it has no state);
-// `targetDir`, the absolute name under which all of it is seen (default: StateDir/files). That name is a symbolic link
-// to a directory of links: to the package's files, and to the state directories. Files of the package in a state
-// directory are its initial contents. The output is `path`, the target.
+// Settings: `stateDirs`, the paths of those directories in the package, separated by spaces (none: it has no state). `targetDir`
+// is the absolute name under which all of it is seen (default: StateDir/files). That name is a symbolic link to a directory of
+// links: to the package's files, and to the state directories. Files of the package in a state directory are its initial
+// contents. The output is `path`, the target.
 package fileset
 
 import (

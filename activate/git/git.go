@@ -1,5 +1,5 @@
-// Package git is the module git-repository: a bare repository in a directory of its own, which those that depend on it
-// read and push to by its path.
+// Package git is the module git-repository: a bare repository in a directory of its own. Its users read it and push to it by its
+// path.
 //
 // The first start fetches all refs of *.bundle in the package's root, in the order of names. Settings: `gitDefaultBranch`
 // (main), where HEAD points in a new repository. The output is `path`.
@@ -308,7 +308,8 @@ func (w work) fsck(ctx context.Context, root *os.Root, all bool) error {
 // badObjects is fsck's exit status when nothing but objects are at fault, loose ones and packed ones.
 const badObjects = 1 | 4
 
-// notThere is added where something leads to what is not there: with a list of that, unless it is only a name for a branch that does not exist.
+// notThere is added where something leads to missing objects. A list of those follows, unless it only names a branch that does
+// not exist.
 const notThere = 2
 
 // blemish matches fsck's message about an undamaged object that a careful git would not make today, such as an old

@@ -15,7 +15,7 @@ const HeadStart = address.HeadStart
 // arm keeps spec ready. A start that has its id already stays as it is.
 func (k *keeper) arm(spec Spec) (Status, error) {
 	if spec.Leased {
-		return Status{}, fmt.Errorf("%w: whoever has the lease decides when %q starts", ErrBadRequest, spec.ID)
+		return Status{}, fmt.Errorf("%w: the agent with the lease decides when %q starts", ErrBadRequest, spec.ID)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -25,8 +25,8 @@ type children struct {
 	// after.
 	mu   sync.Mutex
 	live map[int]chan syscall.WaitStatus
-	// holds is held for reading while the hold of a job runs, and taken after mu for a wait: a process is not reaped meanwhile, so its
-	// number is not another's.
+	// holds is held for reading while the hold of a job runs, and taken after mu for a wait. A process is not reaped meanwhile, so
+	// its number is not another's.
 	holds sync.RWMutex
 
 	ownMask bool // the forking thread has a umask of its own; used by that thread only
@@ -134,8 +134,8 @@ func (c *children) forkOne(j forkJob) {
 	}()
 }
 
-// forkStill forks a process. If its job has a hold, still says that the process stands at its first instruction, and holds is held for
-// reading: the kernel stops traced programs there.
+// forkStill forks a process. If its job has a hold, still says that the process stands at its first instruction, and holds is
+// held for reading. The kernel stops traced programs at that instruction.
 func (c *children) forkStill(j *forkJob) (f forked, still bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -278,7 +278,7 @@ func (c *children) onThread(f func() error) error {
 	return (<-j.done).err
 }
 
-// signal signals pid, unless it is already reaped, and its group to run: a stopped (SIGSTOP, SIGTTIN) process takes a signal only
+// signal signals pid, unless it is already reaped, and its group to run. A stopped (SIGSTOP, SIGTTIN) process takes a signal only
 // once it runs again.
 func (c *children) signal(pid int, sig syscall.Signal) {
 	c.mu.Lock()

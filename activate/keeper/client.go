@@ -169,9 +169,9 @@ func (c *Client) Forget(ctx context.Context, id string) error {
 	return err
 }
 
-// SetAddress makes an address, or changes where it leads: when it returns, new connections go to the first target that is
-// alive and listens, and those that were held to it too. The targets' starts must be there already. It survives the agent, not the
-// keeper: with another Boot all addresses are to be set anew. ErrAddressTaken: somebody else listens there.
+// SetAddress makes an address, or changes where it leads. When it returns, new connections go to the first target that is alive
+// and listens. Held connections go there, too. The targets' starts must be there already. It survives the agent, not the keeper:
+// with another Boot all addresses are to be set anew. ErrAddressTaken: somebody else listens there.
 func (c *Client) SetAddress(ctx context.Context, a Address) error {
 	_, err := c.call(ctx, request{Op: opSetAddress, Address: &a})
 	return err
@@ -315,8 +315,8 @@ func (c *Client) Await(ctx context.Context, id string) (Status, error) {
 	return last, err
 }
 
-// call sends one request and reads its whole reply. After an error of the connection the next call makes a new one;
-// a connection that turned out dead before the keeper had read anything is replaced at once.
+// call sends one request and reads its whole reply. After an error of the connection the next call makes a new one. A connection
+// that turned out dead before the keeper had read anything is replaced at once.
 func (c *Client) call(ctx context.Context, req request) (reply, error) {
 	select {
 	case c.slots <- struct{}{}:

@@ -1,7 +1,7 @@
 // Package keeper is the small process that is the parent of every service process of a node, and its client.
 //
-// The keeper holds what must outlive the agent: children and their exit statuses, the read ends of their output, and
-// the log files that output goes to. It knows nothing of State and parses nothing from the network.
+// The keeper holds what must outlive the agent: children and their exit statuses, the read ends of their output, and the log
+// files. It knows nothing of State and parses nothing from the network.
 //
 // # Files in DIR
 //
@@ -20,10 +20,9 @@
 //	| length, 4 B BE | JSON object, length B  |
 //	+----------------+------------------------+
 //
-// The client speaks first and every request has one reply, in order, except that list, tail and addresses may take several
-// frames ("more": true on all but the last) and that watch and callers turn the connection into a stream of replies
-// that ends with the connection. Unknown fields are ignored, an unknown op gets the code "unknown_op", so that either side may
-// be newer.
+// The client speaks first and every request has one reply, in order. But list, tail and addresses may take several frames
+// ("more": true on all but the last). Watch and callers turn the connection into a stream of replies that ends with the
+// connection. Unknown fields are ignored, an unknown op gets the code "unknown_op", so that either side may be newer.
 //
 //	{"op":"hello","min":1,"max":1}        -> {"version":1,"pid":P,"boot":B}   must be the first
 //	{"op":"start","spec":{...}}           -> {"status":{...}}   the existing one if the id is known
@@ -48,8 +47,8 @@
 //	{"op":"memory","id":I}                -> {"memory":N}       bytes that its processes have to themselves
 //	{"op":"callers"}                      -> {"callers":[P...]} ... ports at which somebody waits for an instance, and every change
 //
-// "count" in a reply is how many changes there have been, what the request did included; in a watch it is in the last
-// frame of what is told together. It begins at 1 with the keeper.
+// "count" in a reply is how many changes there have been, what the request did included. In a watch it is in the last frame of
+// what is told together. It begins at 1 with the keeper.
 //
 // Reserved, answered with "unknown_op" until it exists: "listen" (a socket passed by SCM_RIGHTS with the first byte of
 // its frame). Errors are

@@ -18,9 +18,9 @@ const ensureTimeout = 30 * time.Second
 
 const maxOwnLog = 1 << 20 // bytes of keeper.log beyond which it is begun anew at the next start
 
-// Ensure connects to the keeper of dir and starts it as `exe args...` if none answers: in a session of its own, with
-// nothing of this process but its user and cgroup, so that it outlives us. While this process lives, a goroutine waits for the keeper
-// to end.
+// Ensure connects to the keeper of dir and starts it as `exe args...` if none answers. The keeper gets its own session and
+// inherits only the user and the cgroup, so that it outlives the caller. While this process lives, a goroutine waits for the
+// keeper to end.
 func Ensure(ctx context.Context, dir, exe string, args []string) (*Client, error) {
 	c, err := Connect(ctx, dir)
 	if !errors.Is(err, ErrNotRunning) {

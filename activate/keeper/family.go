@@ -18,7 +18,7 @@ type family interface {
 	still(yes bool) error
 	// pids are the processes of the family.
 	pids() []int
-	// has says whether pid is one of it.
+	// has reports whether pid is one of it.
 	has(pid int) bool
 }
 
@@ -40,7 +40,7 @@ func (g group) still(yes bool) error { return g.Freeze(yes) }
 func (g group) pids() []int          { return g.PIDs() }
 func (g group) has(pid int) bool     { return g.Has(pid) }
 
-// killAll kills until nothing is left, at most patience; it says whether it succeeded.
+// killAll kills until nothing is left, at most patience; it reports whether it succeeded.
 func killAll(f family, patience time.Duration) bool {
 	give := time.Now().Add(patience)
 	for wait := time.Millisecond; !f.empty(); wait = min(2*wait, 50*time.Millisecond) {

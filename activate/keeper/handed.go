@@ -15,8 +15,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A program may be handed sockets that listen, instead of making them (sd_listen_fds(3)): they are its descriptors from 3 on, and LISTEN_FDS
-// and LISTEN_FDNAMES say how many and which. A program for inetd gets the one socket, or each connection, as its standard input.
+// A program may be handed sockets that listen, instead of making them (sd_listen_fds(3)). They are its descriptors from 3 on, and
+// LISTEN_FDS and LISTEN_FDNAMES say how many and which. A program for inetd gets the one socket, or each connection, as its
+// standard input.
 
 // firstHanded is the descriptor of the first one.
 const firstHanded = 3

@@ -75,8 +75,8 @@ func randomBytes() []byte {
 	return b
 }
 
-// replaced says that DIR is no longer the one that this keeper locked: nobody can reach it any more, and another keeper
-// may already be there. If that cannot be decided, it counts as not replaced.
+// replaced says that DIR is no longer the one that this keeper locked. Nobody can reach it any more, and another keeper may
+// already be there. If that cannot be decided, it counts as not replaced.
 func (h *home) replaced() bool {
 	var mine, now unix.Stat_t
 	if unix.Fstat(int(h.lock.Fd()), &mine) != nil {

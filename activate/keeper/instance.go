@@ -64,8 +64,8 @@ func (in *instance) status() Status {
 	}
 }
 
-// dropped returns how many lines of this start are not in its log; of those that the disk refused, all that were lost
-// while it ran, even if another start shares the log. Called with mu held.
+// dropped returns how many lines of this start are not in its log. All lines that the disk refused while it ran count, even if
+// another start shares the log. Called with mu held.
 func (in *instance) dropped() uint64 {
 	if in.state == Exited {
 		return in.final

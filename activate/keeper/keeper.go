@@ -54,8 +54,8 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	return k
 }
 
-// start launches spec, or returns what there is under its id already: an id is started at most once, whatever got
-// lost on the way to the agent.
+// start launches spec, or returns what there is under its id already. An id is started at most once, whatever got lost on the way
+// to the agent.
 func (k *keeper) start(spec Spec) (Status, error) {
 	in, log, err := k.reserve(spec)
 	if err != nil {
@@ -124,7 +124,7 @@ func (k *keeper) settle(id string, in *instance, log *logFile) {
 	}
 }
 
-// useLog returns the log at path, shared with whoever else writes to it. Called with mu held.
+// useLog returns the log at path, shared with the other starts that write to it. Called with mu held.
 func (k *keeper) useLog(path string) *logFile {
 	l, ok := k.logs[path]
 	if !ok {
@@ -170,7 +170,7 @@ func (k *keeper) list(id string) []Status {
 	return list
 }
 
-// known returns the ids of what there is and of what is being launched: whoever wants to stop that must find it. Called with mu held.
+// known returns the ids of what there is and of what is being launched, because a stop must find it. Called with mu held.
 func (k *keeper) known() []string {
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(k.instances)), maps.Keys(k.starting))
 	for id := range k.armed {

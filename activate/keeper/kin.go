@@ -103,8 +103,8 @@ func marked(pid int, mark string) (id string, ok bool) {
 	return "", false
 }
 
-// signalIf signals pid if it is still what the caller took it for: the check runs with a handle on the process, so
-// that a new process with its number is safe.
+// signalIf signals pid if it is still what the caller took it for. The check runs with a handle on the process, so that a new
+// process with its number is safe.
 func signalIf(pid int, sig syscall.Signal, still func() bool) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {

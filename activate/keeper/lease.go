@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lease is until when the leased starts may run: none of their processes is alive at the end of it, whether or not
-// anybody renews it, or talks to the keeper at all.
+// Lease is until when the leased starts may run. None of their processes is alive at the end of it, whether or not anybody renews
+// it, or talks to the keeper at all.
 type Lease struct {
 	Until time.Duration `json:"until_ns"` // on CLOCK_BOOTTIME; see Boottime
 	Term  time.Duration `json:"term_ns"`  // before the end: TERM, and no leased start from here on
 	Kill  time.Duration `json:"kill_ns"`  // before the end: KILL
 }
 
-// maxLease bounds a lease; who forgets to renew a longer one would be fenced by nobody.
+// maxLease bounds a lease: a longer one would not fence a node whose agent has died.
 const maxLease = time.Hour
 
 func (l Lease) check(now time.Duration) error {
@@ -133,7 +133,7 @@ func (k *keeper) endLeased() {
 	}
 }
 
-// unlease tells in to end because the lease is over. It says whether in was running.
+// unlease tells in to end because the lease is over. It reports whether in was running.
 func (in *instance) unlease(grace time.Duration) bool {
 	in.mu.Lock()
 	running := in.state == Running || in.state == Stopping

@@ -112,8 +112,8 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 	return attend(h, k, l, boot)
 }
 
-// closeInherited closes the descriptors that whoever started the agent forgot in it: services must not get them, and a
-// keeper must not hold them for years. Descriptors that this process opened itself are close-on-exec.
+// closeInherited closes the descriptors that the agent's parent left open. Services must not get them, and a keeper must not hold
+// them for years. Descriptors that this process opened itself are close-on-exec.
 func closeInherited() {
 	entries, _ := os.ReadDir("/proc/self/fd")
 	for _, e := range entries {
@@ -179,7 +179,8 @@ func claimGroups(h *home, c *children, left *will) (groups *confine.Tree, err er
 	return groups, err
 }
 
-// bornIn tries whether a process can be born in a control group, with a program that does not exist: whoever gets as far as that error was born there.
+// bornIn tries whether a process can be born in a control group, with a program that does not exist. A process that gets as far
+// as that error was born there.
 func (c *children) bornIn(group *os.File) error {
 	attr := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd())}}
 	if _, _, err := c.fork("/nonexistent/program", []string{"try"}, attr, -1, nil); !errors.Is(err, unix.ENOENT) {

@@ -42,7 +42,7 @@ func clearNotify(dir string) error {
 	return nil
 }
 
-// NotifyPath returns the path for the notify socket of start id, for Spec.Notify and $NOTIFY_SOCKET; "" if DIR is so deep
+// NotifyPath returns the path for the notify socket of start id, for Spec.Notify and $NOTIFY_SOCKET. It is "" if DIR is so deep
 // that no program could connect to it.
 func (c *Client) NotifyPath(id string) string {
 	dir, err := filepath.Abs(c.dir)
@@ -226,7 +226,7 @@ func (in *instance) asked() (stopping bool, until time.Time) {
 	return in.notices.stopping, until
 }
 
-// successor is the end of the process that the one that has just ended named as the main one, by MAINPID; nil if there is none.
+// successor is the end of the process that the former main process named by MAINPID; nil if there is none.
 func (k *keeper) successor(in *instance) <-chan syscall.WaitStatus {
 	if in.notify == nil || in.family.empty() {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-const maxPause = time.Minute // whoever asked for it may have died
+const maxPause = time.Minute // the agent that asked for it may have died
 
 // Pause holds all processes of the start id still, so that somebody can copy what they write to as it is at one moment. They go on after most, a
 // minute at the latest, or when Pause is called again with 0. Nothing is told to them. ErrUnknownOp: the keeper is an older one.

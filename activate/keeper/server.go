@@ -18,7 +18,7 @@ import (
 
 const (
 	maxConns     = 1024
-	writeTimeout = 10 * time.Second // of one frame: whoever does not read is cut off
+	writeTimeout = 10 * time.Second // of one frame: a client that does not read is cut off
 	helloTimeout = 10 * time.Second
 	killPatience = 10 * time.Second // how long a shutdown waits for killed processes to be gone
 )
@@ -266,7 +266,7 @@ func (s *server) answerOne(c *net.UnixConn, req request) error {
 		}
 		return send(c, reply{})
 	}
-	_ = in.pause(0) // who stands still does not hear that it is to end
+	_ = in.pause(0) // a paused process does not hear that it is to end
 	in.stop(req.Grace)
 	return s.done(c, reply{})
 }

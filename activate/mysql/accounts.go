@@ -21,7 +21,7 @@ type grants []grant
 
 // accounts returns those that are granted something on the database, roles aside, and those in whose name its programs run.
 func (s server) accounts(ctx context.Context, name string) (grants, error) {
-	// Logins are made at each start, for whoever uses the database then.
+	// Logins are made at each start, for the services that use the database then.
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE Host <> '' AND %s IN (%s, %s) AND NOT (%s AND CONCAT(User, '@', Host) NOT IN (%s)) AND NOT %s ORDER BY User, Host;",
 		plain("Db"), literal(name), literal(name+suffix), isLogin(name), definers(name), isHelper))
 	if err != nil {

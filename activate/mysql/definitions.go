@@ -107,7 +107,7 @@ func (d *definitions) digest() string {
 	return dbserver.Digest(map[string]string{"": strings.Join(all, "\n")})
 }
 
-// structure returns what mariadb-dump says of a database beside its rows and its views: of a view that is broken it says nothing but an error.
+// structure returns what mariadb-dump says of a database beside its rows and its views. A broken view would only give an error.
 func (s server) structure(ctx context.Context, name string, without []view, options ...string) (string, error) {
 	args := append([]string{"--no-data", "--single-transaction", "--skip-lock-tables", "--skip-dump-date", "--no-tablespaces", "--max-allowed-packet=1G"}, options...)
 	for _, v := range without {

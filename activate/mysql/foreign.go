@@ -86,7 +86,7 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	if err != nil {
 		return nil, err
 	}
-	d, err := c.define(ctx, c.name, name) // who may use the component's database stays as it is
+	d, err := c.define(ctx, c.name, name) // the grants on the component's database stay
 	if err != nil {
 		return nil, err
 	}

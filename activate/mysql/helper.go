@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// A service's code runs with the rights of whoever opens its views, even just to list their columns. And the server does not quote all
-// that it says of a table. So helpers do such work: accounts with few rights, which exist for one task.
+// A service's code runs with the rights of the account that opens its views, even just to list their columns. And the server does
+// not quote all that it says of a table. So helpers do such work: accounts with few rights, which exist for one task.
 
 const helperMark = ".helper." // in a helper's name, between the component's database and a random end
 

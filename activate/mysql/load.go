@@ -86,8 +86,8 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	return c.move(ctx)
 }
 
-// scaffold makes the payload's tables, without rows, where there is no state: the default of a column may be from a sequence, which it names with
-// its database, and which must be there. Another database says meanwhile that this is no state.
+// scaffold makes the payload's tables, without rows, where there is no state. The default of a column may be from a sequence,
+// which it names with its database, and which must be there. Another database says meanwhile that this is no state.
 func (c *component) scaffold(ctx context.Context, p activate.Payload) error {
 	_, err := os.Stat(filepath.Join(p.Dir, tablesFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (c.whole() || fromElsewhere(p)) {

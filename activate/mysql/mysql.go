@@ -1,9 +1,10 @@
 // Package mysql is the module mysql-database: one database on a MariaDB server that is there.
 //
-// Settings, with their defaults: `mysqlUsername` (root), an account that may do everything; `mysqlPassword` (none);
-// `mysqlSocket` (/run/mysqld/mysqld.sock); `mysqlDatabase` (the component's name); `mysqlPrograms`, where to look for
-// the programs first; `adopt`, whether a database that was there before is to be the component's. The first start loads *.sql of the package's root in the order of names, as that account, with the
-// database as the current one: accounts for those that depend on it can be made there, and get what they are granted.
+// Settings, with their defaults: `mysqlUsername` (root), an account that may do everything. Then `mysqlPassword` (none);
+// `mysqlSocket` (/run/mysqld/mysqld.sock); `mysqlDatabase` (the component's name). `mysqlPrograms` says where to look for the
+// programs first. `adopt` says whether a database that was there before is to be the component's. The first start loads *.sql of
+// the package's root in the order of names, as that account, with the database as the current one. Accounts for those that depend
+// on it can be made there, and get what they are granted.
 package mysql
 
 import (

@@ -68,8 +68,8 @@ func (s server) tables(ctx context.Context, name string) ([]table, error) {
 	return all, nil
 }
 
-// add adds a column. A client program rounds FLOATs, and takes texts into another character set: a number is said as a DOUBLE, and
-// everything else as the bytes that it is.
+// add adds a column. A client program rounds FLOATs, and takes texts into another character set. A number is said as a DOUBLE,
+// and everything else as the bytes that it is.
 func (t *table) add(column, typ string) {
 	c := identifier(column)
 	t.columns = append(t.columns, c)

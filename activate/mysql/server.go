@@ -115,9 +115,8 @@ var raised = struct {
 	before map[string]string
 }{users: map[string]int{}, before: map[string]string{}}
 
-// packets lets who connects from now on send and get statements and values of any size, until the returned function is
-// called: a value is larger in a dump than where it came from. An account that may not change that limit must do with
-// the present one.
+// packets lets new sessions send and get statements and values of any size, until the returned function is called. A value is
+// larger in a dump than where it came from. An account that may not change that limit must do with the present one.
 func (s server) packets(ctx context.Context) (back func()) {
 	raised.Lock()
 	defer raised.Unlock()
@@ -191,15 +190,15 @@ func (s server) patterns(ctx context.Context, name string) error {
 	return err
 }
 
-// sessions returns those that use the database, or belong to an account that is granted something on it, itself or by a
-// role: such a one could commit what it began. They meet the condition, too.
+// sessions returns the sessions that use the database, or belong to an account that is granted something on it, itself or by a
+// role. Such a session could commit what it began. They meet the condition, too.
 func sessions(name, condition string) string {
 	granted := fmt.Sprintf("SELECT User FROM mysql.db WHERE %s IN (%s, %s)", plain("Db"), literal(name), literal(name+suffix))
 	return fmt.Sprintf(`SELECT JSON_ARRAY(ID) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND USER <> 'system user' AND COMMAND NOT IN ('Daemon', 'Binlog Dump')
 	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM mysql.roles_mapping WHERE Role IN (%[2]s))) AND %[3]s;`, literal(name), granted, condition)
 }
 
-// endSessions kills the sessions and waits until they are gone. A session counts when it is seen twice in a row: the server shows
+// endSessions kills the sessions and waits until they are gone. A session counts when it is seen twice in a row. The server shows
 // any reader of information_schema in each database whose triggers it opens, for a moment.
 func (s server) endSessions(ctx context.Context, name string, patience time.Duration) error {
 	return s.end(ctx, sessions(name, "TRUE"), patience)

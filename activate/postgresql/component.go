@@ -252,8 +252,8 @@ func drop(name string) string {
 		DROP DATABASE IF EXISTS %s WITH (FORCE);`, literal(name), identifier(name))
 }
 
-// rename gives a database another name that nobody uses any more. The server does not do that to one with prepared transactions (two-phase
-// commit), though they can go on when it has its name again: there the name is changed where the server keeps it.
+// rename gives a database another name that nobody uses any more. The server does not do that to one with prepared transactions
+// (two-phase commit), though they can go on when it has its name again. There the name is changed where the server keeps it.
 func rename(from, to string) string {
 	return fmt.Sprintf(`UPDATE pg_database d SET datname = %[2]s WHERE datname = %[1]s AND NOT datallowconn AND EXISTS (SELECT FROM pg_prepared_xacts WHERE database = %[1]s)
 	AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datid = d.oid);

@@ -169,9 +169,9 @@ func (s server) pgDump(ctx context.Context, name, path, snapshot string, restric
 	return rows, trim(path)
 }
 
-// copyDump copies a dump without what its first lines tell of the programs: two dumps of the same state are the same. If inventory is not nil
-// it gets a line for each object, with its kind and its owner, and one for each grant; otherwise there are rows, which are counted: no texts are
-// between them that could look like that.
+// copyDump copies a dump without what its first lines tell of the programs: two dumps of the same state are the same. If
+// inventory is not nil it gets a line for each object, with its kind and its owner, and one for each grant. Otherwise there are
+// rows, which are counted: no texts are between them that could look like that.
 func copyDump(w io.Writer, r io.Reader, inventory *[]string) (rows int64, err error) {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	copying := false

@@ -29,8 +29,8 @@ const users = `nspname NOT LIKE 'pg\_%' AND nspname <> 'information_schema'`
 
 // looking has the server say everything about a database but its schema: an answer a line. Rows are summed up as texts, which the settings
 // make the same everywhere, columns in the order of their names, which a dump may change. All schemas are searched, for an index may
-// use a function that does not say where what it calls is. Partitions by hash are looked at as one table: where a row of theirs is may depend on numbers
-// that each database has for itself, such as those of the values of an enum.
+// use a function that does not say where what it calls is. Partitions by hash are looked at as one table. Where a row of theirs
+// is may depend on numbers that each database has for itself, such as those of the values of an enum.
 const looking = pinned + `BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT json_build_array('client', set_config('client_encoding', CASE WHEN getdatabaseencoding() IN ('SQL_ASCII', 'MULE_INTERNAL') THEN getdatabaseencoding() ELSE 'UTF8' END, true));
 SET LOCAL session_replication_role = replica; SET LOCAL row_security = off; SET LOCAL datestyle = ISO; SET LOCAL intervalstyle = postgres; SET LOCAL timezone = UTC;

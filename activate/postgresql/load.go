@@ -51,7 +51,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	if err != nil {
 		return err
 	}
-	for i, r := range d.Roles { // logins are made at the start, for whoever uses the database now
+	for i, r := range d.Roles { // logins are made at the start, for the services that use the database now
 		if fromElsewhere(p) || r.Name == types.UsersRole(c.name) || strings.HasPrefix(r.Name, c.name+types.LoginMark) {
 			d.Roles[i] = role{Name: r.Name}
 		}

@@ -17,9 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Each service that uses the output `url` has a role to log in with, and a password that the cluster made. A session is the users' role from its
-// beginning: so what one service makes, such as a table of a migration, belongs to all of them. That role may read and write what is in the database,
-// and nothing else on the server.
+// Each service that uses the output `url` has a role to log in with, and a password that the cluster made. A session is the
+// users' role from its beginning. So what one service makes, such as a table of a migration, belongs to all of them. That role
+// may read and write what is in the database, and nothing else on the server.
 
 // SetLogins makes the roles of in.Logins, and removes those of services that do not use the database any more.
 func (m *Module) SetLogins(ctx context.Context, in activate.Instance) error {

@@ -19,7 +19,7 @@ type part struct {
 	needs []string // rights to objects that may be somebody else's, as GRANT takes them
 }
 
-// databaseOwner is the server's role for whoever owns the database. An archive can give its objects to that role.
+// databaseOwner is the server's role for the owner of the database. An archive can give its objects to that role.
 const databaseOwner = "pg_database_owner"
 
 // isGuest reports whether services or archives act as a role. A snapshot may be of a database with another name.

@@ -1,11 +1,10 @@
 // Package postgresql is the module postgresql-database: one database on a PostgreSQL server that is there.
 //
-// Settings, with their defaults: `postgresqlUsername` (postgres), a superuser, as whose namesake of the system a root
-// agent runs the programs; `postgresqlPassword` (none); `postgresqlPort` (5432); `postgresqlRuntimeDir`
-// (/var/run/postgresql), where the socket is; `postgresqlDatabase` (the component's name); `postgresqlPrograms` (the
-// newest in /usr/lib/postgresql); `adopt`, whether a database that was there before is to be the component's. The first
-// start loads *.sql of the package's root in the order of names. Each start runs the migrations that the database has
-// not had yet: see package migration.
+// Settings, with their defaults: `postgresqlUsername` (postgres), a superuser. A root agent runs the programs as the machine's
+// user of that name. Then `postgresqlPassword` (none); `postgresqlPort` (5432); `postgresqlRuntimeDir` (/var/run/postgresql),
+// where the socket is; `postgresqlDatabase` (the component's name); `postgresqlPrograms` (the newest in /usr/lib/postgresql).
+// `adopt` says whether a database that was there before is to be the component's. The first start loads *.sql of the package's
+// root in the order of names. Each start runs the migrations that the database has not had yet: see package migration.
 package postgresql
 
 import (
@@ -45,8 +44,8 @@ var _ activate.Stateful = (*Module)(nil)
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{Registry: registry.Open(dir)} }
 
-// Prepare looks for the programs and the package's *.sql, and whether the name is free on the server, if it is there already: it may be
-// started by the same deployment.
+// Prepare looks for the programs and the package's *.sql, and whether the name is free on the server, if it is there already. The
+// server may be started by the same deployment.
 func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	if n := databaseOf(in); n == "" || len(n) > maxName || strings.ContainsRune(n, 0) {
 		return fmt.Errorf("database %q: its name must have 1 to %d bytes", n, maxName)

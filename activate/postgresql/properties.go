@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// description is what a server has of a database beside what is in it: what it was made with, what is set for it, and the roles that it
-// knows. pg_dump leaves that to pg_dumpall, or makes the database under its own name.
+// description is what a server has of a database beside what is in it. That is what it was made with, what is set for it, and the
+// roles that it knows. pg_dump leaves that to pg_dumpall, or makes the database under its own name.
 type description struct {
 	Server     string    `json:"server"` // its major version
 	Encoding   string    `json:"encoding"`

@@ -30,8 +30,9 @@ type Beside struct {
 	Terminal              string // its type, if the three are one; "" if they are none
 }
 
-// Run runs the command as the process with a pid does: in its environment, as its user, in its working directory, namespaces and cgroup, so that it ends with the
-// service at the latest. It returns the exit code, or 128 and the number of the signal. The command dies with ctx, and with the agent.
+// Run runs the command as the process with a pid runs: with its environment, user, working directory, namespaces and cgroup. So
+// the command ends with the service at the latest. It returns the exit code, or 128 and the number of the signal. The command
+// dies with ctx, and with the agent.
 func (b Beside) Run(ctx context.Context, pid int) (code int, err error) {
 	done := make(chan struct{})
 	go func() {

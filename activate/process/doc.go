@@ -19,10 +19,9 @@
 //
 // The Files of the spec are below RunDir/files, 0700, written before every start.
 //
-// Its working directory is the package, which is read-only: a program finds the files it came with, and one that
-// writes beside them is told so at once instead of writing where nobody looks. (systemd's default, "/", would find
-// neither.) Its stdin is /dev/null, its umask 022. It stays in the foreground: when the main process ends, the rest is
-// stopped.
+// Its working directory is the package, which is read-only. A program finds the files it came with. One that writes beside them
+// is told so at once instead of writing where nobody looks. (systemd's default, "/", would find neither.) Its stdin is /dev/null,
+// its umask 022. It stays in the foreground: when the main process ends, the rest is stopped.
 //
 // # When it is ready
 //

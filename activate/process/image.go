@@ -23,7 +23,7 @@ import (
 )
 
 // An instance may be that of a container image: its package has the image's files and what the image says of itself. The program sees these files in the
-// place of the machine's, and may change them all, until it ends. They belong to its user, whoever the image wants to be.
+// place of the machine's, and may change them all, until it ends. They belong to its user, whichever user the image names.
 
 // maxAccounts bounds the files of an image with its users and groups.
 const maxAccounts = 1 << 20
@@ -191,7 +191,7 @@ func machineFiles(files *os.Root, c image.Config, in activate.Instance, user *ke
 	}
 	uid, gid := strconv.Itoa(int(user.UID)), strconv.Itoa(int(user.GID))
 	name := c.User
-	if name == "" || name == "root" { // who is not root should not believe it
+	if name == "" || name == "root" { // a program without root's rights should not have root's name
 		name = in.Service
 	}
 	home := cmp.Or(c.Home, "/")
@@ -308,8 +308,8 @@ func ownPorts(s activate.Spec) (list []keeper.Own, err error) {
 	return list, nil
 }
 
-// Dress makes the files of an image, as they were laid out from a package, what the image says of them: its user may change what was read-only there, and
-// has some for himself. A package that is no image stays as it is. A second call does nothing.
+// Dress makes the files of an image, as they were laid out from a package, what the image says of them. The image's user may
+// change what was read-only there, and owns some of them. A package that is no image stays as it is. A second call does nothing.
 func Dress(pkg string) error {
 	root, err := os.OpenRoot(filepath.Join(pkg, image.Root))
 	if err != nil {

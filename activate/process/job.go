@@ -19,8 +19,8 @@ import (
 // JobType is the name of the module for jobs in models.
 const JobType = types.Job
 
-// Job is the module for programs that run to their end. Each instance runs once, whatever happens to the agent, the keeper or the machine
-// meanwhile: a note on disk says that it was begun, from before that until its service's next job.
+// Job is the module for programs that run to their end. Each instance runs once, whatever happens to the agent, the keeper or the
+// machine meanwhile. A note on disk says that it was begun, from before that until its service's next job.
 type Job struct {
 	programs *Module
 	dir      string

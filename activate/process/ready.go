@@ -14,7 +14,7 @@ import (
 const (
 	aliveFor    = time.Second           // what must be enough of a program without ports, health check or notice, unless it has Steady
 	firstProbe  = 10 * time.Millisecond // pause after the first probe of a start; each pause is twice the one before
-	probeAtMost = time.Second           // the longest pause: whoever deploys waits for the answer
+	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
 )
 
 // readiness decides when a start is ready, as the package comment says. It belongs to one await.

@@ -22,7 +22,7 @@ const (
 )
 
 // Start starts the instance, unless this attempt of it is known already, and waits until it is ready. Processes of an
-// earlier attempt are stopped first. The time it has counts from its own start, whoever waited for it before; an
+// earlier attempt are stopped first. The time it has counts from its own start, even if an earlier agent waited for it. An
 // attempt that is older than that is probed once more.
 func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	in, err := m.asArmed(ctx, in)

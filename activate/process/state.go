@@ -41,8 +41,8 @@ func (m *Module) markStopped(in activate.Instance) error {
 // Active returns what was started with a managed state and was not stopped, whether it runs or not.
 func (m *Module) Active() ([]registry.Entry, error) { return m.marks.Active() }
 
-// Garbage returns what was stopped, made or loaded, and not started since, and what does not run any more although
-// nobody stopped it: after a power cut there is no attempt of an instance that is not wanted any more. Stop comes before Delete.
+// Garbage returns what was stopped, made or loaded, and not started since, and what does not run any more although nobody stopped
+// it. After a power cut there is no attempt of an instance that is not wanted any more. Stop comes before Delete.
 func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {
 	all, err := m.marks.Garbage(ctx)
 	if err != nil {

@@ -17,8 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Where a package asks for an append-only file, there is one while its server runs: it begins with the dataset's file, and goes once that has
-// everything. So what is stopped is one file, as everywhere. A server that was killed leaves it, and goes on from it.
+// Where a package asks for an append-only file, there is one while its server runs. It begins with the dataset's file, and goes
+// once that has everything. So what is stopped is one file, as everywhere. A server that was killed leaves it, and goes on from
+// it.
 
 const appendDir = "appendonlydir"
 

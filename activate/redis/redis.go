@@ -114,8 +114,8 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	return m.run.Prepare(ctx, p)
 }
 
-// admits returns an error if the server would turn its clients away: since version 7 it does, if it has no password, with
-// all that do not come from its own machine's loopback device.
+// admits returns an error if the server would turn its clients away. Since version 7, a server without a password accepts only
+// clients on the loopback device.
 func admits(in activate.Instance) error {
 	host := net.ParseIP(in.Spec.Host)
 	own, err := registry.PackageFiles(in, ".conf", maxConfig)

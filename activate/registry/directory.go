@@ -22,8 +22,7 @@ func (d Directory) Present(in activate.Instance) (bool, error) {
 	return dir != "", err
 }
 
-// Observe returns what is activated and can be reached: what a Stop took out of reach that did not come to its end is to be
-// started again, or stopped.
+// Observe returns what is activated and can be reached. After an interrupted Stop, a state is to be started again, or stopped.
 func (d Directory) Observe(context.Context) ([]activate.Running, error) {
 	return d.Running(func(e Entry) (bool, error) {
 		_, live, err := statedir.Place(e.StateDir).Find()
@@ -81,8 +80,8 @@ func (d Directory) Open(in activate.Instance) error {
 	return statedir.Place(in.StateDir).Open()
 }
 
-// Stop takes the state out of reach and waits until no process has anything of it open, for the spec's grace: whoever
-// had could go on writing. That matters only to a state that is copied or replaced then.
+// Stop takes the state out of reach and waits until no process has anything of it open, for the spec's grace. Such a process
+// could go on writing. That matters only to a state that is copied or replaced then.
 func (d Directory) Stop(ctx context.Context, in activate.Instance) error {
 	if own, err := d.Owns(in); err != nil || !own {
 		return err

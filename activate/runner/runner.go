@@ -1,5 +1,5 @@
-// Package runner runs the programs that modules are made of: with a deadline, a bounded part of what they say on stderr
-// in the error, and an environment of their own.
+// Package runner runs the programs that modules are made of. Each has a deadline and its own environment. An error has a bounded
+// part of its stderr.
 //
 // All work on a service's state is done through it, as the state's owner and in a View that shows only that state. A service can put
 // anything there, such as links to what only root may read, so the agent does not go there itself. Work of this program's own
@@ -61,8 +61,8 @@ type User struct {
 	Groups   []uint32 // beside GID
 }
 
-// LookupUser returns whom to run as so that a server that asks the kernel sees name: nil if the agent is not root, or is
-// that user already. If the machine has no such user it returns Nobody.
+// LookupUser returns the user to run as so that a server that asks the kernel sees name. It is nil if the agent is not root, or
+// is that user already. If the machine has no such user it returns Nobody.
 func LookupUser(name string) *User {
 	if os.Geteuid() != 0 || name == "" || name == "root" {
 		return nil
@@ -123,8 +123,8 @@ func Find(program string, dirs ...string) (string, error) {
 	return "", fmt.Errorf("find program %q: not in %s", program, strings.Join(append(slices.Clone(dirs), Path), ":"))
 }
 
-// Run runs c to its end. When ctx or the timeout ends, c and the children of its process group are killed; when this process
-// dies, c is: nothing goes on with what a successor begins anew.
+// Run runs c to its end. When ctx or the timeout ends, c and the children of its process group are killed. When this process
+// dies, c is killed, so that it cannot disturb the next agent.
 func Run(ctx context.Context, c Command) error {
 	wait, err := Start(ctx, c)
 	if err != nil {
@@ -187,8 +187,8 @@ func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r 
 	return errors.Join(err, wait(), f.Close())
 }
 
-// launch starts cmd and waits for it in a thread that is kept for it: a program dies with the thread that started it, and sees what that
-// one does.
+// launch starts cmd and waits for it in a thread that is kept for it. A program dies with the thread that started it, and sees
+// what that one does.
 func launch(cmd *exec.Cmd, v *View) (ended chan error, err error) {
 	started, ended := make(chan error), make(chan error, 1)
 	go onOwnThread(func() {

@@ -283,8 +283,8 @@ var landlockVersion = sync.OnceValues(func() (int, error) {
 	return int(v), nil
 })
 
-// restrict forbids the calling thread all files but those of the view. It stands in for mount where an agent of root may not mount, as in
-// most containers: files that are not in the view have names then, and no more.
+// restrict forbids the calling thread all files but those of the view. It stands in for mount where an agent of root may not
+// mount, as in most containers. Files that are not in the view have names then, and no more.
 func (v *View) restrict() error {
 	version, err := landlockVersion()
 	if err != nil {

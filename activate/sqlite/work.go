@@ -35,7 +35,7 @@ func ask(ctx context.Context, dir string, owner *statedir.Owner, view runner.Vie
 
 // work is the other end of ask: `create PATH SCRIPT...`, `migrate PATH PACKAGE`, `backup FROM TO` or `examine PATH MODE`.
 func work(args []string) (err error) {
-	ctx, facts := context.Background(), map[string]string{} // whoever asked ends this process
+	ctx, facts := context.Background(), map[string]string{} // the agent ends this process
 	switch args[0] {
 	case "create":
 		err = create(ctx, args[1], args[2:])

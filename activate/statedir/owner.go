@@ -90,9 +90,9 @@ func (o *Owner) own(path string) error {
 	return os.Lchown(path, o.UID, o.GID)
 }
 
-// Adopt gives dir to owner, and what in it belongs to whom dir belonged to: the same service by another number, as
-// after a restore of what an earlier instance of it wrote. Files of others stay theirs. dir itself comes last, so that
-// one that was cut off is done again. Symbolic links are not followed. nil, or who has it already: nothing is done.
+// Adopt gives dir to owner, and the files in it that belong to dir's former owner. That was the same service by another number,
+// as after a restore of what an earlier instance of it wrote. Files of others stay theirs. dir itself comes last, so that one
+// that was cut off is done again. Symbolic links are not followed. nil, or who has it already: nothing is done.
 func Adopt(dir string, owner *Owner) error {
 	if owner == nil {
 		return nil

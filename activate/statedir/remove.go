@@ -13,9 +13,9 @@ import (
 // gone is in the names of what is to be deleted: PATH.gone-N.
 const gone = ".gone-"
 
-// Discard deletes a directory that nothing needs any more, as far as that is possible: a file that may only be appended
-// to keeps its directory. The rest is out of the way, for Leftovers. An error means that it is still in the way. A large
-// directory is deleted in the background, since a service waits. If the agent dies meanwhile, the next call goes on with it.
+// Discard deletes a directory that nothing needs any more, as far as that is possible. A file that may only be appended to keeps
+// its directory. The rest is out of the way, for Leftovers. An error means that it is still in the way. A large directory is
+// deleted in the background, since a service waits. If the agent dies meanwhile, the next call goes on with it.
 func Discard(path string) error {
 	left := Leftovers(path)
 	fi, err := os.Lstat(path)

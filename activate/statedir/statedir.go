@@ -164,8 +164,8 @@ func (p Place) Close(ctx context.Context, patience time.Duration) error {
 	return awaitUnused(ctx, p.kept(), patience)
 }
 
-// Delete removes the state, as a whole: after a crash there is all of it or nothing, and a Delete that goes on where the
-// first one ended. The directories that held it go too, unless something else is in them.
+// Delete removes the state, as a whole. After a crash there is all of it or nothing, and the next Delete goes on where the first
+// one ended. The directories that held it go too, unless something else is in them.
 func (p Place) Delete() error {
 	if left, err := p.LeftByProcess(); left {
 		return err
@@ -263,7 +263,7 @@ func CopyFile(from, to string) error {
 // syncfs is quicker, although it waits for what others have written.
 const few = 48
 
-// isSmall says whether a directory has only a few entries.
+// isSmall reports whether a directory has only a few entries.
 func isSmall(dir string) (bool, error) {
 	n := 0
 	err := Walk(dir, func(*Entry) error {

@@ -62,8 +62,8 @@ func Loads(open func(marks string) activate.Stateful) {
 	os.Exit(0)
 }
 
-// fault is what becomes of a load: something happens at the nth call of the agent, or the agent or one of the programs that it runs is killed after
-// some time.
+// fault is what becomes of a load. Something happens at the nth call of the agent, or the agent or one of the programs that it
+// runs is killed after some time.
 type fault struct {
 	how     string // as strace injects it; "": a death after some time
 	call    string // its name: strace counts each kind by itself
@@ -93,8 +93,9 @@ type interrupted struct {
 	struck  int // faults that met their load
 }
 
-// Interrupt has loads end in the middle: afterwards there is the old state or the new one, whole, which can be started or replaced, and deleted. first is
-// one of the two. With ISONOMIA_SOAK it does so with all faults, as far as ten minutes or ISONOMIA_SOAK_FOR suffice; else with three.
+// Interrupt has loads end in the middle. Afterwards there is the old state or the new one, whole, which can be started or
+// replaced, and deleted. first is one of the two. With ISONOMIA_SOAK it does so with all faults, as far as ten minutes or
+// ISONOMIA_SOAK_FOR suffice; else with three.
 func Interrupt(t *testing.T, s Subject, first activate.Payload) {
 	t.Helper()
 	ctx := t.Context()
@@ -145,8 +146,8 @@ func Interrupt(t *testing.T, s Subject, first activate.Payload) {
 	}
 }
 
-// faults are all that a load can meet: the agent dies, and its disk fails, at each call that changes something; each program is killed soon after its
-// start and later; and the agent dies at some other times.
+// faults are all that a load can meet. The agent dies, and its disk fails, at each call that changes something. Each program is
+// killed soon after its start and later. The agent also dies at some other times.
 func (i *interrupted) faults(ctx context.Context, random *rand.Rand) (all []fault) {
 	i.Helper()
 	calls := i.calls(ctx)
@@ -249,8 +250,9 @@ var (
 	anyNumber  = regexp.MustCompile(`[0-9a-f]{6,}|[0-9]+`)
 )
 
-// distinct returns the numbers of calls that differ. Of those that do the same to files of one directory there are the first, the last and one
-// between: a tree of a thousand files is no thousand cases. A write to a new process counts each time, for each is another step.
+// distinct returns the numbers of calls that differ. Of those that do the same to files of one directory there are the first, the
+// last and one between. A tree of a thousand files is no thousand cases. A write to a new process counts each time, for each is
+// another step.
 func distinct(calls []string, random *rand.Rand) (some []int) {
 	alike := map[string][]int{}
 	for n, call := range calls {

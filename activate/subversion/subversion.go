@@ -1,5 +1,4 @@
-// Package subversion is the module subversion-repository: a repository in a directory of its own, which those that
-// depend on it serve or use by its path.
+// Package subversion is the module subversion-repository: a repository in a directory of its own. Its users reach it by its path.
 //
 // The first start loads *.dump of the package's root in the order of names. The outputs are `path` and `url`.
 package subversion

@@ -149,8 +149,8 @@ func (n *Agent) Stop() {
 	}
 }
 
-// Sweep ends what an agent that was killed left behind: processes of this binary whose arguments name a directory
-// beneath dir, which are keepers; their services end with them. It waits until all are gone.
+// Sweep ends what an agent that was killed left behind: processes of this binary whose arguments name a directory beneath dir,
+// which are keepers. Their services end with them. It waits until all are gone.
 func Sweep(dir string, limit time.Duration) bool {
 	deadline := time.Now().Add(limit)
 	for first := true; ; first = false {

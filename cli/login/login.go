@@ -78,7 +78,7 @@ type request struct {
 	Person string `cbor:"5,keyasint"`
 }
 
-// Enter makes a key for a person, has the cluster let it in by a token, and stores the login in place of an earlier one.
+// Enter makes a key for a person, and has the cluster let it in by a token. It stores the login in place of an earlier one.
 func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
 	ctx, cancel := context.WithTimeout(ctx, enterWithin)
 	defer cancel()
@@ -109,7 +109,7 @@ func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
 	if err != nil || (&mesh.CA{Cert: ca}).Fingerprint() != tok.CAFingerprint {
 		return nil, errors.New(addr + " is no honest member: it names another CA than the token")
 	}
-	l.file.Managers = append(l.file.Managers, api.Entry{Address: addr}) // whoever answered may be a worker: what counts a manager says
+	l.file.Managers = append(l.file.Managers, api.Entry{Address: addr}) // the node that answered may be a worker, and only a manager's word counts
 	for i := range l.file.Managers {
 		l.file.Managers[i].ID = ""
 	}

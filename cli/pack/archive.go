@@ -37,8 +37,8 @@ var kinds = []struct {
 	{"", "tar", func(r io.Reader) (io.Reader, error) { return r, nil }},
 }
 
-// Package unpacks the archive of a package into a directory: tar, with gzip, bzip2 or zstd or plain, or zip. Files belong to whoever calls, and
-// keep no rights but those to read, write and execute.
+// Package unpacks the archive of a package into a directory: tar, with gzip, bzip2 or zstd or plain, or zip. Files belong to the
+// caller, and keep no rights but those to read, write and execute.
 func Package(file, dir string) error { return PackageFiles(file, dir, "") }
 
 // PackageFiles is Package for those files whose names have a suffix.

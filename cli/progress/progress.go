@@ -75,8 +75,8 @@ type barDisplay struct {
 	width    int
 }
 
-// Line is not ended by the bars' package when it is longer than the terminal, so it may take several rows; it stays
-// above the bars all the same.
+// Line is not ended by the bars' package when it is longer than the terminal, so it may take several rows. It stays above the
+// bars all the same.
 func (d *barDisplay) Line(text string) {
 	_, _ = io.WriteString(d.progress, words.Tame(text)+"\n") // the terminal is gone: nothing to show, the work goes on
 }

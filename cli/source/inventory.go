@@ -25,8 +25,8 @@ const (
 	maxComplaint     = 2 << 10 // bytes of what it says on stderr, in an error
 )
 
-// AddInventories adds to a model what generators say of nodes. They run here, before anything is sent: what they printed
-// travels with the model, so whoever composes it later needs no generator.
+// AddInventories adds to a model what generators say of nodes. They run here, before anything is sent. Their output travels with
+// the model, so a node that composes it later needs no generator.
 func AddInventories(ctx context.Context, paths []string, src state.Source) error {
 	if len(paths) > maxInventories {
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--inventory is given %d times, and %d is the most", len(paths), maxInventories)}

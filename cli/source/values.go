@@ -40,7 +40,7 @@ func (f ValueFlag) Set(text string) error {
 }
 
 // AddValues adds to a model what was given for its variables: by --var and --var-file, and in the
-// environment. All of it travels with the model, so whoever composes it later gets the same values.
+// environment. All of it travels with the model, so a node that composes it later gets the same values.
 func AddValues(src state.Source, arguments []config.Argument, getenv func(string) string) error {
 	given := config.Given{}
 	for _, name := range config.VariableNames(src) {

@@ -19,7 +19,7 @@ func Drives(r rune) bool {
 	return r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r))
 }
 
-// Clean removes what could drive a terminal: services write what they like, and so may whoever named them.
+// Clean removes what could drive a terminal: services write what they like, and names may hold anything.
 func Clean(text string) string {
 	text = strings.ToValidUTF8(text, "\uFFFD") // a single byte can be a control character to a terminal with another character set
 	if !strings.ContainsFunc(text, Drives) {

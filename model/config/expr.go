@@ -620,7 +620,8 @@ func checkCalls(expr hcl.Expression, rep *Reporter) {
 	})
 }
 
-// local reports whether what a reference names of a service is valid on its node only: an output of its type, or the address of a Unix socket.
+// local reports whether what a reference names of a service is valid on its node only. That is an output of its type, or the
+// address of a Unix socket.
 func local(s *Service, path []step) bool {
 	if s == nil {
 		return false

@@ -18,8 +18,8 @@ import (
 // Known has the names that a model may use without defining them.
 type Known struct {
 	Modules []string // names of the modules that there are: the values of a service's type
-	// Text reads a file that the model names with file or template, and which is then added to the Source; nil: all that there is
-	// are in the Source.
+	// Text reads a file that the model names with file or template, and which is then added to the Source. With nil, all files are
+	// in the Source.
 	Text func(name string) ([]byte, error)
 	// Templates returns the files *.tmpl below a directory, with names as Text takes them; nil as for Text.
 	Templates func(dir string) []string

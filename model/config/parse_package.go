@@ -74,7 +74,7 @@ func (p *parser) servicePackage(d *serviceDecl, c content) {
 
 var sha256Hex = regexp.MustCompile("^[0-9a-f]{64}$")
 
-// imageName is roughly what a registry's name for an image looks like; whoever asks the registry knows exactly.
+// imageName is roughly what a registry's name for an image looks like; the registry's client checks it exactly.
 var imageName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._:/@-]*$`)
 
 // addPackage adds one, also if something is wrong with it: that it is missing would not be true.

@@ -18,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
 
-// Values of variables come from these places; a later one wins, as in Terraform: the default, the environment, the files
-// *.auto.vars.hcl by name, then --var and --var-file in their order.
+// Values of variables come from these places: the default, the environment, the files *.auto.vars.hcl by name, then --var and
+// --var-file in their order. A later one wins, as in Terraform.
 
 // GivenFile is the file of a Source that has what was given on the command line and in the environment, as JSON of Given.
 const GivenFile = "given.vars.json"

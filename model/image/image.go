@@ -1,4 +1,5 @@
-// Package image is what a container image says of itself, as it lies in a package: who packs an image writes it, and who runs it reads it.
+// Package image is what a container image says of itself, as it lies in a package. The command line writes it, and the agent
+// reads it.
 //
 //	image.json   Config
 //	rootfs/      the files, all layers applied

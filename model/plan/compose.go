@@ -342,8 +342,8 @@ func (c *composer) inPlace(r state.InstanceSpec) []state.Instance {
 	return c.existing[r.Service][r.Node]
 }
 
-// dependencies returns the instances that must be active before the instance starts: of each service that it depends on the
-// instance preferred, or all of them if its expressions name all.
+// dependencies returns the instances that must be active before the instance starts. Of each dependency that is the preferred
+// instance, or all of them if its expressions name all.
 func (c *composer) dependencies(s *config.Service, node string) []state.InstanceSpec {
 	var out []state.InstanceSpec
 	for _, alias := range state.SortedKeys(s.DependsOn) {
@@ -604,8 +604,8 @@ func (c *composer) fail(where hcl.Range, summary, hint string) {
 	c.diags = append(c.diags, config.Problem(where, summary, hint))
 }
 
-// exclusive reports whether the service's instance on a node must be the only one that runs: as the model says, or if its
-// state is managed, or if it works on the files of one for which that holds.
+// exclusive reports whether the service's instance on a node must be the only one that runs. It must if the model says so, if its
+// state is managed, or if it works on the files of an exclusive service.
 func (c *composer) exclusive(s *config.Service, node string) bool {
 	if s.All || s.Instances > 1 {
 		return false

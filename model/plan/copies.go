@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// WantedHolders returns the nodes that should hold a snapshot: those that do and are up, as many as the policy wants, and
-// if these are too few, others: managers first, and of other zones first, then by rendezvous. The holder of a copy can read it, and managers can
-// anyway. A worker could say that it is alone in its zone.
+// WantedHolders returns the nodes that should hold a snapshot: those that do and are up, as many as the policy wants. If these
+// are too few, others follow: managers first, and of other zones first, then by rendezvous. The holder of a copy can read it, and
+// managers can anyway. A worker could say that it is alone in its zone.
 func WantedHolders(s *state.State, snap state.Snapshot) []string {
 	copies := s.Policy(snap.System, snap.Service).Copies
 	var wanted []string
@@ -66,9 +66,8 @@ func MayHold(s *state.State, node string, snap state.Snapshot) bool {
 	return Hosts(s, node, state.CustodyKey(snap.System, snap.Service, snap.Container)) || slices.Contains(WantedHolders(s, snap), node)
 }
 
-// Garbage returns why the state of a component that lies on a node is wanted no more, and whether it is the only one: that of
-// a service that is not deployed, rather than what was left behind when the state went elsewhere. why is "" for a state
-// that must stay.
+// Garbage returns why the state of a component that lies on a node is wanted no more, and whether it is the only one. The state
+// of an undeployed service is the only one; a copy that a move left behind is not. why is "" for a state that must stay.
 func Garbage(s *state.State, node, system, service, container string) (why string, last bool) {
 	instances := s.ServiceInstances(system, service)
 	for _, r := range instances {

@@ -54,7 +54,7 @@ func (p *Plan) tellStored(s *state.State, wanted map[string]state.InstanceSpec) 
 		if snap, ok := s.NewestSnapshot(r.CustodyKey(), nil); ok {
 			size = fmt.Sprintf(", %d MB now,", (snap.Size+1<<20-1)>>20)
 		}
-		lines = append(lines, fmt.Sprintf("while %s sleeps its data%s are a snapshot: whoever calls it then waits until they are restored", r.Service, size))
+		lines = append(lines, fmt.Sprintf("while %s sleeps its data%s are a snapshot: a caller then waits until they are restored", r.Service, size))
 	}
 	return lines
 }

@@ -11,9 +11,9 @@ import (
 // keyRule is in every key. A test builds a release with another one, and upgrades a cluster to it.
 var keyRule string
 
-// instanceID names an instance by everything that makes it this instance: what runs, where, with which addresses and
-// ports, and the instances that it depends on. A changed dependency therefore changes its dependents' ids, and nothing
-// else's. Fields that say how it is treated, and not what it is, are emptied below.
+// instanceID names an instance by everything that makes it this instance: what runs, where, with which addresses and ports, and
+// its dependencies. A changed dependency therefore changes its dependents' ids, and nothing else's. Fields that say how it is
+// treated, and not what it is, are emptied below.
 //
 // A field that is empty is not in it either, so that one that a later release adds changes nothing until somebody asks for it.
 // Where that release fills the field unasked, the value that means "as before" is to be emptied here.

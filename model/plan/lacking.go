@@ -20,8 +20,9 @@ func lacksWhatItNeeds(c *composer, s *config.Service, id string) string {
 	return lacking(c, s.Type)[id]
 }
 
-// lacking returns the nodes that are none for a type, with the reason: its programs are not there, or no server answers at its usual place while one does
-// on another node. It is found out once for each type. A node whose container has settings that say where these are is left out.
+// lacking returns the nodes that cannot run a type, with the reason. Its programs are not there, or no server answers at its
+// usual place while one does on another node. It is found out once for each type. A node whose container has settings that say
+// where these are is left out.
 func lacking(c *composer, typ string) map[string]string {
 	if known, ok := c.lacking[typ]; ok {
 		return known

@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Where services go. This file says what package placement has to know: which nodes each service may have at all
-// (refusal), what they have room for, what must be apart. That package chooses among them.
+// Where services go. This file tells package placement which nodes each service may have at all (refusal), what they have room
+// for, what must be apart. That package chooses among them.
 
 // unit is what is placed as one: a service, or a group of which all must be on one node.
 type unit struct {
@@ -217,8 +217,9 @@ func (l *layout) numbers(ids []string) []int {
 	return out
 }
 
-// waits says that a unit stays planned on a node that may not take it now: the node is down and has its state, or nothing else
-// may have it; or the node is sick, and nothing else may; or its state was about to move there when the node that has it went down.
+// waits says that a unit stays planned on a node that may not take it now. The node is down and has its state, or nothing else
+// may have it. Or the node is sick, and nothing else may. Or its state was about to move there when the node that has it went
+// down.
 func (l *layout) waits(u unit, id string, allowed []string) bool {
 	for _, s := range u.services {
 		if !l.in.pinAllows(s.Name, l.in.State.NodeName(id)) {
@@ -671,8 +672,7 @@ func (in Compose) custodian(s *config.Service) string {
 	return in.State.Custody.At(state.CustodyKey(in.System, s.Name, s.Type)).Node
 }
 
-// home returns the node where the state of a service is, or came from if it is on its way: it can start there without
-// restoring.
+// home returns the node where the state of a service is, or came from if it is on its way. It can start there without restoring.
 func (in Compose) home(s *config.Service) string {
 	if s.State == nil || !s.State.Managed {
 		return ""

@@ -237,7 +237,7 @@ func (p *Plan) whyLeft(s *state.State, service, node string) string {
 	return fmt.Sprintf("node %s may not run it any more", n.Name)
 }
 
-// notInModel is why a service is stopped of which no instance stays, unless whoever asked for the plan knows better.
+// notInModel is why a service is stopped of which no instance stays, unless the caller knows better.
 const notInModel = "it is not in the model any more"
 
 func whyStopped(r state.Instance, wanted map[string]state.InstanceSpec) string {
@@ -386,7 +386,7 @@ func sameJSON(a, b any) bool {
 	return string(x) == string(y)
 }
 
-// Draft is what, beside the plan, makes a generation: who asked for it, why, and the source that it comes from.
+// Draft is what, beside the plan, makes a generation: its author, its reason and its source.
 type Draft struct {
 	ID       string // of the proposal
 	Kind     string

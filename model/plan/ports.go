@@ -17,10 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Id assignment follows Dynamic Disnix's (reserved until undeployed, a freed number is not used again before the
-// counter wraps), with three differences: a number given to a service on two nodes is chosen on each, so it cannot
-// collide on the second; every search ends after one round through the range; shared and fixed numbers are left out
-// of every node's private ones.
+// Id assignment follows Dynamic Disnix's (reserved until undeployed, a freed number is not used again before the counter wraps).
+// There are three differences. A number given to a service on two nodes is chosen on each, so it cannot collide on the second.
+// Every search ends after one round through the range. Shared and fixed numbers are left out of every node's private ones.
 
 // allotter gives out numbers against what is reserved already. Each map is number -> holder.
 type allotter struct {
@@ -88,8 +87,8 @@ func (a *allotter) takenFor(r state.Reservation, n int) (string, bool) {
 	return h, ok
 }
 
-// strangerHas reports whether a program of somebody else's has number n where r needs it: on its node, or, if it is shared, on any of those. A
-// fixed number is what the model wants, whoever has it.
+// strangerHas reports whether a foreign program has number n where r needs it: on its node. A shared number is needed on all of
+// those. A fixed number is what the model wants, even if it is taken.
 func (a *allotter) strangerHas(r state.Reservation, n int, nodes iter.Seq[string]) bool {
 	if r.Resource != "ports" || r.Scope == state.PortFixed {
 		return false
@@ -278,8 +277,8 @@ func (c *composer) wanted(s *config.Service) []state.Reservation {
 	return out
 }
 
-// keepOwners keeps the user ids of services that are wanted no more and whose state is kept: their files are owned by
-// them, and would be somebody else's.
+// keepOwners keeps the user ids of services that are wanted no more and whose state is kept. Else another service would come to
+// own their files.
 func (c *composer) keepOwners() {
 	for _, r := range c.in.State.Reservations.Prefix(c.in.System + "/") {
 		if _, wanted := c.reserved[r.Key()]; wanted || r.Resource != "uids" {
@@ -292,8 +291,8 @@ func (c *composer) keepOwners() {
 	}
 }
 
-// keepNumbers keeps what the service holds and still wants, and what is inside its range; first for all services, so
-// that nobody new takes such a number.
+// keepNumbers keeps what the service holds and still wants, and what is inside its range. It runs for all services first, so that
+// nobody new takes such a number.
 func (c *composer) keepNumbers(s *config.Service) {
 	for _, w := range c.wanted(s) {
 		have, ok := c.in.State.Reservations.Get(w.Key())

@@ -74,8 +74,9 @@ func program(sp state.Spec) string {
 	return string(b)
 }
 
-// UndoReturns returns what an automatic rollback to instances has to do so that these find the data that they had: where the data
-// have left the timeline, the snapshot that was taken when they did. Data that got another schema stay once they have been used.
+// UndoReturns returns what an automatic rollback to instances has to do so that these find the data that they had. Data that have
+// left the timeline return to the snapshot that was taken when they did. Data that got another schema stay once they have been
+// used.
 func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []state.Return) {
 	for _, r := range instances {
 		c := s.Custody.At(r.CustodyKey())

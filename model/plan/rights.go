@@ -12,7 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// asks returns the rights that a service asks for, as far as that is known before its settings are; ok is false if there are none.
+// asks returns the rights that a service asks for, as far as that is known before its settings are. The result ok is false if
+// there are none.
 func asks(s *config.Service) (a rights.Asked, ok bool) {
 	spec := state.Spec{Type: s.Type}
 	if s.Run != nil {
@@ -47,7 +48,8 @@ func lacksSystemd(s *config.Service, n state.Node) bool {
 	return s.Type == types.SystemdUnit && !announces(n, state.AttrModules, s.Type)
 }
 
-// needsRootAgent reports whether a service needs what only an agent of root can do: its own files in the place of the machine's, or a number for itself.
+// needsRootAgent reports whether a service needs what only an agent of root can do. That is its own files in the place of the
+// machine's, or a number for itself.
 func needsRootAgent(s *config.Service) bool {
 	return s.Run != nil && (s.Run.Launch.Image || s.Run.Launch.Own != "")
 }

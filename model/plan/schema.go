@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// changeSchemas has data saved before migrations run on them: they go on as they are, on a timeline of their own, and
-// what uses them stops first. It refuses a package that was made for an earlier schema and does not work with this one.
+// changeSchemas has data saved before migrations run on them. They go on as they are, on a timeline of their own, and what uses
+// them stops first. It refuses a package that was made for an earlier schema and does not work with this one.
 func (in *Compose) changeSchemas(services []*config.Service) (warnings []string, diags config.Diagnostics) {
 	for _, s := range services {
 		held, there := in.State.Custody.Get(state.CustodyKey(in.System, s.Name, s.Type))

@@ -6,8 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Strangers names the services that a manifest would stop although nothing in it goes on with anything that runs: it seems to be meant for
-// another system, or its files were not written. None if what runs is only changed, or taken away in part.
+// Strangers names the services that a manifest would stop although nothing in it goes on with anything that runs. It seems to be
+// meant for another system, or its files were not written. None if what runs is only changed, or taken away in part.
 func Strangers(s *state.State, system string, m Manifest) []string {
 	stops := map[string]bool{}
 	for _, old := range s.SystemInstances(system) {

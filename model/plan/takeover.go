@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// DefaultTakeOver is how long a node must have been fenced before another node goes on from a copy of its state: longer
+// DefaultTakeOver is how long a node must have been fenced before another node goes on from a copy of its state. It is longer
 // than a machine takes to start again.
 const DefaultTakeOver = 2 * time.Minute
 

@@ -23,8 +23,8 @@ func (c *composer) updates(s *config.Service) bool {
 	return c.in.State.Version >= 2 && s.Type == types.Process || s.Type == types.Package
 }
 
-// asBefore gives r the key of an instance that runs as releases before Version 2 composed it, if r is the same: an upgrade of the cluster
-// restarts nothing.
+// asBefore gives r the key of an instance that runs as releases before Version 2 composed it, if r is the same. An upgrade of the
+// cluster restarts nothing.
 func (c *composer) asBefore(r *state.InstanceSpec) bool {
 	id := ""
 	for _, old := range c.inPlace(*r) {

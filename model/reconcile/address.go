@@ -59,14 +59,15 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 	return out
 }
 
-// wakes reports whether an instance gets its callers as soon as it listens, or is started by them: it has proved itself, and has no check that says
-// more.
+// wakes reports whether an instance gets its callers as soon as it listens, or is started by them. It has proved itself, and has
+// no check that says more.
 func wakes(r state.Instance) bool {
 	return (r.Phase == state.Starting || r.Phase == state.Sleeping) && r.Slept && r.Spec.Health == nil
 }
 
-// callersAfter returns when an instance on trial gets the callers of the one that it replaces: after half of the time in which it must be well. Most
-// bad versions have ended by then, and with them nobody's request; what only callers bring to light has the other half.
+// callersAfter returns when an instance on trial gets the callers of the one that it replaces. That is after half of the time in
+// which it must be well. Most bad versions have ended by then, and with them nobody's request; what only callers bring to light
+// has the other half.
 func callersAfter(r state.Instance, well time.Time) time.Time { return well.Add(r.Update.Steady / 2) }
 
 // rank has the newest generation's instances first, and after all others those that are the last to be tried.

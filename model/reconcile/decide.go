@@ -56,8 +56,8 @@ func (v View) parser() config.Parser {
 	return config.ParseKnown
 }
 
-// Memory is what Decide needs to remember from one turn to the next within a term: when it first saw a condition, and
-// for which nodes and generation it composed last. The zero Memory is a new leader's.
+// Memory is what Decide needs to remember from one turn to the next within a term. It holds when Decide first saw a condition,
+// and for which nodes and generation it composed last. The zero Memory is a new leader's.
 type Memory struct {
 	Seen     map[string]time.Time
 	Composed map[string]string
@@ -84,8 +84,8 @@ type Flap struct {
 // FlapMemory is how long a node must have been up for its last time down to be forgotten.
 const FlapMemory = 10 * time.Minute
 
-// steadyFor returns how long a node must be heard before it is marked up: not at all the first time, and ever longer, up to a
-// minute, the more often it went down.
+// steadyFor returns how long a node must be heard before it is marked up. That is zero at first, and grows up to a minute as the
+// node goes down more often.
 func (f Flap) steadyFor() time.Duration { return Backoff(f.Downs - 1) }
 
 // Decide returns what the leader should propose now, and when to ask again if nothing changes before.
@@ -152,8 +152,8 @@ func (d *decision) liveness() []state.Command {
 	return cmds
 }
 
-// overdue says of a node that is away that it should be back, by this leader's clock and a tenth more: by its own, which may be slower, its lease
-// is over.
+// overdue reports whether a node that is away should be back, by this leader's clock and a tenth more. By the node's own clock,
+// which may be slower, its lease is over.
 func (d *decision) overdue(n state.Node) bool {
 	patience := n.Away + n.Away/10
 	ago, known := d.v.goneFor(n)
@@ -252,7 +252,7 @@ func (d *decision) takeOvers() {
 	}
 }
 
-// wouldRun reports whether a service whose state is taken over would be placed on a node that is up: else nothing is won, and
+// wouldRun reports whether a service whose state is taken over would be placed on a node that is up. Else nothing is won, and
 // what its node has that the copy lacks would be lost for it. The answer holds until the nodes or the model change.
 func (d *decision) wouldRun(key string, cmd state.TakeOver) bool {
 	sys := d.s.Systems.At(cmd.System)
@@ -297,8 +297,8 @@ func (d *decision) system(name string) {
 	}
 }
 
-// failed returns the instances that failed on a node that is up, in key order: the newest generation's, and those whose state it
-// needs and that could not save it.
+// failed returns the instances that failed on a node that is up, in key order. These are the newest generation's, and those whose
+// state it needs and that could not save it.
 func (d *decision) failed(system string) []state.Instance {
 	var instances []state.Instance
 	for _, r := range d.s.InstancesIn(system, state.Failed) {
@@ -419,8 +419,8 @@ func (d *decision) propose(p plan.Plan, draft plan.Draft) {
 	d.cmds = append(d.cmds, p.Commands(draft)...)
 }
 
-// adapt composes the newest intent again when the nodes changed since it was composed last: what was on a node that
-// is down or gone moves to the rest. It answers whether that changes anything.
+// adapt composes the newest intent again when the nodes changed since it was composed last. What was on a node that is down or
+// gone moves to the rest. It answers whether that changes anything.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	print := d.nodesPrint(sys)
 	if d.old.Composed[sys.Name] == print {

@@ -130,8 +130,8 @@ func Backoff(n int) time.Duration {
 	return min(time.Second<<min(n-1, 6), time.Minute)
 }
 
-// Next returns what the node should do now that is not under way, and when to ask again if nothing changes before (zero:
-// only on a change). It is asked again after every change of State or of Own.
+// Next returns what the node should do now that is not under way. It also returns when to ask again if nothing changes before
+// (zero: only on a change). It is asked again after every change of State or of Own.
 func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wake time.Time) {
 	t := &turn{s: s.Still(), own: own, now: now}
 	n, member := s.Nodes.Get(self)
@@ -325,8 +325,8 @@ func (t *turn) fetch(r state.Instance, id string) {
 	}
 }
 
-// restore goes on with the restore of a state. That the only node which has it died meanwhile is no fault of the service:
-// it waits for the node, as it would have done before, and is patient while State does not know.
+// restore goes on with the restore of a state. The death of its only holder is no fault of the service. The restore waits for the
+// node, as it would have done before, and is patient while State does not know.
 func (t *turn) restore(r state.Instance) {
 	f := t.failure(r)
 	switch c := t.s.Custody.At(r.CustodyKey()); {
@@ -484,8 +484,8 @@ func Deployed(s *state.State, r state.Instance) bool {
 	return ok && !in.Outcome.Final() && sys.Settled != in.Number && r.First > settled.Last
 }
 
-// orphans ends processes that State does not want: of instances that are no more (they became obsolete while the node was
-// down) or that are not alive. A process whose claim this State does not reach yet is left alone.
+// orphans ends processes that State does not want. Their instances are no more (they became obsolete while the node was down) or
+// are not alive. A process whose claim this State does not reach yet is left alone.
 func (t *turn) orphans() {
 	var kill []string
 	for key, p := range t.own.Processes {
@@ -508,8 +508,8 @@ func (t *turn) orphans() {
 	}
 }
 
-// blockedByLeftover reports whether a process that is being ended blocks the instance: one of the same service, one
-// that has a port of it, or one of which nothing is known any more. The gates do not see it: it has no instance.
+// blockedByLeftover reports whether a process that is being ended blocks the instance. It does if it has the same service or
+// port, or if nothing is known of it any more. The gates do not see it: it has no instance.
 func (t *turn) blockedByLeftover(r state.Instance) bool {
 	if t.leftover.unknown || t.leftover.services[[2]string{r.System, r.Service}] {
 		return true

@@ -36,7 +36,7 @@ var short = map[string]string{
 	"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *",
 }
 
-// horizon is how far ahead a time is looked for: the 29th of February on a given day of the week may be 40 years away.
+// horizon is how far ahead a time is looked for. The 29th of February on a given day of the week may be 40 years away.
 const horizon = 41 * 366
 
 // Parse reads "MINUTE HOUR DAY MONTH WEEKDAY".

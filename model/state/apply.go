@@ -2,8 +2,8 @@ package state
 
 import "fmt"
 
-// Apply returns the State after the commands of one log entry, and one result for each. It is total and deterministic:
-// no clock, no randomness, no I/O; a command that does not fit the State is refused with a code and changes nothing.
+// Apply returns the State after the commands of one log entry, and one result for each. It is total and deterministic: no clock,
+// no randomness, no I/O. A command that does not fit the State is refused with a code and changes nothing.
 // The given State stays as it was.
 func Apply(s *State, index uint64, cmds []Command) (*State, []Result) {
 	next := *s

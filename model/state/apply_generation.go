@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// begin opens a generation under its proposal id. Until commit it is only pending: a proposer that dies half-way
-// leaves nothing that counts, and what it left is dropped by the next commit of the system.
+// begin opens a generation under its proposal id. Until commit it is only pending. A proposer that dies half-way leaves nothing
+// that counts, and what it left is dropped by the next commit of the system.
 func (t *tx) begin(c Begin) Result {
 	if p, done := t.s.Proposals.Get(c.Proposal); done {
 		return p.Result
@@ -285,8 +285,8 @@ func dropPending(s *State, system string) {
 	}
 }
 
-// finish gives the newest intent its outcome. Settling sets the parent: the settled intent that it replaced, or, for
-// a rollback to X, X's own parent, so that rolling back again goes further back.
+// finish gives the newest intent its outcome. Settling sets the parent: the settled intent that it replaced. For a rollback to X
+// it is X's own parent, so that rolling back again goes further back.
 func (t *tx) finish(c Finish) Result {
 	sys := t.s.Systems.At(c.System)
 	in, ok := t.s.Intent(c.System, c.Intent)

@@ -227,8 +227,8 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	return Verdict{}
 }
 
-// use notes that clients of an active instance are let through to data that have a new schema: those that it depends on, or its own
-// if nothing else depends on them.
+// use notes that clients of an active instance are let through to data that have a new schema. These are the data that it depends
+// on, or its own if nothing else depends on them.
 func (t *tx) use(r Instance) {
 	data := []Instance{}
 	for _, on := range r.DependsOn {
@@ -259,7 +259,7 @@ func hasDependents(s *State, r Instance) bool {
 	return false
 }
 
-// reportFits reports whether a report is possible in the instance's phase: it answers the instance's own claim, tells of a
+// reportFits reports whether a report is possible in the instance's phase. It answers the instance's own claim, tells of a
 // preparation, or of an active instance that died for good.
 func reportFits(r Instance, item Report) bool {
 	switch item.Phase {
@@ -286,7 +286,8 @@ func reportFits(r Instance, item Report) bool {
 }
 
 // openGeneration marks the newest generation as opened once none of its new instances is still planned. New are those that no
-// opened generation had: an instance that failed long ago does not keep others from moving off a dead node, nor does a run by hand.
+// opened generation had. An instance that failed long ago does not keep others from moving off a dead node, nor does a run by
+// hand.
 func openGeneration(s *State, system string) {
 	sys := s.Systems.At(system)
 	g, ok := s.Generation(system, sys.Generation)

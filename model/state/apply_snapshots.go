@@ -36,8 +36,8 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	return snap
 }
 
-// setCustody stores a custody. Data that return to a snapshot begin a timeline with it: it becomes the newest generation
-// once more, so that what was saved when they left does not count as the newest.
+// setCustody stores a custody. Data that return to a snapshot begin a timeline with it. The snapshot becomes the newest
+// generation once more, so that what was saved when they left does not count as the newest.
 func setCustody(s *State, key string, c Custody, at time.Time) {
 	was := s.Custody.At(key)
 	putCustody(s, key, c)

@@ -9,8 +9,8 @@ import "time"
 // To change one, raise StateVersion, and use the new value only in a State of that Version. Names that lie in State (phases, codes, outcomes,
 // kinds) are beside their types, and never change.
 
-// How much State keeps. Where a table is full, Apply drops its oldest entry or refuses a new one: with another bound a node drops, or refuses,
-// what others keep.
+// How much State keeps. Where a table is full, Apply drops its oldest entry or refuses a new one. With another bound a node
+// drops, or refuses, what others keep.
 const (
 	MaxIntents     = 50    // per system, beyond those a rollback can reach
 	MaxGenerations = 50    // per system, beyond those of the intents that are kept

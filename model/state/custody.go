@@ -17,8 +17,8 @@ type Custody struct {
 	Snapshot string `cbor:"3,keyasint,omitempty"` // tree id, while it moves
 	// From is the node that took the snapshot. Its own copy is the same, because nothing has run on it since.
 	From string `cbor:"4,keyasint,omitempty"`
-	// Timeline names the history that the data belong to, as in database servers: "" from the beginning, another one after
-	// each rollback that brought old data back. An instance's spec has it, so that what uses the data starts anew with them.
+	// Timeline names the history that the data belong to, as in database servers. It is "" at first, and another one after each
+	// rollback that brought old data back. An instance's spec has it, so that what uses the data starts anew with them.
 	Timeline string `cbor:"5,keyasint,omitempty"`
 	// Wanted is the snapshot to be loaded next, once what there is has been saved; "" = none. Next is its timeline.
 	Wanted string `cbor:"6,keyasint,omitempty"`
@@ -81,8 +81,8 @@ type Snapshot struct {
 	Of       uint64 `cbor:"18,keyasint,omitempty"`
 	Before   uint64 `cbor:"19,keyasint,omitempty"` // the generation that it was taken ahead of; 0 = none
 	Timeline string `cbor:"20,keyasint,omitempty"`
-	// Stray says that it was taken of a copy that had no custody any more, before that was deleted: it may hold what was
-	// written on a node that was given up. It is never the newest, no policy drops it, and it waits for an operator.
+	// Stray says that it was taken of a copy that had no custody any more, before that was deleted. It may hold what was written on
+	// a node that was given up. It is never the newest, no policy drops it, and it waits for an operator.
 	Stray bool `cbor:"21,keyasint,omitempty"`
 	// Encrypted says that only who has the component's key can read it.
 	Encrypted bool `cbor:"22,keyasint,omitempty"`
@@ -147,8 +147,8 @@ func (s *State) Policy(system, service string) StatePolicy {
 }
 
 // MustSave reports whether the state of an obsolete instance has to be saved when it ends. It must if the instance has
-// custody and the newest generation has the service on another node or with other data. It also must if another
-// instance here could damage the data, unless its type can be copied while it runs: then a copy was made before.
+// custody and the newest generation has the service on another node or with other data. It also must if another instance here
+// could damage the data, unless its type can be copied while it runs. Then a copy was made before.
 func MustSave(s *State, r Instance) bool {
 	c := s.Custody.At(r.CustodyKey())
 	if !r.Managed || !r.Obsolete || r.Phase == Saved || c.Node != r.Node {
@@ -217,8 +217,8 @@ func AfterActive(s *State, r InstanceSpec, index uint64) Custody {
 	return now
 }
 
-// Saver returns an instance that only saves the state of new instance r's service where it is: the service has no instance there, or one that
-// knows nothing of its state. ok is false if none is needed.
+// Saver returns an instance that only saves the state of new instance r's service where it is. The service has no instance there,
+// or one that knows nothing of its state. ok is false if none is needed.
 func Saver(s *State, r InstanceSpec) (saver InstanceSpec, ok bool) {
 	holder := s.Custody.At(r.CustodyKey()).Node
 	if !r.Managed || holder == "" || holder == r.Node && !s.Custody.At(r.CustodyKey()).leaves() || !s.Nodes.Has(holder) {
@@ -379,8 +379,8 @@ func Expired(s *State, system, service string, p StatePolicy) []string {
 	return out
 }
 
-// keeps returns the generations, of one component and oldest first, that the policy keeps: the newest ones, and the newest
-// of each of the last days, weeks (ISO 8601) and months that have any, in UTC.
+// keeps returns the generations, of one component and oldest first, that the policy keeps. These are the newest ones, and the
+// newest of each of the last days, weeks (ISO 8601) and months that have any, in UTC.
 func (p StatePolicy) keeps(snaps []Snapshot) map[uint64]bool {
 	out := map[uint64]bool{}
 	for _, snap := range snaps[max(len(snaps)-max(p.Keep, 1), 0):] {
@@ -415,8 +415,8 @@ func lastSnapshot(snaps []Snapshot, such func(Snapshot) bool) uint64 {
 	return 0
 }
 
-// Return brings the data of a service back to a snapshot, as part of a new generation: what there is now is saved first, and
-// what uses the data starts anew with those of the snapshot, on a timeline of their own.
+// Return brings the data of a service back to a snapshot, as part of a new generation. The present data are saved first. Their
+// users start anew with those of the snapshot, on a timeline of their own.
 type Return struct {
 	Service   string `cbor:"1,keyasint"`
 	Container string `cbor:"2,keyasint"`

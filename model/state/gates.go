@@ -2,9 +2,8 @@ package state
 
 import "fmt"
 
-// The gates run when a claim is applied, so they are part of the log format: change them only behind a StateVersion
-// that the leader raises once every member supports it. Each answers "" when it holds, else what it waits for, in
-// words for an operator.
+// The gates run when a claim is applied, so they are part of the log format. Change them only behind a StateVersion that the
+// leader raises once every member supports it. Each answers "" when it holds, else what it waits for, in words for an operator.
 
 // CanStart returns "" if instance r may be started now, else what it waits for.
 func CanStart(s *State, r Instance) string {
@@ -17,7 +16,7 @@ func CanStart(s *State, r Instance) string {
 		return "it is " + string(r.Phase)
 	}
 	g, ok := s.Generation(r.System, s.Systems.At(r.System).Generation)
-	if (!ok || !g.Opened) && r.Phase != Sleeping { // who sleeps was there before, as what runs was
+	if (!ok || !g.Opened) && r.Phase != Sleeping { // a sleeping instance was there before, like a running one
 		return "the generation is not prepared yet"
 	}
 	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, custodyHere, itsTurn} {
@@ -75,7 +74,7 @@ func mayEnd(s *State, r Instance) string {
 }
 
 // stopsAfter keeps activates_after in reverse: an obsolete instance whose service others activate after waits until the
-// obsolete instances among those are gone. Only those that were in one generation with it and left no later count: each
+// obsolete instances among those are gone. Only those that were in one generation with it and left no later count. Each
 // generation's order is acyclic, but those of two generations may contradict each other.
 func stopsAfter(s *State, r Instance) string {
 	prefix := afterKey(r.System, r.Service)
@@ -179,13 +178,13 @@ func (s *State) NodeName(id string) string {
 	return id[:min(8, len(id))]
 }
 
-// CanSettle says whether the newest generation of a system is done: every instance active, nothing obsolete alive on a
+// CanSettle reports whether the newest generation of a system is done: every instance active, nothing obsolete alive on a
 // node that is up.
 func CanSettle(s *State, system string) string {
 	for k := range s.Unsettled.Prefix(system + "/") {
 		r := s.Instances.At(instanceOfServiceKey(k))
 		if sys := s.Systems.At(system); r.cycles() && r.OnDemand != nil || r.Job && !r.Obsolete && r.Phase == Failed && sys.Settled == sys.Intent {
-			continue // of a failed job, whoever had it run again was told
+			continue // of a failed job, the person who had it run again was told
 		}
 		if !r.Obsolete && r.Halted != "" {
 			return fmt.Sprintf("%s on %s is being stopped", r.Service, s.NodeName(r.Node))

@@ -39,7 +39,7 @@ func jobFirst(s *State, r Instance) string {
 	return ""
 }
 
-// loseJob says what becomes of a job when its node is lost: one that is done stays so, and nobody knows how far another one came.
+// loseJob says what becomes of a job when its node is lost. One that is done stays so, and nobody knows how far another one came.
 func (t *tx) loseJob(r Instance, why string) {
 	if r.Phase == Done || r.Phase == Failed {
 		return

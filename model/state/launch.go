@@ -21,8 +21,8 @@ type Launch struct {
 	// Sockets are the names of the ports on which the process does not listen itself: it is handed the listening sockets, as
 	// sd_listen_fds(3) has it. As in LISTEN_FDNAMES, with colons between them.
 	Sockets string `cbor:"3,keyasint,omitempty" json:"sockets,omitempty"`
-	// Accept says that the program is one for inetd, with one socket: AcceptWait, or how many connections are served at one time, each by a
-	// process of its own.
+	// Accept says that the program is one for inetd, with one socket. It is AcceptWait, or how many connections are served at one
+	// time, each by a process of its own.
 	Accept string `cbor:"4,keyasint,omitempty" json:"accept,omitempty"`
 	// Tasks is how many processes and threads it may have; 0 = types.Tasks.
 	Tasks int `cbor:"5,keyasint,omitempty" json:"tasks,omitempty"`

@@ -101,8 +101,8 @@ func otherStates(n int) string {
 	return fmt.Sprintf("%d other states are", n)
 }
 
-// MoveWaits returns what the move of an instance's state waits for, if that is only that others move: of the instance that it leaves, and
-// of the one that gets it.
+// MoveWaits returns what the move of an instance's state waits for, if that is only that others move. It answers for the instance
+// that the state leaves, and for the one that gets it.
 func MoveWaits(s *State, r Instance) string {
 	if !r.Managed || r.Phase == Sleeping && !r.Called {
 		return ""

@@ -8,7 +8,7 @@ import (
 
 // Roles of people. Each may do what those after it may.
 const (
-	RoleAdmin    = "admin"    // who is in the cluster, too
+	RoleAdmin    = "admin"    // also changes the cluster's members
 	RoleDeployer = "deployer" // what runs, and its data
 	RoleReader   = "reader"   // looks at all that
 )
@@ -25,7 +25,7 @@ type Person struct {
 	Key     []byte    `cbor:"3,keyasint"` // Ed25519 public key
 	Role    string    `cbor:"4,keyasint"`
 	Systems []string  `cbor:"5,keyasint,omitempty"` // that he may see into and deploy; nil = all
-	By      string    `cbor:"6,keyasint"`           // who invited him
+	By      string    `cbor:"6,keyasint"`           // the inviter
 	Since   time.Time `cbor:"7,keyasint"`
 }
 

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Roles of nodes. Managers are trusted: they hold the log and may sign, and whoever is root there operates the cluster. A worker runs services,
-// and may speak about itself only.
+// Roles of nodes. Managers are trusted: they hold the log and may sign, and root on a manager operates the cluster. A worker runs
+// services, and may speak about itself only.
 const (
 	RoleManager = "manager"
 	RoleWorker  = "worker"

@@ -87,7 +87,7 @@ func TestEntryFromAWorker(t *testing.T) {
 	}
 }
 
-// A token of this release admits the machine that signed with it: whoever passes the request on, or reads State, cannot use it for another.
+// A token of this release admits the machine that signed with it: a node that passes the request on, or reads State, cannot use it for another.
 func TestAdmitIsSigned(t *testing.T) {
 	t.Parallel()
 	s := removable(t)

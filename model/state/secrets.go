@@ -65,8 +65,8 @@ func IsMadeSecret(name string) bool {
 	return IsLogin(name) || made && ValidName(service)
 }
 
-// LoginsTo returns the passwords with which services use a database: versions by name. While a service is replaced, the version counts of whoever
-// started last.
+// LoginsTo returns the passwords with which services use a database: versions by name. While a service is replaced, the version
+// of the instance that started last counts.
 func LoginsTo(s *State, system, database string) map[string]uint64 {
 	used, alive := map[string]uint64{}, map[string]bool{}
 	for _, r := range s.SystemInstances(system) {
@@ -310,7 +310,7 @@ func URLText(text string) string {
 	return out.String()
 }
 
-// TextForms returns a text as it is, as it stands in JSON, and as it stands in a URL: in these forms a service is given a secret.
+// TextForms returns a text as it is, as it stands in JSON, and as it stands in a URL. In these forms a service is given a secret.
 func TextForms(text string) [3]string {
 	quoted, _ := json.Marshal(text) // a string always encodes
 	return [3]string{text, string(quoted[1 : len(quoted)-1]), URLText(text)}

@@ -17,8 +17,8 @@ type OnDemand struct {
 	// larger ends as soon as nobody uses it, or is replaced where nobody notices that.
 	MaxAge    time.Duration `cbor:"3,keyasint,omitempty" json:",omitempty"`
 	MaxMemory int64         `cbor:"4,keyasint,omitempty" json:",omitempty"`
-	// Schedule is a timetable as cron has it, in UTC, and Every the time between two runs; neither = it starts only when it is called. With one
-	// of them it runs until it ends itself, unless it has ports.
+	// Schedule is a timetable as cron has it, in UTC, and Every the time between two runs. With neither, it starts only when it is
+	// called. With one of them it runs until it ends itself, unless it has ports.
 	Schedule string        `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	Every    time.Duration `cbor:"6,keyasint,omitempty" json:",omitempty"`
 	// Queue has a run that was due during another one follow it. Else it is left out.

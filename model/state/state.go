@@ -15,8 +15,8 @@ import (
 const StateVersion = 3
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
-// Times in it were stamped by proposers and are for people; no decision compares them with a clock, except that a
-// token's expiry is compared with the stamped time of its use.
+// Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
+// is compared with the stamped time of its use.
 type State struct {
 	Version int
 	Index   uint64 // log index of the last command in it
@@ -67,7 +67,7 @@ func (s *State) Still() *State {
 	return &still
 }
 
-// Newer compares by cluster epoch, then by index: a cluster that was made anew goes on from a State that may be older than what
+// Newer compares by cluster epoch, then by index. A cluster that was made anew goes on from a State that may be older than what
 // some node has.
 func (s *State) Newer(than *State) bool {
 	return s.Cluster.Epoch > than.Cluster.Epoch || s.Cluster.Epoch == than.Cluster.Epoch && s.Index > than.Index
@@ -217,7 +217,7 @@ type Intent struct {
 	Outcome  Outcome           `cbor:"12,keyasint"`
 	Reason   string            `cbor:"13,keyasint"` // of the outcome
 	Last     uint64            `cbor:"14,keyasint"` // its newest generation
-	Abort    string            `cbor:"15,keyasint"` // who asked to abort it; "" = nobody
+	Abort    string            `cbor:"15,keyasint"` // the person who asked to abort it; "" = nobody
 	Retries  int               `cbor:"16,keyasint"`
 	Origin   string            `cbor:"17,keyasint"` // node id that took the packages in
 	Failed   Fault             `cbor:"18,keyasint"` // what it was rolled back for
@@ -372,7 +372,8 @@ type HealthSpec struct {
 	Port     string        `cbor:"4,keyasint" json:",omitempty"`
 	Interval time.Duration `cbor:"5,keyasint" json:",omitempty"`
 	Timeout  time.Duration `cbor:"6,keyasint" json:",omitempty"`
-	// RestartAfter is for how long the check must fail, without a break, for the instance to be restarted; 0 = as types has it, less = never.
+	// RestartAfter is for how long the check must fail, without a break, for the instance to be restarted. 0 = as types has it, less
+	// = never.
 	RestartAfter time.Duration `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Update says how a new instance takes the place of the one that it replaces. An instance without one is of a type that cannot do better,
-// or was composed before Version 2: the old one stops, then the new one starts.
+// Update says how a new instance takes the place of the one that it replaces. An instance without one is of a type that cannot do
+// better, or was composed before Version 2. The old one stops, then the new one starts.
 type Update struct {
 	// StopFirst has the old instance end before the new one starts.
 	StopFirst bool `cbor:"1,keyasint,omitempty" json:",omitempty"`
@@ -81,8 +81,8 @@ func beside(r, o Instance) bool {
 	return r.Update != nil && !r.Alone && o.Obsolete && samePlace(r, o) && WhyAlone(r.InstanceSpec, o.InstanceSpec) == ""
 }
 
-// WhyAlone says, in words for an operator, why instance o has to end before r can start in its place; "" if they may run at the same time: each
-// listens on ports of its own, and they share nothing that only one may have.
+// WhyAlone says, in words for an operator, why instance o has to end before r can start in its place. It is "" if they may run at
+// the same time. Then each listens on ports of its own, and they share nothing that only one may have.
 func WhyAlone(r, o InstanceSpec) string {
 	bound := func(i InstanceSpec) bool { return len(i.Spec.Ports) > 0 && !i.Spec.Floating }
 	switch {
@@ -119,7 +119,8 @@ func itsTurn(s *State, r Instance) string {
 	return fmt.Sprintf("%s on %s is replaced first", busy.Service, s.NodeName(busy.Node))
 }
 
-// keptUp returns what an obsolete instance that serves goes on for: another one of its service that is to serve in its stead, or the turn of others.
+// keptUp returns what an obsolete instance that serves goes on for. That is another one of its service that is to serve in its
+// stead, or the turn of others.
 // Nothing waits for it in a circle: where nothing else of the system can go on, it does not hold.
 func keptUp(s *State, r Instance) string {
 	if s.Version < 2 || !r.Serves() || yields(s, r) {
@@ -211,7 +212,7 @@ func yields(s *State, r Instance) bool {
 	return false
 }
 
-// goesOn reports whether something else of the system changes or could: else whoever waits would wait for ever.
+// goesOn reports whether something else of the system changes or could: else a waiting instance would wait for ever.
 func goesOn(s *State, system string) bool {
 	if s.answers == nil {
 		return changes(s, system)
@@ -241,8 +242,8 @@ func changes(s *State, system string) bool {
 	return false
 }
 
-// replaced reports whether the newest generation has an instance in r's place, on the same data: whoever depends on the place waits
-// for it and need not end.
+// replaced reports whether the newest generation has an instance in r's place, on the same data. The place's users wait for it
+// and need not end.
 func replaced(s *State, r Instance) bool {
 	o, ok := s.Dependency(r.Place())
 	return ok && o.Key != r.Key

@@ -158,7 +158,8 @@ type Output struct {
 	login   bool    // the cluster makes a login for each service that uses it: see LoginURL
 }
 
-// LoginURL is the output of a database with everything that a program needs to use it, with a login of the service's own that can do that only.
+// LoginURL is the output of a database with everything that a program needs to use it. The login in it is the service's own, for
+// that database only.
 const LoginURL = "url"
 
 // LoginMark is between the names of a database and of a service in a login: roles of others do not have it there.

@@ -14,7 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
 )
 
-// caller is who asks: a person or program on this node's socket, as the kernel knows it; a person elsewhere, as his key proves; or another node.
+// caller is the sender of a request. It is a person or program on this node's socket, as the kernel knows it; a person elsewhere,
+// as a key proves; or another node.
 type caller struct {
 	name    string // USER@HOST, or that of a person who has logged in
 	person  string // id of that person's key

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Right is what a request needs, and what whoever asks has. Each includes those before it.
+// Right is what a request needs, and what its sender has. Each includes those before it.
 type Right int
 
 // Rights.
@@ -46,8 +46,8 @@ type Guard struct {
 	Record func(api.Event) // of what was asked for here and changes something, and of all that a person was refused
 }
 
-// rightOf returns what a request may ask for, and who asks. Other nodes decide for themselves what they take from this one. So whoever is at the
-// console of a worker may try all while there is no leader: the cluster may have to be rebuilt from there.
+// rightOf returns what a request may ask for, and who asks. Other nodes decide for themselves what they take from this one. So a
+// person at the console of a worker may try all while there is no leader. The cluster may have to be rebuilt from there.
 func rightOf(by caller, s *state.State, self, leader string) (Right, string) {
 	switch n := s.Nodes.At(self); {
 	case by.refused != "":
@@ -94,7 +94,7 @@ func about(r *http.Request) (a subject, err error) {
 		return a, &api.Error{Code: api.CodeUsage, Message: "read the request: " + err.Error()}
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	_ = json.Unmarshal(body, &a) // whoever answers says what is wrong with it
+	_ = json.Unmarshal(body, &a) // the handler says what is wrong with it
 	return a, nil
 }
 
@@ -199,7 +199,7 @@ func OfManager(ctx context.Context, s *state.State) error {
 	return &api.Error{Code: api.CodeDenied, Message: "only managers may ask for that"}
 }
 
-// OfUser returns an error unless a request comes from a manager, or from a node that a service or a user of it is to run on.
+// OfUser returns an error unless a request comes from a manager, or from the node of a service or of its user.
 func OfUser(ctx context.Context, s *state.State, system, service string) error {
 	for _, r := range s.Instances.Prefix(Node(ctx) + "/") {
 		for _, on := range r.DependsOn {

@@ -19,8 +19,8 @@ func LeaseUntil(at time.Duration) keeper.Lease {
 	return keeper.Lease{Until: at, Term: reconcile.LeaseTerm, Kill: reconcile.LeaseKill}
 }
 
-// comeBack ends the absence that the last agent here announced. Before that, the keeper's long lease is cut to an ordinary one: once the log has
-// the node back, it can be marked down and fenced as soon as any other.
+// comeBack ends the absence that the last agent here announced. Before that, the keeper's long lease is cut to an ordinary one.
+// Once the log has the node back, it can be marked down and fenced as soon as any other.
 func (a *Agent) comeBack(ctx context.Context) {
 	for pause := 50 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, time.Second) {
 		self := a.cfg.Replica.State().Nodes.At(a.cfg.Node)

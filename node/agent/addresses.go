@@ -36,8 +36,8 @@ func newAddresses(cfg Config, o *own) *addresses {
 	return &addresses{node: cfg.Node, keeper: cfg.Keeper, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]int{}, away: map[string]struct{}{}}
 }
 
-// arrange has the keeper lead every address to the instances that State and their health call for: those of the given ports, or all
-// if there are none. It reports whether that has to be tried again.
+// arrange has the keeper lead every address to the instances that State and their health call for. It arranges the given ports,
+// or all if there are none. It reports whether that has to be tried again.
 func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[string]int) (again bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -174,9 +174,9 @@ func (a *Agent) loop(ctx context.Context) {
 	}
 }
 
-// catchUp waits until this node's State is as new as the cluster's was after it started: the one on disk may be old,
-// and acting on it could start again what has moved elsewhere since. Running services go on meanwhile. After a while
-// without a quorum, those that need none are started.
+// catchUp waits until this node's State is as new as the cluster's was after it started. The one on disk may be old, and acting
+// on it could start again what has moved elsewhere since. Running services go on meanwhile. After a while without a quorum, those
+// that need none are started.
 func (a *Agent) catchUp(ctx context.Context) {
 	began, offline := time.Now(), false
 	for ctx.Err() == nil {
@@ -197,8 +197,8 @@ func (a *Agent) catchUp(ctx context.Context) {
 	}
 }
 
-// turn looks at State and at this node once and starts what Next asks for: first all claims of the turn in one log
-// entry, then the steps whose claim was accepted. Losing a claim is normal; State has moved and the next turn sees it.
+// turn looks at State and at this node once and starts what Next asks for. All claims of the turn go into one log entry. Then
+// those steps start whose claim was accepted. Losing a claim is normal; State has moved and the next turn sees it.
 func (a *Agent) turn(ctx context.Context) time.Time {
 	busy := a.own.busyKeys() // before State: a step that ends during this turn has done what this State does not show, and must not be done again
 	s := a.cfg.Replica.State()

@@ -109,8 +109,8 @@ func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Ti
 	return batch
 }
 
-// flush proposes a batch. A report is a fact: it is repeated until it got through, or is told to have failed so that
-// the step is done again, which is idempotent.
+// flush proposes a batch. A report is a fact. It is repeated until it got through, or is told to have failed so that the step is
+// done again, which is idempotent.
 func (b *batcher) flush(ctx context.Context, batch []pendingReport) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -37,7 +37,7 @@ func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (
 	return got, !before.Snapshots.Has(res[0].Value), nil
 }
 
-// VerifyHeld tells State of the snapshots that this node should hold and that its store does not have: a store that was lost is
+// VerifyHeld tells State of the snapshots that this node should hold and that its store does not have. A store that was lost is
 // filled again from others.
 func (c Catalogue) VerifyHeld(ctx context.Context) error { return c.verifyHeld(ctx, true) }
 

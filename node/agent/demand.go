@@ -16,13 +16,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// How often it is looked at whether somebody uses an instance that may sleep: a quarter of the time after which it does, within these bounds.
+// The agent looks for users of an instance that may sleep after each quarter of its idle time, within these bounds.
 const (
 	fastestLook = 25 * time.Millisecond
 	slowestLook = 5 * time.Second
 )
 
-// callersRetry is the wait before a keeper is asked again for callers that did not tell of them: it is gone, or of an earlier release.
+// callersRetry is the wait before a keeper is asked again for callers. A keeper that does not answer is gone, or of an earlier
+// release.
 const callersRetry = 500 * time.Millisecond
 
 // demand has services sleep while nobody uses them, and wake when somebody does.
@@ -315,5 +316,5 @@ func (o *own) ageOf(inst string) (start string, age time.Duration) {
 	return p.Start, time.Since(p.StartedAt)
 }
 
-// servedFor is how long a program that ends itself must have lived to count as one that has gone to sleep, if somebody waits for it.
+// servedFor is how long a program that ends itself must have lived to count as asleep, if somebody waits for it.
 const servedFor = time.Second

@@ -404,8 +404,8 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 	return stage.EndRestore()
 }
 
-// sharesFiles reports whether an instance has files that it would share with the one that it replaces: a program that keeps something does not
-// expect another one there.
+// sharesFiles reports whether an instance has files that it would share with the one that it replaces. A program that keeps
+// something does not expect another one there.
 func (i *instances) sharesFiles(r state.InstanceSpec) bool {
 	if r.Update == nil || r.Managed {
 		return false

@@ -13,10 +13,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// One lease for each node that has anything exclusive: it asks the leader every two seconds, and tells its keeper until
-// when it may go on. Processes are the keeper's to end, agent alive or not. The agent stops exclusive instances without
-// a process of ours, such as a database in a server. If the agent is dead they stay reachable on a node that is cut
-// off: that is a limit of exclusivity.
+// Each node with anything exclusive has one lease. The node asks the leader every two seconds, and tells its keeper until when it
+// may go on. Processes are the keeper's to end, agent alive or not. The agent stops exclusive instances without a process of
+// ours, such as a database in a server. If the agent is dead they stay reachable on a node that is cut off: that is a limit of
+// exclusivity.
 
 // leaseTry bounds one question to the leader. When a lease is to be renewed, there is time for more than three.
 const leaseTry = time.Second

@@ -17,8 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Each service that uses a database by its URL has a login of its own there. State says who that is: whoever is given the password. So a database gets another
-// login without a restart. Its node makes them when the database starts, when a user is about to start, and soon after any other change.
+// Each service that uses a database by its URL has a login of its own there. State names these services: they are given the
+// password. So a database gets another login without a restart. Its node makes them when the database starts, when a user is
+// about to start, and soon after any other change.
 
 // loginPatience is how long the start of a service waits for its login. A program that starts without one reports that itself.
 const loginPatience = 20 * time.Second

@@ -444,7 +444,8 @@ func (o *own) pid(key string) int {
 	return 0
 }
 
-// ended notes that nothing of an instance is left, before the next look shows it: who hears that it is stopped finds no process of it.
+// ended notes that nothing of an instance is left, before the next look shows it. So no status shows a process of a stopped
+// instance.
 func (o *own) ended(key string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -100,8 +100,8 @@ func (i *instances) guard(seen *state.State, tree string) error {
 	return nil
 }
 
-// forMachine reports whether programs of the machine's own use the files of a service's package: those that it shows them, its systemd, or the server for which a
-// module of others works. They have users of their own.
+// forMachine reports whether programs of the machine's own use the files of a service's package. Such are the programs that it is
+// installed for, the machine's systemd, or the server for which a module of others works. They have users of their own.
 func forMachine(s state.Spec) bool {
 	switch s.Type {
 	case types.Package, types.SystemdUnit, types.Dysnomia:

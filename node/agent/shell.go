@@ -30,7 +30,7 @@ func shellOf(a *Agent, r state.Instance) (runner.Command, error) {
 		return own.Shell(in)
 	}
 	c := runner.Command{Program: "sh"}
-	if r.Spec.Type == types.Package || r.Spec.Type == types.SystemdUnit { // nobody in particular owns these files, and whoever asks may not be root here
+	if r.Spec.Type == types.Package || r.Spec.Type == types.SystemdUnit { // nobody in particular owns these files, and the caller may not be root here
 		c.Dir, c.User = in.Package, runner.Nobody()
 		return c, nil
 	}

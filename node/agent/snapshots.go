@@ -18,10 +18,11 @@ import (
 // leaves the instance alone. Dying in the middle leaves an instance that is active and does not run, which the loop repairs. For a
 // restore it leaves a note in the stage too, and that restore is finished before the next start.
 
-// holdPatience is how long an operator's work waits for a step to end: one may have only its report left, and all others know of that already.
+// holdPatience is how long an operator's work waits for a step to end. One may have only its report left, and all others know of
+// that already.
 const holdPatience = 2 * time.Second
 
-// hold keeps an instance from the agent loop for an operator's work, if it still is what it was: active under the same
+// hold keeps an instance from the agent loop for an operator's work, if it still is what it was. It must be active under the same
 // claim, with its state here. The caller must read State again, because it may have changed before.
 func (a *Agent) hold(ctx context.Context, r state.Instance) (s *state.State, done func(), err error) {
 	changed := &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
@@ -117,7 +118,7 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 	return time.Since(began), err
 }
 
-// stillFor is how long programs may be held still: whoever talks to them waits.
+// stillFor is how long programs may be held still: their clients wait.
 const stillFor = 20 * time.Second
 
 // whileStill runs f while the programs of this node that use an instance's state stand still.

@@ -204,8 +204,8 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 	}
 }
 
-// report tells the log, together with whatever else this node has to report at the moment, and waits until this
-// node's own State shows it: until then the instance counts as busy, so that nothing is done twice.
+// report tells the log, together with whatever else this node has to report at the moment, and waits until this node's own State
+// shows it. Until then the instance counts as busy, so that nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
 	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.underWay() >= crowd && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0

@@ -308,7 +308,7 @@ type DeployRequest struct {
 	Proposal string `json:"proposal"` // id drawn by the client: a retry after a lost reply gets the same answer
 	Base     uint64 `json:"base"`
 	Digest   string `json:"digest"`
-	By       string `json:"by,omitempty"` // between nodes: who asked. A caller on a node's socket is known by the kernel.
+	By       string `json:"by,omitempty"` // between nodes: the person who asked. A caller on a node's socket is known by the kernel.
 	Why      string `json:"why,omitempty"`
 	Replace  bool   `json:"replace,omitempty"` // Plan.Strangers may stop
 }

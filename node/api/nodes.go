@@ -82,8 +82,8 @@ type Reconstruction struct {
 	// Later names a node that has seen a newer cluster epoch than every State that was found: the newest State would be
 	// lost. "" if there is none.
 	Later string `json:"later,omitempty"`
-	// Closed are the secrets, as SYSTEM/NAME, that nobody can read any more but the nodes that have them in use: no manager is left, and the recovery key
-	// was not given.
+	// Closed are the secrets, as SYSTEM/NAME, that nobody can read any more but the nodes that have them in use. No manager is left,
+	// and the recovery key was not given.
 	Closed []string `json:"closed,omitempty"`
 	// ClosedStates are the services, as SYSTEM/NAME, whose snapshots of until now only their holders can read, for the same reason.
 	ClosedStates []string `json:"closed_states,omitempty"`

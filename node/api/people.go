@@ -15,7 +15,7 @@ type Entrance struct {
 	Cluster  string   `json:"cluster"`
 	CA       []byte   `json:"ca"` // certificate, DER
 	Managers []Entry  `json:"managers"`
-	Name     string   `json:"name"` // "" for whoever is no such person
+	Name     string   `json:"name"` // "" for any other caller
 	Role     string   `json:"role"` // admin|deployer|reader
 	Systems  []string `json:"systems,omitempty"`
 }

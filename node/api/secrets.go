@@ -31,7 +31,7 @@ type SecretRequest struct {
 	Name    string `json:"name"`
 	Value   []byte `json:"value,omitempty"`
 	Version uint64 `json:"version,omitempty"` // to reveal; 0: the newest
-	By      string `json:"by,omitempty"`      // only nodes may say that, of whoever asked them
+	By      string `json:"by,omitempty"`      // only nodes may say that, of their own callers
 }
 
 // SecretSet is the answer to POST /v1/secrets.

@@ -43,7 +43,7 @@ type LogQuery struct {
 type EventQuery struct {
 	Tail   int // newest events; negative means all that are kept
 	Follow bool
-	Audit  bool // who asked for what, instead of what happened
+	Audit  bool // the requests and their senders, instead of the events
 	// Unanswered is called before the first event if some nodes could not be asked. It may be nil.
 	Unanswered func(nodes []string)
 }

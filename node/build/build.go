@@ -1,8 +1,8 @@
 // Package build turns source trees into packages, in a sandbox on this node.
 //
-// A build is identified by its input: the digest of the source tree, of the build block, of the kind of machine and of the
-// system that it is for. State maps inputs to outputs, and the first output wins. So an unchanged source is never built
-// again, whoever deploys it, from whichever node.
+// A build is identified by its input. That is the digest of the source tree, of the build block, of the kind of machine and of
+// the system that it is for. State maps inputs to outputs, and the first output wins. So an unchanged source is never built
+// again, from whichever node it is deployed.
 //
 // Systems may belong to people who do not trust each other. So what a build leaves, its output too, serves its own system only.
 //
@@ -64,7 +64,7 @@ type Config struct {
 type Builder struct {
 	cfg  Config
 	dir  paths
-	slot chan struct{} // capacity 1, taken by whoever builds
+	slot chan struct{} // capacity 1, taken by the running build
 
 	// Guarded by slot.
 	limits limits

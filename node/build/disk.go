@@ -68,7 +68,7 @@ func (b *sandbox) watchDisk(ctx context.Context, cancel context.CancelCauseFunc)
 	return func() { <-ended; b.trimCaches() }, nil
 }
 
-// trimCaches deletes caches if they are too large together, or if the disk is nearly full: the largest first, so that no
+// trimCaches deletes caches if they are too large together, or if the disk is nearly full. The largest go first, so that no
 // system's builds can cost another one its own.
 func (b *sandbox) trimCaches() {
 	paths, _ := filepath.Glob(filepath.Join(filepath.Dir(b.cache), "*"))

@@ -19,8 +19,9 @@ const (
 	maxShebang = 255      // that the kernel reads
 )
 
-// relocate does that. No process of the build is left. But the build may have put anything in the place of ${out}, such as a link to /etc, and this process may
-// do what the build may not. So it opens nothing outside of the box, and writes to no file that is there: that may have a second name elsewhere.
+// relocate does that. No process of the build is left. But the build may have put anything in the place of ${out}, such as a link
+// to /etc. And this process may do what the build may not. So it opens nothing outside of the box, and writes to no file that is
+// there: that may have a second name elsewhere.
 func (b *sandbox) relocate() error {
 	box, err := os.OpenRoot(b.dir.work("box")) // a name that is the agent's
 	if err != nil {

@@ -34,8 +34,8 @@ func (c *Store) Check(ctx context.Context) (api.NodeCheck, error) {
 	return out, err
 }
 
-// belongsHere returns the trees that should be in this node's store: the snapshots that it holds, and the packages of
-// its instances; on a voter, of all instances.
+// belongsHere returns the trees that should be in this node's store: the snapshots that it holds, and the packages of its
+// instances. A voter has those of all instances.
 func (c *Store) belongsHere(s *state.State) map[snapshotstore.ID]string {
 	names := map[snapshotstore.ID][]string{} // several snapshots, or packages, can have the same content
 	add := func(tree, what string) {

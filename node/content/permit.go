@@ -112,7 +112,8 @@ func (c *Store) mayHave(ctx context.Context, node string, ids []snapshotstore.ID
 	return len(left) == 0, nil
 }
 
-// likely ranks a package by how probable it is that objects belong to it, without reading it: whoever fetches one begins with its root.
+// likely ranks a package by how probable it is that objects belong to it, without reading it. A fetch begins with the package's
+// root.
 func (c *Store) likely(pkg string, ids []snapshotstore.ID) int {
 	switch {
 	case len(ids) > 0 && ids[0].String() == pkg:

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Memory is a directory of this agent's in a file system that is in memory: what is in it is gone when the machine is switched off.
+// Memory is a directory of this agent's in a file system in memory. Its content is gone when the machine is switched off.
 type Memory struct {
 	Data string // the data directory
 	once sync.Once

@@ -1,5 +1,5 @@
-// Package fresh has people wait while this node's State is older than what they know themselves: for a moment after its agent has started, or that of
-// another node. So a script may start an agent anew and go on at once.
+// Package fresh has people wait while this node's State is older than what they know themselves. That is so for a moment after
+// its agent has started, or that of another node. So a script may start an agent anew and go on at once.
 package fresh
 
 import (

@@ -22,7 +22,7 @@ const (
 // watchman knows for how long the leader has heard nothing from each node. Silence counts from when this term's leader first saw
 // the node in State, on its own clock.
 //
-// The leader hears raft servers all the time. Of followers there may be many: gossip, whose cost does not grow with their number,
+// The leader hears raft servers all the time. Of followers there may be many. Gossip, whose cost does not grow with their number,
 // watches those, and the leader probes only the ones that gossip doubts.
 type watchman struct {
 	*Leader

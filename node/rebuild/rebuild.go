@@ -32,8 +32,8 @@ const (
 	// epochStep bounds the random step to the next epoch. Two recoveries that begin at once, on two sides of a partition, are of two
 	// epochs, and the higher one prevails when they meet.
 	epochStep = 1 << 20
-	// lostEntries is the number of indexes that the new log skips, so that none is used twice: claims are compared by
-	// their index, even outside the cluster. It assumes that no more entries than that were lost.
+	// lostEntries is the number of indexes that the new log skips, so that none is used twice. Claims are compared by their index,
+	// even outside the cluster. It assumes that no more entries than that were lost.
 	lostEntries = 1 << 20
 )
 
@@ -123,8 +123,8 @@ func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey strin
 	return &next, nil
 }
 
-// closed returns the secrets that managers cannot read any more once the cluster goes on from s, and the services of whose snapshots that is so. A wrong
-// recovery key is an error.
+// closed returns the secrets that managers cannot read any more once the cluster goes on from s. It also returns the services
+// whose snapshots they cannot read. A wrong recovery key is an error.
 func (r *Rebuilder) closed(s *state.State, recoveryKey string) (names, services []string, err error) {
 	_, renewed, err := r.cfg.Authority(s.Cluster, recoveryKey)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A cluster is recovered from the log that reaches furthest, with all its entries: one that only a minority has may have been
+// A cluster is recovered from the log that reaches furthest, with all its entries. One that only a minority has may have been
 // committed by the voters that are lost.
 //
 // There is one exception. A node may know something to be committed that this log lacks or contradicts, because it followed one of

@@ -233,8 +233,8 @@ func (f surveys) highestEpoch() (epoch uint64, by string) {
 	return epoch, by
 }
 
-// later returns the name of a node that has seen a newer epoch than that of the chosen State: the newest State is on
-// none of the nodes that answered.
+// later returns the name of a node that has seen a newer epoch than that of the chosen State. The newest State is on none of the
+// nodes that answered.
 func (f surveys) later(epoch uint64) string {
 	if highest, by := f.highestEpoch(); highest > epoch {
 		return by

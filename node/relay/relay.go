@@ -120,8 +120,8 @@ func wantedPorts(s *state.State, self string) map[string]state.Reservation {
 	return wanted
 }
 
-// targets are the instances elsewhere that answer at the port, those that sleep too, those of this node's zone first; none if the service
-// is here.
+// targets are the instances elsewhere that answer at the port, those that sleep too, those of this node's zone first. There are
+// none if the service is here.
 func targets(s *state.State, self string, r state.Reservation) []state.Instance {
 	var instances []state.Instance
 	for _, inst := range s.ServiceInstances(r.System, r.Service) {

@@ -36,7 +36,7 @@ type Config struct {
 	// AskKey has the leader let this node read the snapshots of a component: see Grant.
 	AskKey  func(ctx context.Context, component string) (index uint64, err error)
 	UseKeys func(keys ...[32]byte) error // has the store of this node read snapshots with them
-	// Recovery makes a recovery key, and the text for whoever keeps it.
+	// Recovery makes a recovery key, and the text for the operator to keep.
 	Recovery func(state.Cluster) (text []byte, r state.Recovery, err error)
 }
 

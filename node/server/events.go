@@ -32,7 +32,7 @@ type streams struct {
 	fsm    *raftfsm.Node
 	peers  *peer.Client
 	events *events.Log
-	audit  *events.Log // who asked this node for what
+	audit  *events.Log // requests to this node, with their senders
 }
 
 // merge answers a request for events with those of all live nodes, oldest first; with follow=1 it goes on. Other nodes get those of this one.

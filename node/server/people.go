@@ -19,8 +19,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 )
 
-// People operate the cluster from their own machines, each by a key that State knows, over the port that nodes have. A manager answers them, and
-// looks in State at each request: who was revoked has no right from that moment.
+// People operate the cluster from their own machines, each by a key that State knows, over the port that nodes have. A manager
+// answers them, and looks in State at each request: a revoked person has no right from that moment.
 
 // servePeople answers people until ctx ends.
 func (n listeners) servePeople(ctx context.Context, start fresh.Start) error {

@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/leader"
 )
 
-// Restores that are more than loading a snapshot where the service is: onto another node, which is a deployment of what there
-// is with one service placed there and its data returned; and of a state whose node is down, which is a take-over by hand.
+// Two restores are more than loading a snapshot where the service is. One onto another node is a deployment of what there is with
+// one service placed there and its data returned. One of a state whose node is down is a take-over by hand.
 
 // kindRestore is a request only: in State it is a deploy.
 const kindRestore = "restore"
@@ -116,8 +116,8 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 	return api.Restored{Service: r.Service, Generation: snap.Generation, Size: snap.Size}, true, nil
 }
 
-// restoreInOrder restores a state that other services use, where it is, as a deployment does: they stop first and their clients wait, and if it
-// fails everything is as it was.
+// restoreInOrder restores a state that other services use, where it is, as a deployment does. They stop first and their clients
+// wait, and if it fails everything is as it was.
 func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
 	began := time.Now().UTC()
 	out := api.Restored{Service: r.Service, Node: n.cfg.Name, Generation: snap.Generation, Size: snap.Size}

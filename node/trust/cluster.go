@@ -1,5 +1,5 @@
-// Package trust knows who is a member, and keeps what makes this node one: its certificate, the keys of gossip, and on managers the key of
-// the CA. It replaces the keys that a removed node knew.
+// Package trust knows who is a member, and keeps what makes this node one. That is its certificate, the keys of gossip, and on
+// managers the key of the CA. It replaces the keys that a removed node knew.
 package trust
 
 import (
@@ -275,7 +275,7 @@ func (t *Cluster) Accept(pub ed25519.PublicKey, chain []*x509.Certificate) error
 	return nil
 }
 
-// Manager returns nil if a connection leads to a manager: by State, or of a node that this one does not know yet, by its certificate.
+// Manager returns nil if a connection leads to a manager. State decides, or the certificate if State does not know the node yet.
 func (t *Cluster) Manager(c net.Conn) error {
 	peer, ok := c.(interface {
 		PeerID() string

@@ -62,8 +62,8 @@ type rotation struct {
 	look  time.Time // when to see next whether gossip shows anybody
 }
 
-// nextKeys returns the keys to have now in place of have, the one to send with first, and when to look again if they are right for the moment. It
-// returns missing if the wanted key is needed first. It is pure.
+// nextKeys returns the keys to have now in place of have, the one to send with first. It also returns when to look again if they
+// are right for the moment. It returns missing if the wanted key is needed first. It is pure.
 func nextKeys(have [][]byte, want []byte, since, now time.Time) (next [][]byte, again time.Time, missing bool) {
 	at := slices.IndexFunc(have, func(k []byte) bool { return bytes.Equal(nameOf(k), want) })
 	switch {

@@ -21,7 +21,7 @@ import (
 // maxRecovery bounds what is read of an encrypted key, in bytes.
 const maxRecovery = 64 << 10
 
-// NewRecovery makes a recovery key for a CA. text is for whoever keeps it.
+// NewRecovery makes a recovery key for a CA. text is for the operator to keep.
 func NewRecovery(ca *mesh.CA) (text []byte, r state.Recovery, err error) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {

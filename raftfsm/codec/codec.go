@@ -66,8 +66,8 @@ var (
 // newModes gives the project's CBOR: core deterministic, times as RFC 3339 in UTC with nanoseconds.
 //
 // Decoders of commands and State refuse unknown fields: if one were ignored, two versions would make different States
-// of one entry. All accept strings that are not UTF-8: a service's last output may be cut within a character, and an
-// entry in the log must be applied.
+// of one entry. All accept strings that are not UTF-8. A service's last output may be cut within a character, and an entry in the
+// log must be applied.
 func newModes(elements int, unknown cbor.ExtraDecErrorCond) modes {
 	eo := cbor.CoreDetEncOptions()
 	eo.Time = cbor.TimeRFC3339NanoUTC

@@ -169,8 +169,8 @@ func (t *Stable) persist(write func() error) error {
 		select {
 		case <-time.After(pause):
 		case <-t.Stop:
-			// raft is shutting down, and neither answer will do: an error makes it panic, and nil would let it give a
-			// vote that it may forget. So its goroutine ends here; its deferred calls refuse the request.
+			// raft is shutting down, and neither answer will do. An error makes it panic, and nil would let it give a vote that it may
+			// forget. So its goroutine ends here; its deferred calls refuse the request.
 			runtime.Goexit()
 		}
 	}

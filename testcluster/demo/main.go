@@ -1,5 +1,5 @@
-// Demo shows what Isonomia is for, on this machine, in real processes: three nodes, StaffTracker spread over them, the
-// leader killed, and version 2 deployed through another node. It prints each command as one would type it.
+// Demo shows what Isonomia is for, on this machine, in real processes. It spreads StaffTracker over three nodes, kills the
+// leader, and deploys version 2 through another node. It prints each command as one would type it.
 package main
 
 import (

@@ -34,7 +34,7 @@ func (v *visits) awaits(conn net.Conn, r *bufio.Reader) bool {
 		v.conns = map[net.Conn]bool{}
 	}
 	_, old := v.conns[conn]
-	v.conns[conn] = !old // who has just connected has something to ask
+	v.conns[conn] = !old // a client that has just connected has something to ask
 	if !v.ends {
 		_ = conn.SetDeadline(time.Now().Add(visitTimeout))
 	}

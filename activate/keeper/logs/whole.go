@@ -10,7 +10,7 @@ import (
 // MaxWhole is how many bytes of one line are put together; what is longer comes in pieces that say so.
 const MaxWhole = 256 << 10
 
-// Whole puts the records of long lines together. A line whose end is not there has Cut. It waits for no end: while a log is
+// Whole puts the records of long lines together. A line whose end is not there has Cut. It waits for no end. While a log is
 // followed, a piece that was written because nothing came after it, such as a question, is passed on at once.
 func Whole(records iter.Seq2[Line, error], followed bool) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {

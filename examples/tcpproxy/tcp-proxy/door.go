@@ -17,7 +17,7 @@ import (
 // a Unix socket that tells how many connections are open.
 type door struct{ lockFile, socket string }
 
-// closed says whether the lock file exists. A file that cannot be looked at
+// closed reports whether the lock file exists. A file that cannot be looked at
 // counts as there: to serve somebody by mistake is worse than to wait.
 func (d door) closed() bool {
 	_, err := os.Lstat(d.lockFile)

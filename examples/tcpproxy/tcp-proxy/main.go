@@ -6,13 +6,12 @@
 //	tcp-proxy connections  print the number of open connections
 //
 // While the lock file ($LOCK_FILE, default $STATE_DIRECTORY/lock) exists, no
-// new connection is served: clients wait, they are not refused. A socket
-// ($ADMIN_SOCKET, default $STATE_DIRECTORY/admin.sock) tells the number of
-// open connections to whoever connects. lock gives up after WAIT (default
-// 1h), and opens the door again when it does.
+// new connection is served: clients wait, they are not refused. A socket ($ADMIN_SOCKET, default $STATE_DIRECTORY/admin.sock)
+// tells the number of open connections to each client. lock gives up after WAIT (default 1h), and opens the door again when it
+// does.
 //
-// The server behind may be replaced while the door is open, too: a client
-// that comes while nobody answers there waits for up to 30 s.
+// The server behind may be replaced while the door is open, too. A client that comes while nobody answers there waits for up to
+// 30 s.
 package main
 
 import (

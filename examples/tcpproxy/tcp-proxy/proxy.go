@@ -22,9 +22,8 @@ const (
 	graceTime      = 5 * time.Second // for open connections to end after SIGTERM
 )
 
-// proxy passes connections on. open counts those that are being served or
-// are about to be; one that was accepted in the moment the door closed waits
-// uncounted, as those in the kernel's queue do.
+// proxy passes connections on. open counts those that are being served or are about to be. One that was accepted in the moment
+// the door closed waits uncounted, as those in the kernel's queue do.
 type proxy struct {
 	log      *slog.Logger
 	door     door
@@ -122,8 +121,8 @@ func (p *proxy) serve(ctx, served context.Context, client net.Conn) {
 	splice(client, server)
 }
 
-// enter counts a connection as open. Counting comes before looking: whoever
-// created the lock file and then reads 0 can be sure that nobody is let in.
+// enter counts a connection as open. Counting comes before looking: a process that created the lock file and then reads 0 can be
+// sure that nobody is let in.
 func (p *proxy) enter(ctx context.Context) bool {
 	for {
 		p.open.Add(1)

@@ -64,7 +64,8 @@ func cut(text []byte) (pieces []piece) {
 	return pieces
 }
 
-// inPieces parses a text piece by piece: the library's tokens take a hundred times the bytes of their text, and those of a piece stay in the cache.
+// inPieces parses a text piece by piece. The library's tokens take a hundred times the bytes of their text, and those of a piece
+// stay in the cache.
 // It returns nil if there is anything to say of one: only the whole text gives the right message.
 func inPieces(text []byte, name string, each Each) *hclsyntax.Body {
 	pieces := cut(text)

@@ -1,4 +1,5 @@
-// Package written keeps numbers as they are written in a model, where a text is made of them: 24.10 may be a version, 08989 a postcode, 0640 a mode.
+// Package written keeps numbers as they are written in a model, where a text is made of them. For 24.10 may be a version, 08989 a
+// postcode, 0640 a mode.
 package written
 
 import (

@@ -1,8 +1,8 @@
 // Package placement chooses nodes for items.
 //
-// It knows nothing of services, models or State. An item wants a number of copies on different nodes. The rules are the
-// same for all strategies: a copy needs a node that is allowed, has room, and is not too near to certain others. A
-// strategy only chooses among such nodes.
+// It knows nothing of services, models or State. An item wants a number of copies on different nodes. The rules are the same for
+// all strategies. A copy needs a node that is allowed, has room, and is not too near to certain others. A strategy only chooses
+// among such nodes.
 //
 //	Problem --New--> Solver --Place--> where each item is, what moved, and why
 //

@@ -58,9 +58,9 @@ const maxLacked = 5
 type slot struct{ item, node int }
 
 // search is a depth-first branch and bound. It begins with every copy where it is. Each copy without a place is tried
-// on every allowed node. If a node has no room, the search tries each smallest set of copies there whose leaving would
-// make room; these are then placed in turn. A copy leaves only if it must. That holds in every placement with the
-// fewest moves, so none is missed.
+// on every allowed node. If a node has no room, the search tries each smallest set of copies there whose leaving would make room.
+// These are then placed in turn. A copy leaves only if it must. That holds in every placement with the fewest moves, so none is
+// missed.
 type search struct {
 	s         *Solver
 	items     []int
@@ -341,8 +341,8 @@ func (x *search) around(sl slot) (v int64) {
 	return v
 }
 
-// place tries every node for one more copy of an item: those with room first, then those where others have to leave, and
-// at last none.
+// place tries every node for one more copy of an item. Nodes with room come first, then those where others have to leave, and at
+// last none.
 func (x *search) place(queued int) {
 	s, i, was := x.s, x.queue[queued], x.now
 	least := -1

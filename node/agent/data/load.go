@@ -94,7 +94,8 @@ func (d *Store) LayOut(ctx context.Context, stage Stage, snap state.Snapshot) {
 	}
 }
 
-// maySparse is from which size on it is looked whether a state has holes: the files of machines and databases may look larger than any disk.
+// maySparse is the size from which a state is searched for holes. The files of machines and databases may look larger than any
+// disk.
 const maySparse = 1 << 30
 
 // Room is how many bytes a snapshot that is in the store takes on a disk.
@@ -105,7 +106,7 @@ func (d *Store) Room(ctx context.Context, snap state.Snapshot) int64 {
 	}
 	room, err := d.cfg.Objects.StateRoom(ctx, id)
 	if err != nil {
-		return snap.Size // whoever reads the snapshot next says what is wrong with it
+		return snap.Size // the snapshot's next reader says what is wrong with it
 	}
 	return int64(room)
 }

@@ -1,6 +1,6 @@
-// Command stub stands in for isonomia in the tests of testcluster itself: it has an agent, a keeper that outlives it,
-// and the commands that the library calls. It decides nothing. Two files in its data directory say what it runs and
-// prints: services.json and world.json.
+// Command stub stands in for isonomia in the tests of testcluster itself. It has an agent, a keeper that outlives it, and the
+// commands that the library calls. It decides nothing. Two files in its data directory say what it runs and prints: services.json
+// and world.json.
 package main
 
 import (
