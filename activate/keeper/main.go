@@ -109,6 +109,7 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 	if err != nil {
 		return err
 	}
+	debug.FreeOSMemory() // an idle keeper would keep the garbage of its start for minutes
 	return attend(h, k, l, boot)
 }
 

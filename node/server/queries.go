@@ -136,7 +136,7 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 }
 
 // watchShare says how long to rest after a line of a watch, as a multiple of the time that it took to make.
-const watchShare = 20
+const watchShare = 40
 
 func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)
