@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
 // An agent is idle most of the time, and busy during a deployment. While State changes it collects garbage seldom, at
@@ -23,16 +24,28 @@ const (
 	worthReturning = 16 << 20
 )
 
-// collectLoop sets how often garbage is collected.
-func (n *Node) collectLoop(ctx context.Context) error {
+// collector sets how often garbage is collected.
+type collector struct{ work chan struct{} }
+
+func newCollector() collector { return collector{make(chan struct{}, 1)} }
+
+// busy counts like a change of State. A plan makes much garbage before State changes.
+func (c collector) busy() {
+	select {
+	case c.work <- struct{}{}:
+	default:
+	}
+}
+
+func (c collector) run(ctx context.Context, fsm *raftfsm.Node) {
 	defer debug.SetGCPercent(debug.SetGCPercent(calmPercent))
-	changed, stop := n.fsm.Watch()
+	changed, stop := fsm.Watch()
 	defer stop()
 	for ctx.Err() == nil {
-		wait.Until(ctx, time.Time{}, changed)
+		wait.Until(ctx, time.Time{}, changed, c.work)
 		debug.SetGCPercent(percentOf(liveHeap()))
-		for last := n.fsm.State(); ctx.Err() == nil; last = n.fsm.State() {
-			if wait.For(ctx, calmAfter); n.fsm.State() == last {
+		for last := fsm.State(); ctx.Err() == nil; last = fsm.State() {
+			if wait.For(ctx, calmAfter); fsm.State() == last {
 				break
 			}
 		}
@@ -45,7 +58,6 @@ func (n *Node) collectLoop(ctx context.Context) error {
 			debug.FreeOSMemory()
 		}
 	}
-	return nil
 }
 
 // percentOf returns how much garbage there may be while the agent is busy, in percent of the live bytes.

@@ -68,6 +68,7 @@ type Node struct {
 	disk    *disk.Watch
 	journal journal.File
 	rebuild *rebuild.Rebuilder
+	gc      collector
 
 	restarted bool   // it is not the first in its process
 	restart   func() // ends this life of the agent, so that the next begins in the same process
@@ -340,9 +341,10 @@ func (n *Node) openAgent(context.Context) error {
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.api.Replace(ctx, r, why)
 		}})
+	n.gc = newCollector()
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
-		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
+		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Busy: n.gc.busy, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
 	return nil
 }
 
@@ -369,7 +371,7 @@ func (n *Node) serve(told context.Context) error {
 	run(n.disk.Run)
 	run(n.faultLoop)
 	run(n.announceLoop)
-	run(n.collectLoop)
+	run(func(ctx context.Context) error { n.gc.run(ctx, n.fsm); return nil })
 	run(func(ctx context.Context) error { n.fsm.ShapeLoop(ctx); return nil })
 	run(func(ctx context.Context) error { n.fsm.Lead(ctx, n.leader.Lead); return nil })
 	err := g.Wait()

@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/content"
-	"github.com/isonomia-mesh/isonomia/node/fresh"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
@@ -207,35 +206,8 @@ type deploys struct {
 	peers   *peer.Client
 	content *content.Store
 	emit    func(api.Event)
-}
-
-func (n *deploys) postPlan(r *http.Request) (any, error) {
-	req, err := decode[api.PlanRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
-	defer cancel()
-	s, err := fresh.Read(ctx, n.fsm, func(node string) bool {
-		there := n.mesh.Status(node)
-		return there == mesh.StatusAlive || there == mesh.StatusSuspect
-	})
-	if err != nil {
-		return nil, err
-	}
-	schemas, err := n.content.Schemas(ctx, req.Packages)
-	if err != nil {
-		return nil, err
-	}
-	u, err := planChange(s, req, schemas)
-	if err != nil {
-		return nil, err
-	}
-	out := apiPlan(s, u)
-	if len(req.Explain) > 0 {
-		err = explain(s, req, u, &out)
-	}
-	return out, err
+	busy    func()
+	last    lastChange
 }
 
 // explain composes the change again, and adds to its plan why services are where they are.
@@ -367,9 +339,13 @@ type origin struct {
 	Useless string `json:"useless,omitempty"`
 }
 
-func (o origin) change(s *state.State) (change, error) {
+// change composes the request on a State, unless its plan has done that on the same State.
+func (n *deploys) change(s *state.State, o origin) (change, error) {
 	if o.Useless != "" {
 		return planReplacement(s, o.Useless)
+	}
+	if u, ok := n.last.take(s, planRequest{o.PlanRequest, o.Schemas}); ok {
+		return u, nil
 	}
 	return planChange(s, o.PlanRequest, o.Schemas)
 }
@@ -433,7 +409,7 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 	if p, done := s.Proposals.Get(req.Proposal); done {
 		return api.DeployReply{System: system, Generation: p.Result.Generation, Intent: p.Result.Intent, Index: p.Index}, nil
 	}
-	u, err := req.change(s)
+	u, err := n.change(s, req)
 	if err != nil {
 		return api.DeployReply{}, err
 	}

@@ -33,6 +33,7 @@ import (
 //	POST /sign           a leaf for a member's key              (leader)
 //	GET  /gossip         the gossip keys                        (any)
 //	POST /handover       let another node lead                  (leader)
+//	POST /plan           the plan of a large model              (leader, for managers)
 //	POST /shun           accept a node no more for a while      (voters)
 //	GET  /observed       what runs on that node                 (any)
 //	GET  /unanswered     shared ports that it cannot answer     (any)
@@ -108,6 +109,7 @@ func (n listeners) peerRoutes() http.Handler {
 	}))
 	mux.HandleFunc("GET /gossip", n.handleBytes(n.cfg.Upkeep.HandleKeys))
 	mux.HandleFunc("POST /handover", n.handleBytes(n.ofManager(n.handleHandover)))
+	mux.HandleFunc("POST /plan", n.handleBytes(n.ofManager(n.deploys.handlePlan)))
 	mux.HandleFunc("POST /shun", n.handleBytes(n.ofManager(n.handleShun)))
 	mux.HandleFunc("GET /observed", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
 		return json.Marshal(n.cfg.Agent.Observed())

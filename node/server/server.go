@@ -52,6 +52,7 @@ type Config struct {
 	Events, Audit *events.Log
 
 	Emit, Record func(api.Event)                               // add to Events and to Audit
+	Busy         func()                                        // announces work that makes much garbage
 	Barred       func(node string) error                       // returns an error for a node that was removed
 	FaultOf      func(state.Node, mesh.Member) string          // returns a member's fault in words; "" if it has none
 	Announce     func(context.Context, state.UpdateNode) error // proposes a node's facts
@@ -74,7 +75,7 @@ func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
 	n := &Server{cfg: cfg, id: id, fsm: fsm,
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
-		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit},
+		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, busy: cfg.Busy},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, fsm: fsm, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
 	return n
