@@ -574,8 +574,12 @@ func (s *State) SystemInstances(system string) []Instance { return s.instancesUn
 
 // instancesUnder returns those whose key in ByService has a prefix.
 func (s *State) instancesUnder(prefix string) []Instance {
-	instances := slices.Grow([]Instance(nil), s.ByService.Count(prefix))
+	keys := make([]string, 0, 8) // on the stack; an Instance is too large to be copied while a slice grows
 	for k := range s.ByService.Prefix(prefix) {
+		keys = append(keys, k)
+	}
+	instances := slices.Grow([]Instance(nil), len(keys))
+	for _, k := range keys {
 		instances = append(instances, s.Instances.At(instanceOfServiceKey(k)))
 	}
 	return instances

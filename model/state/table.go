@@ -116,14 +116,6 @@ func (t Table[V]) Prefix(prefix string) iter.Seq2[string, V] {
 	}
 }
 
-// Count returns the number of keys that begin with prefix.
-func (t Table[V]) Count(prefix string) (n int) {
-	for range t.Prefix(prefix) {
-		n++
-	}
-	return n
-}
-
 // Last returns the greatest key under prefix.
 func (t Table[V]) Last(prefix string) (last string, v V, ok bool) {
 	t.tree().Descend(prefix+"\xff", func(key string, p any) bool {
