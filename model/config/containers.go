@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A service may be what others run in, as a database server is for databases: it provides a container. Each of its guests is on its node, depends on
-// it, and gets the settings that it gives. There a guest finds it as dep.container.
+// A service may provide a container that hosts other services, as a database server hosts databases. Each guest runs on
+// the provider's node, depends on it, and gets its settings. A guest refers to the provider as dep.container.
 
 // containerAlias is the name by which a guest knows the service that provides its container.
 const containerAlias = "container"
@@ -44,7 +44,7 @@ func (p *parser) provides(d *serviceDecl, b block) {
 	d.provided = append(d.provided, x)
 }
 
-// enterContainers gives the guests their containers.
+// enterContainers connects each guest to the service that provides its container.
 func (p *parser) enterContainers() {
 	byType := map[string][]string{}
 	for _, name := range p.serviceNames() {

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 )
 
-// These are package diagnostic's.
+// Aliases for the types of package diagnostic.
 type (
 	Severity    = diagnostic.Severity
 	Range       = diagnostic.Range
@@ -34,17 +34,17 @@ const maxDiagnostics = 100
 type Reporter struct {
 	list    Diagnostics
 	dropped int
-	told    int      // problems that come from one that was told already
+	told    int      // follow-up errors of problems that were already reported
 	hidden  []string // texts that no message may show
 }
 
 // count returns how many problems were met. It grows with each, whether or not it is listed.
 func (r *Reporter) count() int { return len(r.list) + r.dropped + r.told }
 
-// again notes a problem that comes from another one, which was told.
+// again counts a follow-up error of a problem that was already reported.
 func (r *Reporter) again() { r.told++ }
 
-// hide keeps a value, and all that is in it, out of the messages. A very short value says nothing, and would be found everywhere.
+// hide keeps a value and its elements out of all messages. Very short values are not hidden: they would match everywhere.
 func (r *Reporter) hide(v cty.Value) {
 	v, _ = v.UnmarkDeep()
 	switch {
@@ -88,7 +88,7 @@ func (r *Reporter) fail(at hcl.Range, hint, format string, args ...any) {
 	r.add(Diagnostic{Summary: fmt.Sprintf(format, args...), Hint: hint, Subject: toRange(at)})
 }
 
-// within reports what goes beyond a limit, and whether nothing does.
+// within adds a diagnostic if a limit was exceeded. It reports whether too is nil.
 func (r *Reporter) within(too *limits.Excess) bool {
 	if too != nil {
 		r.fail(too.At, too.Hint, "%s", too.Summary)
@@ -103,7 +103,7 @@ func (r *Reporter) addHCL(diags hcl.Diagnostics) {
 	}
 }
 
-// result returns the diagnostics in order and without repetitions.
+// Result returns the diagnostics in order and without duplicates.
 func (r *Reporter) Result() Diagnostics {
 	slices.SortStableFunc(r.list, func(a, b Diagnostic) int {
 		return cmp.Or(cmp.Compare(a.Subject.File, b.Subject.File), a.Subject.Line-b.Subject.Line, a.Subject.Column-b.Subject.Column,

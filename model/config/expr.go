@@ -98,7 +98,7 @@ func EvalString(expr hcl.Expression, scope Scope) (string, Diagnostics) {
 func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Reporter)) (diags Diagnostics) {
 	rep := &Reporter{}
 	defer func() {
-		if cause := recover(); cause != nil { // the library must not bring down every leader in turn
+		if cause := recover(); cause != nil { // a panic in HCL must not crash one leader after another
 			rep.fail(expr.Range(), "Write the expression more simply, and report this.", "the expression cannot be evaluated: %v", cause)
 			diags = rep.Result()
 		}
@@ -155,8 +155,8 @@ func mentions(expr hcl.Expression) (found late) {
 	return found
 }
 
-// late has what came later than releases that run: it is in a context only if the expression names it. So an expression that passes a whole instance
-// on gives the same result as before.
+// late lists attributes that newer releases added. They are put into a context only if the expression names them. So an
+// expression that uses a whole instance gives the same result as in older releases.
 type late struct{ addresses, states, urls bool }
 
 // context returns the values that an expression refers to, and no others: a model has many expressions, and few use
@@ -293,7 +293,7 @@ func (it item) text(rep *Reporter) (string, bool) {
 	return "", false
 }
 
-// ValueOf evaluates an expression and explains what went wrong.
+// ValueOf evaluates an expression. It adds errors to rep, and reports whether there were none.
 func ValueOf(expr hcl.Expression, ctx *hcl.EvalContext, rep *Reporter) (cty.Value, bool) {
 	v, ok := evaluated(expr, ctx, rep)
 	v, _ = v.UnmarkDeep()
@@ -418,7 +418,7 @@ type names struct {
 	service string
 	files   bool // it is given files
 	secrets Secrets
-	seen    string // the attribute whose value others see
+	seen    string // the attribute being checked, if other users of the node can see its value
 
 	credentials bool // it names secrets that it gets as files
 	ports, ids  []string
@@ -435,7 +435,7 @@ type depNames struct {
 	outputs    []string
 	open       bool // the module may have outputs that are known only later
 	empty      bool // there is no instance
-	unknown    bool // there is no such service, which was told
+	unknown    bool // there is no such service; already reported
 }
 
 // rootNames are the only variables.
@@ -463,7 +463,7 @@ func (n names) checkAll(references []hcl.Traversal, rep *Reporter) {
 		case "secret":
 			n.checkSecret(path, rep)
 		case "package":
-			if len(path) < 2 { // others are told with all services
+			if len(path) < 2 { // checkPackages reports unknown packages
 				rep.fail(path[0].at, `Write its name out: package.tools, or package["tools"].`, "it is not said which package")
 			}
 		default:
@@ -502,7 +502,7 @@ func (n names) unknownRoot(root step, rep *Reporter) {
 	rep.fail(root.at, hint, "unknown name %q", root.name)
 }
 
-// namedRoot reports whether a reference is to a variable or a local that could not be found, which was told.
+// namedRoot reports whether a reference is to an unresolved variable or local. That error was already reported.
 func namedRoot(root step, rep *Reporter) bool {
 	if isNamedRoot(root.name) {
 		rep.again()
@@ -620,8 +620,7 @@ func checkCalls(expr hcl.Expression, rep *Reporter) {
 	})
 }
 
-// local reports whether what a reference names of a service is valid on its node only. That is an output of its type, or the
-// address of a Unix socket.
+// local reports whether a reference names something that is valid on the service's node only: a local output, or a Unix socket.
 func local(s *Service, path []step) bool {
 	if s == nil {
 		return false

@@ -78,7 +78,7 @@ func (p *parser) inventoryNode(n inventoryNode, at hcl.Range) {
 		p.model.Inventory[n.Name] = d
 	}
 	for _, k := range state.SortedKeys(n.Attributes) {
-		if k != state.DataAttribute && checkProperty(p.rep, located{k, at}) { // the node's own word, which an export repeats
+		if k != state.DataAttribute && checkProperty(p.rep, located{k, at}) { // only the node may set this, but an export contains it
 			inventoryValue(p.rep, d.Properties, n.Name, k, n.Attributes[k], at)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A job runs to its end once in each deployment. A service that needs it waits for that; it has no address and no outputs. So every link to a job is an
-// activates_after.
+// A job runs to completion once in each deployment, and services that need it wait for that. It has no address and no
+// outputs, so every link to a job becomes an activates_after.
 
 // orderJobs checks jobs, and gives the services that wait for one the link to it.
 func (p *parser) orderJobs() {

@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// shapes has the schema of each block, without what it is called in messages.
+// shapes has the schema of each block, with the field what left empty.
 var shapes = func() map[string]schema {
 	out := map[string]schema{}
 	for name, b := range language.Blocks {

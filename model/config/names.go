@@ -32,7 +32,7 @@ type named struct {
 	under     []string // locals that are being resolved, the outermost first
 	filling   []string // templates that are being filled, the outermost first
 	nodes     int      // parts of the expression that is being put together
-	seenFrom  string   // instead of all that: the alias by which the reader of the expression knows its service
+	seenFrom  string   // if set, only self is replaced, by dep.ALIAS with this alias
 }
 
 // localValue is an entry of a locals block.
@@ -104,7 +104,7 @@ func parts(e hclsyntax.Expression) (n int) {
 
 func isNamedRoot(name string) bool { return name == "var" || name == "local" }
 
-// spread writes a constant list or map as [...] or {...}, as some attributes must be written. Its elements then have a place.
+// spread rewrites a constant list or map as [...] or {...}, the form that some attributes require. Its elements then have positions.
 func spread(e hclsyntax.Expression) hclsyntax.Expression {
 	inner := e
 	for {
@@ -225,7 +225,7 @@ func (n *named) reference(e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression 
 	return &hclsyntax.RelativeTraversalExpr{Source: whole, Traversal: e.Traversal[2:], SrcRange: e.SrcRange}
 }
 
-// hint finds what was meant: also the other kind of the two.
+// hint suggests the name that was meant. It also considers a local for a variable, and the reverse.
 func (n *named) hint(name, kind string) string {
 	variables, locals := state.SortedKeys(n.variables), state.SortedKeys(n.locals)
 	switch {
@@ -243,7 +243,7 @@ func (n *named) hint(name, kind string) string {
 	return suggest.WayOut(name, locals, fmt.Sprintf("Add locals { %s = ... } to the model.", name))
 }
 
-// within takes what the steps after the name say out of a constant.
+// within applies the steps of a reference after var.NAME or local.NAME to the constant v.
 func (n *named) within(v cty.Value, e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression {
 	v, failed := e.Traversal[2:].TraverseRel(v)
 	n.read.rep.addHCL(failed)

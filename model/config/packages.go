@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A service of type package is files that others use: package.NAME is the directory where they are. It is a placeholder until the service that names it
-// starts, or is built, because that directory is another one on each node.
+// A service of type package has files that other services use; package.NAME is their directory. That directory differs
+// between nodes, so it is a placeholder until the service that uses it starts or is built.
 
 // usedIn returns the packages that references name, each with its place.
 func usedIn(references []hcl.Traversal) (out []step) {
@@ -121,7 +121,7 @@ func checkUsed(p *parser, used []step, packages []string) []string {
 	return slices.Compact(names)
 }
 
-// BuildOrder returns the services so that each comes after the packages that it is built with. around is one that would have to come before itself.
+// BuildOrder returns the services so that each comes after the packages that its build uses. around is a service on a cycle, or nil.
 func (m *Model) BuildOrder() (order []*Service, around *Service) {
 	const begun, done = 1, 2
 	seen := map[*Service]int{}

@@ -31,7 +31,7 @@ type Known struct {
 // the limits of this package is refused.
 func Parse(src state.Source, known Known) (m *Model, diags Diagnostics) {
 	defer func() {
-		if cause := recover(); cause != nil { // the library must not bring down every leader in turn
+		if cause := recover(); cause != nil { // a panic in HCL must not crash one leader after another
 			m, diags = nil, Diagnostics{{Severity: SeverityError, Summary: fmt.Sprintf("the model cannot be read: %v", cause),
 				Hint: "Simplify the latest change, and report this."}}
 		}
@@ -72,9 +72,9 @@ type parser struct {
 	templates templates
 	idBlocks  []located // the names of ids blocks
 	common    []common  // constraints of the distribution
-	// systemGiven is the system's name in a file with values, which counts before that in the model.
+	// systemGiven is the system's name from a file with values of variables. It overrides the name in the model.
 	systemGiven *attribute
-	once        map[string]hcl.Range // blocks that may stand once, by how they begin
+	once        map[string]hcl.Range // blocks that may occur only once, by their header
 }
 
 func newParser(src state.Source, known Known) *parser {
@@ -124,7 +124,7 @@ func readFile(src state.Source, rep *Reporter, name string, each syntax.Each) *h
 	return readNative(src, rep, name, each)
 }
 
-// unixLines has a text of several lines arrive as a program expects it, although an editor of Windows saved the model.
+// unixLines converts CRLF to LF, so that multi-line strings are right even if the model was saved on Windows.
 func unixLines(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) }
 
 func readNative(src state.Source, rep *Reporter, name string, each syntax.Each) *hcl.File {
@@ -277,7 +277,7 @@ func nearestName(s string) string {
 	return ""
 }
 
-// CheckSyntax reports what keeps one file of a source from being parsed.
+// CheckSyntax returns the syntax errors of one file of a source.
 func CheckSyntax(src state.Source, name string) Diagnostics {
 	rep := &Reporter{}
 	readFile(src, rep, name, nil)

@@ -42,8 +42,8 @@ func (r *reader) timetable(d *OnDemand, c content) {
 	}
 }
 
-// scheduled reads a timetable that stands in the service itself. A job with one is no step of a deployment: it is a process that sleeps
-// between its runs.
+// scheduled reads a schedule that is given directly in the service block. A job with a schedule does not run in
+// deployments. It becomes a process that sleeps between its runs.
 func (r *reader) scheduled(d *serviceDecl, c content) {
 	switch a := cmp.Or(c.has("schedule"), c.has("every"), c.has("overlap")); {
 	case a == nil || d.badType:
@@ -68,7 +68,7 @@ func (r *reader) scheduled(d *serviceDecl, c content) {
 	}
 }
 
-// acceptAtOnce is how many connections a service accepts at one time that has a process for each.
+// acceptAtOnce is the default limit on concurrent connections of a port with accept = "nowait".
 const acceptAtOnce = 40
 
 // accept reads whether a port is served as by inetd.

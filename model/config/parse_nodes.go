@@ -90,7 +90,7 @@ func (r *reader) numbersOf(a *attribute, highest int) (out map[string]int) {
 	return out
 }
 
-// checkIDs holds the resources that services ask for against the ranges. A range that no service asks for may be a mistyped usual one.
+// checkIDs verifies that each resource that a service asks for has a range. It also refuses an unused range whose name looks like a typo.
 func checkIDs(p *parser) {
 	usual, asked := []string{"gids", "ports", "uids"}, map[string]bool{}
 	for _, name := range p.serviceNames() {

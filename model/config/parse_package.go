@@ -15,11 +15,11 @@ import (
 
 // Package says where the files of a service come from.
 type Package struct {
-	System   string // of the nodes that it is for, as in "linux/arm64"; "" = all
+	System   string // platform that it is for, as in "linux/arm64"; "" = all
 	Location string // a directory or an archive below the model's directory; or the URL of an archive
-	Digest   string // of what the URL has: SHA-256 in hex
+	Digest   string // SHA-256 of the download, in hex
 	Image    bool   // it is a container image: an archive or a layout of OCI
-	Registry bool   // whose name in a registry Location is
+	Registry bool   // Location is the image's name in a registry
 	Range    hcl.Range
 }
 
@@ -37,7 +37,7 @@ func PackageKey(service, system string) string {
 	return service + "@" + system
 }
 
-// systems are those that nodes can have.
+// systems are the platforms that nodes can have.
 var systems = []string{"linux/386", "linux/amd64", "linux/arm", "linux/arm64", "linux/loong64", "linux/mips64le", "linux/ppc64le", "linux/riscv64", "linux/s390x"}
 
 // servicePackage reads the package of a service, or one for each system.
@@ -77,7 +77,7 @@ var sha256Hex = regexp.MustCompile("^[0-9a-f]{64}$")
 // imageName is roughly what a registry's name for an image looks like; the registry's client checks it exactly.
 var imageName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._:/@-]*$`)
 
-// addPackage adds one, also if something is wrong with it: that it is missing would not be true.
+// addPackage adds a package even if it is invalid, to avoid a misleading second error that the package is missing.
 func (p *parser) addPackage(d *serviceDecl, pkg Package, text string) {
 	defer func() { d.Packages = append(d.Packages, pkg) }()
 	if pkg.Image && !strings.HasPrefix(text, ".") && !strings.HasPrefix(text, "/") {
@@ -122,7 +122,7 @@ func checkBuild(rep *Reporter, d *serviceDecl) {
 	}
 }
 
-// SystemOf returns the system of a node by its attributes.
+// SystemOf returns the platform of a node, such as "linux/amd64", from its attributes.
 func SystemOf(attributes map[string]string) string {
 	return attributes[state.AttrOS] + "/" + attributes[state.AttrArch]
 }
@@ -130,7 +130,7 @@ func SystemOf(attributes map[string]string) string {
 // HasImage reports whether the service runs from a container image.
 func (s *Service) HasImage() bool { return len(s.Packages) > 0 && s.Packages[0].Image }
 
-// PackageFor returns the package for a system among those of a deployment; ok is false if the service has packages, and none for it.
+// PackageFor returns the tree id of the service's package for a platform. ok is false if it has packages, but none for that platform.
 func (s *Service) PackageFor(system string, trees map[string]string) (tree string, ok bool) {
 	if tree = trees[PackageKey(s.Name, system)]; tree != "" || len(s.Packages) == 0 {
 		return tree, true
@@ -141,8 +141,8 @@ func (s *Service) PackageFor(system string, trees map[string]string) (tree strin
 	return trees[s.Name], len(s.Systems(trees)) == 0
 }
 
-// Systems returns those for which a deployment has a package of the service; nil: for all. A built package and an image are for one system each, also if the
-// model has one source for all.
+// Systems returns the platforms for which trees has a package of the service; nil means one package for all. A built
+// package or an image is always for one platform, even if the model names one source for all.
 func (s *Service) Systems(trees map[string]string) (out []string) {
 	for _, system := range systems {
 		if trees[PackageKey(s.Name, system)] != "" {

@@ -240,7 +240,7 @@ func (p *parser) antiAffinity(d *serviceDecl, b block) {
 
 // Stickiness of a distribution: which services never leave the nodes on which they were deployed.
 const (
-	StickyNone     = ""         // what may stay stays, what may not moves
+	StickyNone     = ""         // a service moves if it cannot stay on its node
 	StickyStateful = "stateful" // those with managed state stay or wait
 	StickyAll      = "all"
 )
@@ -255,7 +255,7 @@ func (p *parser) distribution(b block) {
 	d.Range = b.at
 	before := p.rep.count()
 	d.Strategy = p.read.oneOf(c.has("strategy"), placement.Strategies(), d.Strategy, "there is no strategy %q")
-	wrong := c.has("strategy") != nil && p.rep.count() > before // which was told
+	wrong := c.has("strategy") != nil && p.rep.count() > before // already reported
 	d.Minimize = p.read.oneOf(c.has("minimize"), placement.Objectives(), "", "minimize cannot be %q")
 	d.Sticky = p.read.oneOf(c.has("sticky"), []string{StickyStateful, StickyAll}, StickyNone, "sticky cannot be %q")
 	d.MoveCost = p.read.intOf(c.has("move_cost"), 0, 1_000_000, 0)
@@ -373,7 +373,7 @@ type Constraint struct {
 	Attribute string
 	Operator  string // one of the Op constants
 	Values    []string
-	Expr      hcl.Expression // instead of the three; it may use node.ATTRIBUTE
+	Expr      hcl.Expression // replaces the three fields above; it may use node.ATTRIBUTE
 	Text      string         // as it is written, for people; two with one text are the same
 	Range     hcl.Range
 }

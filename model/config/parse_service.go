@@ -25,7 +25,7 @@ type serviceDecl struct {
 	links       []link
 	before      []located // services that wait for this job
 	exprs       []boundExpr
-	badType     bool      // its type is missing or wrong, and was told
+	badType     bool      // its type is missing or wrong; already reported
 	instancesAt hcl.Range // of the attribute; of the header where there is none
 	exclusiveAt hcl.Range
 	stateAt     hcl.Range
@@ -111,7 +111,7 @@ func (p *parser) serviceType(d *serviceDecl, c content) {
 		d.badType = true
 		return
 	}
-	switch d.Type { // other names for what there is
+	switch d.Type { // aliases of types
 	case "image":
 		if d.Type = types.Process; c.has("image") == nil {
 			d.badType = true
@@ -155,7 +155,7 @@ func (p *parser) links(d *serviceDecl, c content) {
 		for _, l := range p.linksOf(a) {
 			key := l.alias.text
 			if relation == "activates_after" {
-				key = "\x00" + l.target.text // names that cannot meet an alias
+				key = "\x00" + l.target.text // the prefix avoids a collision with an alias
 			}
 			if before, twice := aliases[key]; twice {
 				p.rep.add(Diagnostic{Summary: fmt.Sprintf("service %q names %q twice", d.Name, l.alias.text), Subject: toRange(l.alias.at),
@@ -204,7 +204,7 @@ func (p *parser) linksOf(a *attribute) []link {
 
 func checkAlias(rep *Reporter, l link) bool {
 	if state.ValidName(l.alias.text) || hclsyntax.ValidIdentifier(l.alias.text) && len(l.alias.text) <= state.MaxNameLength || l.alias.text == l.target.text {
-		return true // the last: told as an unknown service
+		return true // in the last case it is reported as an unknown service
 	}
 	rep.fail(l.alias.at, "An alias is 1 to 63 letters, digits, hyphens and underscores.", "%q cannot be an alias", l.alias.text)
 	return false
@@ -473,7 +473,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	}
 }
 
-// rights reads what a program asks of its node beyond the usual.
+// rights reads the capabilities and mounts that a program asks for.
 func (r *reader) rights(d *serviceDecl, c content) {
 	var capabilities, mounts []string
 	for _, x := range r.stringsOf(c.has("capabilities"), nil) {
@@ -540,7 +540,7 @@ func (r *reader) constantKeys(a *attribute) (keys []located) {
 		}
 		v, diags := it.KeyExpr.Value(newContext(nil))
 		if diags.HasErrors() || v.IsNull() || v.Type() != cty.String || !v.IsKnown() {
-			continue // told when the map is evaluated
+			continue // reported when the map is evaluated
 		}
 		keys = append(keys, located{v.AsString(), it.KeyExpr.Range()})
 	}

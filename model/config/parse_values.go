@@ -193,7 +193,7 @@ func (r *reader) itemsOf(a *attribute, variables map[string]cty.Value) []item {
 	return mapItems(a.expr, ctx, mapOfStrings, r.rep)
 }
 
-// object returns a map as it is written. One that is calculated from constants counts as written, too.
+// object returns an attribute as a map literal. A map that is computed from constants is converted to one.
 func (r *reader) object(a *attribute, hint string) (*hclsyntax.ObjectConsExpr, bool) {
 	e := a.expr
 	if _, written := e.(*hclsyntax.ObjectConsExpr); !written && len(e.Variables()) == 0 {

@@ -12,14 +12,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
 
-// Secrets are those of a system, as far as expressions need them. secret.NAME is a placeholder until the service starts: only its nodes learn the value.
-// So nothing may depend on what the value is, and it may stand only where nobody else sees it.
+// Secrets lists a system's secrets for expressions. secret.NAME is a placeholder until the service starts on its node.
+// So no expression may depend on the value, and it may appear only where other users cannot see it.
 type Secrets struct {
 	Versions map[string]uint64 // the newest, by name
-	Any      bool              // others may be named, too: what lacks them does not start
+	Any      bool              // unknown secrets are no error; their instances do not start
 }
 
-// value returns what stands for those that are named.
+// value returns an object with a placeholder for each secret that the references name.
 func (s Secrets) value(references []hcl.Traversal) cty.Value {
 	texts := map[string]cty.Value{}
 	for _, t := range references {
@@ -30,7 +30,7 @@ func (s Secrets) value(references []hcl.Traversal) cty.Value {
 	return cty.ObjectVal(texts)
 }
 
-// secretRoot reports whether a reference is to a secret where there are none, which it tells.
+// secretRoot reports whether a reference is to a secret, and then adds an error. It is for places that allow no secrets.
 func secretRoot(root step, rep *Reporter) bool {
 	if root.name != "secret" {
 		return false
@@ -52,7 +52,7 @@ func (n names) checkSecret(path []step, rep *Reporter) {
 	}
 }
 
-// NoSecret tells that a secret was not set.
+// NoSecret adds the error that a secret is not set.
 func NoSecret(name string, at hcl.Range, known Secrets, rep *Reporter) {
 	hint := "Set it: isonomia secret set " + name
 	if s := suggest.Name(name, state.SortedKeys(known.Versions)); s != "" {
@@ -61,7 +61,7 @@ func NoSecret(name string, at hcl.Range, known Secrets, rep *Reporter) {
 	rep.fail(at, hint, "secret %q is not set", name)
 }
 
-// blind are the functions whose result depends on what a text says.
+// blind lists the functions whose result depends on the content of a string, so they cannot take a secret's placeholder.
 var blind = []string{"abs", "ceil", "contains", "distinct", "floor", "length", "lower", "max", "min", "replace", "sort", "split", "substr", "tobool", "tonumber",
 	"trimprefix", "trimspace", "trimsuffix", "upper"}
 

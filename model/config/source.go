@@ -19,10 +19,10 @@ const (
 // Model is a parsed and validated Source. Expressions stay unevaluated: self, dep and node are known only after
 // placement, so Compose evaluates them.
 type Model struct {
-	System       string               // what it is deployed as where nobody says otherwise; "" = it does not say
+	System       string               // default name of the system; "" = none
 	Services     []*Service           // in name order
 	Nodes        []*NodeDecl          // in name order
-	Inventory    map[string]*NodeDecl // by node name: what generators say, which Nodes overrule
+	Inventory    map[string]*NodeDecl // by node name: from inventories; Nodes overrides it
 	IDs          map[string]IDRanges  // by resource: "ports", "uids"; absent means the defaults
 	Distribution Distribution
 }
@@ -67,7 +67,7 @@ type Service struct {
 	Health *Health
 	Update Update
 	State  *state.StatePolicy
-	// OnDemand has it run only while somebody uses it; nil: always.
+	// OnDemand makes the service run only while it is used; nil: it always runs.
 	OnDemand *OnDemand
 	// Exclusive allows one instance at most, even while machines cannot reach each other. nil means: if the service's
 	// state is managed.
@@ -76,7 +76,7 @@ type Service struct {
 	// Container names the service in which it runs, such as a database server: dep.container. "" = none of the model's.
 	Container string
 
-	Constraints []*Constraint    // on its nodes; those of the distribution behind its own
+	Constraints []*Constraint    // on its nodes: its own, then those of the distribution
 	Distinct    []string         // attributes: its instances are on nodes with different values
 	Apart       []AntiAffinity   // from other services
 	Needs       map[string]int64 // of its node, by attribute, in thousandths
@@ -99,11 +99,11 @@ type Port struct {
 	Name     string
 	Assign   state.PortAssign
 	Number   int    // only for PortFixed
-	Bound    bool   // the program binds the number itself, whatever it is told
-	Handed   bool   // the program is handed a socket that listens
+	Bound    bool   // the program binds the reserved number itself
+	Handed   bool   // the program inherits a listening socket
 	Protocol string // of a socket that is handed over: ProtocolUDP or ProtocolUnix; else TCP
 	Accept   string // as state.Launch has it
-	To       int    // the program listens on this number, whatever it is told; 0: on the one that it is told
+	To       int    // the fixed port that the program always binds; 0: it uses self.port
 	Range    hcl.Range
 }
 
@@ -135,7 +135,7 @@ type Named struct {
 
 // Update says how an instance is replaced. A nil field has a default that depends on the service.
 type Update struct {
-	Order  string // StartFirst, StopFirst, or "": the first where that is safe
+	Order  string // StartFirst, StopFirst, or "": StartFirst if that is safe
 	AtOnce int    // instances that may be replaced at one time; default 1
 	Steady *time.Duration
 	Drain  *time.Duration
@@ -189,7 +189,7 @@ type IDRanges struct {
 	Private, Shared ids.Range
 	Nodes           map[string]ids.Range // private range of a single node
 	Assigned        map[string]int       // for services that have no number yet: by SERVICE[.PORT][@NODE]
-	Last            int                  // shared number that counts as given out last while State knows of none; 0 = none
+	Last            int                  // allocation of shared numbers starts after this one, if State has no counter; 0 = none
 	LastOn          map[string]int       // the same for private ones, by the node's name
 	Range           hcl.Range
 }
@@ -211,8 +211,8 @@ type Distribution struct {
 	Pin      map[string][]string // service -> the nodes allowed, by name
 	Resource string              // that bidders look at
 	Sticky   string              // one of the Sticky constants
-	Minimize string              // what "optimal" makes small; "" means load
-	MoveCost int                 // for "optimal": of moving something without state, in units of what is made small; 0: more than anything
+	Minimize string              // the objective of "optimal"; "" means load
+	MoveCost int                 // for "optimal": cost of moving a stateless service, in units of the objective; 0: infinite
 	Cost     string              // attribute of nodes that has their cost; default "cost"
 	Moves    int                 // how many states may move at once in the cluster; 0: MovesAtOnce
 	Range    hcl.Range

@@ -67,12 +67,12 @@ func (t templates) in(dir string) []string {
 	return t.found[dir]
 }
 
-// HasNoTemplates reports whether a directory of that name has other people's files, whose *.tmpl are not meant for Isonomia.
+// HasNoTemplates reports whether a directory of that name holds third-party files, whose *.tmpl are not meant for Isonomia.
 func HasNoTemplates(name string) bool {
 	return strings.HasPrefix(name, ".") || slices.Contains([]string{"node_modules", "site-packages", "vendor"}, name)
 }
 
-// hint adds the way out to problems in templates that the model does not name: they may be meant for the program itself.
+// hint adds TemplatesHint to errors in a package's *.tmpl files, which may be meant for the program itself.
 func (t templates) hint(diags Diagnostics) Diagnostics {
 	for i, d := range diags {
 		for _, files := range t.found {

@@ -45,7 +45,7 @@ func callsText(e hclsyntax.Expression) (found bool) {
 	return found
 }
 
-// text returns what stands for a call of one of the functions; an empty text if there is something wrong, which was told.
+// text returns the expression that replaces a call of file or template. After an error, which it reports, that is an empty string.
 func (n *named) text(call *hclsyntax.FunctionCallExpr) hclsyntax.Expression {
 	nothing := &hclsyntax.LiteralValueExpr{Val: cty.StringVal(""), SrcRange: call.Range()}
 	name, content, ok := n.content(call)
@@ -130,7 +130,7 @@ func localPath(clean string) bool {
 // MaxFiles bounds the texts of all files that an instance is given.
 const MaxFiles = 64 << 10 // bytes
 
-// ValidFile reports whether a file that an instance is given may have a name: a path below a directory that is the instance's own.
+// ValidFile reports whether name is valid for one of an instance's files: a clean relative path that stays inside its directory.
 func ValidFile(name string) bool {
 	return name == path.Clean(name) && localPath(name) && len(name) <= 255
 }

@@ -225,8 +225,7 @@ func (p *parser) checkExprs(d *serviceDecl) {
 	}
 }
 
-// checkLocalUses refuses an output that is valid on one node only, unless the user depends on its service: that must
-// start first and stop last.
+// checkLocalUses refuses a local output of a service in connects_to. It needs depends_on, so that the service starts first and stops last.
 func (p *parser) checkLocalUses(d *serviceDecl) {
 	target := func(alias string) *Service {
 		if t := p.services[d.ConnectsTo[alias]]; t != nil {

@@ -21,7 +21,7 @@ import (
 // Values of variables come from these places: the default, the environment, the files *.auto.vars.hcl by name, then --var and
 // --var-file in their order. A later one wins, as in Terraform.
 
-// GivenFile is the file of a Source that has what was given on the command line and in the environment, as JSON of Given.
+// GivenFile is the file in a Source with the values from the command line and the environment, as the JSON form of Given.
 const GivenFile = "given.vars.json"
 
 // VariablePrefix begins the names of environment variables that give values: $ISONOMIA_VAR_NAME.
@@ -45,7 +45,7 @@ func IsVarsFile(name string) bool {
 	return strings.HasSuffix(name, ".vars.hcl") || strings.HasSuffix(name, ".vars.hcl.json")
 }
 
-// IsAutoVarsFile reports whether a file's values count without being asked for.
+// IsAutoVarsFile reports whether a file with values of variables is loaded automatically.
 func IsAutoVarsFile(name string) bool {
 	return strings.HasSuffix(name, ".auto.vars.hcl") || strings.HasSuffix(name, ".auto.vars.hcl.json")
 }
@@ -84,7 +84,7 @@ type variable struct {
 	validations []content
 	given       *givenValue
 	value       cty.Value
-	bad         bool // what is wrong with it was told
+	bad         bool // it has an error that was already reported
 }
 
 // givenValue is a value as it was given.
@@ -311,7 +311,7 @@ func (v *variable) convert(val cty.Value) (cty.Value, error) {
 	return written.Texts(out), err
 }
 
-// checkVariables holds the values against the validation blocks, which may refer to other variables.
+// checkVariables checks the values against the validation blocks, which may refer to other variables.
 func (p *parser) checkVariables(declared map[string]*variable) {
 	for _, name := range state.SortedKeys(declared) {
 		v := declared[name]

@@ -38,7 +38,7 @@ func nixSet[V any](m map[string]V, indent string, value func(V, string) string) 
 	return "{\n" + b.String() + indent + "}"
 }
 
-// Resource is what files say of one kind of numbers, in the terms of a model's ids block.
+// Resource is what the files say about one kind of id, in the terms of a model's ids block.
 type Resource struct {
 	Shared, Private Range
 	Nodes           map[string]Range
@@ -47,7 +47,7 @@ type Resource struct {
 	LastOn          map[string]int // of the private range, by node
 }
 
-// Resources are by name.
+// Resources maps the name of a resource to its Resource.
 type Resources map[string]*Resource
 
 func (all Resources) of(name string) *Resource {
@@ -161,7 +161,7 @@ var (
 
 const (
 	maxDepth = 8  // of sets inside each other
-	maxNamed = 16 // resources that may stand for another one: each is a copy
+	maxNamed = 16 // resources that may be an alias of another; each alias is a copy
 )
 
 // nix reads attribute sets of numbers and strings.

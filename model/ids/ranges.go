@@ -1,4 +1,4 @@
-// Package ids has the ranges from which services get their numbers, and the files in which Dynamic Disnix keeps ranges and numbers.
+// Package ids defines the ranges from which services get ports and other ids. It also reads and writes the id files of Dynamic Disnix.
 package ids
 
 import (
@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Range is a set of numbers, as pieces that lie apart, in order.
+// Range is a set of numbers, as sorted, disjoint spans.
 type Range []Span
 
 // Span is a piece of a range, both ends included.
@@ -65,7 +65,7 @@ func (r Range) Overlaps(o Range) bool {
 	return false
 }
 
-// Parse reads pieces such as "80, 443, 3000-3999". For a mistake it returns no range, but what is wrong and what to do.
+// Parse reads a range such as "80, 443, 3000-3999". For invalid text it returns a nil range, the problem and a hint.
 func Parse(text string, highest int) (r Range, problem, hint string) {
 	for piece := range strings.SplitSeq(text, ",") {
 		from, to, found := strings.Cut(piece, "-")

@@ -1,5 +1,4 @@
-// Package image is what a container image says of itself, as it lies in a package. The command line writes it, and the agent
-// reads it.
+// Package image defines how a container image is stored in a package. The command line writes this format, and the agent reads it.
 //
 //	image.json   Config
 //	rootfs/      the files, all layers applied
@@ -20,29 +19,29 @@ const (
 	Root       = "rootfs"
 )
 
-// Bounds of what an image may say.
+// Limits on an image's configuration.
 const (
 	MaxConfig  = 4 << 20 // bytes of ConfigFile
 	MaxVolumes = 100
 )
 
-// Config is how the image wants to be run, and what of its files a package cannot keep.
+// Config says how to run the image. It also has the file modes, which a package cannot store.
 type Config struct {
 	Entrypoint []string `json:"entrypoint,omitempty"`
 	Cmd        []string `json:"cmd,omitempty"`
 	Env        []string `json:"env,omitempty"` // NAME=value
 	Dir        string   `json:"dir,omitempty"` // working directory; absolute
-	// User is the name of whom it runs as, and Home his home directory. The user's number means nothing here.
+	// User is the name of the image's user, and Home that user's home directory. The image's uid is not used.
 	User       string   `json:"user,omitempty"`
 	Home       string   `json:"home,omitempty"`
 	StopSignal string   `json:"stop_signal,omitempty"` // as in state.Launch
 	Volumes    []string `json:"volumes,omitempty"`     // absolute paths, in order
 	Ports      []string `json:"ports,omitempty"`       // as in EXPOSE: "80/tcp"
-	// Modes has files and directories that not everybody may read, by their mode in octal digits: some programs insist on that.
+	// Modes lists the files and directories that are not world-readable, by octal mode. Some programs insist on such modes.
 	Modes map[string][]string `json:"modes,omitempty"`
 }
 
-// Parse reads a ConfigFile, which may come from anybody.
+// Parse reads a ConfigFile, which is untrusted input.
 func Parse(raw []byte) (c Config, err error) {
 	if len(raw) > MaxConfig {
 		return c, fmt.Errorf("%s has more than %d MiB", ConfigFile, MaxConfig>>20)
@@ -53,7 +52,7 @@ func Parse(raw []byte) (c Config, err error) {
 	return c, c.Check()
 }
 
-// Check returns what in the configuration cannot be.
+// Check returns an error if the configuration is invalid.
 func (c Config) Check() error {
 	if len(c.Volumes) > MaxVolumes {
 		return fmt.Errorf("the image has %d volumes, more than %d", len(c.Volumes), MaxVolumes)
@@ -74,7 +73,7 @@ func (c Config) Check() error {
 	return nil
 }
 
-// Command returns what is run: the entry point with the arguments, or those that the image has itself. bare leaves the entry point out.
+// Command returns the entry point followed by args, or by the image's Cmd if args is empty. bare omits the entry point.
 func (c Config) Command(args []string, bare bool) []string {
 	if len(args) == 0 {
 		args = c.Cmd
@@ -91,8 +90,8 @@ func VolumeDir(volume string) string {
 	return strings.NewReplacer("/", "-", "-", "%2d", "%", "%25").Replace(strings.TrimPrefix(volume, "/"))
 }
 
-// Account returns /etc/passwd or /etc/group of an image with the numbers of the service's user in the place of the image's. A user without a line gets
-// one: programs look up their own name.
+// Account returns an image's /etc/passwd or /etc/group with the entry for name replaced by the result of line. A
+// missing entry is added, because programs look up their own name.
 func Account(text, name string, line func(old []string) []string) string {
 	var b strings.Builder
 	found := false

@@ -1,7 +1,7 @@
-// Package migration says which migrations of a database have to run, and what they mean for the version before.
+// Package migration determines which migrations of a database must run, and whether older programs work with the resulting schema.
 //
-// Migrations are the files *.sql in the directory migrations of a database's package. Each runs once, in the order of
-// names, in a transaction where the server has them. Comments at the beginning of a file say what is not so:
+// Migrations are the *.sql files in the directory migrations of a database's package. Each runs once, in name order,
+// and in a transaction if the server supports that. Comments at the beginning of a file override the defaults:
 //
 //	-- compatible = true      programs for the schema before this file work with the one after it, too
 //	-- transaction = false    the file has statements that cannot be in a transaction
@@ -28,7 +28,7 @@ const (
 	// MaxFiles bounds the number of files.
 	MaxFiles = 10_000
 
-	maxReads = 32 // earlier schemas that one remembers
+	maxReads = 32 // limit on the entries of Schema.Reads
 )
 
 // Migration is one file.
@@ -39,7 +39,7 @@ type Migration struct {
 	Alone      bool   `json:"alone,omitempty"` // it cannot run in a transaction
 }
 
-// Read reads what a file says of itself.
+// Read returns the Migration for a file: its digest, and the options in its leading comments.
 func Read(name string, text []byte) (Migration, error) {
 	sum := sha256.Sum256(text)
 	m := Migration{Name: name, Digest: hex.EncodeToString(sum[:8])}
@@ -69,7 +69,7 @@ func Read(name string, text []byte) (Migration, error) {
 	return m, nil
 }
 
-// Schema returns the one that a database has after all migrations, in the order of names.
+// Schema returns the schema that a database has after all migrations, which must be in name order.
 func Schema(all []Migration) state.Schema {
 	var s state.Schema
 	reads := []string{""}
@@ -100,7 +100,7 @@ func First(files map[string][]byte) string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// Step is what lies between the schema of a database and the one that another package has.
+// Step is the relation between the schema of a database and that of a package.
 type Step string
 
 // Steps.
@@ -121,7 +121,7 @@ func Between(now, wanted state.Schema) Step {
 	return Forward
 }
 
-// Done is a migration that a database remembers.
+// Done is a migration that a database has recorded as run.
 type Done struct {
 	Name       string
 	Digest     string
@@ -130,8 +130,8 @@ type Done struct {
 	Error      string // why it was not finished, where that is known
 }
 
-// Pending returns those of a package's migrations that a database has not had yet. It is an error if the package cannot work with the
-// database.
+// Pending returns the migrations of a package that a database has not run yet. It returns an error if the package
+// cannot work with the database.
 func Pending(done []Done, all []Migration) ([]Migration, error) {
 	had := map[string]Done{}
 	for _, d := range done {

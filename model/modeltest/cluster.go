@@ -31,7 +31,7 @@ type Cluster struct {
 	Data  string // what is in snapshots that are saved from now on; default "state"
 }
 
-// NewCluster has members n1 ... with the ids id-n1 ...
+// NewCluster returns a cluster with the members n1, n2 ..., whose ids are id-n1, id-n2 ...
 func NewCluster(t Tester, nodes int) *Cluster {
 	c := &Cluster{t: t, S: &state.State{}}
 	for i := range nodes {
@@ -48,7 +48,7 @@ func NewCluster(t Tester, nodes int) *Cluster {
 	return c
 }
 
-// Upgrade has State be of the newest version.
+// Upgrade raises State to the newest version.
 func (c *Cluster) Upgrade() {
 	c.t.Helper()
 	for _, n := range c.S.Nodes.All() {
@@ -120,7 +120,7 @@ func (c *Cluster) Deploy(text string) {
 	c.Must(c.Plan(text).Commands(plan.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), At: Epoch})...)
 }
 
-// Settle brings everything to what the newest generation wants, and has the leader finish it.
+// Settle advances all instances until the newest generation is complete, and then settles the intent.
 func (c *Cluster) Settle() {
 	c.t.Helper()
 	for range 200 {
@@ -264,8 +264,7 @@ const Port = ` port "http" {}`
 
 func Pin(pins string) string { return "distribution {\n pin = {" + pins + "}\n}\n" }
 
-// View returns the view of a leader that has just heard every node that is neither down nor away. It has known of the
-// others for downFor.
+// View returns the view of a leader that has just heard every node that is neither down nor away. The others have been gone for goneFor.
 func (c *Cluster) View(goneFor time.Duration) reconcile.View {
 	v := reconcile.View{Silent: map[string]time.Duration{}, Gone: map[string]reconcile.Gone{}}
 	for id, n := range c.S.Nodes.All() {
@@ -359,7 +358,7 @@ func (c *Cluster) SnapshotsOf(service string) []string {
 	return ids
 }
 
-// Back goes back to the intent of a generation, with the data.
+// Back rolls back to the intent of a generation, with its data.
 func (c *Cluster) Back(generation uint64) (returns []state.Return, lack []string) {
 	c.t.Helper()
 	g, _ := c.S.Generation("default", generation)

@@ -1,2 +1,2 @@
-// Package modeltest has a cluster without machines, for tests of the pure core: a State, to which commands are applied.
+// Package modeltest simulates a cluster for tests of the pure core. It has no machines, only a State to which commands are applied.
 package modeltest

@@ -15,30 +15,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Compose turns a model into a manifest on a given State: where each instance goes, which numbers it holds, what it
-// runs with. It is deterministic, so the node that shows a plan and the leader that stores it come to the same one.
+// Compose turns a model into a manifest, for a given State. It chooses each instance's node and numbers, and evaluates
+// its settings. It is deterministic, so the node that shows a plan and the leader that stores it get the same manifest.
 type Compose struct {
 	State    *state.State
 	System   string
 	Model    *config.Model
 	Packages map[string]string // service -> tree id
-	// Schemas are those of the packages that have migrations, by service.
+	// Schemas has the schemas of the packages with migrations, by service.
 	Schemas  map[string]state.Schema
 	Excluded []string // services taken out
-	// Adapt composes for the nodes that are left, without an operator to ask: what fits nowhere waits.
+	// Adapt composes for the remaining nodes, with no operator to ask. A service that fits nowhere waits, and is no error.
 	Adapt bool
 	// Returns bring the data of services back to snapshots.
 	Returns []state.Return
-	// Explain names services of which the manifest says why they are where they are.
+	// Explain names the services whose placement the manifest should explain.
 	Explain []string
-	// Prefer are instances that a rollback would like back; nil means the newest generation's.
+	// Prefer has the instances whose nodes and numbers a rollback wants back; nil means those of the newest generation.
 	Prefer []state.InstanceSpec
 	// Restart names the instances that start anew although nothing about them changed; nil: none.
 	Restart *Restart
-	// Halt has services stop (true) or start again; all others stay as they are.
+	// Halt names services to stop (true) or to start again (false). All others stay as they are.
 	Halt map[string]bool
 	Jobs Jobs
-	// Scaled are numbers of instances that count instead of the model's, by service.
+	// Scaled overrides the model's numbers of instances, by service.
 	Scaled map[string]int
 }
 
@@ -53,12 +53,12 @@ type Manifest struct {
 	Moves     int // as in Distribution
 	Warnings  []string
 	Digest    string
-	// Moved says, by service and node id (movedKey), why an instance does not stay where it is although the node takes instances.
+	// Moved says why an instance leaves a node, by service and node id (movedKey).
 	Moved      map[string]string
 	Placements []Placement // of the services to explain
 }
 
-// upgradeHint is the way out for a model with something that not all members know.
+// upgradeHint is the hint for a model that uses a feature which some members do not support yet.
 const upgradeHint = "Upgrade isonomia on the remaining nodes: isonomia members shows their versions."
 
 // composer holds one composition while it is made.
@@ -72,10 +72,10 @@ type composer struct {
 	preferred map[string]state.Reservation
 	where     map[string][]string          // service -> node ids, which services of a group share
 	nodes     []string                     // ids, in name order
-	sick      []string                     // those of them that are
+	sick      []string                     // ids of the nodes that take nothing new
 	index     map[string]int               // by node id: its place in nodes
-	lacking   map[string]map[string]string // by type: nodes that lack what it needs, with the reason
-	fits      map[string][]string          // by what a service asks of its nodes (askedOf): those that may take it
+	lacking   map[string]map[string]string // by type: nodes that cannot run it, with the reason
+	fits      map[string][]string          // by askedOf: the nodes that may take such a service
 	moved     map[string]string
 	explained []Placement
 	named     map[string]*config.Service
@@ -84,13 +84,13 @@ type composer struct {
 	reserved  map[string]state.Reservation
 	instances map[string]map[string]state.InstanceSpec // service -> node -> instance
 	settled   map[string]map[string]string             // service/node -> settings; nil while they are evaluated
-	existing  map[string]map[string][]state.Instance   // service -> node: what State has, as far as it was looked up
+	existing  map[string]map[string][]state.Instance   // service -> node -> instances in State; filled on demand
 	secrets   config.Secrets
 	warnings  []string
 	diags     config.Diagnostics
 }
 
-// Run composes. With errors among the diagnostics the manifest means nothing.
+// Run composes the manifest. If the diagnostics contain errors, the manifest is not valid.
 func (in Compose) Run() (Manifest, config.Diagnostics) {
 	in.Model = scaled(in.Model, in.Scaled)
 	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: map[string]state.Reservation{}, instances: map[string]map[string]state.InstanceSpec{}, settled: map[string]map[string]string{},
@@ -154,7 +154,7 @@ func (c *composer) choose() {
 	}
 }
 
-// checkNodes holds the nodes that the model names against the members.
+// checkNodes verifies that the nodes named in the model are members.
 func (c *composer) checkNodes() {
 	var names []string
 	for _, n := range c.in.State.Nodes.All() {
@@ -176,7 +176,7 @@ func (c *composer) checkNodes() {
 	}
 }
 
-// checkTypes refuses a service whose name has data of another type: they would lie beside its own, or in their place.
+// checkTypes refuses a service if data of another type exist under its name. They would be mixed with its own data, or replace them.
 func (c *composer) checkTypes() {
 	if c.in.Adapt {
 		return
@@ -226,7 +226,7 @@ func (c *composer) recall() {
 	}
 }
 
-// rowReservations gives the numbers that an instance was resolved with.
+// instanceReservations returns the numbers that an instance was resolved with.
 func instanceReservations(r state.InstanceSpec) []state.Reservation {
 	var out []state.Reservation
 	for _, name := range state.SortedKeys(r.Spec.Ports) {
@@ -310,8 +310,8 @@ func copyMode(typ string) state.CopyMode {
 	return state.CopiesStopped
 }
 
-// key names an instance. One that State has already keeps its key, whatever rule an earlier release made it by: a new binary restarts
-// nothing that runs.
+// key returns the key of an instance. An instance that is already in State keeps its key, even if an earlier release
+// computed keys differently. So an upgrade of Isonomia restarts nothing.
 func (c *composer) key(r state.InstanceSpec) string {
 	id := instanceID(r)
 	key := state.InstanceKey(r.Node, id)
@@ -359,7 +359,7 @@ func (c *composer) dependencies(s *config.Service, node string) []state.Instance
 	return out
 }
 
-// namesOf returns the dependencies as an instance has them.
+// namesOf returns the sorted names of the dependencies, for InstanceSpec.DependsOn.
 func namesOf(deps []state.InstanceSpec, name func(state.InstanceSpec) string) []string {
 	var out []string
 	for _, d := range deps {
@@ -390,7 +390,7 @@ func (c *composer) preferredNodes(service, from string) []string {
 
 func (c *composer) zone(id string) string { return c.info[id].Attributes[state.AttrZone].Text }
 
-// attributes returns those of a node, for expressions. They are not to be changed.
+// attributes returns the attributes of a node, for expressions. The caller must not change the map.
 func (c *composer) attributes(id string) map[string]string {
 	attrs, known := c.attrs[id]
 	if !known {
@@ -424,7 +424,7 @@ func (c *composer) depScopes(user, target, from string) []config.DepScope {
 	return out
 }
 
-// outputs returns what the instance on a node gives to one of a user's on another: what is local only to its own node.
+// outputs returns the outputs of t's instance on node id, as service user on node from sees them. Local outputs need the same node.
 func (c *composer) outputs(user string, t *config.Service, id, from string) map[string]string {
 	typ := types.Of(t.Type)
 	if len(typ.Outputs) == 0 {
@@ -457,7 +457,7 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 	return all
 }
 
-// settings returns those of the container on the node, and of the service over them. They are evaluated once.
+// settings returns the settings of the container on the node, overridden by those of the service. The result is cached.
 func (c *composer) settings(s *config.Service, node string) map[string]string {
 	key := s.Name + "/" + node
 	if done, ok := c.settled[key]; ok {

@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// WantedHolders returns the nodes that should hold a snapshot: those that do and are up, as many as the policy wants. If these
-// are too few, others follow: managers first, and of other zones first, then by rendezvous. The holder of a copy can read it, and
-// managers can anyway. A worker could say that it is alone in its zone.
+// WantedHolders returns the nodes that should hold a snapshot. It keeps the present holders that are up and not drained.
+// If the policy wants more, it adds managers before workers, other zones first, and then by rendezvous hash. Managers
+// come first because a holder can read its copy, which managers can anyway, and a worker could lie about its zone.
 func WantedHolders(s *state.State, snap state.Snapshot) []string {
 	copies := s.Policy(snap.System, snap.Service).Copies
 	var wanted []string
@@ -60,14 +60,14 @@ func Hosts(s *state.State, node, component string) bool {
 		slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Node == node && r.Container == container })
 }
 
-// MayHold reports whether a node has a reason to hold a snapshot, other than its own word that it does.
+// MayHold reports whether a node is entitled to hold a snapshot. The node's own report that it holds it does not count.
 func MayHold(s *state.State, node string, snap state.Snapshot) bool {
 	snap.Holders = slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return id == node })
 	return Hosts(s, node, state.CustodyKey(snap.System, snap.Service, snap.Container)) || slices.Contains(WantedHolders(s, snap), node)
 }
 
-// Garbage returns why the state of a component that lies on a node is wanted no more, and whether it is the only one. The state
-// of an undeployed service is the only one; a copy that a move left behind is not. why is "" for a state that must stay.
+// Garbage returns why a component's state on a node is no longer needed; "" if it must stay. last reports whether it is
+// the only copy. That is so for an undeployed service, but not for a copy that a move left behind.
 func Garbage(s *state.State, node, system, service, container string) (why string, last bool) {
 	instances := s.ServiceInstances(system, service)
 	for _, r := range instances {
@@ -81,10 +81,10 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 		return "nothing knows of it any more", false
 	case c.Node != node && c.From != node && c.Node != "":
 		return fmt.Sprintf("its state is on %s now", s.NodeName(c.Node)), false
-	case c.Node != node && c.From != node: // on its way from elsewhere
+	case c.Node != node && c.From != node: // it is moving from another node
 		return "its state goes elsewhere", false
 	case len(instances) > 0:
-		return "", false // it is to be saved, or what it was is needed if the move fails
+		return "", false // it must still be saved, or is needed if the move fails
 	}
 	return "it is not deployed", true
 }

@@ -20,7 +20,7 @@ func onDemand(s *state.State, of *config.Service) *state.OnDemand {
 		Schedule: d.Schedule, Every: d.Every, Queue: d.Queue, Stored: d.Stored}
 }
 
-// checkOnDemand refuses a service that is to sleep, and whose callers nobody could keep waiting meanwhile.
+// checkOnDemand refuses an on-demand service whose connections the keeper could not hold while it sleeps.
 func (c *composer) checkOnDemand(s *config.Service, r state.InstanceSpec) {
 	switch {
 	case s.OnDemand == nil || c.in.Adapt:
@@ -33,14 +33,14 @@ func (c *composer) checkOnDemand(s *config.Service, r state.InstanceSpec) {
 	}
 }
 
-// demand notes that an instance that stays sleeps at other times than before.
+// demand records that the OnDemand of an existing instance changes.
 func (p *Plan) demand(r state.InstanceSpec) {
 	p.Demands = append(p.Demands, state.Demand{Instance: r.Key, OnDemand: r.OnDemand})
 	why := describeDemand(r.OnDemand)
 	p.Changes = append(p.Changes, Change{Action: ActChange, Service: r.Service, Node: r.Node, Reasons: []string{why}})
 }
 
-// tellStored says what it costs callers that states are snapshots while their services sleep, of what is new in that.
+// tellStored returns a warning for each new or changed instance with on_idle = "snapshot": its clients must wait for a restore.
 func (p *Plan) tellStored(s *state.State, wanted map[string]state.InstanceSpec) (lines []string) {
 	changed := slices.Clone(p.Added)
 	for _, d := range p.Demands {

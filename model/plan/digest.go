@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// DigestInstances names a manifest: its instances, their order and its reservations.
+// DigestInstances returns the digest of a manifest: of its instances, their start order and its reservations.
 func DigestInstances(instances []state.InstanceSpec, reserved []state.Reservation) string {
 	h := sha256.New()
 	enc := json.NewEncoder(h)

@@ -1,4 +1,4 @@
-// Package plan finds the way from what is deployed to what a model wants.
+// Package plan computes the changes that lead from the deployed system to the one that a model describes.
 //
 //	Compose{State, Model}.Run() -> Manifest     every instance with its node, ports and settings
 //	Diff(State, Manifest)       -> Plan         what changes, and why; the commands that bring it into the log

@@ -8,11 +8,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// asked stands for who wants services stopped: Apply knows who that is.
+// asked is a placeholder for InstanceSpec.Halted. Apply stores the operator's name instead.
 const asked = "request"
 
-// halted says who stopped r; "" if it is to run. Unchanged instances stay as they are, and so do those that only have
-// to go elsewhere.
+// halted returns the value of Halted for r; "" if r should run. An instance stays halted if it is unchanged, or only
+// moves in an adaptation.
 func (c *composer) halted(r state.InstanceSpec) string {
 	if on, said := c.in.Halt[r.Service]; said {
 		if on {
@@ -33,7 +33,7 @@ func (c *composer) halted(r state.InstanceSpec) string {
 	return ""
 }
 
-// wake has services run that something depends on which runs. They are given in the order in which they start.
+// wake clears Halted on all dependencies of running services. services must be in start order.
 func (c *composer) wake(services []*config.Service) {
 	for _, s := range slices.Backward(services) {
 		runs := false
@@ -54,7 +54,7 @@ func (c *composer) wake(services []*config.Service) {
 	}
 }
 
-// halt notes that an instance that stays is stopped, or started again.
+// halt records that an existing instance is stopped, or started again.
 func (p *Plan) halt(r state.InstanceSpec) {
 	p.Halts = append(p.Halts, state.Halt{Instance: r.Key, On: r.Halted != ""})
 	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Reasons: []string{"it was stopped, and starts again"}}
@@ -64,7 +64,7 @@ func (p *Plan) halt(r state.InstanceSpec) {
 	p.Changes = append(p.Changes, c)
 }
 
-// dependents returns the services of a model that cannot run without others, and these; in name order.
+// dependents returns the given services and all that depend on them, directly or not, in name order.
 func dependents(m *config.Model, services []string) []string {
 	out := slices.Clone(services)
 	for more := true; more; {
@@ -133,7 +133,7 @@ func instancesOf(m Manifest, service string) (of []state.InstanceSpec) {
 	return of
 }
 
-// WithCount adds a service to numbers of instances, which stay as they are.
+// WithCount returns a copy of counts in which service has n instances.
 func WithCount(counts map[string]int, service string, n int) map[string]int {
 	out := map[string]int{service: n}
 	for name, have := range counts {

@@ -11,12 +11,11 @@ import (
 // keyRule is in every key. A test builds a release with another one, and upgrades a cluster to it.
 var keyRule string
 
-// instanceID names an instance by everything that makes it this instance: what runs, where, with which addresses and ports, and
-// its dependencies. A changed dependency therefore changes its dependents' ids, and nothing else's. Fields that say how it is
-// treated, and not what it is, are emptied below.
+// instanceID hashes everything that defines an instance: what runs, where, with which addresses and ports, and its dependencies. So
+// a changed dependency changes the ids of its dependents only. Fields that only say how the instance is handled are cleared below.
 //
-// A field that is empty is not in it either, so that one that a later release adds changes nothing until somebody asks for it.
-// Where that release fills the field unasked, the value that means "as before" is to be emptied here.
+// Empty fields are not hashed, so a field that a later release adds changes no id until a model uses it. If that
+// release fills the field by default, clear the value that means "as before" here.
 func instanceID(r state.InstanceSpec) string {
 	r.Key, r.After, r.Copies, r.Update, r.Halted, r.OnDemand, r.Requires, r.Guest = "", nil, "", nil, "", nil, nil, ""
 	r.Args = nil

@@ -31,7 +31,8 @@ type NodeInfo struct {
 	Containers map[string]map[string]Value // by container: its settings
 }
 
-// Infrastructure returns what is known of each member, by a model (nil: none) and by what members announce; in name order.
+// Infrastructure returns the attributes and container settings of each member, in name order. The model m, which may be
+// nil, overrides what the members announce.
 func Infrastructure(s *state.State, m *config.Model) []NodeInfo {
 	var out []NodeInfo
 	for _, n := range s.Nodes.All() {

@@ -11,12 +11,12 @@ type Jobs int
 
 // Values of Jobs.
 const (
-	JobsStay Jobs = iota // nothing: those that ran are not run again
-	JobsRun              // a deployment has each run once
-	JobsGone             // a rollback has none: what an earlier one did is done
+	JobsStay Jobs = iota // jobs that have run stay as they are
+	JobsRun              // for a deployment: each job runs once
+	JobsGone             // for a rollback: the manifest has no jobs
 )
 
-// Deployment composes what a deployment leads to. If that changes anything, all jobs run.
+// Deployment composes the manifest of a deployment. If the deployment changes anything, all jobs run.
 func (in Compose) Deployment() (Manifest, config.Diagnostics) {
 	in.Jobs = JobsRun
 	m, diags := in.Run()
@@ -33,7 +33,7 @@ func (in Compose) Deployment() (Manifest, config.Diagnostics) {
 	return in.Run()
 }
 
-// settleJob puts in what becomes of a job that this composition does not run, and reports whether that is so.
+// settleJob handles a job that this composition does not run: it keeps or drops its existing instances. It reports whether s is such a job.
 func (c *composer) settleJob(s *config.Service) bool {
 	if s.Type != types.Job || c.in.Jobs == JobsRun || c.in.Restart.names(s.Name) {
 		return false

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// lacksWhatItNeeds returns why a node is none for a new instance of a service; "" if it is one. A service whose settings say where its programs or its
-// server are knows better.
+// lacksWhatItNeeds returns why a node cannot run a new instance of a service; "" if it can. The check is skipped if the
+// service's settings say where its programs or its server are.
 func lacksWhatItNeeds(c *composer, s *config.Service, id string) string {
 	if !needsModule(s) || saysWhere(s) || lacking(c, s.Type)[id] == "" || c.in.isThere(s, id) {
 		return ""
@@ -20,9 +20,8 @@ func lacksWhatItNeeds(c *composer, s *config.Service, id string) string {
 	return lacking(c, s.Type)[id]
 }
 
-// lacking returns the nodes that cannot run a type, with the reason. Its programs are not there, or no server answers at its
-// usual place while one does on another node. It is found out once for each type. A node whose container has settings that say
-// where these are is left out.
+// lacking returns the nodes that cannot run a type, with the reason. Either its programs are missing, or no server answers at the default
+// address while another node has one. Nodes whose container settings give these locations are not listed. The result is cached by type.
 func lacking(c *composer, typ string) map[string]string {
 	if known, ok := c.lacking[typ]; ok {
 		return known

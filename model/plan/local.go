@@ -13,9 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A local output holds on its instance's node only, so who uses it must be on that node. Services that are bound to each
-// other in this way are a group. If each of its members has one instance, they are placed as one; otherwise each goes
-// where the services that it uses are.
+// A group is a set of services that are connected by local outputs. Such an output is valid on its instance's node
+// only, so its user must run there. If each member has one instance, the group is placed as a unit. Otherwise each
+// member goes where the services that it uses are.
 type group struct {
 	members []*config.Service // dependencies first
 	uses    []localUse        // by name of the user, of what it uses, and place
@@ -36,7 +36,7 @@ func (u localUse) String() string {
 	return fmt.Sprintf("dep.%s.%s", u.alias, u.output)
 }
 
-// localUses returns those of a service: one of each service that it uses.
+// localUses returns a service's uses of local outputs, one for each service that it uses.
 func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 	var out []localUse
 	if host := named[s.Container]; host != nil {
@@ -100,7 +100,7 @@ func (c *composer) groupOf(s *config.Service) *group {
 	return c.bound[s.Name]
 }
 
-// placeOrder has the services of groups that are not placed as one last, dependencies first.
+// placeOrder returns the services in the order of placement. Members of groups that are not placed as a unit come last, dependencies first.
 func (c *composer) placeOrder() []*config.Service {
 	many := func(s *config.Service) bool { return c.bound[s.Name] != nil && !c.bound[s.Name].single }
 	if !slices.ContainsFunc(c.services, many) {
@@ -115,7 +115,7 @@ func (c *composer) placeOrder() []*config.Service {
 	return out
 }
 
-// heaviest has the services with state first.
+// heaviest returns the services, with those that already have state first.
 func (in Compose) heaviest(services []*config.Service) []*config.Service {
 	if len(services) == 1 {
 		return services
@@ -127,7 +127,7 @@ func (in Compose) heaviest(services []*config.Service) []*config.Service {
 	return out
 }
 
-// leavesContainer refuses to leave a service's data behind in a server that was its container. It returns what is wrong, or "", and the way out.
+// leavesContainer refuses a change of container that would leave a service's data behind. It returns a summary ("" if none) and a hint.
 func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
 	where := func(host string) string {
 		if host == "" {
@@ -144,7 +144,7 @@ func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
 	return "", ""
 }
 
-// apart tells why a group has no node.
+// apart reports a diagnostic, or a warning in an adaptation, for a group that has no node.
 func (c *composer) apart(g *group) {
 	u := g.uses[0]
 	for _, x := range g.uses {
@@ -188,7 +188,7 @@ func (in Compose) nodeNames(ids []string) string {
 	return strings.Join(out, ", ")
 }
 
-// checkGroups holds where instances are against what they use. When adapting, those that would be apart from it wait.
+// checkGroups verifies that each instance is on the node of the local outputs that it uses. In an adaptation, other instances wait.
 func (c *composer) checkGroups() {
 	for _, s := range c.placeOrder() {
 		for _, u := range localUses(c.named, s) {

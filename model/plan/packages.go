@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// uses returns the packages of others whose files a service needs on a node, by service.
+// uses returns the tree ids of the other packages that a service uses on a platform, by service.
 func uses(c *composer, s *config.Service, system string) map[string]string {
 	if len(s.Uses) == 0 {
 		return nil
@@ -24,7 +24,7 @@ func uses(c *composer, s *config.Service, system string) map[string]string {
 	return out
 }
 
-// lacksPackage says which of the packages that a service needs there is none of for a system; "" if there are all.
+// lacksPackage describes a package that a service needs and that is missing for a platform; "" if none is missing.
 func lacksPackage(c *composer, s *config.Service, system string) string {
 	if _, ok := s.PackageFor(system, c.in.Packages); !ok {
 		return "there is no package for its system, " + system

@@ -14,13 +14,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Where services go. This file tells package placement which nodes each service may have at all (refusal), what they have room
-// for, what must be apart. That package chooses among them.
+// This file prepares the problem for package placement: the allowed nodes of each service (refusal), their capacity,
+// and anti-affinity rules. That package then chooses the nodes.
 
 // unit is what is placed as one: a service, or a group of which all must be on one node.
 type unit struct {
 	services []*config.Service
-	group    *group // nil: a service alone, or one of a group whose members go where what they use is
+	group    *group // nil: a single service, or a member of a group that is not placed as a unit
 }
 
 func (u unit) name() string {
@@ -119,7 +119,7 @@ func (l *layout) poseNodes(costAttribute string) {
 		info := l.info[id]
 		n := placement.Node{ID: id, Name: info.Name, Capacity: make([]int64, len(l.problem.Dimensions)), Used: make([]int64, len(l.problem.Dimensions))}
 		for d, name := range l.problem.Dimensions {
-			n.Capacity[d], _ = quantity.Parse(info.Attributes[name].Text) // what is no amount is nothing
+			n.Capacity[d], _ = quantity.Parse(info.Attributes[name].Text) // a value that is no amount counts as 0
 		}
 		n.Cost, _ = quantity.Parse(info.Attributes[costAttribute].Text)
 		l.problem.Nodes[k] = n
@@ -194,14 +194,14 @@ func (l *layout) allow(i int) {
 			}
 		}
 	}
-	for _, s := range l.in.heaviest(u.services) { // what has state can start there without restoring
+	for _, s := range l.in.heaviest(u.services) { // prefer the node of the state: it needs no restore
 		if k, member := l.index[l.in.home(s)]; member && !slices.Contains(it.Previous, k) {
 			it.Previous = append(it.Previous, k)
 		}
 	}
 }
 
-// numbers returns the places of nodes in name order. Services that ask for the same share one list.
+// numbers returns the indexes of nodes in l.nodes. Services with the same candidates share one list.
 func (l *layout) numbers(ids []string) []int {
 	if len(ids) == 0 {
 		return nil
@@ -217,9 +217,8 @@ func (l *layout) numbers(ids []string) []int {
 	return out
 }
 
-// waits says that a unit stays planned on a node that may not take it now. The node is down and has its state, or nothing else
-// may have it. Or the node is sick, and nothing else may. Or its state was about to move there when the node that has it went
-// down.
+// waits reports whether a unit stays planned on a node that cannot take it now. The node may be down, and have its state or be
+// its only option. It may be sick and the only option. Or the state was about to move there when the node with custody went down.
 func (l *layout) waits(u unit, id string, allowed []string) bool {
 	for _, s := range u.services {
 		if !l.in.pinAllows(s.Name, l.in.State.NodeName(id)) {
@@ -332,7 +331,7 @@ func (l *layout) assignUnits(units []int) {
 	}
 }
 
-// lacks tells why a unit has too few nodes.
+// lacks reports a diagnostic that says why a unit has too few nodes.
 func (l *layout) lacks(i, missing int) {
 	u, it := l.units[i], l.problem.Items[i]
 	if u.group != nil && len(it.Allowed) == 0 {
@@ -351,7 +350,7 @@ func (l *layout) lacks(i, missing int) {
 // maxObstacles bounds the reasons of one diagnostic.
 const maxObstacles = 10
 
-// obstacles says, for people, why a unit cannot have more nodes: a reason and who has it.
+// obstacles returns a text that says why a unit cannot have more nodes: each reason, with the nodes that it applies to.
 func (l *layout) obstacles(i int) string {
 	var reasons []string
 	nodes := map[string][]string{}
@@ -361,7 +360,7 @@ func (l *layout) obstacles(i int) string {
 			why = l.solver.Obstacle(i, k)
 		}
 		if why == "" {
-			continue // it has one
+			continue // the node has a copy
 		}
 		if nodes[why] == nil {
 			reasons = append(reasons, why)
@@ -437,7 +436,7 @@ func (l *layout) explain() []Placement {
 	return out
 }
 
-// together adds to a reason with what a service goes.
+// together adds to a reason the names of the services that are placed as one unit.
 func (l *layout) together(i int, why string) string {
 	if u := l.units[i]; len(u.services) > 1 {
 		var names []string
@@ -470,7 +469,7 @@ func (l *layout) refusalOf(i int, id string) string {
 	return ""
 }
 
-// refusal returns why a service, as far as it alone is concerned, may not go to a node; "" if it may.
+// refusal returns why a service may not go to a node, regardless of other services; "" if it may.
 func (c *composer) refusal(s *config.Service, id string) string {
 	n := c.in.State.Nodes.At(id)
 	switch {
@@ -533,13 +532,13 @@ func (c *composer) refusal(s *config.Service, id string) string {
 	return ""
 }
 
-// isThere reports whether a node has more of a service than a plan: an instance, or its state.
+// isThere reports whether a node has the service's state, or an instance of it that is more than planned.
 func (in Compose) isThere(s *config.Service, id string) bool {
 	there := func(r state.Instance) bool { return r.Node == id && (r.Phase != state.Planned || r.MayRun) }
 	return in.home(s) == id || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), there)
 }
 
-// unstick says that a sticky service is deployed elsewhere.
+// unstick returns why a sticky service may not move to a node; "" if it may.
 func (c *composer) unstick(s *config.Service, id string) string {
 	sticky := c.in.Model.Distribution.Sticky
 	stuck := sticky == config.StickyAll || sticky == config.StickyStateful && s.State != nil && s.State.Managed
@@ -549,7 +548,7 @@ func (c *composer) unstick(s *config.Service, id string) string {
 	return fmt.Sprintf("it is deployed on %s and does not move (sticky = %q)", c.in.nodeNames(c.previous[s.Name]), sticky)
 }
 
-// lackOf returns which of the programs that a service requires a node was found not to have; "" if none.
+// lackOf describes a required program that the node is known to lack; "" if there is none.
 func lackOf(s *config.Service, node NodeInfo) string {
 	known := node.Attributes[state.AttrLacks].Text
 	if known == "" {
@@ -563,8 +562,8 @@ func lackOf(s *config.Service, node NodeInfo) string {
 	return ""
 }
 
-// fitting returns the nodes that may take the service as far as it alone is concerned, in name order. Services that ask for the
-// same share one list.
+// fitting returns the nodes that may take the service, regardless of other services, in name order. Services with the
+// same requirements share one list.
 func (c *composer) fitting(s *config.Service) []string {
 	key := c.askedOf(s)
 	ids, known := c.fits[key]
@@ -587,7 +586,7 @@ func (c *composer) fitting(s *config.Service) []string {
 	return ids
 }
 
-// askedOf names all that refusal looks at of a service.
+// askedOf returns a cache key with all properties of a service that refusal depends on.
 func (c *composer) askedOf(s *config.Service) string {
 	var b strings.Builder
 	if pins, pinned := c.in.Model.Distribution.Pin[s.Name]; pinned {
@@ -641,7 +640,7 @@ func (c *composer) askedOf(s *config.Service) string {
 	return b.String()
 }
 
-// waitsFor says that an instance stays planned on a node that is down: its state is there, or no other node may have it.
+// waitsFor reports whether an instance stays planned on a down node: its state is there, or no other node may have it.
 func (c *composer) waitsFor(s *config.Service, id string, allowed []string) bool {
 	n, member := c.in.State.Nodes.Get(id)
 	if !member || !n.Down || !c.in.pinAllows(s.Name, n.Name) {
@@ -650,8 +649,7 @@ func (c *composer) waitsFor(s *config.Service, id string, allowed []string) bool
 	return c.in.custodian(s) == id || len(allowed) == 0
 }
 
-// awaitsState says that an instance stays on a node to which its state was about to move when the node that has it went
-// down.
+// awaitsState reports whether an instance stays on the target node of a move, because the node with custody went down.
 func (c *composer) awaitsState(s *config.Service, id string) bool {
 	holder := c.in.custodian(s)
 	n, member := c.in.State.Nodes.Get(id)
@@ -712,7 +710,7 @@ func (c *composer) byName(a, b string) int {
 	return cmp.Or(cmp.Compare(c.in.State.NodeName(a), c.in.State.NodeName(b)), cmp.Compare(a, b))
 }
 
-// declares reports whether the model speaks of the node: without node blocks it means every member.
+// declares reports whether the model allows the node. A model without node blocks allows every member.
 func (c *composer) declares(name string) bool {
 	return len(c.in.Model.Nodes) == 0 || c.decls[name] != nil
 }
@@ -722,8 +720,8 @@ func (in Compose) pinAllows(service, node string) bool {
 	return !pinned || slices.Contains(pins, node)
 }
 
-// waitTogether takes out what needs the address of a service that waits for a node: without it neither can run. Only
-// an adaptation leaves a service without a node and goes on.
+// waitTogether removes the placement of each service that needs the address of a service without a node. Only an
+// adaptation can leave a service without a node.
 func (c *composer) waitTogether() {
 	for again := c.in.Adapt; again; {
 		again = false
@@ -739,7 +737,7 @@ func (c *composer) waitTogether() {
 	}
 }
 
-// missing names a service that s needs and that has no instance. A service that asks for all instances does with none.
+// missing returns a service that s needs and that has no instance; "" = none. A dependency used as dep.ALIAS.all may have none.
 func missing(where map[string][]string, s *config.Service) string {
 	for _, links := range []map[string]string{s.DependsOn, s.ConnectsTo} {
 		for _, alias := range state.SortedKeys(links) {
@@ -751,8 +749,8 @@ func missing(where map[string][]string, s *config.Service) string {
 	return ""
 }
 
-// short tells that fewer nodes fit than instances are wanted, and why others do not. For an operator it is an error; when
-// adapting to nodes that died the rest waits for them.
+// short reports that fewer nodes fit than instances are wanted, with the reasons. In a deployment that is an error. In
+// an adaptation it is a warning, and the missing instances wait.
 func (c *composer) short(s *config.Service, missing, fitting int, obstacles string) {
 	why := fmt.Sprintf("service %q wants %d instances and only %d of the nodes may run it", s.Name, s.Instances, fitting)
 	switch {

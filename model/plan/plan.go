@@ -23,7 +23,7 @@ const (
 	ActRestart Action = "restart"
 	ActMove    Action = "move"
 	ActRetry   Action = "retry"
-	ActChange  Action = "change" // it goes on, with other rules
+	ActChange  Action = "change" // it keeps running, with another OnDemand
 )
 
 // Change is one instance's line in a plan, with the reasons for it.
@@ -33,11 +33,11 @@ type Change struct {
 	Node    string // id: where it will be, or was for a stop
 	From    string // id, for a move
 	Reasons []string
-	// Pause is why the service cannot be reached while this is done; "" if nobody notices, or for other actions than ActRestart.
+	// Pause says why a restart interrupts the service; "" if it does not, and for other actions than ActRestart.
 	Pause string
 }
 
-// Plan is the way from the newest generation to a manifest: a value that is shown, compared and turned into commands.
+// Plan has the changes from the newest generation to a manifest. It is shown, compared by digest, and turned into commands.
 type Plan struct {
 	System   string
 	Base     uint64
@@ -61,7 +61,7 @@ type Plan struct {
 	Placements []Placement
 }
 
-// Empty says that the plan changes nothing.
+// Empty reports whether the plan changes nothing.
 func (p Plan) Empty() bool {
 	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
@@ -113,7 +113,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	return p
 }
 
-// tellMoves says that not all states move at once, where that is so.
+// tellMoves returns a warning if more states move than the budget of moves allows at once.
 func (p *Plan) tellMoves(wanted map[string]state.InstanceSpec) []string {
 	moves, to := 0, map[string]int{}
 	stateful := map[string]bool{}
@@ -135,7 +135,7 @@ func (p *Plan) tellMoves(wanted map[string]state.InstanceSpec) []string {
 	return []string{fmt.Sprintf("%d states move: at most %d at once, and %d to one node", moves, limit, min(limit, state.MovesPerNode))}
 }
 
-// changedPolicies returns what differs from State: what is there no more, as the zero policy.
+// changedPolicies returns the policies that differ from State. A removed policy is returned as the zero policy.
 func changedPolicies(s *state.State, system string, wanted map[string]state.StatePolicy) map[string]state.StatePolicy {
 	out := map[string]state.StatePolicy{}
 	for key := range s.Policies.Prefix(system + "/") {
@@ -151,7 +151,7 @@ func changedPolicies(s *state.State, system string, wanted map[string]state.Stat
 	return out
 }
 
-// explain pairs what goes with what comes, by service, and says why.
+// explain fills p.Changes. It pairs removed with added instances of the same service, and gives the reason for each change.
 func (p *Plan) explain(s *state.State, now map[string]state.Instance, wanted map[string]state.InstanceSpec) {
 	gone := map[string][]state.Instance{}
 	for _, k := range p.Gone {
@@ -237,7 +237,7 @@ func (p *Plan) whyLeft(s *state.State, service, node string) string {
 	return fmt.Sprintf("node %s may not run it any more", n.Name)
 }
 
-// notInModel is why a service is stopped of which no instance stays, unless the caller knows better.
+// notInModel is the default reason for stopping all instances of a service: see StopsBecause.
 const notInModel = "it is not in the model any more"
 
 func whyStopped(r state.Instance, wanted map[string]state.InstanceSpec) string {
@@ -249,7 +249,7 @@ func whyStopped(r state.Instance, wanted map[string]state.InstanceSpec) string {
 	return notInModel
 }
 
-// StopsBecause gives the services of which no instance stays another reason.
+// StopsBecause replaces the reason of each change that stops a service completely.
 func (p *Plan) StopsBecause(why func(Change) string) {
 	for i, c := range p.Changes {
 		if c.Action == ActStop && slices.Equal(c.Reasons, []string{notInModel}) {
@@ -258,7 +258,7 @@ func (p *Plan) StopsBecause(why func(Change) string) {
 	}
 }
 
-// differences returns what makes instance b another one than instance a.
+// differences describes how instance b differs from instance a.
 func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now map[string]state.Instance, wanted map[string]state.InstanceSpec) []string {
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
@@ -356,7 +356,7 @@ func dependencyReasons(a, b state.InstanceSpec, now map[string]state.Instance, w
 	return out
 }
 
-// dependedOn names the service of an entry of DependsOn. byKey is that of the instance with that key.
+// dependedOn returns the service that an entry of DependsOn refers to. If the entry is an instance key, that is byKey.
 func dependedOn(on, byKey string) string {
 	if _, service, _, _, ok := state.SplitPlace(on); ok {
 		return service
@@ -386,7 +386,7 @@ func sameJSON(a, b any) bool {
 	return string(x) == string(y)
 }
 
-// Draft is what, beside the plan, makes a generation: its author, its reason and its source.
+// Draft has what a generation needs besides its plan: its author, its reason and its source.
 type Draft struct {
 	ID       string // of the proposal
 	Kind     string
@@ -465,7 +465,7 @@ func (s *splitter) room(n int) {
 	s.size += n
 }
 
-// changes puts in what a plan changes beside the instances that are new.
+// changes adds everything that a plan changes, except the new instances, policies and returns.
 func (s *splitter) changes(p Plan) {
 	for _, k := range p.Gone {
 		s.room(len(k) + 4)
@@ -547,7 +547,7 @@ func encodedSize(v any) int {
 	return len(b)
 }
 
-// describeTakeOver returns what data instance r begins with if those of a node that is fenced are taken over.
+// describeTakeOver describes the data that instance r starts with, if they are taken over from a fenced node.
 func describeTakeOver(s *state.State, r state.InstanceSpec, from string) (string, bool) {
 	c := s.Custody.At(r.CustodyKey())
 	if !r.Managed || c.Snapshot == "" || c.Timeline != r.Spec.Timeline || !state.WasTakenOver(c.Timeline) {

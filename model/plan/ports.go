@@ -21,13 +21,13 @@ import (
 // There are three differences. A number given to a service on two nodes is chosen on each, so it cannot collide on the second.
 // Every search ends after one round through the range. Shared and fixed numbers are left out of every node's private ones.
 
-// allotter gives out numbers against what is reserved already. Each map is number -> holder.
+// allotter allocates numbers that are not reserved yet. The inner maps lead from a number to its holder.
 type allotter struct {
 	shared   map[string]map[int]string // by resource: numbers of the whole network
 	fixed    map[string]map[int]string // by resource: fixed on some node, so private on none
 	node     map[string]map[int]string // by resource@node: private or fixed there
-	some     map[string]map[int]string // by resource: private or fixed on some node, held by one of those who do there
-	taken    map[string][]int          // by node: what programs of others have there
+	some     map[string]map[int]string // by resource: private or fixed on any node, with one of the holders
+	taken    map[string][]int          // by node: ports that other programs have bound
 	counters state.Table[int]
 	moved    map[string]int // counters that changed
 }
@@ -74,7 +74,7 @@ func holder(r state.Reservation) string {
 	return r.Service + "." + r.Name
 }
 
-// takenFor says who stands in the way of r's number n.
+// takenFor returns the holder that keeps r from having number n, if there is one.
 func (a *allotter) takenFor(r state.Reservation, n int) (string, bool) {
 	if h, ok := a.shared[r.Resource][n]; ok {
 		return h, true
@@ -87,8 +87,8 @@ func (a *allotter) takenFor(r state.Reservation, n int) (string, bool) {
 	return h, ok
 }
 
-// strangerHas reports whether a foreign program has number n where r needs it: on its node. A shared number is needed on all of
-// those. A fixed number is what the model wants, even if it is taken.
+// strangerHas reports whether a foreign program has bound port n on r's node or, for a shared port, on any of nodes. It
+// is always false for a fixed port, because the model demands that number.
 func (a *allotter) strangerHas(r state.Reservation, n int, nodes iter.Seq[string]) bool {
 	if r.Resource != "ports" || r.Scope == state.PortFixed {
 		return false
@@ -104,7 +104,8 @@ func (a *allotter) strangerHas(r state.Reservation, n int, nodes iter.Seq[string
 	return false
 }
 
-// next takes the number after the last one given out, skipping those taken; it ends after one round. before counts as the last one while there is none.
+// next returns the first free number after the last one allocated, and gives up after one pass through the range. If
+// none was allocated yet, it starts after before.
 func (a *allotter) next(r state.Reservation, within ids.Range, before int) (int, bool) {
 	counter := r.Counter()
 	last, ok := a.moved[counter]
@@ -116,7 +117,7 @@ func (a *allotter) next(r state.Reservation, within ids.Range, before int) (int,
 		n = within.After(before)
 	}
 	for range within.Size() {
-		_, fixed := a.fixed[r.Resource][n] // on whatever node; one that was given out before stays, though
+		_, fixed := a.fixed[r.Resource][n] // fixed on any node; keepNumbers still keeps an earlier allocation
 		if _, taken := a.takenFor(r, n); !taken && !fixed && !a.strangerHas(r, n, maps.Keys(a.taken)) {
 			a.moved[counter] = n
 			return n, true
@@ -126,7 +127,7 @@ func (a *allotter) next(r state.Reservation, within ids.Range, before int) (int,
 	return 0, false
 }
 
-// holders names who has the numbers of a range where r needs one.
+// holders lists the holders of the numbers in a range that is exhausted for r.
 func (a *allotter) holders(r state.Reservation, within ids.Range) string {
 	const most = 5
 	var names []string
@@ -176,7 +177,7 @@ func (c *composer) reserve() {
 	}
 }
 
-// takeAssigned gives services without a number the one that the model has brought along for them, if that is possible.
+// takeAssigned gives each service without a number the one from the model's attribute assigned, if it is free and in range.
 func takeAssigned(c *composer) {
 	for _, s := range c.services {
 		for _, r := range c.wanted(s) {
@@ -232,7 +233,7 @@ func (in Compose) sockets(s *config.Service, node string) (paths map[string]stri
 	return paths
 }
 
-// maxSocket bounds the path of a Unix socket, in bytes. The kernel takes 107, and the socket of an instance has its number behind.
+// maxSocket bounds the path of a Unix socket, in bytes. The kernel allows 107, and an instance's socket appends its port number.
 const maxSocket = 101
 
 // checkSockets refuses Unix sockets that the keeper could not hold.
@@ -277,8 +278,8 @@ func (c *composer) wanted(s *config.Service) []state.Reservation {
 	return out
 }
 
-// keepOwners keeps the user ids of services that are wanted no more and whose state is kept. Else another service would come to
-// own their files.
+// keepOwners keeps the user ids of undeployed services whose state is kept. Otherwise another service could become the
+// owner of their files.
 func (c *composer) keepOwners() {
 	for _, r := range c.in.State.Reservations.Prefix(c.in.System + "/") {
 		if _, wanted := c.reserved[r.Key()]; wanted || r.Resource != "uids" {
@@ -291,8 +292,8 @@ func (c *composer) keepOwners() {
 	}
 }
 
-// keepNumbers keeps what the service holds and still wants, and what is inside its range. It runs for all services first, so that
-// nobody new takes such a number.
+// keepNumbers keeps the numbers that the service holds, still wants, and that are in range. It runs for all services
+// before any allocation, so that no new service takes such a number.
 func (c *composer) keepNumbers(s *config.Service) {
 	for _, w := range c.wanted(s) {
 		have, ok := c.in.State.Reservations.Get(w.Key())
@@ -305,7 +306,7 @@ func (c *composer) keepNumbers(s *config.Service) {
 		if w.Scope == state.PortFixed && have.Number != w.Number || w.Scope != state.PortFixed && !c.in.rangeOf(w).Contains(have.Number) {
 			continue
 		}
-		if _, taken := c.numbers.takenFor(w, have.Number); !taken && !c.numbers.strangerHas(w, have.Number, slices.Values(c.where[s.Name])) { // else somebody has it by now: a new one is assigned
+		if _, taken := c.numbers.takenFor(w, have.Number); !taken && !c.numbers.strangerHas(w, have.Number, slices.Values(c.where[s.Name])) { // else it gets a new one
 			c.take(have)
 		}
 	}

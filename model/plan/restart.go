@@ -15,7 +15,7 @@ import (
 type Restart struct {
 	Services []string
 	Node     string // id: only there; "" = everywhere
-	// Useless says that what they replace does not serve anybody, so that the first moment in which the new ones do is good enough.
+	// Useless says that the old instances do not serve anyway, so the new ones skip their trial.
 	Useless bool
 	Args    []string // for the run of a job
 }
@@ -41,7 +41,7 @@ func Restarting(parse config.Parser, s *state.State, in state.Intent, what Resta
 	return adjustment(s, in, manifest), nil
 }
 
-// restarted returns the generation that r starts anew in: the next one, or that of the instance in whose place it is.
+// restarted returns Spec.Restarted for r: the next generation if r is restarted now, else the value of its predecessor.
 func (c *composer) restarted(r state.InstanceSpec) uint64 {
 	if c.in.Restart.of(r) {
 		return c.in.State.Systems.At(r.System).Generation + 1
@@ -59,7 +59,7 @@ func (c *composer) restarted(r state.InstanceSpec) uint64 {
 	return 0
 }
 
-// RestartAfter is for how long r must be unwell, without a break, to be restarted; ever is false if it never is.
+// RestartAfter returns how long r's health check must keep failing before r is restarted. ever is false if r is never restarted.
 func RestartAfter(r state.InstanceSpec) (after time.Duration, ever bool) {
 	if h := r.Spec.Health; h != nil {
 		return cmp.Or(h.RestartAfter, types.RestartAfter), h.RestartAfter >= 0
@@ -67,7 +67,7 @@ func RestartAfter(r state.InstanceSpec) (after time.Duration, ever bool) {
 	return types.RestartAfter, true
 }
 
-// StartWithin is how long r may take to start.
+// StartWithin returns how long r may take to start.
 func StartWithin(r state.InstanceSpec) time.Duration {
 	return cmp.Or(r.Spec.StartWait, types.StartDeadline)
 }

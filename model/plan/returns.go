@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ChooseReturns finds the snapshots to which data should go back in a rollback to an intent. Those are the services
-// with managed state that an operator has changed since, or that a changed service uses directly. Each gets its newest
-// snapshot of the intent's time or earlier. lack names the services without one.
+// ChooseReturns finds the snapshots to restore in a rollback to an intent. It covers the services with managed state
+// that an operator has changed since, or that a changed service uses directly. Each gets its newest snapshot from the
+// time of the intent or earlier. lack names the services without such a snapshot.
 func ChooseReturns(s *state.State, system string, target state.Intent) (returns []state.Return, lack []string) {
 	keys, _ := s.Manifest(system, target.Last)
 	touched := touchedSince(s, system, target.Last)
@@ -31,14 +31,14 @@ func ChooseReturns(s *state.State, system string, target state.Intent) (returns 
 	return returns, slices.Compact(lack)
 }
 
-// ReturnTo brings the data back to a snapshot in the system's next generation.
+// ReturnTo returns the Return that restores a snapshot in the system's next generation.
 func ReturnTo(s *state.State, snap state.Snapshot) state.Return {
 	line := fmt.Sprintf("%d from %d", s.Systems.At(snap.System).Generation+1, snap.Generation)
 	return state.Return{Service: snap.Service, Container: snap.Container, Snapshot: snap.ID, Timeline: line}
 }
 
-// touchedSince names the services that operators changed since a generation, and those that these use directly. That a
-// node went down or came back is no reason to doubt anybody's data.
+// touchedSince returns the services that operators changed since a generation, and their direct dependencies.
+// Adaptations do not count: a node that went down or came back is no reason to distrust data.
 func touchedSince(s *state.State, system string, generation uint64) map[string]bool {
 	touched := map[string]bool{}
 	for n := generation + 1; n <= s.Systems.At(system).Generation; n++ {
@@ -46,7 +46,7 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 		if !ok || g.Kind == state.KindAdapt {
 			continue
 		}
-		programs := map[string]int{} // by service and what it runs: how many came, less how many went
+		programs := map[string]int{} // by service and program: instances added minus instances removed
 		for i, keys := range [][]string{g.Added, g.Gone} {
 			for _, k := range keys {
 				r := s.Specs.At(k)
@@ -56,7 +56,7 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 		for _, k := range slices.Concat(g.Added, g.Gone) {
 			r := s.Specs.At(k)
 			if programs[r.Service+" "+program(r.Spec)] == 0 {
-				continue // restarted, or elsewhere, but the same
+				continue // only restarted or moved
 			}
 			touched[r.Service] = true
 			for _, on := range r.DependsOn {
@@ -67,16 +67,15 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 	return touched
 }
 
-// program returns what of a spec is the same on every node.
+// program returns a spec as text, without its host, ports and timeline.
 func program(sp state.Spec) string {
 	sp.Host, sp.Ports, sp.Timeline = "", nil, ""
 	b, _ := json.Marshal(sp) // plain data: it always encodes
 	return string(b)
 }
 
-// UndoReturns returns what an automatic rollback to instances has to do so that these find the data that they had. Data that have
-// left the timeline return to the snapshot that was taken when they did. Data that got another schema stay once they have been
-// used.
+// UndoReturns returns the Returns that an automatic rollback needs, so that the given instances find their old data. Data that
+// have left their timeline return to the snapshot taken at that moment. Data with a new schema stay once clients have used them.
 func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []state.Return) {
 	for _, r := range instances {
 		c := s.Custody.At(r.CustodyKey())
@@ -87,7 +86,7 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 		if c.Timeline != r.Spec.Timeline {
 			snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Timeline == r.Spec.Timeline })
 			if !ok {
-				continue // nothing to go back to: the instance is composed for the data that there are
+				continue // no snapshot: the instance is composed for the present data
 			}
 			back.Snapshot = snap.ID
 		}
@@ -96,7 +95,7 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 	return returns
 }
 
-// timeline is that which a service's instance has in the manifest: that of its data, or of what they return to.
+// timeline returns the timeline for a service's instance in the manifest: that of its Return, or else that of its data.
 func (in Compose) timeline(service, container string) string {
 	for _, r := range in.Returns {
 		if r.Service == service && r.Container == container {

@@ -12,8 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// asks returns the rights that a service asks for, as far as that is known before its settings are. The result ok is false if
-// there are none.
+// asks returns the rights that a service asks for, as far as they do not depend on its settings. ok is false if there are none.
 func asks(s *config.Service) (a rights.Asked, ok bool) {
 	spec := state.Spec{Type: s.Type}
 	if s.Run != nil {
@@ -48,13 +47,12 @@ func lacksSystemd(s *config.Service, n state.Node) bool {
 	return s.Type == types.SystemdUnit && !announces(n, state.AttrModules, s.Type)
 }
 
-// needsRootAgent reports whether a service needs what only an agent of root can do. That is its own files in the place of the
-// machine's, or a number for itself.
+// needsRootAgent reports whether a service needs an agent that runs as root: it has an image, or a port with the attribute to.
 func needsRootAgent(s *config.Service) bool {
 	return s.Run != nil && (s.Run.Launch.Image || s.Run.Launch.Own != "")
 }
 
-// tellRights names the services that are about to get more rights than others.
+// tellRights returns a warning for each service whose new instances get special rights.
 func (p *Plan) tellRights(s *state.State) []string {
 	on, asked := map[string][]string{}, map[string]rights.Asked{}
 	for _, r := range p.Added {
@@ -74,7 +72,7 @@ func (p *Plan) tellRights(s *state.State) []string {
 	return out
 }
 
-// tellUnheld names the nodes that do not hold new services to what these say that they need.
+// tellUnheld returns a warning for each node that cannot enforce the resource limits of its new instances.
 func (p *Plan) tellUnheld(s *state.State) []string {
 	free := map[string]map[string]bool{} // resources, by the name of the node
 	for _, r := range p.Added {
@@ -96,7 +94,7 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 	return out
 }
 
-// tellAdoptions names the services that may take over what was there before them.
+// tellAdoptions returns a warning for each service that may adopt an existing database.
 func (p *Plan) tellAdoptions(s *state.State) (out []string) {
 	for _, r := range p.Added {
 		if types.Adopt.In(r.Spec.Settings) == "true" && !s.Custody.Has(r.CustodyKey()) {

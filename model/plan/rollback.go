@@ -25,7 +25,7 @@ func AdaptationBy(parse config.Parser, s *state.State, in state.Intent) (Plan, c
 // adjustment returns the plan that leads to another manifest of the newest intent.
 func adjustment(s *state.State, in state.Intent, m Manifest) Plan {
 	p := Diff(s, in.System, m)
-	p.Retry = nil // when to try a failed instance again is not for the nodes to say
+	p.Retry = nil // an adjustment does not retry failed instances
 	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool { return c.Action == ActRetry })
 	p.StopsBecause(func(c Change) string { return p.whyLeft(s, c.Service, c.Node) + ", and no other may run it now" })
 	return p
@@ -40,12 +40,12 @@ func ComposeIntent(parse config.Parser, s *state.State, in state.Intent) (Manife
 	return composeParsed(s, in, m).Run()
 }
 
-// composeParsed composes what an intent wants for the nodes that there are.
+// composeParsed returns the Compose that adapts an intent to the present nodes.
 func composeParsed(s *state.State, in state.Intent, m *config.Model) Compose {
 	return Compose{State: s, System: in.System, Model: m, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled, Adapt: true}
 }
 
-// parseIntent parses an intent's source; that of one that went back to nothing is empty.
+// parseIntent parses an intent's source. A rollback to an empty system has no source, and gives an empty model.
 func parseIntent(parse config.Parser, in state.Intent) (*config.Model, config.Diagnostics) {
 	if len(in.Source.Files) == 0 {
 		return &config.Model{}, nil
@@ -113,8 +113,8 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 	return true
 }
 
-// restore makes the manifest of these instances. An instance's order is not in its key, and neither is when it sleeps. So State has them as some
-// later intent wanted them: they are taken from the intent's model.
+// restore returns the manifest with exactly these instances. After and OnDemand are not in the key, so a later intent
+// may have changed them in State. They are taken from the intent's model instead.
 func restore(s *state.State, in state.Intent, parsed *config.Model, instances []state.InstanceSpec, returns []state.Return) Manifest {
 	for i, r := range instances {
 		if service := parsed.Service(r.Service); service != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// changeSchemas has data saved before migrations run on them. They go on as they are, on a timeline of their own, and what uses
-// them stops first. It refuses a package that was made for an earlier schema and does not work with this one.
+// changeSchemas adds a Return for each database that needs migrations. So its dependents stop and its data are saved first; the
+// data continue on a new timeline. It refuses a package that was made for an earlier schema and does not work with the present one.
 func (in *Compose) changeSchemas(services []*config.Service) (warnings []string, diags config.Diagnostics) {
 	for _, s := range services {
 		held, there := in.State.Custody.Get(state.CustodyKey(in.System, s.Name, s.Type))
@@ -22,7 +22,7 @@ func (in *Compose) changeSchemas(services []*config.Service) (warnings []string,
 			warnings = append(warnings, fmt.Sprintf("the *.sql files of %s changed, but they only fill a new database, and this one exists: put the change into a file in %s/ of its package", s.Name, migration.Dir))
 		}
 		if slices.ContainsFunc(in.Returns, func(r state.Return) bool { return r.Service == s.Name }) {
-			continue // their schema comes with the data
+			continue // the snapshot brings its own schema
 		}
 		now := schemaNow(in.State, in.System, s.Name)
 		switch migration.Between(now, in.Schemas[s.Name]) {
@@ -39,7 +39,7 @@ func (in *Compose) changeSchemas(services []*config.Service) (warnings []string,
 	return warnings, diags
 }
 
-// firstChanged reports whether the files changed that make a new database.
+// firstChanged reports whether the files that initialize a new database have changed.
 func (in Compose) firstChanged(service string) bool {
 	deployed, _ := in.State.Intent(in.System, in.State.Systems.At(in.System).Intent)
 	was, is := deployed.Schemas[service].First, in.Schemas[service].First
@@ -56,7 +56,7 @@ func schemaNow(s *state.State, system, service string) state.Schema {
 	return state.Schema{}
 }
 
-// schema returns that of a service's package; nil if it has no migrations.
+// schema returns the schema of a service's package; nil if it has no migrations.
 func (in Compose) schema(s *config.Service) *state.Schema {
 	schema, ok := in.Schemas[s.Name]
 	if !ok || schema.Count == 0 || !types.Of(s.Type).Migrates {
@@ -66,7 +66,7 @@ func (in Compose) schema(s *config.Service) *state.Schema {
 	return &schema
 }
 
-// describeMigrations returns what becomes of the data of instance b, which takes the place of a, for a plan.
+// describeMigrations describes, for a plan, the migrations that run when instance b replaces a.
 func describeMigrations(a, b state.InstanceSpec) string {
 	was, is := 0, *b.Spec.Schema
 	if a.Spec.Schema != nil {

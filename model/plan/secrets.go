@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// secretsOf returns what expressions need of a system's secrets. Without an operator to ask, a missing one keeps nothing else from going on.
+// secretsOf returns what expressions need to know of a system's secrets. In an adaptation a missing secret is no error.
 func secretsOf(s *state.State, system string, adapt bool) config.Secrets {
 	out := config.Secrets{Versions: map[string]uint64{}, Any: adapt}
 	for _, secret := range s.Secrets.Prefix(state.SecretKey(system, "")) {
@@ -22,8 +22,8 @@ func secretsOf(s *state.State, system string, adapt bool) config.Secrets {
 	return out
 }
 
-// given returns the versions of the secrets that an instance is given: another one makes another instance. A value may also come from the settings of a
-// dependency.
+// given returns the versions of the secrets that an instance gets. They are part of its key. A secret may also come
+// from the settings of a dependency.
 func given(s *config.Service, sp state.Spec, known config.Secrets, makes bool) (versions map[string]uint64, diags config.Diagnostics) {
 	rep := &config.Reporter{}
 	give := func(name string, at hcl.Range) {
@@ -66,13 +66,13 @@ func given(s *config.Service, sp state.Spec, known config.Secrets, makes bool) (
 	return versions, diags
 }
 
-// needsPassword reports whether the cluster has to choose one for a service.
+// needsPassword reports whether the cluster must generate a password for a service.
 func needsPassword(typ string, settings map[string]string) bool {
 	name := types.Of(typ).Password.String()
 	return name != "" && settings[name] == ""
 }
 
-// newestSecrets reports whether an instance has the present values of what it is given. Former ones are not kept for a rollback.
+// newestSecrets reports whether an instance has the newest version of all its secrets. Old values are not kept for a rollback.
 func newestSecrets(s *state.State, r state.InstanceSpec) bool {
 	for name, number := range r.Spec.Secrets {
 		if s.Secrets.At(state.SecretKey(r.System, name)).Newest().Number != number {

@@ -6,8 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Strangers names the services that a manifest would stop although nothing in it goes on with anything that runs. It seems to be
-// meant for another system, or its files were not written. None if what runs is only changed, or taken away in part.
+// Strangers returns the services that a manifest would stop, if the manifest has nothing in common with the running system.
+// The model is then probably meant for another system, or is incomplete. It returns nil if any running service continues.
 func Strangers(s *state.State, system string, m Manifest) []string {
 	stops := map[string]bool{}
 	for _, old := range s.SystemInstances(system) {
@@ -31,7 +31,7 @@ func Strangers(s *state.State, system string, m Manifest) []string {
 	return state.SortedKeys(stops)
 }
 
-// goesOnWith reports whether instance r is what o was, or another version of it: two systems may both have a "web" or a "db".
+// goesOnWith reports whether instance r is o, or another version of it. The name is not enough: two systems may both have a "web".
 func goesOnWith(r, o state.InstanceSpec) bool {
 	return r.Key == o.Key || r.Spec.Type == o.Spec.Type &&
 		(r.Spec.Package != "" && r.Spec.Package == o.Spec.Package || len(o.Spec.Command) > 0 && slices.Equal(r.Spec.Command, o.Spec.Command))

@@ -9,11 +9,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// DefaultTakeOver is how long a node must have been fenced before another node goes on from a copy of its state. It is longer
-// than a machine takes to start again.
+// DefaultTakeOver is how long a node must have been fenced before another node continues from a copy of its state. It
+// is longer than a reboot takes.
 const DefaultTakeOver = 2 * time.Minute
 
-// takeOverAfter returns how long a node must have been fenced before this policy lets its state go; ok is false for never.
+// takeOverAfter returns how long a node must have been fenced before the policy allows a takeover; ok is false for never.
 func takeOverAfter(p state.StatePolicy) (wait time.Duration, ok bool) {
 	switch {
 	case p.TakeOver > 0:
@@ -24,14 +24,14 @@ func takeOverAfter(p state.StatePolicy) (wait time.Duration, ok bool) {
 	return 0, false
 }
 
-// mayLose returns how old a snapshot may be for a take-over that asks nobody, if its policy has a schedule: one
-// snapshot may have failed.
+// mayLose returns the greatest age of a snapshot for an automatic takeover, if the policy has a schedule. It allows for
+// one failed snapshot.
 func mayLose(p state.StatePolicy, wait time.Duration) time.Duration {
 	return 2*p.Every + wait + time.Minute
 }
 
-// TakeOverOf returns the command that lets a component's state go on from a copy, and how long its node must have been
-// fenced. why is "", or says for people why there is no such command.
+// TakeOverOf returns the command that lets a component's state continue from a copy, and how long its node must be
+// fenced first. If no takeover is possible, why is the reason, as text for people.
 func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, wait time.Duration, why string) {
 	system, service, container := state.SplitCustodyKey(key)
 	c := s.Custody.At(key)
@@ -63,13 +63,13 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	return state.TakeOver{System: system, Service: service, Container: container, Node: holder, Epoch: n.Epoch, Snapshot: snap.Generation, At: now}, wait, ""
 }
 
-// GoesOnFrom says, for people, from which copy of a node's state a service goes on, and what may be lost.
+// GoesOnFrom returns a text that says from which snapshot a service continues, and that later writes are on the given node only.
 func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
 	return fmt.Sprintf("its state goes on from snapshot %d, of %s: what was written after that is on %s only",
 		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))
 }
 
-// takeOverFrom returns the snapshot that a state goes on from: that which was asked for, or the newest of its own that others have.
+// takeOverFrom returns the snapshot for a takeover: the wanted one, or else the service's newest own one. Another live node must hold it.
 func takeOverFrom(s *state.State, key string, c state.Custody, holder string) (state.Snapshot, bool) {
 	elsewhere := func(snap state.Snapshot) bool { return state.HeldByOther(s, snap, holder) }
 	if c.Wanted != "" {

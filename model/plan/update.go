@@ -12,19 +12,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// How a service is replaced where the model says nothing.
+// Defaults for the update block.
 const (
 	DefaultSteady = 3 * time.Second
 	DefaultDrain  = 10 * time.Second // of those with ports
 )
 
-// updates reports whether instances of the service can take turns without anybody noticing: since Version 2 of State, for programs; and for packages.
+// updates reports whether the service's instances can be replaced without downtime. That is so for packages, and since
+// Version 2 for processes.
 func (c *composer) updates(s *config.Service) bool {
 	return c.in.State.Version >= 2 && s.Type == types.Process || s.Type == types.Package
 }
 
-// asBefore gives r the key of an instance that runs as releases before Version 2 composed it, if r is the same. An upgrade of the
-// cluster restarts nothing.
+// asBefore reports whether r equals an instance that was composed before Version 2, and if so gives r its key. So an
+// upgrade of the cluster restarts nothing.
 func (c *composer) asBefore(r *state.InstanceSpec) bool {
 	id := ""
 	for _, old := range c.inPlace(*r) {
@@ -42,7 +43,7 @@ func (c *composer) asBefore(r *state.InstanceSpec) bool {
 	return false
 }
 
-// forUpdates composes what of an instance serves its replacement: ports of its own, dependencies by place, and how it goes on.
+// forUpdates prepares r for updates without downtime: it sets floating ports, dependencies by place, and Update.
 func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
 	r.DependsOn = namesOf(deps, placeOf)
 	c.float(s, r)
@@ -53,7 +54,7 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	if len(s.Ports) > 0 {
 		u.Drain = DefaultDrain
 	}
-	if len(s.Ports) > 0 || s.Health != nil || s.OnDemand == nil { // else it may end at once: its work is done
+	if len(s.Ports) > 0 || s.Health != nil || s.OnDemand == nil { // otherwise it may exit at once, with its work done
 		u.Steady = DefaultSteady
 	}
 	if d := s.Update.Drain; d != nil {
@@ -71,7 +72,7 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	r.Update = &u
 }
 
-// placeOf returns what an instance depends on. Of a program only the place counts: what follows there has the same address.
+// placeOf returns the entry of DependsOn for dependency d. For a process it is the place, because a successor there has the same address.
 func placeOf(d state.InstanceSpec) string {
 	if d.Spec.Type == types.Process {
 		return d.Place()
@@ -79,8 +80,8 @@ func placeOf(d state.InstanceSpec) string {
 	return d.Key
 }
 
-// float makes a process listen on numbers that its node chooses at each start. That needs a program that gets all of
-// its numbers from the model, as they are. A program that is not told binds the reserved numbers itself.
+// float lets a process listen on ports that its node chooses at each start. The program must get all its port numbers
+// from the model, unmodified. Otherwise it binds the reserved numbers itself.
 func (c *composer) float(s *config.Service, r *state.InstanceSpec) {
 	if len(s.Ports) == 0 || s.Run == nil || slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Bound }) {
 		return
@@ -138,7 +139,7 @@ type filler struct {
 	told  map[string]bool // the ports whose placeholders were seen
 }
 
-// same checks a list, in place.
+// same reports whether texts give wanted once the ports are filled in. It updates texts in place: see fits.
 func (f *filler) same(texts, wanted []string) bool {
 	if len(texts) != len(wanted) {
 		return false
@@ -172,7 +173,7 @@ func (f *filler) sameMap(e hcl.Expression, sc config.Scope, wanted map[string]st
 	return texts, true
 }
 
-// fits returns the text to be filled in. In JSON a number has no quotation marks, and its placeholder has.
+// fits returns the form of text that gives wanted once the ports are filled in. In JSON that may be the placeholder without its quotes.
 func (f *filler) fits(text, wanted string) (string, bool) {
 	if text == wanted {
 		return text, true

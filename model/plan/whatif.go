@@ -6,7 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// WithNodes is State as it would be with other nodes: change gives each of those named anew. Instances are as they were.
+// WithNodes returns a copy of s in which change was applied to the nodes with the given ids. Instances are unchanged.
 func WithNodes(s *state.State, change func(state.Node) state.Node, ids ...string) *state.State {
 	t := *s
 	for _, id := range ids {
@@ -17,8 +17,7 @@ func WithNodes(s *state.State, change func(state.Node) state.Node, ids ...string
 	return &t
 }
 
-// WithTakeOvers is State as it would be once what nodes that are down had was taken over, where their policies want that.
-// The nodes count as fenced for long.
+// WithTakeOvers returns a copy of s after all takeovers from down nodes that the policies allow. The nodes count as fenced for long enough.
 func WithTakeOvers(s *state.State, now time.Time) *state.State {
 	t := *s
 	for id, n := range s.Nodes.All() {

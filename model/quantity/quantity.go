@@ -1,4 +1,4 @@
-// Package quantity reads and writes amounts of resources.
+// Package quantity parses and formats amounts of resources, such as "512MiB" or "0.5".
 package quantity
 
 import (
@@ -46,7 +46,7 @@ func Parse(text string) (int64, error) {
 	return int64(math.Round(f * Milli)), nil
 }
 
-// Format writes thousandths: bytes in the largest unit that leaves a short number.
+// Format formats an amount in thousandths. Memory and disk are shown in the largest binary unit that fits.
 func Format(dimension string, amount int64) string {
 	if dimension == state.AttrMemory || dimension == state.AttrDisk {
 		for i := 3; i >= 0; i-- {

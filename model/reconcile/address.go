@@ -9,18 +9,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Address is a number of this node behind which the instances of a service take turns.
+// Address is a port of this node at which clients reach a service. It stays while the service's instances are replaced.
 type Address struct {
 	Host      string
 	Port      int
 	Name      string   // of the port
-	Path      string   // of the Unix socket that it is; "": it is the number itself
-	Instances []string // keys of those that may be reached, in the order in which they are to be tried
+	Path      string   // for a Unix socket, its path; "" for a network port
+	Instances []string // keys of the instances that may get connections, in order of preference
 }
 
-// Addresses returns those that a node should have, in order of their numbers: those of the given ports, or all if no port is given. An address without
-// instances holds its callers until there is one. ill has the keys of instances whose health check fails: they are the last to be tried. well says since
-// when the others have been seen to run.
+// Addresses returns the addresses that a node should have for the given ports, sorted by port. With no ports it returns
+// all. An address without instances holds its connections until there is one. ill has the keys of instances whose
+// health check fails; they are tried last. well says since when the other instances have been healthy.
 func Addresses(s *state.State, self string, ports map[string]int, ill map[string]string, well map[string]time.Time, now time.Time) []Address {
 	last := func(r state.Instance) bool {
 		since, seen := well[r.Key]
@@ -50,7 +50,7 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 		a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(at[0], port)}
 		a.Path = at[0].Spec.Sockets[a.Name]
 		for _, r := range at {
-			if r.Phase == state.Active || r.Phase == state.Lost || wakes(r) { // what was given up with this node may still run
+			if r.Phase == state.Active || r.Phase == state.Lost || wakes(r) { // the process of a lost instance may still run
 				a.Instances = append(a.Instances, r.Key)
 			}
 		}
@@ -59,18 +59,17 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 	return out
 }
 
-// wakes reports whether an instance gets its callers as soon as it listens, or is started by them. It has proved itself, and has
-// no check that says more.
+// wakes reports whether an instance gets connections as soon as it listens, or is started by them. That requires that
+// it has proved itself and has no health check.
 func wakes(r state.Instance) bool {
 	return (r.Phase == state.Starting || r.Phase == state.Sleeping) && r.Slept && r.Spec.Health == nil
 }
 
-// callersAfter returns when an instance on trial gets the callers of the one that it replaces. That is after half of the time in
-// which it must be well. Most bad versions have ended by then, and with them nobody's request; what only callers bring to light
-// has the other half.
+// callersAfter returns when an instance on trial starts to get connections: after half of its trial. Most bad versions
+// have crashed by then, without losing a request. The second half reveals faults that only show under load.
 func callersAfter(r state.Instance, well time.Time) time.Time { return well.Add(r.Update.Steady / 2) }
 
-// rank has the newest generation's instances first, and after all others those that are the last to be tried.
+// rank orders instances by preference: the newest generation first, then obsolete instances, then those for which last is true.
 func rank(r state.Instance, last func(state.Instance) bool) int {
 	n := 0
 	if r.Obsolete {
@@ -82,19 +81,19 @@ func rank(r state.Instance, last func(state.Instance) bool) int {
 	return n
 }
 
-// keepsAddress reports whether callers of the instance should be served, or wait. Where it failed for good they are refused at once.
+// keepsAddress reports whether the instance's address should stay open. If the instance has failed for good, connections are refused.
 func keepsAddress(s *state.State, r state.Instance) bool {
 	switch {
 	case r.Obsolete || r.Halted != "":
 		return r.Phase.Alive()
-	case r.Phase == state.Failed: // what it replaced comes back
+	case r.Phase == state.Failed: // a rollback will bring its predecessor back
 		in, ok := s.Intent(r.System, s.Systems.At(r.System).Intent)
 		return ok && in.Outcome == state.Running
 	}
 	return true
 }
 
-// boundByItself reports whether an instance that binds the number itself may still have it.
+// boundByItself reports whether the port may still be bound by an instance that is not Floating.
 func boundByItself(s *state.State, node string, port int) bool {
 	for r := range s.PortHolders(node, port) {
 		if !r.Spec.Floating {

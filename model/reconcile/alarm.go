@@ -2,7 +2,7 @@ package reconcile
 
 import "time"
 
-// alarm is when to look again if nothing changes before; the zero time: only on a change.
+// alarm is the earliest time at which to look again even without a change. The zero time means only after a change.
 type alarm struct{ wake time.Time }
 
 func (a *alarm) wakeAt(t time.Time) {

@@ -15,22 +15,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// DownAfter is how long nothing must have been heard of a node before it is marked down.
+// DownAfter is how long a node must be silent before it is marked down.
 const DownAfter = 3 * time.Second
 
-// UpBelow is how lately a node that is down must have been heard to be marked up.
+// UpBelow is how recently a down node must have been heard to be marked up.
 const UpBelow = time.Second
 
 // View is what only the leader knows: how long each node has been silent, by the leader's own clock.
 type View struct {
 	Self   string                   // node id of the leader
-	Silent map[string]time.Duration // by node id; a node that is absent was not listened for yet
-	// Late is how much the leader itself was late lately: a leader that was late judges nobody by that much.
+	Silent map[string]time.Duration // by node id; no entry if the leader has not watched the node yet
+	// Late is how long the leader itself was recently stalled. It is added to DownAfter.
 	Late time.Duration
-	// Gone is, by node id, for how long the leader's own State has shown a node as down or away. That it did not lead for as long does not
-	// matter.
+	// Gone says, by node id, how long the leader's own State has shown a node as down or away. Time before it became the leader counts.
 	Gone map[string]Gone
-	// Parse is how the source of an intent is parsed; nil: anew each time.
+	// Parse parses the source of an intent, perhaps with a cache; nil means config.ParseKnown.
 	Parse config.Parser
 }
 
@@ -40,7 +39,7 @@ type Gone struct {
 	For   time.Duration
 }
 
-// goneFor is for how long a node has been as State shows it; known is false where that was not noticed yet.
+// goneFor returns how long a node has been down or away in its present epoch. known is false if the leader has not noticed that yet.
 func (v View) goneFor(n state.Node) (ago time.Duration, known bool) {
 	g, known := v.Gone[n.ID]
 	if !known || g.Epoch != n.Epoch {
@@ -65,7 +64,7 @@ type Memory struct {
 	Prints   map[string]Print // by system: see nodesPrint
 }
 
-// Print is what nodesPrint made of parts of State, which it need not look at again while they are the same.
+// Print caches a result of nodesPrint, with the parts of State from which it was computed.
 type Print struct {
 	system  state.System
 	nodes   state.Table[state.Node]
@@ -76,9 +75,9 @@ type Print struct {
 
 // Flap is what the leader remembers of a node that it marked down.
 type Flap struct {
-	Downs int       // in a row, with no more than FlapMemory between two
-	Last  time.Time // the last of them
-	Heard time.Time // since when it is heard again; zero: it is not
+	Downs int       // times in a row that it went down, each within FlapMemory of the last
+	Last  time.Time // when it last went down
+	Heard time.Time // since when it has been heard again; zero: it is silent
 }
 
 // FlapMemory is how long a node must have been up for its last time down to be forgotten.
@@ -94,7 +93,7 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 	d.next.Flaps = maps.Clone(m.Flaps)
 	if cmds := d.liveness(); len(cmds) > 0 {
 		m.Flaps = d.next.Flaps
-		return cmds, m, time.Time{} // the new State is looked at before anything is composed on it
+		return cmds, m, time.Time{} // compose only after these commands are applied
 	}
 	if s.Version < state.StateVersion && s.Cluster.ID != "" && state.CanUpgrade(s, state.StateVersion) == "" {
 		return []state.Command{state.Upgrade{Version: state.StateVersion}}, d.next, time.Time{}
@@ -152,8 +151,8 @@ func (d *decision) liveness() []state.Command {
 	return cmds
 }
 
-// overdue reports whether a node that is away should be back, by this leader's clock and a tenth more. By the node's own clock,
-// which may be slower, its lease is over.
+// overdue reports whether a node has been away for the announced time plus 10%, by this leader's clock. Then the node's
+// lease has expired, even if its own clock is slower.
 func (d *decision) overdue(n state.Node) bool {
 	patience := n.Away + n.Away/10
 	ago, known := d.v.goneFor(n)
@@ -164,7 +163,7 @@ func (d *decision) overdue(n state.Node) bool {
 	return false
 }
 
-// awayLook is how often the leader looks at a node that is away, at least: its State may have shown the absence before it counted.
+// awayLook is the longest time between two checks of an away node. State may have shown the absence before View.Gone did.
 const awayLook = 5 * time.Second
 
 // wentDown remembers that a node was marked down.
@@ -222,7 +221,7 @@ func (d *decision) fence(n state.Node) []state.Command {
 	return []state.Command{state.Fence{ID: n.ID, Epoch: n.Epoch}}
 }
 
-// takeOvers lets states of fenced nodes go on elsewhere, where their policy wants that and has been waited for.
+// takeOvers proposes that states of fenced nodes continue from copies, if their policy allows it and its delay has passed.
 func (d *decision) takeOvers() {
 	fenced := false
 	for _, n := range d.s.Nodes.All() {
@@ -252,8 +251,8 @@ func (d *decision) takeOvers() {
 	}
 }
 
-// wouldRun reports whether a service whose state is taken over would be placed on a node that is up. Else nothing is won, and
-// what its node has that the copy lacks would be lost for it. The answer holds until the nodes or the model change.
+// wouldRun reports whether the service would be placed on a live node after a takeover. If not, the takeover would give
+// up the writes since the snapshot for nothing. A negative answer is cached until the nodes or the model change.
 func (d *decision) wouldRun(key string, cmd state.TakeOver) bool {
 	sys := d.s.Systems.At(cmd.System)
 	in, ok := d.s.Intent(cmd.System, sys.Intent)
@@ -297,14 +296,14 @@ func (d *decision) system(name string) {
 	}
 }
 
-// failed returns the instances that failed on a node that is up, in key order. These are the newest generation's, and those whose
-// state it needs and that could not save it.
+// failed returns the instances that failed on a node that is up, in key order. They belong to the newest generation, or
+// are obsolete and failed to save a state that it needs.
 func (d *decision) failed(system string) []state.Instance {
 	var instances []state.Instance
 	for _, r := range d.s.InstancesIn(system, state.Failed) {
 		counts := !r.Obsolete || r.SaveFailed && state.MustSave(d.s, r)
 		if sys := d.s.Systems.At(system); r.Job && sys.Settled == sys.Intent {
-			continue // it ran at somebody's request, and is not tried again
+			continue // a manual run is not retried
 		}
 		if n, up := d.s.Nodes.Get(r.Node); counts && up && (!n.Down || r.Job) {
 			instances = append(instances, r)
@@ -313,10 +312,10 @@ func (d *decision) failed(system string) []state.Instance {
 	return instances
 }
 
-// SickPatience is how long the nodes of a new deployment may be sick without having prepared what they were given.
+// SickPatience is how long a deployment waits for a sick node to prepare its instances before it is rolled back.
 const SickPatience = 10 * time.Second
 
-// unprepared rolls a deployment back of which a sick node does not prepare its part: it cannot even write that it cannot.
+// unprepared rolls a deployment back if a sick node does not prepare its instances. Such a node may be unable to report the failure.
 func (d *decision) unprepared(sys state.System, in state.Intent) bool {
 	if in.Outcome.Final() || in.Kind == state.KindAuto || sys.Settled == in.Number {
 		return false
@@ -364,7 +363,7 @@ func (d *decision) failure(sys state.System, in state.Intent, failed []state.Ins
 	d.rollback(in, state.RolledBack, why, state.Fault{Service: r.Service, Node: d.s.NodeName(r.Node), Output: r.Output})
 }
 
-// retry plans the failed instances of a rollback again, with back-off, and says that it is stuck.
+// retry plans failed instances again, with backoff, and marks the intent as stuck meanwhile.
 func (d *decision) retry(sys state.System, in state.Intent, failed []state.Instance, why string) {
 	key := fmt.Sprintf("retry/%s/%d/%d", sys.Name, sys.Generation, in.Retries)
 	first, seen := d.old.Seen[key]
@@ -382,7 +381,7 @@ func (d *decision) retry(sys state.System, in state.Intent, failed []state.Insta
 	}
 	if d.now.Before(at) {
 		d.wakeAt(at)
-		d.adapt(sys, in) // what fails does not keep the rest from moving off a dead node
+		d.adapt(sys, in) // a failure must not keep other instances from leaving a dead node
 		return
 	}
 	var keys []string
@@ -412,15 +411,15 @@ func (d *decision) stuck(sys state.System, in state.Intent, why string) {
 	}
 }
 
-// propose turns a plan into commands under an id that another leader, deciding the same, would choose as well.
+// propose turns a plan into commands. The proposal id is deterministic, so a new leader that repeats the decision creates no duplicate.
 func (d *decision) propose(p plan.Plan, draft plan.Draft) {
 	draft.ID = fmt.Sprintf("leader/%s/%d/%s", p.System, p.Base, draft.Kind)
 	draft.At = d.now
 	d.cmds = append(d.cmds, p.Commands(draft)...)
 }
 
-// adapt composes the newest intent again when the nodes changed since it was composed last. What was on a node that is down or
-// gone moves to the rest. It answers whether that changes anything.
+// adapt composes the newest intent again if the nodes have changed since it was last composed. Instances move from down
+// or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	print := d.nodesPrint(sys)
 	if d.old.Composed[sys.Name] == print {
@@ -463,7 +462,8 @@ func (d *decision) stuckRunning(sys state.System, in state.Intent, why string) {
 	}
 }
 
-// nodesPrint names what adapt depends on: the generation, the versions of secrets, and of every node whether it is up, its address and facts.
+// nodesPrint returns a fingerprint of adapt's inputs: the generation, the versions of secrets, and each node's status,
+// address and attributes.
 func (d *decision) nodesPrint(sys state.System) string {
 	p := Print{system: sys, nodes: d.s.Nodes, custody: d.s.Custody, secrets: d.s.Secrets, sum: d.old.Prints[sys.Name].sum}
 	if p != d.old.Prints[sys.Name] {

@@ -10,10 +10,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// CutOff is why a run has failed whose process is gone without an exit code.
+// CutOff is the reason for the failure of a run whose process disappeared without an exit code.
 const CutOff = "its run was cut off, and it is not known how far it came"
 
-// rest has an instance go to sleep that nobody uses, or that has ended itself. It reports whether there is nothing else to do for it.
+// rest puts an instance to sleep if it is idle or has exited by itself, and fails a broken run. It reports whether it added a step.
 func (t *turn) rest(r state.Instance) bool {
 	p := t.own.Processes[r.Key]
 	if f := t.failure(r); r.IsJob() && !p.Running && !p.Done && !r.Obsolete && r.Halted == "" {
@@ -40,7 +40,7 @@ func (t *turn) rest(r state.Instance) bool {
 	return true
 }
 
-// firstStep returns how an instance becomes active. A job with a timetable does not run just because its state has come.
+// firstStep returns the step that makes an instance active. A scheduled job does not run just because its state was restored.
 func (t *turn) firstStep(r state.Instance) StepKind {
 	if r.IsJob() && r.Phase == state.Restored && !r.Run.Open() {
 		if due, _ := t.run(r); due.IsZero() {
@@ -50,8 +50,8 @@ func (t *turn) firstStep(r state.Instance) StepKind {
 	return StepStart
 }
 
-// RunsOut reports whether the successor of an instance waits for the end of its run, before anything is stopped. It does in a deployment and for a
-// new secret. A rollback, a restart, a drain and the loss of a node wait for no job.
+// RunsOut reports whether a change must wait for the current run of a scheduled job before it stops anything. A
+// deployment and a new secret wait. A rollback, a restart, a drain and the loss of a node do not.
 func RunsOut(s *state.State, old state.Instance) bool {
 	if !old.Obsolete || !old.IsJob() || old.Phase != state.Starting && old.Phase != state.Active {
 		return false
@@ -61,7 +61,7 @@ func RunsOut(s *state.State, old state.Instance) bool {
 	return g.Kind == state.KindDeploy || g.Kind == state.KindAdapt && slices.Contains(g.Gone, old.Key) && !slices.ContainsFunc(g.Gone, flees)
 }
 
-// worn has an instance replaced that is too old or too large and always in use, if nobody notices that.
+// worn restarts an instance that is too old or too large and never idle, if that causes no downtime.
 func (t *turn) worn(r state.Instance) {
 	why := t.own.Worn[r.Key]
 	if _, ill := t.own.Unwell[r.Key]; ill || why == "" || r.Obsolete || r.Halted != "" || r.Trial || state.WhyAlone(r.InstanceSpec, r.InstanceSpec) != "" {
@@ -70,17 +70,17 @@ func (t *turn) worn(r state.Instance) {
 	t.add(Step{Kind: StepRestart, Instance: r.Key, Reason: why})
 }
 
-// asleep has an instance start that somebody calls, or that something needs which is awake. If it depends on others that sleep, State is told of
-// the call, so that their nodes start those first.
+// asleep wakes a sleeping instance if a client or a dependent needs it. If its dependencies sleep too, it reports the
+// call, so that their nodes start them first.
 func (t *turn) asleep(r state.Instance) {
 	if r.Obsolete || r.Halted != "" {
 		return
 	}
 	run, missed := t.run(r)
-	if r.Run.Open() { // it has arguments of its own, so it stands for no other run
+	if r.Run.Open() { // a manual run has its own arguments, so it does not replace a scheduled run
 		run, missed = time.Time{}, 0
 	}
-	p := t.own.Processes[r.Key] // runs, if it was armed and somebody called it
+	p := t.own.Processes[r.Key] // it is running if it was armed and a client connected
 	called := t.called(r) || p.Running || !run.IsZero() || r.OnDemand == nil || r.Run.Open()
 	by := state.NeededBy(t.s, r.InstanceSpec)
 	switch {
@@ -113,8 +113,8 @@ func (t *turn) asleep(r state.Instance) {
 	}
 }
 
-// armable reports whether an instance that sleeps may start without a claim: it may run beside others, and nothing has to wake before it. So it does
-// not wait for the log, and is there for its callers while there is no agent, or no leader.
+// armable reports whether the keeper may start a sleeping instance without a claim. It must be safe to run twice, and
+// no dependency may sleep. It then does not wait for the log, and wakes even without an agent or a leader.
 func armable(s *state.State, r state.Instance) bool {
 	if !wakes(r) || r.Exclusive || r.Managed || !r.Spec.Floating {
 		return false
@@ -127,7 +127,7 @@ func armable(s *state.State, r state.Instance) bool {
 	return true
 }
 
-// run returns when the run of an instance with a timetable was due that has to begin now, and how many were missed before it. The zero time: none.
+// run returns the scheduled time of the run that must begin now (zero: none), and how many earlier runs were missed.
 func (t *turn) run(r state.Instance) (due time.Time, missed int) {
 	next := NextRun(r.OnDemand)
 	if next == nil {
@@ -140,22 +140,22 @@ func (t *turn) run(r state.Instance) (due time.Time, missed int) {
 	return due, missed - 1
 }
 
-// NextRun returns what gives the next run after a time; nil for an instance without a timetable.
+// NextRun returns a function that computes the next scheduled run after a time; nil for an instance without a schedule.
 func NextRun(d *state.OnDemand) func(time.Time) time.Time {
 	switch {
 	case !d.Timed():
 		return nil
 	case d.Every > 0:
-		return func(t time.Time) time.Time { return t.Truncate(d.Every).Add(d.Every) } // at the full hour, if it is one
+		return func(t time.Time) time.Time { return t.Truncate(d.Every).Add(d.Every) } // so "1h" runs at each full hour
 	}
 	table, err := schedule.Parse(d.Schedule)
 	if err != nil {
-		return nil // the model was refused then
+		return nil // cannot happen: the parser refuses such a model
 	}
 	return table.Next
 }
 
-// called reports whether somebody waits at an address of the instance.
+// called reports whether a client waits at an address of the instance.
 func (t *turn) called(r state.Instance) bool {
 	for _, n := range r.Spec.Ports {
 		if t.own.Callers[n] {

@@ -1,5 +1,5 @@
-// Package reconcile compares what should be with what is, again and again.
+// Package reconcile compares the desired state of the cluster with the actual one, and computes what to do next.
 //
-// Next gives the steps that one node should take now. Decide gives the commands that the leader should propose now. Both
-// look at the whole State each time, so a lost event costs time and nothing else.
+// Next returns the steps that one node should take now. Decide returns the commands that the leader should propose now.
+// Both are level-triggered: they look at the whole State each time, so a lost event only costs time.
 package reconcile

@@ -7,10 +7,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Leases and fencing: an exclusive instance runs on a node only while the node has a lease. The node asks the leader
-// for it every LeaseEvery. It lasts for LeaseTTL from the request, on a clock that goes on while a machine sleeps. The
-// node's keeper ends exclusive processes before it is over. FenceAfter after a node was marked down, the leader may say
-// that nothing exclusive runs there (C. Gray, D. Cheriton: Leases, SOSP 1989).
+// Leases and fencing: an exclusive instance runs on a node only while the node has a lease. The node renews it with the
+// leader every LeaseEvery. It lasts for LeaseTTL from the request, on a clock that keeps running during suspend. The
+// node's keeper ends exclusive processes before the lease expires. FenceAfter after a node was marked down, the leader
+// may declare that nothing exclusive runs there (C. Gray, D. Cheriton: Leases, SOSP 1989).
 const (
 	LeaseTTL   = 6 * time.Second
 	LeaseEvery = 2 * time.Second
@@ -32,7 +32,7 @@ func NeedsLease(s *state.State, node string) bool {
 	return false
 }
 
-// CanLease returns why the leader may not grant a lease to a node that believes to be in an epoch; "" when it may.
+// CanLease returns why the leader must refuse a lease that a node requests for an epoch; "" if it may grant it.
 func CanLease(s *state.State, node string, epoch uint64) string {
 	switch n, member := s.Nodes.Get(node); {
 	case !member:

@@ -10,35 +10,35 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Own is what a node sees of itself; it never comes from the log.
+// Own is what a node observes about itself. None of it comes from the log.
 type Own struct {
-	Processes map[string]Process // by instance key: what runs or ran, as the keeper tells
+	Processes map[string]Process // by instance key: running and exited processes, as the keeper reports them
 	Packages  map[string]bool    // by tree id: materialised here
 	Busy      map[string]bool    // instance keys, and PackageStep(id), with a step under way
 	Failures  map[string]Failure // by instance key, and PackageStep(id)
-	Leased    bool               // the node's lease runs: what is exclusive may start
-	// Well says since when an active instance has been seen to run and to be healthy; Ill why it is not, by instance key.
+	Leased    bool               // the node has a valid lease, so exclusive instances may start
+	// Well says since when an active instance has been running and healthy, and Ill why it is not; both by instance key.
 	Well map[string]time.Time
 	Ill  map[string]string
 	// Unwell are instances that run and whose health check fails, by instance key.
 	Unwell map[string]Unwell
-	// Callers are the ports of this node at which somebody waits for an instance. Idle are the instances that nobody has used for as long as
-	// their OnDemand says, by key.
+	// Callers has the ports of this node at which a client waits for an instance. Idle has the keys of the instances
+	// that have been unused for OnDemand.Idle.
 	Callers map[int]bool
 	Idle    map[string]bool
 	// Armless are the instances that cannot be armed, by key.
 	Armless map[string]bool
-	// Worn says why an instance should have another process, although it is used: it is too old, or too large.
+	// Worn says why the process of an instance should be replaced although it is in use: it is too old, or too large.
 	Worn map[string]string
 }
 
-// Unwell is what a node knows of an instance whose health check fails without a break.
+// Unwell describes an instance whose health check keeps failing.
 type Unwell struct {
 	Since time.Time
 	Why   string
-	// Sure says that it had all the time until its restart to answer once, and did not, or answered that it is not well.
+	// Sure says that the instance is not merely slow. A check had all the time until the restart and timed out, or got a bad answer.
 	Sure bool
-	// NotBefore is when it may be restarted because of other restarts before.
+	// NotBefore is the earliest time for a restart, by the backoff after earlier restarts.
 	NotBefore time.Time
 }
 
@@ -54,18 +54,18 @@ type Process struct {
 	Armed   bool      // it does not run, and starts when somebody calls it
 }
 
-// Failure remembers the tries of one instance under one claim, so that trying again waits longer and ends.
+// Failure records the failed attempts of one instance under one claim, for backoff and for the limit on retries.
 type Failure struct {
 	Claim    uint64
 	Retry    int
-	First    uint64 // the instance's: one that was dropped and comes again begins anew
+	First    uint64 // Instance.First, so that an instance that is dropped and added again starts at zero
 	Attempts int
 	At       time.Time
 	Reason   string
 	Output   string
 	ExitCode int  // of the last try, as a shell has it; 0: it did not end by itself
-	Missing  bool // the last try failed for want of something that other nodes have, one of which may come with it
-	// Since is when the program first ended by itself, for no reason that is known; zero: the last try failed otherwise.
+	Missing  bool // the last attempt lacked data that other nodes hold; such a node may come back
+	// Since is when the program first exited by itself for an unknown reason; zero if the last attempt failed in another way.
 	Since time.Time
 }
 
@@ -83,8 +83,8 @@ const (
 	StepKill    StepKind = "kill"    // end a process that State does not know or does not want
 	StepSave    StepKind = "save"    // claim saving unless claimed, stop, take the final snapshot, report saved
 	StepRestore StepKind = "restore" // claim restoring unless claimed, stop, load and verify, report restored
-	StepProve   StepKind = "prove"   // report that the instance has been well for long enough
-	StepRestart StepKind = "restart" // ask the leader to have an instance replaced that runs and does not work
+	StepProve   StepKind = "prove"   // report that the instance has passed its trial
+	StepRestart StepKind = "restart" // ask the leader to replace a running instance that is unhealthy or worn
 	StepSleep   StepKind = "sleep"   // unless somebody calls it now: claim stopping, stop, report stopped
 	StepCall    StepKind = "call"    // report whether somebody waits for an instance that sleeps
 	StepTake    StepKind = "take"    // claim starting, take custody of the restored state of a job, and have it sleep without a run
@@ -98,7 +98,7 @@ type Step struct {
 	Package    string      // tree id, for a fetch
 	Claim      state.Phase // what to claim first; "" = nothing
 	Generation uint64      // for the claim, and for a sleep
-	Run        time.Time   // for the claim: when the run was due that the instance starts for
+	Run        time.Time   // for the claim: the scheduled time of the run
 	Reason     string
 }
 
@@ -115,7 +115,7 @@ func PackageStep(id string) string { return packagePrefix + id }
 
 const packagePrefix = "package "
 
-// Limits on trying again on one node.
+// Limits on retries on one node.
 const (
 	StartAttempts = 3                // of a new instance, before its deployment fails; see startAttempts
 	SteadyAfter   = 60 * time.Second // having run this long clears the count of deaths
@@ -130,13 +130,13 @@ func Backoff(n int) time.Duration {
 	return min(time.Second<<min(n-1, 6), time.Minute)
 }
 
-// Next returns what the node should do now that is not under way. It also returns when to ask again if nothing changes before
-// (zero: only on a change). It is asked again after every change of State or of Own.
+// Next returns the steps that the node should begin now. It also returns when to call it again even without a change
+// (zero: never). The agent calls it after every change of State or of Own.
 func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wake time.Time) {
 	t := &turn{s: s.Still(), own: own, now: now}
 	n, member := s.Nodes.Get(self)
 	if !member || n.Down {
-		return nil, time.Time{} // claims would be refused; what runs goes on until State says more
+		return nil, time.Time{} // claims would be refused; running processes are left alone for now
 	}
 	t.orphans()
 	for _, r := range s.Instances.Prefix(self + "/") {
@@ -147,8 +147,8 @@ func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wa
 	return t.steps, t.wake
 }
 
-// Offline returns what a node that reaches no quorum should start again: what was active on it, needs no lease and does not run.
-// Nothing is claimed or reported, and nothing is stopped.
+// Offline returns the repair steps for a node that reaches no quorum. They restart active instances that need no lease
+// and whose process is gone. Nothing is claimed, reported or stopped.
 func Offline(s *state.State, self string, own Own, now time.Time) (steps []Step) {
 	t := &turn{s: s, own: own, now: now}
 	for _, r := range s.Instances.Prefix(self + "/") {
@@ -170,7 +170,7 @@ type turn struct {
 
 // leftovers are running processes that State does not want: the services and ports that they block.
 type leftovers struct {
-	unknown  bool               // of one of them nothing is known any more
+	unknown  bool               // one of them has no spec in State any more
 	services map[[2]string]bool // their systems and services
 	ports    map[int]bool
 }
@@ -221,13 +221,13 @@ func (t *turn) inst(r state.Instance) {
 	case state.Restoring:
 		if r.Obsolete {
 			t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it is not wanted any more"})
-		} else if p := t.own.Processes[r.Key]; !p.Running || p.Claim < r.Claim { // else this State is old: it was started since
+		} else if p := t.own.Processes[r.Key]; !p.Running || p.Claim < r.Claim { // otherwise State is stale: the process is newer
 			t.restore(r)
 		}
 	case state.Starting:
 		switch {
 		case t.stop(r) || !t.mayRun(r):
-		case r.IsJob(): // what it began may not be for doing twice
+		case r.IsJob(): // a job may not be idempotent
 			t.triesUpTo(1, r, StepStart)
 		default:
 			t.triesUpTo(t.startAttempts(r), r, StepStart)
@@ -254,8 +254,7 @@ func (t *turn) inst(r state.Instance) {
 	}
 }
 
-// mayRun reports whether the instance may be started on this node now, as far as its lease is concerned: what is exclusive
-// waits for it.
+// mayRun reports whether the lease allows starting the instance now. Only exclusive instances need a lease.
 func (t *turn) mayRun(r state.Instance) bool { return !r.Exclusive || t.own.Leased }
 
 func (t *turn) generation(r state.Instance) uint64 { return t.s.Systems.At(r.System).Generation }
@@ -268,7 +267,7 @@ func (t *turn) failure(r state.Instance) Failure {
 	return Failure{}
 }
 
-// Of reports whether a failure is of the instance's present life.
+// Of reports whether the failure belongs to the instance's present claim and retry.
 func (f Failure) Of(r state.Instance) bool {
 	return f.Claim == r.Claim && f.Retry == r.Retry && f.First == r.First
 }
@@ -325,8 +324,8 @@ func (t *turn) fetch(r state.Instance, id string) {
 	}
 }
 
-// restore goes on with the restore of a state. The death of its only holder is no fault of the service. The restore waits for the
-// node, as it would have done before, and is patient while State does not know.
+// restore continues the restore of a state. If the snapshot's only holder dies, the service is not at fault, so the
+// restore waits for that node. Until State shows the holder as down, it gets more attempts.
 func (t *turn) restore(r state.Instance) {
 	f := t.failure(r)
 	switch c := t.s.Custody.At(r.CustodyKey()); {
@@ -337,7 +336,7 @@ func (t *turn) restore(r state.Instance) {
 	}
 }
 
-// tries goes on with a step that was claimed, until it has failed too often.
+// tries continues a claimed step, until it has failed too often.
 func (t *turn) tries(r state.Instance, kind StepKind) {
 	if r.Job {
 		t.triesUpTo(1, r, kind)
@@ -356,8 +355,8 @@ func (t *turn) triesUpTo(most int, r state.Instance, kind StepKind) {
 	}
 }
 
-// save claims the end of an obsolete instance whose state moves. While it has to wait for that, nothing else is done
-// with an instance that does not run.
+// save adds the step that stops an obsolete instance and saves its state, once CanSave allows it. It reports whether
+// the instance needs no other step now, which is also so while a leftover process delays the save.
 func (t *turn) save(r state.Instance) bool {
 	if state.CanSave(t.s, r) != "" {
 		return false
@@ -382,8 +381,8 @@ func whySaved(s *state.State, r state.Instance) string {
 	return "it is replaced"
 }
 
-// onTrial looks after an instance that has to prove itself beside, or instead of, one that served. The first death ends the trial: what it
-// replaces is better. It reports whether there is nothing else to do for the instance.
+// onTrial handles an instance that must prove itself as the successor of a serving one. Its first crash fails the
+// trial, because the predecessor is the better choice. It reports whether the instance needs no other step now.
 func (t *turn) onTrial(r state.Instance) bool {
 	running, f := t.own.Processes[r.Key].Running, t.failure(r)
 	switch well := t.own.Well[r.Key]; {
@@ -417,7 +416,7 @@ func (t *turn) stop(r state.Instance) bool {
 	return true
 }
 
-// unwell has an instance restarted that runs, and whose health check has failed for as long as its model allows.
+// unwell restarts a running instance whose health check has failed for as long as its model allows.
 func (t *turn) unwell(r state.Instance) {
 	u, is := t.own.Unwell[r.Key]
 	after, ever := plan.RestartAfter(r.InstanceSpec)
@@ -436,8 +435,8 @@ func (t *turn) unwell(r state.Instance) {
 	}
 }
 
-// repair starts an active instance's process again in place, without telling the log. An instance that a deployment
-// brought in makes it fail by dying too often; one that had settled before is tried for ever.
+// repair starts the process of an active instance again, without a log entry. If the instance is part of a deployment
+// in progress, too many crashes fail that deployment. An instance that has settled is retried for ever.
 func (t *turn) repair(r state.Instance) {
 	f := t.failure(r)
 	switch {
@@ -449,8 +448,9 @@ func (t *turn) repair(r state.Instance) {
 	}
 }
 
-// startAttempts returns how often an instance is started before its deployment fails. A program that ends by itself may wait for something outside of the
-// cluster, so it has until its start deadline. It has not if visitors wait, because what it replaces had to stop first.
+// startAttempts returns how often an instance is started before its deployment fails. A program that exits by itself
+// may be waiting for something outside of the cluster, so it is retried until its start deadline. That does not apply
+// if the service is unavailable meanwhile, because its predecessor had to stop first.
 func (t *turn) startAttempts(r state.Instance) int {
 	if r.Job {
 		return 1
@@ -484,8 +484,8 @@ func Deployed(s *state.State, r state.Instance) bool {
 	return ok && !in.Outcome.Final() && sys.Settled != in.Number && r.First > settled.Last
 }
 
-// orphans ends processes that State does not want. Their instances are no more (they became obsolete while the node was down) or
-// are not alive. A process whose claim this State does not reach yet is left alone.
+// orphans kills processes whose instance is no longer in State, for example because it became obsolete while the node
+// was down. A process whose claim is newer than this State is left alone.
 func (t *turn) orphans() {
 	var kill []string
 	for key, p := range t.own.Processes {

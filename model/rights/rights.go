@@ -1,6 +1,7 @@
-// Package rights says what a service asks of its node beyond the usual, and whether the node allows it.
+// Package rights determines which special privileges a service asks for, and whether a node allows them.
 //
-// The leader asks when it places a service. The node asks again before each start, with its own configuration, so no model can overrule that.
+// The leader checks this when it places a service. The node checks again before each start, against its own
+// configuration, so a model cannot override it.
 package rights
 
 import (
@@ -20,7 +21,7 @@ var Capabilities = []string{"CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER"
 	"SYS_PACCT", "SYS_ADMIN", "SYS_BOOT", "SYS_NICE", "SYS_RESOURCE", "SYS_TIME", "SYS_TTY_CONFIG", "MKNOD", "LEASE", "AUDIT_WRITE",
 	"AUDIT_CONTROL", "SETFCAP", "MAC_OVERRIDE", "MAC_ADMIN", "SYSLOG", "WAKE_ALARM", "BLOCK_SUSPEND", "AUDIT_READ", "PERFMON", "BPF", "CHECKPOINT_RESTORE"}
 
-// Capability returns the name in Capabilities of what people write, such as "cap_net_raw", and whether there is one.
+// Capability normalizes a name such as "cap_net_raw", and reports whether the result is in Capabilities.
 func Capability(written string) (name string, ok bool) {
 	name = strings.TrimPrefix(strings.ToUpper(written), "CAP_")
 	return name, slices.Contains(Capabilities, name)
@@ -40,7 +41,7 @@ func ParseMount(text string) (m Mount, ok bool) {
 	return m, path.IsAbs(from) && path.IsAbs(at) && m.At != "/" && (mode == "" || mode == "ro" || mode == "rw") && !strings.ContainsAny(text, "\n\x00")
 }
 
-// Mounts returns those of a process.
+// Mounts returns the mounts of a process.
 func Mounts(l state.Launch) (all []Mount) {
 	for line := range strings.SplitSeq(l.Mounts, "\n") {
 		if m, ok := ParseMount(line); ok {
@@ -63,7 +64,7 @@ func Of(s state.Spec) Asked {
 	const root = "root"
 	a := Asked{Root: s.User == root, Capabilities: strings.Fields(s.Launch.Capabilities), Mounts: Mounts(s.Launch)}
 	switch s.Type {
-	case types.SystemdUnit, types.Dysnomia: // settings are a module's environment, so the model decides what even an installed one does
+	case types.SystemdUnit, types.Dysnomia: // settings become a module's environment, so the model controls even an installed one
 		a.Root = true
 	case types.PostgreSQL: // psql runs the shell commands that it finds in a package's files
 		a.Root = types.PostgreSQLUsername.In(s.Settings) == root
@@ -96,7 +97,7 @@ func (a Asked) Gains() string {
 
 // Allowed is what the configuration of a node lets services have.
 type Allowed struct {
-	Root         bool     // and so everything else
+	Root         bool     // implies all other rights
 	Capabilities []string // as Capability reads them
 	Paths        []string // absolute directories, with all below them
 }
@@ -104,7 +105,7 @@ type Allowed struct {
 // LinkDirs are the places that the Filesystem Hierarchy Standard has for added programs and for served files. Every node allows links below them.
 var LinkDirs = []string{"/opt", "/srv", "/var/www"}
 
-// Check returns what is wrong with an operator's choice, or nil.
+// Check returns an error if a capability or a path is invalid.
 func (l Allowed) Check() error {
 	for _, c := range l.Capabilities {
 		if _, ok := Capability(c); !ok {

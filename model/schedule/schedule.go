@@ -1,5 +1,5 @@
-// Package schedule says when something runs that has a timetable: as cron has it, or at even distances. Times are UTC, which has no hour
-// that comes twice or never.
+// Package schedule parses cron schedules and computes the times of their runs. All times are UTC, so daylight saving
+// time never repeats or skips an hour.
 package schedule
 
 import (
@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Schedule is a timetable in five fields. Each is a set of numbers.
+// Schedule is a cron schedule. Each of its five fields is a bit set.
 type Schedule struct {
 	minute, hour, day, month, weekday uint64
 	anyDay, anyWeekday                bool // the field begins with *: then the other one decides alone
@@ -19,7 +19,7 @@ type Schedule struct {
 // field is one of the five.
 type field struct {
 	name          string
-	lowest, above int      // the numbers that it may have, less the last
+	lowest, above int      // valid numbers are lowest to above-1
 	words         []string // for the numbers from lowest on
 }
 
@@ -143,8 +143,8 @@ func (s Schedule) on(t time.Time) bool {
 	return day || weekday
 }
 
-// Last returns the newest time after from and not after now, and how many there are; the zero time if there is none. It counts no more
-// than a thousand.
+// Last returns the latest scheduled time in (from, now], or the zero time, and how many such times there are. After a
+// thousand it stops counting and returns now.
 func Last(next func(time.Time) time.Time, from, now time.Time) (last time.Time, count int) {
 	const most = 1000
 	for t := next(from); !t.IsZero() && !t.After(now); t = next(t) {

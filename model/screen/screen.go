@@ -1,4 +1,4 @@
-// Package screen measures texts as a terminal shows them, and makes those of others harmless there.
+// Package screen measures the width of text on a terminal, and sanitizes untrusted text for display.
 package screen
 
 import (

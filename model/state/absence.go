@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// GoAway says that the agent of a node ends, is to be back soon, and leaves its services running. Until that time is over the node is not
-// marked down. The epoch that it raises has whatever was decided or asked before be refused.
+// GoAway announces that a node's agent shuts down for a short time and leaves its services running. The node is not
+// marked down during that time. GoAway raises the node's epoch, so commands from the earlier epoch are refused.
 type GoAway struct {
 	ID     string        `cbor:"1,keyasint"`
 	Epoch  uint64        `cbor:"2,keyasint"`
-	Within time.Duration `cbor:"3,keyasint"` // from when it asked
+	Within time.Duration `cbor:"3,keyasint"` // counted from the request
 	At     time.Time     `cbor:"4,keyasint"`
-	Voters []string      `cbor:"5,keyasint"` // node ids of those that the log needs a majority of
+	Voters []string      `cbor:"5,keyasint"` // node ids of the raft voters
 }
 
 // ComeBack ends an absence.
@@ -22,7 +22,7 @@ type ComeBack struct {
 	Epoch uint64 `cbor:"2,keyasint"`
 }
 
-// SwitchOff says that a node's services were stopped because its machine is switched off: they may start elsewhere at once.
+// SwitchOff says that a node has stopped its services because its machine is shutting down. They may start elsewhere at once.
 type SwitchOff struct {
 	ID    string `cbor:"1,keyasint"`
 	Epoch uint64 `cbor:"2,keyasint"`
@@ -32,7 +32,7 @@ func (GoAway) command()    {}
 func (ComeBack) command()  {}
 func (SwitchOff) command() {}
 
-// upIn returns a member that is up in an epoch, or the refusal. It is for commands that came with Version 3.
+// upIn returns a member that is up and in the given epoch, or else the refusal. It is for commands that need Version 3.
 func upIn(s *State, id string, epoch uint64) (n Node, refused Result) {
 	n, ok := s.Nodes.Get(id)
 	switch {
@@ -62,9 +62,9 @@ func (t *tx) goAway(c GoAway) Result {
 	return Result{}
 }
 
-// MayBeAway returns why a node's absence would cost the cluster its quorum; "" if it would not. Without a quorum a
-// cluster may be recovered from a log that lacks the absence. Then it would start services elsewhere that still run on
-// the node. A node that is alone has nobody who could.
+// MayBeAway returns why a node's absence would cost the cluster its quorum; "" if it would not. A cluster without a
+// quorum may be recovered from a log that lacks the absence. It would then start services elsewhere that still run on
+// the node. The only node of a cluster may always be away: no other node could do that.
 func MayBeAway(s *State, id string, voters []string) string {
 	others := 0
 	for _, n := range s.Nodes.All() {
@@ -97,7 +97,7 @@ func (t *tx) comeBack(c ComeBack) Result {
 	return Result{}
 }
 
-// switchOff marks a node as down and fenced: it said itself that nothing runs there.
+// switchOff marks a node as down and fenced, because the node itself reported that nothing runs there.
 func (t *tx) switchOff(c SwitchOff) Result {
 	n, refused := upIn(t.s, c.ID, c.Epoch)
 	if refused.Code != OK {

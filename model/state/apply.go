@@ -24,15 +24,15 @@ func Apply(s *State, index uint64, cmds []Command) (*State, []Result) {
 	return &next, results
 }
 
-// tx is a State in the making. Its tables are replaced, never changed in place. Its methods are the commands, and what
-// needs the index of the entry. All else is functions of the State: the gates, and what stores in it (put, add, set, drop).
+// tx is the State that Apply is building. Its tables are replaced, never changed in place. Its methods are the commands, and
+// helpers that need the entry's index. The gates and the other helpers (put, add, set, drop) are plain functions of a State.
 type tx struct {
 	s     *State
 	index uint64
-	from  string // the node whose word the entry is; "" = the leader
+	from  string // the node that proposed the entry; "" = the leader
 }
 
-// thaw makes the tables that one entry may change a thousand times ready for that.
+// thaw switches the tables that one entry may change a thousand times to in-place changes, until freeze.
 func (s *State) thaw() {
 	s.Instances, s.Specs, s.Reservations, s.Numbers = s.Instances.thaw(), s.Specs.thaw(), s.Reservations.thaw(), s.Numbers.thaw()
 	s.ByService, s.Dependents, s.Unsettled, s.Listening = s.ByService.thaw(), s.Dependents.thaw(), s.Unsettled.thaw(), s.Listening.thaw()

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// begin opens a generation under its proposal id. Until commit it is only pending. A proposer that dies half-way leaves nothing
-// that counts, and what it left is dropped by the next commit of the system.
+// begin stores a pending generation under its proposal id. It has no effect until commit. If the proposer dies halfway,
+// the system's next commit drops the pending generation.
 func (t *tx) begin(c Begin) Result {
 	if p, done := t.s.Proposals.Get(c.Proposal); done {
 		return p.Result
@@ -57,7 +57,7 @@ func (t *tx) part(c Part) Result {
 	case !ok:
 		return refuse(ErrStale, "the proposal is not open any more")
 	case c.Number < len(p.Parts):
-		return Result{} // came before
+		return Result{} // a duplicate
 	case c.Number > len(p.Parts):
 		return refuse(ErrInvalid, "part %d before part %d", c.Number, len(p.Parts))
 	}
@@ -107,7 +107,7 @@ func numbersTaken(s *State, p Pending) string {
 	return ""
 }
 
-// snapshotsGone looks for a snapshot to return to that was dropped since the proposer planned.
+// snapshotsGone describes a snapshot that the generation would restore and that was dropped since the plan was made; "" = none.
 func snapshotsGone(s *State, p Pending) string {
 	for _, part := range p.Parts {
 		for _, r := range part.Returns {
@@ -138,13 +138,13 @@ func (t *tx) makeGeneration(p Pending) Result {
 			g.Added = append(g.Added, spec.Key)
 		}
 	}
-	for _, part := range p.Parts { // before what goes is retired, for the same reason
+	for _, part := range p.Parts { // before instances are retired: whether their state is saved depends on the custody
 		for _, r := range part.Returns {
 			key := CustodyKey(b.System, r.Service, r.Container)
 			setCustody(t.s, key, Returned(t.s.Custody.At(key), r), b.At)
 		}
 	}
-	for _, part := range p.Parts { // before what goes is retired: whether its state moves depends on what comes
+	for _, part := range p.Parts { // before instances are retired: whether their state moves depends on the new ones
 		for _, spec := range part.Added {
 			addInstance(t.s, spec, g, b.At)
 		}
@@ -178,7 +178,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	}
 	for _, r := range t.s.SystemInstances(b.System) {
 		if r.Obsolete {
-			r.SaveFailed = r.SaveFailed && !MustMove(t.s, r.InstanceSpec) // what goes elsewhere is tried anew
+			r.SaveFailed = r.SaveFailed && !MustMove(t.s, r.InstanceSpec) // a save for a move is retried
 			t.setInstance(r)
 		}
 	}
@@ -190,8 +190,8 @@ func (t *tx) makeGeneration(p Pending) Result {
 	return Result{Generation: g.Number, Intent: intent.Number}
 }
 
-// intentOf returns the intent that the generation belongs to: the running one for an adaptation, else a new one, which
-// ends the one before it.
+// intentOf returns the intent that the generation belongs to. For an adaptation that is the current intent. Otherwise
+// it creates a new intent, and ends the previous one.
 func intentOf(s *State, p Pending, sys *System) Intent {
 	b := p.Begin
 	old, _ := s.Intent(b.System, sys.Intent)

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// CheckAdmit returns the answer to a machine that is refused or is already a member, else a Result without a value.
-// Members call it before they propose, so that strangers leave nothing in the log.
+// CheckAdmit returns the answer for a machine that is refused or is already a member; otherwise a Result without a
+// value. Members call it before they propose, so that unauthorized requests leave nothing in the log.
 func CheckAdmit(s *State, c Admit) Result {
 	if r, barred := s.Removed.Get(c.Node.ID); barred {
 		return refuse(ErrRemoved, "node %s was removed from this cluster and its key is barred", r.Name)
 	}
 	if n, member := s.Nodes.Get(c.Node.ID); member {
-		return Result{Value: n.Name} // a lost reply, or a node that lost its certificate: no second use
+		return Result{Value: n.Name} // a retry after a lost reply or a lost certificate: the token is not used again
 	}
 	if r := checkToken(s, c); r.Code != OK {
 		return r
@@ -70,7 +70,7 @@ func CanUpgrade(s *State, version int) string {
 	return ""
 }
 
-// Text is what the holder of a token signs: that this machine may join with it, and no other.
+// Text returns the message that the token's holder signs. It binds the token to this one machine.
 func (c Admit) Text() []byte {
 	return fmt.Appendf(nil, "isonomia admit %x %x %x %x %t", c.Token, c.Node.Key, c.Node.SealKey, c.Node.Name, c.Node.Server)
 }
@@ -83,7 +83,7 @@ func checkToken(s *State, c Admit) Result {
 	return r
 }
 
-// goodToken returns a token of which somebody has the secret, or who signed text with it; else the refusal.
+// goodToken returns a valid token if the request has its secret, or a signature of text made with it; otherwise the refusal.
 func goodToken(s *State, id string, secret, text, proof []byte, now time.Time) (tok Token, refused Result) {
 	tok, ok := s.Tokens.Get(id)
 	switch {
@@ -139,7 +139,7 @@ func (t *tx) updateNode(c UpdateNode) Result {
 	return Result{}
 }
 
-// drainNode only notes the wish: the leader then composes as if the node were down.
+// drainNode only records the request. The leader then composes as if the node were down.
 func (t *tx) drainNode(c DrainNode) Result {
 	n, ok := t.s.Nodes.Get(c.ID)
 	if !ok {
@@ -184,7 +184,7 @@ func (t *tx) lose(node, why string) {
 	}
 }
 
-// downIn returns a member that is down in an epoch, or the refusal.
+// downIn returns a member that is down and in the given epoch, or else the refusal.
 func downIn(s *State, id string, epoch uint64) (n Node, refused Result) {
 	n, ok := s.Nodes.Get(id)
 	switch {
@@ -196,8 +196,8 @@ func downIn(s *State, id string, epoch uint64) (n Node, refused Result) {
 	return n, refused
 }
 
-// markUp plans the node's instances again. If the process of one still runs, the start finds it. Obsolete instances
-// were kept because they may be running: the node ends them and reports that.
+// markUp plans the node's instances again. If the process of one is still running, the start step adopts it. Obsolete
+// instances were kept because they may be running: the node stops them and reports that.
 func (t *tx) markUp(c MarkUp) Result {
 	n, refused := downIn(t.s, c.ID, c.Epoch)
 	switch {
@@ -239,8 +239,8 @@ func (t *tx) fence(c Fence) Result {
 	return Result{}
 }
 
-// takeOver lets the state of a fenced node go on elsewhere from a snapshot. It gets a new timeline, because the node
-// may have newer data of the old one.
+// takeOver lets the state of a fenced node continue on another node, from a snapshot. The state gets a new timeline,
+// because the fenced node may have newer data on the old timeline.
 func (t *tx) takeOver(c TakeOver) Result {
 	key := CustodyKey(c.System, c.Service, c.Container)
 	n, ok := t.s.Nodes.Get(c.Node)
@@ -263,14 +263,14 @@ func (t *tx) takeOver(c TakeOver) Result {
 	return Result{Value: line}
 }
 
-// leave marks a node as gone on purpose. It counts as down and fenced: nothing is there.
+// leave marks a node as having left on purpose. It counts as down and fenced, since nothing runs there.
 func (t *tx) leave(c Leave) Result {
 	n, ok := t.s.Nodes.Get(c.ID)
 	switch {
 	case !ok:
 		return refuse(ErrUnknown, "node %s is not a member", c.ID)
 	case n.Left:
-		return Result{} // told twice
+		return Result{} // a duplicate
 	case n.Down || n.Epoch != c.Epoch:
 		return refuse(ErrEpoch, "node %s was marked down since", n.Name)
 	}
@@ -294,8 +294,8 @@ func (t *tx) rejoin(c Rejoin) Result {
 	return Result{}
 }
 
-// inherit finds for the states that a removed node had, or that came from it, the newest snapshot of theirs that a member holds. A
-// state of which there is none is gone with the node.
+// inherit handles the states that a removed node held, or that were moving away from it. Custody passes to the wanted
+// snapshot, or else to the newest one, that a member holds. A state without such a snapshot is lost with the node.
 func (t *tx) inherit(node string, at time.Time) {
 	for key, c := range t.s.Custody.All() {
 		if c.Node != node && (c.From != node || contentHeld(t.s, key, c.Snapshot)) {

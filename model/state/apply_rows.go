@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// setInstance stores an instance, or drops it once it is obsolete and gone. If a process of a dropped one still runs,
-// its node finds and ends it. A lost exclusive instance stays until its node is fenced or removed: it may be running,
-// and no other of its service may start. An instance whose state another node waits for stays until that is saved.
+// setInstance stores an instance, or drops it once it is obsolete and gone. If a process of a dropped instance still
+// runs, its node ends it. A lost exclusive instance stays until its node is fenced or removed: it may be running, and
+// must block its successors. An instance whose state must be saved stays until that is done.
 func (t *tx) setInstance(r Instance) {
-	if r.Run.Open() && (r.Phase == Lost || r.Phase == Failed) { // nobody knows how far it came, so it does not begin again
+	if r.Run.Open() && (r.Phase == Lost || r.Phase == Failed) { // the run's progress is unknown, so it is not repeated
 		r.Run.Ended, r.Run.Reason = Failed, r.Reason
 	}
 	if r.Obsolete && r.Exclusive && r.MayRun && r.Phase.Gone() && r.Phase != Lost {
@@ -24,7 +24,7 @@ func (t *tx) setInstance(r Instance) {
 	putInstance(t.s, r)
 }
 
-// sweep drops the instances that were kept for something that is over.
+// sweep drops those of the obsolete instances that no longer have a reason to stay.
 func (t *tx) sweep(instances []Instance) {
 	for _, r := range instances {
 		if r.Obsolete {
@@ -42,7 +42,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 		if r.Phase.Gone() && r.Phase != Prepared {
 			r = planned(s, r, "wanted again")
 			if s.Version >= 3 {
-				r.Retry++ // so that its failures of before do not count
+				r.Retry++ // so that its earlier failures do not count
 			}
 		}
 	} else {
@@ -61,7 +61,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 	indexDependents(s, r.InstanceSpec)
 }
 
-// onTrial reports whether a new instance has to prove itself: something of its service serves already.
+// onTrial reports whether a new instance starts on trial. It does if another instance of its service is serving.
 func onTrial(s *State, spec InstanceSpec) bool {
 	if spec.Update == nil || spec.Update.Steady == 0 {
 		return false
@@ -77,7 +77,7 @@ func onTrial(s *State, spec InstanceSpec) bool {
 func planned(s *State, r Instance, why string) Instance {
 	r.Phase, r.Reason, r.Attempts, r.Output = Planned, why, 0, ""
 	r.Snapshot, r.SaveFailed = "", false
-	r.Claim, r.Epoch = 0, 0 // what is still told of the old claim is not about this life of the instance
+	r.Claim, r.Epoch = 0, 0 // so that late reports about the old claim are refused
 	if n, ok := s.Nodes.Get(r.Node); !ok || n.Down {
 		r.Phase, r.Reason = Lost, "node "+s.NodeName(r.Node)+" is down"
 	}
@@ -109,7 +109,7 @@ func (t *tx) claim(c Claims, item Claim) Verdict {
 	var why string
 	switch {
 	case item.Phase == r.Phase && (r.Phase == Starting || r.Phase == Stopping || r.Phase == Saving || r.Phase == Restoring):
-		// the same claim again after a lost reply: it keeps what it has
+		// a retry after a lost reply: the gate is not checked again
 	case item.Phase == Starting:
 		why = CanStart(t.s, r)
 	case item.Phase == Stopping:
@@ -128,7 +128,7 @@ func (t *tx) claim(c Claims, item Claim) Verdict {
 	}
 	r.Slept = r.Slept || item.Phase == Stopping && r.Phase == Active && !r.Obsolete && r.Halted == ""
 	r.Phase, r.Claim, r.Epoch, r.At, r.Reason = item.Phase, t.index, c.Epoch, c.At, ""
-	r.MayRun, r.Called = false, false // what is claimed begins with whatever runs
+	r.MayRun, r.Called = false, false // the claimed step takes over any process that still runs
 	if item.Run.After(r.Passed) {
 		r.Passed = item.Run
 	}
@@ -161,7 +161,7 @@ func (t *tx) reports(c Reports) Result {
 func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	if !reportFits(r, item) {
 		if r.Phase == item.Phase || item.Phase == Proven && r.Serves() || item.Phase == Called && r.cycles() {
-			return Verdict{} // told twice
+			return Verdict{} // a duplicate
 		}
 		return Verdict{Code: ErrPhase, Reason: "the instance is " + string(r.Phase)}
 	}
@@ -227,8 +227,8 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	return Verdict{}
 }
 
-// use notes that clients of an active instance are let through to data that have a new schema. These are the data that it depends
-// on, or its own if nothing else depends on them.
+// use sets Custody.Used when r becomes active, because clients can now reach data that have a new schema. That concerns
+// the data of r's dependencies, and r's own data if nothing depends on r.
 func (t *tx) use(r Instance) {
 	data := []Instance{}
 	for _, on := range r.DependsOn {
@@ -259,8 +259,7 @@ func hasDependents(s *State, r Instance) bool {
 	return false
 }
 
-// reportFits reports whether a report is possible in the instance's phase. It answers the instance's own claim, tells of a
-// preparation, or of an active instance that died for good.
+// reportFits reports whether a report is valid in the instance's phase. Most reports must answer the instance's current claim.
 func reportFits(r Instance, item Report) bool {
 	switch item.Phase {
 	case Prepared:
@@ -285,9 +284,8 @@ func reportFits(r Instance, item Report) bool {
 	return false
 }
 
-// openGeneration marks the newest generation as opened once none of its new instances is still planned. New are those that no
-// opened generation had. An instance that failed long ago does not keep others from moving off a dead node, nor does a run by
-// hand.
+// openGeneration marks the newest generation as opened once none of its new instances is planned or failed. An instance is new
+// if no opened generation had it. So an old failure, or a failed manual run, does not keep others from leaving a dead node.
 func openGeneration(s *State, system string) {
 	sys := s.Systems.At(system)
 	g, ok := s.Generation(system, sys.Generation)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// keepSnapshot puts a snapshot of an instance's state into the catalogue, under the next number of its component. One with
-// the same content as the newest is that one: its time and holders are brought up to date.
+// keepSnapshot adds a snapshot of an instance's state to the catalogue, under the next number of its component. If its
+// content equals that of the newest snapshot, only the time and the holders of that one are updated.
 func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 	snap.System, snap.Service, snap.Container = r.System, r.Service, r.Container
 	snap.Node, snap.At, snap.Holders = r.Node, c.At, []string{r.Node}
@@ -31,13 +31,13 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	snap.Generation = uint64(n) + 1
 	s.Snapshots = s.Snapshots.Set(snap.Key(), snap)
 	for _, key := range Expired(s, snap.System, snap.Service, StatePolicy{Keep: MaxSnapshots}) {
-		s.Snapshots = s.Snapshots.Delete(key) // a bound, not a policy: the leader trims to that long before
+		s.Snapshots = s.Snapshots.Delete(key) // a hard limit: the leader applies the policy much earlier
 	}
 	return snap
 }
 
-// setCustody stores a custody. Data that return to a snapshot begin a timeline with it. The snapshot becomes the newest
-// generation once more, so that what was saved when they left does not count as the newest.
+// setCustody stores a custody. If the data return to a snapshot, a new timeline begins with that snapshot. It is added
+// to the catalogue again, so that the snapshot of the abandoned data does not count as the newest.
 func setCustody(s *State, key string, c Custody, at time.Time) {
 	was := s.Custody.At(key)
 	putCustody(s, key, c)
@@ -53,7 +53,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 
 func snapshotCounter(custodyKey string) string { return "snapshots/" + custodyKey }
 
-// giveUpState ends a custody. From here on the state is garbage on its node, and the service would begin anew.
+// giveUpState ends a custody. The state on its node is then garbage, and the service would start with empty data.
 func (t *tx) giveUpState(c GiveUpState) Result {
 	key := CustodyKey(c.System, c.Service, c.Container)
 	n, ok := t.s.Nodes.Get(c.Node)
@@ -70,7 +70,7 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 	return Result{}
 }
 
-// dataOf returns the generation of a system that its data belong to: the newest one that may have changed anything.
+// dataOf returns the generation that a system's data belong to: the newest opened one, since only that may have changed them.
 func dataOf(s *State, system string) uint64 {
 	g, ok := s.Generation(system, s.Systems.At(system).Generation)
 	if ok && !g.Opened {
@@ -136,8 +136,8 @@ func (t *tx) holdSnapshots(c HoldSnapshots) Result {
 	return Result{}
 }
 
-// dropSnapshots takes generations out of the catalogue; the holders' stores collect what nothing refers to. The policy
-// is the proposer's; what must stay is checked again.
+// dropSnapshots removes snapshots from the catalogue; the holders then collect the unreferenced data. The proposer
+// applies the retention policy. Apply only checks again which snapshots must always stay.
 func (t *tx) dropSnapshots(c DropSnapshots) Result {
 	for _, key := range c.Keys {
 		snap, ok := t.s.Snapshots.Get(key)

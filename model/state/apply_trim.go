@@ -38,7 +38,7 @@ func keptIntents(s *State, system string) map[uint64]bool {
 
 func dropGenerations(s *State, system string, oldest uint64) {
 	var gone []string
-	needed := map[string]bool{} // by a generation that is kept, as far as not in Instances
+	needed := map[string]bool{} // keys of the specs that a kept generation needs
 	for key, g := range s.Gens.Prefix(system + "/") {
 		if g.Number <= oldest {
 			gone = append(gone, g.Gone...)
@@ -57,7 +57,7 @@ func dropGenerations(s *State, system string, oldest uint64) {
 	dropSpecs(s, gone, needed)
 }
 
-// dropSpecs forgets instances that left before the oldest generation kept, unless one that is kept has them.
+// dropSpecs deletes the specs in gone, unless a kept generation needs them or their instance is still in State.
 func dropSpecs(s *State, gone []string, needed map[string]bool) {
 	for _, k := range slices.Compact(slices.Sorted(slices.Values(gone))) {
 		if !needed[k] && !s.Instances.Has(k) {

@@ -2,14 +2,14 @@ package state
 
 import "time"
 
-// Command is a decision for the log. Apply checks it against the State it meets and stores it, or answers with a
-// code and changes nothing. Kinds are numbered for ever in raftfsm's codec.
+// Command is a decision for the log. Apply checks it against the current State and stores it, or returns an error code
+// and changes nothing. Each type of command has a permanent number in raftfsm's codec.
 type Command interface{ command() }
 
 // Code says why a command was refused; "" means it was accepted.
 type Code string
 
-// Codes of Result. Never renamed: they travel on the wire and lie in Proposals.
+// Codes of Result. Never rename them: they are sent over the network and stored in State.Proposals.
 const (
 	OK             Code = ""
 	ErrStale       Code = "stale"        // base is not the newest generation
@@ -26,7 +26,7 @@ const (
 	ErrEpoch       Code = "epoch"        // the node was marked down since
 	ErrInvalid     Code = "invalid"      // malformed
 	ErrInitialised Code = "initialised"
-	ErrDenied      Code = "denied" // not for the node that proposed it: see MayPropose
+	ErrDenied      Code = "denied" // the proposing node lacks the right: see MayPropose
 )
 
 // Result is the answer to one command.
@@ -64,22 +64,22 @@ type Verdict struct {
 	Reason string `cbor:"2,keyasint,omitempty"`
 }
 
-// Init makes the cluster; only the first command of a log may be one.
+// Init creates the cluster. It must be the first command of the log.
 type Init struct {
 	Cluster Cluster `cbor:"1,keyasint"`
 	Node    Node    `cbor:"2,keyasint"`
 }
 
-// Admit lets a machine in by a token. Idempotent per node key.
+// Admit adds a machine that presents a token. It is idempotent for each node key.
 type Admit struct {
 	Token  string    `cbor:"1,keyasint"`
 	Secret []byte    `cbor:"2,keyasint"` // SHA-256 of the secret shown
 	Node   Node      `cbor:"3,keyasint"` // Server says that its agent is root
 	Now    time.Time `cbor:"4,keyasint"`
-	Proof  []byte    `cbor:"5,keyasint,omitempty"` // of a token with a Key: its signature of Text
+	Proof  []byte    `cbor:"5,keyasint,omitempty"` // for a token with a Key: the signature of Text
 }
 
-// CreateToken stores a new token. Expired ones are trimmed by its stamped time.
+// CreateToken stores a new token. It also deletes tokens that expired long before its Created time.
 type CreateToken struct {
 	Token Token `cbor:"1,keyasint"`
 }
@@ -103,7 +103,7 @@ type UpdateNode struct {
 // MarkDown marks a node that the leader has not heard for the grace time. Its instances become lost.
 type MarkDown struct {
 	ID    string `cbor:"1,keyasint"`
-	Epoch uint64 `cbor:"2,keyasint"` // the one it is marked down in
+	Epoch uint64 `cbor:"2,keyasint"` // the node's epoch before this command raises it
 	Why   string `cbor:"3,keyasint"`
 }
 
@@ -119,13 +119,13 @@ type Fence struct {
 	Epoch uint64 `cbor:"2,keyasint"` // as it was raised when the node was marked down
 }
 
-// TakeOver ends the custody of a fenced node: the state goes on elsewhere, from a snapshot that others hold. Later data
-// are on the fenced node only.
+// TakeOver ends the custody of a fenced node. The state continues on another node, from a snapshot that other nodes
+// hold. Data written after that snapshot exist on the fenced node only.
 type TakeOver struct {
 	System    string    `cbor:"1,keyasint"`
 	Service   string    `cbor:"2,keyasint"`
 	Container string    `cbor:"3,keyasint"`
-	Node      string    `cbor:"4,keyasint"` // id, that has custody, or from which the state was on its way
+	Node      string    `cbor:"4,keyasint"` // id of the node that has custody, or that the state was moving from
 	Epoch     uint64    `cbor:"5,keyasint"` // of the node
 	Snapshot  uint64    `cbor:"6,keyasint"` // generation
 	At        time.Time `cbor:"7,keyasint"`
@@ -142,7 +142,7 @@ type Rejoin struct {
 	ID string `cbor:"1,keyasint"`
 }
 
-// DrainNode asks that everything on a node goes elsewhere, or that things may go there again.
+// DrainNode asks that all instances move off a node (On), or allows instances there again.
 type DrainNode struct {
 	ID string `cbor:"1,keyasint"`
 	On bool   `cbor:"2,keyasint"`
@@ -159,7 +159,7 @@ type SealCA struct {
 	Sealed map[string][]byte `cbor:"1,keyasint"`
 }
 
-// Begin opens a generation. Nothing of it counts before Commit.
+// Begin starts the proposal of a generation. It has no effect before Commit.
 type Begin struct {
 	Proposal string    `cbor:"1,keyasint"`
 	System   string    `cbor:"2,keyasint"`
@@ -173,18 +173,18 @@ type Begin struct {
 	At       time.Time `cbor:"11,keyasint"`
 	Origin   string    `cbor:"12,keyasint"`
 	Digest   string    `cbor:"13,keyasint"`
-	Ending   Outcome   `cbor:"14,keyasint"` // outcome given to the running intent it replaces: superseded, rolled_back, aborted
+	Ending   Outcome   `cbor:"14,keyasint"` // for the running intent that it replaces: superseded, rolled_back, aborted
 	Reason   string    `cbor:"15,keyasint"` // of that outcome
-	Failed   Fault     `cbor:"16,keyasint"` // what failed, when it is rolled back for that
+	Failed   Fault     `cbor:"16,keyasint"` // the failure that caused this rollback
 	Moves    int       `cbor:"17,keyasint,omitempty"`
-	// Scaled is the intent's; in a generation of an intent that there is, nil leaves it as it was.
+	// Scaled becomes Intent.Scaled. For a generation of an existing intent, nil keeps the old value.
 	Scaled map[string]int `cbor:"18,keyasint,omitempty"`
 }
 
 // Part carries the instances that change, reservations and source files of a begun generation, at most plan.PartBytes.
 type Part struct {
 	Proposal string            `cbor:"1,keyasint"`
-	Number   int               `cbor:"2,keyasint"` // 0, 1, 2 ...: a part that came before is ignored
+	Number   int               `cbor:"2,keyasint"` // 0, 1, 2 ...: a duplicate is ignored
 	Files    map[string][]byte `cbor:"3,keyasint,omitempty"`
 	Added    []InstanceSpec    `cbor:"4,keyasint,omitempty"`
 	Retry    []string          `cbor:"5,keyasint,omitempty"` // instances that stay but failed: planned again
@@ -194,7 +194,7 @@ type Part struct {
 	Counters map[string]int    `cbor:"9,keyasint,omitempty"`
 	Order    []Order           `cbor:"10,keyasint,omitempty"`
 	Packages map[string]string `cbor:"11,keyasint,omitempty"` // service -> tree id
-	// Policies are those that change; one that is not managed ends the service's.
+	// Policies are the changed policies, by service. One that is not Managed deletes the service's policy.
 	Policies map[string]StatePolicy `cbor:"12,keyasint,omitempty"`
 	Returns  []Return               `cbor:"13,keyasint,omitempty"`
 	Halts    []Halt                 `cbor:"14,keyasint,omitempty"`
@@ -208,8 +208,7 @@ type Halt struct {
 	On       bool   `cbor:"2,keyasint"`
 }
 
-// Order changes what an instance that stays activates after: order is not in an instance's key, so it is no reason to
-// restart.
+// Order changes the After list of an existing instance. That list is not part of the key, so the instance does not restart.
 type Order struct {
 	Instance string   `cbor:"1,keyasint"`
 	After    []string `cbor:"2,keyasint"`
@@ -221,7 +220,7 @@ type Commit struct {
 	Parts    int    `cbor:"2,keyasint"` // how many it must have
 }
 
-// Claims asks for phases before acting. Accepted only while the gates hold.
+// Claims is a node's request to move instances to new phases, before it acts. Each claim is accepted only if its gate holds.
 type Claims struct {
 	Node  string    `cbor:"1,keyasint"`
 	Epoch uint64    `cbor:"2,keyasint"`
@@ -229,16 +228,16 @@ type Claims struct {
 	At    time.Time `cbor:"4,keyasint"`
 }
 
-// Claim is one instance's.
+// Claim is the claim for one instance.
 type Claim struct {
 	Instance   string `cbor:"1,keyasint"`
 	Phase      Phase  `cbor:"2,keyasint"` // Starting, Stopping, Saving or Restoring
 	Generation uint64 `cbor:"3,keyasint"` // newest that the claimant saw
-	// Run is when the run was due for which an instance with a timetable starts.
+	// Run is the scheduled time of the run that this start is for; zero for other claims.
 	Run time.Time `cbor:"4,keyasint,omitzero"`
 }
 
-// Reports tells facts. Accepted even when the generation has moved on.
+// Reports has the outcomes of a node's steps. They are accepted even if there is a newer generation by now.
 type Reports struct {
 	Node  string    `cbor:"1,keyasint"`
 	Epoch uint64    `cbor:"2,keyasint"`
@@ -246,7 +245,7 @@ type Reports struct {
 	At    time.Time `cbor:"4,keyasint"`
 }
 
-// Report is one instance's.
+// Report is the report about one instance.
 type Report struct {
 	Instance string `cbor:"1,keyasint"`
 	Phase    Phase  `cbor:"2,keyasint"` // Prepared, Active, Proven, Stopped, Failed, Called or Sleeping
@@ -254,11 +253,11 @@ type Report struct {
 	Reason   string `cbor:"4,keyasint"`
 	Attempts int    `cbor:"5,keyasint"`
 	Output   string `cbor:"6,keyasint"` // at most MaxOutput bytes
-	// Snapshot is what was saved, or of what was restored the ID.
+	// Snapshot is the snapshot that was saved. After a restore it has the ID of the snapshot that was loaded.
 	Snapshot *Snapshot `cbor:"7,keyasint,omitempty"`
-	// Alone says of a prepared instance that the one that it replaces has to end before it starts.
+	// Alone says that the prepared instance cannot start before the instance that it replaces has stopped.
 	Alone bool `cbor:"8,keyasint,omitempty"`
-	// ExitCode is that of a run by hand that failed.
+	// ExitCode is the exit code of a manual run that failed.
 	ExitCode int `cbor:"9,keyasint,omitempty"`
 }
 
@@ -266,14 +265,14 @@ type Report struct {
 type Finish struct {
 	System     string  `cbor:"1,keyasint"`
 	Intent     uint64  `cbor:"2,keyasint"`
-	Generation uint64  `cbor:"3,keyasint"` // newest that the leader saw: refused when it moved on
+	Generation uint64  `cbor:"3,keyasint"` // the newest that the leader saw; refused if there is a newer one
 	Outcome    Outcome `cbor:"4,keyasint"` // Settled or Stuck
 	Reason     string  `cbor:"5,keyasint"`
-	// Next is when what keeps the intent stuck is tried again, for people.
+	// Next is the time of the next retry of a stuck intent, for display.
 	Next time.Time `cbor:"6,keyasint,omitzero"`
 }
 
-// Retry plans failed instances again: those of a rollback, which is never rolled back itself.
+// Retry plans failed instances again. The leader uses it where it cannot roll back, such as during an automatic rollback.
 type Retry struct {
 	System     string   `cbor:"1,keyasint"`
 	Generation uint64   `cbor:"2,keyasint"`
@@ -327,7 +326,7 @@ func (Leave) command()         {}
 func (Rejoin) command()        {}
 func (Upgrade) command()       {}
 
-// TakeSnapshot puts a snapshot into the catalogue, at its generation or as the newest one if nothing changed.
+// TakeSnapshot adds a snapshot to the catalogue. If nothing has changed since the newest snapshot, it updates that one instead.
 type TakeSnapshot struct {
 	Snapshot Snapshot `cbor:"1,keyasint"`
 	Epoch    uint64   `cbor:"2,keyasint"` // of the node that took it
@@ -340,18 +339,18 @@ type HoldSnapshots struct {
 	Items []HeldSnapshot `cbor:"2,keyasint"`
 }
 
-// HeldSnapshot is one of them.
+// HeldSnapshot is one item of HoldSnapshots.
 type HeldSnapshot struct {
 	Key  string `cbor:"1,keyasint"`
 	ID   string `cbor:"2,keyasint"`
 	Lost bool   `cbor:"3,keyasint"`
 }
 
-// DropSnapshots takes snapshots out of the catalogue. Some stay in any case: the newest, the last proven or checked
-// one, and those that custody refers to.
+// DropSnapshots removes snapshots from the catalogue. Some always stay: the newest, the last proven or checked one, and
+// those that a custody refers to.
 type DropSnapshots struct {
 	Keys []string `cbor:"1,keyasint"`
-	// Undeployed lets those of services go, to the last one, that are not deployed and whose state nobody has.
+	// Undeployed allows dropping even the last snapshot of a service that is not deployed and whose state has no custody.
 	Undeployed bool `cbor:"2,keyasint,omitempty"`
 }
 
@@ -360,6 +359,6 @@ type GiveUpState struct {
 	System    string `cbor:"1,keyasint"`
 	Service   string `cbor:"2,keyasint"`
 	Container string `cbor:"3,keyasint"`
-	Node      string `cbor:"4,keyasint"` // id, that has it
+	Node      string `cbor:"4,keyasint"` // id of the node that has the state
 	Epoch     uint64 `cbor:"5,keyasint"` // of the node
 }

@@ -6,8 +6,8 @@ import (
 	"encoding/hex"
 )
 
-// Credential returns the password of a service that was deployed before there were secrets: see MadeSecret. Every member can work it out.
-// "": the cluster has no key yet.
+// Credential returns the password of a service that was deployed before secrets existed: see MadeSecret. Every member
+// can derive it. It returns "" if the cluster has no key yet.
 func (s *State) Credential(system, service string) string {
 	if len(s.Cluster.StoreKey) == 0 {
 		return ""

@@ -8,33 +8,33 @@ import (
 	"time"
 )
 
-// Custody says who holds a managed service's authoritative state: a node or, while the state moves, a snapshot. It
-// changes only in the log, when a move's final snapshot is reported and when an instance becomes active. Only the
-// custodian starts without restoring; a copy elsewhere is stale for ever.
+// Custody records where a managed service's authoritative state is: on a node or, during a move, in a snapshot. It
+// changes only through the log, for example when a move's final snapshot is reported or an instance becomes active.
+// Only the node with custody starts the service without a restore; a copy on another node is stale.
 type Custody struct {
 	Node     string `cbor:"1,keyasint"`           // "" while it moves
 	Epoch    uint64 `cbor:"2,keyasint"`           // log index at which it came there
 	Snapshot string `cbor:"3,keyasint,omitempty"` // tree id, while it moves
 	// From is the node that took the snapshot. Its own copy is the same, because nothing has run on it since.
 	From string `cbor:"4,keyasint,omitempty"`
-	// Timeline names the history that the data belong to, as in database servers. It is "" at first, and another one after each
-	// rollback that brought old data back. An instance's spec has it, so that what uses the data starts anew with them.
+	// Timeline names the history that the data belong to, as in database servers. It is "" at first, and changes with each
+	// rollback that restores old data. It is part of an instance's spec, so the users of the data restart when it changes.
 	Timeline string `cbor:"5,keyasint,omitempty"`
-	// Wanted is the snapshot to be loaded next, once what there is has been saved; "" = none. Next is its timeline.
+	// Wanted is the snapshot to restore once the present data have been saved; "" = none. Next is its timeline.
 	Wanted string `cbor:"6,keyasint,omitempty"`
-	Next   string `cbor:"7,keyasint,omitempty"` // without Wanted: the data go on as they are on this timeline, once they have been saved
-	// Used says that somebody was let through to data whose schema changed at the beginning of the timeline. They do not go back
-	// by themselves any more.
+	Next   string `cbor:"7,keyasint,omitempty"` // without Wanted: the timeline on which the present data continue after a save
+	// Used says that clients have reached the data since the schema change that began the timeline. An automatic
+	// rollback then no longer restores the old data.
 	Used bool `cbor:"30,keyasint,omitempty"`
 }
 
-// SchemaTimeline names the timeline of data that get another schema in a generation.
+// SchemaTimeline returns the timeline for data whose schema changes in a generation.
 func SchemaTimeline(generation uint64) string { return fmt.Sprint(generation) + newSchema }
 
 // leaves reports whether the data have to be saved because they leave their timeline.
 func (c Custody) leaves() bool { return c.Wanted != "" || c.Next != "" }
 
-// NextTimeline returns what new instances have.
+// NextTimeline returns the timeline that new instances get.
 func (c Custody) NextTimeline() string {
 	if c.leaves() {
 		return c.Next
@@ -47,7 +47,7 @@ func CustodyKey(system, service, container string) string {
 	return system + "/" + service + "/" + container
 }
 
-// SplitCustodyKey is the other way round.
+// SplitCustodyKey is the inverse of CustodyKey.
 func SplitCustodyKey(key string) (system, service, container string) {
 	system, rest, _ := strings.Cut(key, "/")
 	service, container, _ = strings.Cut(rest, "/")
@@ -57,7 +57,7 @@ func SplitCustodyKey(key string) (system, service, container string) {
 // CustodyKey returns the key of the instance's custody.
 func (r InstanceSpec) CustodyKey() string { return CustodyKey(r.System, r.Service, r.Container) }
 
-// Snapshot is one kept generation of a service's state. Its data are in the stores of its holders.
+// Snapshot is the catalogue entry of one numbered snapshot of a service's state. Its data are in the stores of its holders.
 type Snapshot struct {
 	System     string    `cbor:"1,keyasint"`
 	Service    string    `cbor:"2,keyasint"`
@@ -76,15 +76,14 @@ type Snapshot struct {
 	Proven     time.Time `cbor:"15,keyasint"`
 	Why        string    `cbor:"16,keyasint"` // command, move, before restore ...
 	Ownership  bool      `cbor:"17,keyasint"` // owners, modes and times are part of it
-	// Of is the generation of the system that the data belonged to when they were first like this; 0 for what came from
-	// outside.
+	// Of is the system's generation at the time when the data first had this content; 0 for an imported snapshot.
 	Of       uint64 `cbor:"18,keyasint,omitempty"`
 	Before   uint64 `cbor:"19,keyasint,omitempty"` // the generation that it was taken ahead of; 0 = none
 	Timeline string `cbor:"20,keyasint,omitempty"`
-	// Stray says that it was taken of a copy that had no custody any more, before that was deleted. It may hold what was written on
-	// a node that was given up. It is never the newest, no policy drops it, and it waits for an operator.
+	// Stray marks the snapshot of a stale copy without custody, taken before the copy was deleted. It may hold writes
+	// from a node that was given up. It never counts as the newest, and only an operator drops it.
 	Stray bool `cbor:"21,keyasint,omitempty"`
-	// Encrypted says that only who has the component's key can read it.
+	// Encrypted says that the snapshot can be read only with the component's key.
 	Encrypted bool `cbor:"22,keyasint,omitempty"`
 }
 
@@ -101,7 +100,7 @@ func (s *State) ServiceSnapshots(system, service string) []Snapshot {
 	return s.snapshotsBelow(system + "/" + service + "/")
 }
 
-// ComponentSnapshots returns the kept generations of the component that a custody key names, oldest first.
+// ComponentSnapshots returns the snapshots of a component, oldest first. A component is a service in a container, named by its custody key.
 func (s *State) ComponentSnapshots(custodyKey string) []Snapshot {
 	return s.snapshotsBelow(custodyKey + "/")
 }
@@ -114,7 +113,7 @@ func (s *State) snapshotsBelow(prefix string) []Snapshot {
 	return out
 }
 
-// NewestSnapshot returns the newest kept generation of a component that is such, and no stray; every one is where such is nil.
+// NewestSnapshot returns a component's newest snapshot that is not a stray and satisfies such. A nil such accepts all.
 func (s *State) NewestSnapshot(custodyKey string, such func(Snapshot) bool) (Snapshot, bool) {
 	return s.lastSnapshot(custodyKey, func(snap Snapshot) bool { return !snap.Stray && (such == nil || such(snap)) })
 }
@@ -133,8 +132,7 @@ func (s *State) lastSnapshot(custodyKey string, such func(Snapshot) bool) (Snaps
 	return Snapshot{}, false
 }
 
-// NewestOwn is NewestSnapshot without what was brought in from outside and never restored: that is nothing to go on from
-// unless an operator says so.
+// NewestOwn is like NewestSnapshot, but skips imported snapshots that were never restored. Only an operator may choose those.
 func (s *State) NewestOwn(custodyKey string, such func(Snapshot) bool) (Snapshot, bool) {
 	return s.NewestSnapshot(custodyKey, func(snap Snapshot) bool { return snap.Of > 0 && such(snap) })
 }
@@ -146,9 +144,9 @@ func (s *State) Policy(system, service string) StatePolicy {
 	return p
 }
 
-// MustSave reports whether the state of an obsolete instance has to be saved when it ends. It must if the instance has
-// custody and the newest generation has the service on another node or with other data. It also must if another instance here
-// could damage the data, unless its type can be copied while it runs. Then a copy was made before.
+// MustSave reports whether the state of an obsolete instance must be saved when it ends. It must if its node has
+// custody and the newest generation has the service on another node or with other data. It also must if a successor on
+// this node could damage the data. The exception is a type that can be copied while it runs: its copy was made earlier.
 func MustSave(s *State, r Instance) bool {
 	c := s.Custody.At(r.CustodyKey())
 	if !r.Managed || !r.Obsolete || r.Phase == Saved || c.Node != r.Node {
@@ -164,7 +162,7 @@ func MustSave(s *State, r Instance) bool {
 	return c.leaves() || used && !r.CopiesLive() && !s.Policies.At(r.System+"/"+r.Service).NotAtUpgrade
 }
 
-// isRestarted reports whether obsolete instance r is followed by the same program, which does to its data what r did.
+// isRestarted reports whether the successor of obsolete instance r is only a restart of the same program, and so no risk to the data.
 func isRestarted(s *State, r Instance) bool {
 	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o Instance) bool {
 		return succeeds(o, r.InstanceSpec) && o.Spec.Restarted > r.Spec.Restarted && o.Spec.Package == r.Spec.Package && slices.Equal(o.Spec.Command, r.Spec.Command)
@@ -179,7 +177,7 @@ func succeeds(o Instance, r InstanceSpec) bool {
 // MustMove reports whether the newest generation has r's service on another node.
 func MustMove(s *State, r InstanceSpec) bool { return MovesTo(s, r) != "" }
 
-// MovesTo returns the node on which the newest generation has r's service, if that is another one than r's; else "".
+// MovesTo returns the node on which the newest generation has r's service, if that differs from r's node; else "".
 func MovesTo(s *State, r InstanceSpec) string {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
 		if succeeds(o, r) && o.Node != r.Node {
@@ -203,8 +201,8 @@ func AfterSaved(s *State, r InstanceSpec, saved Snapshot, index uint64) Custody 
 	}
 }
 
-// AfterActive returns the custody of r's state once r is active. One that became active although other data were asked for
-// meanwhile has them saved first.
+// AfterActive returns the custody of r's state once r is active. If a different snapshot was requested meanwhile, it
+// becomes Wanted, so r's data are saved first.
 func AfterActive(s *State, r InstanceSpec, index uint64) Custody {
 	c := s.Custody.At(r.CustodyKey())
 	if c.Node == r.Node {
@@ -217,8 +215,8 @@ func AfterActive(s *State, r InstanceSpec, index uint64) Custody {
 	return now
 }
 
-// Saver returns an instance that only saves the state of new instance r's service where it is. The service has no instance there,
-// or one that knows nothing of its state. ok is false if none is needed.
+// Saver returns a helper instance that only saves the state of new instance r's service, on the node that has custody.
+// It is needed if that node has no other instance of the service that manages the state. ok is false if none is needed.
 func Saver(s *State, r InstanceSpec) (saver InstanceSpec, ok bool) {
 	holder := s.Custody.At(r.CustodyKey()).Node
 	if !r.Managed || holder == "" || holder == r.Node && !s.Custody.At(r.CustodyKey()).leaves() || !s.Nodes.Has(holder) {
@@ -233,7 +231,7 @@ func Saver(s *State, r InstanceSpec) (saver InstanceSpec, ok bool) {
 	saver.Spec.Ports, saver.Spec.Scopes, saver.Spec.Package = nil, nil, ""
 	saver.Spec.Timeline = s.Custody.At(r.CustodyKey()).Timeline
 	_, id, _ := strings.Cut(r.Key, "/")
-	saver.Key = InstanceKey(holder, saverPrefix+id) // no new hash: its rule belongs to the binary, and this runs in Apply
+	saver.Key = InstanceKey(holder, saverPrefix+id) // no new hash: the rule for hashes differs between releases, and this runs in Apply
 	return saver, true
 }
 
@@ -251,7 +249,7 @@ func CanSave(s *State, r Instance) string {
 	return roomToSave(s, r)
 }
 
-// savable is CanSave whatever else moves.
+// savable is CanSave without the budget of moves.
 func savable(s *State, r Instance) string {
 	switch {
 	case !MustSave(s, r):
@@ -267,8 +265,7 @@ func savable(s *State, r Instance) string {
 	return mayEnd(s, r)
 }
 
-// successorReady holds when the instance that will have r's state is prepared: nothing is stopped for a node that went down
-// before it was.
+// successorReady holds when the instance that will get r's state is prepared. So r is not stopped for a node that went down earlier.
 func successorReady(s *State, r Instance) string {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
 		if succeeds(o, r.InstanceSpec) && o.Phase != Prepared && o.Phase != Sleeping {
@@ -286,7 +283,7 @@ func CanRestore(s *State, r Instance) string {
 	return roomToRestore(s, r)
 }
 
-// loadable is CanRestore whatever else moves.
+// loadable is CanRestore without the budget of moves.
 func loadable(s *State, r Instance) string {
 	switch c := s.Custody.At(r.CustodyKey()); {
 	case r.Obsolete:
@@ -319,7 +316,7 @@ func HolderUp(s *State, r Instance, c Custody) bool {
 	return held || up(c.From)
 }
 
-// custodyHere holds for the custodian, for the node that a moving state came from, and for one that has restored it.
+// custodyHere holds on the node that has custody, on the node that a moving state came from, and after a restore.
 func custodyHere(s *State, r Instance) string {
 	if !r.Managed {
 		return ""
@@ -342,7 +339,7 @@ func custodyHere(s *State, r Instance) string {
 	return "its state is not restored yet"
 }
 
-// savedHere holds unless the instance before r could not save the data that r is to have.
+// savedHere holds unless r's predecessor failed to save the data that r will get.
 func savedHere(s *State, r Instance) string {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
 		if o.SaveFailed && o.Node == r.Node && MustSave(s, o) {
@@ -405,7 +402,7 @@ func (p StatePolicy) keeps(snaps []Snapshot) map[uint64]bool {
 	return out
 }
 
-// lastSnapshot returns the generation of the last one that is such; 0 if none is.
+// lastSnapshot returns the generation of the last snapshot that satisfies such; 0 if none does.
 func lastSnapshot(snaps []Snapshot, such func(Snapshot) bool) uint64 {
 	for _, snap := range slices.Backward(snaps) {
 		if such(snap) {
@@ -415,22 +412,22 @@ func lastSnapshot(snaps []Snapshot, such func(Snapshot) bool) uint64 {
 	return 0
 }
 
-// Return brings the data of a service back to a snapshot, as part of a new generation. The present data are saved first. Their
-// users start anew with those of the snapshot, on a timeline of their own.
+// Return brings the data of a service back to a snapshot, as part of a new generation. The present data are saved
+// first. The service and its dependents then restart with the snapshot's data, on a new timeline.
 type Return struct {
 	Service   string `cbor:"1,keyasint"`
 	Container string `cbor:"2,keyasint"`
-	// Snapshot is the ID of a kept generation; "" for data that are still those of the timeline.
+	// Snapshot is the ID of the snapshot to restore. "" cancels a pending return, unless Stays is set.
 	Snapshot string `cbor:"3,keyasint"`
 	Timeline string `cbor:"4,keyasint"`
-	// Stays says that the data go on as they are, on the timeline, because their schema changes.
+	// Stays says that nothing is restored: the present data continue on the new timeline, because their schema changes.
 	Stays bool `cbor:"5,keyasint,omitempty"`
 }
 
-// Returned returns a component's custody once a generation with the return is the newest.
+// Returned returns a component's custody after a generation with r has been committed.
 func Returned(c Custody, r Return) Custody {
 	switch {
-	case r.Stays && c.Node == "" && c.Wanted == "": // on its way, so it is saved
+	case r.Stays && c.Node == "" && c.Wanted == "": // the state is moving, so it is already saved
 		c.Timeline = r.Timeline
 	case r.Stays:
 		c.Next = r.Timeline
@@ -438,7 +435,7 @@ func Returned(c Custody, r Return) Custody {
 		c.Wanted, c.Next = "", ""
 	case c.Node != "":
 		c.Wanted, c.Next = r.Snapshot, r.Timeline
-	default: // on its way, so it is saved
+	default: // the state is moving, so it is already saved
 		c.Snapshot, c.From, c.Timeline = r.Snapshot, "", r.Timeline
 	}
 	return c
@@ -452,10 +449,10 @@ func HeldByOther(s *State, snap Snapshot, node string) bool {
 	})
 }
 
-// TakenOver names the timeline of data that go on from a snapshot because their node is fenced.
+// TakenOver returns the timeline for data that continue from a snapshot because their node is fenced.
 func TakenOver(index uint64, snap Snapshot) string {
 	return fmt.Sprintf("%d from %d", index, snap.Generation) + takenOver
 }
 
-// WasTakenOver reports whether data are on such a timeline.
+// WasTakenOver reports whether a timeline was made by TakenOver.
 func WasTakenOver(timeline string) bool { return strings.HasSuffix(timeline, takenOver) }

@@ -3,6 +3,6 @@
 //	State --Apply(commands)--> State        the same on every node, in every release
 //	State --CanStart, CanStop, CanSave ...  the gates, checked again when a claim is applied
 //
-// Whatever Apply reaches is in this package. A change of what it computes makes two releases disagree about one log, so it
-// needs a new StateVersion. The recorded log of package raftfsm fails when that is forgotten.
+// This package contains all code that Apply can reach. If that code computes something different, two releases disagree
+// about the same log, so such a change needs a new StateVersion. A test with a recorded log in package raftfsm checks this.
 package state

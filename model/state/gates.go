@@ -2,8 +2,9 @@ package state
 
 import "fmt"
 
-// The gates run when a claim is applied, so they are part of the log format. Change them only behind a StateVersion that the
-// leader raises once every member supports it. Each answers "" when it holds, else what it waits for, in words for an operator.
+// A gate is the precondition of a step. The gates run when a claim is applied, so they are part of the log format.
+// Change them only behind a StateVersion, which the leader raises once every member supports it. A gate returns "" if
+// it holds; otherwise it returns what the step waits for, as text for an operator.
 
 // CanStart returns "" if instance r may be started now, else what it waits for.
 func CanStart(s *State, r Instance) string {
@@ -16,7 +17,7 @@ func CanStart(s *State, r Instance) string {
 		return "it is " + string(r.Phase)
 	}
 	g, ok := s.Generation(r.System, s.Systems.At(r.System).Generation)
-	if (!ok || !g.Opened) && r.Phase != Sleeping { // a sleeping instance was there before, like a running one
+	if (!ok || !g.Opened) && r.Phase != Sleeping { // a sleeping instance is not new, so it need not wait
 		return "the generation is not prepared yet"
 	}
 	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, custodyHere, itsTurn} {
@@ -73,9 +74,9 @@ func mayEnd(s *State, r Instance) string {
 	return stopsAfter(s, r)
 }
 
-// stopsAfter keeps activates_after in reverse: an obsolete instance whose service others activate after waits until the
-// obsolete instances among those are gone. Only those that were in one generation with it and left no later count. Each
-// generation's order is acyclic, but those of two generations may contradict each other.
+// stopsAfter applies activates_after in reverse: an obsolete instance stops after the obsolete instances that started
+// after it. Only instances count that shared a generation with r and became obsolete no later. The order of one
+// generation has no cycles, but the orders of two generations may contradict each other.
 func stopsAfter(s *State, r Instance) string {
 	prefix := afterKey(r.System, r.Service)
 	for k := range s.Dependents.Prefix(prefix) {
@@ -142,7 +143,7 @@ func portsFree(s *State, r Instance) string {
 	return ""
 }
 
-// PortName names the port of an instance that has a number; "" if none has.
+// PortName returns the name of the instance's port with the given number; "" if there is none.
 func PortName(r Instance, number int) string {
 	for _, name := range SortedKeys(r.Spec.Ports) {
 		if r.Spec.Ports[name] == number {
@@ -159,7 +160,7 @@ func noOtherHolder(s *State, r Instance) string {
 		return ""
 	}
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
-		slept := o.Slept && o.Claim == 0 && !o.MayRun // when its node was lost
+		slept := o.Slept && o.Claim == 0 && !o.MayRun // it was asleep when its node was lost
 		if o.Key != r.Key && (o.Phase.Alive() || o.Phase == Lost && o.Node != r.Node && !s.Nodes.At(o.Node).Fenced && !slept) {
 			return fmt.Sprintf("%s on %s may still be running", o.Service, s.NodeName(o.Node))
 		}
@@ -178,13 +179,13 @@ func (s *State) NodeName(id string) string {
 	return id[:min(8, len(id))]
 }
 
-// CanSettle reports whether the newest generation of a system is done: every instance active, nothing obsolete alive on a
-// node that is up.
+// CanSettle returns "" if the newest generation of a system is complete, else what it waits for. Every instance must be
+// active, and no obsolete instance may be alive on a node that is up.
 func CanSettle(s *State, system string) string {
 	for k := range s.Unsettled.Prefix(system + "/") {
 		r := s.Instances.At(instanceOfServiceKey(k))
 		if sys := s.Systems.At(system); r.cycles() && r.OnDemand != nil || r.Job && !r.Obsolete && r.Phase == Failed && sys.Settled == sys.Intent {
-			continue // of a failed job, the person who had it run again was told
+			continue // the failure of a manual run was reported to its operator
 		}
 		if !r.Obsolete && r.Halted != "" {
 			return fmt.Sprintf("%s on %s is being stopped", r.Service, s.NodeName(r.Node))

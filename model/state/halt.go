@@ -1,14 +1,14 @@
 package state
 
-// A halted instance is part of its generation, with its numbers, its state and its place, and does not run. It stays so whatever becomes of its
-// node and of the leader.
+// A halted instance was stopped by an operator. It stays in its generation, with its numbers, its state and its place,
+// and does not run. It stays halted even if its node or the leader fails.
 
-// Rests reports whether the instance is halted, and nothing of it runs or has to be done.
+// Rests reports whether the instance is halted and has no running process and no pending step.
 func (r Instance) Rests() bool {
 	return r.Halted != "" && (r.Phase == Stopped || r.Phase == Prepared || r.Phase == Restored || r.Phase == Sleeping)
 }
 
-// halt has instances end, or start again.
+// halt marks instances as halted, or clears the mark so that they start again.
 func (t *tx) halt(halts []Halt, by string) {
 	for _, h := range halts {
 		r, ok := t.s.Instances.Get(h.Instance)

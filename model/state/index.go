@@ -2,7 +2,7 @@ package state
 
 // Tables with indexes are changed only here, so that the indexes follow them.
 
-// Reindex makes the indexes that are derived from other tables.
+// Reindex rebuilds the indexes, which are derived from other tables.
 func Reindex(s *State) {
 	s.Numbers, s.ByService, s.Dependents = Table[string]{}, Table[struct{}]{}, Table[struct{}]{}
 	s.Moving, s.Transit = Table[struct{}]{}, Table[struct{}]{}
@@ -44,12 +44,12 @@ func dropInstance(s *State, r Instance) {
 	s.Instances, s.Moving = s.Instances.Delete(r.Key), s.Moving.Delete(r.Key)
 	s.ByService = s.ByService.Delete(ServiceKey(r.InstanceSpec))
 	unindexDependents(s, r.InstanceSpec)
-	if r.IsSaver() { // of no generation
+	if r.IsSaver() { // a saver belongs to no generation
 		s.Specs = s.Specs.Delete(r.Key)
 	}
 }
 
-// IndexPhase adds an instance to the indexes that follow its phase.
+// IndexPhase adds an instance to the indexes that depend on its phase.
 func IndexPhase(s *State, r Instance) {
 	if k := r.UnsettledKey(); k != "" {
 		s.Unsettled = s.Unsettled.Set(k, struct{}{})
@@ -99,7 +99,7 @@ func dropCustody(s *State, key string) {
 	s.Custody, s.Transit = s.Custody.Delete(key), s.Transit.Delete(key)
 }
 
-// releaseNumbers frees numbers. Every part's come first: a number may go to a service of an earlier part.
+// releaseNumbers frees numbers. It runs for all parts before any reservation, because an earlier part may reserve a freed number.
 func releaseNumbers(s *State, part Part) {
 	for _, key := range part.Release {
 		if r, ok := s.Reservations.Get(key); ok {

@@ -2,12 +2,12 @@ package state
 
 import "fmt"
 
-// A job is an instance whose program runs to its end, once. It goes from Starting to Done, and never starts again: a deployment whose
-// job failed, or was cut off, is rolled back. While a deployment is under way, its instances wait for the jobs that they activate after,
-// and what they replace runs on until then. All this is so since Version 3.
+// A job is an instance whose program runs once, to completion. It goes from Starting to Done and never starts again. If
+// it fails or is interrupted, its deployment is rolled back. During a deployment, instances wait for the jobs that they
+// activate after, and their predecessors keep running. Jobs need Version 3.
 
-// pendingJob names a job among the instances of a service that has to be done before others start; "" = none. Once a deployment has settled,
-// nobody waits for a job: somebody has run it again.
+// pendingJob describes an unfinished job among the instances of a service; "" = none. After a deployment has settled,
+// an unfinished job can only be a manual run, and nothing waits for it.
 func pendingJob(s *State, system, service string) string {
 	if sys := s.Systems.At(system); sys.Settled == sys.Intent {
 		return ""
@@ -20,8 +20,8 @@ func pendingJob(s *State, system, service string) string {
 	return ""
 }
 
-// jobFirst says which job has to be done before the obsolete instance r ends, because what follows r waits for it. A job that cannot start while r
-// is there does not keep it.
+// jobFirst describes the job that must finish before obsolete instance r stops, because r's successor waits for it; ""
+// = none. If nothing else can make progress, r stops anyway: it may be blocking the job.
 func jobFirst(s *State, r Instance) string {
 	if s.Version < 3 || r.Job {
 		return ""
@@ -39,7 +39,7 @@ func jobFirst(s *State, r Instance) string {
 	return ""
 }
 
-// loseJob says what becomes of a job when its node is lost. One that is done stays so, and nobody knows how far another one came.
+// loseJob fails an unfinished job whose node is lost, because its progress is unknown. A finished job keeps its phase.
 func (t *tx) loseJob(r Instance, why string) {
 	if r.Phase == Done || r.Phase == Failed {
 		return
@@ -48,9 +48,9 @@ func (t *tx) loseJob(r Instance, why string) {
 	t.setInstance(r)
 }
 
-// Run is a run of a job that a person asked for. It has an outcome of its own, because a job with a timetable goes on after it.
+// Run is a manual run of a job. It has its own outcome, because a scheduled job goes back to sleep afterwards.
 type Run struct {
-	Generation uint64 `cbor:"1,keyasint,omitempty"` // that asked for it
+	Generation uint64 `cbor:"1,keyasint,omitempty"` // the generation that requested the run
 	Ended      Phase  `cbor:"2,keyasint,omitempty"` // Done or Failed; "" = not yet
 	ExitCode   int    `cbor:"3,keyasint,omitempty"` // as a shell has it; 0 also if it is not known
 	Reason     string `cbor:"4,keyasint,omitempty"` // why it failed
@@ -59,7 +59,7 @@ type Run struct {
 // Open reports whether the run was asked for and has not ended.
 func (r Run) Open() bool { return r.Generation != 0 && r.Ended == "" }
 
-// after returns the run as a report of its instance leaves it.
+// after returns the run, updated by a report about its instance.
 func (r Run) after(of Instance, item Report) Run {
 	switch {
 	case !r.Open():

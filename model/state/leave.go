@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// MayLeave returns why a node cannot leave the cluster yet; "" when it can. Then nothing runs on it, no state is there, and it is
-// not the only one that has a snapshot. A drain brings that about, but for the states of services that are not deployed.
+// MayLeave returns why a node cannot leave the cluster yet; "" if it can. It must run nothing, hold no state, and not
+// be the only holder of a snapshot. A drain achieves that, except for the states of services that are not deployed.
 func MayLeave(s *State, node string) string {
 	for _, r := range s.Instances.Prefix(node + "/") {
 		if !r.Obsolete && r.Phase != Done || r.Phase.Alive() {

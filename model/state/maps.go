@@ -5,5 +5,5 @@ import (
 	"slices"
 )
 
-// SortedKeys makes every loop over a map run in one order on every machine.
+// SortedKeys returns the keys of m in order, so that a loop over them is deterministic.
 func SortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

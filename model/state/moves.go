@@ -9,7 +9,7 @@ import (
 // draining a node with many states does not stop everything at once. A save begins only if there is also room for all
 // states that are saved and could be restored now. So no stopped service waits behind others that stopped later.
 
-// movesAtOnce returns how many may be on their way while one of a system begins.
+// movesAtOnce returns the limit on concurrent moves that applies to the moves of a system.
 func (s *State) movesAtOnce(system string) int {
 	return cmp.Or(s.Systems.At(system).Moves, MovesAtOnce)
 }
@@ -27,7 +27,7 @@ func destination(s *State, r InstanceSpec) string {
 	return ""
 }
 
-// underWay counts the states that are being saved to go elsewhere, or restored: all of them, and those that come to a node.
+// underWay counts the states that are being saved for a move, or restored. here counts only those that go to the given node.
 func underWay(s *State, to string) (all, here int) {
 	for key := range s.Moving.All() {
 		r := s.Instances.At(key)
@@ -44,7 +44,7 @@ func underWay(s *State, to string) (all, here int) {
 	return all, here
 }
 
-// stranded counts the states that are saved and could be restored now. A node that is sick may not even see that.
+// stranded counts the states that are saved and could be restored now. It skips sick nodes, which may never begin the restore.
 func stranded(s *State, to string) (all, here int) {
 	for key := range s.Transit.All() {
 		system, service, _ := SplitCustodyKey(key)
@@ -60,7 +60,7 @@ func stranded(s *State, to string) (all, here int) {
 	return all, here
 }
 
-// roomToSave holds unless instance r's state would be one too many on its way to another node.
+// roomToSave holds unless saving r's state for a move would exceed the budget of moves.
 func roomToSave(s *State, r Instance) string {
 	to := destination(s, r.InstanceSpec)
 	if to == "" {
@@ -71,7 +71,7 @@ func roomToSave(s *State, r Instance) string {
 	return withinMoves(s, r, to, all+waiting, here+waitingHere)
 }
 
-// roomToRestore holds unless instance r's state would be one too many.
+// roomToRestore holds unless restoring r's state would exceed the budget of moves.
 func roomToRestore(s *State, r Instance) string {
 	all, _ := underWay(s, r.Node)
 	here := 0
@@ -101,8 +101,8 @@ func otherStates(n int) string {
 	return fmt.Sprintf("%d other states are", n)
 }
 
-// MoveWaits returns what the move of an instance's state waits for, if that is only that others move. It answers for the instance
-// that the state leaves, and for the one that gets it.
+// MoveWaits returns what the move of r's state waits for, if only the budget of moves delays it; else "". r may be the
+// old or the new instance.
 func MoveWaits(s *State, r Instance) string {
 	if !r.Managed || r.Phase == Sleeping && !r.Called {
 		return ""

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Roles of people. Each may do what those after it may.
+// Roles of people. Each role includes the rights of the roles below it.
 const (
 	RoleAdmin    = "admin"    // also changes the cluster's members
-	RoleDeployer = "deployer" // what runs, and its data
-	RoleReader   = "reader"   // looks at all that
+	RoleDeployer = "deployer" // changes what runs, and its data
+	RoleReader   = "reader"   // has read access
 )
 
 // IsPersonRole reports whether a role is for people, not for nodes.
@@ -20,21 +20,21 @@ func IsPersonRole(role string) bool {
 
 // Person is a key with which somebody operates the cluster from another machine. A person has a key for each machine.
 type Person struct {
-	ID      string    `cbor:"1,keyasint"` // of the key, as a node's
+	ID      string    `cbor:"1,keyasint"` // derived from the key, like a node's id
 	Name    string    `cbor:"2,keyasint"`
 	Key     []byte    `cbor:"3,keyasint"` // Ed25519 public key
 	Role    string    `cbor:"4,keyasint"`
-	Systems []string  `cbor:"5,keyasint,omitempty"` // that he may see into and deploy; nil = all
+	Systems []string  `cbor:"5,keyasint,omitempty"` // that the person may read and deploy; nil = all
 	By      string    `cbor:"6,keyasint"`           // the inviter
 	Since   time.Time `cbor:"7,keyasint"`
 }
 
-// May reports whether the person's role is for a system.
+// May reports whether the person's role applies to a system.
 func (p Person) May(system string) bool {
 	return len(p.Systems) == 0 || slices.Contains(p.Systems, system)
 }
 
-// Enrol lets a person in by a token. Idempotent per key.
+// Enrol adds a person who presents a token. It is idempotent for each key.
 type Enrol struct {
 	Token string    `cbor:"1,keyasint"`
 	Name  string    `cbor:"2,keyasint"`
@@ -44,12 +44,12 @@ type Enrol struct {
 	Now   time.Time `cbor:"6,keyasint"`
 }
 
-// Text is what the holder of a token signs: that this key is his, and no other.
+// Text returns the message that the token's holder signs. It binds the token to this one key.
 func (c Enrol) Text() []byte {
 	return fmt.Appendf(nil, "isonomia enrol %x %x %x", c.Token, c.Name, c.Key)
 }
 
-// RevokePerson takes all keys of a person away, and the tokens that are for him.
+// RevokePerson deletes all keys of a person, and the tokens that were issued for that person.
 type RevokePerson struct {
 	Name string `cbor:"1,keyasint"`
 }
@@ -57,8 +57,8 @@ type RevokePerson struct {
 func (Enrol) command()        {}
 func (RevokePerson) command() {}
 
-// CheckEnrol returns the answer to a person who is refused or is in already, else a Result without a value. Members call it before they propose,
-// so that strangers leave nothing in the log.
+// CheckEnrol returns the answer for a person who is refused or already enrolled; otherwise a Result without a value.
+// Members call it before they propose, so that unauthorized requests leave nothing in the log.
 func CheckEnrol(s *State, c Enrol) Result {
 	if p, in := s.People.Get(c.ID); in {
 		return Result{Value: p.Role}

@@ -2,8 +2,8 @@ package state
 
 import "time"
 
-// Source is a model as the operator wrote it: complete, so that any later leader can compose it again from State
-// alone. It is what travels in a deploy, never a path.
+// Source is a model as the operator wrote it. It is complete, so any later leader can compose it again from State
+// alone. A deploy request carries the Source itself, never a path.
 type Source struct {
 	Files map[string][]byte `cbor:"1,keyasint" json:"files"` // by slash-separated name relative to the model's directory
 }
@@ -24,21 +24,21 @@ type StatePolicy struct {
 	Copies  int           `cbor:"2,keyasint"` // 0 means 1
 	Every   time.Duration `cbor:"3,keyasint"` // 0 means only when asked or moved
 	Keep    int           `cbor:"4,keyasint"` // newest generations kept; 0 means DefaultKeep
-	// Of each of so many days, weeks and months that have any, the newest generation is kept as well.
+	// Daily, Weekly and Monthly also keep the newest snapshot of that many days, weeks and months. Periods without one do not count.
 	Daily   int `cbor:"5,keyasint,omitempty"`
 	Weekly  int `cbor:"6,keyasint,omitempty"`
 	Monthly int `cbor:"7,keyasint,omitempty"`
 	// NotAtUpgrade says that no snapshot is taken when a deployment replaces the service or what uses it.
 	NotAtUpgrade bool `cbor:"8,keyasint,omitempty"`
-	// TakeOver is how long the node of the state must have been fenced before another goes on from the newest snapshot that
-	// is elsewhere. 0 means DefaultTakeOver where there are copies on a schedule, else never; negative means never.
+	// TakeOver is how long the state's node must be fenced before another node continues from the newest available snapshot.
+	// 0 means plan.DefaultTakeOver if the policy has copies and a schedule, else never. A negative value means never.
 	TakeOver time.Duration `cbor:"9,keyasint,omitempty"`
 }
 
-// DefaultKeep is how many generations are kept where the model does not say. It is no part of the log format: Apply is told.
+// DefaultKeep is how many snapshots are kept by default. It is not part of the log format: Apply gets the number in a command.
 const DefaultKeep = 10
 
-// ValidSystem reports whether a system may have a name. It is part of keys in State and of paths on disk.
+// ValidSystem reports whether name is valid for a system. The name becomes part of keys in State and of paths on disk.
 func ValidSystem(name string) bool { return ValidName(name) }
 
 func ValidName(s string) bool {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Roles of nodes. Managers are trusted: they hold the log and may sign, and root on a manager operates the cluster. A worker runs
-// services, and may speak about itself only.
+// Roles of nodes. Managers are trusted: they hold the log and may sign, and root on a manager operates the cluster. A
+// worker runs services, and may propose only commands about itself.
 const (
 	RoleManager = "manager"
 	RoleWorker  = "worker"
@@ -20,8 +20,8 @@ func (n Node) Role() string {
 	return RoleWorker
 }
 
-// From names the node from which the leader got the commands that follow in its entry, as the connection proved it. The leader, which is a
-// manager, writes it. An entry without it is the leader's own.
+// From is the first command of a forwarded log entry. It names the node that sent the other commands, as authenticated
+// by the connection. The leader adds it. An entry without From is the leader's own.
 type From struct {
 	Node string `cbor:"1,keyasint"`
 }
@@ -40,7 +40,7 @@ func MayPropose(s *State, node string, c Command) string {
 	return fmt.Sprintf("%s is a worker, and speaks about itself only", n.Name)
 }
 
-// speaksOf reports whether a command is a node's word about itself, or proves its right by itself. It is the table of what workers may propose.
+// speaksOf reports whether a command is about the proposing node only, or is authorized by a token. Workers may propose only these.
 func speaksOf(c Command, node string) bool {
 	switch c := c.(type) {
 	case Admit, Enrol:
@@ -66,12 +66,12 @@ func speaksOf(c Command, node string) bool {
 	case GiveUpState:
 		return c.Node == node
 	case TakeSnapshot:
-		return c.Snapshot.Node == node && (!c.Foreign || c.Snapshot.Stray) // an import is an operator's word
+		return c.Snapshot.Node == node && (!c.Foreign || c.Snapshot.Stray) // only an operator may import a snapshot
 	}
 	return false
 }
 
-// knownToAll reports whether a command proves its right by what every member reads in State. The tokens of earlier releases are like that.
+// knownToAll reports whether a command uses a token whose proof every member can read in State. That is so for tokens of earlier releases.
 func knownToAll(s *State, c Command) bool {
 	id := ""
 	switch c := c.(type) {
@@ -84,7 +84,7 @@ func knownToAll(s *State, c Command) bool {
 	return ok && len(tok.Key) == 0
 }
 
-// StampedBy returns a command with the leader's time, where time decides whether it is taken: another node could say any.
+// StampedBy returns c with the leader's time, if the time decides whether c is accepted. Another node could lie about the time.
 func StampedBy(leader time.Time, c Command) Command {
 	switch c := c.(type) {
 	case Admit:

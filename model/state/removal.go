@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// A node is removed in two steps. At once its key is barred and it counts as down. It stays in State until it is fenced,
-// because something exclusive may still run there; then its states go on elsewhere.
+// A node is removed in two steps. First its key is barred and it counts as down. It stays in State until it is fenced,
+// because an exclusive service may still run there. Then it is dropped, and its states continue on other nodes.
 
-// GossipKey names the key that members gossip with. The key itself is in no log: managers make it of the CA's key and Salt.
+// GossipKey identifies the key that encrypts gossip. The key itself is not in the log: managers derive it from the CA's key and Salt.
 type GossipKey struct {
 	Salt []byte `cbor:"1,keyasint"`
-	Name []byte `cbor:"2,keyasint"` // a hash of the key, by which a node sees whether it has it
+	Name []byte `cbor:"2,keyasint"` // a hash of the key, so that a node can check its own copy
 }
 
 // Exposure says which of the cluster's keys a removed node knows.
@@ -21,12 +21,12 @@ type Exposure string
 // Exposures.
 const (
 	ExposedGossip    Exposure = "gossip"
-	ExposedAuthority Exposure = "authority" // that of the CA, and of gossip
+	ExposedAuthority Exposure = "authority" // the CA's key and the gossip key
 )
 
 // ReplaceKeys replaces the keys that a removed node knows.
 type ReplaceKeys struct {
-	CA     []byte            `cbor:"1,keyasint,omitempty"` // certificate of a new one; nil = it stays
+	CA     []byte            `cbor:"1,keyasint,omitempty"` // certificate of the new CA; nil = the CA stays
 	Sealed map[string][]byte `cbor:"2,keyasint,omitempty"` // the new CA's key, as in Cluster
 	Gossip GossipKey         `cbor:"3,keyasint"`
 	Former []byte            `cbor:"4,keyasint,omitempty"` // as in Cluster, with a new CA
@@ -34,7 +34,7 @@ type ReplaceKeys struct {
 	Recovery Recovery `cbor:"5,keyasint,omitzero"`
 }
 
-// Recovery is the public part of a key that somebody keeps outside of the cluster. It opens the CA's key when no manager is left.
+// Recovery is the public part of a key that an operator keeps outside of the cluster. It decrypts the CA's key when no manager is left.
 type Recovery struct {
 	Recipient string `cbor:"1,keyasint"`           // the public key
 	Sealed    []byte `cbor:"2,keyasint"`           // the CA's key, encrypted with it
@@ -44,7 +44,7 @@ type Recovery struct {
 // SetRecovery gives the cluster another recovery key.
 type SetRecovery struct {
 	Recovery Recovery `cbor:"1,keyasint"`
-	CA       []byte   `cbor:"2,keyasint"` // whose key is in it
+	CA       []byte   `cbor:"2,keyasint"` // the CA whose key Recovery.Sealed contains
 }
 
 func (ReplaceKeys) command() {}
@@ -71,7 +71,7 @@ func (t *tx) removeNode(c RemoveNode) Result {
 	n, ok := t.s.Nodes.Get(c.ID)
 	switch {
 	case n.Removed, !ok && t.s.Version >= 3 && t.s.Removed.Has(c.ID):
-		return Result{} // told twice
+		return Result{} // a duplicate
 	case !ok:
 		return refuse(ErrUnknown, "node %s is not a member", c.ID)
 	}

@@ -2,9 +2,8 @@ package state
 
 import "fmt"
 
-// In a deployment nothing stops before all new instances are prepared. A repair (an adaptation to other nodes, a
-// rollback after a failure) has nothing better to go back to. So since Version 3 each of its instances starts as soon
-// as it can.
+// In a deployment nothing stops before all new instances are prepared. A repair (an adaptation to changed nodes, or an
+// automatic rollback) has nothing better to go back to. So since Version 3 each of its instances starts as soon as it can.
 
 // opensAtOnce reports whether the instances of a new generation do not wait for each other.
 func opensAtOnce(s *State, g Generation) bool {
@@ -15,7 +14,8 @@ func opensAtOnce(s *State, g Generation) bool {
 	return g.Kind == KindAuto || g.Kind == KindAdapt && ok && base.Opened && base.Intent == g.Intent
 }
 
-// notReplaceable says which instance that is to follow the obsolete r, or that one of those needs, is not prepared: r goes on until then.
+// notReplaceable describes an unprepared successor of obsolete instance r, or an unprepared dependency of one; "" =
+// none. Until all are prepared, r keeps running.
 func notReplaceable(s *State, r Instance) string {
 	if s.Version < 3 {
 		return ""
@@ -27,7 +27,7 @@ func notReplaceable(s *State, r Instance) string {
 		}
 	}
 	for _, o := range all {
-		if o.Obsolete || o.First <= r.Last { // it was there beside r
+		if o.Obsolete || o.First <= r.Last { // it ran together with r, so it is no successor
 			continue
 		}
 		if why := unprepared(s, o, map[string]bool{}); why != "" {
@@ -37,7 +37,7 @@ func notReplaceable(s *State, r Instance) string {
 	return ""
 }
 
-// unprepared says which of an instance and those that it depends on is not prepared. seen are those that were looked at.
+// unprepared describes the first unprepared instance among r and its dependencies; "" = none. seen has the keys already visited.
 func unprepared(s *State, r Instance, seen map[string]bool) string {
 	if seen[r.Key] || r.Phase.Alive() {
 		return ""

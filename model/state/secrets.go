@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Secret is a value that only those can read who need it. State has it encrypted.
+// Secret is a value that only the nodes that need it can read. State stores it encrypted.
 type Secret struct {
 	System   string          `cbor:"1,keyasint"`
 	Name     string          `cbor:"2,keyasint"`
@@ -24,15 +24,15 @@ type SecretVersion struct {
 	// Box is the value, encrypted with a key of its own; nil: nobody uses it any more.
 	Box []byte `cbor:"4,keyasint,omitempty"`
 	Key []byte `cbor:"5,keyasint,omitempty"` // that key, encrypted for managers
-	// Readers have that key sealed to them: the nodes that were to run a service with the value, by id. One that was given it keeps it here, for it
-	// may have written it down.
+	// Readers has that key sealed to each node that was assigned a service with this value, by node id. A node stays
+	// listed afterwards, because it may have kept the value.
 	Readers map[string][]byte `cbor:"6,keyasint,omitempty"`
 }
 
 // SecretKey orders secrets by system.
 func SecretKey(system, name string) string { return system + "/" + name }
 
-// ValidSecret reports whether a secret may have a name: it can stand behind "secret." in a model.
+// ValidSecret reports whether name is valid for a secret: it must be able to follow "secret." in a model.
 func ValidSecret(name string) bool {
 	for i, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
@@ -43,30 +43,30 @@ func ValidSecret(name string) bool {
 	return name != "" && len(name) <= MaxNameLength
 }
 
-// MadeSecret names the secret that is the password of a service which needs one and was given none. The leader makes it.
+// MadeSecret returns the name of the secret that the leader generates for a service that needs a password and has none.
 func MadeSecret(service string) string { return service + madeEnd }
 
-// LoginSecret names the secret that is the password with which a service uses a database. The leader makes it, too.
+// LoginSecret returns the name of the secret with a service's password for a database. The leader generates it.
 func LoginSecret(database, service string) string { return database + "." + service + madeEnd }
 
-// LoginOf returns whose password a secret is, and to which database.
+// LoginOf is the inverse of LoginSecret. ok is false for other names.
 func LoginOf(name string) (database, service string, ok bool) {
 	of, made := strings.CutSuffix(name, madeEnd)
 	database, service, ok = strings.Cut(of, ".")
 	return database, service, made && ok && ValidName(database) && ValidName(service)
 }
 
-// IsLogin reports whether a secret is such a password.
+// IsLogin reports whether name is a result of LoginSecret.
 func IsLogin(name string) bool { _, _, ok := LoginOf(name); return ok }
 
-// IsMadeSecret reports whether a name is that of a secret which the leader makes.
+// IsMadeSecret reports whether name belongs to a secret that the leader generates.
 func IsMadeSecret(name string) bool {
 	service, made := strings.CutSuffix(name, madeEnd)
 	return IsLogin(name) || made && ValidName(service)
 }
 
-// LoginsTo returns the passwords with which services use a database: versions by name. While a service is replaced, the version
-// of the instance that started last counts.
+// LoginsTo returns the versions of the login secrets for a database, by name. While a service is being replaced, the
+// newest version among its live instances counts.
 func LoginsTo(s *State, system, database string) map[string]uint64 {
 	used, alive := map[string]uint64{}, map[string]bool{}
 	for _, r := range s.SystemInstances(system) {
@@ -92,7 +92,7 @@ func (s Secret) Newest() SecretVersion {
 	return s.Versions[len(s.Versions)-1]
 }
 
-// Version returns the one of a number.
+// Version returns the version with the given number.
 func (s Secret) Version(number uint64) (SecretVersion, bool) {
 	i := slices.IndexFunc(s.Versions, func(v SecretVersion) bool { return v.Number == number })
 	if i < 0 {
@@ -108,7 +108,7 @@ type SetSecret struct {
 	Version SecretVersion `cbor:"3,keyasint"`
 }
 
-// RemoveSecret forgets a secret that no service is given.
+// RemoveSecret deletes a secret that no service uses.
 type RemoveSecret struct {
 	System string `cbor:"1,keyasint"`
 	Name   string `cbor:"2,keyasint"`
@@ -156,7 +156,7 @@ func (t *tx) setSecret(c SetSecret) Result {
 	}
 	versions := []SecretVersion{}
 	for _, v := range have.Versions[max(0, len(have.Versions)+1-MaxSecretVersions):] {
-		if !used[v.Number] && v.Number < newest.Number { // a deployment that begins right now may be given the newest one
+		if !used[v.Number] && v.Number < newest.Number { // a concurrent deployment may use the newest one
 			v.Box, v.Key, v.Readers = nil, nil, nil
 		}
 		versions = append(versions, v)
@@ -196,7 +196,7 @@ func (t *tx) sealSecrets(c SealSecrets) Result {
 	return Result{}
 }
 
-// SecretUsers returns the services of a system that are given a secret, in order.
+// SecretUsers returns the sorted names of a system's services that use a secret.
 func SecretUsers(s *State, system, name string) []string {
 	users := map[string]bool{}
 	for _, r := range s.SystemInstances(system) {
@@ -207,7 +207,7 @@ func SecretUsers(s *State, system, name string) []string {
 	return SortedKeys(users)
 }
 
-// UnsealedSecrets returns what nodes are to read and cannot yet, without the keys.
+// UnsealedSecrets returns the seals that nodes need and do not have yet, with Key left empty.
 func UnsealedSecrets(s *State) (missing []SecretSeal) {
 	for _, r := range s.Instances.All() {
 		if r.Obsolete || len(r.Spec.Secrets) == 0 {
@@ -224,7 +224,7 @@ func UnsealedSecrets(s *State) (missing []SecretSeal) {
 	return missing
 }
 
-// readersOf returns the nodes that need a secret of an instance: its own, and for a login that of the database.
+// readersOf returns the nodes that need a secret of an instance: the instance's node and, for a login, the database's nodes.
 func readersOf(s *State, r Instance, name string) []string {
 	nodes := []string{r.Node}
 	if database, _, login := LoginOf(name); login {
@@ -237,7 +237,7 @@ func readersOf(s *State, r Instance, name string) []string {
 	return nodes
 }
 
-// awaitsSeal reports whether a node cannot read a version that there is, or is about to be made.
+// awaitsSeal reports whether a node cannot yet read a version that exists or is about to be generated.
 func awaitsSeal(s *State, seal SecretSeal) bool {
 	secret, there := s.Secrets.Get(SecretKey(seal.System, seal.Name))
 	if !there {
@@ -247,7 +247,7 @@ func awaitsSeal(s *State, seal SecretSeal) bool {
 	return there && v.Box != nil && v.Readers[seal.Node] == nil
 }
 
-// AwaitsSecrets reports whether the node of an instance is about to be let read what the instance is given.
+// AwaitsSecrets reports whether the node of an instance still waits for the key to one of the instance's secrets.
 func AwaitsSecrets(s *State, r InstanceSpec) bool {
 	for name, number := range r.Spec.Secrets {
 		if awaitsSeal(s, SecretSeal{System: r.System, Name: name, Number: number, Node: r.Node}) {
@@ -286,8 +286,8 @@ func forgetReader(s *State, node string) {
 	}
 }
 
-// In the texts that a service is given a placeholder stands for a secret until the service starts. JSON writes the last but one character in another
-// way, and so the value is written as JSON has it there.
+// In a service's command, files and settings, a placeholder stands for a secret until the service starts. JSON encoding
+// escapes the placeholder's "<". So FillSecrets can tell where it must escape the value for JSON.
 const (
 	secretMark = "@{secret."
 	secretEnd  = "<}"
@@ -296,7 +296,7 @@ const (
 	urlEnd     = "%3C%7D"
 )
 
-// URLText writes a text as it has to be in any part of an URL: a password may have an @ or a slash.
+// URLText percent-encodes text so that it is valid in any part of a URL. A password may contain an @ or a slash.
 func URLText(text string) string {
 	var out strings.Builder
 	for _, b := range []byte(text) {
@@ -310,13 +310,13 @@ func URLText(text string) string {
 	return out.String()
 }
 
-// TextForms returns a text as it is, as it stands in JSON, and as it stands in a URL. In these forms a service is given a secret.
+// TextForms returns text unchanged, escaped for JSON, and escaped for a URL. A service gets a secret in one of these forms.
 func TextForms(text string) [3]string {
 	quoted, _ := json.Marshal(text) // a string always encodes
 	return [3]string{text, string(quoted[1 : len(quoted)-1]), URLText(text)}
 }
 
-// SecretPlaceholder stands for the value of a secret, which only the nodes know that run a service with it.
+// SecretPlaceholder returns the placeholder for a secret's value. The node that runs the service fills the value in.
 func SecretPlaceholder(name string) string { return secretMark + name + secretEnd }
 
 // SecretsIn returns the names of the secrets whose placeholders are in a text.
@@ -336,7 +336,7 @@ func SecretsIn(text string) (names []string) {
 	}
 }
 
-// FillSecrets puts the values in the place of placeholders, without line ends behind them: as $(cat FILE) does in a shell.
+// FillSecrets replaces placeholders with values. It strips trailing newlines from a value, as $(cat FILE) does in a shell.
 func FillSecrets(text string, values map[string][]byte) string {
 	if !strings.Contains(text, secretMark) && !strings.Contains(text, urlMark) {
 		return text

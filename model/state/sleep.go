@@ -2,47 +2,47 @@ package state
 
 import "time"
 
-// A service with OnDemand runs only while somebody uses it. Its instance is part of its generation all the time, with its place, its numbers and its
-// state. It starts once to prove itself. From then on it goes from Active by Stopping to Sleeping and from there by Starting to Active, as often as
-// it is called. Both steps are claims, so what depends on it never runs without it. One that cannot be woken sleeps on, with the reason, until it is
-// called again: that is no failure of its deployment.
+// A service with OnDemand runs only while it is used. Its instance always stays in its generation, with its place, its
+// numbers and its state. It starts once to prove that it works. Then it cycles through Active, Stopping, Sleeping and
+// Starting, once for each time that it is called. Stopping and Starting are claims, so its dependents never run without
+// it. An instance that fails to wake keeps sleeping and records the reason; its deployment does not fail.
 
-// OnDemand says when an instance goes to sleep. It is not in an instance's key: what runs or sleeps goes on under another one.
+// OnDemand says when an instance goes to sleep. It is not part of the instance's key, so a change restarts nothing.
 type OnDemand struct {
-	// Idle is for how long nobody must have had a connection.
+	// Idle is how long the instance must be without a connection before it sleeps.
 	Idle time.Duration `cbor:"1,keyasint,omitempty" json:",omitempty"`
 	// MinUptime is for how long it stays awake at least.
 	MinUptime time.Duration `cbor:"2,keyasint,omitempty" json:",omitempty"`
-	// MaxAge is for how long one process of it should run, and MaxMemory how many bytes it should have; 0 = as it likes. One that is older or
-	// larger ends as soon as nobody uses it, or is replaced where nobody notices that.
+	// MaxAge and MaxMemory limit the age of a process and its size in bytes; 0 = no limit. A process beyond a limit
+	// stops as soon as it is unused, or is replaced if that causes no downtime.
 	MaxAge    time.Duration `cbor:"3,keyasint,omitempty" json:",omitempty"`
 	MaxMemory int64         `cbor:"4,keyasint,omitempty" json:",omitempty"`
-	// Schedule is a timetable as cron has it, in UTC, and Every the time between two runs. With neither, it starts only when it is
-	// called. With one of them it runs until it ends itself, unless it has ports.
+	// Schedule is a cron schedule in UTC, and Every the time between two runs. With neither, the instance starts only
+	// when it is called. With one of them it runs until it exits, unless it has ports.
 	Schedule string        `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	Every    time.Duration `cbor:"6,keyasint,omitempty" json:",omitempty"`
-	// Queue has a run that was due during another one follow it. Else it is left out.
+	// Queue delays a run that is due during another run. Without it, such a run is skipped.
 	Queue bool `cbor:"7,keyasint,omitempty" json:",omitempty"`
-	// Stored has a managed state kept as a snapshot while the instance sleeps. So its node need not have the files, and need not be there.
+	// Stored keeps a managed state as a snapshot while the instance sleeps. Its node then need not keep the files, or even be up.
 	Stored bool `cbor:"8,keyasint,omitempty" json:",omitempty"`
 }
 
-// Timed reports whether an instance runs at given times. nil: no.
+// Timed reports whether an instance runs on a schedule. d may be nil.
 func (d *OnDemand) Timed() bool { return d != nil && (d.Schedule != "" || d.Every > 0) }
 
-// IsJob reports whether the instance runs at given times, to its end.
+// IsJob reports whether the instance runs on a schedule, each time to completion.
 func (r InstanceSpec) IsJob() bool { return r.OnDemand.Timed() && len(r.Spec.Ports) == 0 }
 
-// Demand gives an instance that stays another OnDemand; nil has it run always.
+// Demand changes the OnDemand of an existing instance. With nil the instance always runs.
 type Demand struct {
 	Instance string    `cbor:"1,keyasint"`
 	OnDemand *OnDemand `cbor:"2,keyasint,omitempty"`
 }
 
-// Answers reports whether callers of the instance's address are answered, be it after it has woken.
+// Answers reports whether clients of the instance's address get an answer, possibly after it has woken.
 func (r Instance) Answers() bool { return r.Phase == Active || r.cycles() }
 
-// cycles reports whether the instance sleeps, wakes or goes to sleep, which is no change of its system.
+// cycles reports whether the instance is asleep, waking or going to sleep. These phases do not make its system unsettled.
 func (r Instance) cycles() bool {
 	if !r.Slept || r.Obsolete || r.Halted != "" {
 		return false
@@ -61,8 +61,8 @@ func (r Instance) storedAsleep() bool {
 	return r.OnDemand != nil && r.OnDemand.Stored && r.Managed && r.Slept && !r.Obsolete && r.Halted == ""
 }
 
-// CanStore returns "" if the state of an instance that sleeps may become a snapshot now, else why not. While its node has the files too, the instance
-// starts from those.
+// CanStore returns "" if the state of a sleeping instance may be saved as a snapshot now, else why not. As long as its
+// node also has the files, the instance starts from those.
 func CanStore(s *State, r Instance) string {
 	c := s.Custody.At(r.CustodyKey())
 	switch {
@@ -79,7 +79,7 @@ func CanStore(s *State, r Instance) string {
 	return ""
 }
 
-// InStore returns the snapshot that is the state of an instance which sleeps, if there is one. onNode: its node has the files, too.
+// InStore returns the snapshot that has custody of a sleeping instance's state, if any. onNode reports whether the node also has the files.
 func InStore(s *State, r Instance) (snap Snapshot, onNode, ok bool) {
 	c := s.Custody.At(r.CustodyKey())
 	if r.Phase != Sleeping || c.Node != "" || c.Snapshot == "" {
@@ -89,7 +89,7 @@ func InStore(s *State, r Instance) (snap Snapshot, onNode, ok bool) {
 	return snap, c.From == r.Node, ok
 }
 
-// free notes that the node of an instance that sleeps has its files no more.
+// free records that the node of a sleeping instance no longer has the files of its state.
 func (t *tx) free(r Instance) Verdict {
 	c := t.s.Custody.At(r.CustodyKey())
 	if c.Node != "" || c.Snapshot == "" {
@@ -100,7 +100,7 @@ func (t *tx) free(r Instance) Verdict {
 	return Verdict{}
 }
 
-// NeededBy names a service that needs instance r to run: one that depends on it and runs, is about to start, or was called. "" = none.
+// NeededBy returns a service that depends on r and is running, about to start, or called; "" = none.
 func NeededBy(s *State, r InstanceSpec) string { return neededBy(s, r, map[string]bool{}) }
 
 func neededBy(s *State, r InstanceSpec, seen map[string]bool) string {
@@ -123,7 +123,7 @@ func neededBy(s *State, r InstanceSpec, seen map[string]bool) string {
 	return ""
 }
 
-// CanSleep returns "" if an instance that is wanted may be stopped until it is called, else why not.
+// CanSleep returns "" if an instance of the newest generation may go to sleep now, else why not.
 func CanSleep(s *State, r Instance) string {
 	switch {
 	case r.OnDemand == nil || r.Obsolete || r.Halted != "":
@@ -139,8 +139,8 @@ func CanSleep(s *State, r Instance) string {
 	return ""
 }
 
-// sleepsOnceReady reports whether an instance that is prepared need not start before it is called: it has proved itself, and its data are here. An
-// instance that may still run since its node was down is taken over instead.
+// sleepsOnceReady reports whether a prepared instance may sleep without starting first: it has proved itself, and its data
+// are in place. An instance whose process may have survived its node's downtime is started instead, which adopts the process.
 func sleepsOnceReady(s *State, r Instance) bool {
 	if r.OnDemand == nil || !r.Slept || r.Obsolete || r.Halted != "" || r.MayRun {
 		return false
@@ -150,7 +150,7 @@ func sleepsOnceReady(s *State, r Instance) bool {
 	return !r.Managed || !known || (c.Node == r.Node || stored) && c.Wanted == ""
 }
 
-// asleep puts an instance to sleep that has ended, or need not start.
+// asleep returns r in the phase Sleeping. r has stopped, or need not start.
 func asleep(r Instance, at time.Time) Instance {
 	r.Phase, r.Trial, r.Called = Sleeping, false, r.Called || r.OnDemand == nil
 	if r.OnDemand.Timed() && !r.OnDemand.Queue && at.After(r.Passed) {
@@ -159,8 +159,8 @@ func asleep(r Instance, at time.Time) Instance {
 	return r
 }
 
-// sleepsFirst gives a new instance what it has to know of its service's past. In an adaptation, which changes nothing but places, it need not prove
-// itself again, and makes up for what was missed. One with a timetable starts at its time only.
+// sleepsFirst sets Slept and Passed of a new instance. In an adaptation or a manual run it inherits both: it need not
+// prove itself again, and makes up for missed runs. A scheduled instance starts only at its scheduled time.
 func sleepsFirst(s *State, r Instance, g Generation) Instance {
 	if r.OnDemand == nil {
 		r.Slept = false
@@ -195,7 +195,7 @@ func (t *tx) demand(all []Demand, at time.Time) {
 		if r.OnDemand.Timed() {
 			r.Slept, r.Passed = true, at
 		}
-		if r.OnDemand == nil { // one that sleeps, or is about to, wakes now and not before, so that its callers always have an answer
+		if r.OnDemand == nil { // a sleeping instance is woken only now, so that its clients always get an answer
 			r.Slept = r.cycles()
 			r.Called = r.Phase == Sleeping
 		}
@@ -214,7 +214,7 @@ func sleeperBefore(s *State, r Instance) string {
 	return ""
 }
 
-// servedInPlace reports whether something active is where a sleeping instance looks for what it depends on: the one that is being replaced.
+// servedInPlace reports whether the place that a sleeping instance depends on has an active instance, even one that is being replaced.
 func servedInPlace(s *State, on string) bool {
 	system, service, node, container, place := SplitPlace(on)
 	if !place {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// StateVersion is the newest version of State and of the gates that this binary understands. A State raised beyond it
-// stops applying here: "this node must be upgraded".
+// StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
+// is higher, this node stops applying the log: "this node must be upgraded".
 const StateVersion = 3
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
@@ -39,7 +39,7 @@ type State struct {
 	Snapshots    Table[Snapshot]    // by Snapshot.Key
 	Policies     Table[StatePolicy] // by system/service: of services with managed state
 	Secrets      Table[Secret]      // by SecretKey(system, name)
-	Keys         Table[StateKeys]   // by system/service/container: of their snapshots
+	Keys         Table[StateKeys]   // by system/service/container: the keys that encrypt its snapshots
 	Pending      Table[Pending]     // by proposal id: begun, not committed
 	Proposals    Table[Proposal]    // by proposal id: the last MaxProposals results
 
@@ -47,33 +47,34 @@ type State struct {
 	ByService  Table[struct{}] // index: system/service/rowkey
 	Dependents Table[struct{}] // index: see InstanceSpec.DependentKeys
 	Moving     Table[struct{}] // index: keys of the instances that are Moving
-	Transit    Table[struct{}] // index: keys of the custodies that a snapshot has
+	Transit    Table[struct{}] // index: keys of the custodies that are held by a snapshot
 	Unsettled  Table[struct{}] // index: see Instance.UnsettledKey
 	Listening  Table[struct{}] // index: see Instance.ListeningKeys
 
 	answers *answers // see Still
 }
 
-// answers are those that cost a walk over a system.
+// answers caches results that need a walk over a system.
 type answers struct {
 	services map[[2]string][]Instance
 	goesOn   map[string]bool // by system
 }
 
-// Still returns a copy for one reader that asks the same of many instances, which remembers answers. It is not for use by several at once.
+// Still returns a copy of s that caches the results of queries, for a reader that examines many instances. The copy is
+// not safe for concurrent use.
 func (s *State) Still() *State {
 	still := *s
 	still.answers = &answers{services: map[[2]string][]Instance{}, goesOn: map[string]bool{}}
 	return &still
 }
 
-// Newer compares by cluster epoch, then by index. A cluster that was made anew goes on from a State that may be older than what
-// some node has.
+// Newer reports whether s is newer than the other State, by cluster epoch and then by index. The epoch comes first
+// because a rebuilt cluster may continue from an older index.
 func (s *State) Newer(than *State) bool {
 	return s.Cluster.Epoch > than.Cluster.Epoch || s.Cluster.Epoch == than.Cluster.Epoch && s.Index > than.Index
 }
 
-// Cluster is what is true of the cluster as a whole.
+// Cluster has the cluster's identity and keys.
 type Cluster struct {
 	ID       string    `cbor:"1,keyasint"`
 	Created  time.Time `cbor:"2,keyasint"`
@@ -84,11 +85,11 @@ type Cluster struct {
 	Epoch  uint64            `cbor:"6,keyasint"`
 	// LeafLife is how long the certificates of nodes live; 0 = the default.
 	LeafLife time.Duration `cbor:"7,keyasint,omitempty"`
-	Gossip   GossipKey     `cbor:"8,keyasint,omitzero"`  // zero: the first one, which State never named
+	Gossip   GossipKey     `cbor:"8,keyasint,omitzero"`  // zero: the initial key, which State does not describe
 	Exposed  Exposure      `cbor:"9,keyasint,omitempty"` // "" = members alone know the keys
-	// Rootless says that the first agent was not root: others that are not may be managers, too.
+	// Rootless says that the first agent did not run as root. Other agents without root may then be managers, too.
 	Rootless bool `cbor:"10,keyasint,omitempty"`
-	// Former are the keys with which managers encrypted under former CAs, encrypted with the present one.
+	// Former has the managers' encryption keys from the time of earlier CAs, encrypted with the present key.
 	Former   []byte   `cbor:"11,keyasint,omitempty"`
 	Recovery Recovery `cbor:"12,keyasint,omitzero"` // zero: there is no such key
 }
@@ -110,25 +111,25 @@ type Node struct {
 	StateMax   int               `cbor:"12,keyasint"`           // newest state version that its binary understands
 	Left       bool              `cbor:"13,keyasint"`           // it left on purpose
 	Draining   bool              `cbor:"14,keyasint,omitempty"` // an operator wants nothing to run there
-	// Fenced says, of a node that is down, that its lease is over: nothing exclusive of an earlier epoch runs there.
+	// Fenced says that the node is down and its lease has expired, so no exclusive instance of an earlier epoch runs there.
 	Fenced bool `cbor:"15,keyasint,omitempty"`
-	// Sick is what keeps the node from taking anything new, in words ("disk full: ..."): what is there stays. "" = nothing.
+	// Sick says why the node accepts no new instances ("disk full: ..."); "" = it is healthy. Its existing instances stay.
 	Sick string `cbor:"16,keyasint,omitempty"`
-	// Away is for how long its agent is absent on purpose, while its services go on; 0 = it is not. BackBy is for people.
+	// Away is the announced length of the agent's absence, during which its services keep running; 0 = not away. BackBy is for display.
 	Away   time.Duration `cbor:"17,keyasint,omitempty"`
 	BackBy time.Time     `cbor:"18,keyasint,omitzero"`
-	// Off says, of a node that is down, that its machine was switched off in order.
+	// Off says that the node is down because its machine was shut down cleanly.
 	Off bool `cbor:"19,keyasint,omitempty"`
-	// Taken are port numbers that a service was to have there and a program of somebody else's has; at most MaxTaken.
+	// Taken lists ports that were meant for a service but that another program has bound on this node; at most MaxTaken.
 	Taken []int `cbor:"20,keyasint,omitempty"`
 	// Removed says that the node is no member any more: see removal.go.
 	Removed bool `cbor:"21,keyasint,omitempty"`
 }
 
-// Takes reports whether instances may be placed on the node. One that is sick keeps those that it has, see refusal.
+// Takes reports whether instances may be placed on the node. It is also true for a sick node: see TakesNothingNew.
 func (n Node) Takes() bool { return !n.Down && !n.Left && !n.Draining }
 
-// TakesNothingNew returns why only what is there already may be placed on the node; "" if anything may.
+// TakesNothingNew returns why the node accepts only the services that it already has; "" if it accepts new ones.
 func (n Node) TakesNothingNew() string {
 	if n.Sick == "" && n.Away > 0 {
 		return "its agent is away"
@@ -136,10 +137,10 @@ func (n Node) TakesNothingNew() string {
 	return n.Sick
 }
 
-// Zone returns the attribute that placement and dep.x preference look at first.
+// Zone returns the node's zone. Placement spreads instances over zones, and dep.ALIAS prefers an instance in the same zone.
 func (n Node) Zone() string { return n.Attributes[AttrZone] }
 
-// Removed bars a key for ever.
+// Removed records a removed node. Its key is barred for ever.
 type Removed struct {
 	Name string    `cbor:"1,keyasint"`
 	At   time.Time `cbor:"2,keyasint"`
@@ -154,20 +155,20 @@ type Token struct {
 	Expires  time.Time `cbor:"5,keyasint"`
 	Created  time.Time `cbor:"6,keyasint"`
 	By       string    `cbor:"7,keyasint"`
-	// Key is that which the holder signs with; nil = he sends the secret.
+	// Key is the public key that verifies the holder's signature; nil = the holder sends the secret instead.
 	Key []byte `cbor:"8,keyasint,omitempty"`
-	// Person is who may log in with it, and Systems are those that he may deploy; of tokens for people.
+	// Person and Systems are set in tokens for people: the name that may log in, and the systems that this person may use.
 	Person  string   `cbor:"9,keyasint,omitempty"`
 	Systems []string `cbor:"10,keyasint,omitempty"`
 }
 
-// System is a model's name with the numbers of its newest things.
+// System is a deployed model, with the numbers of its newest generation and intents.
 type System struct {
 	Name       string `cbor:"1,keyasint"`
 	Generation uint64 `cbor:"2,keyasint"` // newest
 	Intent     uint64 `cbor:"3,keyasint"` // newest
 	Settled    uint64 `cbor:"4,keyasint"` // newest settled intent, 0 = none
-	// Moves is how many states may move at once, as the newest generation's model says; 0 = it does not.
+	// Moves is how many states may move at once, from the newest generation's model; 0 = MovesAtOnce.
 	Moves int `cbor:"5,keyasint,omitempty"`
 }
 
@@ -184,7 +185,7 @@ const (
 	Stuck      Outcome = "stuck"
 )
 
-// Final says that nothing more happens to the intent by itself.
+// Final reports whether the intent has ended: the leader no longer works on it.
 func (o Outcome) Final() bool { return o != Running && o != Stuck }
 
 // Kinds of intent.
@@ -219,17 +220,17 @@ type Intent struct {
 	Last     uint64            `cbor:"14,keyasint"` // its newest generation
 	Abort    string            `cbor:"15,keyasint"` // the person who asked to abort it; "" = nobody
 	Retries  int               `cbor:"16,keyasint"`
-	Origin   string            `cbor:"17,keyasint"` // node id that took the packages in
-	Failed   Fault             `cbor:"18,keyasint"` // what it was rolled back for
-	// Scaled are numbers of instances that count instead of those in the source, by service.
+	Origin   string            `cbor:"17,keyasint"` // id of the node that received the packages
+	Failed   Fault             `cbor:"18,keyasint"` // the failure that caused its rollback
+	// Scaled overrides the source's numbers of instances, by service.
 	Scaled map[string]int `cbor:"19,keyasint,omitempty"`
-	// Next is when what failed is tried again, of an intent that is stuck.
+	// Next is the time of the next retry, while the intent is stuck.
 	Next time.Time `cbor:"20,keyasint,omitzero"`
-	// Schemas are those of the packages that have migrations, by service.
+	// Schemas has the schemas of the packages with migrations, by service.
 	Schemas map[string]Schema `cbor:"30,keyasint,omitempty"`
 }
 
-// Fault names the instance that made a deployment fail; the instance itself is gone by the time somebody asks.
+// Fault describes the instance that made a deployment fail. It outlives that instance, which the rollback drops.
 type Fault struct {
 	Service string `cbor:"1,keyasint"`
 	Node    string `cbor:"2,keyasint"` // name
@@ -264,13 +265,13 @@ type InstanceSpec struct {
 	After     []string `cbor:"8,keyasint" json:",omitempty"` // services: order only
 	Exclusive bool     `cbor:"9,keyasint" json:",omitempty"` // at most one alive anywhere
 	Managed   bool     `cbor:"10,keyasint" json:",omitempty"`
-	// Needs is what it takes of its node, by attribute, in thousandths.
+	// Needs has the resources that it needs on its node, by attribute, in thousandths.
 	Needs map[string]int64 `cbor:"11,keyasint,omitempty" json:",omitempty"`
-	// Copies is what its type means for State: see CopyMode. It is not in the key.
+	// Copies says when its type can be copied consistently: see CopyMode. It is not in the key.
 	Copies CopyMode `cbor:"12,keyasint,omitempty" json:",omitempty"`
-	// Update is not in the key either: another one changes how the instance is replaced, not what it is.
+	// Update says how the instance replaces its predecessor. It is not in the key.
 	Update *Update `cbor:"13,keyasint,omitempty" json:",omitempty"`
-	// Halted names who stopped the instance: it does not run until it is started, or another one takes its place. It is not in the key.
+	// Halted names the operator who stopped the instance; "" = it is not halted. It is not in the key.
 	Halted string `cbor:"14,keyasint,omitempty" json:",omitempty"`
 	// OnDemand is when it sleeps; nil: it runs always. It is not in the key.
 	OnDemand *OnDemand `cbor:"15,keyasint,omitempty" json:",omitempty"`
@@ -278,9 +279,9 @@ type InstanceSpec struct {
 	Requires []string `cbor:"16,keyasint,omitempty" json:",omitempty"`
 	// Job says that its program runs to its end, once. Since Version 3.
 	Job bool `cbor:"17,keyasint,omitempty" json:",omitempty"`
-	// Guest names the service in which it runs, such as a database server. It is not in the key. Since Version 3.
+	// Guest names the service that hosts this one, such as a database server. It is not in the key. Since Version 3.
 	Guest string `cbor:"18,keyasint,omitempty" json:",omitempty"`
-	// Args are added to the command of a job, for the run by hand that made the instance. They are not in the key. Since Version 3.
+	// Args are extra arguments for the manual run of a job that created the instance. They are not in the key. Since Version 3.
 	Args []string `cbor:"19,keyasint,omitempty" json:",omitempty"`
 }
 
@@ -296,7 +297,7 @@ const (
 
 // CopiesLive reports whether a consistent copy of the state can be made while the instance runs.
 func (r InstanceSpec) CopiesLive() bool {
-	if r.Copies == "" { // of an early build, in which these were the types with managed state that have to stop
+	if r.Copies == "" { // written by an early build, in which only these two types had to stop for a copy
 		return r.Spec.Type != "process" && r.Spec.Type != "fileset"
 	}
 	return r.Copies == CopiesRunning
@@ -316,32 +317,32 @@ type Spec struct {
 	Grace     time.Duration         `cbor:"10,keyasint" json:",omitempty"`
 	StartWait time.Duration         `cbor:"11,keyasint" json:",omitempty"`
 	Settings  map[string]string     `cbor:"12,keyasint" json:",omitempty"`
-	UID       int                   `cbor:"13,keyasint" json:",omitempty"` // of the service's own, where the agent is root and User is ""
+	UID       int                   `cbor:"13,keyasint" json:",omitempty"` // its own uid, used if the agent is root and User is ""
 	Scopes    map[string]PortAssign `cbor:"14,keyasint" json:",omitempty"` // of Ports
-	// Timeline is that of the data that the instance works on: see Custody.
+	// Timeline is the timeline of the instance's data: see Custody.
 	Timeline string `cbor:"15,keyasint,omitempty" json:",omitempty"`
 	Launch   Launch `cbor:"16,keyasint,omitzero" json:",omitzero"`
-	// Floating says that Ports are numbers of addresses. Behind them the process listens on numbers that its node chooses at each start,
-	// for which PortPlaceholder stands in what it is given.
+	// Floating says that Ports are the ports of addresses. The process itself listens on other ports, which its node
+	// chooses at each start. PortPlaceholder stands for those in its command, environment and files.
 	Floating bool `cbor:"17,keyasint,omitempty" json:",omitempty"`
-	// Restarted is the generation that started the instance anew although nothing about it had changed; 0 = none. Those that follow
-	// in its place have it too.
+	// Restarted is the generation that restarted the instance without a change; 0 = none. Successors in the same place inherit it.
 	Restarted uint64 `cbor:"18,keyasint,omitempty" json:",omitempty"`
-	// Files are texts, by the path that each has below the directory for which FilesPlaceholder stands. Since Version 3.
+	// Files has the contents of files, by their path below the directory that FilesPlaceholder stands for. Since Version 3.
 	Files map[string]string `cbor:"19,keyasint,omitempty" json:",omitempty"`
-	// Secrets are the versions of those that it is given, by name. SecretPlaceholder stands for the values. Since Version 3.
+	// Secrets has the versions of its secrets, by name. SecretPlaceholder stands for the values. Since Version 3.
 	Secrets map[string]uint64 `cbor:"20,keyasint,omitempty" json:",omitempty"`
-	// Uses are packages of others whose files it is given the place of, by service: tree ids. PackagePlaceholder stands for each. Since Version 3.
+	// Uses has the tree ids of other services' packages that it uses, by service. PackagePlaceholder stands for their
+	// paths. Since Version 3.
 	Uses map[string]string `cbor:"21,keyasint,omitempty" json:",omitempty"`
 	// IDs are its numbers of other resources than ports and uids. Since Version 3.
 	IDs []Reservation `cbor:"22,keyasint,omitempty" json:",omitempty"`
 	// Sockets are the paths of those Ports whose address is a Unix socket. Since Version 3.
 	Sockets map[string]string `cbor:"23,keyasint,omitempty" json:",omitempty"`
-	// Schema is what the migrations of a database's package make; nil: it has none.
+	// Schema is the result of the migrations in a database's package; nil = there are none.
 	Schema *Schema `cbor:"30,keyasint,omitempty" json:",omitempty"`
 }
 
-// Packages returns the ids of all trees that must be laid out where the instance is.
+// Packages returns the ids of all trees that must be unpacked on the instance's node.
 func (s Spec) Packages() []string {
 	var ids []string
 	if s.Package != "" {
@@ -353,12 +354,13 @@ func (s Spec) Packages() []string {
 	return ids
 }
 
-// Schema names what a database has after the migrations of a package: see package migration.
+// Schema identifies the schema of a database after the migrations of a package: see package migration.
 type Schema struct {
 	ID    string `cbor:"1,keyasint"` // of all migrations, in order; "" = none
 	Count int    `cbor:"2,keyasint"`
 	Last  string `cbor:"3,keyasint"` // name of the last one
-	// First is the digest of the files that make a new database. It is not in a Spec: another one changes nothing in a database that exists.
+	// First is the digest of the files that initialize a new database. It is empty in a Spec, because it does not
+	// affect an existing database.
 	First string `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	// Reads are the IDs of earlier schemas whose programs work with this one.
 	Reads []string `cbor:"4,keyasint,omitempty" json:",omitempty"`
@@ -372,12 +374,11 @@ type HealthSpec struct {
 	Port     string        `cbor:"4,keyasint" json:",omitempty"`
 	Interval time.Duration `cbor:"5,keyasint" json:",omitempty"`
 	Timeout  time.Duration `cbor:"6,keyasint" json:",omitempty"`
-	// RestartAfter is for how long the check must fail, without a break, for the instance to be restarted. 0 = as types has it, less
-	// = never.
+	// RestartAfter is how long the check must keep failing before the instance is restarted. 0 = types.RestartAfter; negative = never.
 	RestartAfter time.Duration `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 
-// Instance is an instance with its place in life.
+// Instance is an InstanceSpec together with its current phase and progress.
 type Instance struct {
 	InstanceSpec
 	Last     uint64    `cbor:"20,keyasint"` // newest generation that contains it, once it is obsolete; see State.InstanceGeneration
@@ -395,23 +396,23 @@ type Instance struct {
 	Snapshot string `cbor:"31,keyasint,omitempty"`
 	// SaveFailed says that the instance gave up saving its state for a move.
 	SaveFailed bool `cbor:"32,keyasint,omitempty"`
-	// MayRun says that the instance had a claim when its node was marked down and has had none since: its process may be there.
+	// MayRun says that its process may still exist: it had a claim when its node was marked down, and none since.
 	MayRun bool `cbor:"33,keyasint,omitempty"`
-	// Trial says that the instance replaces one that served, and has not been well for long enough yet.
+	// Trial says that the instance replaces one that was serving, and has not yet been healthy for long enough.
 	Trial bool `cbor:"34,keyasint,omitempty"`
-	// Alone says that its node found something that it would share with the instance that it replaces.
+	// Alone says that it cannot run beside its predecessor, because its node found something that the two would share.
 	Alone bool `cbor:"35,keyasint,omitempty"`
 	// Slept says that the instance has proved itself and gone to sleep since it was made.
 	Slept bool `cbor:"36,keyasint,omitempty"`
-	// Called says of a sleeping instance that somebody waits for it, and that it waits for what it depends on.
+	// Called says that a client waits for this sleeping instance, which in turn waits for its dependencies.
 	Called bool `cbor:"37,keyasint,omitempty"`
-	// Passed says, of an instance with a timetable, that the runs which were due up to then have begun, or are left out.
+	// Passed is the time up to which all scheduled runs have begun or were skipped.
 	Passed time.Time `cbor:"38,keyasint,omitzero"`
-	// Run is the run by hand that made the instance of a job; zero: something else made it. Since Version 3.
+	// Run is the manual run that created this instance of a job; zero for other instances. Since Version 3.
 	Run Run `cbor:"39,keyasint,omitzero" json:",omitzero"`
 }
 
-// Phase is an instance's place in its life. Written only by claims and reports, and by the leader where the table says so.
+// Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".
 type Phase string
 
 // Phases.
@@ -425,7 +426,7 @@ const (
 	Failed   Phase = "failed"   // report: gave up and stopped
 	Lost     Phase = "lost"     // leader: its node is down
 
-	// Of state that moves. A saved instance is dropped: what it was is in Custody and Snapshots.
+	// Phases of a state that moves. A saved instance is dropped; Custody and Snapshots keep the result.
 	Saving    Phase = "saving"    // claim: stopped, then its final snapshot taken
 	Saved     Phase = "saved"     // report: with the snapshot
 	Restoring Phase = "restoring" // claim
@@ -434,18 +435,18 @@ const (
 	// Done follows the end of a job that succeeded.
 	Done Phase = "done"
 
-	// Proven is reported of an active instance that was on trial, which stays active.
+	// Proven is only reported, never stored: an active instance has passed its trial, and stays Active.
 	Proven Phase = "proven"
 
-	// Sleeping follows the stop of an instance that starts when it is called. It is also reported: nobody waits for it any more.
+	// Sleeping is the phase of a stopped on-demand instance. As a report it means that no client waits for the instance any more.
 	Sleeping Phase = "sleeping"
-	// Called is reported of a sleeping instance that cannot start yet.
+	// Called is only reported: a client waits for a sleeping instance that cannot start yet.
 	Called Phase = "called"
-	// Freed is reported of a sleeping instance whose state is in the store: its node is about to delete the files.
+	// Freed is only reported: the node is about to delete the files of a sleeping instance whose state is in the store.
 	Freed Phase = "freed"
 )
 
-// Alive says that something may be running for the instance.
+// Alive reports whether a process or a step may be running for the instance.
 func (p Phase) Alive() bool {
 	return p == Starting || p == Active || p == Stopping || p == Saving || p == Restoring
 }
@@ -486,7 +487,7 @@ func NumberKey(resource string, number int, node string) string {
 	if pad := 6 - len(digits); pad > 0 && number >= 0 {
 		digits = "000000"[:pad] + digits
 	}
-	return resource + "/" + digits + "/" + node // as "%s/%06d/%s": the key of an index that is asked for each number tried
+	return resource + "/" + digits + "/" + node // like "%s/%06d/%s", but faster: this runs for each number tried
 }
 
 // BuildRecord maps an input to the tree it produced. The first output wins.
@@ -506,13 +507,13 @@ type Pending struct {
 	Index uint64 `cbor:"3,keyasint"`
 }
 
-// Proposal is the remembered answer to a proposal id.
+// Proposal is the remembered result of a proposal id, which makes retries idempotent.
 type Proposal struct {
 	Index  uint64 `cbor:"1,keyasint"`
 	Result Result `cbor:"2,keyasint"`
 }
 
-// SystemKey orders numbers of a system numerically.
+// SystemKey returns the key of a system's generation or intent. The keys sort by number.
 func SystemKey(system string, n uint64) string { return fmt.Sprintf("%s/%020d", system, n) }
 
 // InstanceKey joins a node's id and an instance's id, so that all instances of a node lie together.
@@ -585,8 +586,8 @@ func (s *State) instancesUnder(prefix string) []Instance {
 	return instances
 }
 
-// UnsettledKey returns the instance's key in the Unsettled index, by system and phase. It is "" for one that rests, and for an active instance
-// of the newest generation that is not on trial. Most instances are so most of the time.
+// UnsettledKey returns the instance's key in the Unsettled index, by system and phase. It is "" for an instance of the
+// newest generation that serves, rests or is done. That is the usual case.
 func (r Instance) UnsettledKey() string {
 	if !r.Obsolete && (r.Serves() && r.Halted == "" || r.Rests() || r.Phase == Done) {
 		return ""
@@ -596,8 +597,7 @@ func (r Instance) UnsettledKey() string {
 
 func unsettledPrefix(system string, p Phase) string { return system + "/" + string(p) + "/" }
 
-// InstancesIn returns the instances of a system that are in a phase, in the order of SystemInstances. Of the active ones only those that are
-// obsolete or on trial.
+// InstancesIn returns a system's instances in phase p, in the order of SystemInstances. It omits instances without an UnsettledKey.
 func (s *State) InstancesIn(system string, p Phase) []Instance {
 	var instances []Instance
 	prefix := unsettledPrefix(system, p)
@@ -610,7 +610,7 @@ func (s *State) InstancesIn(system string, p Phase) []Instance {
 	return instances
 }
 
-// InstancesOn yields the instances of a system on a node that are in a phase. Of the active ones only those that are obsolete or on trial.
+// InstancesOn yields a system's instances on a node that are in phase p. It omits instances without an UnsettledKey.
 func (s *State) InstancesOn(node, system string, p Phase) iter.Seq[Instance] {
 	return func(yield func(Instance) bool) {
 		prefix := unsettledPrefix(system, p)
@@ -622,8 +622,7 @@ func (s *State) InstancesOn(node, system string, p Phase) iter.Seq[Instance] {
 	}
 }
 
-// HasInstanceIn reports whether an instance of a system that is in a phase is such. Of the active ones only those that are
-// obsolete or on trial count.
+// HasInstanceIn reports whether one of a system's instances in phase p satisfies such. It omits instances without an UnsettledKey.
 func (s *State) HasInstanceIn(system string, p Phase, such func(Instance) bool) bool {
 	prefix := unsettledPrefix(system, p)
 	for k := range s.Unsettled.Prefix(prefix) {
@@ -646,7 +645,7 @@ func (r Instance) ListeningKeys() []string {
 	return keys
 }
 
-// PortHolders yields the instances for which something may run on a node that has a port number.
+// PortHolders yields the live instances on a node that have the given port.
 func (s *State) PortHolders(node string, port int) iter.Seq[Instance] {
 	prefix := listeningPrefix(node, port)
 	return func(yield func(Instance) bool) {
@@ -674,8 +673,8 @@ func (s *State) ServiceInstances(system, service string) []Instance {
 	return instances
 }
 
-// NumberHolders returns the reservations that hold a number on a node: that node's, and one of the whole network. Where
-// node is "" the number is meant in the whole network, and every node's reservation of it counts.
+// NumberHolders returns the reservations that hold a number on a node: that node's own, and a cluster-wide one. If node
+// is "", it returns the reservations of that number on all nodes.
 func (s *State) NumberHolders(resource string, number int, node string) []Reservation {
 	var out []Reservation
 	for _, key := range s.Numbers.Prefix(NumberKey(resource, number, "")) {
@@ -701,7 +700,7 @@ func instanceOfServiceKey(k string) string {
 	return ""
 }
 
-// UsersOf returns the keys of the instances that depend on r, or on whatever instance is in its place; in order.
+// UsersOf returns the sorted keys of the instances that depend on r or on r's place.
 func (s *State) UsersOf(r InstanceSpec) (keys []string) {
 	for _, on := range []string{r.Key, r.Place()} {
 		for k := range s.Dependents.Prefix(on + "|") {
@@ -725,11 +724,11 @@ func (r InstanceSpec) DependentKeys() []string {
 	return keys
 }
 
-// afterKey returns what the keys of the instances that activate after a service begin with. An instance key begins with a node id,
-// which has no blank.
+// afterKey returns the prefix in Dependents for the instances that activate after a service. It contains a space, so it
+// cannot collide with an instance key.
 func afterKey(system, service string) string { return "after " + system + "/" + service + "|" }
 
-// KnownServices returns those of a system of which there is an instance, a state or a snapshot; in order.
+// KnownServices returns the sorted names of a system's services that have an instance, a state or a snapshot.
 func KnownServices(s *State, system string) []string {
 	known := map[string]bool{}
 	prefix := system + "/"
@@ -749,5 +748,5 @@ func KnownServices(s *State, system string) []string {
 	return SortedKeys(known)
 }
 
-// AttrZone is the attribute of those nodes that may fail together.
+// AttrZone is the attribute that groups nodes which may fail together.
 const AttrZone = "zone"

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// StateKeys encrypt the snapshots of one component. The last one encrypts new snapshots; the others are for those that are there.
+// StateKeys encrypt the snapshots of one component. The last key encrypts new snapshots; the others decrypt older ones.
 type StateKeys struct {
 	Keys []StateKey `cbor:"1,keyasint"`
 }
@@ -15,14 +15,14 @@ func (k StateKeys) ReadBy(node string) bool {
 	return slices.ContainsFunc(k.Keys, func(k StateKey) bool { return k.Readers[node] != nil })
 }
 
-// StateKey is one of them.
+// StateKey is one key of StateKeys.
 type StateKey struct {
 	Number   uint64            `cbor:"1,keyasint"` // 1 first
 	Managers []byte            `cbor:"2,keyasint"` // the key, encrypted for managers
 	Readers  map[string][]byte `cbor:"3,keyasint"` // the key, sealed to nodes, by their ids
 }
 
-// KeepStateKey adds a key for the snapshots of a component, or readers of one that there is.
+// KeepStateKey adds a key for the snapshots of a component, or adds readers to an existing key.
 type KeepStateKey struct {
 	Component string   `cbor:"1,keyasint"` // as in State.Custody
 	Key       StateKey `cbor:"2,keyasint"`

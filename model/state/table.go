@@ -14,7 +14,7 @@ import (
 // are for a prefix (instances of a node, generations of a system).
 type Table[V any] struct {
 	frozen *tree
-	draft  *draft // nil but between thaw and freeze
+	draft  *draft // not nil only between thaw and freeze
 }
 
 // tree has pointers to values, which never change. It does not know their type, or the compiler would make a tree for each type in each package that
@@ -24,11 +24,11 @@ type tree = btree.Map[string, any]
 // draft is a tree that is changed in place.
 type draft struct {
 	tree  *tree // nil before the first change
-	loops int   // that are under way, and must not see a change
+	loops int   // running loops, which must not see a change
 }
 
-// thaw returns a table that Set and Delete change in place until it is frozen: for Apply alone, which changes many keys at a time.
-// A loop over it still sees it as it was when the loop began.
+// thaw returns a table that Set and Delete change in place until it is frozen. Only Apply uses it, to change many keys
+// at a time. A loop over the table still sees it as it was when the loop began.
 func (t Table[V]) thaw() Table[V] { return Table[V]{t.frozen, &draft{}} }
 
 // freeze returns the table that a thawed one has become. If nothing was changed, it equals the one that was thawed.

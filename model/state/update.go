@@ -7,29 +7,29 @@ import (
 	"time"
 )
 
-// Update says how a new instance takes the place of the one that it replaces. An instance without one is of a type that cannot do
-// better, or was composed before Version 2. The old one stops, then the new one starts.
+// Update says how a new instance replaces the old one. Without an Update, the old instance stops before the new one
+// starts. That is so for types that cannot overlap, and for instances composed before Version 2.
 type Update struct {
 	// StopFirst has the old instance end before the new one starts.
 	StopFirst bool `cbor:"1,keyasint,omitempty" json:",omitempty"`
 	// AtOnce is how many instances of the service may be replaced at one time; 0 = 1.
 	AtOnce int `cbor:"2,keyasint,omitempty" json:",omitempty"`
-	// Steady is for how long a new instance must be well before the old one goes.
+	// Steady is how long a new instance must be healthy before the old one stops.
 	Steady time.Duration `cbor:"3,keyasint,omitempty" json:",omitempty"`
 	// Drain is for how long the old instance may finish its open connections before it is told to end.
 	Drain time.Duration `cbor:"4,keyasint,omitempty" json:",omitempty"`
-	// Lock is a command that says whether the instance may be replaced: it may take LockFor, and refuse. 0 = DefaultLockFor. Unlock is for when it stays
-	// after all. Since Version 3.
+	// Lock is a command that can delay the replacement for up to LockFor (0 = DefaultLockFor), or refuse it. Unlock
+	// undoes it if the instance is not replaced after all. Since Version 3.
 	Lock    []string      `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	Unlock  []string      `cbor:"6,keyasint,omitempty" json:",omitempty"`
 	LockFor time.Duration `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 
-// DefaultLockFor is how long a command may take that locks an instance.
+// DefaultLockFor is the default timeout of Update.Lock.
 const DefaultLockFor = time.Minute
 
-// Place names where an instance is for those that depend on it: what comes after it there is the same to them. Other data are not, so
-// the place of an instance with managed state has its timeline behind a "#".
+// Place identifies an instance for its dependents, by service, node and container: a successor in the same place is
+// equivalent for them. Different data are not equivalent, so with managed state the place ends in "#" and the timeline.
 func (r InstanceSpec) Place() string {
 	p := placeMark + r.System + "/" + r.Service + "/" + r.Node + "/" + r.Container
 	if r.Managed {
@@ -52,7 +52,7 @@ func SplitPlace(on string) (system, service, node, container string, ok bool) {
 	return part[0], part[1], part[2], part[3], true
 }
 
-// Dependency returns the instance that an entry of DependsOn stands for now: that with the key, or the newest generation's in the place.
+// Dependency resolves an entry of DependsOn. For a key it returns that instance; for a place, the newest generation's instance there.
 func (s *State) Dependency(on string) (Instance, bool) {
 	system, service, node, container, place := SplitPlace(on)
 	if !place {
@@ -66,7 +66,7 @@ func (s *State) Dependency(on string) (Instance, bool) {
 	return Instance{}, false
 }
 
-// Serves reports whether the instance is active, or would be if it were called, and need not prove itself any more.
+// Serves reports whether the instance is active and past its trial, or sleeps until it is called.
 func (r Instance) Serves() bool {
 	return r.Phase == Active && !r.Trial || r.Phase == Sleeping && r.OnDemand != nil
 }
@@ -76,7 +76,7 @@ func samePlace(a, b Instance) bool {
 	return a.System == b.System && a.Service == b.Service && a.Node == b.Node && a.Container == b.Container
 }
 
-// beside reports whether the new instance r may run while the obsolete o of its place does.
+// beside reports whether new instance r may run at the same time as obsolete instance o in the same place.
 func beside(r, o Instance) bool {
 	return r.Update != nil && !r.Alone && o.Obsolete && samePlace(r, o) && WhyAlone(r.InstanceSpec, o.InstanceSpec) == ""
 }
@@ -102,7 +102,7 @@ func WhyAlone(r, o InstanceSpec) string {
 	return ""
 }
 
-// itsTurn holds when fewer instances of r's service are being tried than may be at once. It matters only while old ones serve.
+// itsTurn holds when fewer than Update.AtOnce other instances of r's service are starting or on trial. It applies only if r is on trial.
 func itsTurn(s *State, r Instance) string {
 	if r.Update == nil || !r.Trial {
 		return ""
@@ -119,9 +119,8 @@ func itsTurn(s *State, r Instance) string {
 	return fmt.Sprintf("%s on %s is replaced first", busy.Service, s.NodeName(busy.Node))
 }
 
-// keptUp returns what an obsolete instance that serves goes on for. That is another one of its service that is to serve in its
-// stead, or the turn of others.
-// Nothing waits for it in a circle: where nothing else of the system can go on, it does not hold.
+// keptUp returns why obsolete instance r must keep serving; "" if it may stop. It waits for its successor to prove itself, or
+// for other instances to be replaced first. To avoid a deadlock, it gives way when nothing else in the system can make progress.
 func keptUp(s *State, r Instance) string {
 	if s.Version < 2 || !r.Serves() || yields(s, r) {
 		return ""
@@ -169,7 +168,8 @@ func somethingInTheWay(s *State, system string) bool {
 	return s.HasInstanceIn(system, Active, func(r Instance) bool { return r.Obsolete && inTheWay(s, r) })
 }
 
-// othersChange says which other place of a service is without an instance that serves, if those are as many as may be.
+// othersChange describes another place of the service that has no serving instance, if there are already Update.AtOnce
+// such places; else "".
 func othersChange(s *State, all []Instance, r Instance) string {
 	without, other := 0, Instance{}
 	for _, o := range all {
@@ -183,7 +183,7 @@ func othersChange(s *State, all []Instance, r Instance) string {
 	return fmt.Sprintf("%s on %s is replaced first", other.Service, s.NodeName(other.Node))
 }
 
-// served reports whether an instance that goes serves in o's place.
+// served reports whether an obsolete instance is serving in o's place.
 func served(all []Instance, o Instance) bool {
 	for _, r := range all {
 		if r.Obsolete && r.Serves() && samePlace(r, o) {
@@ -193,7 +193,7 @@ func served(all []Instance, o Instance) bool {
 	return false
 }
 
-// yields reports whether something that r depends on is to be replaced by what r cannot use: r has to end before that.
+// yields reports whether r must stop early, because one of its dependencies is being replaced by an instance that r cannot use.
 func yields(s *State, r Instance) bool {
 	for _, on := range r.DependsOn {
 		if d, ok := s.Dependency(on); ok && !d.Obsolete {
@@ -212,7 +212,7 @@ func yields(s *State, r Instance) bool {
 	return false
 }
 
-// goesOn reports whether something else of the system changes or could: else a waiting instance would wait for ever.
+// goesOn reports whether anything else in the system is making progress or could. If not, a waiting instance would wait for ever.
 func goesOn(s *State, system string) bool {
 	if s.answers == nil {
 		return changes(s, system)
@@ -226,7 +226,7 @@ func goesOn(s *State, system string) bool {
 func changes(s *State, system string) bool {
 	for _, p := range []Phase{Starting, Stopping, Saving, Restoring, Planned, Failed} {
 		if s.HasInstanceIn(system, p, func(r Instance) bool { return !r.Obsolete || p != Failed && (p != Planned || s.Version < 3) }) {
-			return true // an obsolete one that was only planned may be kept for its state, and does nothing by itself
+			return true // an obsolete planned instance does not count: it may be kept only for its state
 		}
 	}
 	if s.HasInstanceIn(system, Active, func(r Instance) bool { return !r.Obsolete }) { // on trial
@@ -242,14 +242,14 @@ func changes(s *State, system string) bool {
 	return false
 }
 
-// replaced reports whether the newest generation has an instance in r's place, on the same data. The place's users wait for it
-// and need not end.
+// replaced reports whether the newest generation has another instance in r's place, on the same data. The dependents of
+// the place then keep running.
 func replaced(s *State, r Instance) bool {
 	o, ok := s.Dependency(r.Place())
 	return ok && o.Key != r.Key
 }
 
-// PortPlaceholder stands for the number that an instance listens on, where only its node knows it.
+// PortPlaceholder returns the placeholder for the port on which an instance listens. Only its node knows the number.
 func PortPlaceholder(name string) string { return placeholderMark + name + "}" }
 
 const placeholderMark = "@{port."

@@ -1,4 +1,4 @@
-// Package suggest finds the name that was meant by a mistyped one.
+// Package suggest finds the name that was probably meant by a mistyped one, for "did you mean" hints.
 package suggest
 
 import (
@@ -70,8 +70,7 @@ func editDistance(a, b []rune) int {
 	return last[len(b)]
 }
 
-// WayOut returns a hint for an unknown name: the one that was likely meant, else the known ones, or none if there are
-// none.
+// WayOut returns a hint for an unknown name. It suggests a similar name, or else lists the known names. If known is empty, it returns none.
 func WayOut(name string, known []string, none string) string {
 	if s := Name(name, known); s != "" {
 		return fmt.Sprintf("Did you mean %q?", s)
@@ -85,7 +84,7 @@ func WayOut(name string, known []string, none string) string {
 	return "There are " + Listing(known) + "."
 }
 
-// Listing names up to ten.
+// Listing returns up to ten quoted names as an English list, and counts the rest.
 func Listing(names []string) string {
 	const most = 10
 	quoted := make([]string, 0, most)

@@ -73,8 +73,8 @@ func (r Requirement) Accepts(version string) bool {
 	return order >= 0
 }
 
-// FindVersion returns the first version in what a program says. A version is a number that stands at the beginning of a word or
-// behind a "v" or a slash, with further ones behind dots. It returns "" if there is none.
+// FindVersion returns the first version in a program's output; "" if there is none. A version is numbers separated by
+// dots, at the beginning of a word or after a "v" or a slash.
 func FindVersion(said string) string {
 	for i := range len(said) {
 		if !digit(said, i) || i > 0 && !strings.ContainsRune(" \t\n(\"v/-go", rune(said[i-1])) {

@@ -1,8 +1,7 @@
-// Package types is the table of the types of services, for parsing, composing and each type's own module. There is no
-// other list: a module says `types.Git`, and reads its settings through the values here.
+// Package types is the only table of service types. The parser, the composer and each type's module use it. A module
+// refers to its type as types.Git, for example, and reads its settings through the Setting values.
 //
-// Nothing here is part of the log format. Facts of a type that State needs are in each instance:
-// state.InstanceSpec.Copies.
+// Nothing here is part of the log format. Facts about a type that State needs are copied into each instance: see state.InstanceSpec.Copies.
 package types
 
 import (
@@ -36,22 +35,22 @@ const (
 // Wrapper is Dysnomia's module for packages that manage themselves. As a type it is short for Dysnomia with that module.
 const Wrapper = "wrapper"
 
-// ProcessState is the output of a process with its state directory.
+// ProcessState is the name of the output with a process's state directory.
 const ProcessState = "state"
 
-// Type is what a type of service means.
+// Type describes a type of service.
 type Type struct {
 	Settings []Setting // those that a model may give
 	Any      bool      // it may give others, too
-	Outputs  []Output  // values for the services that use one of the type
+	Outputs  []Output  // values that dependents can use
 
 	Ports    int     // how many a service has; -1: any number
 	Stateful bool    // its services have managed state unless the model says otherwise
-	StateIn  Setting // they have none where this one is not given
+	StateIn  Setting // if set, a service has state only if it gives this setting
 	StateDir bool    // all of the state is in the service's state directory
 	Live     bool    // a consistent copy can be made while it runs
 	Migrates bool    // its packages may have migrations
-	Password Setting // of the service, which the cluster chooses where it is not given
+	Password Setting // the setting with the service's password, which the cluster generates if it is not given
 	Owner    bool    // its files belong to a user of the service's own, where the agent is root
 	login    server  // for the output LoginURL
 }
@@ -66,7 +65,7 @@ var (
 
 	PackageTargetDir = Setting{"targetDir", ""}
 
-	// Adopt lets a service have a database that was there before it.
+	// Adopt lets a service take over a database that already exists.
 	Adopt = Setting{"adopt", ""}
 
 	PostgreSQLDatabase   = Setting{"postgresqlDatabase", ""} // default: the service's name
@@ -130,13 +129,13 @@ var table = map[string]Type{
 // Runs reports whether services of a type have a program of their own: a run block.
 func Runs(name string) bool { return name == Process || name == Job }
 
-// Names returns those of all types, in order.
+// Names returns the names of all types, sorted.
 func Names() []string { return slices.Sorted(maps.Keys(table)) }
 
 // Known returns a type by its name, and whether there is one.
 func Known(name string) (Type, bool) { t, ok := table[name]; return t, ok }
 
-// Of is Known where a type that is not known has nothing.
+// Of returns a type by its name, or the zero Type for an unknown name.
 func Of(name string) Type { return table[name] }
 
 // String returns the setting's name in a model.
@@ -148,7 +147,7 @@ func (s Setting) In(settings map[string]string) string { return cmp.Or(settings[
 // SettingNames returns the names of the type's settings, in order.
 func (t Type) SettingNames() []string { return names(t.Settings, Setting.String) }
 
-// Output is a value that dependents use as dep.ALIAS.NAME: a setting, or a path where that is not given.
+// Output is a value that dependents use as dep.ALIAS.NAME. It is the value of Setting if that is given, else a path or a default.
 type Output struct {
 	Name    string
 	Local   bool    // it means something on the instance's node only
@@ -158,16 +157,16 @@ type Output struct {
 	login   bool    // the cluster makes a login for each service that uses it: see LoginURL
 }
 
-// LoginURL is the output of a database with everything that a program needs to use it. The login in it is the service's own, for
-// that database only.
+// LoginURL is the name of the output with a database's connection URL. Each service that uses it gets its own login,
+// for that database only.
 const LoginURL = "url"
 
-// LoginMark is between the names of a database and of a service in a login: roles of others do not have it there.
+// LoginMark separates the database from the service in a login. It is unlikely to occur in other role names.
 const LoginMark = "~"
 
 const maxRole = 63 // bytes that PostgreSQL keeps of the name of a role
 
-// Login names what a service logs in as to use a database. The server's log has that name.
+// Login returns the name under which a service logs in to a database. It appears in the server's log.
 func Login(database, service string) string {
 	if room := maxRole - len(database) - len(LoginMark); len(service) > room {
 		sum := sha256.Sum256([]byte(service))
@@ -187,7 +186,7 @@ func HostPort(host, port string) string {
 	return host + ":" + port
 }
 
-// URL returns the output LoginURL of a service for a user of it. password may stand for one that is known later.
+// URL returns the output LoginURL of a database service, for the service named user. password may be a placeholder.
 func (t Type) URL(service, user, host, password string, settings map[string]string) string {
 	database := t.Database(service, settings)
 	return t.login.scheme + "://" + escapePath(Login(database, user)) + ":" + password + "@" + HostPort(host, t.login.port.In(settings)) + "/" + escapePath(database)
@@ -204,7 +203,7 @@ type server struct {
 	database, port Setting
 }
 
-// HasLogin reports whether services of the type have such an output.
+// HasLogin reports whether services of the type have the output LoginURL with a login for each user.
 func (t Type) HasLogin() bool {
 	return slices.ContainsFunc(t.Outputs, func(o Output) bool { return o.login })
 }
@@ -256,7 +255,7 @@ func (o Output) value(service, stateDir string, settings map[string]string) stri
 // SocketDir has the Unix sockets of services, below a node's data directory.
 const SocketDir = "sockets"
 
-// InstanceSocket returns where the start with an instance port listens, behind the Unix socket of its service.
+// InstanceSocket returns the path on which one instance listens, behind the Unix socket at address.
 func InstanceSocket(address string, port int) string { return address + "." + strconv.Itoa(port) }
 
 // StatePath returns where a service's state is, below a node's data directory.

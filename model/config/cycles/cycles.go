@@ -1,4 +1,4 @@
-// Package cycles finds services that wait for each other.
+// Package cycles finds dependency cycles among services.
 package cycles
 
 import "slices"
@@ -12,8 +12,8 @@ func Find(names []string, edges func(string) []string) (cycles [][]string) {
 	return cycles
 }
 
-// knots returns the groups of services that all wait for each other, each in name order. It is Tarjan's algorithm with
-// a stack of its own, because chains may be long.
+// knots returns the strongly connected components that contain a cycle, each in name order. It is Tarjan's algorithm
+// with an explicit stack, because chains may be long.
 func knots(names []string, edges func(string) []string) [][]string {
 	t := tarjan{index: map[string]int{}, low: map[string]int{}, on: map[string]bool{}, edges: edges}
 	for _, name := range names {

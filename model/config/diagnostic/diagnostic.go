@@ -1,4 +1,4 @@
-// Package diagnostic has the problems of a model, and how a person is shown them: with their place in the source.
+// Package diagnostic defines the errors and warnings about a model, and renders them with their position in the source.
 package diagnostic
 
 import (
@@ -42,7 +42,7 @@ type Diagnostic struct {
 	Severity Severity `json:"severity"`
 	Summary  string   `json:"summary"`          // one line, lower case, no full stop
 	Detail   string   `json:"detail,omitempty"` // why, in sentences
-	Hint     string   `json:"hint,omitempty"`   // the way out, in sentences
+	Hint     string   `json:"hint,omitempty"`   // how to fix it, in sentences
 	Subject  Range    `json:"subject"`
 	Related  []Range  `json:"related,omitempty"` // other places that take part, each with a Note
 }

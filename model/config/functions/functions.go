@@ -1,4 +1,4 @@
-// Package functions has those that the expressions of a model may call.
+// Package functions defines the functions that the expressions of a model may call.
 package functions
 
 import (

@@ -1,4 +1,4 @@
-// Package kind sorts the values of expressions as users of the language do: tuples and sets are lists to them, and objects are maps.
+// Package kind classifies the values of expressions as users see them: tuples and sets count as lists, and objects as maps.
 package kind
 
 import "github.com/zclconf/go-cty/cty"

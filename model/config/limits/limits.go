@@ -10,7 +10,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Excess is what goes beyond a limit, with its place and the way out.
+// Excess describes an exceeded limit, with its position and a hint.
 type Excess struct {
 	At            hcl.Range
 	Summary, Hint string
@@ -35,7 +35,8 @@ type level struct {
 	opened    bool // nothing but line ends was seen in it
 }
 
-// Text is Tokens of a text. It does not scan one that has too few brackets, signs and digits to exceed a limit: that is half of the cost of parsing.
+// Text checks a text as Tokens does. The scan is half of the cost of parsing. So it is skipped if the text has too few
+// brackets, operators and digits to exceed a limit.
 func Text(text []byte, file string, start hcl.Pos) *Excess {
 	if small(text) {
 		return nil

@@ -1,4 +1,4 @@
-// Package syntax parses the native form of HCL, within the limits of a model.
+// Package syntax parses the native syntax of HCL, and enforces the limits of package limits.
 package syntax
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 )
 
-// Each calls do with 0 to n-1, perhaps at the same time, and returns when all calls have. With nil, one call follows the other.
+// Each calls do for 0 to n-1, perhaps concurrently, and returns when all calls have returned. A nil Each calls them in sequence.
 type Each func(n int, do func(i int))
 
 func (each Each) run(n int, do func(i int)) {
@@ -24,7 +24,7 @@ func (each Each) run(n int, do func(i int)) {
 	}
 }
 
-// Parse parses a file. Its numbers are marked as they are written. If the text exceeds a limit, there is no file.
+// Parse parses a file, and marks its numbers with their spelling (see package written). If the text exceeds a limit, the file is nil.
 func Parse(text []byte, name string, each Each) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
 	if body := inPieces(text, name, each); body != nil {
 		return &hcl.File{Body: body, Bytes: text}, nil, nil
@@ -50,7 +50,7 @@ func parse(text []byte, name string, p piece) (*hcl.File, hcl.Diagnostics, *limi
 	return f, diags, nil
 }
 
-// cut ends pieces where a block seems to end: at a line with only a brace. If that is within a text, a comment or another block, the piece has errors.
+// cut splits a text after each line with only a closing brace. A wrong cut, inside a string, comment or block, gives a piece with errors.
 func cut(text []byte) (pieces []piece) {
 	const blockEnd = "\n}\n"
 	for at := hcl.InitialPos; at.Byte < len(text); {
@@ -64,9 +64,8 @@ func cut(text []byte) (pieces []piece) {
 	return pieces
 }
 
-// inPieces parses a text piece by piece. The library's tokens take a hundred times the bytes of their text, and those of a piece
-// stay in the cache.
-// It returns nil if there is anything to say of one: only the whole text gives the right message.
+// inPieces parses a text piece by piece. HCL's tokens take a hundred times the size of their text, and those of one piece
+// fit into the CPU cache. It returns nil if any piece has a diagnostic: only the whole text gives the right message.
 func inPieces(text []byte, name string, each Each) *hclsyntax.Body {
 	pieces := cut(text)
 	if len(pieces) < 2 || bytes.Contains(text, []byte("\ufeff")) { // the library skips a byte order mark at the start of each piece

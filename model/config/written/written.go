@@ -1,5 +1,5 @@
-// Package written keeps numbers as they are written in a model, where a text is made of them. For 24.10 may be a version, 08989 a
-// postcode, 0640 a mode.
+// Package written keeps the spelling of a number in a model when the number is converted to a string. That matters
+// because 24.10 may be a version, 08989 a postcode and 0640 a file mode.
 package written
 
 import (
@@ -18,7 +18,7 @@ type as string
 // Mark marks a number with the text that stands for it.
 func Mark(v cty.Value, text string) cty.Value { return v.Mark(as(text)) }
 
-// Numbers marks the numbers below a node of a file. Those that can only become texts do so at once.
+// Numbers marks the number literals below a syntax node. Literals in keys and templates are converted to strings at once.
 func Numbers(node hclsyntax.Node, source []byte) {
 	_ = hclsyntax.VisitAll(node, func(n hclsyntax.Node) hcl.Diagnostics {
 		switch n := n.(type) {
@@ -33,7 +33,7 @@ func Numbers(node hclsyntax.Node, source []byte) {
 	})
 }
 
-// become makes texts of the numbers in a list.
+// become converts the number literals in a list to strings.
 func become(source []byte, list ...hclsyntax.Expression) {
 	for _, e := range list {
 		if literal, ok := e.(*hclsyntax.LiteralValueExpr); ok {
@@ -83,7 +83,8 @@ func Text(v cty.Value) cty.Value {
 	return bare
 }
 
-// Texts corrects texts that the language made of marked numbers: a text, or those in a list or a map of texts. Other values stay as they are.
+// Texts restores the spelling of numbers that HCL converted to strings: in a string, or a list or map of strings. Other
+// values are unchanged.
 func Texts(v cty.Value) cty.Value {
 	bare, marks := v.Unmark()
 	t := bare.Type()
@@ -112,7 +113,7 @@ func Texts(v cty.Value) cty.Value {
 	return v
 }
 
-// Functions has those that are named, which make texts of what they are given, see numbers as they were written.
+// Functions wraps the named string functions in all, so that they see numbers as they were written. It returns all.
 func Functions(all map[string]function.Function, names ...string) map[string]function.Function {
 	for _, name := range names {
 		all[name] = textual(all[name])

@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// Reason returns why an item that was to be explained is on a node, or why not. Only the caller knows why a node is not
-// allowed.
+// Reason returns why item i is on node n, or why it is not. Call Explain for the item before Place. Only the caller
+// knows why a node is not allowed.
 func (s *Solver) Reason(i, n int) string {
 	if slices.Contains(s.where[i], n) {
 		return s.reasons[i][n]

@@ -18,10 +18,10 @@ const (
 	MinSetCover   Strategy = "min-set-cover"   // the cheapest set of nodes
 	MultiwayCut   Strategy = "multiway-cut"    // the fewest links between nodes
 	Colouring     Strategy = "graph-colouring" // linked items never on one node, with few nodes
-	Optimal       Strategy = "optimal"         // the best by Minimize, or how far from it at most
+	Optimal       Strategy = "optimal"         // the best by Minimize; if cut off, it reports a lower bound
 )
 
-// Strategies returns all of them, in the order for people.
+// Strategies returns the names of all strategies, in display order.
 func Strategies() []string {
 	var out []string
 	for _, s := range []Strategy{Spread, RoundRobin, Greedy, HighestBidder, LowestBidder, MinSetCover, MultiwayCut, Colouring, Optimal} {
@@ -40,20 +40,20 @@ const (
 	MinLinks Objective = "links" // links between items on different nodes
 )
 
-// Objectives returns all of them, in the order for people.
+// Objectives returns the names of all objectives, in display order.
 func Objectives() []string { return []string{string(MinLoad), string(MinCost), string(MinLinks)} }
 
 // Problem has the items to place, and the nodes.
 type Problem struct {
 	Nodes      []Node
 	Items      []Item   // strategies go through them in this order
-	Dimensions []string // names of what is scarce: memory, cores ...
-	Domains    []Domain // what Apart rules speak of; Domain 0 is always the node itself and need not be here
+	Dimensions []string // names of the resources: memory, cores ...
+	Domains    []Domain // for Apart rules; domain 0 is the node itself and is not listed
 	Apart      []Apart
 	Links      [][2]int // pairs of items that talk to each other
 
 	Strategy  Strategy
-	Dimension int       // that bidders look at
+	Dimension int       // the resource that the bidder strategies compare
 	Minimize  Objective // of Optimal
 	// MoveCost is the price of moving a copy of weight 1, in units of Optimal's objective. 0 means that nothing moves
 	// that could stay.
@@ -64,7 +64,7 @@ type Problem struct {
 	Amount func(dimension string, amount int64) string
 }
 
-// DefaultTries takes well below a second.
+// DefaultTries is the default of Problem.Tries. So many tries take well below a second.
 const DefaultTries = 200_000
 
 // Node is where copies of items can be.
@@ -72,8 +72,8 @@ type Node struct {
 	ID       string // for ties: the same ID ranks the same in every problem
 	Name     string // for people
 	Capacity []int64
-	Used     []int64 // of the capacity, by what is no item; nil: nothing
-	Load     int     // instances that are no items
+	Used     []int64 // capacity that is in use outside of this problem; nil: none
+	Load     int     // instances outside of this problem
 	Cost     int64   // of using it at all
 }
 
@@ -88,7 +88,7 @@ type Item struct {
 	Allowed    []int // nodes, ascending; may be shared between items
 	// Previous are the nodes that have the item or its state, the best first. It stays there if it may.
 	Previous []int
-	Fixed    []int // nodes where it is and stays whatever else holds
+	Fixed    []int // nodes where it stays, regardless of capacity and rules
 	// Weight is the cost of moving a copy, at least 1.
 	Weight int64
 }
@@ -99,7 +99,7 @@ type Domain struct {
 	Values []int // by node
 }
 
-// Apart forbids copies of two items in one domain. With the same item twice it forbids two copies of that.
+// Apart forbids copies of two items in one domain. If A equals B, it forbids two copies of that item.
 type Apart struct {
 	A, B   int
 	Domain int // 0: the node itself; else Domains[Domain-1]

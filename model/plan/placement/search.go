@@ -51,7 +51,7 @@ func (a price) compare(b price) int {
 	return cmp.Or(cmp.Compare(a.unplaced, b.unplaced), cmp.Compare(a.moves, b.moves), cmp.Compare(a.value, b.value))
 }
 
-// maxLacked bounds the names in a reason.
+// maxLacked limits how many unplaced items a reason names.
 const maxLacked = 5
 
 // slot is a copy of an item on a node.
@@ -73,9 +73,9 @@ type search struct {
 	stays  [][]int       // by item: where it could stay
 	home   map[slot]bool // copies that are where they were and may be sent away
 	here   [][]int       // by node: items at home there
-	asked  []slot        // copies that cannot all stay: each stays or goes
+	asked  []slot        // copies that cannot all stay: the search decides for each
 	queue  []int         // items to place one more copy of
-	given  int           // length of the queue at the beginning; what is behind was sent away
+	given  int           // initial length of the queue; later entries were evicted
 	chosen []int         // by place in the queue, of those given: the node
 	sent   map[slot]bool // homes that copies were sent away from: they do not come back
 	coarse bool          // not all ways of making room were tried
@@ -375,7 +375,7 @@ func (x *search) place(queued int) {
 		return
 	}
 	if queued < x.given {
-		x.chosen[queued] = len(s.p.Nodes) // the twins have none either
+		x.chosen[queued] = len(s.p.Nodes) // further copies of the item get no node either
 	}
 	x.now.unplaced += int64(s.p.Items[i].Size)
 	x.step(len(x.asked), queued+1)

@@ -283,7 +283,7 @@ func (s *Solver) choose(i int, choose chooser) bool {
 		return false
 	}
 	n, why, whyNot := choose(i, options)
-	s.explain(i, n, why, whyNot) // what the others lack is asked before this one is taken
+	s.explain(i, n, why, whyNot) // before put, because the reasons depend on the node's free room
 	s.put(i, n)
 	s.last = n
 	return true
