@@ -59,7 +59,7 @@ func (p *parser) enterContainers() {
 		case named.text == "" && len(providers) == 0, d.badType:
 			continue
 		case named.text == "" && len(providers) > 1:
-			p.rep.fail(d.Range, fmt.Sprintf("Add container = %q to it.", providers[0]), "service %q can be in %s: it does not say where", d.Name, suggest.Listing(providers))
+			p.rep.fail(d.Range, fmt.Sprintf("Add container = %q to it.", providers[0]), "service %q could run in the containers of %s, and does not say where", d.Name, suggest.Listing(providers))
 			continue
 		case named.text == "":
 			named = located{providers[0], d.Range}

@@ -464,7 +464,7 @@ func (n names) checkAll(references []hcl.Traversal, rep *Reporter) {
 			n.checkSecret(path, rep)
 		case "package":
 			if len(path) < 2 { // checkPackages reports unknown packages
-				rep.fail(path[0].at, `Write its name out: package.tools, or package["tools"].`, "it is not said which package")
+				rep.fail(path[0].at, `Write its name out: package.tools, or package["tools"].`, "the name of the package is missing")
 			}
 		default:
 			n.unknownRoot(path[0], rep)

@@ -19,7 +19,7 @@ func (p *parser) orderJobs() {
 		case d.Type == types.Job:
 			p.checkJob(d)
 		case len(d.before) > 0 && !d.badType:
-			p.rep.fail(d.before[0].at, `Make it of type = "job", or write activates_after in the other service.`, "service %q has before, and is no job", d.Name)
+			p.rep.fail(d.before[0].at, `Make it of type = "job", or write activates_after in the other service.`, "service %q has the attribute before, which is only for jobs", d.Name)
 		}
 	}
 	for _, name := range state.SortedKeys(p.services) {

@@ -85,7 +85,7 @@ func (r *reader) nativeContent(body *hclsyntax.Body, s schema) content {
 		case !known:
 			r.stray(s, b.Type, b.TypeRange, true)
 		case label == "" && len(b.Labels) > 0:
-			r.rep.fail(b.LabelRanges[0], fmt.Sprintf("Write %s { ... }.", b.Type), "block %s has no name", b.Type)
+			r.rep.fail(b.LabelRanges[0], fmt.Sprintf("Write %s { ... }.", b.Type), "block %s cannot have a name", b.Type)
 		case label != "" && len(b.Labels) != 1:
 			r.rep.fail(b.DefRange(), fmt.Sprintf("Write %s %q { ... }.", b.Type, label), "block %s needs one name, and has %d", b.Type, len(b.Labels))
 		default:

@@ -138,7 +138,7 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 	}
 	at := d.OnDemand.Range
 	if d.Type != types.Process {
-		p.rep.fail(at, "Remove it here. The programs that use the data can have one.", "a service of type %q has no on_demand block", d.Type)
+		p.rep.fail(at, "Remove it here. The programs that use the data can have one.", "a service of type %q cannot have an on_demand block", d.Type)
 		return
 	}
 	if d.OnDemand.Stored {
@@ -150,7 +150,7 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 	}
 	for _, port := range d.Ports {
 		if port.Bound {
-			p.rep.add(Diagnostic{Summary: "service \"" + d.Name + "\" listens on its number itself, so nobody can take its calls while it sleeps", Subject: toRange(at),
+			p.rep.add(Diagnostic{Summary: "service \"" + d.Name + "\" binds its port itself, so connections cannot wait for it while it sleeps", Subject: toRange(at),
 				Hint: "Remove listen, and give the program its port by self.port." + port.Name + ".", Related: []Range{Noted(port.Range, "its port")}})
 			return
 		}

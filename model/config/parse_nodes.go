@@ -131,7 +131,7 @@ func apart(rep *Reporter, a, b rangeOf) {
 		first, second = second, first
 	}
 	rep.add(Diagnostic{Summary: fmt.Sprintf("the ranges %s %v and %s %v overlap", a.what, a.Range, b.what, b.Range),
-		Detail: "A shared number must mean the same on every node.", Hint: "Make them apart. A range that is not written has its default.",
+		Detail: "A shared number must mean the same on every node.", Hint: "Change one of them. A range that is not written has its default.",
 		Subject: toRange(second.at), Related: []Range{Noted(first.at, "%s %v", first.what, first.Range)}})
 }
 

@@ -38,7 +38,7 @@ func (r *reader) constraint(b block, name string) (k *Constraint, distinct strin
 	}
 	switch {
 	case len(ways) == 0:
-		r.rep.fail(b.at, `Add attribute = "zone" and value = "a", or expression = node.zone == "a", or distinct_property = "zone".`, "constraint says nothing")
+		r.rep.fail(b.at, `Add attribute = "zone" and value = "a", or expression = node.zone == "a", or distinct_property = "zone".`, "constraint has no condition")
 		return nil, "", c
 	case len(ways) > 1:
 		r.rep.fail(ways[1].nameAt, "Write two constraints.", "constraint has both %s and %s", ways[0].name, ways[1].name)

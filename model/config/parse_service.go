@@ -325,7 +325,7 @@ func (p *parser) port(d *serviceDecl, b block) {
 		port.To = p.read.intOf(a, 1, 65535, 0)
 		for _, other := range []string{"listen", "accept"} {
 			if o := c.has(other); o != nil {
-				p.rep.fail(o.nameAt, "Remove one of them.", "port %q has both to and %s", port.Name, other)
+				p.rep.fail(o.nameAt, "Remove one of them.", "port %q cannot have both of the attributes to and %s", port.Name, other)
 			}
 		}
 	}
@@ -360,9 +360,9 @@ func (r *reader) protocol(port *Port, a *attribute) {
 func (p *parser) update(d *serviceDecl, b block) {
 	c := p.read.content(b.body, shape("update", "update"))
 	if d.Type == types.Job {
-		p.rep.fail(b.at, "Remove it: it runs to its end.", "a job has no update block")
+		p.rep.fail(b.at, "Remove it: it runs to its end.", "a job cannot have an update block")
 	} else if d.Type != types.Process && !d.badType {
-		p.rep.fail(b.at, "Remove it: what keeps data always ends before its successor starts.", "a service of type %q has no update block", d.Type)
+		p.rep.fail(b.at, "Remove it: a service of this type always stops before its next version starts.", "a service of type %q cannot have an update block", d.Type)
 	}
 	if a := c.has("order"); a != nil {
 		d.Update.Order = p.read.oneOf(a, []string{StartFirst, StopFirst}, "", "order cannot be %q")
@@ -467,7 +467,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")
 	if name, ok := p.read.stringOf(c.has("stop_signal"), "SIGQUIT"); ok {
 		if !slices.Contains(stopSignals, name) {
-			p.rep.fail(c.has("stop_signal").expr.Range(), suggest.WayOut(name, stopSignals, ""), "%q cannot tell a program to end", name)
+			p.rep.fail(c.has("stop_signal").expr.Range(), suggest.WayOut(name, stopSignals, ""), "%q cannot be a stop_signal", name)
 		}
 		d.Run.Launch.StopSignal = name
 	}
@@ -558,7 +558,7 @@ func (p *parser) health(d *serviceDecl, b block) {
 	d.Health = h
 	if http, ok := p.read.stringOf(c.has("http"), "/healthz"); ok {
 		if h.HTTP = http; !strings.HasPrefix(http, "/") || strings.ContainsAny(http, " \r\n\t") {
-			p.rep.fail(c.has("http").expr.Range(), `Write the path alone: http = "/healthz". The port is its own attribute.`, "health asks for a path, and %q is none", http)
+			p.rep.fail(c.has("http").expr.Range(), `Write the path alone: http = "/healthz". The port is its own attribute.`, "http of a health block must be a path, not %q", http)
 		}
 	}
 	h.Command = p.later(d, c.has("command"), wantStrings)
@@ -592,9 +592,9 @@ func (r *reader) healthWays(c content, h *Health) {
 	}
 	switch {
 	case len(ways) == 0 && c.has("tcp") == nil:
-		r.rep.fail(h.Range, `Add one of http = "/healthz", tcp = true and command = [...].`, "health does not say how to ask")
+		r.rep.fail(h.Range, `Add one of http = "/healthz", tcp = true and command = [...].`, "health names no check")
 	case len(ways) == 0:
-		r.rep.fail(c.has("tcp").nameAt, "Write tcp = true, or remove the block: ports that accept are the default.", "health does not say how to ask")
+		r.rep.fail(c.has("tcp").nameAt, "Write tcp = true, or remove the block: ports that accept are the default.", "health names no check")
 	case len(ways) > 1:
 		r.rep.add(Diagnostic{Summary: fmt.Sprintf("health has both %s and %s", ways[0].name, ways[1].name), Hint: "Keep one of the two.",
 			Subject: toRange(ways[1].nameAt), Related: []Range{Noted(ways[0].nameAt, "the other")}})

@@ -44,7 +44,7 @@ func (n names) checkSecret(path []step, rep *Reporter) {
 	case n.seen != "":
 		rep.fail(path[0].at, "Use it in env, or name it in secrets and have the program read the file.", "everybody on the node could read a secret in %s", n.seen)
 	case len(path) < 2:
-		rep.fail(path[0].at, `Write its name out: secret.db, or secret["db"].`, "it is not said which secret")
+		rep.fail(path[0].at, `Write its name out: secret.db, or secret["db"].`, "the name of the secret is missing")
 	case !state.ValidSecret(path[1].name):
 		rep.fail(path[1].at, "Secrets have names of letters, digits, hyphens and underscores.", "%q cannot be the name of a secret", path[1].name)
 	case n.placed != "" && !n.secrets.Any && n.secrets.Versions[path[1].name] == 0:

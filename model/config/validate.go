@@ -119,7 +119,7 @@ func checkModule(rep *Reporter, d *serviceDecl) {
 	}
 	for _, port := range d.Ports {
 		if port.To != 0 {
-			rep.fail(port.Range, `Remove to: its module knows how it listens.`, `a port of a service of type %q cannot have to`, d.Type)
+			rep.fail(port.Range, `Remove to: its module knows how it listens.`, `a port of a service of type %q cannot have the attribute to`, d.Type)
 		}
 		if port.Handed {
 			rep.fail(port.Range, `Remove listen: its module knows how it listens.`, `a service of type %q cannot have listen = "fds"`, d.Type)
@@ -149,9 +149,9 @@ func checkHealth(rep *Reporter, d *serviceDecl) {
 			rep.fail(d.healthPort.at, suggest.WayOut(h.Port, ports, fmt.Sprintf("Add port %q {} to the service.", h.Port)), "service %q has no port %q", d.Name, h.Port)
 		}
 	case asks && len(ports) == 0:
-		rep.fail(h.Range, `Add port "http" {} to the service, or ask by command = [...].`, "health of service %q asks a port, and there is none", d.Name)
+		rep.fail(h.Range, `Add port "http" {} to the service, or ask by command = [...].`, "the health check of service %q needs a port, and the service has none", d.Name)
 	case asks && len(ports) > 1:
-		rep.fail(h.Range, fmt.Sprintf("Add port = %q; there are %s.", ports[0], suggest.Listing(ports)), "health of service %q does not say which port it asks", d.Name)
+		rep.fail(h.Range, fmt.Sprintf("Add port = %q; there are %s.", ports[0], suggest.Listing(ports)), "health of service %q does not say which port to check", d.Name)
 	case asks:
 		h.Port = ports[0]
 	}
@@ -236,7 +236,7 @@ func (p *parser) checkLocalUses(d *serviceDecl) {
 	for _, e := range d.exprs {
 		for _, t := range e.expr.Variables() {
 			if alias, output, at, ok := LocalOutput(t, target); ok {
-				p.rep.fail(at, fmt.Sprintf("Move %s from connects_to to depends_on.", alias), "dep.%s.%s needs depends_on: it holds only on the node of service %q", alias, output, d.ConnectsTo[alias])
+				p.rep.fail(at, fmt.Sprintf("Move %s from connects_to to depends_on.", alias), "dep.%s.%s needs depends_on: it is valid only on the node of service %q", alias, output, d.ConnectsTo[alias])
 			}
 		}
 	}
@@ -403,7 +403,7 @@ func orderEdges(services map[string]*serviceDecl, name string) []edge {
 }
 
 func tellCycle(rep *Reporter, cycle []edge) {
-	d := Diagnostic{Subject: toRange(cycle[0].target.at), Hint: "Remove one of the links. What only needs the address, not the order, can use connects_to."}
+	d := Diagnostic{Subject: toRange(cycle[0].target.at), Hint: "Remove one of the links. A service that needs only the address can use connects_to."}
 	if len(cycle) == 1 {
 		d.Summary = fmt.Sprintf("service %q waits for itself", cycle[0].from)
 		rep.add(d)

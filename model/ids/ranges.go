@@ -81,7 +81,7 @@ func Parse(text string, highest int) (r Range, problem, hint string) {
 		case next.Min > next.Max:
 			return nil, fmt.Sprintf("the range %q ends before it begins", text), fmt.Sprintf(`Write the lower number first: "%d-%d".`, next.Max, next.Min)
 		case next.Min < 1 || next.Max > highest:
-			return nil, fmt.Sprintf("the range %q goes too far", text), fmt.Sprintf("Stay between 1 and %d.", highest)
+			return nil, fmt.Sprintf("the range %q is out of bounds", text), fmt.Sprintf("Stay between 1 and %d.", highest)
 		case r.Overlaps(Range{next}):
 			return nil, fmt.Sprintf("the range %q has %v twice", text, next), "Write each number once."
 		}

@@ -505,7 +505,7 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 		sp.User, sp.Grace, sp.StartWait = s.Run.User, s.Run.Grace, s.Run.StartWait
 		sp.Launch = s.Run.Launch
 		if c.in.State.Version < 3 && sp.Launch != (state.Launch{Umask: sp.Launch.Umask, StopSignal: sp.Launch.StopSignal}) {
-			c.fail(s.Range, fmt.Sprintf("service %q is to run in a way that not all nodes know yet", s.Name), upgradeHint)
+			c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
 		}
 	}
 	if h := s.Health; h != nil {

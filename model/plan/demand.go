@@ -28,7 +28,7 @@ func (c *composer) checkOnDemand(s *config.Service, r state.InstanceSpec) {
 		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q cannot sleep yet: a node of the cluster runs an older release", s.Name),
 			"Upgrade all nodes first; isonomia members shows their releases.")
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:
-		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q listens on its number itself, so nobody can take its calls while it sleeps", s.Name),
+		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q binds its port itself, so connections cannot wait for it while it sleeps", s.Name),
 			`Give the program its port by self.port.NAME, in command or env, or a socket by listen = "fds" in the port block.`)
 	}
 }

@@ -159,7 +159,7 @@ func (c *composer) apart(g *group) {
 		return
 	}
 	d := config.Problem(u.at, summary, "Pin both to the same node, or do not use an output that is valid on one node only.")
-	d.Detail = fmt.Sprintf("%s holds only on the node of %s. %s may run on: %s. %s may run on: %s.", u, u.target.Name,
+	d.Detail = fmt.Sprintf("%s is valid only on the node of %s. %s may run on: %s. %s may run on: %s.", u, u.target.Name,
 		u.service.Name, c.in.nodeNames(c.fitting(u.service)), u.target.Name, c.in.nodeNames(c.fitting(u.target)))
 	if len(g.members) > 2 {
 		var all []string
@@ -208,7 +208,7 @@ func (c *composer) checkUse(u localUse) {
 		case !slices.Contains(c.where[u.target.Name], id):
 			d := config.Problem(u.at, fmt.Sprintf("service %q would be on %s, where there is no %q, of which it uses %s", u.service.Name, n.Name, u.target.Name, u),
 				"Give both as many instances, or do not use an output that is valid on one node only.")
-			d.Detail = fmt.Sprintf("%s holds only on the node of %s.", u, u.target.Name)
+			d.Detail = fmt.Sprintf("%s is valid only on the node of %s.", u, u.target.Name)
 			d.Related = []config.Range{c.in.placedBy(u.service), c.in.placedBy(u.target)}
 			c.diags = append(c.diags, d)
 		case n.Attributes[state.DataAttribute] == "" && needsData(u.target.Type, u.output):

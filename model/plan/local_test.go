@@ -60,7 +60,7 @@ func TestLocalOutputsKeepTogether(t *testing.T) {
 		}
 		d := diags[0]
 		if d.Summary != `no node may run both service "web" and service "staff", of which it uses dep.staff.path` ||
-			d.Detail != "dep.staff.path holds only on the node of staff. web may run on: n3. staff may run on: n1, n2." {
+			d.Detail != "dep.staff.path is valid only on the node of staff. web may run on: n3. staff may run on: n1, n2." {
 			t.Errorf("%s\n%s", d.Summary, d.Detail)
 		}
 		at := func(r config.Range) string { return strings.TrimSpace(strings.Split(text, "\n")[r.Line-1]) }

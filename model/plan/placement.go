@@ -484,7 +484,7 @@ func (c *composer) refusal(s *config.Service, id string) string {
 	case lacksSystemd(s, n):
 		return "it runs no systemd, or its agent is not root"
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
-		return "it runs no container images, and no programs whose port block has to: its agent is not root, or may not mount"
+		return "it runs no container images, and no programs with the port attribute to: its agent is not root, or may not mount"
 	case !c.declares(n.Name):
 		return "the model has node blocks, and none for it"
 	case !c.in.pinAllows(s.Name, n.Name):
@@ -512,7 +512,7 @@ func (c *composer) refusal(s *config.Service, id string) string {
 	info := c.info[id]
 	for _, attribute := range s.Distinct {
 		if _, has := info.Attributes[attribute]; !has && attribute != "name" {
-			return "it has no " + attribute + ", in which instances are to differ"
+			return "it has no " + attribute + ", which distinct_property needs"
 		}
 	}
 	for _, k := range s.Constraints {

@@ -244,7 +244,7 @@ func checkSockets(c *composer, s *config.Service, spec state.Spec) {
 		case len(path) > maxSocket:
 			c.fail(portRange(s, name), fmt.Sprintf("the socket %s has more than %d characters", path, maxSocket), "Give the service or its port a shorter name.")
 		case !spec.Floating:
-			c.fail(portRange(s, name), fmt.Sprintf("service %q has a Unix socket, and listens on a number itself", s.Name), `Give it all other ports by self.port.NAME or listen = "fds".`)
+			c.fail(portRange(s, name), fmt.Sprintf("service %q has a Unix socket, and binds another port itself", s.Name), `Give it all other ports by self.port.NAME or listen = "fds".`)
 		}
 	}
 }

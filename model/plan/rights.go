@@ -89,7 +89,7 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 	}
 	var out []string
 	for _, node := range state.SortedKeys(free) {
-		out = append(out, fmt.Sprintf("%s cannot hold services to their %s: its agent may make no control groups for that", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and ")))
+		out = append(out, fmt.Sprintf("%s cannot limit the %s of services: its agent cannot create the control groups", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and ")))
 	}
 	return out
 }

@@ -60,7 +60,7 @@ func TestNodesWithoutLimits(t *testing.T) {
 			Attributes: map[string]string{state.DataAttribute: "/data/" + n, "memory": "1000000000", "cores": "4", state.AttrLimits: limits}})
 	}
 	text := modeltest.Service("a", "instances = 2\nresources {\n memory = \"64MiB\"\n cores = 1\n}") + modeltest.Service("b", "instances = 2")
-	if p := c.Plan(text); !slices.Equal(p.Warnings, []string{"n1 cannot hold services to their cores and memory: its agent may make no control groups for that"}) {
+	if p := c.Plan(text); !slices.Equal(p.Warnings, []string{"n1 cannot limit the cores and memory of services: its agent cannot create the control groups"}) {
 		t.Errorf("warnings: %q", p.Warnings)
 	}
 }

@@ -28,7 +28,7 @@ func (in *Compose) changeSchemas(services []*config.Service) (warnings []string,
 		switch migration.Between(now, in.Schemas[s.Name]) {
 		case migration.Back:
 			diags = append(diags, config.Problem(s.Range, fmt.Sprintf("the data of %q had migration %s, with which this version does not work", s.Name, now.Last),
-				"Deploy a version that does; or isonomia rollback --with-state brings back the data of then, and keeps those of now as a snapshot."))
+				"Deploy a version that works with it. Or restore the old data with isonomia rollback --with-state; the present data are kept as a snapshot."))
 		case migration.Forward:
 			if held.Next == "" {
 				in.Returns = append(slices.Clip(in.Returns), state.Return{Service: s.Name, Container: s.Type, Stays: true,

@@ -224,7 +224,7 @@ func (s *Solver) fillOne(items []int) {
 	}
 	for _, i := range items {
 		if s.missing(i) > 0 && s.allowed(i, best) && s.fits(i, best) {
-			s.explain(i, best, fmt.Sprintf("it can take the most of what is linked with this, %d instances", most), func(int) string { return s.name(best) + " can take more, or comes first" })
+			s.explain(i, best, fmt.Sprintf("it can take the most of the linked services, %d instances", most), func(int) string { return s.name(best) + " can take more, or comes first" })
 			s.put(i, best)
 		}
 	}
@@ -238,8 +238,8 @@ func (s *Solver) mostLinks(i int, options []int) (int, string, func(int) string)
 			best, most = n, l
 		}
 	}
-	return best, fmt.Sprintf("%d of what it is linked with are there", most), func(m int) string {
-		return fmt.Sprintf("%d of what it is linked with are there, and %d on %s", s.linksTo(i, m), most, s.name(best))
+	return best, fmt.Sprintf("%d of its linked services are there", most), func(m int) string {
+		return fmt.Sprintf("%d of its linked services are there, and %d on %s", s.linksTo(i, m), most, s.name(best))
 	}
 }
 
@@ -275,7 +275,7 @@ func (s *Solver) improve(items []int, stay [][]int) {
 				}
 				if to != n {
 					better = true
-					s.explain(i, to, fmt.Sprintf("%d of what it is linked with are there", had), func(int) string { return "fewer of what it is linked with are there" })
+					s.explain(i, to, fmt.Sprintf("%d of its linked services are there", had), func(int) string { return "fewer of its linked services are there" })
 				}
 				s.put(i, to)
 			}

@@ -675,9 +675,9 @@ func (x *search) install(before [][]int) {
 func (x *search) why() string {
 	switch {
 	case x.objective != "":
-		return "the best placement of all services that was found has it so"
+		return "it is part of the best placement that was found for all services"
 	case len(x.lacked) > 0:
-		return "one after the other there was no place for " + strings.Join(x.lacked, ", ") + "; of the placements in which the least moves this was found first"
+		return "the strategy alone found no place for " + strings.Join(x.lacked, ", ") + "; this is the first placement found with the fewest moves"
 	}
-	return "of the placements in which the least moves this was found first"
+	return "this is the first placement found with the fewest moves"
 }

@@ -208,7 +208,7 @@ func (s *Solver) colour(items []int) {
 		todo = slices.Delete(todo, best, best+1)
 		for s.missing(i) > 0 && s.choose(i, func(_ int, options []int) (int, string, func(int) string) {
 			n := options[0]
-			return n, "it is the first without anything that this is linked with", func(int) string { return s.name(n) + " comes first" }
+			return n, "it is the first that has no linked service", func(int) string { return s.name(n) + " comes first" }
 		}) {
 		}
 		for _, j := range s.links[i] {
