@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// PortTakenError says that somebody else has a port that the instance is to bind.
+// PortTakenError says that another process uses a port that the instance must bind.
 type PortTakenError struct {
-	Name    string // the port's, in the model
+	Name    string // the port's name in the model
 	Host    string
 	Port    int
-	PID     int    // 0: not to be found, for lack of rights or because it has gone
+	PID     int    // 0: the process is not visible to the agent, or has ended
 	Program string // the command line, shortened
 }
 
@@ -38,8 +38,8 @@ func (e *CommandError) Error() string {
 // NotReadyError says that an instance ran, but was not ready in time.
 type NotReadyError struct {
 	Within time.Duration
-	Last   string   // what the last probe said, or what was waited for
-	Output []string // its last lines
+	Last   string   // the last probe's error, or the condition that was not met
+	Output []string // the instance's last lines
 }
 
 func (e *NotReadyError) Error() string {
@@ -49,8 +49,8 @@ func (e *NotReadyError) Error() string {
 // ExitedError says that an instance ended before it was ready.
 type ExitedError struct {
 	Exit   Exit
-	Cause  string   // what is known of why, and the way out; "" if nothing is
-	Output []string // its last lines
+	Cause  string   // the probable cause and its remedy; "" if unknown
+	Output []string // the instance's last lines
 }
 
 func (e *ExitedError) Error() string { return e.Reason() + "; " + lastOutput(e.Output) }
@@ -63,7 +63,7 @@ func (e *ExitedError) Reason() string {
 	return e.Exit.String() + ": " + e.Cause
 }
 
-// String says it for people: "exited with status 3 after 0.2 s".
+// String returns a text for people: "exited with status 3 after 0.2 s".
 func (e Exit) String() string {
 	after := fmt.Sprintf("%.1f s", e.After.Seconds())
 	if e.After >= time.Minute {
@@ -78,7 +78,7 @@ func (e Exit) String() string {
 	return fmt.Sprintf("exited with status %d after %s", e.Code, after)
 }
 
-// OutOfMemory says how something ended that ran out of memory, of which it could take so many bytes; 0: as much as the machine has.
+// OutOfMemory describes the end of a process that ran out of memory. most is its limit in bytes; 0 means no limit.
 func OutOfMemory(most int64) string {
 	if most == 0 {
 		return "killed, for the machine was out of memory,"
@@ -93,7 +93,7 @@ func lastOutput(lines []string) string {
 	return "last output: " + strings.Join(lines, " | ")
 }
 
-// LostError says that a state that the cluster knows of is not there.
+// LostError says that the cluster has a record of a state, but the state is missing.
 type LostError struct {
 	Service string
 	What    string // what is missing, and where

@@ -9,14 +9,14 @@ import (
 
 // FilesDir returns the directory that has the Files of the instance while it runs.
 func (in Instance) FilesDir() string {
-	if in.SecretsDir != "" { // a secret may be in them
+	if in.SecretsDir != "" { // the files may contain secrets
 		return filepath.Join(in.SecretsDir, "files")
 	}
 	return filepath.Join(in.RunDir, "files")
 }
 
-// WithPlaces returns the instance with its FilesDir wherever the model says self.files, its CredentialsDir for self.credentials, and the directories of the
-// packages that it uses.
+// WithPlaces returns the instance with paths in place of their placeholders. These are FilesDir for self.files,
+// CredentialsDir for self.credentials, and the directories of the packages in Uses.
 func (in Instance) WithPlaces() Instance {
 	if len(in.Spec.Files)+len(in.Secrets)+len(in.Uses) == 0 {
 		return in
@@ -34,8 +34,7 @@ func (in Instance) WithPlaces() Instance {
 	return in
 }
 
-// Filled returns the spec with something filled into all that the program is given: its command, environment and files, and its
-// health check.
+// Filled returns the spec with fill applied to its command, environment, files and health command.
 func (s Spec) Filled(fill func(string) string) Spec {
 	s.Command, s.Env, s.Files = filledList(s.Command, fill), filledMap(s.Env, fill), filledMap(s.Files, fill)
 	if h := s.Health; h != nil && len(h.Command) > 0 {

@@ -11,55 +11,53 @@ import (
 
 // Instance is one service on one node in one container, resolved: nothing in it is left to look up or to decide.
 type Instance struct {
-	ID        string // the instance's; opaque, stable over restarts and attempts
+	ID        string // opaque; stable over restarts and attempts
 	Service   string
 	Node      string
 	Container string
-	Type      string // its module's
+	Type      string // the name of its module
 	Spec      Spec
-	// Managed says that its state is kept when it stops, moves with it, and is deleted as garbage only. Types whose
-	// instances always have state do not ask.
+	// Managed says that the state is kept when the instance stops, moves with the service, and is deleted only as
+	// garbage. Types whose instances always have state ignore it.
 	Managed bool
-	// Cluster and System say whose state it is, on a server that others use too. "": a release that did not say so remembered it.
+	// Cluster and System name the owner of the state on a shared server. They are empty in marks that an older release wrote.
 	Cluster, System string
 	// Credential is the password of a service that needs one and was given none.
 	Credential string `json:"-"`
-	// Logins are the passwords of the services that use it as a database, by their names. With nil they are not known, and stay as
-	// they are.
+	// Logins are the passwords of the services that use this database, by service name. If it is nil, existing logins stay unchanged.
 	Logins map[string][]byte `json:"-"`
-	// Known says that the cluster knows of its state here. If that is missing it was lost, and nothing may begin anew in its place.
+	// Known says that the cluster has a record of the state on this node. A missing state is then lost, and must not be created again.
 	Known bool
-	// Exclusive says that it may run only while its node has a lease.
+	// Exclusive says that the instance may run only while its node has a lease.
 	Exclusive bool
-	// Stays says that the state stays where it is when the instance stops. Then other processes that have files of it open may keep
-	// them.
+	// Stays says that the state does not move when the instance stops. Other processes may then keep its files open.
 	Stays bool
-	// Settings are those of its container, and of the service over them: how to reach a server, where to put files.
-	// Each module names what it reads and its defaults; it ignores the rest.
+	// Settings are the container's settings, overridden by the service's: how to reach a server, where to put files.
+	// Each module documents the settings that it reads, and ignores the rest.
 	Settings map[string]string
 
-	// Secrets are the values of those that it is given, by name. They are in Settings and in its Spec already.
+	// Secrets are the values of the instance's secrets, by name. They are already filled into Settings and Spec.
 	Secrets map[string][]byte `json:"-"`
-	// SecretsDir has them as files, in memory; absolute. "" without Secrets.
+	// SecretsDir is the absolute path of a directory in memory that has the Secrets as files.
 	SecretsDir string
-	written    map[string]string // Settings before that
+	written    map[string]string // Settings before the secrets were filled in
 
 	Package  string            // the materialised package, a read-only directory; absolute
-	Uses     map[string]string // those of other services that it is told the place of, by their names
-	StateDir string            // what the instance may keep; absolute
-	RunDir   string            // what it needs while it runs (sockets, temporary files); absolute, made anew at every start
+	Uses     map[string]string // the package directories of the services that it uses, by service name
+	StateDir string            // persistent files; absolute
+	RunDir   string            // sockets and temporary files; absolute, recreated at every start
 	LogDir   string            // its output; absolute
 
-	// Attempt counts the starts of this instance, 1 first. A start with an attempt that is known already is not a new one.
+	// Attempt counts the starts of this instance, from 1. Starting a known attempt again starts nothing new.
 	Attempt int
-	// Epoch is the index of the claim under which it starts, for resources that can check it.
+	// Epoch is the log index of the claim for this start. External resources can use it as a fencing token.
 	Epoch uint64
-	// Replaces are the ids of instances that hold what this one will need (its ports) until they are stopped.
+	// Replaces are the ids of the instances that hold this instance's ports until they are stopped.
 	Replaces []string
 }
 
-// LogName returns the name of the instance's log in LogDir: that of its service, and of its container where that is not
-// its type's own. It stays the same over attempts and generations.
+// LogName returns the name of the instance's log in LogDir: SERVICE, or SERVICE@CONTAINER if the container is not the
+// type's default. The name stays the same over attempts and generations.
 func (in Instance) LogName() string {
 	name := in.Service
 	if in.Container != "" && in.Container != in.Type {
@@ -74,19 +72,19 @@ func (in Instance) LogName() string {
 	return cmp.Or(strings.TrimLeft(name, "."), "_")
 }
 
-// Spec is how to run it. Modules use the part that means something for their type.
+// Spec says how to run an instance. Each module uses the fields that apply to its type.
 type Spec struct {
 	// Command is the program and its arguments. A program with a slash is a path in the package, or absolute; one
 	// without is looked up in PATH.
 	Command []string
-	Args    []string          // added to the command, be it that of an image
-	Env     map[string]string // added to the defaults, and stronger
+	Args    []string          // appended to the command, also to an image's
+	Env     map[string]string // added to the defaults, which it overrides
 	// Files are texts that the program finds below FilesDir, by path.
 	Files map[string]string
 	Dir   string // working directory; relative: in the package; empty: the package itself
 
-	// User is the name of the user to run as. If it is empty, a root agent takes UID, GID and Groups, which must then
-	// be set. Any other agent then runs the command as itself.
+	// User is the name of the user to run as. If it is empty, a root agent uses UID, GID and Groups, which must then be
+	// set. An agent that is not root then runs the command as its own user.
 	User   string
 	UID    int
 	GID    int
@@ -94,41 +92,41 @@ type Spec struct {
 
 	Host    string            // the address to bind; empty: all
 	Ports   map[string]int    // TCP ports, by name: the program binds them itself, unless it is Floating
-	Sockets map[string]string // paths of the addresses of those Ports that are Unix sockets
-	// Floating has each start listen on numbers of its own, which stand behind the Ports. In Command, Env, Files and Health the placeholders of
-	// state.PortPlaceholder are filled with them.
+	Sockets map[string]string // for the Ports that are Unix sockets: the path of the address
+	// Floating makes each start listen on its own instance ports; Ports are then the addresses in front of them. The
+	// instance ports replace state.PortPlaceholder in Command, Env, Files and Health.
 	Floating bool
-	Reserved func(port int) bool `json:"-"` // numbers that no start may get; nil: none
+	Reserved func(port int) bool `json:"-"` // reports whether a number is forbidden as an instance port; may be nil
 
-	Launch state.Launch // what the kernel is told, as the model has it
-	// Needs is what it may take of its node, by attribute, in thousandths.
+	Launch state.Launch // process attributes from the model, such as the umask
+	// Needs are the resources that the instance may use, by attribute, in thousandths.
 	Needs map[string]int64
-	// MayBeRoot says that its node lets services run as root.
+	// MayBeRoot says that the node lets services run as root.
 	MayBeRoot bool
-	// LinkDirs are the directories in which its node lets a link to its files be; nil: all.
+	// LinkDirs are the directories in which the node allows links to the instance's files; nil: everywhere.
 	LinkDirs []string
 
 	Health        *Health       // nil: see the module
 	Grace         time.Duration // from TERM to KILL; 0: types.Grace
-	StartDeadline time.Duration // until it is ready; 0: types.StartDeadline
-	Steady        time.Duration // how long it must run to be ready, if it gives no other sign; less than a second: a second
-	// Watchdog is how long it may be silent once it has begun to say that it lives; 0: for ever.
+	StartDeadline time.Duration // the time that it has to become ready; 0: types.StartDeadline
+	Steady        time.Duration // without another sign of readiness, it is ready after running this long; at least 1 s
+	// Watchdog is the longest time between two WATCHDOG=1 messages, once the program has sent one; 0: no limit.
 	Watchdog time.Duration
 }
 
-// Health is how to ask an instance whether it is well. Exactly one of HTTP, TCP, Command and Notify is set.
+// Health is an instance's health check. Exactly one of HTTP, TCP, Command and Notify is set.
 type Health struct {
-	HTTP    string   // a path; 2xx and 3xx are well
+	HTTP    string   // a path; the status must be 2xx or 3xx
 	TCP     bool     // a connection is accepted
-	Command []string // exits with 0; run as the instance is, in its environment
+	Command []string // must exit with 0; runs with the instance's user and environment
 	Notify  bool     // it has sent READY=1 to $NOTIFY_SOCKET, and nothing else counts
 
 	Port    string        // the name of the port for HTTP and TCP; empty: the only one
 	Timeout time.Duration // of one probe; 0: types.HealthTimeout
 }
 
-// StopGrace is Grace or its default.
+// StopGrace returns Grace or its default.
 func (s Spec) StopGrace() time.Duration { return cmp.Or(s.Grace, types.Grace) }
 
-// ReadyWithin is StartDeadline or its default.
+// ReadyWithin returns StartDeadline or its default.
 func (s Spec) ReadyWithin() time.Duration { return cmp.Or(s.StartDeadline, types.StartDeadline) }

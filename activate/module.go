@@ -5,28 +5,27 @@ import (
 	"time"
 )
 
-// Module activates the instances of one type. All methods are idempotent and safe for concurrent use, one instance at
-// a time: callers never have two under way for the same one.
+// Module activates the instances of one type. All methods are idempotent. They are safe for concurrent use with
+// different instances; callers never make concurrent calls for the same instance.
 //
 // The module of a type with state implements Stateful as well.
 type Module interface {
-	// Prepare reports whether the instance could be started once what it replaces is gone. It changes nothing.
+	// Prepare returns an error if the instance could not start once the instances that it replaces are stopped. It changes nothing.
 	Prepare(ctx context.Context, in Instance) error
 
-	// Start returns nil when the instance is ready and healthy. When it returns an error that is not that of ctx,
-	// nothing of the instance runs any more. When ctx ends, it is left as it is: a later Start with the same attempt
-	// goes on waiting where this one stopped.
+	// Start returns nil when the instance is ready and healthy. After any error but that of ctx, nothing of the instance runs.
+	// When ctx ends, the instance is left as it is: a later Start with the same attempt resumes the wait.
 	Start(ctx context.Context, in Instance) error
 
-	// Stop returns nil when nothing of the instance is left, of no attempt.
+	// Stop returns nil when nothing is left of any attempt of the instance.
 	Stop(ctx context.Context, in Instance) error
 
 	// Observe returns the running instances of this type on this node. It also returns those that ended and were
 	// neither stopped nor started again. The order is that of instance ids and attempts.
 	Observe(ctx context.Context) ([]Running, error)
 
-	// Watch calls changed once at the start, and then whenever Observe would return something new, until ctx ends or
-	// what it watches is gone. Changes in quick succession may be one call.
+	// Watch calls changed once at the start, and then whenever Observe would return something new. It returns when ctx
+	// ends or the source of changes, such as the keeper, is gone. Several changes may cause only one call.
 	Watch(ctx context.Context, changed func()) error
 }
 
@@ -34,34 +33,34 @@ type Module interface {
 type Running struct {
 	ID        string // the instance's
 	Attempt   int
-	PID       int // 0: it is no process
+	PID       int // 0 if the instance is not a process
 	StartedAt time.Time
-	Age       time.Duration // since then, on a clock that does not jump
+	Age       time.Duration // since StartedAt, on a monotonic clock
 	Dropped   uint64        // lines of output that were not kept
 	Exit      *Exit         // nil while it runs
-	Ending    bool          // told to stop, or processes of it are left after its end
-	Hung      bool          // it says so, or does not say any more that it lives, as it had begun to (Spec.Watchdog)
-	// Start is the keeper's id of it, and Ports what it listens on, if it is floating.
+	Ending    bool          // it was told to stop, or its main process has ended and others remain
+	Hung      bool          // it sent WATCHDOG=trigger, or missed Spec.Watchdog
+	// Start is the keeper's id of this start. Ports are its instance ports, if it is floating.
 	Start string
 	Ports map[string]int
-	// Armed: it does not run, and starts when somebody calls it.
+	// Armed says that the instance does not run yet; the keeper starts it when a client connects.
 	Armed bool
 }
 
 // Exit is how an instance ended.
 type Exit struct {
 	Code   int // exit status; -1 if a signal ended it
-	Signal int // 0 unless one did
+	Signal int // 0 unless a signal ended it
 	At     time.Time
 	After  time.Duration // since its start
-	// Unleased: it was ended because its node's lease was over; no fault of its own.
+	// Unleased says that the keeper ended the instance because the node's lease expired. This is not a failure of the instance.
 	Unleased bool
-	// OutOfMemory: a process of it was killed for want of memory. Memory is its limit in bytes; 0: as much as the machine has.
+	// OutOfMemory says that the kernel killed one of its processes for lack of memory. Memory is the limit in bytes; 0: none.
 	OutOfMemory bool
 	Memory      int64
 }
 
-// Status returns the exit code as a shell has it: for a signal, 128 and its number.
+// Status returns the exit code as a shell reports it: for a signal, 128 plus its number.
 func (e Exit) Status() int {
 	if e.Signal != 0 {
 		return 128 + e.Signal

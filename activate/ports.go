@@ -19,8 +19,8 @@ import (
 	"syscall"
 )
 
-// CheckPort tries to bind host:port. If somebody has it, mine is asked whether the process is one that will make room (pid 0 if
-// it cannot be found). If not, the error is a *PortTakenError that names it.
+// CheckPort tries to bind host:port. If the port is in use, mine reports whether the process that holds it will release
+// it. The pid is 0 if that process cannot be found. If mine returns false, the error is a *PortTakenError.
 func CheckPort(ctx context.Context, name, host string, port int, mine func(pid int) bool) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 	if err == nil {
@@ -43,14 +43,14 @@ func CheckPort(ctx context.Context, name, host string, port int, mine func(pid i
 type Socket struct {
 	Local netip.AddrPort
 	State uint8  // as in the kernel's include/net/tcp_states.h
-	Queue int    // bytes to be read; of one that listens: connections to be accepted
+	Queue int    // unread bytes; for a listener, connections not yet accepted
 	Inode uint32 // 0: no process has it
 }
 
-// Listens reports whether it waits for connections.
+// Listens reports whether s is a listening socket.
 func (s Socket) Listens() bool { return s.State == 10 }
 
-// ParseSocket reads one line; the header and what else is no socket is not ok.
+// ParseSocket parses one line. ok is false for the header and for malformed lines.
 func ParseSocket(line string) (s Socket, ok bool) {
 	f := strings.Fields(line)
 	if len(f) < 10 {
@@ -73,7 +73,7 @@ func ParseSocket(line string) (s Socket, ok bool) {
 	return Socket{netip.AddrPortFrom(ip.Unmap(), uint16(n)), uint8(state), int(queue), uint32(inode)}, true
 }
 
-// overlaps reports whether s is in the way of binding host:port. An address of all hosts is in the way of every one.
+// overlaps reports whether s prevents binding host:port. A wildcard address conflicts with every host.
 func (s Socket) overlaps(host string, port int) bool {
 	if int(s.Local.Port()) != port {
 		return false
@@ -82,7 +82,7 @@ func (s Socket) overlaps(host string, port int) bool {
 	return err != nil || want.IsUnspecified() || s.Local.Addr().IsUnspecified() || want.Unmap() == s.Local.Addr()
 }
 
-// Listening lists the TCP addresses that a process listens on for which its is true, in the order of their numbers.
+// Listening returns the TCP addresses, sorted by port, on which the processes listen for which its(pid) is true.
 func Listening(its func(pid int) bool) []netip.AddrPort {
 	sockets, at := map[string]bool{}, map[string]netip.AddrPort{}
 	for s := range socketsOf("tcp") {
@@ -105,7 +105,7 @@ func Listening(its func(pid int) bool) []netip.AddrPort {
 	return slices.Compact(out)
 }
 
-// TakesDatagrams reports whether a UDP socket waits for anybody's datagrams at host:port.
+// TakesDatagrams reports whether an unconnected UDP socket is bound to host:port.
 func TakesDatagrams(host string, port int) bool {
 	const unconnected = 7
 	for s := range socketsOf("udp") {
@@ -116,7 +116,7 @@ func TakesDatagrams(host string, port int) bool {
 	return false
 }
 
-// socketsOf returns those of this network namespace, for "tcp" or "udp".
+// socketsOf returns the "tcp" or "udp" sockets of this network namespace.
 func socketsOf(protocol string) iter.Seq[Socket] {
 	return func(yield func(Socket) bool) {
 		for _, name := range []string{"/proc/net/" + protocol, "/proc/net/" + protocol + "6"} {
@@ -136,7 +136,7 @@ func socketsOf(protocol string) iter.Seq[Socket] {
 
 // portHolders finds the processes that have a socket in the way of host:port, listening ones before others.
 func portHolders(host string, port int) []int {
-	inodes := map[string]bool{} // to whether it listens
+	inodes := map[string]bool{} // true for a listening socket
 	for s := range socketsOf("tcp") {
 		if s.overlaps(host, port) {
 			inodes[fmt.Sprintf("socket:[%d]", s.Inode)] = s.Listens()
@@ -148,7 +148,7 @@ func portHolders(host string, port int) []int {
 	return socketOwners(inodes)
 }
 
-// socketOwners finds who has one of the sockets open, listening ones first, each in the order of pids.
+// socketOwners returns the processes that have one of the sockets open: first the listeners, then the others, each sorted by pid.
 func socketOwners(sockets map[string]bool) []int {
 	var listening, others []int
 	eachOwner(sockets, func(pid int, socket string) {

@@ -6,7 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// WithSecrets returns the instance with the values of secrets wherever the model names them. It also finds them as files below dir, which is in memory.
+// WithSecrets returns the instance with the values of secrets in place of their placeholders. dir, a directory in
+// memory, becomes its SecretsDir.
 func (in Instance) WithSecrets(dir string, values map[string][]byte) Instance {
 	in.SecretsDir = dir
 	if len(values) == 0 {
@@ -21,7 +22,7 @@ func (in Instance) WithSecrets(dir string, values map[string][]byte) Instance {
 // CredentialsDir returns the directory that has a file for each secret of the instance while it runs.
 func (in Instance) CredentialsDir() string { return filepath.Join(in.SecretsDir, "credentials") }
 
-// WrittenSettings are the settings as they may be written to a disk: with placeholders for secrets.
+// WrittenSettings returns the settings with placeholders for secrets, so that they may be written to disk.
 func (in Instance) WrittenSettings() map[string]string {
 	if len(in.Secrets) == 0 {
 		return in.Settings
@@ -36,6 +37,6 @@ func (in Instance) WrittenSettings() map[string]string {
 	return out
 }
 
-// MadePassword returns the password that the cluster made for the service; nil: none. Of a database it is the one with which all services logged in that an
-// earlier release deployed.
+// MadePassword returns the password that the cluster generated for the service, or nil. For a database, this is the
+// shared password of all client services that an earlier release deployed.
 func (in Instance) MadePassword() []byte { return in.Secrets[state.MadeSecret(in.Service)] }

@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// Stateful is what a type whose instances have state does beyond Module.
+// Stateful is the interface of modules whose instances have state.
 //
-// A state is kept for a component in a container, not for an instance. All instances of a service in one container have the same
-// one, one after the other. It is absent, stopped (nobody but the module can reach it) or live. Start makes it live, after Create
-// where there is none, and Stop makes it stopped. When Stop has returned nil, no user of the component can write any more, and
-// nothing has been deleted. A stopped state is garbage until it is started again.
+// A state belongs to a component (a service in a container), not to an instance. Successive instances of a component
+// use the same state. A state is absent, stopped (only the module can reach it) or live. Start makes it live, and
+// creates it first if it is absent. Stop makes it stopped. When Stop has returned nil, no client can write any more,
+// and nothing has been deleted. A stopped state is garbage until it is started again.
 //
 //	absent --Create--> stopped --Start--> live --Stop--> stopped --Delete--> absent
 //	                   stopped <--Load--- (Dump of another one)
@@ -22,22 +22,22 @@ import (
 type Stateful interface {
 	Module
 
-	// Create makes the component's state where there is none, from the package's initial contents. It is stopped then.
-	// With state present, of whatever contents, it does nothing; a creation that did not come to its end is done anew.
+	// Create makes the component's state from the package's initial contents, and leaves it stopped. If the state
+	// exists, Create does nothing. An interrupted creation is repeated from the beginning.
 	Create(ctx context.Context, in Instance) error
 
-	// Dump makes a complete, consistent and portable copy of the state as files. dir is an empty directory made for it;
-	// the Payload names what is in it, or a directory of the module's own. The same state gives the same bytes.
-	// final says that the state is stopped; otherwise it may be live, and written to meanwhile. A Dump that returns a
-	// nil error was seen to be complete: exit statuses alone are not trusted.
+	// Dump makes a complete, consistent and portable copy of the state as files. The same state gives the same bytes. dir is an empty
+	// directory; Payload.Dir is dir or a directory of the module. final says that the state is stopped; otherwise clients may write during
+	// the dump. Dump returns nil only after it has verified that the copy is complete: an exit status alone is not trusted.
 	Dump(ctx context.Context, in Instance, dir string, final bool) (Payload, error)
 
-	// Load replaces the state by what Dump gave: what was created since is gone. The state must not be live. The new one is made beside
-	// the old one and compared with the facts before it takes its place, by a rename. So an error or a crash leaves the old one or the new one,
-	// whole. Load may move what is in p.Dir away, so each call needs a new one. On the file system of StateDir that saves a copy.
+	// Load replaces the state with a payload from Dump; all later changes are lost. The state must not be live. Load
+	// builds the new state beside the old one, compares it with the facts, and renames it into place. So an error or a
+	// crash leaves either the old or the new state, complete. Load may move the files out of p.Dir, so each call needs
+	// a new payload. If p.Dir is on the file system of StateDir, nothing is copied.
 	Load(ctx context.Context, in Instance, p Payload) error
 
-	// Verify reads back what Load loaded and compares it with the facts. It changes nothing.
+	// Verify compares the loaded state with the payload's facts. It changes nothing.
 	Verify(ctx context.Context, in Instance, p Payload) error
 
 	// Garbage returns the instances whose states are marked as garbage on this node, in the order of instance ids. Each has what
@@ -45,36 +45,34 @@ type Stateful interface {
 	// wanted, and call Stop before Delete.
 	Garbage(ctx context.Context) ([]Instance, error)
 
-	// Delete removes the state for good, and its mark, if it is garbage. A *NotGarbageError says that it is not: it is live, or no
-	// Create, Load, Start or Stop of this module has ever seen it. Absent: nil. A deletion that was cut off is finished by the next
-	// one.
+	// Delete permanently removes a state that is garbage, and its mark. It returns a *NotGarbageError if the state is
+	// live, or if no Create, Load, Start or Stop of this module has ever seen it. It returns nil if the state is
+	// absent. The next call finishes an interrupted deletion.
 	Delete(ctx context.Context, in Instance) error
 }
 
 // Payload is a state as files.
 type Payload struct {
-	// Dir is the directory whose files are the state. If it is not the one that Dump was given, it is the module's, to
-	// be read only, and before the next Start.
+	// Dir is the directory whose files are the state. If Dump returns a directory of the module, the caller may only
+	// read it, and only until the next Start.
 	Dir string
 
-	// Facts are what was seen while dumping, for Verify and for people: rows of each table, a revision. They are small
-	// and the same for the same state. nil: nobody saw any, as with an archive from elsewhere; then Verify only looks
-	// whether what was loaded is sound.
+	// Facts are measurements that Dump took, for Verify and for people: the rows of each table, a revision. They are small, and
+	// equal for equal states. They are nil for an imported archive; Verify then only checks the integrity of the loaded state.
 	Facts map[string]string
 
-	// Ownership says that owners, modes and times of the files are part of the state. Otherwise names and contents are
-	// all of it.
+	// Ownership says that owners, modes and times of the files are part of the state. Otherwise only names and contents are.
 	Ownership bool
 
-	// Left names what is no part of the payload and is not made anew by itself, for people: "app.sock (a socket)".
+	// Left lists, for people, the files that the payload omits and that are not recreated automatically: "app.sock (a socket)".
 	Left []string
 
-	// Live says that Dir is the state itself, which may change while it is read. That is good for a warm copy that saves time later,
-	// never for a snapshot that counts. Only where final was false.
+	// Live says that Dir is the state itself, which may change while it is read. Such a payload is good for a warm
+	// copy, never for a snapshot. Dump sets it only if final is false.
 	Live bool
 }
 
-// NotGarbageError says that a state was not deleted, since it is in use or was never this module's.
+// NotGarbageError says that a state was not deleted, because it is in use or this module never managed it.
 type NotGarbageError struct {
 	Service string
 	Reason  string
@@ -84,10 +82,10 @@ func (e *NotGarbageError) Error() string {
 	return fmt.Sprintf("delete the state of %q: %s", e.Service, e.Reason)
 }
 
-// FactsError says in what a state differs from what it should be.
+// FactsError lists the differences between a state and the facts of its dump.
 type FactsError struct {
 	Differences []string // "rows.staff: 3, not 4"; at most maxDifferences, sorted
-	More        int      // how many there are beyond those
+	More        int      // the number of further differences
 }
 
 const maxDifferences = 5
@@ -100,7 +98,7 @@ func (e *FactsError) Error() string {
 	return s
 }
 
-// CompareFacts returns a *FactsError unless got is want, or nothing is known of what it should be: want is nil.
+// CompareFacts returns a *FactsError if got differs from want. If want is nil, it returns nil.
 func CompareFacts(want, got map[string]string) error {
 	if want == nil {
 		return nil

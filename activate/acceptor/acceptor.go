@@ -1,5 +1,5 @@
-// Package acceptor runs a program for each connection, as inetd does with "nowait": the connection is its standard input and output. The acceptor
-// is the main process of such a service, under the service's own user, and is there only while the service is awake.
+// Package acceptor runs a program for each connection, as inetd does with "nowait". The connection is the program's standard input and
+// output. The acceptor is the main process of such a service, and runs as the service's user while the service is awake.
 package acceptor
 
 import (
@@ -18,8 +18,8 @@ import (
 // socket is the descriptor that listens.
 const socket = 3
 
-// Run accepts connections and runs argv for each, with at most atOnce at one time: the rest wait in the socket's backlog. It returns when it was told
-// to end and all programs have.
+// Run accepts connections and runs argv for each, at most atOnce at a time; other connections wait in the backlog. It
+// returns after TERM or INT, once all programs have ended.
 func Run(atOnce int, argv []string) error {
 	f := os.NewFile(socket, "socket")
 	l, err := net.FileListener(f)
@@ -58,7 +58,7 @@ func Run(atOnce int, argv []string) error {
 	}
 }
 
-// serve runs the program for a connection. How it ends is its own affair.
+// serve runs the program for a connection. The program's exit status is ignored.
 func serve(c net.Conn, argv []string) error {
 	from := c.RemoteAddr()
 	f, err := c.(interface{ File() (*os.File, error) }).File()
@@ -71,7 +71,7 @@ func serve(c net.Conn, argv []string) error {
 	if from, ok := from.(*net.TCPAddr); ok {
 		program.Env = append(os.Environ(), "REMOTE_ADDR="+from.IP.String(), fmt.Sprintf("REMOTE_PORT=%d", from.Port))
 	}
-	err = syscall.SetNonblock(int(f.Fd()), false) // programs do not expect anything else
+	err = syscall.SetNonblock(int(f.Fd()), false) // programs expect blocking descriptors
 	if err == nil {
 		err = program.Start()
 	}
@@ -95,5 +95,5 @@ func sayReady() {
 		_, _ = c.Write([]byte("READY=1"))
 		c.Close()
 	}
-	_ = os.Unsetenv("NOTIFY_SOCKET") // the programs have nothing to say there
+	_ = os.Unsetenv("NOTIFY_SOCKET") // the programs must not notify the keeper
 }

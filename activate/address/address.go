@@ -11,38 +11,38 @@ import (
 
 const (
 	maxHeld   = 1024                   // of one address
-	firstLook = time.Millisecond       // until it is looked again whether a target listens
-	closeLook = 100 * time.Microsecond // likewise, during the HeadStart
-	heldLook  = 250 * time.Millisecond // at most, while connections wait for one; a thirtieth of how long they have waited already
-	idleLook  = 2 * time.Second        // at most, while another target has the connections; doubled each time
+	firstLook = time.Millisecond       // the first pause before checking again whether a target listens
+	closeLook = 100 * time.Microsecond // that pause during the HeadStart
+	heldLook  = 250 * time.Millisecond // the longest pause while connections are held; it is a thirtieth of their wait so far
+	idleLook  = 2 * time.Second        // the longest pause while a later target gets the connections; the pause doubles each time
 )
 
-// HeadStart is how long a program that a caller woke has the processors before the agent tells the cluster of it.
+// HeadStart is how long the agent waits before it reports a program that a client woke. The program has the processors meanwhile.
 const HeadStart = 15 * time.Millisecond
 
-// address is one that stays. Its listener gets what no instance accepts by itself.
+// address is a stable host and port in front of changing instances. Its listener gets the connections that no instance accepts directly.
 type address struct {
 	t     *Table
 	door  *door
 	slots chan struct{} // one for each connection that has no instance yet
 	sides []*door       // see arrange
-	udp   *datagrams    // nil: somebody else has the number
+	udp   *datagrams    // nil: another process has the UDP port
 
 	mu      sync.Mutex // guards what follows
 	spec    Spec
 	closed  bool
 	leading int    // index of the target that gets new connections; -1: none
-	led     string // id of the target that new connections go to without another look; "": they come to the door
-	last    socket // that it listens with
+	led     string // id of the target that the kernel or the relay is set up for; "": none
+	last    socket // that target's listening socket
 	way     Way
 	why     string
-	tried   time.Time // to have the kernel lead to last
+	tried   time.Time // the last attempt to have the kernel route to last
 	held    []held
-	woken   string // id of the target that was watched closely last
+	woken   string // id of the last target that watchClosely polled
 	relayed int
 	asking  int         // flows of datagrams that wait for an instance
-	called  time.Time   // by a connection that came here, or a flow
-	empty   time.Time   // then the kernel had no connection here, and neither had the address
+	called  time.Time   // the last connection to a door, or the last new flow
+	empty   time.Time   // when usage last found no connection at all
 	again   *time.Timer // calls lookAgain
 	pause   time.Duration
 }
@@ -66,7 +66,7 @@ func newAddress(t *Table, d *door, s Spec) *address {
 	return a
 }
 
-// set changes where the address leads.
+// set changes the targets of the address.
 func (a *address) set(s Spec) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -93,7 +93,7 @@ func (a *address) status() Status {
 	return s
 }
 
-// close frees the number: it is free when close returns.
+// close closes the listeners. The port is free when it returns.
 func (a *address) close() {
 	a.mu.Lock()
 	a.closed = true
@@ -114,7 +114,7 @@ func (a *address) close() {
 	}
 }
 
-// take holds a connection until there is an instance for it, which may be now. It waits while there are too many.
+// take holds a connection until an instance can accept it, which may be at once. It blocks while too many connections are held.
 func (a *address) take(d *door, c stream) {
 	taken := 0
 	for _, slots := range []chan struct{}{a.t.slots, a.slots} {
@@ -142,8 +142,8 @@ func (a *address) take(d *door, c stream) {
 	a.look(firstLook)
 }
 
-// look finds out which target is to have the connections, and hands over those that wait. If that settles it not, it is looked
-// again after a pause. Called with mu held.
+// look chooses the target for new connections and relays the held ones to it. If the choice may still change, it
+// schedules another look. Called with mu held.
 func (a *address) look(pause time.Duration) {
 	if a.closed {
 		return
@@ -179,7 +179,7 @@ func (a *address) look(pause time.Duration) {
 	a.again.Reset(a.pause)
 }
 
-// wakeOne has the first target start that waits for that. Called with mu held.
+// wakeOne starts the first target that is armed. Called with mu held.
 func (a *address) wakeOne() {
 	for _, t := range a.spec.Targets {
 		if a.t.starts.Wake(t.ID) {
@@ -192,7 +192,7 @@ func (a *address) wakeOne() {
 	}
 }
 
-// watchClosely looks often whether a program listens that was just woken. Go's timers are a millisecond late, so this sleeps in a thread of its own.
+// watchClosely polls until a program that was just woken listens. Go's timers are a millisecond late, so it sleeps with nanosleep.
 func (a *address) watchClosely() {
 	pause := unix.NsecToTimespec(int64(closeLook))
 	for began, over := time.Now(), false; !over; {
@@ -206,7 +206,7 @@ func (a *address) watchClosely() {
 	}
 }
 
-// tellWaiting notes whether anybody waits here for an instance. Called with mu held.
+// tellWaiting records whether a client waits here for an instance. Called with mu held.
 func (a *address) tellWaiting() {
 	a.t.waiting.note(a.door.at, !a.closed && len(a.held)+a.asking > 0 && a.t.closely.Load() != a)
 }
@@ -217,8 +217,8 @@ func (a *address) lookAgain() {
 	a.look(2 * a.pause)
 }
 
-// find sets leading to the first target that is alive and listens. It reports whether one before that may listen later; if there is
-// none at all, the next connection finds it. Called with mu held.
+// find sets leading to the first target that is alive and listens. It reports whether a preferred target is alive and
+// may listen later. It returns false if no target listens: the next connection repeats the search. Called with mu held.
 func (a *address) find() (unsettled bool) {
 	a.leading = -1
 	for i, target := range a.spec.Targets {
@@ -240,12 +240,12 @@ func (a *address) find() (unsettled bool) {
 	return false
 }
 
-// behind returns where a target with that port is reached.
+// behind returns the host and port of a target with that instance port.
 func (a *address) behind(port int) netip.AddrPort {
 	return netip.AddrPortFrom(a.door.at.Addr(), uint16(port))
 }
 
-// lead makes new connections go to the target, which listens with s, by the best way that there is. Called with mu held.
+// lead routes new connections to the target, which listens on s: by the kernel if possible, else by relay. Called with mu held.
 func (a *address) lead(to Target, s socket) {
 	if s.cookie == a.last.cookie && (a.way == Relay && time.Since(a.tried) < kernelRetry || a.t.kernel.leads(a.door.at, s)) {
 		return
@@ -260,7 +260,7 @@ func (a *address) lead(to Target, s socket) {
 	}
 }
 
-// leave makes new connections come to the door. Called with mu held.
+// leave routes new connections to the door. Called with mu held.
 func (a *address) leave() {
 	if a.led == "" {
 		return
@@ -272,7 +272,7 @@ func (a *address) leave() {
 	a.led, a.last = "", socket{}
 }
 
-// refuse ends a connection that got no instance.
+// refuse resets a connection that got no instance.
 func (a *address) refuse(c held) {
 	reset(c.stream)
 	<-a.slots

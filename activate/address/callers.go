@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// Usage is who uses an address. A health check, which asks the instance port, does not use the address.
+// Usage says how much an address is in use. Health checks connect to the instance port, so they do not count.
 type Usage struct {
-	Open int `json:"open,omitempty"` // connections and flows of datagrams, and callers that wait
+	Open int `json:"open,omitempty"` // open connections, UDP flows, and held connections
 	// Quiet is the time since the last call, or since the address was made.
 	Quiet time.Duration `json:"quiet_ns"`
 }
 
-// Usage returns who uses an address; false if there is none.
+// Usage returns the usage of an address, and reports whether the address exists.
 func (t *Table) Usage(host string, port int) (Usage, bool, error) {
 	t.mu.Lock()
 	a, ok := t.addresses[Spec{Host: host, Port: port}.name()]
@@ -43,7 +43,7 @@ func (a *address) usage() (Usage, error) {
 	if u.Open > 0 || known && !empty.IsZero() && u.Quiet > began.Sub(empty)+callSettles {
 		return u, nil // there was no connection then, and none has come since
 	}
-	// None of them is ours: what there is at the address is an instance's. A connection that is not accepted yet belongs to no process.
+	// The keeper holds and relays nothing, so every connection here is an instance's. One that is not accepted yet has no process.
 	here := a.places()
 	all, err := a.t.sockets.at(number)
 	for _, s := range all {
@@ -59,16 +59,16 @@ func (a *address) usage() (Usage, error) {
 	return u, err
 }
 
-// callSettles is by when the kernel tells of a connection that its program has led, and much more.
+// callSettles is a generous bound on the time until sock_diag lists a connection that the BPF program has routed.
 const callSettles = 100 * time.Millisecond
 
-// The states of connections that somebody uses. Of those that are ending that is so while a process has them.
+// The TCP states of connections in use. A closing connection counts while a process has it open.
 const (
 	aliveStates = 1<<stateEstablished | 1<<stateHalfOpen | 1<<stateCloseWait
 	usedStates  = aliveStates | 1<<stateFinWait1 | 1<<stateFinWait2
 )
 
-// places are the hosts at which the address can be called.
+// places returns the hosts on which the address has a door.
 func (a *address) places() map[netip.Addr]bool {
 	a.t.sides.mu.Lock()
 	defer a.t.sides.mu.Unlock()
@@ -79,7 +79,7 @@ func (a *address) places() map[netip.Addr]bool {
 	return here
 }
 
-// waiting are the addresses at which somebody waits for an instance and none is there.
+// waiting is the set of addresses at which a client waits for an instance.
 type waiting struct {
 	mu       sync.Mutex // guards what follows
 	at       map[netip.AddrPort]struct{}
@@ -106,7 +106,7 @@ func (w *waiting) note(at netip.AddrPort, somebody bool) {
 	}
 }
 
-// Waiting returns the numbers of the addresses at which somebody waits for an instance and none is there, in order.
+// Waiting returns the sorted ports of the addresses at which a client waits for an instance.
 func (t *Table) Waiting() []int {
 	t.waiting.mu.Lock()
 	defer t.waiting.mu.Unlock()
@@ -118,7 +118,7 @@ func (t *Table) Waiting() []int {
 	return slices.Compact(ports)
 }
 
-// WatchWaiting returns a channel that gets something whenever Waiting has changed, until stop is called.
+// WatchWaiting returns a channel that receives a value whenever Waiting has changed, until stop is called.
 func (t *Table) WatchWaiting() (changed <-chan struct{}, stop func()) {
 	c := make(chan struct{}, 1)
 	t.waiting.mu.Lock()

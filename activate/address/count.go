@@ -16,20 +16,20 @@ import (
 	"time"
 )
 
-// past is by what a start's connections are known, after its addresses lead elsewhere too.
+// past has the data that identify a start's connections, also after its addresses have changed their targets.
 type past struct {
 	mu     sync.Mutex // guards what follows
 	starts map[string]*traces
-	sweep  int // size of starts at which the dead are taken out
+	sweep  int // when starts is larger than this, dead starts are removed
 }
 
 type traces struct {
 	numbers  []uint16        // of the addresses that led to it
-	unix     int             // open connections by Unix sockets, of which the kernel is not asked
-	halfOpen map[uint64]bool // cookies of connections that were on their way when an address left it
+	unix     int             // open Unix socket connections, which sock_diag is not asked about
+	halfOpen map[uint64]bool // cookies of connections that were half-open when an address changed its target
 }
 
-// note remembers that the targets of s may have connections with its number.
+// note records that the targets of s may have connections whose local port is that of s.
 func (p *past) note(s Spec, alive func(id string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,7 +49,7 @@ func (p *past) note(s Spec, alive func(id string) bool) {
 	}
 }
 
-// relay notes that a start has so many more connections by Unix sockets.
+// relay adds more to a start's count of Unix socket connections.
 func (p *past) relay(id string, more int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,11 +58,11 @@ func (p *past) relay(id string, more int) {
 	}
 }
 
-// halfOpenFor is after what time the kernel has given up a connection that its client has not confirmed: a minute with its usual five tries.
+// halfOpenFor bounds the life of a half-open connection. With its usual five retries, the kernel gives up after a minute.
 const halfOpenFor = 5 * time.Minute
 
-// left remembers the connections that the kernel led to a start and whose clients have not confirmed yet. They will be in its
-// queue a round trip later. To end the program earlier would break them.
+// left records the half-open connections that the kernel routed to a start. They reach its accept queue a round trip
+// later. Stopping the program earlier would break them.
 func (t *Table) left(id string, last socket, at netip.AddrPort) {
 	if ago, ok := t.kernel.called(at.Port()); ok && ago > halfOpenFor {
 		return
@@ -83,8 +83,7 @@ func (p *past) of(id string) (t traces) {
 	return t
 }
 
-// Connections counts the connections to a start with these instance ports. They are accepted, or in the queues of its listeners,
-// or on their way there.
+// Connections counts the connections to a start with these instance ports: accepted, queued and half-open ones.
 func (t *Table) Connections(id string, ports []int) (n int, err error) {
 	past := t.past.of(id)
 	numbers := past.numbers // where the kernel leads, an accepted connection has the address's number

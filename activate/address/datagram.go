@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// datagrams passes on what comes to an address by UDP. The kernel could give it to the instance's own socket, but the answers
-// would come from the instance port, and clients would not know them.
+// datagrams relays the UDP traffic of an address. The kernel could deliver it to the instance's socket, but replies
+// would come from the instance port, and clients would drop them.
 type datagrams struct {
 	a *address
 	l *net.UDPConn
@@ -23,7 +23,7 @@ type datagrams struct {
 	flows map[netip.AddrPort]*flow
 }
 
-// flow is what one client and one instance say to each other. It stays with its instance while that listens.
+// flow is the UDP traffic between one client and one instance. It stays with its instance while that listens.
 type flow struct {
 	client netip.AddrPort
 	cancel context.CancelFunc
@@ -32,7 +32,7 @@ type flow struct {
 	to      *net.UDPConn
 	waiting [][]byte  // before there is an instance
 	sent    int       // by the client
-	last    time.Time // that either side said something
+	last    time.Time // the last datagram in either direction
 }
 
 const (
@@ -41,15 +41,15 @@ const (
 	maxDatagram  = 64 << 10        // bytes
 	datagramHold = 5 * time.Second // at most, for an instance: a sender of datagrams repeats them
 	datagramLook = 100 * time.Millisecond
-	flowQuiet    = 2 * time.Minute  // then a flow is over
-	flowOnce     = 2 * time.Second  // if it was one question and its answer
-	flowIgnored  = 30 * time.Second // if nobody answers
+	flowQuiet    = 2 * time.Minute  // idle timeout of a flow
+	flowOnce     = 2 * time.Second  // idle timeout after one request and its reply
+	flowIgnored  = 30 * time.Second // idle timeout if the instance has never replied
 )
 
 // buffers are taken when there is something to read: an idle address has none.
 var buffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
 
-// openDatagrams returns nil if somebody has the number for UDP: most services do without.
+// openDatagrams returns nil if another process has the UDP port: most services do not need it.
 func openDatagrams(a *address) *datagrams {
 	l, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(a.door.at))
 	if err != nil {
@@ -151,13 +151,13 @@ func (f *flow) send(b []byte) {
 	f.last = time.Now()
 	switch {
 	case f.to != nil:
-		_, _ = f.to.Write(b) // that it is refused is seen by attend
+		_, _ = f.to.Write(b) // attend sees a refusal
 	case len(f.waiting) < maxWaiting:
 		f.waiting = append(f.waiting, append([]byte(nil), b...))
 	}
 }
 
-// attend finds an instance for a flow, and passes on its answers until it is over.
+// attend finds an instance for a flow, and relays its replies until the flow ends.
 func (d *datagrams) attend(ctx context.Context, f *flow) {
 	to := d.connect(ctx)
 	if to == nil {
@@ -185,7 +185,7 @@ func (d *datagrams) attend(ctx context.Context, f *flow) {
 			}
 		})
 		if errors.Is(err, os.ErrDeadlineExceeded) && time.Now().Before(f.end(answered)) {
-			continue // the client has said something meanwhile
+			continue // the client has sent something meanwhile
 		}
 		if err != nil {
 			return
@@ -193,7 +193,7 @@ func (d *datagrams) attend(ctx context.Context, f *flow) {
 	}
 }
 
-// end returns when a flow is over if nobody says anything before.
+// end returns the time at which an idle flow expires.
 func (f *flow) end(answered bool) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -206,7 +206,7 @@ func (f *flow) end(answered bool) time.Time {
 	return f.last.Add(flowQuiet)
 }
 
-// connect waits for a target that has a UDP socket. It returns nil if there is none in time, or if the service does without.
+// connect waits for a target that has a UDP socket. It returns nil after a timeout, or if the service uses no UDP.
 func (d *datagrams) connect(ctx context.Context) *net.UDPConn {
 	began := time.Now()
 	asks := false
@@ -234,7 +234,7 @@ func (d *datagrams) connect(ctx context.Context) *net.UDPConn {
 	}
 }
 
-// ask notes that so many more flows wait for an instance.
+// ask adds more to the count of flows that wait for an instance.
 func (a *address) ask(more int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -243,13 +243,13 @@ func (a *address) ask(more int) {
 	a.tellWaiting()
 }
 
-// datagramTarget returns the first target that is alive and has a UDP socket, or how long one may be waited for.
+// datagramTarget returns the first target that is alive and has a UDP socket, or else how long to wait for one.
 func (a *address) datagramTarget() (to Target, hold time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.called = time.Now()
 	to, ok := a.findReceiver()
-	if ok || a.leading >= 0 { // it is up, and listens to connections only
+	if ok || a.leading >= 0 { // or the service is up and uses TCP only
 		return to, 0
 	}
 	return to, a.spec.Hold

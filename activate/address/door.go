@@ -21,10 +21,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
 )
 
-// door is a listener of ours, below an address or beside it.
+// door is a listener of the keeper: on an address itself, or on the same port of another local IP address.
 type door struct {
 	at     netip.AddrPort
-	path   string // of a Unix socket, for which at only has the number; "": TCP
+	path   string // of a Unix socket, whose at has only a port; "": TCP
 	l      listener
 	closed chan struct{}
 }
@@ -55,7 +55,7 @@ func openDoor(ctx context.Context, at string) (*door, error) {
 	return &door{at: netip.AddrPortFrom(own.Addr().Unmap(), own.Port()), l: l.(*net.TCPListener), closed: make(chan struct{})}, nil
 }
 
-// gate is before all doors of a Table. While it is shut, connections stay in the kernel's backlog, which outlives this program.
+// gate pauses all doors of a Table. While it is shut, connections stay in the kernel's backlog, which survives an exec.
 type gate struct {
 	shut    sync.RWMutex // held for reading by each door that accepts
 	passing atomic.Int64 // connections that were accepted, and that their address does not count yet
@@ -98,29 +98,28 @@ func (d *door) accept(a *address) {
 		select {
 		case <-d.closed:
 			return
-		case <-time.After(10 * time.Millisecond): // the gate was shut, or descriptors are out and some will come back
+		case <-time.After(10 * time.Millisecond): // the gate was shut, or the process is out of descriptors for now
 		}
 	}
 }
 
-// close frees the number: it is free when close returns.
+// close closes the listener. The port is free when it returns.
 func (d *door) close() {
 	close(d.closed)
 	unixnet.Release(d.l)
 }
 
-// sides are the doors beside addresses. A program that listens on all addresses of its machine can be reached at each
-// of them, for example 127.0.0.1. So can its address's number, through these doors. Another node on this machine may
-// want one of these addresses for itself: if it asks, the door there is given up for good.
+// sides are the doors on the machine's other IP addresses, such as 127.0.0.1. They make an address's port work wherever a program with a
+// wildcard listener is reachable. If another node on this machine asks for such an IP address, its door is closed permanently.
 type sides struct {
-	mu    sync.Mutex // guards what follows, and address.sides; held while the kernel is told where to lead
+	mu    sync.Mutex // guards what follows, and address.sides; held while the BPF map is updated
 	doors map[netip.AddrPort]*door
 	given map[netip.Addr]bool // to another node
 	asked *net.UnixListener   // nil before the first door
 }
 
-// arrange opens and closes doors so that a has one wherever s, its instance's socket at port, is reached too. It
-// returns where. It leaves out places that another program has. Called with mu held.
+// arrange gives a a door on every IP address at which the instance's socket s is reachable, and closes its other side
+// doors. It returns the places of the side doors. It skips places that another program has. Called with mu held.
 func (t *Table) arrange(a *address, s socket, port uint16) (at []netip.AddrPort) {
 	wanted := map[netip.AddrPort]bool{}
 	// Nodes that are told apart by a loopback address share their machine.
@@ -142,7 +141,7 @@ func (t *Table) arrange(a *address, s socket, port uint16) (at []netip.AddrPort)
 		delete(wanted, d.at)
 	}
 	for where := range wanted {
-		if d, err := openDoor(t.ctx, where.String()); err == nil { // else somebody listens there, another address of ours maybe
+		if d, err := openDoor(t.ctx, where.String()); err == nil { // else the port is taken there, perhaps by another address
 			t.addSide(a, d)
 		}
 	}
@@ -155,14 +154,14 @@ func (t *Table) arrange(a *address, s socket, port uint16) (at []netip.AddrPort)
 // addSide has a door accept for an address. Called with the lock of sides held.
 func (t *Table) addSide(a *address, d *door) {
 	if t.sides.asked == nil && t.listenToNeighbours() != nil {
-		d.close() // it could not be given up
+		d.close() // no other keeper could ask for it
 		return
 	}
 	t.sides.doors[d.at], a.sides = d, append(a.sides, d)
 	t.work.Go(func() { d.accept(a) })
 }
 
-// shut closes a door beside an address. Called with the lock of sides held.
+// shut closes a side door. Called with the lock of sides held.
 func (t *Table) shut(d *door) {
 	if t.sides.doors[d.at] == d {
 		t.kernel.drop(d.at)
@@ -184,7 +183,7 @@ func (t *Table) giveUp(at netip.AddrPort) bool {
 	return true
 }
 
-// localAddresses returns those of this machine that others can name without an interface.
+// localAddresses returns the IP addresses of this machine, except link-local ones.
 func localAddresses() (list []netip.Addr) {
 	all, _ := net.InterfaceAddrs()
 	for _, a := range all {
@@ -195,8 +194,8 @@ func localAddresses() (list []netip.Addr) {
 	return list
 }
 
-// Keepers of one network namespace find one another by abstract sockets with this prefix. The question is HOST:PORT and a
-// newline, the answer "given\n" or "no\n".
+// The keepers of one network namespace find each other by abstract sockets with this prefix. The request is HOST:PORT
+// and a newline, the reply "given\n" or "no\n".
 const neighbourPrefix = "@isonomia/doors/"
 
 const neighbourPatience = time.Second
@@ -238,7 +237,7 @@ func (t *Table) answerNeighbour(c *net.UnixConn) {
 	fmt.Fprintln(c, "no")
 }
 
-// askNeighbours reports whether somebody gave up a door at HOST:PORT.
+// askNeighbours asks the other keepers to close their door at HOST:PORT, and reports whether one did.
 func askNeighbours(at string) bool {
 	list, _ := os.ReadFile("/proc/net/unix")
 	for line := range bytes.Lines(list) {

@@ -13,25 +13,25 @@ import (
 	"github.com/cilium/ebpf/link"
 )
 
-// Kept is what a process leaves of its Table to the program that it becomes: descriptors, and where they belong.
+// Kept describes a Table and its open descriptors, so that the keeper's next program can take it over after an exec.
 type Kept struct {
 	Addresses []KeptAddress      `json:"addresses,omitempty"`
-	Map       int                `json:"map,omitempty"`   // of sockets; 0: the kernel leads nowhere
+	Map       int                `json:"map,omitempty"`   // the map of sockets; 0: BPF routing is not in use
 	Calls     int                `json:"calls,omitempty"` // the map of calls; 0: an earlier release had none
 	Link      int                `json:"link,omitempty"`  // of the BPF program
 	Traffic   *KeptTraffic       `json:"traffic,omitempty"`
-	Counted   map[uint16]Traffic `json:"counted,omitempty"` // by port, beside what the kernel has
+	Counted   map[uint16]Traffic `json:"counted,omitempty"` // by port: the traffic that the BPF map does not have
 }
 
 // KeptAddress is an address with its listener.
 type KeptAddress struct {
 	Spec Spec `json:"spec"`
 	Door int  `json:"door"`
-	// Sides are the doors beside it. Those of a service that sleeps would not be opened again before it is woken.
+	// Sides are its side doors. They are kept because those of a sleeping service would not be reopened until it wakes.
 	Sides []int `json:"sides,omitempty"`
 }
 
-// Descriptors returns all that k names; 0 stands for none.
+// Descriptors returns all descriptors in k; 0 stands for none.
 func (k Kept) Descriptors() []int {
 	all := []int{k.Map, k.Calls, k.Link}
 	if t := k.Traffic; t != nil {
@@ -43,8 +43,7 @@ func (k Kept) Descriptors() []int {
 	return all
 }
 
-// Freeze stops everything that the Table does, until thaw is called. busy says what would be lost if the process ended now: connections that it
-// holds or relays.
+// Freeze pauses the Table until thaw is called. If an exec would now lose held or relayed connections, busy describes them.
 func (t *Table) Freeze() (busy string, thaw func()) {
 	t.mu.Lock()
 	var frozen []*address
@@ -74,7 +73,7 @@ func (t *Table) Freeze() (busy string, thaw func()) {
 	}
 }
 
-// doors returns all that are open. Called with mu held, and that of each address, so that no other is opened.
+// doors returns all open doors. Called with mu held, and that of each address, so that no other is opened.
 func (t *Table) doors() []*door {
 	t.sides.mu.Lock()
 	defer t.sides.mu.Unlock()
@@ -85,7 +84,7 @@ func (t *Table) doors() []*door {
 	return all
 }
 
-// Keep describes a frozen Table. inherit makes a copy of a descriptor that stays open.
+// Keep describes a frozen Table. inherit duplicates a descriptor so that it survives an exec.
 func (t *Table) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	for _, a := range t.addresses {
 		kept, err := a.keep(inherit)
@@ -139,7 +138,7 @@ func (a *address) keep(inherit func(fd int) (int, error)) (KeptAddress, error) {
 	return KeptAddress{Spec: a.spec, Door: fds[0], Sides: fds[1:]}, nil
 }
 
-// Adopt takes over what was kept. The starts must be known to the Table already.
+// Adopt takes over the addresses that Keep described. The Table's Starts must know their targets already.
 func (t *Table) Adopt(k Kept) error {
 	var errs []error
 	if k.Map > 0 {
@@ -199,7 +198,7 @@ func (k *kernel) adopt(kept Kept) error {
 	return nil
 }
 
-// renew has a link run this release's program instead of one that notes no calls.
+// renew replaces an older release's BPF program, which records no calls, with this release's.
 func renew(l link.Link, sockets *ebpf.Map) (*ebpf.Map, error) {
 	p, calls, err := load(sockets)
 	if err != nil {

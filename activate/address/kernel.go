@@ -18,15 +18,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel is the fast way. It is a BPF program that the kernel runs when it looks for the socket of a new connection (Linux 5.9).
-// It finds the instance's own listening socket in a map. A socket that is closed leaves the map by itself.
+// kernel routes connections without a relay. The kernel runs a BPF program when it looks up the socket for a new connection
+// (Linux 5.9). The program finds the instance's listening socket in a map. A closed socket leaves the map automatically.
 type kernel struct {
 	mu      sync.Mutex // guards what follows
 	sockets *ebpf.Map  // nil until the first address needs it
-	calls   *ebpf.Map  // by port: when the program led a connection there last, in nanoseconds of CLOCK_MONOTONIC
+	calls   *ebpf.Map  // by port: when the program last routed a connection, in nanoseconds of CLOCK_MONOTONIC
 	link    link.Link
-	err     error     // why it is not to be had
-	retry   time.Time // then it is tried again
+	err     error     // why BPF is unavailable
+	retry   time.Time // when to try again
 }
 
 const (
@@ -34,7 +34,7 @@ const (
 	kernelRetry = time.Minute
 )
 
-// key is what the program knows of where a connection goes.
+// key is a connection's destination as the BPF program sees it: IP address, protocol and port.
 type key [24]byte
 
 func keyOf(at netip.AddrPort) (k key) {
@@ -55,7 +55,7 @@ const (
 	ctxLocalPort = 60
 )
 
-// program joins the key on its stack, picks the socket that the map has for it, if any, and notes the time.
+// program builds the key on its stack, picks the socket that the map has for it, if any, and records the time.
 func program(sockets, calls *ebpf.Map) asm.Instructions {
 	code := asm.Instructions{asm.Mov.Reg(asm.R6, asm.R1)}
 	for i, from := range []int16{ctxLocalIP4, ctxLocalIP6, ctxLocalIP6 + 4, ctxLocalIP6 + 8, ctxLocalIP6 + 12} {
@@ -82,7 +82,7 @@ func program(sockets, calls *ebpf.Map) asm.Instructions {
 		asm.Mov.Reg(asm.R7, asm.R0),
 		asm.FnKtimeGetNs.Call(),
 		asm.StoreMem(asm.R7, 0, asm.R0, asm.DWord),
-		asm.Mov.Imm(asm.R0, 1).WithSymbol("pass"), asm.Return(), // 1 is SK_PASS: without a choice, the lookup goes on as ever
+		asm.Mov.Imm(asm.R0, 1).WithSymbol("pass"), asm.Return(), // 1 is SK_PASS: if no socket was assigned, the normal lookup continues
 	)
 }
 
@@ -139,8 +139,8 @@ func load(sockets *ebpf.Map) (*ebpf.Program, *ebpf.Map, error) {
 // callsKey is the end of a key.
 func callsKey(port uint16) uint32 { return unix.IPPROTO_TCP<<16 | uint32(port) }
 
-// called returns how long ago the kernel led a connection to an instance behind a port: more than a lifetime if it never did.
-// False means unknown.
+// called returns how long ago the kernel last routed a connection for a port; math.MaxInt64 if it never did. ok is
+// false if that is unknown.
 func (k *kernel) called(port uint16) (ago time.Duration, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -170,7 +170,7 @@ func (k *kernel) forget(port uint16) {
 	}
 }
 
-// explain returns what an operator can do about it.
+// explain turns an error of BPF into a message that an operator can act on.
 func explain(err error) error {
 	switch {
 	case errors.Is(err, unix.EPERM):
@@ -183,7 +183,7 @@ func explain(err error) error {
 	return err
 }
 
-// lead gives connections for each address to a listening socket that one of the processes has.
+// lead routes the connections for each of at to the listening socket s, which one of the processes has open.
 func (k *kernel) lead(at []netip.AddrPort, s socket, pids iter.Seq[int]) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -203,7 +203,7 @@ func (k *kernel) lead(at []netip.AddrPort, s socket, pids iter.Seq[int]) error {
 	if err := k.calls.Update(callsKey(at[0].Port()), uint64(0), ebpf.UpdateNoExist); err != nil && !errors.Is(err, ebpf.ErrKeyExist) {
 		return fmt.Errorf("count calls in the kernel: %w", err)
 	}
-	// Connections that it has accepted have the address's number: they must not be in the way when we bind that again.
+	// The instance's accepted connections have the address's port. They must not prevent the keeper from binding that port again.
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 	for _, one := range at {
 		if err := k.sockets.Put(keyOf(one), uint64(fd)); err != nil {
@@ -264,7 +264,7 @@ func take(s socket, pids iter.Seq[int]) (fd int, err error) {
 	return -1, err
 }
 
-// duplicate returns a descriptor for what another process has under one.
+// duplicate copies the descriptor theirs of another process into this one.
 func duplicate(pid, theirs int) (int, error) {
 	p, err := unix.PidfdOpen(pid, 0)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
-// listed returns the sockets in /proc/net/tcp or udp, and those for IPv6, listening ones first. They have no cookie there: the inode does,
-// which may be used again once the socket is closed.
+// listed returns the IPv4 and IPv6 sockets of a protocol from /proc/net, listening ones first. Those files have no
+// cookies, so the inode is used instead; it may be reused once the socket is closed.
 func listed(protocol string) [2]iter.Seq[socket] {
 	return [2]iter.Seq[socket]{listedIn("/proc/net/"+protocol, unix.AF_INET), listedIn("/proc/net/"+protocol+"6", unix.AF_INET6)}
 }
@@ -33,7 +33,7 @@ func listedIn(path string, family uint8) iter.Seq[socket] {
 	}
 }
 
-// gets reports whether what is sent to at reaches the socket.
+// gets reports whether traffic for at reaches the socket.
 func (s socket) gets(at netip.AddrPort) bool {
 	host := s.local.Addr()
 	return s.local.Port() == at.Port() && (host == at.Addr() || host.IsUnspecified() && (s.family == unix.AF_INET6 || at.Addr().Is4()))

@@ -11,15 +11,15 @@ import (
 	"github.com/cilium/ebpf/link"
 )
 
-// Own is a number that a program listens on whatever it is told.
+// Own maps a port number that is fixed in a program to the port that the program really gets.
 type Own struct {
-	Says int `json:"says"` // what it asks for
-	Gets int `json:"gets"` // what it has
-	// Inside: it also finds itself under the number that it asked for, at the addresses of the loopback device.
+	Says int `json:"says"` // the port that the program passes to bind
+	Gets int `json:"gets"` // the port that the kernel binds instead
+	// Inside says that the program's own connections to Says on the loopback device also go to Gets.
 	Inside bool `json:"inside,omitempty"`
 }
 
-// Offsets in struct bpf_sock_addr, and in struct bpf_sock. Ports of the first are as in the network, those of the second as in the processor.
+// Offsets in struct bpf_sock_addr, and in struct bpf_sock. The first has ports in network byte order, the second in host byte order.
 const (
 	addrIP4  = 4
 	addrIP6  = 8
@@ -27,14 +27,14 @@ const (
 	sockPort = 44
 )
 
-// maxOwn is how many numbers a program may ask for beside those that are known before.
+// maxOwn is how many undeclared ports a program may bind.
 const maxOwn = 1024
 
-// GiveOwn has all processes of a control group get other numbers than they ask for. The kernel changes the number in bind(2) before it looks whether
-// that is free, and whether the program may have it. So each service has port 80 for itself, without rights, and without a network of its own, whose
-// traffic somebody would have to forward. It ends with the group.
+// GiveOwn remaps the ports that the processes of a control group bind. The kernel changes the port in bind(2) before it
+// checks for conflicts and privileges. So every service can bind port 80, without privileges and without a network
+// namespace. The mapping ends with the group.
 //
-// all: the program gets a free number for every other that it asks for, too, and finds itself there. Nobody else knows where that is.
+// If all is set, every undeclared port is mapped to a free one, too. Only the program itself reaches it, on the loopback device.
 func GiveOwn(group *os.File, ports []Own, all bool) (err error) {
 	if len(ports) == 0 && !all {
 		return nil
@@ -66,11 +66,11 @@ func GiveOwn(group *os.File, ports []Own, all bool) (err error) {
 	return g.err
 }
 
-// giver attaches programs to a control group, until one cannot be.
+// giver attaches BPF programs to a control group, and stops at the first error.
 type giver struct {
 	group int
-	asked *ebpf.Map // by socket, while it is bound: the number that it asked for
-	gets  *ebpf.Map // by the number that was asked for: the one that is had. nil, as the other one: for known ports only
+	asked *ebpf.Map // by socket, during bind: the requested port
+	gets  *ebpf.Map // by requested port: the real one. Both maps are nil if only declared ports are mapped
 	err   error
 }
 
@@ -84,7 +84,7 @@ func (g *giver) makeMaps() (err error) {
 	return nil
 }
 
-// close leaves the maps to the programs.
+// close closes the maps' descriptors; the attached programs keep the maps alive.
 func (g *giver) close() {
 	for _, m := range []*ebpf.Map{g.asked, g.gets} {
 		if m != nil {
@@ -107,8 +107,8 @@ func (g *giver) attach(typ ebpf.ProgramType, at ebpf.AttachType, code asm.Instru
 	}
 }
 
-// exchange puts another number in the place of the one that a program names: of the ports, or of those that it has. binds: it asks for it, and gets any
-// free one if it has none yet. begin jumps to "ports" or "out".
+// exchange returns a program that replaces a requested port with the real one, from ports or from g.gets. If binds is
+// set, an unknown port becomes any free one. begin jumps to "ports" or "out".
 func (g *giver) exchange(begin asm.Instructions, ports []Own, binds bool) asm.Instructions {
 	code := append(begin, asm.Mov.Reg(asm.R6, asm.R1).WithSymbol("ports"), asm.LoadMem(asm.R2, asm.R6, addrPort, asm.Word))
 	for i, p := range ports {
@@ -141,7 +141,7 @@ func (g *giver) exchange(begin asm.Instructions, ports []Own, binds bool) asm.In
 	return append(code, asm.Mov.Imm(asm.R0, 1).WithSymbol("out"), asm.Return())
 }
 
-// remember notes which number a socket has got for the one that it had asked for.
+// remember returns a program that records which port a socket got for the requested one.
 func (g *giver) remember() asm.Instructions {
 	return asm.Instructions{
 		asm.Mov.Reg(asm.R6, asm.R1),
@@ -160,7 +160,7 @@ func (g *giver) remember() asm.Instructions {
 	}
 }
 
-// asNetwork returns a number as the kernel has it in memory.
+// asNetwork returns a port in network byte order.
 func asNetwork(port int) int32 {
 	return int32(binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, uint16(port))))
 }
@@ -170,7 +170,7 @@ func ifLoopback4() asm.Instructions {
 	return asm.Instructions{asm.LoadMem(asm.R2, asm.R1, addrIP4, asm.Byte), asm.JNE.Imm(asm.R2, 127, "out")}
 }
 
-// ifLoopback6 ends the program unless the address is ::1 or that of IPv4 in its place, ::ffff:127.0.0.0/104.
+// ifLoopback6 ends the program unless the address is ::1 or IPv4-mapped loopback, ::ffff:127.0.0.0/104.
 func ifLoopback6() asm.Instructions {
 	word := func(b ...byte) int32 { return int32(binary.NativeEndian.Uint32(b)) }
 	return asm.Instructions{

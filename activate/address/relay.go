@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// relay leads one connection to the instance port of a target, until it ends. If the target does not take it, it is held as before.
+// relay forwards one connection to a target's instance port until it ends. If the target refuses it, it is held again.
 func (a *address) relay(c held, to Target) {
 	ctx, cancel := context.WithDeadline(a.t.ctx, c.until)
 	defer cancel()
@@ -54,7 +54,7 @@ func (a *address) dial(ctx context.Context, c held, port int) (net.Conn, error) 
 	return dialer.DialContext(ctx, "tcp", a.behind(port).String())
 }
 
-// join passes on what either side says until both have ended: an end as an end, a reset as a reset. a is the client.
+// join copies in both directions until both have ended. It forwards a close as a close and a reset as a reset. a is the client.
 func join(ctx context.Context, a, b stream) Traffic {
 	carried := Traffic{Connections: 1}
 	defer context.AfterFunc(ctx, func() { reset(a); reset(b) })()
@@ -67,14 +67,14 @@ func join(ctx context.Context, a, b stream) Traffic {
 	return carried
 }
 
-// pass copies (with splice: nothing comes to this process) until from has ended, and returns how many bytes.
+// pass copies with splice until from has ended, and returns the number of bytes.
 func pass(to, from stream) uint64 {
 	n, err := io.Copy(to, from)
 	if err == nil {
 		_ = to.CloseWrite()
 		return uint64(n)
 	}
-	for range 100 { // what was said before the reset arrives, as it does without a relay
+	for range 100 { // deliver the data that came before the reset, as a direct connection would
 		if unsent(to) == 0 {
 			break
 		}
@@ -85,7 +85,7 @@ func pass(to, from stream) uint64 {
 	return uint64(n)
 }
 
-// unsent returns how many bytes the other side has not confirmed yet; 0 for a connection that is dead.
+// unsent returns how many bytes the peer has not acknowledged yet; 0 for a dead connection.
 func unsent(c stream) (n int) {
 	if raw, err := c.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })

@@ -27,7 +27,7 @@ type sockets struct {
 	next   *round     // which callers may still join; nil: none
 }
 
-// round is one question for the connections of several ports: the kernel takes as long for one port as for many.
+// round is one query for the connections of several ports: the kernel takes as long for one port as for many.
 type round struct {
 	ports []uint16
 	done  chan struct{} // closed when what follows is there
@@ -37,12 +37,12 @@ type round struct {
 
 const portsPerRound = 64
 
-// socket is one that the kernel told of.
+// socket is a socket as sock_diag describes it.
 type socket struct {
 	family uint8 // AF_INET or AF_INET6, which may have connections of both
 	state  uint8
 	local  netip.AddrPort
-	cookie uint64 // never used again for another
+	cookie uint64 // unique, never reused
 	queue  int    // of a listener: connections that wait to be accepted
 	inode  uint32 // 0: no process has it
 	uid    uint32 // of the process that made it; 0 also if that is not known
@@ -65,7 +65,7 @@ const (
 	stateListen      = 10
 )
 
-// try finds out whether sock_diag works: it knows of a listener at own. It may need a module that is no longer on the disk.
+// try tests sock_diag by asking for the listener at own. sock_diag may need a kernel module that is no longer on the disk.
 func (s *sockets) try(own netip.AddrPort) {
 	if _, ok := s.listener(own); !ok {
 		s.files.Store(true)
@@ -118,8 +118,8 @@ func (s *sockets) receiver(at netip.AddrPort) (ok bool) {
 	return ok
 }
 
-// below calls each with the sockets of the families that have one of the local ports and are in one of the states. The kernel goes
-// through all that it has for that, some milliseconds for each family.
+// below calls each for the sockets of the families that have one of the local ports and are in one of the states. The
+// kernel scans all its sockets for that, which takes some milliseconds for each family.
 func (s *sockets) below(families []uint8, ports []uint16, states uint32, each func(socket)) error {
 	if len(ports) == 0 {
 		return nil
@@ -146,7 +146,7 @@ func (s *sockets) below(families []uint8, ports []uint16, states uint32, each fu
 	return nil
 }
 
-// roundStates are those of listeners and of connections that somebody uses.
+// roundStates are the TCP states of listeners and of connections in use.
 const roundStates = usedStates | 1<<stateListen
 
 // at returns the sockets that have one of the local ports and are in one of roundStates. The answer is newer than the call. Callers that come while another
@@ -172,7 +172,7 @@ func (s *sockets) at(ports ...uint16) (found []socket, err error) {
 	return found, r.err
 }
 
-// settle asks what the callers of a round want to know, once nobody else is asking.
+// settle runs the query of a round, once the previous round has ended.
 func (s *sockets) settle(r *round) {
 	s.asking.Lock()
 	defer s.asking.Unlock()
@@ -201,7 +201,7 @@ func (s *sockets) ask(question []byte, each func(socket)) error {
 			continue
 		}
 		if err != nil {
-			s.shut() // an answer that comes later must not be taken for that to another question
+			s.shut() // a late reply must not be taken for the reply to the next query
 			return fmt.Errorf("hear of sockets: %w", err)
 		}
 		messages, err := syscall.ParseNetlinkMessage(s.buf[:n])

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// DefaultHold is how long a connection waits for an instance, where nothing else is asked for.
+// DefaultHold is the default of Spec.Hold.
 const DefaultHold = time.Minute
 
-// Spec is an address and where it leads.
+// Spec is an address and its targets.
 type Spec struct {
 	Host string `json:"host"`
 	Port int    `json:"port"`
-	// Path makes the address a Unix socket there. Host and Port only name it then.
+	// Path makes the address a Unix socket at that path. Host and Port are then only its name.
 	Path string `json:"path,omitempty"`
-	// Targets in the order in which they are wanted: new connections go to the first that is alive and listens.
+	// Targets are in order of preference: new connections go to the first that is alive and listens.
 	Targets []Target `json:"targets,omitempty"`
 	// Hold is how long a connection may wait for a target before it is reset; 0 means DefaultHold.
 	Hold time.Duration `json:"hold_ns,omitempty"`
@@ -26,17 +26,17 @@ type Spec struct {
 // Target is an instance that may get an address's connections.
 type Target struct {
 	ID   string `json:"id"`   // of its start
-	Port int    `json:"port"` // that it listens on, at the address's host or at all
+	Port int    `json:"port"` // its instance port, on the address's host or on all hosts
 }
 
 // Way is how connections get from an address to its instance.
 type Way string
 
-// The ways. An address that leads nowhere at the moment has the one that it took last, or none.
+// The ways. An address without a listening target reports the way that it used last, or none.
 const (
-	Kernel Way = "kernel" // the instance accepts them itself: they cost nothing
+	Kernel Way = "kernel" // the kernel routes them, and the instance accepts them directly
 	Relay  Way = "relay"  // through this process
-	Unix   Way = "unix"   // likewise, from a Unix socket
+	Unix   Way = "unix"   // through this process, between Unix sockets
 )
 
 // Status is an address as it is at the moment.
@@ -44,15 +44,15 @@ type Status struct {
 	Spec
 	Leading string `json:"leading,omitempty"` // id of the start that new connections go to; "": they are held
 	Way     Way    `json:"way,omitempty"`
-	Why     string `json:"why,omitempty"` // Way is Relay
+	Why     string `json:"why,omitempty"` // the reason, if Way is Relay
 	Held    int    `json:"held,omitempty"`
 	Relayed int    `json:"relayed,omitempty"` // open ones, to earlier targets too
-	Flows   int    `json:"flows,omitempty"`   // of datagrams: clients that said something by UDP lately
+	Flows   int    `json:"flows,omitempty"`   // clients that recently sent UDP datagrams
 	// Traffic is nil where nothing is counted.
 	Traffic *Traffic `json:"traffic,omitempty"`
 }
 
-// Check returns what is wrong with s, or nil.
+// Check returns an error if s is invalid.
 func (s Spec) Check() error {
 	if s.Host == "" || !isPort(s.Port) || s.Hold < 0 || s.Path != "" && !filepath.IsAbs(s.Path) {
 		return fmt.Errorf("address %.80q, held for %v", s.name(), s.Hold)

@@ -18,16 +18,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
-// ErrTaken says that somebody else listens on the address.
+// ErrTaken says that another process listens on the address.
 var ErrTaken = errors.New("address taken")
 
 // Starts is what a Table needs to know about the processes behind its addresses.
 type Starts interface {
 	// Alive reports whether a start has any process.
 	Alive(id string) bool
-	// Wake has a start begin that waits for a call; false if it does not.
+	// Wake launches an armed start, and reports whether the start was armed.
 	Wake(id string) bool
-	// Processes are those of a start, its main process first.
+	// Processes returns the processes of a start, its main process first.
 	Processes(id string) iter.Seq[int]
 }
 
@@ -47,7 +47,7 @@ type Table struct {
 	waiting waiting
 	traffic traffic
 	closely atomic.Pointer[address] // the one whose program has its HeadStart; nil: none
-	tried   sync.Once               // whether the kernel tells of sockets
+	tried   sync.Once               // the test whether sock_diag works
 
 	mu        sync.Mutex // guards addresses; held while a socket is opened or closed
 	addresses map[string]*address
@@ -71,8 +71,8 @@ func New(starts Starts) *Table {
 	return t
 }
 
-// Set makes an address, or changes where it leads. When it returns, new connections go there. It fails with ErrTaken if
-// another process listens there.
+// Set creates an address, or changes its targets. When it returns, new connections go to the new targets. It fails with
+// ErrTaken if another process listens on the address.
 func (t *Table) Set(s Spec) error {
 	if err := s.Check(); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (t *Table) Set(s Spec) error {
 	return nil
 }
 
-// open binds the address below its instances.
+// open opens the address's own listener.
 func (t *Table) open(s Spec) (*door, error) {
 	if s.Path != "" {
 		return openUnix(s)
@@ -114,13 +114,13 @@ func (t *Table) open(s Spec) (*door, error) {
 	return d, nil
 }
 
-// gaveUp is giveUp of a door of our own.
+// gaveUp calls giveUp for HOST:PORT, in case this Table has a side door there.
 func (t *Table) gaveUp(name string) bool {
 	at, err := netip.ParseAddrPort(name)
 	return err == nil && t.giveUp(at)
 }
 
-// lead has the kernel give connections for an address, and for the doors beside it, to a target's socket.
+// lead has the kernel route the connections of an address and of its side doors to a target's socket.
 func (t *Table) lead(a *address, s socket, to Target) error {
 	t.sides.mu.Lock()
 	defer t.sides.mu.Unlock()
@@ -132,7 +132,7 @@ func (t *Table) lead(a *address, s socket, to Target) error {
 	return err
 }
 
-// mayHaveMade reports whether a listener can be a start's. Another user may take the port while the start does not listen.
+// mayHaveMade reports whether a listener can belong to a start. Another user may take the port while the start does not listen.
 func (t *Table) mayHaveMade(id string, s socket) bool {
 	if s.uid == 0 {
 		return true
@@ -146,7 +146,7 @@ func (t *Table) mayHaveMade(id string, s socket) bool {
 	return false
 }
 
-// leave has connections come to the doors.
+// leave removes an address from the BPF map, so that connections come to its doors.
 func (t *Table) leave(a *address) {
 	t.sides.mu.Lock()
 	defer t.sides.mu.Unlock()

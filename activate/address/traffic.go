@@ -21,16 +21,16 @@ import (
 type Traffic struct {
 	Connections uint64 `json:"connections"`
 	Received    uint64 `json:"received"` // from clients
-	Sent        uint64 `json:"sent"`     // to clients, as far as they have confirmed it
+	Sent        uint64 `json:"sent"`     // to clients, as far as they have acknowledged it
 }
 
-// traffic counts by a BPF program that the kernel runs when a TCP connection changes its state. It sees all connections that the processes of a control
-// group accept: this one too, where it relays.
+// traffic counts with a BPF program that the kernel runs when a TCP connection changes its state. It sees all
+// connections that the processes of a control group accept, including those that the keeper relays.
 type traffic struct {
 	mu     sync.Mutex // guards what follows
 	group  string     // directory of the group; "": nothing is counted
 	ended  *ebpf.Map  // by port: Traffic; nil until there is an address
-	halves *ebpf.Map  // by socket that has said all: what it had received by then
+	halves *ebpf.Map  // by socket in FIN_WAIT2: the bytes that it had received by then
 	link   link.Link
 	err    error              // why the kernel counts nothing
 	own    map[uint16]Traffic // by port: what an earlier process counted, and what the kernel does not see
@@ -39,7 +39,7 @@ type traffic struct {
 	saved  map[uint16]Traffic
 }
 
-// Count has the traffic of all addresses counted. group is the directory of a control group of version 2 that this process and all starts are in.
+// Count enables the counting of traffic. group is the directory of a cgroup v2 that contains this process and all starts.
 func (t *Table) Count(group string) {
 	t.traffic.mu.Lock()
 	defer t.traffic.mu.Unlock()
@@ -49,7 +49,7 @@ func (t *Table) Count(group string) {
 // Offsets in struct bpf_sock_ops, its events, and states of TCP.
 const (
 	opsEvent, opsFrom, opsTo, opsPort = 0, 4, 8, 68
-	opsNext, opsConfirmed             = 104, 108 // numbers of what is said next, and of what the other side has
+	opsNext, opsConfirmed             = 104, 108 // snd_nxt and snd_una
 	opsReceived, opsSent              = 168, 176
 
 	eventAccepted, eventState, tellStates = 5, 10, 4
@@ -57,7 +57,7 @@ const (
 	finWait2, closed, closeWait, lastAck, closing = 5, 7, 8, 9, 11
 )
 
-// countEnded adds up what a connection has carried when it is closed. The kernel counts an end that was said, or heard, as a byte.
+// countEnded returns a program that adds up a connection's bytes when it closes. It subtracts the byte that the kernel counts for a FIN.
 func countEnded(ended, halves *ebpf.Map) asm.Instructions {
 	lookup := func(m *ebpf.Map, key int32) asm.Instructions {
 		return asm.Instructions{asm.LoadMapPtr(asm.R1, m.FD()), asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, key), asm.FnMapLookupElem.Call()}
@@ -179,7 +179,7 @@ func (c *traffic) byKernel() bool {
 	return c.ended != nil
 }
 
-// add counts what the kernel does not see, unless the address is gone.
+// add counts traffic that the BPF program does not see, unless the address is gone.
 func (c *traffic) add(port uint16, more Traffic) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -188,7 +188,7 @@ func (c *traffic) add(port uint16, more Traffic) {
 	}
 }
 
-// besides returns what was counted beside the kernel, and begin goes on from that.
+// besides returns the traffic that the BPF map does not have; begin resumes from such counts.
 func (c *traffic) besides() map[uint16]Traffic {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -215,7 +215,7 @@ func (c *traffic) of(port uint16) (t Traffic) {
 func (t *Table) SaveTraffic(path string) error {
 	c := &t.traffic
 	if !c.saving.TryLock() {
-		return nil // the disk is still busy with the last ones
+		return nil // the previous write has not finished
 	}
 	defer c.saving.Unlock()
 	all := map[uint16]Traffic{}
@@ -237,7 +237,7 @@ func (t *Table) SaveTraffic(path string) error {
 	return err
 }
 
-// LoadTraffic has a new Table go on from the counts in a file. Without a readable one they begin at zero.
+// LoadTraffic makes a new Table resume from the counts in a file. If the file is unreadable, they begin at zero.
 func (t *Table) LoadTraffic(path string) {
 	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &t.traffic.saved) == nil {
 		t.traffic.begin(t.traffic.saved)
@@ -255,14 +255,14 @@ func (c *traffic) close() {
 	}
 }
 
-// KeptTraffic are the descriptors of what counts.
+// KeptTraffic has the descriptors of the BPF maps and link that count traffic.
 type KeptTraffic struct {
 	Ended  int `json:"ended"`
 	Halves int `json:"halves"`
 	Link   int `json:"link"`
 }
 
-// keep returns nil if nothing is counted, or the kernel is too old to let another program go on with that.
+// keep returns nil if nothing is counted, or if the kernel is too old to give the link a descriptor.
 func (c *traffic) keep(inherit func(fd int) (int, error)) (*KeptTraffic, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

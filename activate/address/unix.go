@@ -60,7 +60,7 @@ func dialAs(ctx context.Context, client *net.UnixConn, path string) (c net.Conn,
 	return c, err
 }
 
-// become gives the calling thread alone the effective ids of a peer. For files it stays root.
+// become gives only the calling thread the effective ids of a peer. For file access the thread stays root.
 func become(peer unixnet.Peer) error {
 	const same = ^uintptr(0)
 	err := unix.Setgroups(nil)

@@ -15,14 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Group is that of one start.
+// Group is the control groups of one start.
 type Group struct {
-	FD      *os.File // of its directory in version 2, for its first process to be born in; nil: that is there, or the group holds no family
+	FD      *os.File // its cgroup v2 directory, to fork the first process into; nil after Born, or without version 2
 	dir     string   // in version 2; "": it holds no family
 	limits  Limits
 	holds   []string          // controllers in version 2
 	old     map[string]string // by controller: its directory in version 1
-	counted bool              // its first process was born in its pids group of version 1
+	counted bool              // its first process was forked into its pids group of version 1
 	alarm   *os.File          // see OnOutOfMemory
 }
 
@@ -70,8 +70,8 @@ func (t *Tree) Find(id string, l Limits) (*Group, error) {
 	return g, err
 }
 
-// Fork calls fork on a thread that is in the group's pids group of version 1 meanwhile, so that the new process is born there. The caller has locked
-// its thread. A thread moves itself in microseconds; to move another process the kernel waits for all processors, some 10 ms.
+// Fork calls fork while the calling thread is in the pids group of version 1, so that the new process begins there. The caller has locked
+// its thread. A thread moves itself in microseconds; moving another process takes some 10 ms, because the kernel waits for all processors.
 func (g *Group) Fork(fork func()) {
 	dir := g.old["pids"]
 	if dir == "" || g.limits.Tasks == 1 { // the thread would be one too many
@@ -91,7 +91,7 @@ func (g *Group) Fork(fork func()) {
 // enterThread moves the calling thread into a group of version 1.
 func enterThread(dir string) error { return set(filepath.Join(dir, "tasks"), "0") }
 
-// Born closes FD, which costs each later fork. The first process is there.
+// Born closes FD after the first process was forked. An open descriptor slows every later fork.
 func (g *Group) Born() {
 	if g.FD != nil {
 		g.FD.Close()
@@ -99,7 +99,7 @@ func (g *Group) Born() {
 	}
 }
 
-// HoldsFamily reports whether all that its first process starts stays in the group.
+// HoldsFamily reports whether the group is a cgroup v2, which holds all descendants of its first process.
 func (g *Group) HoldsFamily() bool { return g.dir != "" }
 
 // PIDs returns the processes of the family.
@@ -113,10 +113,10 @@ func (g *Group) PIDs() (list []int) {
 	return list
 }
 
-// Kill kills them.
+// Kill kills all processes of the group.
 func (g *Group) Kill() { _ = set(filepath.Join(g.dir, "cgroup.kill"), "1") }
 
-// Empty says that none is left; zombies do not count.
+// Empty reports whether no process is left; zombies do not count.
 func (g *Group) Empty() bool {
 	b, err := g.events()
 	if err != nil {
@@ -149,9 +149,9 @@ func (g *Group) Has(pid int) bool {
 	return err == nil && filepath.Base(member(string(b), "")) == filepath.Base(g.dir)
 }
 
-const freezePatience = 2 * time.Second // for all processes to stand still
+const freezePatience = 2 * time.Second // for all processes to freeze
 
-// Freeze has all processes stand still, or go on.
+// Freeze freezes all processes if still is set, and resumes them otherwise.
 func (g *Group) Freeze(still bool) error {
 	word, want := "0", []byte("frozen 0")
 	if still {
@@ -175,7 +175,7 @@ func (g *Group) Freeze(still bool) error {
 	}
 }
 
-// Close removes the group. No process is left in it.
+// Close removes the group, which must be empty.
 func (g *Group) Close() {
 	if g.alarm != nil {
 		g.alarm.Close()
@@ -189,8 +189,8 @@ func (g *Group) Close() {
 	}
 }
 
-// Join has the calling thread, and what it forks, be in the groups of version 1 that a process is in. The thread must not be the first of its
-// process: the memory of all of that would count there.
+// Join moves the calling thread, and so its future children, into the version 1 groups of process pid. The thread must
+// not be its process's first: the memory of the whole process would be charged to the group.
 func Join(pid int) error {
 	for _, c := range controllers {
 		dir, err := locate(strconv.Itoa(pid), c)
@@ -204,7 +204,7 @@ func Join(pid int) error {
 	return nil
 }
 
-// has reports whether a controller holds a limit of the group.
+// has reports whether the group has a controller, in either version.
 func (g *Group) has(controller string) bool {
 	return g.old[controller] != "" || slices.Contains(g.holds, controller)
 }

@@ -21,7 +21,7 @@ type Limits struct {
 	CPU    int64 `json:"cpu,omitempty"`    // thousandths of a processor
 	Tasks  int64 `json:"tasks,omitempty"`  // processes and threads
 	File   int64 `json:"file,omitempty"`   // bytes of a single file
-	// NoCore says that the kernel writes no memory of theirs into a file when they crash.
+	// NoCore disables core dumps.
 	NoCore bool `json:"no_core,omitempty"`
 }
 
@@ -36,9 +36,9 @@ type setting struct {
 	optional                bool // not every kernel has it
 }
 
-// inVersion2 returns what to write for limits, and inVersion1 the same for the older hierarchies, both in this order.
+// inVersion2 returns the settings for the limits, in the order in which to write them. inVersion1 does the same for version 1.
 func (l Limits) inVersion2() (list []setting) {
-	if l.Memory > 0 { // a service of which a part was killed is in a state that nobody expects: all or nothing
+	if l.Memory > 0 { // a partly killed service is in an untested state: kill all of it
 		list = append(list, setting{"memory", "memory.max", text(l.Memory), false}, setting{"memory", "memory.swap.max", "0", true})
 	}
 	list = append(list, setting{"memory", "memory.oom.group", "1", true})
@@ -115,16 +115,16 @@ func (g *Group) limit() error {
 	return nil
 }
 
-// User is whom the processes of a start run as, and nobody else does. nil: the user of this process.
+// User is the user and group of a start's processes, which no other process has. A nil *User means the user of this process.
 type User struct{ UID, GID uint32 }
 
-// Stops reports whether a new process has to stand still until Admit has been called with it. The caller is within Fork.
+// Stops reports whether a new process must be stopped until Admit has been called for it. The caller is within Fork.
 func (g *Group) Stops(u *User) bool {
 	return len(g.old) > 1 || len(g.old) == 1 && !g.counted || len(g.rlimits(u)) > 0
 }
 
-// Admit puts a process that has not done anything yet within the limits that it is not born into. Nobody else waits for children of this process
-// meanwhile.
+// Admit applies the limits that the fork could not apply to a process that has not run yet. No other goroutine may wait
+// for children meanwhile.
 func (g *Group) Admit(pid int, u *User) error {
 	for _, c := range controllers {
 		if dir := g.old[c]; dir != "" && (c != "pids" || !g.counted) {
@@ -145,9 +145,8 @@ func (g *Group) Admit(pid int, u *User) error {
 	return nil
 }
 
-// limit is prlimit(2) by a program that runs as the user. If a thread of the keeper did, the user's other processes could kill
-// it, and all services with it.
-// Where that program is not there the limit does not hold.
+// limit runs the program prlimit as the user. If a thread of the keeper became the user, that user's processes could
+// kill the keeper and so all services. If prlimit is not installed, the limit is not applied.
 func (u *User) limit(pid, which int, most uint64) error {
 	name := map[int]string{unix.RLIMIT_FSIZE: "fsize", unix.RLIMIT_DATA: "data", unix.RLIMIT_NPROC: "nproc", unix.RLIMIT_CORE: "core"}[which]
 	attr := &syscall.ProcAttr{Dir: "/", Sys: &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: u.UID, Gid: u.GID}}}
@@ -174,7 +173,7 @@ func (u *User) limit(pid, which int, most uint64) error {
 func (g *Group) rlimits(u *User) map[int]uint64 {
 	l, out := g.limits, map[int]uint64{}
 	if l.NoCore {
-		out[unix.RLIMIT_CORE] = 1 // with 0 a program that takes the dumps would still get them (core(5))
+		out[unix.RLIMIT_CORE] = 1 // with 0, a core_pattern that is a pipe would still get dumps (core(5))
 	}
 	if l.File > 0 {
 		out[unix.RLIMIT_FSIZE] = uint64(l.File)
@@ -188,7 +187,7 @@ func (g *Group) rlimits(u *User) map[int]uint64 {
 	return out
 }
 
-// OutOfMemory reports whether a process of the group was killed because there was no more memory for it.
+// OutOfMemory reports whether the kernel killed a process of the group for lack of memory.
 func (g *Group) OutOfMemory() bool {
 	files := []string{}
 	if g.dir != "" {
@@ -211,8 +210,8 @@ func (g *Group) OutOfMemory() bool {
 // killSoon is how long after the alarm the kernel may take to kill a process.
 const killSoon = time.Second
 
-// OnOutOfMemory calls f when the kernel has killed a process of the group for want of memory, so that the others can follow. Version 2 does that by
-// itself. It ends with Close.
+// OnOutOfMemory calls f when the kernel has killed a process of the group for lack of memory, so that f can kill the
+// rest. Version 2 does that by itself. The notification ends with Close.
 func (g *Group) OnOutOfMemory(f func()) error {
 	dir := g.old["memory"]
 	if dir == "" {
@@ -251,7 +250,7 @@ func (g *Group) OnOutOfMemory(f func()) error {
 	return nil
 }
 
-// Held returns the resources to whose limits this machine can hold services, by their names in models and in order. It changes nothing.
+// Held returns the sorted names, as in models, of the resources that this machine can limit. It changes nothing.
 func Held() []string {
 	names := []string{}
 	own, _ := Of("self")

@@ -12,8 +12,8 @@ import (
 // a block of 4 KiB for it.
 const mostReaders = 480
 
-// Readers has a directory admit its owner, some users and some groups, and nobody else unless everybody is set. File systems without access control lists
-// stay as they are. Where a list has no room for so many readers, everybody is one.
+// Readers sets a directory's access control list: only its owner, users and groups may read it, unless everybody is set. It does
+// nothing on file systems without such lists. If the list is too long for the file system, everybody may read.
 func Readers(dir string, users, groups []uint32, everybody bool) error {
 	err := unix.Lsetxattr(dir, "system.posix_acl_access", accessList(users, groups, everybody), 0)
 	if len(users)+len(groups) > mostReaders && (errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.E2BIG) || errors.Is(err, unix.ERANGE)) {

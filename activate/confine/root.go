@@ -12,16 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Root is what a program sees in the place of the machine's files. It has a container image's files, which the program may
-// change, and what every program needs of the machine. It is a mount namespace, so nothing of it is left when the last process
-// has ended.
+// Root is the root file system of a program that runs from a container image. It has the image's files, which the program may
+// change, and the machine's /dev, /proc and /sys. It is a mount namespace, so it disappears when its last process has ended.
 type Root struct {
 	Files string `json:"files"` // the directory with the image's files, which stays as it is
 	// Work is a directory for what the program changes. Files in its directory "upper" cover those of the image.
 	Work string `json:"work"`
 	Dir  string `json:"dir"` // working directory; it is made if the image has none
-	Tmp  string `json:"tmp"` // what is /tmp and /var/tmp
-	// Keep are directories of the machine that it sees at their own paths. A link among what leads there counts, too.
+	Tmp  string `json:"tmp"` // mounted at /tmp and /var/tmp
+	// Keep are directories of the machine that the program sees at their usual paths, both with and without symbolic links resolved.
 	Keep  []string `json:"keep,omitempty"`
 	Binds []Bind   `json:"binds,omitempty"`
 }
@@ -35,8 +34,8 @@ type Bind struct {
 	NoLinks bool `json:"no_links,omitempty"`
 }
 
-// Make returns the namespace, in which nothing runs yet. The files of the image, which are root's, belong to a user there: owner is a user
-// namespace in which user 0 is that one. nil: they stay root's.
+// Make creates the mount namespace, in which nothing runs yet. The image's files are root's on disk; in the namespace
+// they belong to the user that owner maps to user 0. If owner is nil, they stay root's.
 func (r Root) Make(owner *os.File, u User) (ns *os.File, err error) {
 	err = onOwnThread(func() error {
 		ns, err = r.build(owner, u)
@@ -48,7 +47,7 @@ func (r Root) Make(owner *os.File, u User) (ns *os.File, err error) {
 	return ns, nil
 }
 
-// piece is a mount that has no place yet.
+// piece is a detached mount.
 type piece struct {
 	fd       int
 	at       string
@@ -78,8 +77,8 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 	if err := pivot(filepath.Join(r.Work, "root")); err != nil {
 		return nil, err
 	}
-	// From here on every path begins in the image, wherever its links lead.
-	// Root makes places only while there is nothing but the image: later a path can lead to the machine's files. A failure here comes again below.
+	// From here on every path resolves inside the image, even through links. Mount points are created as root only now:
+	// after the first attach, a path can lead to the machine's files. Errors are ignored here because they recur below.
 	_ = makeDir(r.Dir, u)
 	for _, p := range pieces {
 		if !p.optional {
@@ -97,7 +96,7 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 	return os.Open("/proc/thread-self/ns/mnt")
 }
 
-// pieces takes what the program sees of the machine from where it is.
+// pieces clones the mounts of the machine that the program sees.
 func (r Root) pieces() (all []piece, err error) {
 	add := func(from, at string, attr uint64, optional bool) {
 		if err != nil {
@@ -153,7 +152,7 @@ func (b Bind) clone(attr uint64) (int, error) {
 	return cloneAt(from, "", true, &unix.MountAttr{Attr_set: attr})
 }
 
-// clone returns a mount of what is at a path, which may be no link, and with all of what is mounted below.
+// clone returns a detached mount of path, without following a final link. If below is set, it includes the mounts below path.
 func clone(path string, below bool, attr *unix.MountAttr) (int, error) {
 	return cloneAt(unix.AT_FDCWD, path, below, attr)
 }
@@ -177,7 +176,7 @@ func cloneAt(dir int, path string, below bool, attr *unix.MountAttr) (int, error
 	return fd, nil
 }
 
-// overlay mounts the image's files with what the program changes over them. Before Linux 5.19 they cannot have another owner there.
+// overlay mounts the image's files with a writable layer over them. Before Linux 5.19 their owner cannot be mapped.
 func (r Root) overlay(owner *os.File) error {
 	if err := unix.Chdir(r.Work); err != nil { // so that no name has to be quoted
 		return err
@@ -241,13 +240,13 @@ func (p piece) attach(u User) error {
 	if err := unix.MoveMount(p.fd, "", unix.AT_FDCWD, p.at, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS); err != nil {
 		return &fs.PathError{Op: "mount a directory of the service at", Path: p.at, Err: err}
 	}
-	if p.at == "/proc" { // of processes, each user sees his own. Some containers do not allow it
+	if p.at == "/proc" { // hide the processes of other users; some containers do not allow this
 		_ = unix.Mount("proc", p.at, "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "hidepid=invisible")
 	}
 	return nil
 }
 
-// makePlace makes what the piece is mounted on: a directory for a directory, else a file.
+// makePlace creates the mount point: a directory for a directory, else a file.
 func (p piece) makePlace() error {
 	var st unix.Stat_t
 	if err := unix.Fstat(p.fd, &st); err != nil || st.Mode&unix.S_IFMT == unix.S_IFDIR {
@@ -266,7 +265,7 @@ func makeDir(dir string, u User) error {
 	return os.Chown(dir, int(u.UID), int(u.GID))
 }
 
-// Enter has the calling thread, which shares its root with no other, see what is in a mount namespace, until leave is called.
+// Enter moves the calling thread into a mount namespace until leave is called. The thread must have unshared CLONE_FS.
 func Enter(ns *os.File) (leave func(), err error) {
 	return visit(func() error {
 		if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNS); err != nil {
@@ -290,7 +289,7 @@ func visit(move func() error) (leave func(), err error) {
 	leave = func() {
 		defer home.Close()
 		defer root.Close()
-		// Nothing can refuse this but a lack of memory for a moment. To go on elsewhere would be wrong for all that follows.
+		// Only a temporary lack of memory can make this fail. Retry: in the wrong namespace, every later fork would be wrong.
 		for unix.Setns(int(home.Fd()), unix.CLONE_NEWNS) != nil || unix.Fchdir(int(root.Fd())) != nil || unix.Chroot(".") != nil {
 			time.Sleep(time.Millisecond)
 		}

@@ -1,15 +1,16 @@
-// Package confine keeps the processes of a service together, within limits, and away from what is others'.
+// Package confine groups the processes of a service, limits their resources, and hides other services' files from them.
 //
-// Together and within limits are they by control groups. A group of version 2 holds a family of processes: nothing leaves it, and it can be
-// frozen and killed as a whole. Limits are those of the same group or, where controllers are mounted as version 1, of groups in their hierarchies:
+// Grouping and limits use control groups. A cgroup v2 holds a family, all processes of one start: none can leave, and
+// all can be frozen or killed together. Limits are set on the same group. If a controller is mounted as version 1, they
+// are set on a group in that hierarchy. The directories are:
 //
 //	HOME/isonomia.MARK/keeper     the keeper itself, in version 2 only
 //	HOME/isonomia.MARK/s-HASH     one per start, HASH of its id
 //
-// HOME is the directory of the agent that started the keeper. In version 2 a directory with processes gives its children no controllers. Then HOME is
-// the nearest one above that does, so the groups lie beside that of the agent.
+// HOME is the cgroup of the agent that started the keeper. In version 2, a cgroup with processes cannot give
+// controllers to its children. HOME is then the nearest ancestor that can, so the groups lie beside the agent's.
 //
-// Away from others they are by a View of the machine's files.
+// Hiding uses mount namespaces: a View of the machine's files, or the Root of a container image.
 package confine
 
 import (
@@ -31,17 +32,17 @@ const prefix = "isonomia."
 // controllers are those that hold limits, in either version.
 var controllers = []string{"memory", "pids", "cpu"}
 
-// Tree is where a keeper has the groups of its starts. The empty one has none, and no limits.
+// Tree is the directories in which a keeper creates the groups of its starts. The zero Tree has no groups and sets no limits.
 type Tree struct {
 	Root   string // in version 2; "": this process can make no families there
-	Former string // the root of a program that was this keeper before, with starts that it left
+	Former string // the Root of the keeper's previous program, whose starts are still there
 	Born   string // where this process was before it joined Root
 
 	holds []string          // controllers that groups in Root have
 	old   map[string]string // by controller: the root in its hierarchy of version 1
 }
 
-// Of returns the directory of a process, by its pid or "self", in the hierarchy of version 2.
+// Of returns the cgroup v2 directory of a process, given its pid or "self".
 func Of(pid string) (string, error) { return locate(pid, "") }
 
 // locate is Of for a controller's hierarchy of version 1, or with "" for version 2.
@@ -94,16 +95,16 @@ func member(cgroup, controller string) string {
 	return ""
 }
 
-// Open makes the directories of the keeper with a mark, and moves this process into the one that it has in version 2. try is to find out whether a
-// process can be born in a group. The error says why there can be no families; limits of version 1 are held all the same.
+// Open creates the directories of the keeper with that mark, and moves this process into its cgroup v2. try tests whether a
+// process can be forked into a group. An error says why version 2 cannot be used; the Tree still applies limits of version 1.
 func Open(mark string, try func(group *os.File) error) (*Tree, error) {
 	t := &Tree{old: formerRoots(mark)}
 	err := t.open(mark, try)
 	return t, err
 }
 
-// Inherit is Open for the program that goes on as a keeper that had the directories of t. If they have no limits although others could, new starts get
-// a root of their own.
+// Inherit is like Open, for a keeper whose previous program had the directories of t. If those have no controllers but
+// another place has, new starts get a new Root there.
 func (t Tree) Inherit(mark string, try func(group *os.File) error) *Tree {
 	t.old, t.holds = formerRoots(mark), given(t.Root)
 	if t.Root == "" || t.Former != "" || len(t.holds) > 0 {
@@ -190,8 +191,8 @@ func homeOf(dir string) (home string, holds []string) {
 	}
 }
 
-// give has the children of a directory get a controller. Those above it have to pass that on first: systemd has them pass on what its units need, and
-// that is rarely cpu. The kernel refuses where processes are, but for the topmost directory.
+// give enables a controller for the children of dir, and first in its ancestors: systemd rarely enables cpu. The kernel
+// refuses this for a cgroup that has processes, except for the root.
 func give(dir, controller string) {
 	if slices.Contains(given(dir), controller) {
 		return
@@ -241,7 +242,7 @@ func passedDown(dir string) (all []string) {
 	return all
 }
 
-// formerRoots returns the directory of the keeper with a mark in each hierarchy of version 1 that this process may use.
+// formerRoots returns the keeper's directory in each writable hierarchy of version 1.
 func formerRoots(mark string) map[string]string {
 	roots := map[string]string{}
 	for _, c := range controllers {
@@ -272,7 +273,7 @@ func values(roots map[string]string) (list []string) {
 	return list
 }
 
-// Close moves this process back to where it was born and removes the directories, as far as they are empty.
+// Close moves this process back to its original cgroup and removes the directories that are empty.
 func (t *Tree) Close() { t.close(); Remove(t.Roots()) }
 
 func (t *Tree) close() {
@@ -282,8 +283,8 @@ func (t *Tree) close() {
 	}
 }
 
-// leave moves this process back to where it was born. If that is gone, with the agent's unit or session, the nearest directory above takes it that may
-// have processes.
+// leave moves this process back to its original cgroup. If that has gone with the agent's unit or session, it uses the
+// nearest ancestor that accepts processes.
 func (t *Tree) leave() {
 	for dir := t.Born; dir != "/" && dir != "."; dir = filepath.Dir(dir) {
 		if isGroup(dir) && os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte("0"), 0) == nil {
@@ -327,7 +328,7 @@ func sweep(home string) {
 	}
 }
 
-// removeRoot keeps all that a living keeper has in version 2.
+// removeRoot removes the empty groups of a keeper, unless the keeper is alive in its cgroup v2.
 func removeRoot(root string) {
 	if err := unix.Rmdir(filepath.Join(root, "keeper")); err != nil && !errors.Is(err, unix.ENOENT) {
 		return

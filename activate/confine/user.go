@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// files calls f with the user's rights to files. The calling thread is locked, and root's.
+// files calls f with the user's file permissions. The calling thread must be locked and run as root.
 func (u User) files(f func() error, groups ...int) error {
 	had, err := unix.Getgroups()
 	if err != nil {
@@ -23,9 +23,11 @@ func (u User) files(f func() error, groups ...int) error {
 	return err
 }
 
-// WorkDir returns a name for dir that a child of the calling thread can safely change to, until done is called. The thread is locked. as is the child's user, or nil.
+// WorkDir returns a path for dir that a child of the calling thread can safely change to, until done is called. The
+// thread must be locked. as is the child's user, or nil.
 //
-// A child changes its directory while it still has its parent's descriptors. Through a link to /proc/self/fd it could so get into any directory that is open there.
+// A child changes its directory while it still has its parent's descriptors. Without WorkDir, a link to /proc/self/fd
+// could lead it into any directory that the parent has open.
 func WorkDir(dir string, as *syscall.Credential) (name string, done func(), err error) {
 	if as == nil || as.Uid == 0 || dir == "" || dir == "/" {
 		return dir, func() {}, nil

@@ -12,18 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// View is how a process sees the machine's files: as they are, but for these.
+// View is the machine's file system with a private /tmp, /var/tmp and /proc.
 type View struct {
-	// Tmp is the directory that it has in the place of /tmp and /var/tmp, where names can be guessed and others may wait for them.
+	// Tmp is mounted at /tmp and /var/tmp. In the shared ones, another user could guess a file name and create it first.
 	Tmp string
-	// Keep are directories that it needs, should they be below one of those two.
+	// Keep are directories that stay visible even if they are below /tmp or /var/tmp.
 	Keep []string
 }
 
 // shared are the directories in which everybody writes.
 var shared = []string{"/tmp", "/var/tmp"}
 
-// CanView reports whether this process may give others a view: root may, but for some containers.
+// CanView reports whether this process may create mount namespaces. Root may, except in some containers.
 func CanView() bool {
 	return os.Geteuid() == 0 && onOwnThread(func() error {
 		if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
@@ -33,7 +33,7 @@ func CanView() bool {
 	}) == nil
 }
 
-// Enter gives the view to the calling thread, and to what it forks, until leave is called. The thread shares its root with no other.
+// Enter gives the view to the calling thread, and so to its children, until leave is called. The thread must have unshared CLONE_FS.
 func (v View) Enter() (leave func(), err error) {
 	leave, err = visit(func() error { return os.NewSyscallError("unshare", unix.Unshare(unix.CLONE_NEWNS)) })
 	if err != nil {
@@ -46,7 +46,7 @@ func (v View) Enter() (leave func(), err error) {
 	return leave, nil
 }
 
-// onOwnThread calls f on a thread that ends with it, and with it all that f has changed of its own view.
+// onOwnThread calls f on a thread that ends afterwards, so that changes to the thread's namespaces end too.
 func onOwnThread(f func() error) error {
 	done := make(chan error)
 	go func() {
@@ -87,12 +87,12 @@ func (v View) mount() error {
 			return err
 		}
 	}
-	// Of processes, each user sees his own: others may have secrets among their arguments. Some containers do not allow it.
+	// Hide the processes of other users, whose arguments may contain secrets. Some containers do not allow this.
 	_ = unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "hidepid=invisible")
 	return nil
 }
 
-// makePlace makes a directory below a shared one. That is the service's by now, so no link in it may lead out.
+// makePlace creates a mount point below /tmp or /var/tmp. Those belong to the service by now, so it follows no link out of them.
 func makePlace(path string) error {
 	top := shared[slices.IndexFunc(shared, func(dir string) bool { return strings.HasPrefix(path, dir+"/") })]
 	root, err := os.OpenRoot(top)
@@ -103,7 +103,7 @@ func makePlace(path string) error {
 	return root.MkdirAll(path[len(top)+1:], 0o755)
 }
 
-// open opens what is to be kept, by its path. A path may lead to its directory by a link, and either may be covered.
+// open opens the directories in Keep that the mounts will cover, under their given and their resolved paths.
 func (v View) open() (map[string]int, error) {
 	kept := map[string]int{}
 	for _, dir := range v.Keep {

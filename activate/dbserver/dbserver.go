@@ -21,10 +21,10 @@ const (
 	LoadTimeout = 6 * time.Hour
 
 	askAgain  = 200 * time.Millisecond
-	maxTables = 1000 // whose rows are facts by name
+	maxTables = 1000 // tables whose row counts are facts of their own
 )
 
-// Await asks until there is no error, and for so long; then the error is the last one.
+// Await calls ask until it returns nil. After the time within, it returns the last error.
 func Await(ctx context.Context, within time.Duration, ask func() error) error {
 	for end := time.Now().Add(within); ; {
 		err := ask()
@@ -39,7 +39,7 @@ func Await(ctx context.Context, within time.Duration, ask func() error) error {
 	}
 }
 
-// Row is one row of an answer. Statements give rows as JSON arrays, a line each, which no value can be mistaken for.
+// Row is one row of an answer. Queries print each row as a JSON array on one line, so no value can break the format.
 type Row []any
 
 // Rows decodes an answer.
@@ -94,7 +94,7 @@ func (t Tally) Facts() map[string]string {
 	return facts
 }
 
-// LoadFiles has run load each file, and says in an error which it was.
+// LoadFiles calls run with each file. An error names the file.
 func LoadFiles(paths []string, run func(io.Reader) error) error {
 	for _, path := range paths {
 		f, err := os.Open(path)
@@ -115,7 +115,7 @@ const (
 	maxListBytes = 16 << 20 // of it
 )
 
-// WriteList writes what a dump has beside its rows: the same list gives the same bytes.
+// WriteList writes a list as a JSON file beside a dump. The same list gives the same bytes.
 func WriteList[T any](path string, list []T) error {
 	b, err := json.MarshalIndent(list, "", "\t")
 	if err != nil {
@@ -124,7 +124,7 @@ func WriteList[T any](path string, list []T) error {
 	return os.WriteFile(path, append(b, '\n'), 0o600)
 }
 
-// ReadList reads it again.
+// ReadList reads a file that WriteList wrote.
 func ReadList[T any](path string) ([]T, error) {
 	f, err := os.Open(path)
 	if err != nil {

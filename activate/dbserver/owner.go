@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Owner returns what the mark on an instance's database says: cluster, system and service. "": its mark is not known.
+// Owner returns the mark for an instance's database: CLUSTER/SYSTEM/SERVICE, or "" if the system is unknown.
 func Owner(in activate.Instance) string {
 	if in.System == "" {
 		return ""
@@ -20,7 +20,7 @@ func Owner(in activate.Instance) string {
 	return in.Cluster + "/" + in.System + "/" + in.Service
 }
 
-// ForeignError says that a database that is there is not the service's.
+// ForeignError says that an existing database does not belong to the service.
 type ForeignError struct {
 	Database string
 	Owner    string // as its mark has it; "": it has none
@@ -35,8 +35,9 @@ func (e *ForeignError) Error() string {
 	return fmt.Sprintf("database %q belongs to service %s of system %s, cluster %.8s: give this service another one, by the setting postgresqlDatabase or mysqlDatabase", e.Database, service, system, cluster)
 }
 
-// Claim reports whether a database with such a mark may be changed for an instance, and whether its mark has to be written first.
-// known says that this node remembers it as the instance's: from before there were marks, or from before its cluster was made anew.
+// Claim returns a *ForeignError if the instance may not change a database that has this mark. write reports whether the
+// mark must be written first. known says that this node's registry has the database as the instance's. It may then be
+// older than marks, or than a rebuild of the cluster.
 func Claim(in activate.Instance, database, mark string, known bool) (write bool, err error) {
 	own := Owner(in)
 	_, service, _ := strings.Cut(own, "/")
@@ -49,12 +50,12 @@ func Claim(in activate.Instance, database, mark string, known bool) (write bool,
 	return false, &ForeignError{Database: database, Owner: mark}
 }
 
-// Kept is the error of replacing a database that was there before the service, and that the service has not taken over.
+// Kept returns the error for an attempt to replace an existing database that the service has not adopted yet.
 func Kept(database string) error {
 	return fmt.Errorf("database %q was on the server before, and is not replaced by the data of the service: drop it, or give it another name", database)
 }
 
-// Digest names facts: the same facts have the same digest.
+// Digest returns a hash of facts.
 func Digest(facts map[string]string) string {
 	h := sha256.New()
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
@@ -66,10 +67,11 @@ func Digest(facts map[string]string) string {
 // Facts about a database that are not about its rows.
 const (
 	FactVersion = "version" // of the server and its programs
-	FactSchema  = "schema"  // a digest of what those programs say of it: others say it in other words
+	FactSchema  = "schema"  // a digest of the schema; comparable only within one version
 )
 
-// CompareFacts compares what was seen of a database with what was seen of it while dumping. Earlier releases looked at less.
+// CompareFacts compares a database's facts with those of its dump. It skips facts that an older dump lacks, and the
+// schema if the versions differ.
 func CompareFacts(want, got map[string]string) error {
 	if want == nil {
 		return nil

@@ -1,14 +1,14 @@
-// Package dysnomia is the module for modules of others: executables with Dysnomia's protocol, as they are.
+// Package dysnomia runs third-party modules: unchanged executables that follow Dysnomia's protocol.
 //
-// Such an executable is called MODULE OPERATION COMPONENT CONTAINER, with the service's settings in its environment. COMPONENT is a path with
-// the package's files, whose last part is the service's name. CONTAINER is the module's name. An exit status says little: most modules end with 0
-// when they do not know an operation. So what an operation should have left behind is looked for each time.
+// Such an executable is called as MODULE OPERATION COMPONENT CONTAINER, with the service's settings in its environment. COMPONENT is a path
+// to the package's files, whose last element is the service's name. CONTAINER is the module's name. Most modules exit with 0 for an
+// operation that they do not know. So this package checks the results of snapshot, restore and collect-garbage itself.
 //
-// The setting `module` names the executable. It is looked for in the package (libexec/dysnomia), then in the directories of
-// $DYSNOMIA_MODULES_PATH, as the agent has it, then in the usual ones. Everything below in.StateDir:
+// The setting `module` names the executable. It is searched in the package (libexec/dysnomia), then in the agent's
+// $DYSNOMIA_MODULES_PATH, then in the default directories. The files below in.StateDir are:
 //
 //	component/ID/SERVICE    a link to a package: the COMPONENT
-//	dysnomia                $DYSNOMIA_STATEDIR: marks and snapshots, as modules write them
+//	dysnomia                $DYSNOMIA_STATEDIR: the modules' own marks and snapshots
 package dysnomia
 
 import (
@@ -42,13 +42,13 @@ const (
 	shortOperation = 10 * time.Minute // activate, deactivate, collect-garbage
 	longOperation  = 6 * time.Hour    // snapshot, restore
 	maxSaid        = 1 << 20          // bytes of an operation's output that are kept
-	maxInstalled   = 200              // modules that a node tells of
+	maxInstalled   = 200              // modules that a node announces
 )
 
-// usualDirs have modules where nobody says otherwise.
+// usualDirs are the default directories of modules.
 var usualDirs = []string{"/etc/isonomia/modules", "/usr/local/libexec/dysnomia", "/usr/libexec/dysnomia"}
 
-// Module runs the modules of others.
+// Module runs third-party modules.
 type Module struct{ *registry.Registry }
 
 var _ activate.Stateful = (*Module)(nil)
@@ -70,7 +70,7 @@ func Path(pkg string) []string {
 	return append(dirs, usualDirs...)
 }
 
-// Installed returns the paths of the modules that this machine has, as they are found for packages that have none.
+// Installed returns the paths of the modules that are installed on this machine.
 func Installed() (paths []string) {
 	seen := map[string]bool{}
 	for _, dir := range Path("") {
@@ -114,8 +114,8 @@ func find(in activate.Instance) (string, error) {
 	return "", fmt.Errorf("there is no module %q in its package, nor in %s: isonomia module list shows those there are", module, strings.Join(Path(""), ":"))
 }
 
-// wrapper is Dysnomia's module for components that manage themselves: it only calls the program bin/wrapper of their package, without its path. It is not
-// needed for that.
+// wrapper is Dysnomia's module for components that manage themselves. It only calls bin/wrapper of the package, so this
+// package calls that program directly.
 const wrapper = types.Wrapper
 
 // work is what is done with a module for one instance.
@@ -141,8 +141,8 @@ func begin(in activate.Instance) (*work, error) {
 	return w, w.makeStore()
 }
 
-// link makes the path by which the module knows the component. It stays the same for a package, because modules make links to what is in it. After
-// the package is forgotten, as for garbage, it is that of the last one.
+// link creates the path that the module gets as COMPONENT. The path is stable for a package, because modules link to
+// files in it. If the package is unknown, as for garbage, link returns an existing path.
 func (w *work) link() (string, error) {
 	links := filepath.Join(w.in.StateDir, "component")
 	if w.in.Package == "" {
@@ -178,7 +178,7 @@ func (w *work) command(operation string) runner.Command {
 	return c
 }
 
-// run has the module do an operation, and adds what it says to the service's log.
+// run has the module do an operation, and appends its output to the service's log.
 func (w *work) run(ctx context.Context, operation string, timeout time.Duration) error {
 	said := &bounded{room: maxSaid}
 	c := w.command(operation)
@@ -187,10 +187,10 @@ func (w *work) run(ctx context.Context, operation string, timeout time.Duration)
 	}
 	c.Timeout, c.Stdout, c.Stderr = timeout, said, said
 	err := runner.Run(ctx, c)
-	if errors.Is(err, exec.ErrWaitDelay) { // it ended well, and what it started goes on with its output: many modules start servers
+	if errors.Is(err, exec.ErrWaitDelay) { // it succeeded, but a server that it started keeps the output open
 		err = nil
 	}
-	_ = keeper.AppendLog(w.in.LogDir, w.in.LogName(), fmt.Sprintf("%s %s\n%s", name(w.in), operation, said)) // the operation counts, not its echo
+	_ = keeper.AppendLog(w.in.LogDir, w.in.LogName(), fmt.Sprintf("%s %s\n%s", name(w.in), operation, said)) // logging is best effort
 	var failed *runner.Error
 	if errors.As(err, &failed) && failed.Stderr == "" { // many complain on stdout
 		lines := strings.Split(strings.TrimSpace(said.String()), "\n")
@@ -202,7 +202,7 @@ func (w *work) run(ctx context.Context, operation string, timeout time.Duration)
 	return nil
 }
 
-// Shell is bash with what the module says of its component: Dysnomia's modules are made to be read by it.
+// Shell returns the command for a bash that has sourced the module, as Dysnomia's shell operation does.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	w, err := begin(in)
 	if err != nil {
@@ -245,7 +245,7 @@ func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 	return err
 }
 
-// deadline returns how long an operation may take; 0: as long as is usual.
+// deadline returns how long an operation may take; 0 means the default.
 func deadline(in activate.Instance) (time.Duration, error) {
 	text := types.DysnomiaDeadline.In(in.Settings)
 	if text == "" {
@@ -258,7 +258,7 @@ func deadline(in activate.Instance) (time.Duration, error) {
 	return d, nil
 }
 
-// Create has the component made, as its first activation does, and left inactive.
+// Create activates and deactivates the component: its first activation creates the state.
 func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	if known, err := m.Knows(in); err != nil || known {
 		return err
@@ -290,7 +290,7 @@ func (m *Module) Lock(ctx context.Context, in activate.Instance) error {
 	return m.told(ctx, in, "lock")
 }
 
-// Unlock tells it that this is over.
+// Unlock tells the component that the replacement is over.
 func (m *Module) Unlock(ctx context.Context, in activate.Instance) error {
 	return m.told(ctx, in, "unlock")
 }
@@ -303,7 +303,7 @@ func (m *Module) told(ctx context.Context, in activate.Instance, operation strin
 	return w.run(ctx, operation, shortOperation)
 }
 
-// Stop deactivates it, if it was activated: Dysnomia's own modules fail otherwise.
+// Stop deactivates the component, if it is active: Dysnomia's own modules fail otherwise.
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if own, err := m.Owns(in); err != nil || !own {
 		return err
@@ -324,7 +324,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	return m.Deleted(in)
 }
 
-// Observe returns what was activated since the machine started: what a module started itself did not survive that.
+// Observe returns the components that were activated since the machine booted. Processes that a module started do not survive a reboot.
 func (m *Module) Observe(context.Context) ([]activate.Running, error) {
 	booted := bootTime()
 	return m.Running(func(e registry.Entry) (bool, error) { return e.Started.After(booted), nil })
@@ -343,7 +343,7 @@ func bootTime() time.Time {
 	return time.Time{}
 }
 
-// Delete has the module collect its garbage, and looks whether it has.
+// Delete has the module collect its garbage, and verifies that the garbage mark is gone.
 func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 	if known, err := m.Knows(in); err != nil || !known {
 		return err
@@ -375,14 +375,14 @@ func (w *work) hasGarbage() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// snapshots returns where the module puts those of the component, and the links that number them.
+// snapshots returns the module's directory for the component's snapshots, and the one for their numbered links.
 func (w *work) snapshots() (dir, generations string) {
 	of := filepath.Join(name(w.in), w.in.Service)
 	return filepath.Join(w.state, "snapshots", of), filepath.Join(w.state, "generations", of)
 }
 
-// makeStore makes the directories for snapshots. Modules read them as the user of their server, which may be any user. So
-// everybody may pass, and nobody may look for the names of snapshots, which cannot be guessed.
+// makeStore makes the directories for snapshots. Modules read them as the user of their server, which may be any user.
+// So every user may enter the directory but not list it; the names of snapshots cannot be guessed.
 func (w *work) makeStore() error {
 	dir, generations := w.snapshots()
 	return errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.MkdirAll(dir, 0o711), os.MkdirAll(filepath.Dir(generations), 0o755), os.MkdirAll(generations, 0o700))
@@ -394,7 +394,7 @@ func (w *work) forget() error {
 	return errors.Join(os.RemoveAll(dir), os.RemoveAll(generations), w.makeStore())
 }
 
-// snapshot has the module take one, and returns its name. Those of before are removed first: what is there afterwards is new.
+// snapshot has the module take a snapshot, and returns its name. It removes all older ones first, so that it cannot return a stale one.
 func (w *work) snapshot(ctx context.Context) (string, error) {
 	dir, generations := w.snapshots()
 	if err := w.forget(); err != nil {
@@ -470,14 +470,14 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, _ b
 	return activate.Payload{Dir: to, Facts: map[string]string{factID: id}}, nil
 }
 
-// Load has the module restore a snapshot. The former state is kept as a snapshot until that has been seen to have an effect. It
-// comes back if it has not.
+// Load has the module restore a snapshot. It first takes a snapshot of the current state, and restores that if the load
+// fails or has no effect.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	w, err := begin(in)
 	if err != nil {
 		return err
 	}
-	unused := filepath.Join(in.StateDir, "unused") // a file that says: what is here was made for this
+	unused := filepath.Join(in.StateDir, "unused") // this file marks a state that was created only for this load
 	if known, err := m.Knows(in); err != nil {
 		return err
 	} else if !known {
@@ -498,7 +498,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	return errors.Join(err, w.run(ctx, "deactivate", shortOperation))
 }
 
-// replace has the module load a snapshot. Nobody misses an unused state. Many modules cannot save an empty one.
+// replace has the module load a snapshot. An unused state needs no backup, and many modules cannot save an empty one.
 func (w *work) replace(ctx context.Context, p activate.Payload, unused bool) error {
 	private := filepath.Join(w.in.StateDir, "before")
 	if err := errors.Join(os.RemoveAll(private), os.Mkdir(private, 0o700)); err != nil {
@@ -550,5 +550,5 @@ func (w *work) restore(ctx context.Context, files, id string) error {
 	return w.run(ctx, "restore", longOperation)
 }
 
-// Verify finds nothing more to compare: Load has looked at what the module made of the snapshot.
+// Verify has nothing to do: Load has checked the result of the restore.
 func (m *Module) Verify(context.Context, activate.Instance, activate.Payload) error { return nil }

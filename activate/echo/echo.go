@@ -1,5 +1,5 @@
-// Package echo has a type of service that only says what is asked of it. With it a model can be tried before its programs
-// exist. Disnix users know it from Dysnomia, where it prints its operation, its arguments and its environment.
+// Package echo is the module for a type of service that only prints its operations and its environment. With it, a
+// model can be tried before its programs exist. It corresponds to the module echo of Dysnomia, which Disnix uses.
 package echo
 
 import (
@@ -16,14 +16,13 @@ import (
 // Type is the module's name in models.
 const Type = types.Echo
 
-// script says what is asked, and lives until it is told to end. The shell waits for sleep in the background, so that it hears
-// the signal at once.
+// script prints the operations, and runs until it gets TERM. The shell runs sleep in the background, so that it handles the signal at once.
 const script = `echo "activate $0 in container $1"
 env | sort
 trap 'echo "deactivate $0 in container $1"; kill $!; exit 0' TERM
 while :; do sleep 3600 & wait $!; done`
 
-// Module runs the shell that speaks for a service: isonomia logs SERVICE shows what it said.
+// Module runs one shell for each service; isonomia logs SERVICE shows its output.
 type Module struct{ run *process.Module }
 
 var _ activate.Module = (*Module)(nil)

@@ -1,10 +1,10 @@
-// Package fileset is the module fileset: the files of a package. Among them are writable directories, whose contents are the
-// state.
+// Package fileset is the module fileset: the files of a package, among them writable directories whose contents are the state.
 //
-// Settings: `stateDirs`, the paths of those directories in the package, separated by spaces (none: it has no state). `targetDir`
-// is the absolute name under which all of it is seen (default: StateDir/files). That name is a symbolic link to a directory of
-// links: to the package's files, and to the state directories. Files of the package in a state directory are its initial
-// contents. The output is `path`, the target.
+// The setting stateDirs lists the paths of those directories in the package, separated by spaces. Without it there is
+// no state. The package's files in a state directory are its initial contents.
+//
+// The setting targetDir is the absolute path under which clients see everything; the default is StateDir/files. This target is a
+// symbolic link to a directory of links to the package's files and to the state directories. The output path is the target.
 package fileset
 
 import (
@@ -127,7 +127,7 @@ func initial(dir, pkg string, some bool) error {
 	return os.CopyFS(dir, os.DirFS(pkg))
 }
 
-// writable lets the owner write to copies of what could only be read in the package.
+// writable makes the copies of the package's read-only files writable for their owner.
 func writable(dir string) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -162,7 +162,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	return show(in, dirs)
 }
 
-// ensure makes the state directories that this version of the package has and the one before had not.
+// ensure creates the state directories that this version of the package adds.
 func (m *Module) ensure(in activate.Instance, dirs []string) error {
 	state, _, err := statedir.Place(in.StateDir).Find()
 	if err != nil {
@@ -332,7 +332,7 @@ func (m *Module) Verify(_ context.Context, in activate.Instance, p activate.Payl
 	return m.Compare(in, counted(p), func(dir string, _ bool) (map[string]string, error) { return count(dir) })
 }
 
-// counted returns a payload with no facts but those that count gives. Earlier releases counted sockets too, which no snapshot has.
+// counted returns the payload with only the facts that count computes.
 func counted(p activate.Payload) activate.Payload {
 	p.Facts = maps.Clone(p.Facts)
 	maps.DeleteFunc(p.Facts, func(name, _ string) bool { return name != "files" && name != "bytes" })

@@ -37,8 +37,8 @@ const (
 
 	longTimeout = 6 * time.Hour
 	maxBundle   = 16 << 30  // bytes
-	maxRefs     = 256 << 20 // bytes of packed-refs, and of what git says of refs
-	attempts    = 3         // to see the refs of a live repository twice alike
+	maxRefs     = 256 << 20 // bytes of packed-refs
+	attempts    = 3         // to copy the refs of a live repository consistently
 )
 
 // Module keeps repositories. A repository is in.StateDir/live while it is started.
@@ -49,8 +49,8 @@ var _ activate.Stateful = (*Module)(nil)
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{registry.Directory{Registry: registry.Open(dir)}} }
 
-// work is what is done with git on one repository: as its owner, and without sight of other files. So its
-// configuration, hooks and links can do no more than the owner could.
+// work runs git on one repository, as its owner and with no other files visible. So the repository's configuration,
+// hooks and links can do no more than the owner could.
 type work struct {
 	in    activate.Instance
 	dir   string
@@ -58,7 +58,7 @@ type work struct {
 	view  runner.View
 }
 
-// on returns the work on a repository that is there.
+// on returns the work for an existing repository.
 func on(in activate.Instance, dir string) (work, error) {
 	owner, err := statedir.OwnerAt(dir)
 	return work{in: in, dir: dir, owner: owner, view: runner.View{Read: []string{dir}}}, err
@@ -106,7 +106,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		w := work{in: in, dir: dir, owner: owner, view: runner.View{Read: bundles, Write: []string{dir}}}
 		err = w.run(ctx, "init", "--quiet", "--bare", "--shared=group", "--template=", "--initial-branch="+types.GitDefaultBranch.In(in.Settings))
 		if err == nil {
-			// Housekeeping in the background would outlive those that a stop waits for.
+			// A background gc would outlive the processes that Stop waits for.
 			err = w.run(ctx, "config", "gc.autoDetach", "false")
 		}
 		for _, b := range bundles {
@@ -118,7 +118,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	})
 }
 
-// Missing names what of a state should be there and is not.
+// Missing returns the path of a missing part of the state, or "".
 func (m *Module) Missing(in activate.Instance) (string, error) { return m.MissingFile(in, "HEAD") }
 
 // Start makes the repository reachable.
@@ -129,8 +129,8 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	return m.Open(in)
 }
 
-// Dump makes a copy of the whole repository, in which the files of objects are links: they never change. Every ref must lead to objects that are
-// there; while the repository is live all objects are read as well.
+// Dump copies the whole repository; object files never change, so they are hard links. It verifies that all objects
+// that the refs reach exist. For a live repository it also reads all objects.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
 	var left []string
 	p, err := m.CopyOut(in, dir, final, func(from string) (facts map[string]string, err error) {
@@ -150,7 +150,7 @@ func dump(ctx context.Context, in activate.Instance, from, dir string, all bool)
 	if err != nil {
 		return nil, nil, err
 	}
-	// The refs came first: what they lead to was there before them.
+	// The refs were copied first, so every object that they reach already exists.
 	objects := statedir.Mirror{Owner: old.owner, Leave: func(path string) bool { return passing.MatchString("objects/" + path) }, Never: lasting.MatchString}
 	if err := statedir.NewDir(filepath.Join(dir, "objects"), old.owner); err != nil {
 		return nil, nil, err
@@ -178,15 +178,15 @@ func dump(ctx context.Context, in activate.Instance, from, dir string, all bool)
 	return facts, append(left, more...), err
 }
 
-// passing is what is not worth keeping: locks, what is being written, and what git makes anew from the rest.
+// passing matches files that are not worth keeping: locks, temporary files, and caches that git rebuilds.
 var passing = regexp.MustCompile(`^(objects/(tmp_|incoming-|[0-9a-f]{2}/tmp_|pack/(tmp_|\.tmp-)|pack/.*\.(bitmap|rev)$|pack/multi-pack-index|info/commit-graph|info/packs$)` +
 	`|(refs|logs|worktrees|reftable)/.*\.lock$|[^/]*\.lock$|gc\.pid$|hooks/.*\.sample$)`)
 
-// lasting are the files of objects, which have the name of what they hold, below objects/.
+// lasting matches the content-addressed object files below objects/.
 var lasting = regexp.MustCompile(`^([0-9a-f]{2}/[0-9a-f]{38,62}|pack/pack-[0-9a-f]+\.(pack|idx))$`)
 
-// copyRefs copies all but the objects, and returns the refs as git says them of the original. The copy must have the same: one way alone could be
-// cut short unnoticed. Of a live repository they can differ for a moment.
+// copyRefs copies everything but the objects, and returns the refs that git lists for the original. It compares these with the copy's
+// files, because either source alone could be truncated unnoticed. In a live repository they can differ briefly, so it retries.
 func copyRefs(ctx context.Context, old work, dir string) (refs string, left []string, err error) {
 	m := statedir.Mirror{Owner: old.owner, Never: func(string) bool { return false }, Leave: func(path string) bool { return path == "objects" || passing.MatchString(path) }}
 	for n := 1; ; n++ {
@@ -217,7 +217,7 @@ func empty(dir string) error {
 	return err
 }
 
-// refs returns what git says that there is.
+// refs returns the output of git for-each-ref.
 func (w work) refs(ctx context.Context) (string, error) {
 	said := &strings.Builder{}
 	c := w.command("for-each-ref", "--format=%(objectname) %(refname)")
@@ -226,7 +226,7 @@ func (w work) refs(ctx context.Context) (string, error) {
 	return said.String(), err
 }
 
-// heldRefs returns the refs that the files of a repository hold. Those of a reftable are in a format of their own, which fsck reads: then it is said.
+// heldRefs returns the refs in the files of a repository. It cannot read a reftable, and returns said for one; fsck checks that.
 func heldRefs(dir, said string) (string, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -239,7 +239,8 @@ func heldRefs(dir, said string) (string, error) {
 	return readRefs(root)
 }
 
-// lend has a copy keep the objects that its original borrows of other repositories. The owner must be able to read them where they are.
+// lend packs into the copy the objects that the original borrows from other repositories (alternates). The owner must
+// be able to read them there.
 func (w work) lend(ctx context.Context, fresh work, root *os.Root) error {
 	const path = "objects/info/alternates"
 	list, err := readSmall(root, path, 64<<10)
@@ -256,7 +257,7 @@ func (w work) lend(ctx context.Context, fresh work, root *os.Root) error {
 			other = filepath.Join(w.dir, "objects", other)
 		}
 		fresh.view.Lent[other] = statedir.RealPath(other)
-		// Not in a view: what the owner cannot reach there he does not get here.
+		// This check runs without a view: the view must not show the owner a directory that it cannot read anyway.
 		ask := runner.Command{Program: "ls", Args: []string{"--", fresh.view.Lent[other] + "/pack"}, User: w.owner.User()}
 		if err := runner.Run(ctx, ask); err != nil {
 			return fmt.Errorf("the repository borrows objects of another one (objects/info/alternates), which its owner cannot read: %w", err)
@@ -268,19 +269,19 @@ func (w work) lend(ctx context.Context, fresh work, root *os.Root) error {
 	return root.Remove(path)
 }
 
-// scaffold makes the directories without which a directory is no repository. A store need not keep empty ones.
+// scaffold creates the directories that git requires. A snapshot may omit empty ones.
 func scaffold(root *os.Root) error {
 	return errors.Join(root.MkdirAll("refs/heads", 0o755), root.MkdirAll("refs/tags", 0o755), root.MkdirAll("objects/info", 0o755), root.MkdirAll("objects/pack", 0o755))
 }
 
-// factsOf returns those of a repository with these refs.
+// factsOf returns the facts of a repository with these refs.
 func factsOf(root *os.Root, refs string) (map[string]string, error) {
 	head, err := readSmall(root, "HEAD", 64<<10)
 	sum := sha256.Sum256([]byte(refs))
 	return map[string]string{"refs": strconv.Itoa(strings.Count(refs, "\n")), "digest": hex.EncodeToString(sum[:8]), "head": strings.TrimSpace(string(head))}, err
 }
 
-// fsck checks that everything the refs lead to is there; all: that all objects are what their names say.
+// fsck checks that all objects that the refs reach exist. If all is set, it also verifies the hash of every object.
 func (w work) fsck(ctx context.Context, root *os.Root, all bool) error {
 	if err := packsWhole(root); err != nil {
 		return err
@@ -305,20 +306,19 @@ func (w work) fsck(ctx context.Context, root *os.Root, all bool) error {
 	return err
 }
 
-// badObjects is fsck's exit status when nothing but objects are at fault, loose ones and packed ones.
+// badObjects are the bits of fsck's exit status for faults in loose and packed objects.
 const badObjects = 1 | 4
 
-// notThere is added where something leads to missing objects. A list of those follows, unless it only names a branch that does
-// not exist.
+// notThere is the bit for missing objects. fsck lists them, unless the cause is a symbolic ref to a branch that does not exist.
 const notThere = 2
 
-// blemish matches fsck's message about an undamaged object that a careful git would not make today, such as an old
-// commit without an address. It also matches that about a name for a branch that does not exist.
+// blemish matches fsck's harmless messages. They are about objects that a strict git would not create today, or about
+// symbolic refs to missing branches.
 var blemish = regexp.MustCompile(`(?m)^(error in (commit|tag|tree|blob) [0-9a-f]+: \w+: .*|error: refs/.*: invalid sha1 pointer 0+|notice: .*)$`)
 
 var emptyName = regexp.MustCompile(`(?m)^error: refs/.*: invalid sha1 pointer 0+$`)
 
-// packsWhole checks that each pack ends as its index says: connectivity alone is looked up in the index.
+// packsWhole checks that each pack ends with the checksum in its index. A connectivity check reads only the index.
 func packsWhole(root *os.Root) error {
 	packs, err := fs.Glob(root.FS(), "objects/pack/pack-*.pack")
 	if err != nil {
@@ -346,7 +346,7 @@ func packsWhole(root *os.Root) error {
 	return nil
 }
 
-// readAt reads n bytes that begin so far before the end.
+// readAt reads n bytes, starting before bytes from the end of the file.
 func readAt(root *os.Root, path string, before, n int64) ([]byte, error) {
 	f, err := root.Open(path)
 	if err != nil {
@@ -412,7 +412,7 @@ func readRefs(root *os.Root) (string, error) {
 
 var objectName = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 
-// parsePacked reads packed-refs: lines of `OBJECT REF`, comments, and what tags lead to, which is passed over.
+// parsePacked reads the `OBJECT REF` lines of packed-refs. It skips comments and peeled tags.
 func parsePacked(text string, all map[string]string) error {
 	for line := range strings.Lines(text) {
 		whole, ok := strings.CutSuffix(line, "\n")
@@ -459,7 +459,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	}, func(dir string) (map[string]string, error) { return examine(ctx, in, dir) })
 }
 
-// Verify compares the refs, and checks that what they lead to is there.
+// Verify compares the refs, and checks that the objects that they reach exist.
 func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	return m.Compare(in, p, func(dir string, _ bool) (map[string]string, error) { return examine(ctx, in, dir) })
 }
@@ -484,8 +484,7 @@ func examine(ctx context.Context, in activate.Instance, dir string) (map[string]
 	return factsOf(root, refs)
 }
 
-// Available returns why the programs that the module needs are not on this machine; nil if they are. Those that a service's
-// settings name are not looked for.
+// Available returns an error if git is not installed. It ignores the directories that a service's settings name.
 func Available() error {
 	_, err := runner.Find("git")
 	return err

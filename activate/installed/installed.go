@@ -1,9 +1,9 @@
-// Package installed has services of type package: files that people and programs of a machine use. Nothing of them runs. They are at a path that stays the
-// same while the files change:
+// Package installed is the module for services of type package: files that a machine's people and programs use. No
+// process runs. The files are at a path that stays the same across versions:
 //
 //	LINKS/SYSTEM/SERVICE    a link to the package, unless the setting targetDir names another place
 //
-// While a new version takes the place of an old one there are marks of both, and the link leads to the new one.
+// During an upgrade both versions have marks, and the link points to the new one.
 package installed
 
 import (
@@ -43,7 +43,7 @@ func (m *Module) target(in activate.Instance) string {
 	return filepath.Join(m.links, in.System, in.Service)
 }
 
-// marked returns the instance with a mark of its own, which has its package: others have one for all instances of a service.
+// marked returns the instance as its mark records it, with its package. Unlike in other modules, each instance has its own mark.
 func marked(in activate.Instance) activate.Instance {
 	in.StateDir, in.Settings = in.ID, maps.Clone(in.Settings)
 	if in.Settings == nil {
@@ -57,7 +57,7 @@ func marked(in activate.Instance) activate.Instance {
 
 const packageSetting = "package"
 
-// ours reports whether a link leads to a package of this node, and none is in the way.
+// ours reports whether the target is a link to a package of this node. It returns an error if anything else is there.
 func (m *Module) ours(in activate.Instance) (there bool, err error) {
 	path := m.target(in)
 	to, err := os.Readlink(path)
@@ -116,7 +116,7 @@ func (m *Module) link(in activate.Instance) statedir.Link {
 	return statedir.Link{Path: m.target(in), Within: in.Spec.LinkDirs}
 }
 
-// Stop removes the link, or has it lead to what another instance shows there: the next version, or the one before.
+// Stop removes the link. If another instance with the same target is active, it points the link to that one's package instead.
 func (m *Module) Stop(_ context.Context, in activate.Instance) error {
 	if active, err := m.marks.IsActive(marked(in)); err != nil || !active {
 		return err
@@ -145,7 +145,7 @@ func (m *Module) Stop(_ context.Context, in activate.Instance) error {
 	return errors.Join(m.marks.Deactivate(marked(in)), m.marks.Deleted(marked(in)))
 }
 
-// Observe returns what is shown. A link that somebody has removed is left out, so that it is made again.
+// Observe returns the active instances whose links exist. An instance whose link was removed is omitted, so that it is started again.
 func (m *Module) Observe(context.Context) ([]activate.Running, error) {
 	return m.marks.Running(func(e registry.Entry) (bool, error) {
 		_, err := os.Stat(m.target(e.Instance()))
@@ -156,8 +156,8 @@ func (m *Module) Observe(context.Context) ([]activate.Running, error) {
 	})
 }
 
-// Active returns what is known of the instances that are shown.
+// Active returns the marks of the active instances.
 func (m *Module) Active() ([]registry.Entry, error) { return m.marks.Active() }
 
-// Watch calls changed whenever something was shown or removed by this module.
+// Watch calls changed whenever an instance of this module starts or stops.
 func (m *Module) Watch(ctx context.Context, changed func()) error { return m.marks.Watch(ctx, changed) }

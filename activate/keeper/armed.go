@@ -6,13 +6,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/address"
 )
 
-// A start may be armed: nothing of it is there but its spec, until somebody calls an address that has it among its targets. Then the keeper starts it
-// by itself, be there an agent or not.
+// An armed start is only a stored spec, until a client connects to an address that has it as a target. Then the keeper
+// launches it, with or without an agent.
 
 // HeadStart is how long an agent waits before it acts on a start that a caller woke.
 const HeadStart = address.HeadStart
 
-// arm keeps spec ready. A start that has its id already stays as it is.
+// arm stores spec as an armed start. An existing start with the same id stays as it is.
 func (k *keeper) arm(spec Spec) (Status, error) {
 	if spec.Leased {
 		return Status{}, fmt.Errorf("%w: the agent with the lease decides when %q starts", ErrBadRequest, spec.ID)
@@ -34,7 +34,7 @@ func (k *keeper) arm(spec Spec) (Status, error) {
 	return k.status(spec.ID), nil
 }
 
-// disarm drops what is armed, and reports whether it was.
+// disarm drops an armed start, and reports whether id was armed.
 func (k *keeper) disarm(id string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -47,7 +47,7 @@ func (k *keeper) disarm(id string) bool {
 	return armed
 }
 
-// Wake starts what is armed, and reports whether it was. It does not wait.
+// Wake launches an armed start, and reports whether id was armed. It does not wait.
 func (b behind) Wake(id string) bool {
 	b.k.mu.Lock()
 	defer b.k.mu.Unlock()

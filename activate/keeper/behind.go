@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// behind is what the table of addresses is told about the starts behind them.
+// behind implements address.Starts: it tells the table of addresses about the keeper's starts.
 type behind struct{ k *keeper }
 
 // Alive reports whether anything of a start runs.
@@ -27,7 +27,7 @@ func (b behind) Alive(id string) bool {
 	}
 }
 
-// Processes returns those of a start, the main one first: that is who listens, most of the time, and the others cost a search.
+// Processes returns the processes of a start. The main one comes first: it is usually the listener, and finding the others is slow.
 func (b behind) Processes(id string) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		if pid, other := processOf(id); other {
@@ -35,7 +35,7 @@ func (b behind) Processes(id string) iter.Seq[int] {
 			return
 		}
 		in := b.find(id)
-		if in == nil || !b.Alive(id) { // the number of a dead process may be another's
+		if in == nil || !b.Alive(id) { // the pid of a dead process may have been reused
 			return
 		}
 		main := in.main()
@@ -50,7 +50,7 @@ func (b behind) Processes(id string) iter.Seq[int] {
 	}
 }
 
-// ProcessTarget is the id, among an address's targets, of a process that is no start: the agent, which leads callers to other nodes.
+// ProcessTarget returns the target id of a process that is not a start: the agent, which relays clients to other nodes.
 func ProcessTarget(pid int) string { return processPrefix + strconv.Itoa(pid) }
 
 const processPrefix = "pid:"
@@ -64,7 +64,7 @@ func processOf(id string) (pid int, ok bool) {
 	return pid, err == nil && pid > 0
 }
 
-// find does not wait for what is being launched.
+// find returns a start, or nil. It does not wait for a launch in progress.
 func (b behind) find(id string) *instance {
 	b.k.mu.Lock()
 	defer b.k.mu.Unlock()

@@ -15,18 +15,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// children forks and reaps. Everything is reaped, orphans that came to the keeper as subreaper too, so nothing else
+// children forks and reaps. It reaps every child, including orphans that the keeper got as subreaper. So no other code
 // in the process may wait for a child.
 type children struct {
 	jobs chan forkJob
-	held chan heldJob // processes that may go on; only the thread that forked them can let them
+	held chan heldJob // stopped processes to resume; only the thread that forked them can do that
 
 	// mu is held during a fork and during a wait. So a pid is registered before it can be reaped, and never signalled
 	// after.
 	mu   sync.Mutex
 	live map[int]chan syscall.WaitStatus
-	// holds is held for reading while the hold of a job runs, and taken after mu for a wait. A process is not reaped meanwhile, so
-	// its number is not another's.
+	// holds is read-locked while a job's hold runs, and locked after mu for a wait. So the process is not reaped, and
+	// its pid not reused, during the hold.
 	holds sync.RWMutex
 
 	ownMask bool // the forking thread has a umask of its own; used by that thread only
@@ -38,9 +38,9 @@ type forkJob struct {
 	attr  *syscall.ProcAttr
 	mask  int // umask; -1: the keeper's own
 	hold  func(pid int) error
-	view  func() (leave func(), err error) // enters the mount namespace in which it begins; nil: the keeper's
+	view  func() (leave func(), err error) // enters the child's mount namespace; nil: the keeper's
 	user  *confine.User                    // for the limits of group
-	group *confine.Group                   // in which it begins, and which decides on hold; nil: the keeper's
+	group *confine.Group                   // the child's control group, which decides on hold; nil: the keeper's
 	done  chan forked
 
 	instead func() error // unless nil, called on the forking thread in the place of a fork
@@ -52,15 +52,15 @@ type forked struct {
 	err  error
 }
 
-// heldJob is a process that stood still for its job's hold, which has returned.
+// heldJob is a process that was stopped for its job's hold, after the hold has returned.
 type heldJob struct {
 	forked
 	traced bool
 	done   chan forked
 }
 
-// newChildren makes this process the subreaper of its descendants. The caller has forkLoop fork until jobs is closed, and reap once it has
-// adopted the children that the process has already.
+// newChildren makes this process the subreaper of its descendants. The caller runs forkLoop until jobs is closed. It
+// calls reap after adopting the process's existing children.
 func newChildren() (*children, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, os.NewSyscallError("prctl", err)
@@ -68,7 +68,7 @@ func newChildren() (*children, error) {
 	return &children{jobs: make(chan forkJob), held: make(chan heldJob), live: map[int]chan syscall.WaitStatus{}}, nil
 }
 
-// reap takes the children that end, and those that have ended. stop ends that; only call it when no child is left.
+// reap reaps children in the background until stop is called. Call stop only when no child is left.
 func (c *children) reap() (stop func()) {
 	chld, quit := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(chld, unix.SIGCHLD)
@@ -82,8 +82,8 @@ func (c *children) reap() (stop func()) {
 	}
 }
 
-// The process's first thread forks: PDEATHSIG fires when the *thread* that forked ends, and this one outlives even a successor's exec. The main
-// goroutine gets it only here.
+// The process's first thread forks: PDEATHSIG fires when the *thread* that forked ends, and the first thread survives
+// even an exec. Only init can lock the main goroutine to that thread.
 func init() {
 	if len(os.Args) > 2 && strings.HasPrefix(os.Args[1], "keeper") {
 		runtime.LockOSThread()
@@ -117,7 +117,7 @@ func (c *children) forkLoop() {
 	}
 }
 
-// forkOne forks the process of a job. Its hold is called beside the next fork: what it does is mostly waiting for the kernel.
+// forkOne forks the process of a job. The job's hold runs concurrently with the next fork, because it mostly waits for the kernel.
 func (c *children) forkOne(j forkJob) {
 	f, still := c.forkStill(&j)
 	if !still {
@@ -134,8 +134,8 @@ func (c *children) forkOne(j forkJob) {
 	}()
 }
 
-// forkStill forks a process. If its job has a hold, still says that the process stands at its first instruction, and holds is
-// held for reading. The kernel stops traced programs at that instruction.
+// forkStill forks a process. If still is true, the job has a hold to run, and holds is read-locked. The process is then
+// stopped at its first instruction, provided that it can be traced.
 func (c *children) forkStill(j *forkJob) (f forked, still bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +151,7 @@ func (c *children) forkStill(j *forkJob) (f forked, still bool) {
 	return f, true
 }
 
-// execInGroup forks the process of a job in its group. The job gets a hold if the group has limits that a process cannot be born into.
+// execInGroup forks the process of a job in its group. The job gets a hold if some limits can only be applied after the fork.
 func (c *children) execInGroup(j *forkJob) (pid int, err error) {
 	if j.group == nil {
 		return c.exec(j)
@@ -188,14 +188,14 @@ func (c *children) exec(j *forkJob) (int, error) {
 	}
 	j.attr.Sys.Ptrace = j.hold != nil
 	pid, err := syscall.ForkExec(j.path, j.argv, j.attr)
-	if errors.Is(err, syscall.EPERM) && j.attr.Sys.Ptrace { // the keeper is traced itself, or nobody may trace here
+	if errors.Is(err, syscall.EPERM) && j.attr.Sys.Ptrace { // the keeper is traced itself, or tracing is forbidden
 		j.attr.Sys.Ptrace = false
 		return syscall.ForkExec(j.path, j.argv, j.attr)
 	}
 	return pid, err
 }
 
-// stands waits until a traced process stands still, and reports whether it does: somebody may be quicker to kill it. Called with mu held.
+// stands waits until a traced process stops, and reports whether it did: it may be killed first. Called with mu held.
 func (c *children) stands(pid int) bool {
 	var ws syscall.WaitStatus
 	_, err := syscall.Wait4(pid, &ws, 0, nil)
@@ -210,20 +210,20 @@ func (c *children) stands(pid int) bool {
 	return true
 }
 
-// expect returns what gets the wait status of a child. Called with mu held.
+// expect returns a channel for the wait status of a child. Called with mu held.
 func (c *children) expect(pid int) <-chan syscall.WaitStatus {
 	exit := make(chan syscall.WaitStatus, 1)
 	c.live[pid] = exit
 	return exit
 }
 
-// fork starts one process, with a umask unless that is -1. hold, unless nil, is called with it before its program does anything. The channel gets its
-// wait status once.
+// fork starts one process, with a umask unless mask is -1. hold, unless nil, is called before the program's first
+// instruction. The channel gets the wait status once.
 func (c *children) fork(path string, argv []string, attr *syscall.ProcAttr, mask int, hold func(pid int) error) (int, <-chan syscall.WaitStatus, error) {
 	return c.run(forkJob{path: path, argv: argv, attr: attr, mask: mask, hold: hold})
 }
 
-// run is fork with all that a job may have.
+// run is like fork, but takes a complete job.
 func (c *children) run(j forkJob) (int, <-chan syscall.WaitStatus, error) {
 	j.done = make(chan forked, 1)
 	c.jobs <- j
@@ -264,7 +264,7 @@ func (c *children) reapOne() bool {
 	return true
 }
 
-// adopt expects the end of a child that this process forked before it became what it is.
+// adopt returns a channel for the wait status of a child that the keeper's previous program forked.
 func (c *children) adopt(pid int) <-chan syscall.WaitStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -278,8 +278,8 @@ func (c *children) onThread(f func() error) error {
 	return (<-j.done).err
 }
 
-// signal signals pid, unless it is already reaped, and its group to run. A stopped (SIGSTOP, SIGTTIN) process takes a signal only
-// once it runs again.
+// signal sends sig to pid, unless it is already reaped, and SIGCONT to its group. A stopped (SIGSTOP, SIGTTIN) process
+// handles a signal only once it runs again.
 func (c *children) signal(pid int, sig syscall.Signal) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -289,7 +289,7 @@ func (c *children) signal(pid int, sig syscall.Signal) {
 	}
 }
 
-// foster makes an orphan that has come to the keeper one whose end is told; nil if pid is none.
+// foster returns a channel for the wait status of an orphan that the keeper got as subreaper; nil if pid is no such orphan.
 func (c *children) foster(pid int) <-chan syscall.WaitStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	callTimeout = 15 * time.Second // of a call whose context has none
-	maxCalls    = 8                // under way at a time, each on a connection of its own
+	callTimeout = 15 * time.Second // for calls whose context has no deadline
+	maxCalls    = 8                // concurrent calls, each on its own connection
 )
 
 // Client speaks to the keeper of one DIR. It reconnects by itself, even to a keeper that replaced a dead one. So one
@@ -36,8 +36,8 @@ type Client struct {
 	done doings
 
 	feeding sync.Mutex // guards what follows
-	feed    *feed      // nil: nobody watches
-	feeders int        // how many do
+	feed    *feed      // nil: no watch is open
+	feeders int        // the number of open watches
 }
 
 type hello struct {
@@ -46,7 +46,7 @@ type hello struct {
 	count        uint64 // 0: an older keeper, which does not say
 }
 
-// Connect finds the keeper of dir. ErrNotRunning if none answers, ErrVersion if it is too old or too new.
+// Connect connects to the keeper of dir. It returns ErrNotRunning if none answers, and ErrVersion if the keeper is too old or too new.
 func Connect(ctx context.Context, dir string) (*Client, error) {
 	c := &Client{dir: dir, slots: make(chan struct{}, maxCalls)}
 	n, err := c.connect(ctx)
@@ -57,7 +57,7 @@ func Connect(ctx context.Context, dir string) (*Client, error) {
 	return c, nil
 }
 
-// Close gives the connections back that no call uses. The keeper does not mind.
+// Close closes the idle connections. The keeper keeps running.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +69,7 @@ func (c *Client) Close() error {
 	return errors.Join(errs...)
 }
 
-// Home returns the directory that the keeper is of.
+// Home returns the keeper's directory.
 func (c *Client) Home() string { return c.dir }
 
 // PID returns the process id of the keeper that answered last.
@@ -79,7 +79,7 @@ func (c *Client) PID() int {
 	return c.last.pid
 }
 
-// Boot names the life of the keeper that answered last: another one means that all services died in between.
+// Boot returns the boot id of the keeper that answered last. A different id means that all services died in between.
 func (c *Client) Boot() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,8 +102,8 @@ func (c *Client) Start(ctx context.Context, s Spec) (Status, error) {
 	return *r.Status, nil
 }
 
-// Arm has the keeper start s by itself when somebody calls an address that has it among its targets. Start starts it before. ErrUnknownOp: the keeper is
-// an older one.
+// Arm has the keeper start s when a client connects to an address that has s as a target. Start starts it earlier. An
+// older keeper returns ErrUnknownOp.
 func (c *Client) Arm(ctx context.Context, s Spec) error {
 	if err := s.check(); err != nil {
 		return err
@@ -112,21 +112,21 @@ func (c *Client) Arm(ctx context.Context, s Spec) error {
 	return err
 }
 
-// Stop sends TERM to the process group of id. After grace the keeper sends KILL to everything that is left, whether or
-// not this client still exists. Stop does not wait: Await does.
+// Stop sends the stop signal to the main process of id. After grace the keeper kills all remaining processes, whether
+// or not this client still exists. Stop does not wait: Await does.
 func (c *Client) Stop(ctx context.Context, id string, grace time.Duration) error {
 	_, err := c.call(ctx, request{Op: opStop, ID: id, Grace: grace})
 	return err
 }
 
-// Renew tells the keeper until when leased starts may run. One that ends earlier than the last is ignored. ErrUnknownOp: the
-// keeper is an older one.
+// Renew tells the keeper until when leased starts may run. A lease that ends before the current one is ignored. An
+// older keeper returns ErrUnknownOp.
 func (c *Client) Renew(ctx context.Context, l Lease) error {
 	_, err := c.call(ctx, request{Op: opLease, Lease: &l})
 	return err
 }
 
-// CutLease has a lease that would end later end with l, and changes no other. ErrUnknownOp: the keeper is an older one.
+// CutLease shortens the current lease to l; it never extends it. An older keeper returns ErrUnknownOp.
 func (c *Client) CutLease(ctx context.Context, l Lease) error {
 	_, err := c.call(ctx, request{Op: opCutLease, Lease: &l})
 	return err
@@ -135,8 +135,8 @@ func (c *Client) CutLease(ctx context.Context, l Lease) error {
 // List returns every start that is kept, in the order of ids.
 func (c *Client) List(ctx context.Context) ([]Status, error) { return c.ListBelow(ctx, "") }
 
-// ListBelow is List of those whose ids begin with prefix. While somebody watches, the keeper is not asked: what this client
-// has done is seen anyway.
+// ListBelow returns the starts whose ids begin with prefix. While a watch is open, it answers from the feed without
+// asking the keeper. The result always includes this client's own changes.
 func (c *Client) ListBelow(ctx context.Context, prefix string) ([]Status, error) {
 	c.feeding.Lock()
 	f := c.feed
@@ -156,7 +156,7 @@ func (c *Client) Tail(ctx context.Context, id string, n int) ([]string, error) {
 	return r.Lines, err
 }
 
-// Owner returns the id of the start that process pid belongs to; ErrUnknownID: to none.
+// Owner returns the id of the start that process pid belongs to, or ErrUnknownID.
 func (c *Client) Owner(ctx context.Context, pid int) (string, error) {
 	r, err := c.call(ctx, request{Op: opOwner, PID: pid})
 	return r.ID, err
@@ -169,9 +169,9 @@ func (c *Client) Forget(ctx context.Context, id string) error {
 	return err
 }
 
-// SetAddress makes an address, or changes where it leads. When it returns, new connections go to the first target that is alive
-// and listens. Held connections go there, too. The targets' starts must be there already. It survives the agent, not the keeper:
-// with another Boot all addresses are to be set anew. ErrAddressTaken: somebody else listens there.
+// SetAddress creates an address, or changes its targets, whose starts must exist already. When it returns, new and held
+// connections go to the first target that is alive and listens. An address survives the agent, not the keeper: when
+// Boot changes, set all addresses again. It returns ErrAddressTaken if another process listens there.
 func (c *Client) SetAddress(ctx context.Context, a Address) error {
 	_, err := c.call(ctx, request{Op: opSetAddress, Address: &a})
 	return err
@@ -195,19 +195,19 @@ func (c *Client) HasAddress(ctx context.Context, host string, port int) (bool, e
 	return slices.ContainsFunc(r.Addresses, func(a AddressStatus) bool { return a.Host == host && a.Port == port }), err
 }
 
-// Connections counts the connections that others have to the start id, those that it has not accepted yet too.
+// Connections counts the incoming connections of the start id, including those that it has not accepted yet.
 func (c *Client) Connections(ctx context.Context, id string) (int, error) {
 	r, err := c.call(ctx, request{Op: opConnections, ID: id})
 	return r.Connections, err
 }
 
-// Memory returns how many bytes the processes of a start have to themselves, in memory or swapped out.
+// Memory returns the anonymous memory of a start's processes in bytes, resident or swapped out.
 func (c *Client) Memory(ctx context.Context, id string) (int64, error) {
 	r, err := c.call(ctx, request{Op: opMemory, ID: id})
 	return r.Memory, err
 }
 
-// Usage returns who uses an address; ErrUnknownID if there is none.
+// Usage returns the usage of an address, or ErrUnknownID if there is no such address.
 func (c *Client) Usage(ctx context.Context, host string, port int) (AddressUsage, error) {
 	r, err := c.call(ctx, request{Op: opUsage, Address: &Address{Host: host, Port: port}})
 	if err == nil && r.Usage == nil {
@@ -219,8 +219,8 @@ func (c *Client) Usage(ctx context.Context, host string, port int) (AddressUsage
 	return *r.Usage, nil
 }
 
-// Callers calls tell with the ports of all addresses at which somebody waits for an instance and none is there, and again whenever they
-// change. It returns when ctx ends or when the keeper does.
+// Callers calls tell with the ports at which a client waits for an instance, and again whenever they change. It returns
+// when ctx ends or when the keeper does.
 func (c *Client) Callers(ctx context.Context, tell func(ports []int)) error {
 	n, _, err := dial(ctx, c.dir)
 	if err != nil {
@@ -346,7 +346,7 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 		return reply{}, re.err
 	}
 	if err != nil {
-		c.done.begin("", 0) // it may have been done: the feed does not answer for it before there is another connection
+		c.done.begin("", 0) // the request may have taken effect: do not answer from the feed until the next connection
 		_ = c.Close()
 		return reply{}, fmt.Errorf("ask keeper to %s: %w", req.Op, n.why(ctx, err))
 	}
@@ -356,7 +356,7 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 	return all, nil
 }
 
-// connect returns a connection that nobody uses, for the caller to give back or to close.
+// connect returns an idle or new connection. The caller gives it back or closes it.
 func (c *Client) connect(ctx context.Context) (*conn, error) {
 	c.mu.Lock()
 	for len(c.idle) > 0 {
@@ -395,7 +395,7 @@ func deadline(ctx context.Context) time.Time {
 	return time.Now().Add(callTimeout)
 }
 
-// remoteError is what the keeper answered, as opposed to not having answered.
+// remoteError is an error that the keeper sent, as opposed to an error of the connection.
 type remoteError struct{ err error }
 
 func (e *remoteError) Error() string { return e.err.Error() }
@@ -474,7 +474,7 @@ func (n *conn) receive() (reply, error) {
 	return r, nil
 }
 
-// dead says that the other side has hung up. Nothing is sent to find out.
+// dead reports whether the keeper has closed the connection. It sends nothing.
 func (n *conn) dead() bool {
 	raw, err := n.SyscallConn()
 	if err != nil {

@@ -1,64 +1,66 @@
-// Package keeper is the small process that is the parent of every service process of a node, and its client.
+// Package keeper implements the keeper and its client. The keeper is the small parent process of all service processes on a node.
 //
-// The keeper holds what must outlive the agent: children and their exit statuses, the read ends of their output, and the log
-// files. It knows nothing of State and parses nothing from the network.
+// The keeper holds everything that must outlive the agent: the processes, their exit statuses, their output, and the addresses.
+// It knows nothing of State and parses nothing from the network. DIR is the node's data directory.
 //
 // # Files in DIR
 //
-//	keeper.lock    flock: one keeper per DIR, for as long as the process lives
-//	keeper.id      16 hex digits, made once; part of the mark that every service process carries
-//	keeper.cgroup  the cgroup v2 directory that the last keeper made its children in
+//	keeper.lock    locked with flock while a keeper lives: one keeper per DIR
+//	keeper.id      16 random hex digits, generated once; part of the mark of every service process
+//	keeper.cgroup  the cgroup directories of the last keeper, one per line
 //	keeper.sock    the protocol below, mode 0600, same uid or root only (SO_PEERCRED)
-//	notify/        the sockets that services may send sd_notify messages to
-//	keeper.log     what the keeper itself has to say
+//	keeper.log     the keeper's own log
+//	notify/        the sockets for the services' sd_notify messages
+//	sockets/       the services' Unix sockets
+//	traffic.json   the traffic counts of the addresses
 //
 // # Protocol
 //
-// A stream of frames in both directions, at most 1 MiB each:
+// Both sides send frames of at most 1 MiB:
 //
 //	+----------------+------------------------+
 //	| length, 4 B BE | JSON object, length B  |
 //	+----------------+------------------------+
 //
-// The client speaks first and every request has one reply, in order. But list, tail and addresses may take several frames
-// ("more": true on all but the last). Watch and callers turn the connection into a stream of replies that ends with the
-// connection. Unknown fields are ignored, an unknown op gets the code "unknown_op", so that either side may be newer.
+// The client speaks first, and every request has one reply, in order. The replies to list and addresses may take several frames
+// ("more": true on all but the last). After watch or callers, the keeper streams replies until the connection ends.
+// Unknown fields are ignored and an unknown op gets the code "unknown_op", so either side may be newer.
 //
 //	{"op":"hello","min":1,"max":1}        -> {"version":1,"pid":P,"boot":B}   must be the first
-//	{"op":"start","spec":{...}}           -> {"status":{...}}   the existing one if the id is known
-//	{"op":"arm","spec":{...}}             -> {"status":{...}}   it starts when somebody calls an address that it is a target of
-//	{"op":"start_in","spec":{...}}        -> {"status":{...}}   start and arm of a program with a root directory of its own
+//	{"op":"start","spec":{...}}           -> {"status":{...}}   the existing start if the id is known
+//	{"op":"arm","spec":{...}}             -> {"status":{...}}   starts it when a client connects to its address
+//	{"op":"start_in","spec":{...}}        -> {"status":{...}}   start and arm for a program in an image
 //	{"op":"arm_in","spec":{...}}
-//	{"op":"stop","id":I,"grace_ns":N}     -> {}                 TERM to the process group, after N KILL to all
+//	{"op":"stop","id":I,"grace_ns":N}     -> {}                 the stop signal to the main process, after N KILL to all
+//	{"op":"pause","id":I,"grace_ns":N}    -> {}                 freezes the start for at most N; 0 resumes it
 //	{"op":"list"}                         -> {"list":[...]}
-//	{"op":"watch","id":I}                 -> {"list":[...]} ... what is known, then every change (I empty: of all)
+//	{"op":"watch","id":I}                 -> {"list":[...]} ... the current status, then every change (I empty: all starts)
 //	{"op":"tail","id":I,"lines":N}        -> {"lines":[...]}    last output of this start
 //	{"op":"owner","pid":P}                -> {"id":I}           the start that P belongs to
 //	{"op":"forget","id":I}                -> {}                 drops the exit status
 //	{"op":"shutdown","grace_ns":N}        -> {}                 stops everything, then ends the keeper
 //	{"op":"lease","lease":{...}}          -> {}                 leased starts are dead by until_ns of CLOCK_BOOTTIME
-//	{"op":"cut_lease","lease":{...}}      -> {}                 the same, only if that is earlier than what they have
-//	{"op":"replace","program":PATH}       -> the connection ends; the same process runs the program, and the services go on
-//	{"op":"set_address","address":{...}}  -> {}                 makes it, or changes where it leads
+//	{"op":"cut_lease","lease":{...}}      -> {}                 the same, but only shortens the lease
+//	{"op":"replace","program":PATH}       -> the connection ends; the keeper executes the program, and the services keep running
+//	{"op":"set_address","address":{...}}  -> {}                 creates the address, or changes its targets
 //	{"op":"drop_address","address":{"host":H,"port":P}} -> {}
-//	{"op":"addresses"}                    -> {"addresses":[...]}   with an address: that one alone, if it is there
-//	{"op":"connections","id":I}           -> {"connections":N}  that others have to this start
-//	{"op":"usage","address":{"host":H,"port":P}} -> {"usage":{...}}   who uses it
-//	{"op":"memory","id":I}                -> {"memory":N}       bytes that its processes have to themselves
-//	{"op":"callers"}                      -> {"callers":[P...]} ... ports at which somebody waits for an instance, and every change
+//	{"op":"addresses"}                    -> {"addresses":[...]}   with an address: only that one, if it exists
+//	{"op":"connections","id":I}           -> {"connections":N}  incoming connections of this start
+//	{"op":"usage","address":{"host":H,"port":P}} -> {"usage":{...}}   open connections, and the time since the last one
+//	{"op":"memory","id":I}                -> {"memory":N}       anonymous memory of its processes, in bytes
+//	{"op":"callers"}                      -> {"callers":[P...]} ... ports at which a client waits for an instance, then every change
 //
-// "count" in a reply is how many changes there have been, what the request did included. In a watch it is in the last frame of
-// what is told together. It begins at 1 with the keeper.
+// "count" in a reply is the number of changes so far, including those of this request. It begins at 1 when the keeper starts.
+// In a watch, it is in the last frame of each batch of changes.
 //
-// Reserved, answered with "unknown_op" until it exists: "listen" (a socket passed by SCM_RIGHTS with the first byte of
-// its frame). Errors are
-// {"error":{"code":C,"message":M,"errno":E}}; the codes are the constants in wire.go and are never reused.
+// The op "listen" is reserved for a socket passed by SCM_RIGHTS with the first byte of its frame; it gets "unknown_op".
+// Errors are {"error":{"code":C,"message":M,"errno":E}}. The codes are the constants in wire.go and are never reused.
 //
 // # Log files
 //
-// NAME.log, NAME.log.1, NAME.log.2, the newest first; one record a line, text is bytes without newline:
+// A log is NAME.log, NAME.log.1 and NAME.log.2, the newest first. Each line is one record, whose text is any bytes but a newline:
 //
-//	2006-01-02T15:04:05.000Z o text    a line of stdout ('e' of stderr)
-//	2006-01-02T15:04:05.000Z o+ text   a piece of a longer line; the next record of this stream goes on with it
-//	2006-01-02T15:04:05.000Z k text    the keeper's own: started, exited, dropped N lines
+//	2006-01-02T15:04:05.000Z o text    a line of stdout ('e': of stderr)
+//	2006-01-02T15:04:05.000Z o+ text   a piece of a longer line; the next record of this stream continues it
+//	2006-01-02T15:04:05.000Z k text    a message of the keeper: started, ended, dropped N lines
 package keeper

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// ending is how a start comes to its end. It belongs to who minds the start.
+// ending is the shutdown of one start. Only the start's mind goroutine uses it.
 //
-// The main process is told first, by the signal that its spec names: it may want to let its workers finish. The others are told
-// when it has ended, or when the grace time is nearly over.
+// The main process gets the spec's stop signal first, so that it can let its workers finish. The others get TERM when
+// it has ended, or when the grace time is nearly over.
 type ending struct {
 	k      *keeper
 	in     *instance
 	exit   <-chan syscall.WaitStatus // nil: the main process has ended
-	killAt time.Time                 // zero: nobody was told to end yet
-	restAt time.Time                 // when the others are told; zero: they were
+	killAt time.Time                 // zero: the shutdown has not begun
+	restAt time.Time                 // when the other processes get TERM; zero: they got it
 	look   *time.Timer               // when to see whether something is due, or the family is empty
 	wait   time.Duration             // until the look after that
 }
@@ -48,7 +48,7 @@ func (k *keeper) outlive(in *instance, exit <-chan syscall.WaitStatus) {
 	}
 }
 
-// mainEnded has the others follow.
+// mainEnded schedules TERM for the remaining processes.
 func (e *ending) mainEnded() {
 	if e.killAt.IsZero() {
 		e.killAt, e.restAt = time.Now().Add(e.in.spec.Grace), time.Now()
@@ -59,7 +59,7 @@ func (e *ending) mainEnded() {
 	e.soon()
 }
 
-// told has the main process end, within grace.
+// told begins the shutdown, or shortens it to grace.
 func (e *ending) told(grace time.Duration) {
 	if e.killAt.IsZero() {
 		e.k.setStopping(e.in)
@@ -74,10 +74,10 @@ func (e *ending) told(grace time.Duration) {
 	e.soon()
 }
 
-// nearlyOver returns how much of a grace time is left when the others are told, too.
+// nearlyOver returns how much of the grace time is left when the other processes get TERM.
 func nearlyOver(grace time.Duration) time.Duration { return min(grace/4, 5*time.Second) }
 
-// heard looks at what the program has told its notify socket: that it ends by itself, or needs more time.
+// heard handles STOPPING=1 and EXTEND_TIMEOUT_USEC from the notify socket.
 func (e *ending) heard() {
 	stopping, until := e.in.asked()
 	if stopping && e.killAt.IsZero() {
@@ -96,7 +96,7 @@ func (e *ending) heard() {
 	}
 }
 
-// due does what it is time for.
+// due sends the signals that are due.
 func (e *ending) due() {
 	now := time.Now()
 	if !e.restAt.IsZero() && !now.Before(e.restAt) {
@@ -135,7 +135,7 @@ func (e *ending) next() time.Duration {
 	}
 }
 
-// mainEnded notes how the main process ended. left: it leaves others behind, though nobody had told it to end.
+// mainEnded records how the main process ended. left says that it ended unasked and left other processes running.
 func (k *keeper) mainEnded(in *instance, ws syscall.WaitStatus, left bool) {
 	e := &Exit{Code: ws.ExitStatus(), At: time.Now().UTC(), After: time.Since(in.started), Left: left}
 	if e.OutOfMemory = in.group.OutOfMemory(); e.OutOfMemory {

@@ -16,7 +16,7 @@ import (
 // ensureTimeout is how long a keeper may take until it answers, if the context sets no other limit.
 const ensureTimeout = 30 * time.Second
 
-const maxOwnLog = 1 << 20 // bytes of keeper.log beyond which it is begun anew at the next start
+const maxOwnLog = 1 << 20 // a larger keeper.log is truncated when the next keeper starts
 
 // Ensure connects to the keeper of dir and starts it as `exe args...` if none answers. The keeper gets its own session and
 // inherits only the user and the cgroup, so that it outlives the caller. While this process lives, a goroutine waits for the
@@ -43,7 +43,7 @@ func Ensure(ctx context.Context, dir, exe string, args []string) (*Client, error
 		c, err := Connect(ctx, dir)
 		if !errors.Is(err, ErrNotRunning) {
 			if err == nil && c.PID() != child.Pid {
-				_ = child.Kill() // another was quicker: ours must not come to its turn after that one has ended
+				_ = child.Kill() // another keeper won; ours must not take over when that one ends
 			}
 			return c, err
 		}
@@ -53,7 +53,7 @@ func Ensure(ctx context.Context, dir, exe string, args []string) (*Client, error
 	}
 }
 
-// spawn starts the process. The channel gets how it ended.
+// spawn starts the keeper process. The channel gets an error when it ends.
 func spawn(dir, exe string, args []string) (*os.Process, <-chan error, error) {
 	out, err := openOwnLog(dir)
 	if err != nil {

@@ -7,18 +7,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// family is all processes of one start, however they forked. There are two: group, which nothing can leave, and
-// kin, which finds them in /proc where there is no cgroup v2 to write to.
+// family is all processes of one start, however they forked. A group is a cgroup v2, which no process can leave.
+// Without a writable cgroup v2, kin finds the processes in /proc.
 type family interface {
 	// signal sends sig to every process of the family.
 	signal(sig syscall.Signal)
-	// empty says that none is left; zombies do not count.
+	// empty reports whether no process is left; zombies do not count.
 	empty() bool
-	// still holds all of it still, or lets it go on.
+	// still freezes or resumes all processes.
 	still(yes bool) error
 	// pids are the processes of the family.
 	pids() []int
-	// has reports whether pid is one of it.
+	// has reports whether pid belongs to the family.
 	has(pid int) bool
 }
 
@@ -40,7 +40,7 @@ func (g group) still(yes bool) error { return g.Freeze(yes) }
 func (g group) pids() []int          { return g.PIDs() }
 func (g group) has(pid int) bool     { return g.Has(pid) }
 
-// killAll kills until nothing is left, at most patience; it reports whether it succeeded.
+// killAll kills until no process is left, for at most patience. It reports whether it succeeded.
 func killAll(f family, patience time.Duration) bool {
 	give := time.Now().Add(patience)
 	for wait := time.Millisecond; !f.empty(); wait = min(2*wait, 50*time.Millisecond) {

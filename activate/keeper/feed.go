@@ -21,12 +21,12 @@ type feed struct {
 
 	mu       sync.Mutex                        // guards what follows
 	known    state.Table[told]                 // by the start's id
-	count    uint64                            // of the keeper's changes, all that known has; 0 = the first list is not complete
+	count    uint64                            // the number of the keeper's changes that known includes; 0: the first list is incomplete
 	counted  chan struct{}                     // closed and made anew when count grows
 	watchers map[string]map[*watching]struct{} // by the id that they watch; "": all
 }
 
-// told is a status and when it came: its age goes on.
+// told is a status and the time when it arrived, from which its current Age follows.
 type told struct {
 	Status
 	at time.Time
@@ -43,8 +43,8 @@ type watching struct {
 	dirty map[string]struct{} // guarded by the feed's mu
 }
 
-// doings says how many changes the feed must have told of to show what this client did. A caller that asks about one
-// start does not wait for changes of others.
+// doings records the change count that the feed must reach to include this client's own requests. It is per start, so a
+// caller that asks about one start does not wait for changes of others.
 type doings struct {
 	mu    sync.Mutex // guards what follows
 	boot  string     // of the keeper; "" = an answer was lost, and no other keeper or connection has been found yet
@@ -66,7 +66,7 @@ func (d *doings) note(id string, count uint64) {
 	}
 }
 
-// count is for the starts whose ids begin with prefix; false if nothing is known of that keeper.
+// count returns the count to wait for, for the starts whose ids begin with prefix. known is false for another keeper.
 func (d *doings) count(boot, prefix string) (count uint64, known bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -82,15 +82,15 @@ func (d *doings) count(boot, prefix string) (count uint64, known bool) {
 	return count, true
 }
 
-// forget drops what the feed has told.
+// forget drops the entries that the feed has reached.
 func (d *doings) forget(count uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	maps.DeleteFunc(d.last, func(_ string, c uint64) bool { return c <= count })
 }
 
-// share returns the feed of the client, made if there is none, and gives it back when the last user does. It is nil with a
-// keeper that does not count its changes.
+// share returns the client's feed, which it opens if necessary, and a function that releases it. The last release
+// closes the feed. The feed is nil if the keeper does not count its changes.
 func (c *Client) share(ctx context.Context) (*feed, func(), error) {
 	c.feeding.Lock()
 	defer c.feeding.Unlock()
@@ -137,7 +137,7 @@ func (f *feed) over() bool {
 	}
 }
 
-// read takes in what the keeper tells until the connection ends, and says how many changes that were.
+// read applies the keeper's updates until the connection ends, and calls told with each new count.
 func (f *feed) read(told func(count uint64)) {
 	defer close(f.ended)
 	defer f.conn.Close()
@@ -185,7 +185,7 @@ func (w *watching) mark(id string) {
 	}
 }
 
-// reach waits until the feed has told of so many changes.
+// reach waits until the feed has received count changes.
 func (f *feed) reach(ctx context.Context, count uint64) error {
 	for {
 		f.mu.Lock()

@@ -15,14 +15,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A program may be handed sockets that listen, instead of making them (sd_listen_fds(3)). They are its descriptors from 3 on, and
-// LISTEN_FDS and LISTEN_FDNAMES say how many and which. A program for inetd gets the one socket, or each connection, as its
-// standard input.
+// Socket activation (sd_listen_fds(3)): a program may inherit listening sockets instead of creating them. They are its descriptors from 3
+// on, described by LISTEN_FDS and LISTEN_FDNAMES. A program for inetd gets the one socket, or each connection, as its standard input.
 
-// firstHanded is the descriptor of the first one.
+// firstHanded is the descriptor of the first inherited socket.
 const firstHanded = 3
 
-// sockets makes those that spec has handed over.
+// sockets opens the sockets that the program inherits.
 func (s Spec) sockets() (files []*os.File, err error) {
 	if s.Launch.Sockets == "" {
 		return nil, nil
@@ -42,7 +41,7 @@ func (s Spec) sockets() (files []*os.File, err error) {
 	return files, nil
 }
 
-// socket makes the one of a port.
+// socket opens the socket of the named port.
 func (s Spec) socket(name string) (*os.File, error) {
 	how, at := net.ListenConfig{}, net.JoinHostPort(s.Host, strconv.Itoa(s.Ports[name]))
 	how.SetMultipathTCP(false) // the kernel leads no connections to such sockets
@@ -73,8 +72,8 @@ func (s Spec) removeSockets() {
 	}
 }
 
-// withSockets is how a program is run that gets n sockets. It must find its own pid in LISTEN_PID, which nobody knows before there is one: a shell
-// says it, and becomes the program.
+// withSockets returns the command and environment for a program that inherits n sockets. LISTEN_PID must be the
+// program's pid, which is unknown before the fork. So a shell sets it and then executes the program.
 func (s Spec) withSockets(n int) (argv, env []string) {
 	if n == 0 {
 		return s.Argv, s.Env
@@ -83,7 +82,7 @@ func (s Spec) withSockets(n int) (argv, env []string) {
 	case "":
 	case state.AcceptWait:
 		return append([]string{"/bin/sh", "-c", `exec "$0" "$@" <&3 3<&-`}, s.Argv...), s.Env
-	default: // this program, whatever has become of its file
+	default: // the keeper's program, even if its file was replaced
 		return append([]string{"/proc/self/exe", "accept", accept}, s.Argv...), s.Env
 	}
 	env = append([]string{"LISTEN_FDS=" + strconv.Itoa(n), "LISTEN_FDNAMES=" + s.Launch.Sockets}, s.Env...)

@@ -15,8 +15,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// markName is the one variable that the keeper adds to the environment of a service: MARK:ID. By it the processes of
-// a start are found again where there is no cgroup to hold them.
+// markName is the one variable that the keeper adds to the environment of a service: MARK:ID. Without cgroups, the
+// keeper finds the processes of a start by it.
 const markName = "ISONOMIA_INSTANCE"
 
 // home is DIR as its keeper sees it.
@@ -49,8 +49,8 @@ func openHome(dir string) (*home, error) {
 	return &home{dir: dir, lock: lock, mark: mark}, nil
 }
 
-// homeMark joins a random number made once with DIR's device and inode. The path would not do: nodes in mount
-// namespaces of their own may all live under the same one. The number alone would not either: DIR may be a copy.
+// homeMark hashes a random number, generated once, with DIR's device and inode. The path is not unique: nodes in
+// separate mount namespaces may share it. The number alone is not unique either: DIR may be a copy.
 func homeMark(dir string) (string, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(dir, &st); err != nil {
@@ -75,8 +75,8 @@ func randomBytes() []byte {
 	return b
 }
 
-// replaced says that DIR is no longer the one that this keeper locked. Nobody can reach it any more, and another keeper may
-// already be there. If that cannot be decided, it counts as not replaced.
+// replaced reports whether DIR is no longer the directory that this keeper locked. No client can then reach this
+// keeper, and another one may be running there. In doubt it returns false.
 func (h *home) replaced() bool {
 	var mine, now unix.Stat_t
 	if unix.Fstat(int(h.lock.Fd()), &mine) != nil {

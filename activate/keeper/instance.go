@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/rights"
 )
 
-// drainPatience is how long output is waited for once no process is left, and then the disk.
+// drainPatience is how long an ended start waits for its remaining output, and then again for the disk.
 const drainPatience = 2 * time.Second
 
 // instance is one start, from fork until it is forgotten.
@@ -32,16 +32,16 @@ type instance struct {
 	base    uint64 // lines the log had lost before this start
 	notify  *net.UnixConn
 	stops   chan time.Duration // grace of a stop; holds one, the shortest wins
-	said    chan struct{}      // holds one: what it told its notify socket matters to who minds it
+	said    chan struct{}      // capacity 1: a notify message needs the attention of mind
 
 	mu       sync.Mutex // guards what follows
 	state    State
 	exit     *Exit
 	heir     int // the process that counts as the main one, once the first has ended; 0: none
 	notices  notices
-	unleased bool          // told to end for lack of a lease
-	bounded  bool          // told when it must be gone: it may not ask for more time
-	final    uint64        // dropped, at Exited
+	unleased bool          // stopped because the lease expired
+	bounded  bool          // it has a hard deadline: EXTEND_TIMEOUT_USEC is ignored
+	final    uint64        // the count of dropped lines, fixed at Exited
 	gone     chan struct{} // closed at Exited
 	thaw     *time.Timer   // ends a pause; nil: there is none
 }
@@ -120,7 +120,7 @@ func closeAll(files []*os.File) {
 	}
 }
 
-// forkInto forks the main process into the family that k can give it.
+// forkInto forks the main process, into its own cgroup if possible.
 func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitStatus, error) {
 	spec := in.spec
 	sys := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
@@ -176,7 +176,8 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	return exit, err
 }
 
-// viewOf returns how the forking thread comes to see what a start is to see; nil: it does already. root is that of its image, if it has one.
+// viewOf returns a function that moves the forking thread into the start's mount namespace; nil if the start needs
+// none. root is the namespace of its image, or nil.
 func (k *keeper) viewOf(spec Spec, root *os.File) func() (leave func(), err error) {
 	switch {
 	case root != nil:
@@ -236,7 +237,7 @@ func (in *instance) stop(grace time.Duration) {
 		select {
 		case in.stops <- grace:
 			return
-		case other := <-in.stops: // not yet looked at: the shorter one counts
+		case other := <-in.stops: // a pending stop: the shorter grace wins
 			grace = min(grace, other)
 		case <-in.gone:
 			return
@@ -244,10 +245,10 @@ func (in *instance) stop(grace time.Duration) {
 	}
 }
 
-// began returns what the log says when this start begins.
+// began returns the log line that marks the beginning of this start.
 func (in *instance) began() string { return fmt.Sprintf("started %s as pid %d", in.spec.ID, in.pid) }
 
-// lastOutput returns at most n lines that this start said last. Other starts may share the log.
+// lastOutput returns at most the last n lines of this start's output. Other starts may share the log.
 func (in *instance) lastOutput(n int) []string {
 	in.out.log.sync(drainPatience)
 	var lines []string

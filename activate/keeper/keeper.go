@@ -20,7 +20,7 @@ const maxInstances = 16384
 type keeper struct {
 	home     *home
 	groups   *confine.Tree
-	views    bool // starts can have a view of their own
+	views    bool // the keeper can give starts their own mount namespaces
 	children *children
 	lease    *leaseClock
 	log      *slog.Logger
@@ -35,7 +35,7 @@ type keeper struct {
 	armed     map[string]Spec          // by id; those being launched too
 	logs      map[string]*sharedLog    // by path
 	watchers  map[*watcher]struct{}
-	changes   uint64 // that watchers were woken for, and one
+	changes   uint64 // the number of changes so far, plus one
 }
 
 type sharedLog struct {
@@ -54,8 +54,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	return k
 }
 
-// start launches spec, or returns what there is under its id already. An id is started at most once, whatever got lost on the way
-// to the agent.
+// start launches spec, or returns the status of the existing start with its id. So the agent can retry after a lost reply.
 func (k *keeper) start(spec Spec) (Status, error) {
 	in, log, err := k.reserve(spec)
 	if err != nil {
@@ -93,7 +92,7 @@ func (k *keeper) reserve(spec Spec) (*instance, *logFile, error) {
 	return nil, k.useLog(logs.Path(spec.LogDir, spec.LogName)), nil
 }
 
-// launched waits until id is not being launched. Called with mu held, which it gives back meanwhile.
+// launched waits until id is not being launched. Called with mu held, which it releases while it waits.
 func (k *keeper) launched(id string) {
 	for k.starting[id] != nil {
 		other := k.starting[id]
@@ -135,7 +134,7 @@ func (k *keeper) useLog(path string) *logFile {
 	return l.logFile
 }
 
-// dropLog gives a log back; the last user closes it. Called with mu held.
+// dropLog releases a log; the last user closes it. Called with mu held.
 func (k *keeper) dropLog(log *logFile) {
 	if l := k.logs[log.path]; l != nil && l.logFile == log {
 		if l.users--; l.users == 0 {
@@ -170,7 +169,7 @@ func (k *keeper) list(id string) []Status {
 	return list
 }
 
-// known returns the ids of what there is and of what is being launched, because a stop must find it. Called with mu held.
+// known returns the ids of all starts, including those being launched, because a stop must find them. Called with mu held.
 func (k *keeper) known() []string {
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(k.instances)), maps.Keys(k.starting))
 	for id := range k.armed {
@@ -181,7 +180,7 @@ func (k *keeper) known() []string {
 	return ids
 }
 
-// status returns the present one of id. Called with mu held.
+// status returns the current status of id. Called with mu held.
 func (k *keeper) status(id string) Status {
 	if in, ok := k.instances[id]; ok {
 		return in.status()
@@ -216,7 +215,7 @@ func (k *keeper) forget(id string) error {
 	return nil
 }
 
-// owner says which start pid belongs to.
+// owner returns the id of the start that pid belongs to.
 func (k *keeper) owner(pid int) (string, error) {
 	for _, s := range k.list("") {
 		if s.State == Exited || s.PID == 0 {
@@ -229,7 +228,7 @@ func (k *keeper) owner(pid int) (string, error) {
 	return "", fmt.Errorf("%w: pid %d", ErrUnknownID, pid)
 }
 
-// stopAll refuses new starts, stops what runs, and returns when nothing is left, at most patience after the grace.
+// stopAll refuses new starts and stops the running ones. It returns when all have ended, or after grace plus patience.
 func (k *keeper) stopAll(grace, patience time.Duration) {
 	k.mu.Lock()
 	k.closing = true
@@ -251,7 +250,7 @@ func (k *keeper) stopAll(grace, patience time.Duration) {
 	}
 }
 
-// watcher wants to know what changes.
+// watcher is one subscription to changes.
 type watcher struct {
 	id   string        // "": all
 	wake chan struct{} // holds one
@@ -291,14 +290,14 @@ func (w *watcher) mark(id string) {
 	}
 }
 
-// changed wakes who watches id.
+// changed wakes the watchers of id.
 func (k *keeper) changed(id string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.wake(id)
 }
 
-// wake is changed for callers that hold mu.
+// wake is like changed, for callers that hold mu.
 func (k *keeper) wake(id string) {
 	k.changes++
 	for w := range k.watchers {

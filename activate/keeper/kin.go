@@ -15,7 +15,7 @@ import (
 // proc is what one line of /proc/PID/stat says.
 type proc struct {
 	pid, parent, session int
-	began                string // start time in ticks: with pid, what tells a process from a later one
+	began                string // start time in ticks, which tells a process from a later one with the same pid
 	dead                 bool   // a zombie
 }
 
@@ -103,8 +103,7 @@ func marked(pid int, mark string) (id string, ok bool) {
 	return "", false
 }
 
-// signalIf signals pid if it is still what the caller took it for. The check runs with a handle on the process, so that a new
-// process with its number is safe.
+// signalIf signals pid if still returns true. It holds a pidfd during the check, so a new process that reuses the pid is never hit.
 func signalIf(pid int, sig syscall.Signal, still func() bool) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
@@ -172,7 +171,7 @@ func (k *kin) has(pid int) bool {
 	return ok && descends(all, p, os.Getpid()) && k.is(all, p)
 }
 
-// strays is the family of everything that carries the mark of this DIR, wherever it is: what a dead keeper left.
+// strays is the family of all processes that carry the mark of this DIR: the leftovers of a dead keeper.
 type strays struct{ mark string }
 
 func (s strays) members() []proc {

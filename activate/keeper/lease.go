@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lease is until when the leased starts may run. None of their processes is alive at the end of it, whether or not anybody renews
-// it, or talks to the keeper at all.
+// Lease says until when the leased starts may run. Unless it is renewed, all their processes are dead when it ends,
+// even if no agent talks to the keeper.
 type Lease struct {
 	Until time.Duration `json:"until_ns"` // on CLOCK_BOOTTIME; see Boottime
-	Term  time.Duration `json:"term_ns"`  // before the end: TERM, and no leased start from here on
-	Kill  time.Duration `json:"kill_ns"`  // before the end: KILL
+	Term  time.Duration `json:"term_ns"`  // this long before the end: TERM, and no new leased start
+	Kill  time.Duration `json:"kill_ns"`  // this long before the end: KILL
 }
 
 // maxLease bounds a lease: a longer one would not fence a node whose agent has died.
@@ -27,7 +27,7 @@ func (l Lease) check(now time.Duration) error {
 	return nil
 }
 
-// Boottime returns the time since the machine was started, asleep or not: time.Now's own clock stops with the machine.
+// Boottime returns the time since the machine booted, including suspension. The monotonic clock of time.Now stops during suspension.
 func Boottime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
@@ -52,7 +52,7 @@ func newLeaseClock() (*leaseClock, error) {
 	return &leaseClock{timer: os.NewFile(uintptr(fd), "lease")}, nil
 }
 
-// renew takes a lease that ends later; one that ends earlier is an old one.
+// renew accepts l if it ends later than the current lease.
 func (c *leaseClock) renew(l Lease) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,7 +63,7 @@ func (c *leaseClock) renew(l Lease) error {
 	return c.arm(l.Until - l.Term)
 }
 
-// cut has a lease that would end later end with l.
+// cut accepts l if it ends earlier than the current lease.
 func (c *leaseClock) cut(l Lease) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +96,7 @@ func (c *leaseClock) over(now time.Duration) (grace time.Duration, over bool) {
 	return max(c.now.Until-c.now.Kill-now, 0), now >= c.now.Until-c.now.Term
 }
 
-// watchLease ends what is leased when it is time, until the timer is closed.
+// watchLease stops the leased starts when the lease expires. It returns when the timer is closed.
 func (k *keeper) watchLease() {
 	var fired [8]byte
 	for {
@@ -107,7 +107,7 @@ func (k *keeper) watchLease() {
 	}
 }
 
-// endLeased tells the leased starts to end, if the lease is over; at the second call, in time to be sure, with KILL.
+// endLeased stops the leased starts if the lease is over. It arms the timer again, so that a second call kills them in time.
 func (k *keeper) endLeased() {
 	grace, over := k.lease.over(Boottime())
 	if !over {

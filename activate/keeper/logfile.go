@@ -21,8 +21,7 @@ const (
 	logBufferSize = 256 << 10 // bytes of one stream waiting for the disk before lines are dropped
 )
 
-// logFile is one rotated log. Appending never waits for the disk; a goroutine that exists only while there is
-// something to write does.
+// logFile is one rotated log. Appending never waits for the disk: a goroutine writes in the background, and ends when the buffer is empty.
 type logFile struct {
 	path  string // of the newest file
 	size  int64  // limits, fixed
@@ -51,7 +50,7 @@ func (l *logFile) append(now time.Time, stream byte, cut bool, text []byte) bool
 	return l.appendTo(stream, now, stream, cut, text)
 }
 
-// appendTo is append with a record that takes the room of another stream than its own.
+// appendTo is like append, but charges the record to the buffer quota of the stream room.
 func (l *logFile) appendTo(room byte, now time.Time, stream byte, cut bool, text []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -203,7 +202,7 @@ func (l *logFile) sync(patience time.Duration) {
 	}
 }
 
-// close gives the file back. The owner makes sure that nobody appends any more.
+// close closes the file. The caller makes sure that nothing is appended any more.
 func (l *logFile) close() {
 	l.sync(time.Second)
 	l.mu.Lock()

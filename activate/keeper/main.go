@@ -24,9 +24,9 @@ import (
 
 const (
 	lockPatience  = 10 * time.Second // for an earlier keeper to end
-	clearPatience = 10 * time.Second // for what a dead keeper left to end
-	termGrace     = 10 * time.Second // what services get when the keeper itself is told to end
-	homeEvery     = 5 * time.Second  // how often it is seen to that DIR is still there
+	clearPatience = 10 * time.Second // for the processes of a dead keeper to end
+	termGrace     = 10 * time.Second // the services' grace time when the keeper gets TERM or INT
+	homeEvery     = 5 * time.Second  // how often the keeper checks that DIR still exists
 )
 
 // Main is the keeper of dir. It returns after a shutdown request or SIGTERM, or at once if another keeper of dir
@@ -74,7 +74,7 @@ func run(dir string, withCgroups bool) error {
 	return <-ended
 }
 
-// keep holds the services of a home until it is told to end. left is what the program had that was this process before; nil: nothing.
+// keep runs the services of a home until the keeper must end. left is the will of the keeper's previous program, or nil.
 func keep(h *home, children *children, left *will, withCgroups bool, log *slog.Logger) (err error) {
 	unix.Umask(0o022)
 	stopReaping := func() {}
@@ -128,7 +128,7 @@ func closeInherited() {
 	}
 }
 
-// awaitHome takes the lock of dir. nil, nil: another keeper is there and well.
+// awaitHome takes the lock of dir. It returns nil, nil if another keeper answers there.
 func awaitHome(dir string) (*home, error) {
 	give := time.Now().Add(lockPatience)
 	for {
@@ -165,8 +165,8 @@ func clearLeftovers(h *home, log *slog.Logger) {
 
 func cgroupNote(dir string) string { return filepath.Join(dir, "keeper.cgroup") }
 
-// claimGroups makes the control groups, or takes them over, and notes where they are for the next keeper, before anything is in them. The error says why
-// they hold no families.
+// claimGroups creates or takes over the control groups, and records their paths for the next keeper before any service
+// is in them. An error says why cgroup v2 cannot be used.
 func claimGroups(h *home, c *children, left *will) (groups *confine.Tree, err error) {
 	if left != nil {
 		groups = confine.Tree{Born: left.Base, Root: left.Cgroups, Former: left.Former}.Inherit(h.mark, c.bornIn)
@@ -180,8 +180,7 @@ func claimGroups(h *home, c *children, left *will) (groups *confine.Tree, err er
 	return groups, err
 }
 
-// bornIn tries whether a process can be born in a control group, with a program that does not exist. A process that gets as far
-// as that error was born there.
+// bornIn tests whether a process can be forked into a control group. It runs a program that does not exist: ENOENT means success.
 func (c *children) bornIn(group *os.File) error {
 	attr := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd())}}
 	if _, _, err := c.fork("/nonexistent/program", []string{"try"}, attr, -1, nil); !errors.Is(err, unix.ENOENT) {
@@ -190,7 +189,7 @@ func (c *children) bornIn(group *os.File) error {
 	return nil
 }
 
-// attend serves until told to end. Order at the end: no new starts, nothing left running, then nobody to talk to.
+// attend serves clients until the keeper must end. Then it refuses new starts, stops all services, and closes the socket, in this order.
 func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	ends, ignored := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(ends, unix.SIGTERM, unix.SIGINT)
@@ -247,10 +246,10 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 	}
 }
 
-// manyChanges leave garbage that is worth giving back once the keeper is idle. The runtime would take minutes.
+// manyChanges is the number of changes after which an idle keeper returns memory to the system. The runtime would take minutes.
 const manyChanges = 200
 
-// trafficEvery is how often the counts of the addresses are written down. A power cut loses what came since.
+// trafficEvery is how often the traffic counts are saved. A power cut loses the traffic since the last save.
 const trafficEvery = time.Minute
 
 func trafficFile(dir string) string { return filepath.Join(dir, "traffic.json") }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// memory returns how many bytes the processes of a start have to themselves, in memory or swapped out: what a leak makes grow.
+// memory returns the anonymous memory of a start's processes in bytes, resident or swapped out. A leak makes it grow.
 func (in *instance) memory() (bytes int64) {
 	for _, pid := range in.family.pids() {
 		status, _ := os.ReadFile(procPath(pid, "status")) // gone meanwhile: it has none

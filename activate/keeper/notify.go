@@ -20,15 +20,15 @@ const (
 	maxNotify     = 4096 // bytes of one message
 	maxNotifyText = 512  // bytes of STATUS= that are kept
 
-	maxMore     = 24 * time.Hour // that a program may ask for at once
+	maxMore     = 24 * time.Hour // the longest EXTEND_TIMEOUT_USEC
 	barrierName = "ISONOMIA_BARRIER"
 )
 
 // maxSocketName is the longest path that a socket's address holds, in bytes.
 const maxSocketName = 107
 
-// notifyDir returns where the notify sockets of dir are. They are not beside what else belongs to a service, because a
-// program connects by path, and those paths may be longer than an address.
+// notifyDir returns the directory of the notify sockets. They are not in the services' directories, whose paths may be
+// too long for a socket address.
 func notifyDir(dir string) string { return filepath.Join(dir, "notify") }
 
 // clearNotify makes the directory anew: sockets of an earlier keeper lead nowhere.
@@ -145,14 +145,14 @@ func readNotify(conn *net.UnixConn, take func(notice)) {
 type notices struct {
 	any, ready, reloading, stopping, hung bool
 	text                                  string
-	until                                 time.Duration // the age up to which it wants to be waited for
+	until                                 time.Duration // the age until which it has extended its timeout
 	main                                  int
 	dog                                   *time.Timer // nil: it has never sent WATCHDOG=1
 	barrier                               string      // the last one that was seen
 	seen                                  chan struct{}
 }
 
-// muzzle ends the watchdog.
+// muzzle stops the watchdog timer.
 func (in *instance) muzzle() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -161,7 +161,7 @@ func (in *instance) muzzle() {
 	}
 }
 
-// noticed takes a message of in.
+// noticed handles a notify message of in.
 func (k *keeper) noticed(in *instance, n notice) {
 	in.mu.Lock()
 	before := in.notices
@@ -216,7 +216,7 @@ func (k *keeper) watchdog(in *instance) {
 	}
 }
 
-// asked returns whether a start has said that it is ending by itself, and until when it asked to be waited for.
+// asked returns whether a start has sent STOPPING=1, and the deadline that it asked for with EXTEND_TIMEOUT_USEC.
 func (in *instance) asked() (stopping bool, until time.Time) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -226,7 +226,7 @@ func (in *instance) asked() (stopping bool, until time.Time) {
 	return in.notices.stopping, until
 }
 
-// successor is the end of the process that the former main process named by MAINPID; nil if there is none.
+// successor makes the process named by MAINPID the main one, and returns a channel for its wait status; nil if there is none.
 func (k *keeper) successor(in *instance) <-chan syscall.WaitStatus {
 	if in.notify == nil || in.family.empty() {
 		return nil
@@ -253,7 +253,7 @@ func (k *keeper) successor(in *instance) <-chan syscall.WaitStatus {
 	return exit
 }
 
-// settled returns when what in has sent before now was read: a message of our own comes after it.
+// settled waits until all messages that in has sent so far were read. It sends a barrier message and waits for that.
 func (k *keeper) settled(in *instance) {
 	barrier, seen := fmt.Sprintf("%x", randomBytes()), make(chan struct{})
 	in.mu.Lock()

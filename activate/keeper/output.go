@@ -18,19 +18,19 @@ import (
 const (
 	readSize  = 64 << 10    // bytes read from a pipe at once
 	dropNotes = time.Second // how soon a note about dropped lines is written when nothing else is
-	// lineWithin is how long the end of a line is waited for before what there is of it is written.
+	// lineWithin is how long the keeper waits for a newline before it writes a partial line.
 	lineWithin = time.Second
 )
 
 // readBuffers are shared: a service that says nothing holds none.
 var readBuffers = sync.Pool{New: func() any { b := make([]byte, readSize); return &b }}
 
-// output carries what one start says from its two pipes to its log.
+// output copies the output of one start from its two pipes to its log.
 type output struct {
 	log   *logFile
 	pumps sync.WaitGroup
 	ends  [2]*os.File // read ends of stdout and stderr
-	cut   [2]splitter // what of each has no end yet
+	cut   [2]splitter // the unfinished line of each
 
 	mu      sync.Mutex // guards what follows; taken before log's
 	streams [2]stream
@@ -39,7 +39,7 @@ type output struct {
 	closing bool // the pipes are given up
 }
 
-// stream is one of the two, with an allowance of its own: a flood of one costs no line of the other.
+// stream is stdout or stderr. Each has its own rate limit, so a flood on one drops no lines of the other.
 type stream struct {
 	bucket  bucket
 	pending uint64 // dropped and not yet noted in the log
@@ -82,8 +82,8 @@ func (o *output) pump() {
 	}
 }
 
-// read takes the pipe of stream i to its end. It never waits for the disk: what the log cannot take is counted. Text
-// without a newline for a while, such as a question or a progress bar, is written as a piece of its line.
+// read reads the pipe of stream i until EOF. It never waits for the disk: it counts the lines that the log cannot take.
+// Text without a newline for a while, such as a prompt or a progress bar, is written as a piece of its line.
 func (o *output) read(i int) {
 	s := &o.cut[i]
 	now := time.Now()
@@ -106,12 +106,12 @@ func (o *output) read(i int) {
 	s.end(emit)
 }
 
-// still is held for reading from the moment that data are taken from a descriptor until they are where they belong.
-// While it is held for writing, no data are in between. There is one keeper in a process.
+// still is read-locked from the moment that data are read from a descriptor until they are stored. So the holder of the
+// write lock knows that no data are in transit. It is global because a process has one keeper.
 var still sync.RWMutex
 
-// patient sets how long the next read of stream i may wait: for a while if a line has no end yet, else for ever. It
-// returns false once the pipes are given up.
+// patient sets the deadline for the next read of stream i: lineWithin if a line is unfinished, else none. It returns
+// false once the pipes are given up.
 func (o *output) patient(i int, unfinished bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -228,8 +228,7 @@ func (o *output) say(format string, a ...any) {
 	o.log.append(now, 'k', false, text[:min(len(text), logs.MaxLine)])
 }
 
-// drain waits until both pipes are at their end, at most patience: a stranger may hold a write end that was passed to
-// it. Then it closes them.
+// drain waits at most patience for EOF on both pipes, and closes them. A process outside the family may still hold a write end.
 func (o *output) drain(patience time.Duration) {
 	late := time.AfterFunc(patience, func() {
 		o.mu.Lock()

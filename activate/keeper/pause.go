@@ -8,14 +8,14 @@ import (
 
 const maxPause = time.Minute // the agent that asked for it may have died
 
-// Pause holds all processes of the start id still, so that somebody can copy what they write to as it is at one moment. They go on after most, a
-// minute at the latest, or when Pause is called again with 0. Nothing is told to them. ErrUnknownOp: the keeper is an older one.
+// Pause freezes all processes of the start id, so that the caller can make a consistent copy of their files. They resume after
+// most, after a minute at the latest, or when Pause is called with 0. An older keeper returns ErrUnknownOp.
 func (c *Client) Pause(ctx context.Context, id string, most time.Duration) error {
 	_, err := c.call(ctx, request{Op: opPause, ID: id, Grace: most})
 	return err
 }
 
-// pause is the other end of it.
+// pause implements Client.Pause in the keeper.
 func (in *instance) pause(most time.Duration) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -33,7 +33,7 @@ func (in *instance) pause(most time.Duration) error {
 	return in.family.still(true)
 }
 
-// still signals until nothing new has appeared: a process can fork before it is reached.
+// still sends SIGSTOP until no new process appears: a process can fork before the signal reaches it.
 func (k *kin) still(yes bool) error {
 	if !yes {
 		k.signal(syscall.SIGCONT)

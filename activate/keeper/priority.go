@@ -10,9 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Renice gives all threads of this process a niceness: -20 (first) to 19; a lower one than it has needs privilege. Threads
-// and processes that are made later inherit it. Where the kernel groups processes by session for scheduling
-// (sched_autogroup) the group gets it too, without which niceness says nothing between sessions.
+// Renice sets the niceness of all threads of this process: -20 (highest priority) to 19. Lowering it needs privilege. Later threads and
+// processes inherit it. Renice also sets the niceness of the session's autogroup (sched_autogroup), which decides between sessions.
 func Renice(nice int) error {
 	err := eachThread(func(id int) error {
 		if err := unix.Setpriority(unix.PRIO_PROCESS, id, nice); err != nil && !errors.Is(err, unix.ESRCH) {
@@ -27,12 +26,11 @@ func Renice(nice int) error {
 	return nil
 }
 
-// DefaultSlack is the kernel's.
+// DefaultSlack is the kernel's default timer slack.
 const DefaultSlack = 50 * time.Microsecond
 
-// Slacken says how late the timers of this process may be, so that the kernel wakes it less often. Go's runtime watches itself
-// every 20 microseconds while anything runs, which costs an idle agent a quarter of what it does at all. Threads and processes
-// that are made later inherit it.
+// Slacken sets the timer slack of this process, so that the kernel wakes it less often. Go's runtime monitor wakes every 20 microseconds
+// while anything runs, which is a quarter of an idle agent's CPU time. Later threads and processes inherit the slack.
 func Slacken(slack time.Duration) error {
 	return eachThread(func(id int) error {
 		err := os.WriteFile(procPath(id, "timerslack_ns"), []byte(strconv.FormatInt(slack.Nanoseconds(), 10)), 0)

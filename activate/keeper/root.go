@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// op returns the operation for a program of the machine, or that for one with a root directory of its own.
+// op returns the operation in if the spec has an image, and plain otherwise.
 func (s *Spec) op(plain, in string) string {
 	if s.Root != nil {
 		return in
@@ -44,8 +44,8 @@ func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 // errSeen ends a process that was needed for a moment only.
 var errSeen = errors.New("it has done its part")
 
-// asRoot returns a user namespace in which a user is user 0. Only a process can make one, which is killed before it does anything. It is this program, which
-// may be root's alone: so root is in the namespace, too.
+// asRoot returns a user namespace in which u is user 0. Only a new process can create one, so asRoot forks this program
+// and kills it at once. Root is mapped too, because perhaps only root may execute this program.
 func (c *children) asRoot(u confine.User) (ns *os.File, err error) {
 	ids := func(id uint32) []syscall.SysProcIDMap {
 		return []syscall.SysProcIDMap{{ContainerID: 0, HostID: int(id), Size: 1}, {ContainerID: 1, HostID: 0, Size: 1}}

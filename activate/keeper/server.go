@@ -26,8 +26,7 @@ const (
 // socketPath returns where the keeper of dir listens.
 func socketPath(dir string) string { return filepath.Join(dir, "keeper.sock") }
 
-// listen binds DIR/keeper.sock for its owner only. It changes the umask of the process for that moment: call it before
-// there are others that make files.
+// listen binds DIR/keeper.sock for its owner only. It briefly changes the process's umask: call it before other goroutines create files.
 func listen(dir string) (*net.UnixListener, error) {
 	if err := os.Remove(socketPath(dir)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("remove old socket: %w", err)
@@ -41,7 +40,7 @@ func listen(dir string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen in %q: %w", dir, err)
 	}
-	l.SetUnlinkOnClose(false) // its name is that of a descriptor long closed
+	l.SetUnlinkOnClose(false) // its path goes through a descriptor that is closed by now
 	return l, nil
 }
 
@@ -107,7 +106,7 @@ func (s *server) remove(c *net.UnixConn) {
 	c.Close()
 }
 
-// checkClient refuses other users, and services: without root they have the keeper's own uid, and only their descent tells them apart.
+// checkClient refuses other users, and services. Without root, services have the keeper's uid, and are recognised as its descendants.
 func checkClient(c *net.UnixConn) error {
 	if err := unixnet.CheckPeer(c); err != nil || os.Geteuid() == 0 {
 		return err
@@ -178,7 +177,7 @@ func (s *server) hello(c *net.UnixConn) error {
 	return send(c, reply{Version: version, PID: os.Getpid(), Boot: s.boot, Count: s.k.count()})
 }
 
-// done answers a request that changed what it says.
+// done sends the reply to a request that changed something, with the new count of changes.
 func (s *server) done(c *net.UnixConn, r reply) error {
 	r.Count = s.k.count()
 	return send(c, r)
@@ -189,7 +188,7 @@ func send(c *net.UnixConn, r reply) error {
 	return writeFrame(c, r)
 }
 
-// answer does one request. The error is for the client.
+// answer handles one request. The error is for the client.
 func (s *server) answer(c *net.UnixConn, req request) error {
 	switch req.Op {
 	case opStart, opStartIn:
@@ -245,7 +244,7 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 	return s.done(c, reply{})
 }
 
-// answerOne does what is about one known start.
+// answerOne handles a request about one known start.
 func (s *server) answerOne(c *net.UnixConn, req request) error {
 	if req.Op == opStop && s.k.disarm(req.ID) {
 		return s.done(c, reply{})
@@ -266,12 +265,12 @@ func (s *server) answerOne(c *net.UnixConn, req request) error {
 		}
 		return send(c, reply{})
 	}
-	_ = in.pause(0) // a paused process does not hear that it is to end
+	_ = in.pause(0) // a paused process cannot handle its stop signal
 	in.stop(req.Grace)
 	return s.done(c, reply{})
 }
 
-// answerAddress does what is about addresses.
+// answerAddress handles a request about addresses.
 func (s *server) answerAddress(c *net.UnixConn, req request) error {
 	switch t := s.k.addresses; req.Op {
 	case opSetAddress:
@@ -318,7 +317,7 @@ func (s *server) answerAddress(c *net.UnixConn, req request) error {
 	return send(c, reply{})
 }
 
-// sendList sends list in as many frames as it takes, the last with count. more: others follow anyway.
+// sendList sends list in as many frames as it takes, the last with count. more says that further replies follow.
 func sendList(c *net.UnixConn, list []Status, more bool, count uint64) error {
 	for len(list) > listChunk {
 		if err := send(c, reply{List: list[:listChunk], More: true}); err != nil {
@@ -329,7 +328,7 @@ func sendList(c *net.UnixConn, list []Status, more bool, count uint64) error {
 	return send(c, reply{List: list, More: more, Count: count})
 }
 
-// stream sends what changes until the client goes.
+// stream sends every change until the client disconnects.
 func (s *server) stream(c *net.UnixConn, id string) error {
 	w := s.k.watch(id)
 	defer s.k.unwatch(w)
@@ -352,7 +351,7 @@ func (s *server) stream(c *net.UnixConn, id string) error {
 	}
 }
 
-// gone returns what is closed when a client goes that has nothing more to say.
+// gone returns a channel that is closed when the client of a stream disconnects.
 func (s *server) gone(c *net.UnixConn) <-chan struct{} {
 	gone := make(chan struct{})
 	s.conns.Go(func() {
@@ -362,7 +361,7 @@ func (s *server) gone(c *net.UnixConn) <-chan struct{} {
 	return gone
 }
 
-// streamCallers sends the ports at which somebody waits whenever they change, until the client goes.
+// streamCallers sends the ports at which a client waits, whenever they change, until c is closed.
 func (s *server) streamCallers(c *net.UnixConn) error {
 	changed, stop := s.k.addresses.WatchWaiting()
 	defer stop()

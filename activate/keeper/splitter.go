@@ -32,7 +32,7 @@ func (s *splitter) feed(b []byte, emit func(text []byte, cut bool) bool) (skippe
 	return 0
 }
 
-// piece adds to the unfinished line; done ends it. It returns what emit said last.
+// piece adds to the unfinished line; done ends it. It returns the last result of emit.
 func (s *splitter) piece(line []byte, done bool, emit func([]byte, bool) bool) (more bool) {
 	more = true
 	for len(s.partial)+len(line) > logs.MaxLine {

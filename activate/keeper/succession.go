@@ -23,13 +23,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 )
 
-// A keeper is replaced in place: its process executes the new program, so its children keep their parent and their
-// process ids. The old program leaves a *will* to the new one: a JSON object in a file in memory, and descriptors that
-// stay open.
+// A keeper is replaced in place: its process executes the new program, so its children keep their parent and their process ids.
+// The old program leaves a *will* to the new one: a JSON object in a file in memory, and descriptors that stay open.
 //
-// The forking thread executes the program: when that thread ended, PDEATHSIG would kill the children that it forked. So
-// the keeper waits for a moment in which no service starts or ends, and no connection is held or relayed. Until the
-// program is executed, everything can go on as before.
+// The forking thread calls exec: exec ends all other threads, and the end of that thread would kill the children by PDEATHSIG. The keeper
+// waits for a moment in which no service starts or ends, and no connection is held or relayed. If exec fails, the old program continues.
 
 const (
 	willVersion     = 1
@@ -57,26 +55,26 @@ type will struct {
 	Addresses address.Kept `json:"addresses"`
 }
 
-// bequest is one start.
+// bequest describes one start in a will.
 type bequest struct {
 	Spec    Spec      `json:"spec"`
 	Status  Status    `json:"status"`
 	Output  [2]int    `json:"output"`
 	Cut     [2][]byte `json:"cut"`            // unfinished lines
 	Open    [2]bool   `json:"open"`           // a piece of them is in the log
-	Main    int       `json:"main,omitempty"` // what it has named by MAINPID
+	Main    int       `json:"main,omitempty"` // the pid that it sent as MAINPID
 	Watched bool      `json:"watched,omitempty"`
 	Notify  int       `json:"notify,omitempty"`
 	Dropped uint64    `json:"dropped,omitempty"`
 }
 
-// Understands reports whether this program can take over what a keeper leaves in a will of that version.
+// Understands reports whether this program can read a will of that version.
 func Understands(version string) bool {
 	n, err := strconv.Atoi(version)
 	return err == nil && n >= 1 && n <= willVersion
 }
 
-// replace executes a program in the place of this one. It returns only if that did not succeed, and then all is as before.
+// replace executes the program at path in this process. It returns only on failure, and then nothing has changed.
 func (s *server) replace(path string) error {
 	s.replacing.Lock()
 	defer s.replacing.Unlock()
@@ -99,7 +97,7 @@ func (s *server) replace(path string) error {
 	}
 }
 
-// tryProgram asks the program whether it understands our will. One of a release that knows of no wills fails.
+// tryProgram asks the program whether it understands this keeper's will. A release from before wills fails the test.
 func (k *keeper) tryProgram(path string) error {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
@@ -123,7 +121,7 @@ func (k *keeper) tryProgram(path string) error {
 	}
 }
 
-// tryReplace does it if nothing is on its way now; else it says what is.
+// tryReplace executes the program if the keeper is idle. Otherwise it returns what the keeper is busy with.
 func (s *server) tryReplace(program *os.File) (busy string, err error) {
 	k := s.k
 	still.Lock()
@@ -156,7 +154,7 @@ func (s *server) tryReplace(program *os.File) (busy string, err error) {
 	return "", k.children.onThread(func() error { return syscall.Exec(path, os.Args, env) })
 }
 
-// unsettled returns what starts or ends at the moment. Called with mu and the children's held.
+// unsettled describes a start, stop or log write that is in progress; "" if there is none. Called with mu and children.mu held.
 func (k *keeper) unsettled() string {
 	if len(k.starting) > 0 || k.closing {
 		return "services are starting or ending"
@@ -195,7 +193,7 @@ func (i *inheritance) add(fd int) (int, error) {
 	return kept, nil
 }
 
-// of is add for what has its descriptor inside.
+// of is like add, for a file or connection.
 func (i *inheritance) of(c syscall.Conn) (kept int, err error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -212,7 +210,7 @@ func (i *inheritance) close() {
 	}
 }
 
-// write puts everything down. Called with all locks of tryReplace held.
+// write builds the will. Called with all locks of tryReplace held.
 func (s *server) write(open *inheritance) (w will, err error) {
 	k := s.k
 	w = will{Version: willVersion, Boot: s.boot, Changes: k.changes, Starts: []bequest{}}
@@ -261,7 +259,7 @@ func (in *instance) bequeath(open *inheritance) (b bequest, err error) {
 	return b, err
 }
 
-// file writes the will into memory: it has the environments of services.
+// file writes the will to a memfd, never to disk: it has the environments of services.
 func (w will) file(open *inheritance) (int, error) {
 	fd, err := unix.MemfdCreate("will", 0)
 	if err != nil {
@@ -283,8 +281,7 @@ func (w will) file(open *inheritance) (int, error) {
 	return fd, err
 }
 
-// readWill returns what the program left that was this process before; nil if there was none. Children do not inherit
-// the descriptors in it.
+// readWill returns the will of the keeper's previous program; nil if there was none. It marks the will's descriptors close-on-exec.
 func readWill() (*will, error) {
 	fd, err := strconv.Atoi(os.Getenv(willName))
 	if err != nil {
@@ -312,7 +309,7 @@ func readWill() (*will, error) {
 	return &w, nil
 }
 
-// home is that of the program before; nil if there was none.
+// home returns the home of the previous program; nil if there was none.
 func (w *will) home(dir string) (*home, error) {
 	if w == nil {
 		return nil, nil
@@ -321,8 +318,8 @@ func (w *will) home(dir string) (*home, error) {
 	return &home{dir: dir, lock: os.NewFile(uintptr(w.Lock), dir+"/keeper.lock"), mark: mark}, err
 }
 
-// inherit takes over what a will names, and returns the socket that clients connect to and the name of the keeper's life. Without a will
-// there is no socket yet, and a new life.
+// inherit takes over the contents of a will, and returns the listener for clients and the boot id. Without a will it
+// returns no listener and a new boot id.
 func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if w == nil {
 		return nil, fmt.Sprintf("%x", randomBytes()), nil
@@ -358,7 +355,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	return socket, w.Boot, nil
 }
 
-// adopt goes on with one start. Whatever cannot be had of it, the process is minded.
+// adopt takes over one start. It supervises the process even if it returns an error.
 func (k *keeper) adopt(b bequest) error {
 	st := b.Status
 	in := &instance{spec: b.Spec, pid: st.PID, started: time.Now().Add(-st.Age), state: st.State, exit: st.Exit,
@@ -398,7 +395,7 @@ func (k *keeper) adopt(b bequest) error {
 	if in.group = g; g.HoldsFamily() {
 		in.family = group{g}
 	}
-	_ = in.family.still(false) // nobody else would let it go on now
+	_ = in.family.still(false) // the timer that would end a pause is gone
 	if b.Watched {
 		in.mu.Lock()
 		k.watchdog(in)
@@ -410,8 +407,8 @@ func (k *keeper) adopt(b bequest) error {
 	return failed
 }
 
-// Replace has the keeper become another program, with the same process id, while its services go on. ErrUnknownOp: the keeper is of a release that
-// cannot; ErrBusy: try again later.
+// Replace has the keeper execute another program, with the same process id, while its services keep running. An older
+// keeper returns ErrUnknownOp. After ErrBusy, try again later.
 func (c *Client) Replace(ctx context.Context, program string) error {
 	before := c.Boot()
 	_, err := c.call(ctx, request{Op: opReplace, Program: program})
@@ -425,7 +422,7 @@ func (c *Client) Replace(ctx context.Context, program string) error {
 	return err
 }
 
-// Lives reports whether the keeper that answers now is in the life that boot names: its services have gone on.
+// Lives reports whether the current keeper has the boot id boot, which means that its services kept running.
 func (c *Client) Lives(ctx context.Context, boot string) (bool, error) {
 	n, err := c.connect(ctx)
 	if err != nil {

@@ -50,7 +50,7 @@ const (
 	opForget   = "forget"
 	opShutdown = "shutdown"
 
-	// The same for a Spec with Root: an older keeper would run the program among the machine's files.
+	// The operations for a Spec with Root. An older keeper would ignore Root, and run the program outside its image.
 	opStartIn = "start_in"
 	opArmIn   = "arm_in"
 	opLease   = "lease"
@@ -93,11 +93,11 @@ var (
 	ErrRunning    = errors.New("still running")
 	ErrClosing    = errors.New("keeper is shutting down")
 	ErrFull       = errors.New("too many starts kept")
-	// ErrNoLease is the answer to a leased start when no lease runs.
+	// ErrNoLease is the answer to a leased start while the keeper has no valid lease.
 	ErrNoLease = errors.New("the node has no lease at the moment")
 	// ErrAddressTaken says that another process listens on an address, and which, if that can be seen.
 	ErrAddressTaken = address.ErrTaken
-	// ErrNotRunning is the client's own: nothing answers on DIR/keeper.sock.
+	// ErrNotRunning comes from the client, not from the wire: nothing answers on DIR/keeper.sock.
 	ErrNotRunning = errors.New("no keeper is running")
 )
 
@@ -128,7 +128,7 @@ type Spec struct {
 	Env []string `json:"env"`
 	// Dir is the absolute working directory.
 	Dir string `json:"dir"`
-	// User is whom to run as; nil means as the keeper itself.
+	// User is the user to run as; nil means the keeper's own.
 	User *User `json:"user,omitempty"`
 	// LogDir/LogName.log gets the output. Several starts may share one log.
 	LogDir  string `json:"log_dir"`
@@ -140,25 +140,25 @@ type Spec struct {
 	Grace time.Duration `json:"grace_ns"`
 	// Watchdog is how long a program that has sent WATCHDOG=1 may be silent before it counts as hung; 0: for ever.
 	Watchdog time.Duration `json:"watchdog_ns,omitempty"`
-	// Launch is what the kernel is told of the process beside that.
+	// Launch has further process attributes, such as the umask and the stop signal.
 	Launch state.Launch `json:"launch,omitzero"`
 	// Ports are the instance ports that the program was told to listen on, by their names. The keeper keeps them for the agent.
 	Ports map[string]int `json:"ports,omitempty"`
-	// Host is where the sockets listen that Launch.Sockets names; their numbers are in Ports.
+	// Host is the host on which the sockets of Launch.Sockets listen; their numbers are in Ports.
 	Host string `json:"host,omitempty"`
-	// Sockets are the addresses of those that are Unix sockets: see types.InstanceSocket.
+	// Sockets are the address paths of the ports that are Unix sockets: see types.InstanceSocket.
 	Sockets map[string]string `json:"sockets,omitempty"`
-	// Limits are what its processes may take together.
+	// Limits apply to all processes of the start together.
 	Limits confine.Limits `json:"limits,omitzero"`
 	// Tmp is the directory that it sees as /tmp; "": that of the machine.
 	Tmp string `json:"tmp,omitempty"`
 	// Root is the image that the program runs in; nil: it sees the machine's files. The program and Dir are paths in it.
 	Root *confine.Root `json:"root,omitempty"`
-	// Own are numbers that the program listens on, whatever it is told.
+	// Own maps port numbers that are fixed in the program to instance ports.
 	Own []Own `json:"own,omitempty"`
-	// Leased: it may run while the node's lease does, and no longer. See Lease.
+	// Leased says that the start may run only while the node has a lease. See Lease.
 	Leased bool `json:"leased,omitempty"`
-	// Woken is set by the keeper when it starts an armed one by itself.
+	// Woken is set by the keeper when it arms the start.
 	Woken bool `json:"woken,omitempty"`
 }
 
@@ -187,7 +187,7 @@ const (
 	Stopping  State = "stopping" // told to end, or its main process ended and others are left
 	Exited    State = "exited"   // nothing of it is left, its output is on disk, its status is kept
 	Forgotten State = "forgotten"
-	Armed     State = "armed" // it starts when somebody calls its address
+	Armed     State = "armed" // it starts when a client connects to its address
 )
 
 // Status is what the keeper knows about one start.
@@ -199,16 +199,16 @@ type Status struct {
 	Age       time.Duration `json:"age_ns"` // since the start on the monotonic clock, at the time of this status
 	// Ports are those of its spec.
 	Ports map[string]int `json:"ports,omitempty"`
-	// Woken: it is armed, or was and was started by a call.
+	// Woken says that the start is or was armed.
 	Woken bool `json:"woken,omitempty"`
 	// Notified: it has sent something to its notify socket. Ready: READY=1 was in it. Text is its last STATUS=.
 	Notified bool   `json:"notified,omitempty"`
 	Ready    bool   `json:"ready,omitempty"`
 	Text     string `json:"text,omitempty"`
-	// Reloading: RELOADING=1 was in the last one that said so or READY=1. Hung: it has begun to send WATCHDOG=1, and stopped.
+	// Reloading: it has sent RELOADING=1, and no READY=1 since. Hung: it sent WATCHDOG=trigger, or stopped sending WATCHDOG=1.
 	Reloading bool `json:"reloading,omitempty"`
 	Hung      bool `json:"hung,omitempty"`
-	// Until is the age up to which it has asked to be waited for, by EXTEND_TIMEOUT_USEC.
+	// Until is the Age until which it has extended its timeout with EXTEND_TIMEOUT_USEC.
 	Until time.Duration `json:"until_ns,omitempty"`
 	// Dropped counts output lines that are not in the log, for the rate limit or for a slow or full disk.
 	Dropped uint64 `json:"dropped,omitempty"`
@@ -224,9 +224,9 @@ type Exit struct {
 	After  time.Duration  `json:"after_ns"` // since the start, monotonic
 	// Unleased: it was told to end because the node's lease was over.
 	Unleased bool `json:"unleased,omitempty"`
-	// Left: nobody had told it to end, and it left other processes running.
+	// Left says that the main process ended unasked and left other processes running.
 	Left bool `json:"left,omitempty"`
-	// OutOfMemory: the kernel killed a process of it for want of memory. Memory is how much it may take, in bytes; 0: what the machine has.
+	// OutOfMemory says that the kernel killed one of its processes for lack of memory. Memory is the limit in bytes; 0: none.
 	OutOfMemory bool  `json:"out_of_memory,omitempty"`
 	Memory      int64 `json:"memory,omitempty"`
 }
@@ -262,9 +262,9 @@ type request struct {
 	Lines int           `json:"lines,omitempty"`
 	PID   int           `json:"pid,omitempty"`
 	Lease *Lease        `json:"lease,omitempty"`
-	// Program is the path of the one that the keeper is to become.
+	// Program is the path of the program for replace.
 	Program string `json:"program,omitempty"`
-	// Address is one to set; of one to drop or to list alone, the host and the port.
+	// Address is the address to set. Other operations use only its host and port.
 	Address *Address `json:"address,omitempty"`
 }
 
@@ -316,7 +316,7 @@ func toWire(err error) *wireError {
 	return &wireError{Code: codeInternal, Message: err.Error()}
 }
 
-// fromWire restores what toWire was given, as far as anybody can branch on it.
+// fromWire restores an error from toWire, so that errors.Is and errors.As work on it.
 func fromWire(w *wireError) error {
 	if w.Code == codeExec {
 		return &ExecError{Path: w.Path, Errno: w.Errno}
@@ -414,8 +414,7 @@ func parseRequest(body []byte) (request, error) {
 	return r, nil
 }
 
-// check returns what is wrong with a spec. Both sides use it: the client because JSON would silently replace bytes that
-// are not UTF-8.
+// check returns an error if the spec is invalid. The client calls it too, because JSON would silently replace bytes that are not UTF-8.
 func (s *Spec) check() error {
 	bad := func(format string, a ...any) error {
 		return fmt.Errorf("%w: start: "+format, append([]any{ErrBadRequest}, a...)...)
@@ -474,7 +473,7 @@ func (s *Spec) check() error {
 
 func plain(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 }
 
-// stopSignal returns what the main process is told to end with; 0 if there is no signal of that name.
+// stopSignal returns the signal that stops the main process; 0 if there is no signal of that name.
 func (s *Spec) stopSignal() syscall.Signal {
 	return unix.SignalNum(cmp.Or(s.Launch.StopSignal, "SIGTERM"))
 }

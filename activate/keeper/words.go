@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 )
 
-// AppendLog adds lines to the log of a service of which nothing runs under the keeper: what a module's program said.
+// AppendLog appends the output of a module's helper program to the log of a service that has no process under the keeper.
 func AppendLog(dir, name string, said string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// grant is what an account may do in the database, and how it is made where it is not there.
+// grant is an account's privileges on the database, and the statement that creates the account.
 type grant struct {
 	User       string `json:"user"`
 	Host       string `json:"host"`
@@ -19,7 +19,7 @@ type grant struct {
 
 type grants []grant
 
-// accounts returns those that are granted something on the database, roles aside, and those in whose name its programs run.
+// accounts returns the accounts, without roles, that have grants on the database or are definers in it.
 func (s server) accounts(ctx context.Context, name string) (grants, error) {
 	// Logins are made at each start, for the services that use the database then.
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE Host <> '' AND %s IN (%s, %s) AND NOT (%s AND CONCAT(User, '@', Host) NOT IN (%s)) AND NOT %s ORDER BY User, Host;",
@@ -66,12 +66,12 @@ func (s server) accounts(ctx context.Context, name string) (grants, error) {
 	return all, nil
 }
 
-// untrusted reports whether user is an account that the module makes for services or for dumps from elsewhere.
+// untrusted reports whether user is an account that the module makes for services or for imported dumps.
 func untrusted(name, user string) bool {
 	return strings.HasPrefix(user, name+types.LoginMark) || user == types.UsersRole(name) || user == name+ownerEnd
 }
 
-// grant makes the accounts that are not there, and withholds what they are granted until the start.
+// grant returns statements that create the missing accounts, with their grants withheld until the start.
 func (gs grants) grant(name string) string {
 	var b strings.Builder
 	db := strings.NewReplacer("_", `\_`, "%", `\%`).Replace(name + suffix)

@@ -18,49 +18,49 @@ import (
 
 // Suffixes of the names of a component's other databases.
 const (
-	fresh = ".new" // one that is made beside the state
+	fresh = ".new" // a database that is being loaded beside the state
 	old   = ".old" // the tables of the state that was replaced
 
-	making  = ".making"  // there is one of that name as long as the component's is being created
-	loading = ".loading" // the same of a load by an earlier release
+	making  = ".making"  // exists while the component's database is being created
+	loading = ".loading" // exists while the component's database is only a scaffold for a load
 )
 
-// journal is what has to be remembered while tables change their places, and as long as the state that was replaced is kept.
+// journal records the progress of an exchange of tables, and describes the replaced state as long as that is kept.
 type journal struct {
 	Phase phase        `json:"phase,omitempty"`
-	Holds string       `json:"holds,omitempty"` // the digest of the facts that the state was seen to have; nobody has written since
+	Holds string       `json:"holds,omitempty"` // digest of the state's verified facts; "" once clients may have written
 	Since time.Time    `json:"since,omitzero"`  // when the old state was replaced
-	Was   string       `json:"was,omitempty"`   // the same of the old state
-	Next  string       `json:"next,omitempty"`  // the same of the one that is to come
+	Was   string       `json:"was,omitempty"`   // Holds of the old state
+	Next  string       `json:"next,omitempty"`  // Holds of the incoming state
 	Old   *definitions `json:"old,omitempty"`   // nil: there was none
 	New   *definitions `json:"new,omitempty"`
 }
 
-// phase says what is being done to the tables of a component. Each can be begun again in the middle.
+// phase is a step in the exchange of a component's tables. Each can be repeated after an interruption.
 type phase string
 
 const (
-	toNew     phase = "to new"      // the old state is to be the new one
-	toOld     phase = "to old"      // the state goes aside
-	fromNew   phase = "from new"    // the new one comes in its place
-	backToNew phase = "back to new" // that did not work
-	fromOld   phase = "from old"    // the old one comes back
+	toNew     phase = "to new"      // the old tables move to NAME.new, to be used again
+	toOld     phase = "to old"      // the current tables move to NAME.old
+	fromNew   phase = "from new"    // the tables of NAME.new move to NAME
+	backToNew phase = "back to new" // undo: they move back to NAME.new
+	fromOld   phase = "from old"    // undo: the tables of NAME.old move back to NAME
 )
 
-// component is what a server has of a component, and what is remembered of it here.
+// component is a component's databases on the server, and its journal on this node.
 type component struct {
 	server
 	name    string
 	owner   string
 	path    string            // of the journal
-	there   map[string]string // the marks of its databases, by the end of their names
+	there   map[string]string // the marks of its existing databases, by suffix
 	journal journal
 
 	unmarked bool // its mark is to be written before it is changed
-	before   bool // it was there before the component, which is to have it
+	before   bool // the database existed before the component, which will adopt it
 }
 
-// find asks the server. A database that is there and not the component's is a *dbserver.ForeignError.
+// find queries the server. It returns a *dbserver.ForeignError if the database exists and is not the component's.
 func (m *Module) find(ctx context.Context, in activate.Instance) (c *component, err error) {
 	c = &component{server: serverOf(in.Settings), name: databaseOf(in), owner: dbserver.Owner(in)}
 	c.path = filepath.Join(m.dir, "replaced", dbserver.Digest(map[string]string{in.Container + "/" + in.Service: in.StateDir})+".json")
@@ -87,8 +87,7 @@ func (m *Module) find(ctx context.Context, in activate.Instance) (c *component, 
 	return c, err
 }
 
-// claim is find for who is about to do something. If an earlier exchange of tables was interrupted, it is finished
-// first.
+// claim is like find, for callers that change the database. It writes a missing mark, and finishes an interrupted exchange of tables.
 func (m *Module) claim(ctx context.Context, in activate.Instance) (*component, error) {
 	c, err := m.find(ctx, in)
 	if err == nil && c.before {
@@ -125,7 +124,7 @@ func (c *component) mark(ctx context.Context) error {
 	return nil
 }
 
-// Adopts names the database that was there before an instance which is about to take it over; "" if there is none.
+// Adopts names the existing database that the instance will adopt; "" if there is none.
 func (m *Module) Adopts(ctx context.Context, in activate.Instance) (string, error) {
 	err := awaitServer(ctx, in)
 	if err != nil {
@@ -162,16 +161,16 @@ func (c *component) save() error {
 	return durable.WriteFile(c.path, b, 0o600)
 }
 
-// move does what is left of putting one state in the place of another. If that does not work, the old one comes back.
+// move runs the remaining phases of an exchange of tables. If one fails, it restores the old state.
 func (c *component) move(ctx context.Context) error {
-	ctx = context.WithoutCancel(ctx) // it does not take long, and half of it is nothing
+	ctx = context.WithoutCancel(ctx) // the exchange is short, and must not stop halfway
 	var failed error
 	for c.journal.Phase != "" {
 		next, err := c.step(ctx)
 		if err != nil {
 			switch c.journal.Phase {
 			case toNew:
-				next = "" // the state was not touched; the old one is no more
+				next = "" // the state is untouched, but the old one is lost
 				c.journal = journal{Holds: c.journal.Holds}
 			case toOld:
 				next = fromOld
@@ -235,7 +234,7 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 	return "", fmt.Errorf("phase %q is not known", j.Phase)
 }
 
-// settle makes the definitions of tables that have come to the component's name.
+// settle creates the definitions for tables that have moved into the component's database.
 func (c *component) settle(ctx context.Context, d *definitions) error {
 	define := func(s server) error {
 		if err := d.put(ctx, s, c.name); err != nil {
@@ -259,7 +258,7 @@ func (c *component) settle(ctx context.Context, d *definitions) error {
 	return err
 }
 
-// moveTables moves tables that nobody uses from one database to another, one by one: the server does each as a whole or not at all.
+// moveTables moves unused tables from one database to another, one by one. Each move is atomic.
 func (c *component) moveTables(ctx context.Context, from, to string) error {
 	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_TYPE <> 'VIEW';", literal(from)))
 	if err != nil {
@@ -283,7 +282,7 @@ func (c *component) tidy(ctx context.Context) error {
 	return c.save()
 }
 
-// DataDir is where the server has its databases.
+// DataDir returns the server's data directory.
 func (m *Module) DataDir(ctx context.Context, in activate.Instance) (string, error) {
 	rows, err := serverOf(in.Settings).ask(ctx, "SELECT JSON_ARRAY(@@datadir);")
 	if err != nil || len(rows) != 1 {
@@ -292,7 +291,7 @@ func (m *Module) DataDir(ctx context.Context, in activate.Instance) (string, err
 	return rows[0].Text(0), nil
 }
 
-// Replaced names what is kept of a state that was replaced; "" if nothing is.
+// Replaced names the database that holds a replaced state; "" if there is none.
 func (m *Module) Replaced(ctx context.Context, in activate.Instance) (string, error) {
 	c, err := m.find(ctx, in)
 	if err != nil || !c.has(old) || c.journal.Phase != "" {
@@ -301,7 +300,7 @@ func (m *Module) Replaced(ctx context.Context, in activate.Instance) (string, er
 	return fmt.Sprintf("database %q", c.name+old), nil
 }
 
-// Tidy drops it.
+// Tidy drops the database that holds a replaced state.
 func (m *Module) Tidy(ctx context.Context, in activate.Instance) error {
 	c, err := m.find(ctx, in)
 	if err != nil || c.journal.Phase != "" {
@@ -333,7 +332,7 @@ func markIn(comment string) string {
 	return strings.TrimSuffix(comment[at+len(markStart):], markEnd)
 }
 
-// databases returns the component's that are there: their marks, by the end of their names.
+// databases returns the marks of the component's existing databases, by suffix.
 func (s server) databases(ctx context.Context, name string) (map[string]string, error) {
 	ends := []string{"", fresh, old, making, loading}
 	var names []string

@@ -12,19 +12,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// definitions are all that a database has beside its tables. They belong to its name, so they are taken down as texts, and made anew
-// where the tables go.
+// definitions are all objects of a database other than its tables. They cannot be moved to another database, so they
+// are saved as text and recreated where the tables go.
 type definitions struct {
 	Charset    string      `json:"charset"`
 	Collation  string      `json:"collation"`
-	Programs   string      `json:"programs"` // triggers and routines, as mariadb-dump says them
+	Programs   string      `json:"programs"` // triggers and routines, as mariadb-dump prints them
 	Events     string      `json:"events"`   // likewise
 	Views      []view      `json:"views"`
 	Accounts   grants      `json:"accounts"`
 	Privileges []privilege `json:"privileges"`
 	// Each has what Programs and Events have, one by one. Where it is not nil, those scripts are only for imports and earlier releases.
 	Each []program `json:"each"`
-	// Own says that the programs, events and views are defined by the component's own account, as which they are made.
+	// Own says that the component's owner account creates the programs, events and views, and is their definer.
 	Own bool `json:"own,omitempty"`
 }
 
@@ -34,14 +34,14 @@ type privilege struct {
 	Values []string `json:"values"`
 }
 
-// partly has the columns of those tables, beside Db.
+// partly has the columns of the privilege tables, except Db.
 var partly = map[string][]string{
 	"tables_priv":  {"Host", "User", "Table_name", "Grantor", "Table_priv", "Column_priv"},
 	"columns_priv": {"Host", "User", "Table_name", "Column_name", "Column_priv"},
 	"procs_priv":   {"Host", "User", "Routine_name", "Routine_type", "Grantor", "Proc_priv"},
 }
 
-// define takes the definitions of database name down. Grants are those of the component.
+// define reads the definitions of database name. The grants are those of the component.
 func (s server) define(ctx context.Context, component, name string) (*definitions, error) {
 	s, drop, err := s.reader(ctx, name)
 	if err != nil {
@@ -70,7 +70,7 @@ func (s server) define(ctx context.Context, component, name string) (*definition
 	return &d, err
 }
 
-// permissions takes down who may do what in a component's database, withheld or not.
+// permissions reads the accounts and privileges of a component's database into d, withheld or not.
 func (s server) permissions(ctx context.Context, component string, d *definitions) (err error) {
 	if d.Accounts, err = s.accounts(ctx, component); err != nil {
 		return err
@@ -91,7 +91,7 @@ func (s server) permissions(ctx context.Context, component string, d *definition
 	return err
 }
 
-// digest is of what people may do, which has to be the same everywhere.
+// digest returns a hash of the privileges, which must be equal after a load.
 func (d *definitions) digest() string {
 	var all []string
 	for _, g := range d.Accounts {
@@ -107,7 +107,7 @@ func (d *definitions) digest() string {
 	return dbserver.Digest(map[string]string{"": strings.Join(all, "\n")})
 }
 
-// structure returns what mariadb-dump says of a database beside its rows and its views. A broken view would only give an error.
+// structure returns mariadb-dump's output for a database, without rows and views. A broken view would make it fail.
 func (s server) structure(ctx context.Context, name string, without []view, options ...string) (string, error) {
 	args := append([]string{"--no-data", "--single-transaction", "--skip-lock-tables", "--skip-dump-date", "--no-tablespaces", "--max-allowed-packet=1G"}, options...)
 	for _, v := range without {
@@ -124,7 +124,7 @@ func (s server) structure(ctx context.Context, name string, without []view, opti
 	if !ended {
 		return "", errors.New("the dump is not complete: its last line is missing")
 	}
-	var b strings.Builder // without what tells of the programs: two dumps of the same state are the same
+	var b strings.Builder // drop the header with the programs' versions, so that equal states give equal dumps
 	for header := true; text != ""; {
 		line, rest, _ := strings.Cut(text, "\n")
 		header = header && (line == "" || strings.HasPrefix(line, "--") || strings.HasPrefix(line, "/*M!999999"))
@@ -154,7 +154,7 @@ func (s server) dropAll(ctx context.Context, name string) error {
 	return err
 }
 
-// put makes what belongs to the rows of a database.
+// put creates the character set, triggers, routines and views of a database.
 func (d *definitions) put(ctx context.Context, s server, name string) error {
 	if err := s.dropAll(ctx, name); err != nil {
 		return err
@@ -170,7 +170,7 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 	return s.makeViews(ctx, name, d.Views)
 }
 
-// open makes what lets others use the component's database, as withheld.
+// open creates the accounts and grants of the component's database, and leaves grants and events withheld.
 func (d *definitions) open(ctx context.Context, s server, name string) error {
 	if err := s.events(ctx, name, false); err != nil {
 		return err
@@ -191,15 +191,16 @@ func (d *definitions) open(ctx context.Context, s server, name string) error {
 	return err
 }
 
-// events lets the events of a database happen, or withholds them. Their definers stay who they are.
+// events enables or withholds the events of a database. Their definers stay the same.
 func (s server) events(ctx context.Context, name string, happen bool) error {
 	return s.eventsWhere(ctx, name, happen, "TRUE")
 }
 
-// notWithheld is true of events whose definer needs no grant on the database, as an administrator does not.
+// notWithheld is an SQL condition for events whose definer needs no grant on the database, such as an administrator.
 const notWithheld = "DEFINER IN (SELECT CONCAT(User, '@', Host) FROM mysql.user WHERE Event_priv = 'Y')"
 
-// eventsWhere is events for some of them. It reads a definer and then writes it: a body that is changed in between gets that definer.
+// eventsWhere is like events, for the events that meet a condition. It reads a definer and then writes it: a body that
+// is changed in between gets that definer.
 func (s server) eventsWhere(ctx context.Context, name string, happen bool, condition string) error {
 	from, to := "ENABLED", "DISABLE ON SLAVE"
 	if happen {

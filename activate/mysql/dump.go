@@ -20,7 +20,7 @@ const (
 	definitionsFile = "definitions.json"
 )
 
-// Dump has the server say all rows in one transaction, with the sums of their hashes, and takes down what there is beside them.
+// Dump reads all rows and the sums of their hashes in one transaction, and saves the tables' structure and the definitions.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
 	facts, err := m.dump(ctx, in, dir, final)
 	if err != nil {
@@ -31,7 +31,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 
 func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, final bool) (map[string]string, error) {
 	c, err := m.find(ctx, in)
-	if err == nil && !c.before { // what is not the component's yet is only read
+	if err == nil && !c.before { // a database that is not adopted yet is only read
 		c, err = m.claim(ctx, in)
 	}
 	if err != nil {
@@ -89,7 +89,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 		return nil, err
 	}
 	if c.before {
-		return facts, nil // somebody else may write to it
+		return facts, nil // other clients may write to it
 	}
 	if !live {
 		c.journal.Holds = dbserver.Digest(facts)

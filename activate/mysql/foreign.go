@@ -19,15 +19,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
-// A dump from a file or from another cluster brings no rights. A dump is a program, and the triggers, views and events in it keep the
-// rights of their definer. So an account loads it that may use this one database and nothing else, and that account stays their definer.
+// An imported dump, from a file or from another cluster, must bring no rights. A dump is a program, and its triggers, views and events run
+// with the rights of their definer. So it is loaded by an account that may use only this database, and that account stays their definer.
 
-const ownerEnd = ".owner" // of the name of the account, after that of the component's database
+const ownerEnd = ".owner" // the account's name is the database's name plus this suffix
 
-// fromElsewhere reports whether a payload is: of what this cluster saves itself the facts are seen.
+// fromElsewhere reports whether a payload was imported. This cluster's own snapshots always have facts.
 func fromElsewhere(p activate.Payload) bool { return p.Facts == nil }
 
-// asOwner has work run statements in a component's database, called name at the moment, as the account that may do nothing elsewhere.
+// asOwner calls work with the component's owner account, which has rights only on the database called name.
 func (s server) asOwner(ctx context.Context, component, name string, work func(own server) error) error {
 	own := s
 	own.as, own.secret = component+ownerEnd, rand.Text()
@@ -42,8 +42,8 @@ func (s server) asOwner(ctx context.Context, component, name string, work func(o
 	return work(own)
 }
 
-// fillForeign loads a payload from elsewhere into the empty database called name. Its definitions are then asked of the server: texts
-// of others are never run by an administrator.
+// fillForeign loads an imported payload into the empty database called name. It then reads the definitions back from
+// the server, so that the administrator never runs imported text.
 func (c *component) fillForeign(ctx context.Context, name string, p activate.Payload) (*definitions, error) {
 	var said definitions
 	files := []string{tablesFile, rowsFile}
@@ -96,7 +96,7 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	return d, nil
 }
 
-// runForeign is run without what a dump says of definers.
+// runForeign is like run, but removes the DEFINER clauses of the dump.
 func (s server) runForeign(ctx context.Context, database string, dump io.Reader) error {
 	r, w := io.Pipe()
 	defer r.Close() // so that copying ends with the client
@@ -104,7 +104,7 @@ func (s server) runForeign(ctx context.Context, database string, dump io.Reader)
 	return s.run(ctx, database, r)
 }
 
-// definer is how mariadb-dump and mysqldump name one.
+// definer matches a DEFINER clause as mariadb-dump and mysqldump write it.
 var definer = regexp.MustCompile("(?i)\\bDEFINER\\s*=\\s*`(?:[^`]|``)*`@`(?:[^`]|``)*`")
 
 // withoutDefiners copies a dump. Only lines that define something are looked at: rows stay as they are.

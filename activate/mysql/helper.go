@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// A service's code runs with the rights of the account that opens its views, even just to list their columns. And the server does
-// not quote all that it says of a table. So helpers do such work: accounts with few rights, which exist for one task.
+// A service's code runs with the rights of the account that opens its views, even just to list their columns. Also, the server
+// does not quote everything in a table's definition. So helpers do such work: accounts with few rights, which exist for one task.
 
 const helperMark = ".helper." // in a helper's name, between the component's database and a random end
 
-// isHelper is true of helpers' accounts.
+// isHelper is an SQL condition that matches the accounts of helpers.
 const isHelper = "User LIKE '%" + helperMark + "%'"
 
 // toRead lacks EXECUTE, so no function runs for a reader. These rights are global, so that a Stop does not withhold them.
@@ -30,7 +30,7 @@ func componentOf(database string) string {
 	return name
 }
 
-// helper returns the server as a new account reaches it. Rights are as GRANT takes them.
+// helper creates an account with rights, given in GRANT syntax, and returns a server that connects as it.
 func (s server) helper(ctx context.Context, database string, rights ...string) (_ server, drop func(), err error) {
 	s.as, s.secret = componentOf(database)+helperMark+rand.Text()[:8], rand.Text()+"aA1-" // a server may demand all kinds of characters
 	who := account(s.as, "localhost")
@@ -46,7 +46,7 @@ func (s server) helper(ctx context.Context, database string, rights ...string) (
 	return s, drop, nil
 }
 
-// reader returns a helper that reads, unless s has another account than the administrator's already.
+// reader returns a read-only helper, or s itself if s does not use the administrator's account.
 func (s server) reader(ctx context.Context, database string) (_ server, drop func(), err error) {
 	if s.as != "" {
 		return s, func() {}, nil

@@ -14,16 +14,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 )
 
-// Files of payloads from earlier releases and from elsewhere: one plain dump, and the accounts.
+// Files of imported payloads and of those from earlier releases: one plain dump, and the accounts.
 const (
 	plainFile    = "dump.sql"
 	accountsFile = "accounts.json"
 )
 
-const endWithin = 20 * time.Second // for such sessions
+const endWithin = 20 * time.Second // for the sessions of an interrupted load to end
 
-// Load makes a database of the payload beside the state, compares it with what was dumped, and has their tables change places. The tables that were
-// the state's stay in a database of another name, and come back if they are asked for.
+// Load loads the payload into a database beside the state, verifies it, and exchanges the tables of the two. The
+// replaced tables stay in NAME.old. A later Load of that same state only exchanges them back.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if err := m.load(ctx, in, p); err != nil {
 		return fmt.Errorf("load database %q: %w", databaseOf(in), err)
@@ -74,7 +74,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 		if j.Old, err = c.define(ctx, c.name, c.name); err != nil {
 			return err
 		}
-	case j.Phase == toOld: // what there may be is no state
+	case j.Phase == toOld: // the database is at most a scaffold
 		if _, err := c.ask(ctx, dropped(c.name)); err != nil {
 			return err
 		}
@@ -86,8 +86,8 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	return c.move(ctx)
 }
 
-// scaffold makes the payload's tables, without rows, where there is no state. The default of a column may be from a sequence,
-// which it names with its database, and which must be there. Another database says meanwhile that this is no state.
+// scaffold creates the payload's tables, without rows, if there is no state. A column's default may use a sequence by its qualified name,
+// so that sequence must exist in the component's database. Meanwhile the database NAME.loading marks the scaffold as incomplete.
 func (c *component) scaffold(ctx context.Context, p activate.Payload) error {
 	_, err := os.Stat(filepath.Join(p.Dir, tablesFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (c.whole() || fromElsewhere(p)) {
@@ -103,10 +103,10 @@ func (c *component) scaffold(ctx context.Context, p activate.Payload) error {
 	return err
 }
 
-// fill makes a database of the payload beside the state, and returns what is to be made with it where it goes.
+// fill loads the payload into NAME.new and verifies it. It returns the definitions to create once the tables have moved.
 func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions, error) {
 	name := c.name + fresh
-	// A session of a load that was cut off would go on with this one.
+	// A session of an interrupted load would otherwise write into this one.
 	if err := c.endSessions(ctx, name, endWithin); err != nil {
 		return nil, err
 	}
@@ -140,7 +140,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 		return c.run(ctx, name, f)
 	}
 	b, err := os.ReadFile(filepath.Join(p.Dir, definitionsFile))
-	if errors.Is(err, fs.ErrNotExist) { // of an earlier release, or from elsewhere
+	if errors.Is(err, fs.ErrNotExist) { // from an earlier release, or imported
 		if charset := p.Facts["charset"]; charset != "" {
 			if _, err := c.ask(ctx, fmt.Sprintf("ALTER DATABASE %s CHARACTER SET %s COLLATE %s;", identifier(name), literal(charset), literal(p.Facts["collation"]))); err != nil {
 				return nil, err
@@ -171,7 +171,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 	return &d, d.put(ctx, c.server, name)
 }
 
-// Verify compares what there is with what was dumped, unless Load did and nobody has written since.
+// Verify compares the database with the payload's facts, unless Load did so and no client has written since.
 func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	c, err := m.claim(ctx, in)
 	if err != nil {

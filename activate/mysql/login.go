@@ -19,7 +19,7 @@ import (
 func (m *Module) SetLogins(ctx context.Context, in activate.Instance) error {
 	defer m.busy.Lock(databaseOf(in))()
 	live, err := m.IsActive(in)
-	if err == nil && !live { // it would be reached
+	if err == nil && !live { // a login would make the stopped database reachable
 		err = errors.New("it does not run")
 	}
 	var c *component
@@ -60,7 +60,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 			continue
 		}
 		end := "DROP USER IF EXISTS %[1]s;\nKILL USER %[2]s;\n"
-		if defines { // what it made has its rights
+		if defines { // its definitions run with this account's rights
 			end = "ALTER USER %[1]s ACCOUNT LOCK;\nKILL USER %[2]s;\n"
 		}
 		fmt.Fprintf(&b, end, account(user, "%"), identifier(user))
@@ -69,7 +69,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	return err
 }
 
-// loginsThere returns the accounts with which services log in, or once did, and whether they define something in the database.
+// loginsThere returns the current and former login accounts of services, and whether each is a definer in the database.
 func (s server) loginsThere(ctx context.Context, name string) (map[string]bool, error) {
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, CONCAT(User, '@', Host) IN (%s)) FROM mysql.user WHERE Host = '%%' AND (%s OR User = %s);",
 		definers(name), isLogin(name), literal(types.UsersRole(name))))
@@ -80,19 +80,19 @@ func (s server) loginsThere(ctx context.Context, name string) (map[string]bool, 
 	return all, err
 }
 
-// isLogin is true of the accounts with which services log in to a database.
+// isLogin returns an SQL condition that matches the accounts with which services log in to a database.
 func isLogin(name string) string {
 	prefix := name + types.LoginMark
 	return fmt.Sprintf("LEFT(User, CHAR_LENGTH(%[1]s)) = %[1]s", literal(prefix))
 }
 
-// definers are the accounts in whose name programs of a database run.
+// definers returns a query for the definers of a database's views, triggers, routines and events.
 func definers(name string) string {
 	return fmt.Sprintf(`SELECT DEFINER FROM information_schema.VIEWS WHERE TABLE_SCHEMA = %[1]s UNION SELECT DEFINER FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s UNION
 		SELECT DEFINER FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s UNION SELECT DEFINER FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %[1]s`, literal(name))
 }
 
-// native returns what a server keeps of a password for mysql_native_password: so no log of statements has the password itself.
+// native returns the mysql_native_password hash of a password, so that no statement log contains the password itself.
 func native(password []byte) string {
 	once := sha1.Sum(password)
 	twice := sha1.Sum(once[:])

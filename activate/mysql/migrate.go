@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/migration"
 )
 
-// migrationTable remembers in a component's database which migrations it has had.
+// migrationTable is the table in a component's database that records its applied migrations.
 const migrationTable = "isonomia_migrations"
 
-// migrated is a component whose migrations run. The server ends a transaction with each statement that changes a schema, so they have none.
+// migrated runs a component's migrations. They have no transaction, because the server commits at each statement that changes the schema.
 type migrated struct{ *component }
 
 func (d migrated) table() string { return identifier(d.name) + "." + identifier(migrationTable) }

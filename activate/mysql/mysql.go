@@ -1,10 +1,16 @@
-// Package mysql is the module mysql-database: one database on a MariaDB server that is there.
+// Package mysql is the module mysql-database: one database on an existing MariaDB server.
 //
-// Settings, with their defaults: `mysqlUsername` (root), an account that may do everything. Then `mysqlPassword` (none);
-// `mysqlSocket` (/run/mysqld/mysqld.sock); `mysqlDatabase` (the component's name). `mysqlPrograms` says where to look for the
-// programs first. `adopt` says whether a database that was there before is to be the component's. The first start loads *.sql of
-// the package's root in the order of names, as that account, with the database as the current one. Accounts for those that depend
-// on it can be made there, and get what they are granted.
+// The settings, with their defaults in parentheses:
+//
+//	mysqlUsername  an account with all privileges (root)
+//	mysqlPassword  its password (none)
+//	mysqlSocket    the server's socket (/run/mysqld/mysqld.sock)
+//	mysqlDatabase  the database's name (the service's name)
+//	mysqlPrograms  the first directory in which to look for the client programs
+//	adopt          whether the service takes over a database that exists already
+//
+// The first start runs the *.sql files of the package's root in the order of their names, as mysqlUsername, in the
+// database. These files may create accounts for dependent services and grant them rights.
 package mysql
 
 import (
@@ -38,7 +44,7 @@ const (
 type Module struct {
 	*registry.Registry
 	dir  string
-	busy locks.ByName // databases that are started or stopped, or get logins
+	busy locks.ByName // held while a database starts, stops or gets logins
 }
 
 var _ activate.Stateful = (*Module)(nil)
@@ -69,7 +75,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	return s.patterns(ctx, n)
 }
 
-// Observe returns what is activated, if its server says that the database is there and complete.
+// Observe returns the active instances whose databases exist and are complete.
 func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 	return m.Running(func(e registry.Entry) (bool, error) {
 		c, err := m.find(ctx, e.Instance())
@@ -102,13 +108,13 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	return nil
 }
 
-// create makes the database where there is none, or one that was made by halves. Until that is done, another one says
-// so. Grants on it are withheld.
+// create makes the database if it is absent or incomplete, with its grants withheld. Meanwhile the database NAME.making
+// marks it as incomplete.
 func (m *Module) create(ctx context.Context, in activate.Instance, c *component, files []string) error {
 	own := literal(marked(c.owner))
 	_, err := c.ask(ctx, hide(c.name)+fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s COMMENT = %s;", identifier(c.name+making), own))
 	if err == nil {
-		// A session that went on with the last one that was begun would go on with this one.
+		// A session of an interrupted creation would otherwise write into this one.
 		err = c.endSessions(ctx, c.name, in.Spec.StopGrace())
 	}
 	if err == nil {
@@ -132,7 +138,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component,
 	return err
 }
 
-// Start gives back what is granted on the database.
+// Start creates the database if necessary, runs its migrations, and restores its withheld grants and events.
 func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if err := awaitServer(ctx, in); err != nil {
 		return err
@@ -154,7 +160,7 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	defer m.busy.Lock(databaseOf(in))()
 	c, err := m.find(ctx, in)
 	if err == nil {
-		err = c.mark(ctx) // what was there before is the component's from here on
+		err = c.mark(ctx) // this adopts a database that existed before
 	}
 	if err == nil {
 		err = m.Create(ctx, in)
@@ -168,7 +174,7 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	if err := c.patterns(ctx, c.name); err != nil {
 		return err
 	}
-	if c.journal.Holds != "" { // somebody may write from here on
+	if c.journal.Holds != "" { // clients may write from here on
 		c.journal.Holds = ""
 		if err := c.save(); err != nil {
 			return err
@@ -192,7 +198,7 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	return c.eventsWhere(ctx, c.name, true, "NOT "+notWithheld)
 }
 
-// Stop withholds what is granted on the database, and its events, and ends the sessions of those who had it.
+// Stop withholds the database's grants and events, and ends the sessions of the accounts that had the grants.
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if own, err := m.Owns(in); err != nil || !own {
 		return err
@@ -230,7 +236,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	return m.Deactivate(in)
 }
 
-// Delete drops the database, what it replaced and what was granted on it, if it is garbage. Accounts stay.
+// Delete drops the database, its replaced state and its grants, if it is garbage. Only the accounts that the module made are dropped.
 func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 	there, err := serverOf(in.Settings).databases(ctx, databaseOf(in))
 	if err != nil {
@@ -274,8 +280,8 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 	return m.Deleted(in)
 }
 
-// Available returns why the programs that the module needs are not on this machine; nil if they are. Those that a service's
-// settings name are not looked for. Whether a server runs is not asked.
+// Available returns an error if the programs that the module needs are not installed. It ignores the directories that a
+// service's settings name, and does not check for a running server.
 func Available() error {
 	_, err := runner.Find("mariadb")
 	if err == nil {

@@ -19,7 +19,8 @@ type program struct {
 	Database  string `json:"database"` // the database's collation when the program was made
 }
 
-// programs returns those of a database, in an order in which they can be made. nil: the server is too old to take them alone.
+// programs returns the programs of a database, in an order in which they can be created. It returns nil if the server
+// is too old to create them one by one.
 func (s server) programs(ctx context.Context, name string) ([]program, error) {
 	rows, err := s.read(ctx, fmt.Sprintf(`SELECT JSON_ARRAY(0 /*M!100602 + 1 */);
 		SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s ORDER BY ACTION_ORDER, BINARY TRIGGER_NAME;
@@ -92,5 +93,5 @@ func (d *definitions) script(events bool) string {
 	return b.String()
 }
 
-// alone wraps a statement so that the client finds nothing in it, and the server takes it as one statement or refuses it.
+// alone wraps a statement so that the client cannot split it, and the server runs it as exactly one statement or refuses it.
 func alone(statement string) string { return fmt.Sprintf("EXECUTE IMMEDIATE x'%x';\n", statement) }

@@ -16,20 +16,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// table is one of a database, or a sequence.
+// table is a table or a sequence of a database.
 type table struct {
 	name      string
 	sequence  bool
 	versioned bool     // its history is part of it
-	period    bool     // it says itself which columns have the times
+	period    bool     // it declares its own ROW START and ROW END columns
 	columns   []string // those that can be written, quoted
-	values    []string // of each, an expression for it as a literal
+	values    []string // for each column, an expression that prints its value as a literal
 	key       []string // columns of the primary key, quoted
 }
 
 const maxInsert = 1 << 20 // bytes of a statement, unless one row is longer
 
-// tables returns those of a database, by name.
+// tables returns the tables of a database, sorted by name.
 func (s server) tables(ctx context.Context, name string) ([]table, error) {
 	rows, err := s.read(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('table', TABLE_NAME, TABLE_TYPE) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %[1]s AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE') ORDER BY TABLE_NAME;
 		SELECT JSON_ARRAY('column', TABLE_NAME, COLUMN_NAME, DATA_TYPE, IFNULL(GENERATION_EXPRESSION, '')) FROM information_schema.COLUMNS
@@ -68,8 +68,8 @@ func (s server) tables(ctx context.Context, name string) ([]table, error) {
 	return all, nil
 }
 
-// add adds a column. A client program rounds FLOATs, and takes texts into another character set. A number is said as a DOUBLE,
-// and everything else as the bytes that it is.
+// add adds a column. Client programs round FLOATs and convert character sets. So a FLOAT is printed as a DOUBLE, and
+// other values that are not numbers as raw bytes.
 func (t *table) add(column, typ string) {
 	c := identifier(column)
 	t.columns = append(t.columns, c)
@@ -112,7 +112,7 @@ func script(name string, tables []table, rows bool) string {
 	return b.String()
 }
 
-// say has the server say all rows to w, as statements, in one transaction, and returns the facts about them. nil: the facts only.
+// say writes all rows to w as statements, in one transaction, and returns their facts. If w is nil, it only computes the facts.
 func (s server) say(ctx context.Context, name string, tables []table, w io.Writer) (map[string]string, error) {
 	defer s.packets(ctx)()
 	r, out, err := os.Pipe()
@@ -138,12 +138,12 @@ func (s server) say(ctx context.Context, name string, tables []table, w io.Write
 
 const forRows = "SET NAMES binary;\nSET SESSION sql_mode = 'NO_AUTO_VALUE_ON_ZERO', time_zone = '+00:00', foreign_key_checks = 0, unique_checks = 0, check_constraint_checks = 0;\n"
 
-// statements makes statements of the lines that a server says, and facts of its sums. rows: it was asked for those, too.
+// statements turns the output of script into INSERT statements, and its sums into facts. rows says that the output includes the rows.
 func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string]string, error) {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	counts, sums := dbserver.Tally{}, map[string]string{}
-	at, long := 0, 0 // the table whose rows come; bytes of the statement so far
-	said := int64(0) // of its rows
+	at, long := 0, 0 // the current table; bytes of the statement so far
+	said := int64(0) // rows of the current table so far
 	_, _ = out.WriteString(forRows)
 	if slices.ContainsFunc(tables, func(t table) bool { return t.versioned }) {
 		_, _ = out.WriteString("SET SESSION system_versioning_insert_history = 1;\n")
@@ -213,8 +213,8 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 	return facts, out.Flush()
 }
 
-// schema returns a digest of what the server says that there is in a database, but for what belongs to its name. Texts of queries and
-// programs are not in it: they are made from what the server says, and it says them in its own words.
+// schema returns a digest of a database's tables, columns, indexes, constraints, triggers and routines. It omits the
+// texts of queries and programs, which the server may reformat.
 func (s server) schema(ctx context.Context, name string) (string, error) {
 	sum := func(kind, columns, from, where string) string {
 		return fmt.Sprintf("SELECT JSON_ARRAY('%s', COUNT(*), CAST(IFNULL(SUM(CAST(CONV(LEFT(MD5(CONCAT_WS('|', %s)), 15), 16, 10) AS UNSIGNED)), 0) AS CHAR)) FROM information_schema.%s WHERE %s = %s;\n", kind, columns, from, where, literal(name))
@@ -229,14 +229,14 @@ func (s server) schema(ctx context.Context, name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var all []string // what differs is to be seen
+	var all []string // one sum per kind, so that an error shows which kind differs
 	for _, r := range rows {
 		all = append(all, fmt.Sprintf("%s %s (%s)", r.Text(1), r.Text(0), r.Text(2)))
 	}
 	return strings.Join(all, ", "), nil
 }
 
-// look returns the facts about a database that nobody writes to, beside those that belong to its name.
+// look returns the facts of a database that no client writes to, except its grants.
 func (s server) look(ctx context.Context, name string) (map[string]string, error) {
 	s, drop, err := s.reader(ctx, name)
 	if err != nil {
@@ -254,7 +254,7 @@ func (s server) look(ctx context.Context, name string) (map[string]string, error
 	return facts, s.describe(ctx, name, facts)
 }
 
-// describe adds to the facts what a database consists of, and who says so.
+// describe adds the schema's digest, the server's version, the character set and the collation to facts.
 func (s server) describe(ctx context.Context, name string, facts map[string]string) error {
 	schema, err := s.schema(ctx, name)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 
 const quiet = "--loose-skip-print-query-on-error" // statements hold data, and digests of passwords
 
-// unhurried lifts what a server allows to statements of visitors: to read a large table takes its time.
+// unhurried lifts the server's timeouts for this session: reading a large table takes long.
 const unhurried = "--init-command=SET SESSION max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0"
 
 // server is how to reach a MariaDB server, from the settings.
@@ -60,13 +60,13 @@ func (s server) batch(args ...string) runner.Command {
 	return s.command("mariadb", append([]string{"--batch", "--binary-mode", "--local-infile=0", "--connect-timeout=10", unhurried, quiet, "--max-allowed-packet=1G"}, args...)...)
 }
 
-// ask is read by the administrator. Its statements must not open a service's views.
+// ask runs read as the administrator. Its statements must not open a service's views.
 func (s server) ask(ctx context.Context, statements string) ([]dbserver.Row, error) {
 	return s.administrator().read(ctx, statements)
 }
 
-// read runs statements, of which each but the last ends in a semicolon, and decodes each line of the answer, a JSON
-// array. A statement that fails is the end of it.
+// read runs statements, separated by semicolons, and decodes each line of the answer as a JSON array. It stops at the
+// first statement that fails.
 func (s server) read(ctx context.Context, statements string) ([]dbserver.Row, error) {
 	c := s.batch("--raw", "--skip-column-names", "--database=mysql")
 	c.Stdin = strings.NewReader("SET SESSION sql_mode = '';\n" + statements)
@@ -88,7 +88,7 @@ func (s server) texts(ctx context.Context, statement string) ([]string, error) {
 	return strings.Split(strings.TrimSuffix(out, "\n"), "\n"), err
 }
 
-// client runs statements in database.
+// client returns the command that runs statements in database.
 func (s server) client(database string, args ...string) runner.Command {
 	c := s.batch(append(args, "--database="+database)...)
 	if s.as != "" {
@@ -108,15 +108,15 @@ func (s server) run(ctx context.Context, database string, r io.Reader) error {
 
 const maxPacket = 1 << 30
 
-// raised has how many need large packets of the server at a socket, and what it allowed before.
+// raised has, by socket, the number of callers that need large packets and the server's previous limit.
 var raised = struct {
 	sync.Mutex
 	users  map[string]int
 	before map[string]string
 }{users: map[string]int{}, before: map[string]string{}}
 
-// packets lets new sessions send and get statements and values of any size, until the returned function is called. A value is
-// larger in a dump than where it came from. An account that may not change that limit must do with the present one.
+// packets raises max_allowed_packet for new sessions until back is called, because a value is larger in a dump than in
+// its table. If the account may not change the limit, it stays as it is.
 func (s server) packets(ctx context.Context) (back func()) {
 	raised.Lock()
 	defer raised.Unlock()
@@ -144,18 +144,17 @@ func literal(s string) string {
 // account quotes a user and a host.
 func account(user, host string) string { return identifier(user) + "@" + identifier(host) }
 
-// Grants on a database are rows whose Db is a pattern: a name, in which _ and % may be escaped. plain is what such an
-// expression means if it is no pattern.
+// The Db column of a grant is a pattern, in which _ and % may be escaped. plain returns an SQL expression that removes these escapes.
 func plain(column string) string {
 	return `REPLACE(REPLACE(` + column + `, '\\_', '_'), '\\%', '%')`
 }
 
 const suffix = ".stopped" // of Db, for grants that are withheld
 
-// hide withholds every grant on the database: its rows get the name of a database that is not there.
+// hide returns statements that withhold every grant on the database, by moving the grants to a database that does not exist.
 func hide(name string) string { return move(name, "", suffix) }
 
-// show gives the grants back.
+// show returns statements that restore the withheld grants.
 func show(name string) string { return move(name, suffix, "") }
 
 func move(name, from, to string) string {
@@ -171,7 +170,7 @@ func move(name, from, to string) string {
 	return b.String() + "FLUSH PRIVILEGES;\n"
 }
 
-// forget removes the grants that are withheld.
+// forget returns statements that remove the withheld grants.
 func forget(name string) string {
 	var b strings.Builder
 	for _, table := range []string{"db", "tables_priv", "columns_priv", "procs_priv"} {
@@ -180,8 +179,7 @@ func forget(name string) string {
 	return b.String() + "FLUSH PRIVILEGES;\n"
 }
 
-// patterns returns an error if an account has privileges on databases of names like this one's, which cannot be
-// withheld for one of them.
+// patterns returns an error if an account has privileges on a pattern that matches name. Those cannot be withheld for one database.
 func (s server) patterns(ctx context.Context, name string) error {
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE %s LIKE Db AND %s <> %[1]s;", literal(name), plain("Db")))
 	if err == nil && len(rows) > 0 {
@@ -190,21 +188,21 @@ func (s server) patterns(ctx context.Context, name string) error {
 	return err
 }
 
-// sessions returns the sessions that use the database, or belong to an account that is granted something on it, itself or by a
-// role. Such a session could commit what it began. They meet the condition, too.
+// sessions returns a query for the sessions that meet condition and could still commit to the database. These use the
+// database, or belong to an account with a grant on it, directly or through a role.
 func sessions(name, condition string) string {
 	granted := fmt.Sprintf("SELECT User FROM mysql.db WHERE %s IN (%s, %s)", plain("Db"), literal(name), literal(name+suffix))
 	return fmt.Sprintf(`SELECT JSON_ARRAY(ID) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND USER <> 'system user' AND COMMAND NOT IN ('Daemon', 'Binlog Dump')
 	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM mysql.roles_mapping WHERE Role IN (%[2]s))) AND %[3]s;`, literal(name), granted, condition)
 }
 
-// endSessions kills the sessions and waits until they are gone. A session counts when it is seen twice in a row. The server shows
-// any reader of information_schema in each database whose triggers it opens, for a moment.
+// endSessions kills the database's sessions and waits until they are gone. A session must be seen twice in a row. A
+// reader of information_schema appears briefly in each database whose triggers it opens.
 func (s server) endSessions(ctx context.Context, name string, patience time.Duration) error {
 	return s.end(ctx, sessions(name, "TRUE"), patience)
 }
 
-// end is endSessions for those that a query returns.
+// end is like endSessions, for the sessions that query returns.
 func (s server) end(ctx context.Context, query string, patience time.Duration) error {
 	end := time.Now().Add(patience)
 	var seen []dbserver.Row
@@ -222,7 +220,7 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 				continue
 			}
 			killed = true
-			// One that has ended by now is an error that means nothing: what is left is seen above.
+			// KILL fails for a session that has ended meanwhile. The next query shows which are left.
 			if _, err := s.ask(ctx, "KILL CONNECTION "+r.Text(0)+";"); err != nil && ctx.Err() != nil {
 				return errors.Join(context.Cause(ctx), err)
 			}

@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// Shell is the client program in the database.
+// Shell returns the command for an interactive client on the database.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	s := serverOf(in.Settings)
 	c := s.command("mariadb", "--no-auto-rehash", "--database="+databaseOf(in)) // to complete names, the client would open all views
@@ -15,7 +15,7 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	if s.password != "" {
 		c.User = runner.Nobody()
 	} else if !in.Spec.MayBeRoot && c.User == nil && os.Geteuid() == 0 {
-		c.Args, c.Closed = append(c.Args, "--sandbox", "--local-infile=0"), true                    // the server knows root by the kernel only
+		c.Args, c.Closed = append(c.Args, "--sandbox", "--local-infile=0"), true                    // socket login needs the system's root
 		c.Env = append(c.Env, "EDITOR=/bin/false", "VISUAL=/bin/false", "MYSQL_HISTFILE=/dev/null") // the sandbox still opens an editor
 	}
 	return c, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// view is one whose query means the database that it is in.
+// view is the definition of a view. Its query does not name the view's own database.
 type view struct {
 	Name      string `json:"name"`
 	Query     string `json:"query"`
@@ -32,10 +32,10 @@ func (s server) views(ctx context.Context, name string) ([]view, error) {
 	return all, err
 }
 
-// quoted finds the texts and the dotted names in a query, as the server writes them.
+// quoted matches the string literals and the dotted names in a query, as the server writes them.
 var quoted = regexp.MustCompile(`(?s)'(?:[^'\\]|\\.)*'|` + "(?:`[^`]*`\\.?)+")
 
-// unqualified takes a database out of the names in a query. To cut it out of the middle of a name would turn texts into code.
+// unqualified removes the database from the start of the names in a query. Removing it elsewhere could turn a string into code.
 func unqualified(query, database string) string {
 	return quoted.ReplaceAllStringFunc(query, func(s string) string { return strings.TrimPrefix(s, identifier(database)+".") })
 }
@@ -52,11 +52,11 @@ func (v view) create() string {
 
 const maxStandIns = 1000 // things that broken views lack
 
-// makeViews makes views in whatever order they can be made in. Tables that broken views lack exist only while the views
-// are made, which are then as broken as before.
+// makeViews creates views, retrying until their dependencies exist. A broken view gets temporary stand-ins for its
+// missing tables, columns and functions. Afterwards it is as broken as before.
 func (s server) makeViews(ctx context.Context, name string, left []view) (err error) {
 	if s.as == "" && len(left) > 0 {
-		// To make a view runs functions in it. A function cannot define anything, so SET USER is of no use to it.
+		// Creating a view runs its functions. A function cannot create objects, so it cannot abuse SET USER.
 		var drop func()
 		if s, drop, err = s.helper(ctx, name, allOn(name), "SET USER ON *.*"); err != nil {
 			return err
@@ -80,7 +80,7 @@ func (s server) makeViews(ctx context.Context, name string, left []view) (err er
 		}
 		c := s.client(name, "--force")
 		c.Stdin = strings.NewReader(b.String())
-		_ = runner.Run(ctx, c) // what is not there is seen below
+		_ = runner.Run(ctx, c) // the missing views are found below
 		made, err := s.views(ctx, name)
 		if err != nil {
 			return err
@@ -106,7 +106,7 @@ func (s server) makeViews(ctx context.Context, name string, left []view) (err er
 	return fmt.Errorf("make view %q: it lacks more than %d things", left[0].Name, maxStandIns)
 }
 
-// standIns are there for broken views while they are made.
+// standIns are the temporary objects that broken views need while they are created.
 type standIns struct {
 	tables, columns map[string]bool
 	functions       map[string]int // how many arguments
@@ -121,8 +121,8 @@ var (
 	lacksArgument = regexp.MustCompile(`ERROR 1318 .*FUNCTION (?:.*\.)?(\S+); expected \d+, got (\d+)`)
 )
 
-// mayReachOut reports whether the administrator may make a view that needs rights on other databases.
-// A function can feign that need. So either none runs with its caller's rights, or the view is no service's and does name another database.
+// mayReachOut reports whether the administrator may create a view that needs rights on other databases. A function can fake that
+// error. So either the database has no INVOKER function, or the view's definer is trusted and its query names another database.
 func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
 	component := componentOf(name)
 	if s.as == component+ownerEnd {
@@ -138,7 +138,7 @@ func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
 	return err == nil && len(rows) == 0
 }
 
-// provide makes what one of the views lacks that is no view itself.
+// provide creates a stand-in for one missing table, column or function of the views.
 func (l standIns) provide(ctx context.Context, s server, name string, views []view) error {
 	isView := map[string]bool{}
 	for _, v := range views {

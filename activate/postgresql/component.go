@@ -12,38 +12,38 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 )
 
-// A connection names its database, a superuser's too: under another name a database is out of reach.
+// Suffixes of a component's databases. Every connection names its database, so a renamed database is out of reach, even for superusers.
 const (
 	stopped = ".stopped"
 	loading = ".loading" // being made
-	old     = ".old"     // what was replaced, until nobody can want it back; further ones have a number
+	old     = ".old"     // a replaced state, kept for a rollback; further ones get a number
 
 	maxName = 63 - len(stopped) // PostgreSQL cuts longer names
 )
 
-// Settings of a database that are marks. The server keeps them with it, whatever it is called.
+// Marks are settings of a database. The server keeps them when the database is renamed.
 const (
 	markOwner = "isonomia.owner"
-	markHolds = "isonomia.holds" // the digest of the facts that it was seen to have; nobody has written since
+	markHolds = "isonomia.holds" // digest of its verified facts; removed once clients may write
 	markSince = "isonomia.since" // when it was replaced
 )
 
-// database is one that is there.
+// database is an existing database.
 type database struct {
 	open  bool // admits connections
 	marks map[string]string
 }
 
-// component is what a server has of a component.
+// component is a component's databases on the server.
 type component struct {
 	server
 	name, owner string
-	there       map[string]database // by the end of their names
+	there       map[string]database // by suffix
 	unmarked    []string            // those whose mark is to be written before they are changed
-	before      bool                // these were there before the component, which is to have them
+	before      bool                // these existed before the component, which will adopt them
 }
 
-// find asks the server. An existing database of somebody else is a *dbserver.ForeignError.
+// find queries the server. It returns a *dbserver.ForeignError if the database exists and is not the component's.
 func (m *Module) find(ctx context.Context, in activate.Instance) (c component, err error) {
 	c = component{server: serverOf(in.Settings), name: databaseOf(in), owner: dbserver.Owner(in)}
 	if c.there, err = c.databases(ctx, c.name); err != nil {
@@ -72,7 +72,7 @@ func (m *Module) find(ctx context.Context, in activate.Instance) (c component, e
 	return c, nil
 }
 
-// claim is find for who is about to change something.
+// claim is like find, for callers that change the database. It writes missing marks.
 func (m *Module) claim(ctx context.Context, in activate.Instance) (component, error) {
 	c, err := m.find(ctx, in)
 	if err == nil && c.before {
@@ -93,7 +93,7 @@ func (c component) mark(ctx context.Context) error {
 	return nil
 }
 
-// Adopts names the database that was there before an instance which is about to take it over; "" if there is none.
+// Adopts names the existing database that the instance will adopt; "" if there is none.
 func (m *Module) Adopts(ctx context.Context, in activate.Instance) (string, error) {
 	err := awaitServer(ctx, in)
 	if err != nil {
@@ -124,7 +124,7 @@ func (c component) state() string {
 	return ""
 }
 
-// admit has use work in a database that nobody else reaches.
+// admit calls use. If the database is not live, it allows connections to it only during the call.
 func (c component) admit(ctx context.Context, name string, use func() error) error {
 	if name == c.name {
 		return use()
@@ -137,8 +137,7 @@ func (c component) admit(ctx context.Context, name string, use func() error) err
 	return errors.Join(err, closing)
 }
 
-// replace puts the database with the end from in the place of the stopped one, which stays under another name. Names are changed in one
-// transaction.
+// replace renames the database with the suffix from to NAME.stopped, and the previous one to NAME.old, in one transaction.
 func (c component) replace(ctx context.Context, from string) error {
 	there, err := c.databases(ctx, c.name)
 	if err != nil {
@@ -166,7 +165,7 @@ func (c component) replace(ctx context.Context, from string) error {
 	return nil
 }
 
-// holding returns the end of the name of a database that has what the facts say, since nobody wrote to it after it was compared.
+// holding returns the suffix of a database that was verified against these facts and has not been written to since.
 func (c component) holding(facts map[string]string) (end string, ok bool) {
 	if facts == nil {
 		return "", false
@@ -180,7 +179,7 @@ func (c component) holding(facts map[string]string) (end string, ok bool) {
 	return "", false
 }
 
-// tidy drops what was replaced. A database that cannot be dropped costs only its room.
+// tidy drops the databases that were replaced before a time. One that cannot be dropped only costs disk space.
 func (c component) tidy(ctx context.Context, before time.Time) error {
 	var all error
 	for end, d := range c.there {
@@ -195,13 +194,13 @@ func (c component) tidy(ctx context.Context, before time.Time) error {
 	return all
 }
 
-// DataDir is where the server has its databases.
+// DataDir returns the server's data directory.
 func (m *Module) DataDir(ctx context.Context, in activate.Instance) (string, error) {
 	names, err := serverOf(in.Settings).names(ctx, "SELECT json_build_array(current_setting('data_directory'));")
 	return strings.Join(names, ""), err
 }
 
-// Replaced names what is kept of states that were replaced; "" if nothing is.
+// Replaced names the databases that hold replaced states; "" if there are none.
 func (m *Module) Replaced(ctx context.Context, in activate.Instance) (string, error) {
 	c, err := m.find(ctx, in)
 	var names []string
@@ -214,7 +213,7 @@ func (m *Module) Replaced(ctx context.Context, in activate.Instance) (string, er
 	return strings.Join(names, ", "), err
 }
 
-// Tidy drops them.
+// Tidy drops the databases that hold replaced states.
 func (m *Module) Tidy(ctx context.Context, in activate.Instance) error {
 	c, err := m.find(ctx, in)
 	if err != nil {
@@ -223,8 +222,7 @@ func (m *Module) Tidy(ctx context.Context, in activate.Instance) error {
 	return c.tidy(ctx, time.Now().Add(time.Second))
 }
 
-// discard drops a database that nobody wants any more, with what would keep the server from that: subscriptions and prepared transactions
-// go with it.
+// discard drops a database. If necessary, it first removes the subscriptions and prepared transactions that prevent that.
 func (s server) discard(ctx context.Context, name string) error {
 	_, err := s.ask(ctx, drop(name))
 	if err == nil {
@@ -252,8 +250,8 @@ func drop(name string) string {
 		DROP DATABASE IF EXISTS %s WITH (FORCE);`, literal(name), identifier(name))
 }
 
-// rename gives a database another name that nobody uses any more. The server does not do that to one with prepared transactions
-// (two-phase commit), though they can go on when it has its name again. There the name is changed where the server keeps it.
+// rename returns statements that rename an unused database. The server refuses to rename one with prepared transactions
+// (two-phase commit), though they work again under the old name. In that case the statements update pg_database directly.
 func rename(from, to string) string {
 	return fmt.Sprintf(`UPDATE pg_database d SET datname = %[2]s WHERE datname = %[1]s AND NOT datallowconn AND EXISTS (SELECT FROM pg_prepared_xacts WHERE database = %[1]s)
 	AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datid = d.oid);

@@ -20,21 +20,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// A payload's files. pg_dump knows the sections: what rows need, the rows, and what needs them.
+// A payload's files. The first three are pg_dump's sections: pre-data, data and post-data.
 const (
 	beforeFile     = "1-before.sql"
 	rowsFile       = "2-rows.sql"
 	afterFile      = "3-after.sql"
 	propertiesFile = "database.json"
 
-	lockWait = "10min"    // for a table that somebody changes, or a prepared transaction has
+	lockWait = "10min"    // for a table that a schema change or a prepared transaction has locked
 	key      = "isonomia" // of \restrict while dumping: the lines are dropped
 )
 
 // Dump runs pg_dump on the snapshot of a transaction in which the server computes the fingerprint.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
 	c, err := m.find(ctx, in)
-	if err == nil && !c.before { // what is not the component's yet is only read
+	if err == nil && !c.before { // a database that is not adopted yet is only read
 		err = c.mark(ctx)
 	}
 	if err != nil {
@@ -153,7 +153,7 @@ func (s server) pgDumpCommand(name, snapshot string, sections ...string) runner.
 	return c
 }
 
-// pgDump dumps a section to path, and adds to inventory what that says there is.
+// pgDump dumps a section to path, and adds the section's objects to inventory.
 func (s server) pgDump(ctx context.Context, name, path, snapshot string, restrict bool, inventory *[]string, section string) (rows int64, err error) {
 	c := s.pgDumpCommand(name, snapshot, section)
 	if restrict {
@@ -169,9 +169,8 @@ func (s server) pgDump(ctx context.Context, name, path, snapshot string, restric
 	return rows, trim(path)
 }
 
-// copyDump copies a dump without what its first lines tell of the programs: two dumps of the same state are the same. If
-// inventory is not nil it gets a line for each object, with its kind and its owner, and one for each grant. Otherwise there are
-// rows, which are counted: no texts are between them that could look like that.
+// copyDump copies a dump without the programs' versions in its header, so that equal states give equal dumps. If inventory is not
+// nil, it gets a line for each object and for each grant. Otherwise the dump is the data section, and copyDump counts its rows.
 func copyDump(w io.Writer, r io.Reader, inventory *[]string) (rows int64, err error) {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	copying := false
@@ -210,7 +209,7 @@ func copyDump(w io.Writer, r io.Reader, inventory *[]string) (rows int64, err er
 
 const complete = "-- PostgreSQL database dump complete\n--\n"
 
-// trim looks whether a dump ends as one does, and drops what follows: the line that takes \restrict back.
+// trim checks that a dump has its final comment, and drops the \unrestrict line after it.
 func trim(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -233,7 +232,7 @@ func trim(path string) error {
 	return f.Truncate(from + int64(at+len(complete)))
 }
 
-// restricts reports whether these programs know \restrict, which keeps a dump from running programs where it is loaded.
+// restricts reports whether pg_dump supports \restrict, which keeps a dump from running programs where it is loaded.
 func (s server) restricts(ctx context.Context) (bool, error) {
 	out, err := runner.Output(ctx, s.command("postgres", "pg_dump", "--help"))
 	return strings.Contains(out, "--restrict-key"), err

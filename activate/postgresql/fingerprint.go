@@ -16,7 +16,7 @@ import (
 
 const maxLine = 1 << 20 // bytes of an answer
 
-// transaction is one that stays open while its snapshot is used.
+// transaction is a psql session whose transaction stays open while its snapshot is used.
 type transaction struct {
 	snapshot string
 	ask      io.Writer
@@ -27,10 +27,9 @@ type transaction struct {
 // users is a condition for schemas that are not the server's own.
 const users = `nspname NOT LIKE 'pg\_%' AND nspname <> 'information_schema'`
 
-// looking has the server say everything about a database but its schema: an answer a line. Rows are summed up as texts, which the settings
-// make the same everywhere, columns in the order of their names, which a dump may change. All schemas are searched, for an index may
-// use a function that does not say where what it calls is. Partitions by hash are looked at as one table. Where a row of theirs
-// is may depend on numbers that each database has for itself, such as those of the values of an enum.
+// looking is the script that prints a database's fingerprint, except its schema, one answer per line. Rows are hashed as text, under fixed
+// settings, with columns sorted by name because a dump may reorder them. All schemas are searched, because an index may use a function that
+// calls unqualified names. Hash partitions count as one table: a row's partition may depend on internal ids, such as those of enum values.
 const looking = pinned + `BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT json_build_array('client', set_config('client_encoding', CASE WHEN getdatabaseencoding() IN ('SQL_ASCII', 'MULE_INTERNAL') THEN getdatabaseencoding() ELSE 'UTF8' END, true));
 SET LOCAL session_replication_role = replica; SET LOCAL row_security = off; SET LOCAL datestyle = ISO; SET LOCAL intervalstyle = postgres; SET LOCAL timezone = UTC;
@@ -51,9 +50,9 @@ SELECT format($$` + summing + `$$, format('%s %I.%I', CASE relkind WHEN 'r' THEN
 SELECT json_build_array('end');
 `
 
-// summing prepares the sum of one table. The planner runs functions of its indexes, statistics and partition keys, so a reader asks.
-// The administrator's view shows all rows whatever grants and policies say. SECURITY DEFINER forbids a change of role.
-// The rollback takes back what a function leaves for later, such as settings and cursors.
+// summing prepares the sum of one table. The planner runs the functions of its indexes, statistics and partition keys, so the
+// query runs as reader. The administrator's view shows all rows, regardless of grants and policies. SECURITY DEFINER forbids a
+// change of role. The rollback undoes anything that a function leaves behind, such as settings and cursors.
 const summing = `LOCK %1$s IN ACCESS SHARE MODE; SAVEPOINT summing;
 CREATE TEMP VIEW summed AS SELECT json_build_array('rows', %2$L::text, count(*), coalesce(sum(hashtextextended(ROW(%3$s)::text, 0)), 0)::text) FROM %1$s t;
 CREATE FUNCTION pg_temp.summed() RETURNS json LANGUAGE sql SECURITY DEFINER SET search_path = %4$s AS 'TABLE pg_temp.summed';
@@ -63,13 +62,13 @@ GRANT SELECT ON pg_temp.summed TO %5$s; ALTER FUNCTION pg_temp.summed() OWNER TO
 const reader = `coalesce(CASE WHEN rolsuper AND EXISTS (SELECT FROM pg_roles o WHERE NOT o.rolsuper AND o.oid IN
 	(SELECT proowner FROM pg_proc UNION SELECT oprowner FROM pg_operator UNION SELECT typowner FROM pg_type WHERE typtype = 'd')) THEN to_regrole('pg_read_all_data') END, relowner::regrole)`
 
-// sequences have values that belong to no moment: they are looked at before a dump and after it, and not compared if they changed.
+// sequences are not transactional: they are read before and after a dump, and not compared if they changed.
 const sequences = `SELECT json_build_array('sequences', count(*) || ' ' || coalesce(sum(hashtextextended(schemaname || '.' || sequencename || ' ' || coalesce(last_value::text, ''), 0)), 0)) FROM pg_sequences;`
 
 // path is all schemas, as search_path takes them.
 const path = `coalesce((SELECT pg_catalog.string_agg(pg_catalog.quote_ident(nspname), ', ' ORDER BY nspname <> 'public', nspname) FROM pg_catalog.pg_namespace WHERE ` + users + `), 'pg_catalog')`
 
-// begin begins a transaction, exports its snapshot and has the server look at everything.
+// begin begins a transaction, exports its snapshot and starts the script looking.
 func begin(ctx context.Context, s server, name string) (*transaction, error) {
 	stdin, feed, err := os.Pipe()
 	if err != nil {
@@ -134,7 +133,7 @@ func (t *transaction) finish(facts map[string]string) error {
 	return nil
 }
 
-// look reads what the server says of the database, up to its end.
+// look reads the output of the script looking.
 func (t *transaction) look() (*description, map[string]string, error) {
 	var p description
 	rows, sums, facts := dbserver.Tally{}, map[string]string{}, map[string]string{}
@@ -173,7 +172,7 @@ func (t *transaction) look() (*description, map[string]string, error) {
 	return nil, nil, errors.Join(t.lines.Err(), errors.New("look at the database: psql ended"))
 }
 
-// version says which server and which programs say what there is.
+// version returns the major versions of the server and of pg_dump.
 func (s server) version(ctx context.Context, p *description) (string, error) {
 	out, err := runner.Output(ctx, s.command("postgres", "pg_dump", "--version"))
 	major, _, _ := strings.Cut(strings.TrimPrefix(out, "pg_dump (PostgreSQL) "), ".")

@@ -17,22 +17,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// A dump from a file or from another cluster brings no rights. A dump is a program, and the functions and views in it keep the rights of
-// their owner. So a role loads it that owns this one database and may do nothing else, and what is in it stays that role's.
+// An imported dump, from a file or from another cluster, must bring no rights. A dump is a program, and its functions and views
+// keep the rights of their owner. So it is loaded by a role that owns only this database, and its objects stay that role's.
 
-const ownerEnd = ".owner" // of the name of the role, after that of the component's database
+const ownerEnd = ".owner" // the role's name is the database's name plus this suffix
 
-// fromElsewhere reports whether a payload is from elsewhere: of what this cluster saves itself the facts are seen.
+// fromElsewhere reports whether a payload was imported. This cluster's own snapshots always have facts.
 func fromElsewhere(p activate.Payload) bool { return p.Facts == nil }
 
-// fillForeign loads a payload from elsewhere into an empty database.
+// fillForeign loads an imported payload into an empty database.
 func (c component) fillForeign(ctx context.Context, name string, p activate.Payload, d *description) error {
 	guard, err := c.restrict(ctx)
 	if err != nil {
 		return err
 	}
 	return c.asOwner(ctx, name, func(own server) error {
-		if guard == "" { // this psql runs what a dump says: not as somebody whom the server knows
+		if guard == "" { // this psql runs a dump's shell commands: not as a user that the server trusts
 			own.by = runner.Nobody()
 		}
 		load := func(file string) error {
@@ -66,7 +66,7 @@ func (c component) fillForeign(ctx context.Context, name string, p activate.Payl
 	})
 }
 
-// asOwner makes the database called name that of the role which may do nothing else, and has work reach the server as this role.
+// asOwner gives the database called name to the component's owner role, and calls work with a server that connects as that role.
 func (c component) asOwner(ctx context.Context, name string, work func(own server) error) error {
 	role, secret := c.name+ownerEnd, rand.Text()
 	_, err := c.ask(ctx, powerless(role, secret)+fmt.Sprintf("ALTER DATABASE %s OWNER TO %s;", identifier(name), identifier(role)))
@@ -83,7 +83,7 @@ func (c component) asOwner(ctx context.Context, name string, work func(own serve
 	return work(own)
 }
 
-// as returns how a role reaches a database with its password.
+// as returns a server that connects to a database as role, by the socket or else by 127.0.0.1.
 func (s server) as(ctx context.Context, database, role, password string) (server, error) {
 	own := s
 	own.user, own.password, own.by = role, password, runner.LookupUser(s.user)
@@ -100,22 +100,22 @@ func (s server) as(ctx context.Context, database, role, password string) (server
 		role, refused)
 }
 
-// powerless makes a role that may log in, and do nothing that only administrators do.
+// powerless returns statements that create a role that may log in and has no administrative rights.
 func powerless(role, password string) string {
 	return made(role) + fmt.Sprintf("ALTER ROLE %s LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION NOBYPASSRLS PASSWORD %s;\n", identifier(role), literal(password))
 }
 
-// made makes a role that may do nothing, if there is none of that name.
+// made returns a statement that creates a role without rights, unless it exists.
 func made(role string) string {
 	return fmt.Sprintf("SELECT format('CREATE ROLE %%I', %[1]s) WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %[1]s) \\gexec\n", literal(role))
 }
 
-// claims are the lines of a dump that say what only administrators may say, or set a key as psql's own.
+// claims matches the lines of a dump that only administrators may run, and \restrict and \unrestrict.
 var claims = regexp.MustCompile(`^(ALTER .* OWNER TO .*;|ALTER DEFAULT PRIVILEGES FOR ROLE .*;|COMMENT ON EXTENSION .*;|\\(un)?restrict .*)\r?\n?$`)
 
 var quoteTag = regexp.MustCompile(`\$[A-Za-z_]*\$`)
 
-// withoutRights copies a dump without claims. Rows and the bodies of functions, between two tags, stay as they are.
+// withoutRights copies a dump without the lines that claims matches. Rows and dollar-quoted function bodies stay as they are.
 func withoutRights(w io.Writer, r io.Reader) error {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	copying, body := false, ""

@@ -17,14 +17,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Files of payloads from earlier releases and from elsewhere: one plain dump, and the roles.
+// Files of imported payloads and of those from earlier releases: one plain dump, and the roles.
 const (
 	plainFile = "dump.sql"
 	rolesFile = "roles.json"
 )
 
-// Load makes a database of the payload beside the state, compares it with what was dumped, and puts it in its place. The state that was
-// stays under another name, and is what there is again if it is asked for.
+// Load loads the payload into a database beside the state, verifies it, and renames it into place. The replaced state
+// stays as NAME.old. A later Load of that same state only renames it back.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	c, err := m.claim(ctx, in)
 	if err != nil {
@@ -59,7 +59,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	if _, err := c.ask(ctx, createRoles(d.Roles, has)); err != nil {
 		return fmt.Errorf("make roles: %w", err)
 	}
-	_ = c.tidy(ctx, time.Now().Add(time.Second)) // an older original; if it cannot be dropped there are two
+	_ = c.tidy(ctx, time.Now().Add(time.Second)) // an older replaced state; if it cannot be dropped, there are two
 	err = m.make(ctx, in, c, d.create(tablespaces), func(name string) error {
 		fill := c.fill
 		if fromElsewhere(p) {
@@ -83,7 +83,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	return nil
 }
 
-// describe reads what a payload says of its database.
+// describe reads the description of a payload's database.
 func describe(p activate.Payload) (*description, error) {
 	b, err := os.ReadFile(filepath.Join(p.Dir, propertiesFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -116,8 +116,8 @@ func (s server) names(ctx context.Context, question string) ([]string, error) {
 	return all, err
 }
 
-// forLoading lets rows come in any order, and functions find what they call: neither is said in a dump. The rows were
-// valid when they were written, and are compared at the end.
+// forLoading disables CHECK constraints, so that rows can load in any order, and lets functions search all schemas. The
+// rows were valid when they were written, and are verified at the end.
 const forLoading = `SET synchronous_commit = off;
 UPDATE pg_catalog.pg_class SET relchecks = 0 WHERE relchecks > 0 AND relnamespace IN (SELECT oid FROM pg_catalog.pg_namespace WHERE ` + users + `);
 UPDATE pg_catalog.pg_proc SET proconfig = proconfig || ARRAY['search_path=' || ` + path + ` || ', "isonomia loading"'] WHERE pronamespace IN (SELECT oid FROM pg_catalog.pg_namespace WHERE ` + users + `)
@@ -164,7 +164,7 @@ func (c component) fill(ctx context.Context, name string, p activate.Payload, d 
 	return err
 }
 
-// restrict returns what goes before a dump that is loaded: with a key that the dump cannot have known.
+// restrict returns the \restrict line to put before a dump, with a random key that the dump cannot know.
 func (s server) restrict(ctx context.Context) (string, error) {
 	if ok, err := s.restricts(ctx); err != nil || !ok {
 		return "", err
@@ -172,7 +172,7 @@ func (s server) restrict(ctx context.Context) (string, error) {
 	return `\restrict ` + rand.Text() + "\n", nil
 }
 
-// Verify compares what there is with what was dumped, unless Load did and nobody has written since.
+// Verify compares the database with the payload's facts, unless Load did so and no client has written since.
 func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	c, err := m.claim(ctx, in)
 	if err != nil {

@@ -20,12 +20,12 @@ type loader struct {
 	login           *server // nil: not tried yet
 }
 
-// loadRole names a role that is there during a load. The name is the same in all encodings.
+// loadRole returns the name of a role that exists only during a load. The name is ASCII, so it is the same in all encodings.
 func (c component) loadRole(purpose string) string {
 	return fmt.Sprintf("isonomia_load_%s_%.8x", purpose, sha256.Sum256([]byte(c.name)))
 }
 
-// load loads a file part by part. The administrator says then in the end.
+// load loads a file part by part. At the end, the administrator runs the statements in then.
 func (l *loader) load(ctx context.Context, path, then string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -57,7 +57,7 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 	return nil
 }
 
-// lend gives a role what a guest lacks to make its objects again. The dump's grants come later, or were revoked since.
+// lend grants a role the rights that a guest needs to recreate its objects. The dump's own grants come later, or were revoked.
 const lend = `DECLARE guest oid := %[1]s::regrole; what text; BEGIN
 FOR what IN WITH n AS (SELECT oid FROM pg_namespace WHERE %[3]s)
 	SELECT 'SCHEMA ' || oid::regnamespace FROM n
@@ -96,7 +96,8 @@ func (l *loader) invite(ctx context.Context, p part) (server, error) {
 	return *l.login, nil
 }
 
-// dismiss removes the load's roles with all that they were lent. Event triggers rest meanwhile, for they may write rows.
+// dismiss returns statements that drop the load's roles and their rights. Event triggers are disabled meanwhile,
+// because they may write rows.
 func (l *loader) dismiss() string {
 	return fmt.Sprintf(`SET synchronous_commit = off; SET session_replication_role = replica; ALTER DATABASE %s OWNER TO CURRENT_USER;
 SELECT format('DROP OWNED BY %%1$I; DROP ROLE %%1$I', rolname) FROM pg_roles WHERE rolname IN ('%s', '%s') \gexec

@@ -17,9 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Each service that uses the output `url` has a role to log in with, and a password that the cluster made. A session is the
-// users' role from its beginning. So what one service makes, such as a table of a migration, belongs to all of them. That role
-// may read and write what is in the database, and nothing else on the server.
+// Each service that uses the output `url` has its own login role, with a password that the cluster made. Every session
+// switches to the shared role NAME.user when it begins. So an object that one service creates, such as a table, belongs
+// to all of them. That role may read and write this database, and nothing else on the server.
 
 // SetLogins makes the roles of in.Logins, and removes those of services that do not use the database any more.
 func (m *Module) SetLogins(ctx context.Context, in activate.Instance) error {
@@ -77,7 +77,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	return err
 }
 
-// loginsThere returns the roles with which services log in, or once did, and what the server keeps of their passwords.
+// loginsThere returns the current and former login roles of services, with their password verifiers.
 func (c component) loginsThere(ctx context.Context) (map[string]string, error) {
 	rows, err := c.ask(ctx, fmt.Sprintf("SELECT json_build_array(rolname, coalesce(rolpassword, '')) FROM pg_authid WHERE starts_with(rolname, %s) OR rolname = %s;",
 		literal(c.name+types.LoginMark), literal(types.UsersRole(c.name))))
@@ -88,7 +88,7 @@ func (c component) loginsThere(ctx context.Context) (map[string]string, error) {
 	return all, err
 }
 
-// dropRole removes a role, or bars it for as long as a database that was replaced has something of its.
+// dropRole drops a role. If a replaced database still has objects of the role, it only disables the login.
 func (c component) dropRole(ctx context.Context, role string) error {
 	if _, err := c.ask(ctx, fmt.Sprintf("DROP ROLE IF EXISTS %s;", identifier(role))); err == nil {
 		return nil
@@ -110,8 +110,8 @@ COMMIT;
 `, identifier(database), identifier(role), literal(role), users)
 }
 
-// scram returns what a server keeps of a password (RFC 5802, RFC 7677): so no log of statements has the password itself. If has is of the same password, it is
-// returned.
+// scram returns the SCRAM verifier of a password (RFC 5802, RFC 7677), so that no statement log contains the password
+// itself. If has is a verifier of the same password, it returns has.
 func scram(password []byte, has string) string {
 	b64 := base64.StdEncoding
 	rounds, salt := 4096, make([]byte, 16)

@@ -15,13 +15,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/migration"
 )
 
-// migrate runs what the package has of migrations. A database that is not started yet is under a name that no client knows.
+// migrate runs the package's pending migrations. Before the start, the database has a name that no client knows.
 func (m *Module) migrate(ctx context.Context, in activate.Instance, c component) error {
 	name := c.state()
 	return c.admit(ctx, name, func() error { return registry.Migrate(ctx, in, migrated{c.server, name}) })
 }
 
-// migrated is a database whose migrations run. It remembers them in a schema of its own.
+// migrated runs a database's migrations, and records them in the schema isonomia.
 type migrated struct {
 	server
 	name string
@@ -76,7 +76,7 @@ BEGIN
 END $$;
 `
 
-// remember makes the table. From the first migration on the database does not have any more what it was seen to have.
+// remember creates the table of migrations.
 const remember = `SET client_min_messages = warning;
 CREATE SCHEMA IF NOT EXISTS isonomia;
 CREATE TABLE IF NOT EXISTS isonomia.migrations (name text PRIMARY KEY, digest text NOT NULL, compatible boolean NOT NULL, begun timestamptz NOT NULL DEFAULT now(), done timestamptz, error text NOT NULL DEFAULT '');

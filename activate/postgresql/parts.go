@@ -16,7 +16,7 @@ type part struct {
 	from  int64    // the next part's from is its end
 	head  string   // the settings that the dump has made before
 	guest string   // the role that loads it; "": the administrator
-	needs []string // rights to objects that may be somebody else's, as GRANT takes them
+	needs []string // rights that it needs on other roles' objects, in GRANT syntax
 }
 
 // databaseOwner is the server's role for the owner of the database. An archive can give its objects to that role.
@@ -45,14 +45,14 @@ var (
 	defaults   = regexp.MustCompile(`(?m)^SET default_.*;\n`)
 )
 
-// entry is what pg_dump says of one object, without rows.
+// entry is the part of a dump for one object, without rows.
 type entry struct {
 	from        int64
 	kind, owner string
 	text, bare  []byte // bare is text with _ for each byte in quotes and comments, where a guest can write anything
 }
 
-// loadedBy returns the guest who loads an entry; "" for the administrator. last has loaded the entry before.
+// loadedBy returns the guest that loads an entry; "" for the administrator. last loaded the previous entry.
 func (e entry) loadedBy(last string) string {
 	if !isGuest(e.owner) || slices.Contains(inert, e.kind) || slices.Contains(attached, e.kind) && last != e.owner ||
 		privileged.Match(e.bare) || e.kind == "PUBLICATION TABLE" && !strings.Contains(string(e.bare), " WHERE ") {
@@ -88,7 +88,7 @@ func split(r io.Reader) ([]part, error) {
 	return parts, err
 }
 
-// entries calls each for the beginning of a dump and for its entries. A heading in quotes or among rows is none.
+// entries calls each for the beginning of a dump and for its entries. It ignores headings inside quotes or rows.
 func entries(r io.Reader, each func(entry)) (size int64, err error) {
 	in := bufio.NewReaderSize(r, 1<<16)
 	e, quote, data := entry{}, "", false

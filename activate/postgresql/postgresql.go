@@ -1,10 +1,17 @@
-// Package postgresql is the module postgresql-database: one database on a PostgreSQL server that is there.
+// Package postgresql is the module postgresql-database: one database on an existing PostgreSQL server.
 //
-// Settings, with their defaults: `postgresqlUsername` (postgres), a superuser. A root agent runs the programs as the machine's
-// user of that name. Then `postgresqlPassword` (none); `postgresqlPort` (5432); `postgresqlRuntimeDir` (/var/run/postgresql),
-// where the socket is; `postgresqlDatabase` (the component's name); `postgresqlPrograms` (the newest in /usr/lib/postgresql).
-// `adopt` says whether a database that was there before is to be the component's. The first start loads *.sql of the package's
-// root in the order of names. Each start runs the migrations that the database has not had yet: see package migration.
+// The settings, with their defaults in parentheses:
+//
+//	postgresqlUsername    a superuser (postgres); a root agent runs the programs as the system user of that name
+//	postgresqlPassword    its password (none)
+//	postgresqlPort        the server's port (5432)
+//	postgresqlRuntimeDir  the directory of the server's socket (/var/run/postgresql)
+//	postgresqlDatabase    the database's name (the service's name)
+//	postgresqlPrograms    the directory of the client programs (the newest in /usr/lib/postgresql)
+//	adopt                 whether the service takes over a database that exists already
+//
+// The first start runs the *.sql files of the package's root in the order of their names. Each start runs the pending
+// migrations: see package migration.
 package postgresql
 
 import (
@@ -36,7 +43,7 @@ const (
 // Module keeps databases.
 type Module struct {
 	*registry.Registry
-	busy locks.ByName // databases that are started or stopped, or get logins
+	busy locks.ByName // held while a database starts, stops or gets logins
 }
 
 var _ activate.Stateful = (*Module)(nil)
@@ -62,7 +69,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	return nil
 }
 
-// Observe returns what is activated, if its server says that the database is there and admits connections.
+// Observe returns the active instances whose databases exist and allow connections.
 func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 	return m.Running(func(e registry.Entry) (bool, error) {
 		there, err := serverOf(e.Settings).databases(ctx, databaseOf(e.Instance()))
@@ -88,7 +95,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	})
 }
 
-// make makes a database with options beside the state, has fill fill it, and puts it in the place of the state.
+// make creates a database with options beside the state, calls fill on it, and renames it into place.
 func (m *Module) make(ctx context.Context, in activate.Instance, c component, options string, fill func(name string) error) error {
 	if err := m.Made(in); err != nil {
 		return err
@@ -122,7 +129,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	defer m.busy.Lock(databaseOf(in))()
 	c, err := m.find(ctx, in)
 	if err == nil {
-		err = c.mark(ctx) // what was there before is the component's from here on
+		err = c.mark(ctx) // this adopts a database that existed before
 	}
 	if err == nil {
 		err = m.Create(ctx, in)
@@ -156,7 +163,7 @@ func awaitServer(ctx context.Context, in activate.Instance) error {
 	})
 }
 
-// Stop admits no more connections, ends those that there are, and renames the database.
+// Stop refuses new connections, ends the open ones, and renames the database.
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if own, err := m.Owns(in); err != nil || !own {
 		return err
@@ -214,7 +221,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		if c.has("") {
 			return &activate.NotGarbageError{Service: in.Service, Reason: "its database is live"}
 		}
-		// The state comes last: until then there is something to go on from.
+		// The state is dropped last, so that the next Delete finishes an interrupted one.
 		if err := errors.Join(c.discard(ctx, c.name+loading), c.tidy(ctx, time.Now().Add(time.Second))); err != nil {
 			return fmt.Errorf("drop database %q: %w", c.name, err)
 		}
@@ -232,8 +239,8 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 	return m.Deleted(in)
 }
 
-// Available returns why the programs that the module needs are not on this machine; nil if they are. Those that a service's
-// settings name are not looked for. Whether a server runs is not asked.
+// Available returns an error if the programs that the module needs are not installed. It ignores the directories that a
+// service's settings name, and does not check for a running server.
 func Available() error {
 	_, err := runner.Find("psql", installed()...)
 	if err == nil {

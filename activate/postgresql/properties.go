@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// description is what a server has of a database beside what is in it. That is what it was made with, what is set for it, and the
-// roles that it knows. pg_dump leaves that to pg_dumpall, or makes the database under its own name.
+// description is the properties of a database, as opposed to its contents: creation options, settings, grants and
+// roles. pg_dump omits them, or restores them only under the database's original name.
 type description struct {
 	Server     string    `json:"server"` // its major version
 	Encoding   string    `json:"encoding"`
@@ -31,7 +31,7 @@ type description struct {
 	Settings   []setting `json:"settings,omitempty"`
 	Grants     []grant   `json:"grants,omitempty"`
 	Roles      []role    `json:"roles,omitempty"`  // that own or may do something in it, and their members
-	Places     []place   `json:"places,omitempty"` // what is in other tablespaces
+	Places     []place   `json:"places,omitempty"` // relations in other tablespaces
 }
 
 type setting struct {
@@ -83,7 +83,7 @@ SELECT json_build_array('place', relkind, nspname, relname, spcname) FROM pg_cla
 	WHERE relkind IN ('r', 'p', 'm', 'i', 'I') AND ` + users + ` ORDER BY nspname, relname;
 `
 
-// add takes one answer to properties.
+// add stores one row of the answer to the query properties.
 func (d *description) add(row dbserver.Row) error {
 	switch row.Text(0) {
 	case "database":
@@ -113,11 +113,11 @@ func (d *description) write(path string) error {
 	return os.WriteFile(path, append(b, '\n'), 0o600)
 }
 
-// digest is of what has to be the same wherever the database is.
+// digest returns a hash of the properties that must be equal on every server.
 func (d *description) digest() string {
 	same := *d
 	same.Server, same.Tablespace, same.Roles, same.Places = "", "", nil, nil
-	b, _ := json.Marshal(same) // nothing in it cannot be written
+	b, _ := json.Marshal(same) // cannot fail
 	return dbserver.Digest(map[string]string{"": string(b)})
 }
 
@@ -147,7 +147,7 @@ func (d *description) create(tablespaces []string) string {
 	return b.String()
 }
 
-// move puts relations of such kinds where they were, if there is such a place.
+// move returns statements that move relations of these kinds to their original tablespaces, if the server has them.
 func (d *description) move(tablespaces []string, kinds string) string {
 	var b strings.Builder
 	for _, p := range d.Places {
@@ -166,7 +166,7 @@ func (d *description) move(tablespaces []string, kinds string) string {
 // lists are the settings whose value is a list of names: quoted as one text it would be one name.
 var lists = []string{"local_preload_libraries", "search_path", "session_preload_libraries", "shared_preload_libraries", "temp_tablespaces", "unix_socket_directories"}
 
-// apply gives the database called name what was set for it.
+// apply returns statements that give the database called name its settings, comment, owner and grants.
 func (d *description) apply(name string) string {
 	var b strings.Builder
 	on := identifier(name)
@@ -205,7 +205,7 @@ func (d *description) apply(name string) string {
 	return b.String()
 }
 
-// privilege returns a keyword, or nothing that does harm.
+// privilege reduces s to its capital letters, so that it is safe in a statement.
 func privilege(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= 'A' && r <= 'Z' {
@@ -215,8 +215,8 @@ func privilege(s string) string {
 	}, s)
 }
 
-// createRoles makes the roles that a server has not, by their names, with their passwords. Their rights outside this
-// database are not included.
+// createRoles returns statements that create the roles that are not in has, with their passwords. Their rights outside
+// this database are not included.
 func createRoles(roles []role, has []string) string {
 	var b, in strings.Builder
 	for _, r := range roles {

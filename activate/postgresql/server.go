@@ -20,7 +20,7 @@ import (
 type server struct {
 	user, password, port, socket string
 	dirs                         []string     // of its programs
-	by                           *runner.User // whom these run as; nil: the user of that name, if there is one
+	by                           *runner.User // the user that runs them; nil: the system user named like user
 }
 
 func serverOf(settings map[string]string) server {
@@ -50,7 +50,7 @@ func installed() []string {
 func (s server) command(database, program string, args ...string) runner.Command {
 	env := []string{"PGHOST=" + s.socket, "PGPORT=" + s.port, "PGUSER=" + s.user, "PGDATABASE=" + database, "PGCONNECT_TIMEOUT=10",
 		"PGCLIENTENCODING=UTF8", "PGAPPNAME=isonomia", "PGPASSFILE=/nonexistent", "PGSERVICEFILE=/nonexistent",
-		// Stronger than what the database says of its sessions.
+		// These override the database's own settings.
 		"PGOPTIONS=-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off"}
 	if s.password != "" {
 		env = append(env, "PGPASSWORD="+s.password)
@@ -96,7 +96,7 @@ func (s server) run(ctx context.Context, database string, r io.Reader) error {
 	return runner.Run(ctx, c)
 }
 
-// databases returns those whose names begin as a component's do, by the rest of it.
+// databases returns the existing databases of the component called name, by suffix.
 func (s server) databases(ctx context.Context, name string) (map[string]database, error) {
 	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT json_build_array(substr(datname, length(%[1]s) + 1), datallowconn, coalesce(c, '')) FROM pg_database d
 		LEFT JOIN pg_db_role_setting s ON setdatabase = d.oid AND setrole = 0 LEFT JOIN unnest(setconfig) c ON c LIKE 'isonomia.%%'
@@ -117,7 +117,7 @@ func (s server) databases(ctx context.Context, name string) (map[string]database
 	return all, nil
 }
 
-// pattern returns a text as LIKE takes it.
+// pattern escapes s for LIKE.
 func pattern(s string) string { return strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`).Replace(s) }
 
 // identifier and literal quote, whatever standard_conforming_strings says.

@@ -5,7 +5,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// Shell is psql in the database. Other programs of PostgreSQL's find it, too.
+// Shell returns the command for psql on the database. Its environment works for other PostgreSQL programs, too.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	return serverOf(in.Settings).command(databaseOf(in), "psql"), nil
 }

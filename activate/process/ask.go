@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// maxSaid is how many bytes of a question's answer are kept.
+// maxSaid is how many bytes of output Ask keeps.
 const maxSaid = 4 << 10
 
-// Ask runs a short command beside the process with a pid, and returns what it says, cut off, and its exit code.
+// Ask runs a short command beside the process pid (see Beside.Run), and returns its truncated output and its exit code.
 func Ask(ctx context.Context, pid int, argv []string) (said string, code int, err error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -32,6 +32,6 @@ func Ask(ctx context.Context, pid int, argv []string) (said string, code int, er
 	}()
 	code, err = Beside{Argv: argv, Stdin: null, Stdout: w, Stderr: w}.Run(ctx, pid)
 	w.Close()
-	_ = r.SetReadDeadline(time.Now().Add(time.Second)) // what it left in the background may hold it open
+	_ = r.SetReadDeadline(time.Now().Add(time.Second)) // a background process may keep the pipe open
 	return <-heard, code, errors.Join(err, ctx.Err())
 }

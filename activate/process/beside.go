@@ -22,17 +22,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// Beside is a command that runs as a service's program does, on somebody's request.
+// Beside is an operator's command that runs in the environment of a service's program.
 type Beside struct {
-	Env                   []string // beside that of the service
+	Env                   []string // added to the service's environment
 	Argv                  []string
 	Stdin, Stdout, Stderr *os.File
-	Terminal              string // its type, if the three are one; "" if they are none
+	Terminal              string // the value of TERM if the three files are a terminal; else ""
 }
 
-// Run runs the command as the process with a pid runs: with its environment, user, working directory, namespaces and cgroup. So
-// the command ends with the service at the latest. It returns the exit code, or 128 and the number of the signal. The command
-// dies with ctx, and with the agent.
+// Run runs the command with the environment, user, working directory, namespaces and cgroup of process pid. So the command ends with the
+// service at the latest. It returns the exit code, or 128 plus the number of the signal. The command dies with ctx, and with the agent.
 func (b Beside) Run(ctx context.Context, pid int) (code int, err error) {
 	done := make(chan struct{})
 	go func() {
@@ -44,7 +43,7 @@ func (b Beside) Run(ctx context.Context, pid int) (code int, err error) {
 	return code, err
 }
 
-// RunFor runs the command with the programs, directory and user of c: for data that have no process to be beside.
+// RunFor runs the command with the programs, directory and user of c. It is for services that have data but no process.
 func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err error) {
 	if program, err := runner.Find(b.Argv[0], c.Dirs...); err == nil {
 		b.Argv = append([]string{program}, b.Argv[1:]...)
@@ -74,7 +73,7 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 	return code, err
 }
 
-// unheard are variables that are for the program alone.
+// unheard are the variables of the service's program that the command does not inherit.
 var unheard = []string{"NOTIFY_SOCKET=", "WATCHDOG_USEC=", "WATCHDOG_PID=", "LISTEN_FDS=", "LISTEN_PID=", "LISTEN_FDNAMES="}
 
 func (b Beside) run(ctx context.Context, pid int) (int, error) {
@@ -120,10 +119,10 @@ func (b Beside) run(ctx context.Context, pid int) (int, error) {
 	return runUntil(ctx, cmd)
 }
 
-// bornBeside has a process be born in the control group of another one. The result is to be called once it is.
+// bornBeside sets up sys to fork into the control group of process pid. Call done after the fork.
 func bornBeside(sys *syscall.SysProcAttr, pid int) (done func()) {
 	group, err := confine.Of(strconv.Itoa(pid))
-	if err != nil || !confine.IsOfAStart(group) { // another group may take nobody in
+	if err != nil || !confine.IsOfAStart(group) { // other groups may not accept processes
 		return func() {}
 	}
 	f, err := os.Open(group)
@@ -134,7 +133,7 @@ func bornBeside(sys *syscall.SysProcAttr, pid int) (done func()) {
 	return func() { f.Close() }
 }
 
-// runUntil runs cmd. When ctx ends, the command's session is told to hang up, and is killed a moment later.
+// runUntil runs cmd. When ctx ends, the command's process group gets SIGHUP, and the command is killed a second later.
 func runUntil(ctx context.Context, cmd *exec.Cmd) (int, error) {
 	dir, done, err := confine.WorkDir(cmd.Dir, cmd.SysProcAttr.Credential)
 	if err == nil {
@@ -158,7 +157,7 @@ func runUntil(ctx context.Context, cmd *exec.Cmd) (int, error) {
 	return cmd.ProcessState.ExitCode(), nil
 }
 
-// credentialOf reads as whom a process runs.
+// credentialOf returns the user and groups of a process.
 func credentialOf(proc string) (*syscall.Credential, error) {
 	status, err := os.ReadFile(filepath.Join(proc, "status"))
 	if err != nil {
@@ -184,7 +183,7 @@ func credentialOf(proc string) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: ids["Uid"][1], Gid: ids["Gid"][1], Groups: ids["Groups"]}, nil
 }
 
-// enterNamespaces has this thread, and what it forks, be where a process is.
+// enterNamespaces moves this thread, and so its children, into the namespaces of a process.
 func enterNamespaces(proc string) error {
 	for _, ns := range []string{"net", "ipc", "uts", "pid", "mnt"} {
 		there, err := os.Readlink(filepath.Join(proc, "ns", ns))
@@ -210,7 +209,7 @@ func enterNamespaces(proc string) error {
 	return nil
 }
 
-// OpenTerminal makes a terminal: what is written to one side comes out of the other.
+// OpenTerminal opens a pseudo-terminal and returns its master and slave.
 func OpenTerminal() (ours, theirs *os.File, err error) {
 	ours, err = os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -230,7 +229,7 @@ func OpenTerminal() (ours, theirs *os.File, err error) {
 	return ours, theirs, nil
 }
 
-// ResizeTerminal says how large a terminal is.
+// ResizeTerminal sets the size of a terminal.
 func ResizeTerminal(t *os.File, rows, columns uint16) error {
 	return unix.IoctlSetWinsize(int(t.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns})
 }

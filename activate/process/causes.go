@@ -19,7 +19,7 @@ import (
 // The output of a program mostly tells what is wrong with it. These functions find causes that the program does not
 // report.
 
-// cannotRun returns what an error of exec usually means: the program itself was seen to be there.
+// cannotRun returns the usual cause of an exec error for a program that is known to exist.
 func cannotRun(path string, errno syscall.Errno) string {
 	interpreter, line := firstLine(path)
 	switch {
@@ -43,7 +43,7 @@ func cannotRun(path string, errno syscall.Errno) string {
 	return ""
 }
 
-// firstLine returns the interpreter of a script, and the line that names it; "" for what is no script.
+// firstLine returns the interpreter of a script, and the line that names it; "" if path is not a script.
 func firstLine(path string) (interpreter, line string) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -65,7 +65,7 @@ func noexec(path string) bool {
 	return unix.Statfs(path, &fs) == nil && fs.Flags&unix.ST_NOEXEC != 0
 }
 
-// whyEnded returns what is known of a program that ended though it should run on.
+// whyEnded returns the probable cause of a program's unexpected end, or "".
 func whyEnded(in activate.Instance, st keeper.Status) string {
 	e := st.Exit
 	switch {
@@ -84,7 +84,7 @@ func whyEnded(in activate.Instance, st keeper.Status) string {
 	return ""
 }
 
-// whereToWrite is for programs that were refused a file: most want to write beside themselves, or to /var.
+// whereToWrite returns a hint if the output shows a denied file access. Most such programs try to write to their package, or to /var.
 func whereToWrite(output []string) string {
 	said := strings.ToLower(strings.Join(output, "\n"))
 	for _, refused := range []string{"permission denied", "read-only file system", "eacces", "erofs"} {
@@ -95,7 +95,7 @@ func whereToWrite(output []string) string {
 	return ""
 }
 
-// firstFreePort returns the lowest one that a program needs no right for.
+// firstFreePort returns the lowest unprivileged port.
 func firstFreePort() int {
 	b, _ := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 	n := 1024
@@ -103,7 +103,7 @@ func firstFreePort() int {
 	return n
 }
 
-// whereItListens says where a program listens that does not answer where it should; "" if that explains nothing.
+// whereItListens returns a hint if the program listens somewhere other than on its ports, or "".
 func (m *Module) whereItListens(ctx context.Context, in activate.Instance, st keeper.Status) string {
 	if len(in.Spec.Ports) == 0 {
 		return ""

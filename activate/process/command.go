@@ -56,8 +56,7 @@ func search(name, list string) (string, error) {
 	return "", reason
 }
 
-// executable returns what is wrong with the program at path. Whether the instance's user may run it is seen when it
-// does.
+// executable returns an error if path is not an executable file. It does not check the rights of the instance's user.
 func executable(path, name, where string) error {
 	fi, err := os.Stat(path)
 	switch {

@@ -94,7 +94,7 @@ func writeFiles(service, dir string, files map[string]string, user *keeper.User)
 	return err
 }
 
-// adopt gives what an earlier instance wrote to the user of this one.
+// adopt changes the owner of an earlier instance's files to user.
 func adopt(dir string, user *keeper.User) error {
 	if user == nil {
 		return nil
@@ -102,9 +102,8 @@ func adopt(dir string, user *keeper.User) error {
 	return statedir.Adopt(dir, &statedir.Owner{UID: int(user.UID), GID: int(user.GID)})
 }
 
-// ownDir makes dir a directory of mode 0700 that belongs to user (nil: to us). It changes owner and mode through a descriptor of
-// what is certainly a directory. A symbolic link in its place is an error, not a way to hand over somebody else's. The files
-// inside keep their owners.
+// ownDir makes dir a directory of mode 0700 that belongs to user (nil: the agent's). It refuses a symbolic link, which
+// could otherwise make it hand over another user's directory. The files inside keep their owners.
 func ownDir(dir string, user *keeper.User) error {
 	err := os.Mkdir(dir, 0o700)
 	if errors.Is(err, os.ErrNotExist) { // other users must be able to pass through the directories above

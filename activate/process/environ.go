@@ -16,8 +16,7 @@ const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 
 func tempDir(in activate.Instance) string { return filepath.Join(in.RunDir, "tmp") }
 
-// environ returns the environment of the instance, sorted, but for the keeper's mark. notify is the path of its notify
-// socket; "": it has none.
+// environ returns the sorted environment of the instance, without the keeper's mark. notify is the path of its notify socket, or "".
 func environ(in activate.Instance, id identity, notify string) ([]string, error) {
 	env := map[string]string{
 		"PATH": defaultPath, "HOME": id.home, "USER": id.name, "LANG": "C.UTF-8",

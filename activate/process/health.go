@@ -29,7 +29,7 @@ import (
 // maxProbeOutput is how much of what a probe says is kept, in bytes.
 const maxProbeOutput = 4096
 
-// probe asks once; nil: it is well. pid is the instance's main process; 0: not known.
+// probe checks an instance once, and returns nil if it is healthy. pid is the instance's main process; 0: unknown.
 type probe func(ctx context.Context, pid int) error
 
 // newProbe returns the probe of the spec's health check, which is not nil and not Notify.
@@ -63,7 +63,7 @@ func newProbe(in activate.Instance) (probe, error) {
 	return func(ctx context.Context, _ int) error { return probeHTTP(ctx, in.Spec, name) }, nil
 }
 
-// asToldTo returns the number of a port that people know its program to listen on. It may have another one instead.
+// asToldTo returns the port number to show in messages: the program's fixed port if it has one, else its real port.
 func asToldTo(s activate.Spec, name string) int {
 	return cmp.Or(s.Launch.OwnPorts()[name], s.Ports[name])
 }
@@ -103,7 +103,8 @@ func dial(ctx context.Context, s activate.Spec, name string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address(s, name))
 }
 
-// probeAllPorts is well when every port accepts connections or takes datagrams. Datagrams count only after three seconds: many programs open both kinds.
+// probeAllPorts returns a probe that succeeds when every port accepts connections or has a UDP socket. A UDP socket
+// counts only after three seconds: many programs open both kinds.
 func probeAllPorts(in activate.Instance) probe {
 	began := time.Now()
 	return func(ctx context.Context, _ int) error {
@@ -129,7 +130,7 @@ func probePort(ctx context.Context, s activate.Spec, name string) error {
 	return nil
 }
 
-// toItself says that both ends of c are one: the port was free, and the kernel picked its very number for our end.
+// toItself reports whether c is a TCP self-connection: the port was free, and the kernel picked it as the source port.
 func toItself(c net.Conn) bool { return c.LocalAddr().String() == c.RemoteAddr().String() }
 
 // shorten drops "dial tcp 127.0.0.1:1->..." from an error: the port has been named.
@@ -141,7 +142,7 @@ func shorten(err error) error {
 	return err
 }
 
-// probeHTTP asks as a stranger would: no proxy, no connection kept, no redirect followed.
+// probeHTTP sends one GET request, without a proxy, keep-alive or redirects.
 func probeHTTP(ctx context.Context, s activate.Spec, name string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address(s, name)+s.Health.HTTP, nil)
 	if err != nil {
@@ -165,8 +166,8 @@ func probeHTTP(ctx context.Context, s activate.Spec, name string) error {
 	return fmt.Errorf("GET %s: %s%s", &said, resp.Status, lastLine(body))
 }
 
-// probeCommand runs a command as the instance runs: its user, its environment, its directory. It is in the agent's
-// hands, not the keeper's, and dies with the agent.
+// probeCommand returns a probe that runs a command with the instance's user, environment and directory. The command is
+// the agent's child, not the keeper's, and dies with the agent.
 func probeCommand(in activate.Instance) (probe, error) {
 	in, _, err := place(in)
 	if err != nil {

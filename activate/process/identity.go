@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 )
 
-// identity is whom an instance runs as.
+// identity is the user that an instance runs as.
 type identity struct {
 	name string
 	home string
@@ -21,9 +21,8 @@ type identity struct {
 // identify resolves the spec's user for an agent that runs as this process does.
 func identify(in activate.Instance) (identity, error) { return identifyFor(in, os.Geteuid()) }
 
-// identifyFor resolves the spec's user. Only root can run as somebody else, and root says as whom: nothing runs as root
-// because a field was forgotten. The leader that gives out uids does not know whether the agent is root. An agent that
-// is not runs a service without a user as itself.
+// identifyFor resolves the spec's user for an agent with the given uid. A root agent needs a user or a uid, so that nothing runs as root
+// because a field was forgotten. Other agents ignore the uid, which the leader allocates without knowing whether the agent is root.
 func identifyFor(in activate.Instance, agent int) (identity, error) {
 	s := in.Spec
 	id := identity{name: in.Service, home: in.StateDir}

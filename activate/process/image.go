@@ -22,13 +22,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// An instance may be that of a container image: its package has the image's files and what the image says of itself. The program sees these files in the
-// place of the machine's, and may change them all, until it ends. They belong to its user, whichever user the image names.
+// An instance may run from a container image: its package then has the image's files and configuration. The program sees these files
+// instead of the machine's, and may change them all until it ends. They belong to the instance's user, whichever user the image names.
 
-// maxAccounts bounds the files of an image with its users and groups.
+// maxAccounts bounds the size of an image's /etc/passwd and /etc/group.
 const maxAccounts = 1 << 20
 
-// readImage returns what the image of a package says of itself.
+// readImage returns the image configuration of a package.
 func readImage(pkg string) (image.Config, error) {
 	f, err := os.Open(filepath.Join(pkg, image.ConfigFile))
 	if err != nil {
@@ -42,7 +42,7 @@ func readImage(pkg string) (image.Config, error) {
 	return image.Parse(raw)
 }
 
-// asImageSays returns the instance with what its image says where the model says nothing.
+// asImageSays returns the instance with the image's configuration as defaults for the model's.
 func asImageSays(in activate.Instance) (activate.Instance, image.Config, error) {
 	c, err := readImage(in.Package)
 	if err != nil {
@@ -63,7 +63,7 @@ func asImageSays(in activate.Instance) (activate.Instance, image.Config, error) 
 	return in, c, nil
 }
 
-// place returns the instance with all that its program is given, and the root directory of one with an image.
+// place applies the image's defaults to the instance and returns its root file system. Without an image, the root is nil.
 func place(in activate.Instance) (activate.Instance, *confine.Root, error) {
 	if !in.Spec.Launch.Image {
 		return in, nil, nil
@@ -75,7 +75,7 @@ func place(in activate.Instance) (activate.Instance, *confine.Root, error) {
 	return in, rootOf(in, c), nil
 }
 
-// find finds the program of argv where the instance does.
+// find resolves the program of argv in the instance's image or package.
 func find(in activate.Instance, argv, env []string) ([]string, error) {
 	if in.Spec.Launch.Image {
 		return resolveIn(in, argv, env)
@@ -140,10 +140,10 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 	return r
 }
 
-// workOf returns where what a program has changed of its image lies while it runs.
+// workOf returns the directory for the writable layer of an instance's image.
 func workOf(in activate.Instance) string { return filepath.Join(in.RunDir, "image") }
 
-// furnish makes what an instance with an image needs before it starts: fresh files, and the directories of its volumes.
+// furnish creates a fresh writable layer and the volume directories for an instance with an image.
 func furnish(in activate.Instance, user *keeper.User) error {
 	if !in.Spec.Launch.Image {
 		return nil
@@ -178,7 +178,7 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	return nil
 }
 
-// machineFiles returns the files of /etc that are not the image's: the machine's names, and the user that it runs as.
+// machineFiles returns the files that replace the image's in /etc: hosts, resolv.conf, and passwd and group with the instance's user.
 func machineFiles(files *os.Root, c image.Config, in activate.Instance, user *keeper.User) map[string]string {
 	out := map[string]string{}
 	for _, name := range []string{"resolv.conf", "hosts"} {
@@ -212,7 +212,7 @@ func machineFiles(files *os.Root, c image.Config, in activate.Instance, user *ke
 	return out
 }
 
-// readAccounts returns "" for what is not there, or is no list of accounts.
+// readAccounts returns a file of the image, or "" if it is missing or too large.
 func readAccounts(files *os.Root, name string) string {
 	f, err := files.Open(name)
 	if err != nil {
@@ -226,7 +226,7 @@ func readAccounts(files *os.Root, name string) string {
 	return string(text)
 }
 
-// makeVolume makes the directory of a volume among the data of the service, with what the image has there. One that exists stays.
+// makeVolume creates a volume's directory in StateDir, with the image's contents of that path. An existing directory stays as it is.
 func makeVolume(in activate.Instance, files *os.Root, volume string, user *keeper.User) error {
 	dir := filepath.Join(in.StateDir, image.VolumeDir(volume))
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
@@ -288,14 +288,14 @@ func copyInto(dir string, from *os.Root) error {
 	})
 }
 
-// give makes a user the owner of a directory of ours and of all in it.
+// give makes user the owner of an agent's directory and of all its contents.
 func give(dir string, user *keeper.User) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		return cmp.Or(err, os.Lchown(path, int(user.UID), int(user.GID)))
 	})
 }
 
-// ownPorts returns the numbers that a program listens on whatever it is told, with those that it has instead.
+// ownPorts returns the mapping from the program's fixed ports to its instance ports.
 func ownPorts(s activate.Spec) (list []keeper.Own, err error) {
 	for name, says := range s.Launch.OwnPorts() {
 		if s.Ports[name] == 0 {
@@ -308,8 +308,8 @@ func ownPorts(s activate.Spec) (list []keeper.Own, err error) {
 	return list, nil
 }
 
-// Dress makes the files of an image, as they were laid out from a package, what the image says of them. The image's user may
-// change what was read-only there, and owns some of them. A package that is no image stays as it is. A second call does nothing.
+// Dress gives the files of an unpacked image their final modes: writable for the owner, and otherwise as the image
+// records. It returns an error if the package has no image. A second call does nothing.
 func Dress(pkg string) error {
 	root, err := os.OpenRoot(filepath.Join(pkg, image.Root))
 	if err != nil {

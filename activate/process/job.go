@@ -19,8 +19,8 @@ import (
 // JobType is the name of the module for jobs in models.
 const JobType = types.Job
 
-// Job is the module for programs that run to their end. Each instance runs once, whatever happens to the agent, the keeper or the
-// machine meanwhile. A note on disk says that it was begun, from before that until its service's next job.
+// Job is the module for programs that run to completion. Each instance runs at most once, even if the agent, the keeper
+// or the machine crashes. A note on disk, written before the start, records the instance until the service's next job.
 type Job struct {
 	programs *Module
 	dir      string
@@ -41,7 +41,7 @@ func (j *Job) Prepare(ctx context.Context, in activate.Instance) error {
 // Stop ends a job that runs.
 func (j *Job) Stop(ctx context.Context, in activate.Instance) error { return j.programs.Stop(ctx, in) }
 
-// Observe returns the jobs that run, or ended and were not heard of.
+// Observe returns the jobs that run, or that have ended and were not stopped yet.
 func (j *Job) Observe(ctx context.Context) ([]activate.Running, error) {
 	return j.programs.Observe(ctx)
 }
@@ -54,7 +54,7 @@ func (j *Job) Output(ctx context.Context, in activate.Instance) ([]string, error
 	return j.programs.Output(ctx, in)
 }
 
-// note is what is remembered of a service's last job.
+// note records a service's last job.
 type note struct {
 	Instance string `json:"instance"`
 	Done     bool   `json:"done,omitempty"`
@@ -115,7 +115,7 @@ func (j *Job) Start(ctx context.Context, in activate.Instance) error {
 	return j.await(ctx, in, st)
 }
 
-// await waits until the job has ended, for as long as it may take.
+// await waits until the job has ended or its deadline has passed.
 func (j *Job) await(ctx context.Context, in activate.Instance, st keeper.Status) error {
 	waiting, cancel := context.WithTimeout(ctx, in.Spec.ReadyWithin()-st.Age)
 	defer cancel()
@@ -147,5 +147,5 @@ func (j *Job) late(ctx context.Context, in activate.Instance, id string) error {
 	return &activate.NotReadyError{Within: in.Spec.ReadyWithin(), Last: "the job still ran", Output: output}
 }
 
-// clear forgets what ran, and removes what it needed to run.
+// clear makes the keeper forget the job, and removes its run directory.
 func (j *Job) clear(ctx context.Context, in activate.Instance) error { return j.programs.Stop(ctx, in) }

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// limits returns what the processes of a service may take: what its model says that it needs. Tasks are bounded even if it says nothing, because a
-// machine has few, and nobody can repair one that has none left.
+// limits returns the resource limits of a service: the needs in its model. Tasks are always limited, because a machine
+// that has run out of process ids cannot be repaired.
 func limits(in activate.Instance) confine.Limits {
 	s := in.Spec
 	const unit = 1000 // of Needs
@@ -21,8 +21,9 @@ func limits(in activate.Instance) confine.Limits {
 		Tasks: cmp.Or(int64(s.Launch.Tasks), types.Tasks), NoCore: len(in.Secrets) > 0}
 }
 
-// privateTmp returns what a service sees as /tmp; "": the node's. One that is given a path there, such as that of a server's socket, is to find it. One
-// that runs as root has to do with the whole machine. home is the node's data directory, which every service finds.
+// privateTmp returns the directory that a service sees as /tmp; "" means the node's. By default a service shares the
+// node's /tmp if its spec names a path there, such as a server's socket. A root service always does. Paths below home,
+// the node's data directory, do not count: every service sees them.
 func privateTmp(in activate.Instance, id identity, home string) string {
 	shared := in.Spec.Launch.Tmp == state.TmpShared || id.user == nil || id.user.UID == 0
 	if in.Spec.Launch.Tmp == "" {

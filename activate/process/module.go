@@ -32,15 +32,14 @@ type Module struct {
 
 var _ activate.Module = (*Module)(nil)
 
-// New makes the module. Its records are in dir. k serves for its whole life, also when the keeper behind it is started
-// anew.
+// New makes the module. Its marks are in dir. The client k stays valid when the keeper restarts.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 	m := NewFor(Type, k, log)
 	m.marks = registry.Open(dir)
 	return m
 }
 
-// NewFor makes the part of another module that runs programs: what it starts is seen by it alone.
+// NewFor makes a Module that runs programs for another module. Its starts are visible only to that module.
 func NewFor(module string, k *keeper.Client, log *slog.Logger) *Module {
 	return &Module{keeper: k, log: log, prefix: module + ":", forks: make(chan struct{}, maxForks)}
 }
@@ -49,7 +48,7 @@ func (m *Module) keeperID(inst string, attempt int) string {
 	return m.prefix + inst + "#" + strconv.Itoa(attempt)
 }
 
-// parseID returns the reverse of keeperID; what is not this module's is not ok.
+// parseID reverses keeperID. ok is false for the id of another module.
 func (m *Module) parseID(id string) (inst string, attempt int, ok bool) {
 	rest, ok := strings.CutPrefix(id, m.prefix)
 	i := strings.LastIndexByte(rest, '#')
@@ -109,7 +108,7 @@ func sortedPorts(s activate.Spec) []string {
 	return names
 }
 
-// spec returns what the keeper is to start.
+// spec returns the keeper's spec for the instance.
 func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 	in, root, err := place(in)
 	if err != nil {
@@ -151,7 +150,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 	}, nil
 }
 
-// Observe returns what the keeper has of this module.
+// Observe returns the keeper's starts that belong to this module.
 func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 	list, err := m.keeper.ListBelow(ctx, m.prefix)
 	if err != nil {
@@ -209,7 +208,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	return m.markStopped(in)
 }
 
-// attempts returns what the keeper has of the instance.
+// attempts returns the keeper's starts of the instance.
 func (m *Module) attempts(ctx context.Context, in activate.Instance) ([]keeper.Status, error) {
 	return m.keeper.ListBelow(ctx, m.prefix+in.ID+"#")
 }

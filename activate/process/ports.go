@@ -15,15 +15,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Numbers that a floating instance may get lie between these, and below those that the kernel gives to outgoing connections.
+// Instance ports are chosen from this range, and below the kernel's ephemeral ports.
 const (
 	firstInstancePort = 10000
 	lastInstancePort  = 32767
 	portTries         = 100
 )
 
-// onItsPorts returns the instance as this start of it has to be run and asked: with the numbers that it listens on itself. One that is not
-// floating stays as it is.
+// onItsPorts returns a floating instance with the instance ports of this attempt filled in. Other instances stay as they are.
 func (m *Module) onItsPorts(ctx context.Context, in activate.Instance) (activate.Instance, error) {
 	if !in.Spec.Floating {
 		return in, nil
@@ -45,12 +44,12 @@ func (m *Module) onItsPorts(ctx context.Context, in activate.Instance) (activate
 	return fill(in, ports), nil
 }
 
-// fill puts the numbers where they were left out.
+// fill replaces the port placeholders with ports.
 func fill(in activate.Instance, ports map[string]int) activate.Instance {
 	in.Spec = in.Spec.Filled(func(text string) string { return state.FillPorts(text, ports) })
 	in.Spec.Ports = ports
 	env := in.Spec.Env
-	// A multipath socket of Go's cannot be led to by the kernel, only through the keeper.
+	// The kernel cannot route to Go's multipath TCP listeners; the keeper would have to relay.
 	const noMultipath = "multipathtcp=0"
 	if v := env["GODEBUG"]; v == "" {
 		env["GODEBUG"] = noMultipath
@@ -60,8 +59,7 @@ func fill(in activate.Instance, ports map[string]int) activate.Instance {
 	return in
 }
 
-// choosePorts finds numbers that nobody listens on. Somebody may take one before the program does: then that fails, and is tried again with
-// others.
+// choosePorts finds free ports. Another process may take one first: then the start fails, and the next attempt chooses again.
 func choosePorts(ctx context.Context, s activate.Spec) (map[string]int, error) {
 	host := s.Host
 	if s.Launch.Own != "" { // such a program mostly listens on all addresses
@@ -91,7 +89,7 @@ func choosePorts(ctx context.Context, s activate.Spec) (map[string]int, error) {
 	return ports, nil
 }
 
-// firstOutgoingPort returns where the numbers begin that the kernel gives to outgoing connections.
+// firstOutgoingPort returns the start of the kernel's ephemeral port range.
 func firstOutgoingPort() int {
 	b, _ := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
 	if fields := strings.Fields(string(b)); len(fields) == 2 {
@@ -102,7 +100,7 @@ func firstOutgoingPort() int {
 	return lastInstancePort + 1
 }
 
-// Output returns the last lines that the newest start of an instance wrote; none if the keeper has none of it.
+// Output returns the last lines of the instance's newest start; none if the keeper has no start of it.
 func (m *Module) Output(ctx context.Context, in activate.Instance) ([]string, error) {
 	attempts, err := m.attempts(ctx, in)
 	if err != nil || len(attempts) == 0 {

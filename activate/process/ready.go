@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	aliveFor    = time.Second           // what must be enough of a program without ports, health check or notice, unless it has Steady
+	aliveFor    = time.Second           // a program without ports, health check or notification is ready after this time, or after Steady
 	firstProbe  = 10 * time.Millisecond // pause after the first probe of a start; each pause is twice the one before
 	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
 )
@@ -27,7 +27,7 @@ type readiness struct {
 
 	pid  int   // of the instance's main process
 	well bool  // the probe has succeeded
-	last error // what it said last
+	last error // the last probe's error
 }
 
 func newReadiness(in activate.Instance) (*readiness, error) {
@@ -51,14 +51,14 @@ func newReadiness(in activate.Instance) (*readiness, error) {
 	return r, nil
 }
 
-// is decides from what is known. Pure.
+// is reports whether the start is ready. Pure.
 func (r *readiness) is(st keeper.Status, age time.Duration) bool {
 	switch {
 	case r.health:
 		return r.well
 	case st.Ready:
 		return true
-	case r.notify || st.Notified: // it will say so
+	case r.notify || st.Notified: // wait for READY=1
 		return false
 	case r.probe != nil:
 		return r.well
@@ -67,7 +67,7 @@ func (r *readiness) is(st keeper.Status, age time.Duration) bool {
 	}
 }
 
-// why returns what is missing.
+// why returns the reason that the start is not ready.
 func (r *readiness) why(st keeper.Status) string {
 	switch {
 	case !r.health && (r.notify || st.Notified):
@@ -111,7 +111,7 @@ func (r *readiness) probeOnce(ctx context.Context) error {
 	return r.probe(ctx, r.pid)
 }
 
-// Check probes the health of a running instance once; nil also if it has no health check that can be asked.
+// Check probes the health of a running instance once. It returns nil if the instance has no health check, or only Notify.
 func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 	if h := in.Spec.Health; h == nil || h.Notify {
 		return nil

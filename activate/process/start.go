@@ -21,9 +21,9 @@ const (
 	maxForks    = 8  // launched at once: the keeper forks one after the other
 )
 
-// Start starts the instance, unless this attempt of it is known already, and waits until it is ready. Processes of an
-// earlier attempt are stopped first. The time it has counts from its own start, even if an earlier agent waited for it. An
-// attempt that is older than that is probed once more.
+// Start starts the instance, unless this attempt is known already, and waits until it is ready. It first stops the
+// processes of earlier attempts. The deadline counts from the process's start, even across a restart of the agent. An
+// attempt that is past its deadline is probed once more.
 func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	in, err := m.asArmed(ctx, in)
 	if err == nil {
@@ -64,7 +64,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	return m.await(ctx, in, ready, st)
 }
 
-// Arm has the keeper start the instance as soon as somebody calls it, whether there is an agent or not.
+// Arm has the keeper start the instance as soon as a client connects, with or without an agent.
 func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 	in, err := m.onItsPorts(ctx, in)
 	if err != nil {
@@ -87,7 +87,7 @@ func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 	return m.keeper.Arm(ctx, spec)
 }
 
-// asArmed gives the instance the attempt that is armed, or was and runs since somebody called it: that is gone on with.
+// asArmed sets in.Attempt to the attempt that is armed or was woken, if there is one, so that Start continues with it.
 func (m *Module) asArmed(ctx context.Context, in activate.Instance) (activate.Instance, error) {
 	attempts, err := m.attempts(ctx, in)
 	for _, st := range attempts {
@@ -109,7 +109,7 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 	if err := m.markStarted(in); err != nil {
 		return keeper.Status{}, err
 	}
-	if !armed { // else they are there, and may be in use by now
+	if !armed { // Arm has made them, and they may be in use by now
 		if err := makeDirs(in, spec.User); err != nil {
 			return keeper.Status{}, err
 		}
@@ -190,7 +190,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	}
 }
 
-// follow hands over every change of one start, until ctx ends.
+// follow sends every change of one start to news, until ctx ends.
 func (m *Module) follow(ctx context.Context, id string, news chan<- keeper.Status) error {
 	return m.keeper.Watch(ctx, id, func(s keeper.Status) bool {
 		select {
@@ -202,8 +202,8 @@ func (m *Module) follow(ctx context.Context, id string, news chan<- keeper.Statu
 	})
 }
 
-// ended says how a start ended that should be running. Its exit status stays with the keeper until the next start or
-// stop, so that asking again gets the same answer.
+// ended returns the error for a start that ended unexpectedly. The keeper keeps the exit status until the next start or
+// stop, so a retry gets the same error.
 func (m *Module) ended(ctx context.Context, in activate.Instance, id string) error {
 	st, err := m.keeper.Await(ctx, id)
 	if err != nil {
@@ -219,8 +219,7 @@ func (m *Module) ended(ctx context.Context, in activate.Instance, id string) err
 	return &activate.ExitedError{Exit: exit(*st.Exit), Cause: cmp.Or(whyEnded(in, st), whereToWrite(output)), Output: output}
 }
 
-// late stops what was not ready in time. The output is read first: what it says when it is told to stop is beside the
-// point.
+// late stops a start that missed its deadline. It reads the output first, so that the error does not show shutdown messages.
 func (m *Module) late(ctx context.Context, in activate.Instance, ready *readiness, st keeper.Status) error {
 	output, tailErr := m.keeper.Tail(ctx, st.ID, outputLines)
 	last := ready.why(st)

@@ -19,7 +19,7 @@ import (
 // managed state is marked when it is started, as in other modules, and only marked ones are deleted.
 var _ activate.Stateful = (*Module)(nil)
 
-// markStarted comes before the program can write.
+// markStarted marks a managed state as active. It is called before the program can write.
 func (m *Module) markStarted(in activate.Instance) error {
 	if m.marks == nil || !in.Managed {
 		return nil
@@ -27,7 +27,7 @@ func (m *Module) markStarted(in activate.Instance) error {
 	return m.marks.Activate(in)
 }
 
-// markStopped marks as garbage what was started, unless another instance has been since.
+// markStopped marks the state as garbage, unless another instance has started it since.
 func (m *Module) markStopped(in activate.Instance) error {
 	if m.marks == nil {
 		return nil
@@ -38,11 +38,11 @@ func (m *Module) markStopped(in activate.Instance) error {
 	return m.marks.Deactivate(in)
 }
 
-// Active returns what was started with a managed state and was not stopped, whether it runs or not.
+// Active returns the managed states that were started and not stopped, whether or not their programs run.
 func (m *Module) Active() ([]registry.Entry, error) { return m.marks.Active() }
 
-// Garbage returns what was stopped, made or loaded, and not started since, and what does not run any more although nobody stopped
-// it. After a power cut there is no attempt of an instance that is not wanted any more. Stop comes before Delete.
+// Garbage returns the states that were stopped, created or loaded, and not started since. It also returns active states
+// whose program no longer runs, as after a power cut. The caller calls Stop before Delete.
 func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {
 	all, err := m.marks.Garbage(ctx)
 	if err != nil {
@@ -114,7 +114,7 @@ func (m *Module) stopped(ctx context.Context, in activate.Instance) error {
 	return nil
 }
 
-// Load puts p.Dir in the place of the directory. A payload that was restored there already stays.
+// Load replaces the state directory with p.Dir. If p.Dir is the state directory, the files stay in place.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if err := m.stopped(ctx, in); err != nil {
 		return fmt.Errorf("load %q: %w", in.Service, err)

@@ -26,13 +26,13 @@ func (e *LackError) Error() string {
 // askWithin is how long a program may take to tell its version.
 const askWithin = 5 * time.Second
 
-// questions make programs tell their version. Few know all of them.
+// questions are the arguments that make programs print their version.
 var questions = []string{"--version", "-version", "version", "-v"}
 
-// nobody is whom programs run as that are only asked for their version.
+// nobody is the user that programs run as when they are asked for their version.
 const nobody = 65534
 
-// Check returns a *LackError if a program is not there in the version required.
+// Check returns a *LackError if the required program is missing or has the wrong version.
 func Check(ctx context.Context, r types.Requirement) error {
 	path, err := runner.Find(r.Program)
 	if err != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Where a package asks for an append-only file, there is one while its server runs. It begins with the dataset's file, and goes
-// once that has everything. So what is stopped is one file, as everywhere. A server that was killed leaves it, and goes on from
-// it.
+// If a package asks for an append-only file, that file exists only while the server runs. It is created from the RDB
+// file, and removed once the RDB file has all data. So a stopped state is always one file. A killed server leaves the
+// append-only file, and the next one resumes from it.
 
 const appendDir = "appendonlydir"
 
@@ -60,7 +60,7 @@ func hasAppended(in activate.Instance) (bool, error) {
 	return err == nil, err
 }
 
-// beginAppending has a server that has loaded its dataset's file write an append-only file from now on. Until that is there, nobody writes.
+// beginAppending turns on the append-only file of a server that has loaded its RDB file. Writes are paused until the file is complete.
 func (c *conn) beginAppending(ctx context.Context) error {
 	if _, err := c.do("CLIENT", "PAUSE", fmt.Sprint(pauseFor.Milliseconds()), "WRITE"); err != nil {
 		return err
@@ -88,7 +88,7 @@ func (c *conn) beginAppending(ctx context.Context) error {
 	}
 }
 
-// gather puts what only the append-only file of a server that was killed has into the dataset's file: by a server that nobody else reaches.
+// gather saves the data of a killed server's append-only file into the RDB file. It uses a temporary server that no client can reach.
 func gather(ctx context.Context, in activate.Instance) error {
 	left, err := hasAppended(in)
 	if err != nil || !left {
@@ -140,7 +140,7 @@ func gather(ctx context.Context, in activate.Instance) error {
 	return errors.Join(os.RemoveAll(appended(in)), os.RemoveAll(filepath.Join(live, socket)))
 }
 
-// saveAndEnd has a server save and end; again: it is not ready for that.
+// saveAndEnd has a server save and exit. again says that the server is not ready yet.
 func saveAndEnd(ctx context.Context, path string) (again bool, err error) {
 	c, err := dialPlain(ctx, "unix", path)
 	if err != nil {

@@ -121,7 +121,7 @@ func reply(in *bufio.Reader) (string, error) {
 	}
 }
 
-// persistence returns what INFO says of the dataset's file.
+// persistence returns the fields of INFO persistence.
 func (c *conn) persistence() (map[string]string, error) {
 	text, err := c.do("INFO", "persistence")
 	all := map[string]string{}
@@ -133,8 +133,8 @@ func (c *conn) persistence() (map[string]string, error) {
 	return all, err
 }
 
-// saved returns when the file holds everything, as of now or later. how is SAVE, which lets nobody else in meanwhile, or
-// BGSAVE. anew: whatever the server says that has changed since.
+// saved returns when the RDB file has all data written before the call. how is SAVE, which blocks clients, or BGSAVE.
+// anew forces a save even if the server reports no changes.
 func (c *conn) saved(ctx context.Context, how string, anew bool) error {
 	started := false
 	for wait := 5 * time.Millisecond; ; wait = min(2*wait, time.Second) {
@@ -144,7 +144,7 @@ func (c *conn) saved(ctx context.Context, how string, anew bool) error {
 		}
 		switch {
 		case info["rdb_bgsave_in_progress"] != "0" || info["aof_rewrite_in_progress"] == "1":
-			// Somebody's own: it may have begun before what we want to have.
+			// Another save is running. It may be older than the data that we need.
 		case started && info["rdb_last_bgsave_status"] != "ok":
 			return errors.New("the server could not write its dataset; its log says why")
 		case started || !anew && info["rdb_changes_since_last_save"] == "0":

@@ -1,8 +1,10 @@
-// Package redis is the module redis: a Redis server of the component's own, run as a process, whose dataset is the state.
+// Package redis is the module redis: one Redis server for each component, run as a process. Its dataset is the state.
 //
-// The server binds the host and the only port of the instance. Settings: `redisPassword` (one that the cluster chooses; dependents get it as the output `password`), `redisPrograms`, where
-// to look for redis-server first. *.conf of the package's root are included in its configuration, in the order of names;
-// a *.rdb there is the initial dataset. The package says for itself whom to run as.
+// The server binds the instance's host and its only port. The setting redisPassword defaults to a password that the cluster generates;
+// dependents get it as the output password. The setting redisPrograms is the first directory in which to look for redis-server.
+//
+// The *.conf files of the package's root are included in the configuration, in the order of their names. A *.rdb file
+// there is the initial dataset.
 package redis
 
 import (
@@ -70,7 +72,7 @@ func address(in activate.Instance) (string, error) {
 	return "", nil
 }
 
-// program returns the instance as a process: its directory is the state's, and no other of ours.
+// program returns the instance as a process, whose StateDir is only the live state.
 func program(in activate.Instance) (activate.Instance, error) {
 	server, err := runner.Find("redis-server", types.RedisPrograms.In(in.Settings))
 	if err != nil {
@@ -166,7 +168,7 @@ func config(in activate.Instance, secret string) (string, error) {
 	}
 	if p := w.password(in); p != "" && w.admits {
 		fmt.Fprintf(&b, "requirepass %s\n", quote(p))
-	} else if p != "" { // the same without writing it down
+	} else if p != "" { // the same, but only its hash is written
 		b.WriteString(userLine("default", p))
 	}
 	return b.String(), nil
@@ -240,7 +242,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	return m.loaded(ctx, in, addr)
 }
 
-// marked returns the instance as the mark has it.
+// marked returns the instance with only the settings that its mark needs.
 func marked(in activate.Instance, addr string) activate.Instance {
 	settings := map[string]string{addressKey: addr, types.RedisPassword.String(): types.RedisPassword.In(in.Settings)}
 	in.Settings = settings
@@ -316,7 +318,7 @@ func (m *Module) loaded(ctx context.Context, in activate.Instance, addr string) 
 	}
 }
 
-// ready returns nil once the server answers and keeps what it is told as the package wants it.
+// ready returns nil once the server answers and, if the package asks for one, writes its append-only file.
 func ready(ctx context.Context, addr string, in activate.Instance) error {
 	c, err := dial(ctx, addr, in)
 	if err != nil {
@@ -334,7 +336,7 @@ func ready(ctx context.Context, addr string, in activate.Instance) error {
 	switch {
 	case err != nil:
 		return err
-	case info["aof_enabled"] == "1": // it went on from there, and does not count what its other file lacks
+	case info["aof_enabled"] == "1": // it resumed from the append-only file, so the RDB file may be stale
 		return c.saved(ctx, "BGSAVE", true)
 	}
 	return c.beginAppending(ctx)
@@ -346,9 +348,9 @@ func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) { retu
 // Watch calls changed whenever a server of this module starts or ends.
 func (m *Module) Watch(ctx context.Context, changed func()) error { return m.run.Watch(ctx, changed) }
 
-// Stop lets nobody write any more, has the server save its dataset if that changed, and ends it.
+// Stop pauses all writes, has the server save its dataset if that changed, and ends the server.
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
-	addr, _ := address(in) // of one that is not known any more there is none: a signal ends it, and has it save
+	addr, _ := address(in) // a forgotten instance has no address: TERM then makes the server save and exit
 	if err := m.end(ctx, in, addr); err != nil {
 		return err
 	}
@@ -358,7 +360,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	return m.Directory.Stop(ctx, in)
 }
 
-// end ends the server of an instance. One that cannot save its dataset goes on, and its clients too.
+// end ends the server of an instance. If the server cannot save its dataset, it keeps running and serving its clients.
 func (m *Module) end(ctx context.Context, in activate.Instance, addr string) error {
 	runs, err := m.runs(ctx, in)
 	if err != nil {
@@ -394,8 +396,8 @@ func (m *Module) runs(ctx context.Context, in activate.Instance) (bool, error) {
 	return false, err
 }
 
-// settle pauses all writes, saves what is not saved, and tells the server to end as it is: its dataset's file has
-// everything then. A server that does not answer is ended by a signal, on which it saves by itself.
+// settle pauses all writes, saves the dataset, and shuts the server down. If the server does not answer, it returns
+// false; TERM then makes the server save by itself.
 func (m *Module) settle(ctx context.Context, in activate.Instance, addr string) (settled bool, err error) {
 	c, err := dial(ctx, addr, in)
 	if err != nil {
@@ -403,7 +405,7 @@ func (m *Module) settle(ctx context.Context, in activate.Instance, addr string) 
 	}
 	defer c.close()
 	if _, err := c.do("CLIENT", "PAUSE", strconv.FormatInt(pauseFor.Milliseconds(), 10), "WRITE"); err != nil {
-		return false, nil // it is older than that, or loading: TERM makes it save
+		return false, nil // too old for PAUSE WRITE, or still loading: TERM makes it save
 	}
 	if err := c.saved(ctx, "SAVE", false); err != nil {
 		_, unpausing := c.do("CLIENT", "UNPAUSE")
@@ -413,7 +415,7 @@ func (m *Module) settle(ctx context.Context, in activate.Instance, addr string) 
 	return true, nil
 }
 
-// Dump links the file of the dataset, written anew if the server has something that is not in it.
+// Dump makes a hard link to the RDB file, after a save if the server has unsaved changes.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
 	return m.CopyOut(in, dir, final, func(from string) (map[string]string, error) { return m.dump(ctx, in, from, dir) })
 }
@@ -454,7 +456,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, from, dir strin
 	return examineAll(dir)
 }
 
-// examineAll is examine of a payload or a state, with the users of which the server keeps a file.
+// examineAll returns the facts of the RDB file and of the ACL file in dir.
 func examineAll(dir string) (map[string]string, error) {
 	facts, err := examine(filepath.Join(dir, rdbFile))
 	if err != nil {
@@ -508,8 +510,7 @@ func (m *Module) Verify(_ context.Context, in activate.Instance, p activate.Payl
 	return m.Compare(in, p, func(dir string, _ bool) (map[string]string, error) { return examineAll(dir) })
 }
 
-// Available returns why the programs that the module needs are not on this machine; nil if they are. Those that a service's
-// settings name are not looked for.
+// Available returns an error if redis-server is not installed. It ignores the directories that a service's settings name.
 func Available() error {
 	_, err := runner.Find("redis-server")
 	return err

@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Shell is redis-cli at the server, as its default user.
+// Shell returns the command for redis-cli on the server, as its default user.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	addr, err := address(in)
 	if err != nil {

@@ -19,12 +19,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// wishes are what a package's configuration says that changes how its server is kept.
+// wishes are the directives of a package's configuration that the module must respect.
 type wishes struct {
 	appendOnly bool              // nothing that was acknowledged may be lost
 	aclFile    string            // of the users; in the package, or absolute
 	renamed    map[string]string // commands, to what they are called now
-	admits     bool              // they say who may use the server
+	admits     bool              // the package configures access control itself
 }
 
 // needed are the commands that the module gives to a server.
@@ -106,7 +106,7 @@ func makeSecret(in activate.Instance) (string, error) {
 	return s, durable.WriteFile(secretPath(in), []byte(s), 0o600)
 }
 
-// ownLine returns what makes the own user, in a configuration and in a file of users.
+// ownLine returns the line that defines the module's user, in a configuration or in an ACL file.
 func ownLine(secret string) string { return userLine(ownUser, secret) }
 
 func userLine(name, password string) string {
@@ -139,7 +139,8 @@ func writeUsers(in activate.Instance, from, secret string) error {
 	return os.Lchown(path, owner.UID, owner.GID)
 }
 
-// firstUsers reads the file of users that a package names. The agent can read more than the service, so a file of the machine needs its operator's leave.
+// firstUsers reads the ACL file that a package names. The agent can read more than the service, so a file outside the
+// package needs --allow-root.
 func firstUsers(in activate.Instance, path string) ([]byte, error) {
 	if path = filepath.Clean(path); !strings.HasPrefix(path, in.Package+"/") && !in.Spec.MayBeRoot {
 		return nil, fmt.Errorf("aclfile %q is not in its package: put it there (or isonomia agent --allow-root)", path)

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// Directory is what modules have in common whose state is a directory: its marks and its place.
+// Directory is the common part of the modules whose state is a directory: its marks and its statedir.Place.
 type Directory struct{ *Registry }
 
 // Present reports whether there is a state, of whatever contents.
@@ -22,7 +22,7 @@ func (d Directory) Present(in activate.Instance) (bool, error) {
 	return dir != "", err
 }
 
-// Observe returns what is activated and can be reached. After an interrupted Stop, a state is to be started again, or stopped.
+// Observe returns the active instances whose states are live. After an interrupted Stop, the caller must start or stop the state again.
 func (d Directory) Observe(context.Context) ([]activate.Running, error) {
 	return d.Running(func(e Entry) (bool, error) {
 		_, live, err := statedir.Place(e.StateDir).Find()
@@ -30,13 +30,13 @@ func (d Directory) Observe(context.Context) ([]activate.Running, error) {
 	})
 }
 
-// Make replaces the state with the directory that fill creates. It stays marked as garbage until Open. shared:
-// everything in it is given to the instance's owner and group then.
+// Make replaces the state with the directory that fill creates. It stays marked as garbage until Open. If shared is
+// set, all its files are given to the instance's user and group.
 func (d Directory) Make(in activate.Instance, shared bool, fill func(dir string) error) error {
 	return d.replace(in, shared, fill, func(string) error { return nil })
 }
 
-// Load is Make of what a payload holds. Only when look finds there what the payload's facts say does it take the place of the state.
+// Load is like Make, for a payload. The new directory replaces the state only if the facts that look finds in it equal the payload's.
 func (d Directory) Load(in activate.Instance, p activate.Payload, shared bool, fill func(dir string) error, look func(dir string) (map[string]string, error)) error {
 	err := d.replace(in, shared, fill, func(dir string) error {
 		got, err := look(dir)
@@ -72,7 +72,7 @@ func (d Directory) replace(in activate.Instance, shared bool, fill, check func(d
 	})
 }
 
-// Open makes the state reachable. The mark comes first: what is reachable and not marked would be nobody's.
+// Open makes the state reachable. It writes the mark first, so that a reachable state always has one.
 func (d Directory) Open(in activate.Instance) error {
 	if err := d.Activate(in); err != nil {
 		return err
@@ -80,8 +80,8 @@ func (d Directory) Open(in activate.Instance) error {
 	return statedir.Place(in.StateDir).Open()
 }
 
-// Stop takes the state out of reach and waits until no process has anything of it open, for the spec's grace. Such a process
-// could go on writing. That matters only to a state that is copied or replaced then.
+// Stop makes the state unreachable, and waits for the spec's grace time until no process has files of it open. Such a
+// process could still write. With in.Stays that does no harm, so Stop does not wait.
 func (d Directory) Stop(ctx context.Context, in activate.Instance) error {
 	if own, err := d.Owns(in); err != nil || !own {
 		return err
@@ -96,7 +96,7 @@ func (d Directory) Stop(ctx context.Context, in activate.Instance) error {
 	return d.Deactivate(in)
 }
 
-// MakeAbsent makes the state as Make does, for its owner, where there is none.
+// MakeAbsent calls Make, with shared set, if there is no state.
 func (d Directory) MakeAbsent(in activate.Instance, fill func(dir string) error) error {
 	if there, err := d.Present(in); err != nil || there {
 		return err
@@ -116,10 +116,10 @@ func (d Directory) Source(in activate.Instance, final bool) (string, error) {
 	return dir, nil
 }
 
-// Missing names what of a state should be there and is not.
+// Missing returns the path of the state if it is missing, or "".
 func (d Directory) Missing(in activate.Instance) (string, error) { return d.MissingFile(in, "") }
 
-// MissingFile is Missing for a state that always has a file of this name.
+// MissingFile is like Missing, but also requires a file of this name in the state.
 func (d Directory) MissingFile(in activate.Instance, name string) (string, error) {
 	p := statedir.Place(in.StateDir)
 	dir, _, err := p.Find()
@@ -133,14 +133,13 @@ func (d Directory) MissingFile(in activate.Instance, name string) (string, error
 	return "", nil
 }
 
-// Raw returns a dump of a stopped state as it is.
+// Raw returns the directory of a stopped state as a payload, without copying or verifying it.
 func (d Directory) Raw(in activate.Instance) (activate.Payload, error) {
 	dir, err := d.Source(in, true)
 	return activate.Payload{Dir: dir}, err
 }
 
-// CopyOut is a dump into dir that copy makes of the state's directory, and gives the facts of. dir belongs to the state's owner then, as whom
-// copy works.
+// CopyOut dumps the state into dir. It gives dir to the state's owner, and calls copy with the state's directory; copy returns the facts.
 func (d Directory) CopyOut(in activate.Instance, dir string, final bool, copy func(from string) (map[string]string, error)) (activate.Payload, error) {
 	from, err := d.Source(in, final)
 	var facts map[string]string
@@ -186,8 +185,8 @@ func (d Directory) Delete(_ context.Context, in activate.Instance) error {
 	return d.Deleted(in)
 }
 
-// PackageFiles returns the files of the package's root whose names end in suffix, by name. One of more than max bytes, and
-// what is not a regular file, is an error.
+// PackageFiles returns the sorted files of the package's root whose names end in suffix. It fails if one is larger than
+// max bytes or is not a regular file.
 func PackageFiles(in activate.Instance, suffix string, max int64) ([]string, error) {
 	return filesIn(in, ".", suffix, max)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/migration"
 )
 
-// Migrations returns those of the instance's package, by name, and where each file is.
+// Migrations returns the migrations of the instance's package, sorted by name, and the path of each.
 func Migrations(in activate.Instance) (all []migration.Migration, paths map[string]string, err error) {
 	files, err := filesIn(in, migration.Dir, migration.Suffix, migration.MaxBytes)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -34,11 +34,11 @@ func Migrations(in activate.Instance) (all []migration.Migration, paths map[stri
 	return all, paths, err
 }
 
-// Migrated is a database whose migrations run.
+// Migrated is a database that can run migrations.
 type Migrated interface {
-	// Done returns those that it has had.
+	// Done returns the migrations that the database has recorded.
 	Done(context.Context) ([]migration.Done, error)
-	// Run runs one, from its file, and has the database remember that.
+	// Run runs a migration from the file at path, and records it in the database.
 	Run(ctx context.Context, m migration.Migration, path string) error
 }
 
@@ -61,7 +61,7 @@ func Migrate(ctx context.Context, in activate.Instance, db Migrated) error {
 			return fmt.Errorf("migration %s: %w", m.Name, err)
 		}
 	}
-	// A client that gets half a statement at the end of a file drops it, and what comes after it, without an error.
+	// If a file ends in the middle of a statement, a client silently drops that statement and all after it.
 	if done, err = db.Done(ctx); err != nil {
 		return err
 	}

@@ -1,5 +1,5 @@
-// Package registry remembers which components are activated on this node and which are garbage: a small file for each,
-// written before anybody relies on it.
+// Package registry records which components are active on this node and which are garbage. Each has a small file, its
+// mark, which is written before the change that it describes.
 package registry
 
 import (
@@ -26,7 +26,7 @@ import (
 
 const maxEntry = 1 << 20 // bytes of a file
 
-// Entry is what is remembered of a component.
+// Entry is the contents of a component's mark.
 type Entry struct {
 	ID        string            `json:"id"` // of the instance that was activated last
 	Attempt   int               `json:"attempt"`
@@ -41,7 +41,7 @@ type Entry struct {
 	Boot      time.Duration     `json:"boot"` // CLOCK_BOOTTIME when it was activated
 }
 
-// Registry is the files of one module. Its Watch is that of a module that starts no processes.
+// Registry is the marks of one module. Its Watch implements that of a module that starts no processes.
 type Registry struct {
 	dir string
 
@@ -51,7 +51,8 @@ type Registry struct {
 	fill func(system string, settings map[string]string) map[string]string // see FillSettings
 }
 
-// FillSettings has the registry put secrets into settings that it reads: it writes none down. It is called before anything else.
+// FillSettings sets the function that fills secrets into the settings of a mark, which are stored with placeholders.
+// Call it before any other method.
 func (l *Registry) FillSettings(fill func(system string, settings map[string]string) map[string]string) {
 	l.fill = fill
 }
@@ -59,7 +60,7 @@ func (l *Registry) FillSettings(fill func(system string, settings map[string]str
 // Open returns the registry in dir, which need not exist.
 func Open(dir string) *Registry { return &Registry{dir: dir, changed: make(chan struct{})} }
 
-// key names the component's file. The state's directory tells apart what has one name in two systems.
+// key returns the name of the component's file. StateDir tells apart components of the same name in two systems.
 func key(in activate.Instance) string {
 	sum := sha256.Sum256([]byte(in.Container + "\x00" + in.Service + "\x00" + in.StateDir))
 	return in.LogName() + "-" + hex.EncodeToString(sum[:6]) + ".json"
@@ -72,7 +73,7 @@ func (l *Registry) garbage(in activate.Instance) string {
 	return filepath.Join(l.dir, "garbage", key(in))
 }
 
-// Made marks a new state as garbage: it is, until somebody starts it.
+// Made marks a new state as garbage, until it is started.
 func (l *Registry) Made(in activate.Instance) error {
 	if _, err := os.Stat(l.active(in)); err == nil {
 		return nil
@@ -91,13 +92,13 @@ func (l *Registry) Activate(in activate.Instance) error {
 	return l.remove(l.garbage(in))
 }
 
-// Owns reports whether stopping in is stopping the component: no other instance has activated it since.
+// Owns reports whether in may stop the component: no other instance has activated it since.
 func (l *Registry) Owns(in activate.Instance) (bool, error) {
 	e, ok, err := read(l.active(in))
 	return err == nil && (!ok || e.ID == in.ID), err
 }
 
-// Deactivate marks as garbage what in activated. Never activated: nothing.
+// Deactivate marks an active component as garbage. It does nothing if the component is not active.
 func (l *Registry) Deactivate(in activate.Instance) error {
 	if _, ok, err := read(l.active(in)); err != nil || !ok {
 		return err
@@ -124,7 +125,7 @@ func (l *Registry) Deletable(in activate.Instance) error {
 // Deleted forgets the component.
 func (l *Registry) Deleted(in activate.Instance) error { return l.remove(l.garbage(in)) }
 
-// Active returns what is activated, in the order of instance ids. Files that say nothing sensible are an error.
+// Active returns the active components, in the order of instance ids. A malformed file is an error.
 func (l *Registry) Active() ([]Entry, error) { return l.entries("activated") }
 
 // Garbage returns what is marked as garbage, and not active, in the order of instance ids.
@@ -157,7 +158,7 @@ func (l *Registry) entries(kind string) ([]Entry, error) {
 	var all []Entry
 	for _, n := range names {
 		if !strings.HasSuffix(n.Name(), ".json") {
-			continue // a file that did not come to its name
+			continue // a temporary file of an interrupted write
 		}
 		e, ok, err := read(filepath.Join(dir, n.Name()))
 		if err != nil {
@@ -190,7 +191,7 @@ func (l *Registry) Knows(in activate.Instance) (bool, error) {
 	return marked, err
 }
 
-// Running returns what is activated and, as there says, is there to be used.
+// Running returns the active components for which there returns true.
 func (l *Registry) Running(there func(Entry) (bool, error)) ([]activate.Running, error) {
 	list, err := l.Active()
 	if err != nil {
@@ -207,7 +208,7 @@ func (l *Registry) Running(there func(Entry) (bool, error)) ([]activate.Running,
 	return all, nil
 }
 
-// Running returns the entry as a module says it.
+// Running converts the entry to an activate.Running.
 func (e Entry) Running() activate.Running {
 	age := boottime() - e.Boot
 	if age < 0 { // the machine has been booted since
@@ -216,7 +217,7 @@ func (e Entry) Running() activate.Running {
 	return activate.Running{ID: e.ID, Attempt: e.Attempt, StartedAt: e.Started, Age: age}
 }
 
-// Instance is as much of the instance as is remembered.
+// Instance returns an instance with the fields that the entry records.
 func (e Entry) Instance() activate.Instance {
 	return activate.Instance{ID: e.ID, Attempt: e.Attempt, Service: e.Service, Container: e.Container, Type: e.Type, StateDir: e.StateDir, Settings: e.Settings,
 		Cluster: e.Cluster, System: e.System}

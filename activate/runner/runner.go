@@ -1,9 +1,9 @@
-// Package runner runs the programs that modules are made of. Each has a deadline and its own environment. An error has a bounded
-// part of its stderr.
+// Package runner runs the helper programs of modules, such as git and pg_dump. Each has a timeout and a clean
+// environment. An error includes the end of the program's stderr.
 //
-// All work on a service's state is done through it, as the state's owner and in a View that shows only that state. A service can put
-// anything there, such as links to what only root may read, so the agent does not go there itself. Work of this program's own
-// runs likewise, as Self.
+// All work on a service's state goes through this package, as the state's owner and in a View that shows only that
+// state. A service can put anything there, such as links to root's files, so the agent does not interpret those files
+// itself. Isonomia's own code does such work in a child process too: see Self.
 package runner
 
 import (
@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	// DefaultTimeout is what a command has that says nothing else.
+	// DefaultTimeout is the default of Command.Timeout.
 	DefaultTimeout = 30 * time.Second
 
 	maxStderr = 2 << 10 // in an error: the end of it
@@ -49,20 +49,20 @@ type Command struct {
 	Timeout time.Duration
 	Stdin   io.Reader
 	Stdout  io.Writer // nil: dropped
-	// Stderr gets what is said there too, beside the error; nil: nobody else does.
+	// Stderr gets a copy of the program's stderr, unless it is nil.
 	Stderr io.Writer
-	// Closed says of a shell that its user can neither run other programs by it nor read files.
+	// Closed says that the program is a restricted shell: its user can neither run other programs nor read files with it.
 	Closed bool
 }
 
-// User is whom a program runs as.
+// User is the user and groups that a program runs as.
 type User struct {
 	UID, GID uint32
 	Groups   []uint32 // beside GID
 }
 
-// LookupUser returns the user to run as so that a server that asks the kernel sees name. It is nil if the agent is not root, or
-// is that user already. If the machine has no such user it returns Nobody.
+// LookupUser returns the system user called name, for servers that authenticate by peer credentials. It returns nil if
+// the agent is not root, or if name is root. If the machine has no such user it returns Nobody.
 func LookupUser(name string) *User {
 	if os.Geteuid() != 0 || name == "" || name == "root" {
 		return nil
@@ -133,7 +133,7 @@ func Run(ctx context.Context, c Command) error {
 	return wait()
 }
 
-// Output runs c and returns what it says on stdout, at most a megabyte.
+// Output runs c and returns its stdout. More than a megabyte is an error.
 func Output(ctx context.Context, c Command) (string, error) {
 	out := &limited{max: maxOutput}
 	c.Stdout = out
@@ -163,8 +163,7 @@ func Start(ctx context.Context, c Command) (wait func() error, err error) {
 	}, nil
 }
 
-// Into runs c, and has keep copy what it says on stdout to a new file at path, or refuse it. No error: all of it was kept,
-// c ended well, and the file was written.
+// Into runs c, and has keep copy its stdout to a new file at path. It returns nil only if keep, c and the write all succeeded.
 func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r io.Reader) error) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -183,12 +182,11 @@ func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r 
 		return err
 	}
 	err = keep(f, r)
-	r.Close() // the end of c, if what it says cannot be kept
+	r.Close() // ends c if keep has failed
 	return errors.Join(err, wait(), f.Close())
 }
 
-// launch starts cmd and waits for it in a thread that is kept for it. A program dies with the thread that started it, and sees
-// what that one does.
+// launch starts cmd and waits for it on a dedicated thread. The program inherits that thread's view, and dies with the thread.
 func launch(cmd *exec.Cmd, v *View) (ended chan error, err error) {
 	started, ended := make(chan error), make(chan error, 1)
 	go onOwnThread(func() {
@@ -201,7 +199,7 @@ func launch(cmd *exec.Cmd, v *View) (ended chan error, err error) {
 	if err := <-started; err != nil || v == nil {
 		return ended, err
 	}
-	// Memory is short: rather this than a service. A core would hold the state, and lie where anybody may look.
+	// If memory runs out, the kernel should kill this program before a service. A core dump could expose the state.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("500"), 0)
 	_ = unix.Prlimit(cmd.Process.Pid, unix.RLIMIT_CORE, &unix.Rlimit{}, nil)
 	return ended, nil
@@ -213,7 +211,7 @@ func startIn(cmd *exec.Cmd, v *View) error {
 		if err != nil {
 			return err
 		}
-		// The program has these capabilities only when it runs, and not on its way there.
+		// Ambient capabilities apply only after exec, so the child could not use them to reach its program or directory.
 		cmd.SysProcAttr.AmbientCaps = need
 		if cmd.Args[0] == Self && need != nil {
 			cmd.Path = "/proc/self/exe"
@@ -229,8 +227,7 @@ func startIn(cmd *exec.Cmd, v *View) error {
 	return startPlainly(cmd)
 }
 
-// startPlainly starts cmd with niceness 0 where the agent comes before others: what it runs does not. Niceness is a thread's,
-// and inherited.
+// startPlainly starts cmd with niceness 0 if the agent has a higher priority. A child inherits the niceness of its thread.
 func startPlainly(cmd *exec.Cmd) error {
 	if raw, err := syscall.Getpriority(syscall.PRIO_PROCESS, 0); err == nil && raw > 20 { // 20 less the niceness
 		_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 0)

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Self as the program of a Command is this program again, for work of our own that is done as the state's owner: see Work. Args are the
-// name of the work, and what it needs.
+// Self as the Program of a Command runs this binary again, so that Isonomia's own code can run as the state's owner.
+// Args are the name of the work and its arguments: see Work.
 const Self = "isonomia-work"
 
 // Work does a piece of work if this process was started for it, and ends the process then. Packages call it from an

@@ -16,18 +16,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// View is all that a program sees of the machine's files, beside the operating system's programs: each at its own path.
+// View is the files that a program sees in addition to the operating system's programs. Each is at its usual path.
 type View struct {
 	Read  []string // files and directories, with all below
 	Write []string // the same, to be changed too
 	// Sockets are shown only if they are sockets, so a model may name them.
 	Sockets []string
-	// Lent are directories to read that a service has named, by their path in the view. The real path of each must have no link in it.
+	// Lent maps paths in the view to read-only directories that a service has named. Their real paths must contain no link.
 	Lent map[string]string
 }
 
-// system is what programs of the operating system need to run. Of /etc it is what everybody may read, and nothing that is secret: the
-// program may run as root.
+// system is the files that the operating system's programs need. It has only public files of /etc, because the program may run as root.
 var system = []string{"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/opt", "/nix/store", "/gnu/store",
 	"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom",
 	"/etc/alternatives", "/etc/ld.so.cache", "/etc/ld.so.conf", "/etc/ld.so.conf.d", "/etc/localtime", "/etc/passwd", "/etc/group",
@@ -37,8 +36,8 @@ var system = []string{"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/lib
 // scratch is where the view is built, in a mount namespace that only the program has.
 const scratch = "/etc"
 
-// onOwnThread calls f on a thread that ends with it: what f does to its thread stays with what it starts there. It is never the first
-// one, which speaks for the whole process in /proc/self.
+// onOwnThread calls f on a thread that ends afterwards, so f's changes to the thread reach only f's children. It never
+// uses the first thread, which represents the whole process in /proc/self.
 func onOwnThread(f func()) {
 	runtime.LockOSThread()
 	if unix.Gettid() != unix.Getpid() {
@@ -51,7 +50,7 @@ func onOwnThread(f func()) {
 	runtime.UnlockOSThread()
 }
 
-// with returns the view with a program in it, and what lies beside those that are not the system's.
+// with returns the view plus a program, its directories, and the lib and share directories beside them.
 func (v *View) with(program string, dirs []string) *View {
 	if v == nil {
 		return nil
@@ -65,7 +64,7 @@ func (v *View) with(program string, dirs []string) *View {
 			}
 		}
 		for _, path := range beside {
-			// A model names dirs, and root mounts them: the view must not lead past a closed directory to other things than the program's.
+			// A model names dirs, and root mounts them. Below a closed directory, only the program's own installation may be shown.
 			if real, err := filepath.EvalSymlinks(path); err == nil && filepath.IsAbs(path) && (reachable(real) || installedWith(program, real)) {
 				all.Read = append(all.Read, path)
 			}
@@ -91,8 +90,8 @@ func installedWith(program, path string) bool {
 	return err == nil && (path == dir || filepath.Base(dir) == "bin" && filepath.Dir(path) == filepath.Dir(dir))
 }
 
-// enter gives what the calling thread starts the view, and no way to more rights than its user has. It returns the capabilities that it
-// needs to make its way.
+// enter applies the view to the calling thread's children, and keeps them from gaining privileges. It returns the
+// capabilities that they need to reach the view's files.
 func (v *View) enter() (need []uintptr, err error) {
 	if os.Geteuid() != 0 {
 		return nil, nil // service and agent are one user, and may read the same
@@ -116,7 +115,7 @@ func (v *View) enter() (need []uintptr, err error) {
 	return need, nil
 }
 
-// piece is one thing that a view shows: a mount that nobody has seen yet, or a symbolic link.
+// piece is one part of a view: a detached mount, or a symbolic link.
 type piece struct {
 	path string
 	fd   int
@@ -162,7 +161,7 @@ func (v *View) mount() error {
 	return unix.Chdir("/")
 }
 
-// pieces takes what is to be seen from where it is, before anything covers it; what is above something else comes first.
+// pieces clones the mounts of the view before anything covers them. Parents come before their children.
 func (v *View) pieces() (all []piece, err error) {
 	for _, path := range system {
 		p, err := take(path, strings.HasPrefix(path, "/dev/"), true)
@@ -201,7 +200,7 @@ func (v *View) pieces() (all []piece, err error) {
 	for _, path := range v.Sockets {
 		p, err := take(path, false, true)
 		if err != nil || p.link != "" {
-			continue // the program says that it reaches nobody
+			continue // the program reports that it cannot connect
 		}
 		var st unix.Stat_t // of the mount, for the path may lead elsewhere by now
 		if unix.Fstat(p.fd, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFSOCK {
@@ -283,8 +282,8 @@ var landlockVersion = sync.OnceValues(func() (int, error) {
 	return int(v), nil
 })
 
-// restrict forbids the calling thread all files but those of the view. It stands in for mount where an agent of root may not
-// mount, as in most containers. Files that are not in the view have names then, and no more.
+// restrict uses Landlock to deny the calling thread all files outside the view; only their names stay visible. It
+// replaces mount where a root agent may not mount, as in most containers.
 func (v *View) restrict() error {
 	version, err := landlockVersion()
 	if err != nil {

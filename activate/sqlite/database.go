@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	pagesAStep   = 2048    // between two looks at whether to go on
-	maxTables    = 1000    // whose rows are facts by name
+	pagesAStep   = 2048    // pages copied between two checks of the context
+	maxTables    = 1000    // tables whose row counts are facts of their own
 	busyMillisec = "30000" // for somebody else's write to end
 )
 
@@ -77,7 +77,7 @@ func (d *database) text(ctx context.Context, query string) (string, error) {
 
 // backup copies the database from as one transaction sees it to the new file to, and returns the facts about the copy.
 func backup(ctx context.Context, from, to string) (map[string]string, error) {
-	db, err := open(ctx, from, "rw") // rw: what a dead writer left in a log is brought in
+	db, err := open(ctx, from, "rw") // rw: SQLite may have to recover a dead writer's log
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func digestPages(path string) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)[:16]), err
 }
 
-// checkAll checks the whole database. If that needs the application, it checks each table that does not.
+// checkAll checks the whole database. If that needs the application's collations or functions, it checks each table that needs none.
 func (d *database) checkAll(ctx context.Context) error {
 	if err := d.check(ctx, "1"); !needsApplication(err) { // the first fault is enough
 		return err
@@ -182,8 +182,8 @@ func (d *database) checkAll(ctx context.Context) error {
 	return nil
 }
 
-// check runs PRAGMA quick_check with an argument: a number of faults, or a table. Only damaged pages count, which SQLite tells first.
-// Rows that break a constraint are copied as they are. So are indexes, whose values another version of SQLite may have computed otherwise.
+// check runs PRAGMA quick_check with an argument: a number of faults, or a table. Only damaged pages count, which SQLite reports
+// first. Violated constraints are ignored. So are index entries, which another version of SQLite may have computed differently.
 func (d *database) check(ctx context.Context, argument string) error {
 	verdict, err := d.text(ctx, "PRAGMA quick_check("+argument+")")
 	if err == nil && strings.HasPrefix(verdict, "*** in database") {

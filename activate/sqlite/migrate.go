@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/migration"
 )
 
-// migrate runs what the package has of migrations on the instance's database, before anybody reaches it.
+// migrate runs the package's pending migrations on the instance's database, before clients can reach it.
 func (m *Module) migrate(ctx context.Context, in activate.Instance) error {
 	dir, _, err := statedir.Place(in.StateDir).Find()
 	if err != nil {
@@ -31,7 +31,7 @@ func (m *Module) migrate(ctx context.Context, in activate.Instance) error {
 	return err
 }
 
-// migrate does it in the process that may open the database.
+// migrate runs the migrations in the child process, which may open the database.
 func migrate(ctx context.Context, path, pkg string) error {
 	db, err := open(ctx, path, "rw")
 	if err != nil {
@@ -98,7 +98,7 @@ func (d migrated) Run(ctx context.Context, m migration.Migration, path string) e
 	return nil
 }
 
-// failed takes back what a migration did, or notes why it did not come to its end.
+// failed rolls a migration back, or records its error if it ran without a transaction.
 func (d migrated) failed(ctx context.Context, m migration.Migration, err error) error {
 	if !m.Alone {
 		return errors.Join(err, d.exec(ctx, "ROLLBACK"))

@@ -6,7 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// Shell is sqlite3 in the database.
+// Shell returns the command for sqlite3 on the database.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	dir := statedir.Place(in.StateDir).Live()
 	owner, err := statedir.OwnerAt(dir)

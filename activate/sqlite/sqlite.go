@@ -1,10 +1,8 @@
-// Package sqlite is the module sqlite-database: one SQLite database in a directory of its own, which those that depend
-// on it open by its path.
+// Package sqlite is the module sqlite-database: one SQLite database in its own directory. Dependent services open it by the output `path`.
 //
-// The first start loads *.sql of the package's root in the order of names. Each start runs the migrations that the database has not had yet:
-// see package migration. Its output is `path`. Programs that open it
-// must be in the owner's group. The group can write to the directory, too, because SQLite makes files beside the
-// database.
+// The first start runs the *.sql files of the package's root in the order of their names. Each start runs the pending
+// migrations: see package migration. Programs that open the database must be in the owner's group. The group can write
+// to the directory, too, because SQLite makes files beside the database.
 package sqlite
 
 import (
@@ -92,7 +90,7 @@ func create(ctx context.Context, path string, scripts []string) error {
 	return db.close()
 }
 
-// Missing names what of a state should be there and is not.
+// Missing returns the path of a missing part of the state, or "".
 func (m *Module) Missing(in activate.Instance) (string, error) { return m.MissingFile(in, file) }
 
 // Start makes the database reachable.
@@ -106,8 +104,8 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	return m.Open(in)
 }
 
-// Dump copies the database page by page, as one transaction sees it, so that equal pages give equal chunks. So it does with other databases beside
-// it, and all other files are copied.
+// Dump copies the database page by page, in one transaction, so that equal pages give equal chunks. It copies other
+// databases in the directory in the same way, and all other files as they are.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
 	var left []string
 	p, err := m.CopyOut(in, dir, final, func(from string) (map[string]string, error) {
@@ -139,7 +137,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	return p, err
 }
 
-// databases returns the other ones in the state's directory: a client may have made them there, and attach them.
+// databases returns the other databases in the state's directory, which a client may have created and attached.
 func databases(dir string) (all []string, err error) {
 	err = statedir.Walk(dir, func(e *statedir.Entry) error {
 		if !e.Is(syscall.S_IFREG) || e.Path == file {
@@ -165,7 +163,7 @@ func databases(dir string) (all []string, err error) {
 // magic is how every database begins that has a page.
 const magic = "SQLite format 3\x00"
 
-// Load puts the payload's database, and what lay beside it, in the place of the state.
+// Load replaces the state with the payload's database and its other files.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if fi, err := os.Lstat(filepath.Join(p.Dir, file)); err != nil || !fi.Mode().IsRegular() {
 		return fmt.Errorf("load %q: what should be loaded has no file %q: it is no state of a %s", in.Service, file, Type)

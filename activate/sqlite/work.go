@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// SQLite is never opened in the agent. A service can write any bytes into its database, and what reads them is C, translated or not. So that
-// happens in a process of its own, as whom the database belongs to.
+// The agent never opens a database itself. A service can write any bytes into its database, and SQLite, translated from
+// C, is not memory-safe. So a child process opens it, as the database's owner.
 func init() { runner.Work(workName, work) }
 
 const (
@@ -20,7 +20,7 @@ const (
 	longTimeout = 6 * time.Hour
 )
 
-// ask has a piece of work done that sees dir, in which it may write, and what it needs to read. It returns the facts.
+// ask runs work in a child process that sees view and may write to dir. It returns the facts.
 func ask(ctx context.Context, dir string, owner *statedir.Owner, view runner.View, args ...string) (facts map[string]string, err error) {
 	view.Write = append(view.Write, dir)
 	out, err := runner.Output(ctx, runner.Command{Program: runner.Self, Args: append([]string{workName}, args...), User: owner.User(), View: &view, Timeout: longTimeout})

@@ -19,16 +19,16 @@ const (
 	appendOnly = 0x20
 )
 
-// Marks of files that chattr(1) sets, by its letters: i, nobody may change the file, and a, one may only append to it. They hold for root too.
+// The marks of chattr(1), by letter: i makes a file immutable, a makes it append-only. They apply to root too.
 var marks = map[byte]uint32{'i': immutable, 'a': appendOnly}
 
-// MarkPrefix begins the facts of a payload that say what files have and no archive of files keeps: marks, and the capabilities of programs.
+// MarkPrefix begins the names of the facts that record a file's chattr marks and capabilities. Archives of files do not keep those.
 const MarkPrefix = "mark."
 
 // maxMarks bounds the facts.
 const maxMarks = 10_000
 
-// AddMarks adds the facts about what is marked below dir. It returns what they cannot hold, for people.
+// AddMarks adds a fact for each file below dir that has marks or capabilities. If there are too many, it returns a note for people.
 func AddMarks(facts map[string]string, dir string) (left []string, err error) {
 	n := 0
 	err = Walk(dir, func(e *Entry) error {
@@ -95,8 +95,8 @@ func (e *Entry) rights() []byte {
 	return rights[:n]
 }
 
-// SetMarks gives files back what AddMarks noted. It leaves out marks that the agent may not set: all if it is not root,
-// and some in most containers.
+// SetMarks restores the marks and capabilities that AddMarks recorded. It skips those that the agent may not set: all
+// if it is not root, and some in most containers.
 func SetMarks(dir string, facts map[string]string) error {
 	for name := range facts {
 		if strings.HasPrefix(name, MarkPrefix) {

@@ -12,13 +12,13 @@ import (
 // ErrNotAllowed says that a Link leads out of the directories in which it may be.
 var ErrNotAllowed = errors.New("this node gives no service that path (isonomia agent --allow-path)")
 
-// Link is a symbolic link of the agent's, at a place that a model names. A service may change the way to that place at any moment.
+// Link is a symbolic link that the agent makes at a path that a model names. A service may change the directories above it at any moment.
 type Link struct {
 	Path   string
 	Within []string // it must be below one of these directories, or be one; nil: anywhere
 }
 
-// Set has the link lead to a path. There is no moment without it.
+// Set atomically creates or replaces the link.
 func (l Link) Set(to string) error {
 	root, path, err := l.open()
 	if err != nil {

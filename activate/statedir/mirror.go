@@ -14,17 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mirror makes a copy of a state that consists of files of which most never change. It only lists, opens, links and copies, all of it by names
-// in open directories: what the files say it does not follow.
+// Mirror copies a state in which most files never change. It reaches every file by its name in an open directory,
+// follows no links, and never interprets the contents.
 type Mirror struct {
-	// Never says of a file that it keeps its content for ever. It gets one more name, and takes no room.
+	// Never reports whether a file never changes. Such a file gets a hard link instead of a copy.
 	Never func(path string) bool
-	// Leave says what is not worth keeping: what is unfinished, or made again by itself. Everything else is copied.
+	// Leave reports whether to skip a path, such as a temporary file or a cache.
 	Leave func(path string) bool
 	Owner *Owner // the owner of the copy, which must be able to read it
 }
 
-// Copy copies what is below from into the directory to. It returns what cannot be kept, for people.
+// Copy copies the contents of from into the directory to. It returns the sockets and devices that it skipped, for people.
 func (m Mirror) Copy(from, to string) (left []string, err error) {
 	err = Walk(from, func(e *Entry) error {
 		if m.Leave(e.Path) {
@@ -55,7 +55,8 @@ func (m Mirror) Copy(from, to string) (left []string, err error) {
 	return left, err
 }
 
-// CopyAfter copies some files of the state before all others, so that these are at least as new. The first ones need not be there.
+// CopyAfter is like Copy, but reads the files in first before all others, so the others are at least as new. The files
+// in first need not exist.
 func (m Mirror) CopyAfter(from, to string, first ...string) (left []string, err error) {
 	before := map[string][]byte{}
 	err = Walk(from, func(e *Entry) error {
@@ -92,7 +93,7 @@ func (m Mirror) CopyAfter(from, to string, first ...string) (left []string, err 
 	return left, nil
 }
 
-// Kind returns a word for what is no part of any state.
+// Kind returns "a socket" or "a device": the kinds of files that are never part of a state.
 func Kind(mode uint32) string {
 	if mode&unix.S_IFMT == unix.S_IFSOCK {
 		return "a socket"

@@ -15,10 +15,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// Owner is whom the files of an instance belong to.
+// Owner is the user and group of an instance's files.
 type Owner struct{ UID, GID int }
 
-// User returns the owner as whom programs work on the state. nil: the agent itself, which is not root.
+// User returns the owner as the user for programs that work on the state. nil means the agent itself, which is not root.
 func (o *Owner) User() *runner.User {
 	if o == nil {
 		return nil
@@ -26,7 +26,7 @@ func (o *Owner) User() *runner.User {
 	return &runner.User{UID: uint32(o.UID), GID: uint32(o.GID)}
 }
 
-// OwnerOf returns whom the spec names. An agent that is not root owns everything itself: nil.
+// OwnerOf returns the owner that the spec names. It returns nil if the agent is not root, and so owns everything itself.
 func OwnerOf(s activate.Spec) (*Owner, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
@@ -43,8 +43,7 @@ func OwnerOf(s activate.Spec) (*Owner, error) {
 	return &Owner{UID: uid, GID: gid}, errors.Join(err1, err2)
 }
 
-// OwnerAt returns whom a directory belongs to: work on a state needs no more, and of a state that is garbage nothing else is known. nil: the agent
-// is not root.
+// OwnerAt returns the owner of a directory, or nil if the agent is not root. It needs no spec, so it also works for garbage.
 func OwnerAt(dir string) (*Owner, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
@@ -82,7 +81,7 @@ func Lend(dir, from string) error {
 	return owner.own(dir)
 }
 
-// own gives one file or directory to the owner; nil: it is his.
+// own gives one file or directory to the owner. A nil owner changes nothing.
 func (o *Owner) own(path string) error {
 	if o == nil {
 		return nil
@@ -90,16 +89,16 @@ func (o *Owner) own(path string) error {
 	return os.Lchown(path, o.UID, o.GID)
 }
 
-// Adopt gives dir to owner, and the files in it that belong to dir's former owner. That was the same service by another number,
-// as after a restore of what an earlier instance of it wrote. Files of others stay theirs. dir itself comes last, so that one
-// that was cut off is done again. Symbolic links are not followed. nil, or who has it already: nothing is done.
+// Adopt gives dir to owner, with the files in it that belong to dir's former owner. That was the same service under another uid,
+// for example before a restore. Files of other users keep their owners, and symbolic links are not followed. dir itself changes
+// last, so the next call finishes an interrupted one. Adopt does nothing if owner is nil or owns dir already.
 func Adopt(dir string, owner *Owner) error {
 	if owner == nil {
 		return nil
 	}
 	top, err := os.Lstat(dir)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !top.IsDir() {
-		return nil // what else it may be is not for here to say
+		return nil // the caller reports a path that is not a directory
 	}
 	if err != nil {
 		return err
@@ -178,8 +177,8 @@ func Share(dir string, owner *Owner) error {
 	})
 }
 
-// Give gives everything in dir to owner and its group, to read and write: directories hand their group on. Symbolic
-// links are not followed. nil: only the modes are changed.
+// Give gives everything in dir to owner, readable and writable for its group. Directories get the setgid bit. Symbolic
+// links are not followed. If owner is nil, only the modes are changed.
 func Give(dir string, owner *Owner) error {
 	err := Walk(dir, func(e *Entry) error {
 		mode := e.Mode & 0o700

@@ -13,9 +13,9 @@ import (
 // gone is in the names of what is to be deleted: PATH.gone-N.
 const gone = ".gone-"
 
-// Discard deletes a directory that nothing needs any more, as far as that is possible. A file that may only be appended to keeps
-// its directory. The rest is out of the way, for Leftovers. An error means that it is still in the way. A large directory is
-// deleted in the background, since a service waits. If the agent dies meanwhile, the next call goes on with it.
+// Discard frees path by deleting the directory there. If that fails, as for an append-only file, it renames the rest:
+// see Leftovers. An error means that path is still in use. A large directory is deleted in the background, because a
+// service waits. If the agent dies meanwhile, the next call continues.
 func Discard(path string) error {
 	left := Leftovers(path)
 	fi, err := os.Lstat(path)
@@ -31,7 +31,7 @@ func Discard(path string) error {
 	}
 	go func() {
 		for _, dir := range left {
-			_ = os.RemoveAll(dir) // gc says what stays
+			_ = os.RemoveAll(dir) // gc reports the rest
 		}
 	}()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -56,12 +56,12 @@ func Leftovers(path string) []string {
 	return all
 }
 
-// LeftoversOf returns those of a state in stateDir, whether it is the directory itself or in a Place.
+// LeftoversOf returns the Leftovers of the state in stateDir, whether the state is that directory itself or a Place.
 func LeftoversOf(stateDir string) []string {
 	return append(Leftovers(Place(stateDir).fresh()), Leftovers(stateDir+".new")...)
 }
 
-// Remove deletes a directory because somebody wants it gone: also what is protected by marks, which it takes off.
+// Remove deletes a directory on request. Unlike Discard, it clears the chattr marks that protect files.
 func Remove(path string) error {
 	err := os.RemoveAll(path)
 	if !errors.Is(err, fs.ErrPermission) {

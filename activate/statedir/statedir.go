@@ -1,9 +1,9 @@
-// Package statedir keeps a state that is a directory. One rename takes it out of its users' reach, or back.
+// Package statedir keeps a state that is a directory. One rename makes it reachable or unreachable for its clients.
 //
-//	StateDir/live         the state, while it can be reached
-//	StateDir/kept/state   the state, while it cannot: kept is of mode 0700 and the agent's
-//	StateDir/kept/new     one that is being made
-//	StateDir/kept/new.gone-N   what could not be deleted yet
+//	StateDir/live             the state while it is live
+//	StateDir/kept/state       the state while it is stopped; kept belongs to the agent, mode 0700
+//	StateDir/kept/new         a state that is being created
+//	StateDir/kept/new.gone-N  a replaced state that could not be deleted yet
 package statedir
 
 import (
@@ -55,7 +55,8 @@ func (p Place) Find() (dir string, live bool, err error) {
 	return "", false, nil
 }
 
-// LeftByProcess reports whether the place belongs to a service, which can put links there for the agent to follow. That is an error unless it is empty.
+// LeftByProcess reports whether the place is owned by a service, which could put links there for the agent to follow.
+// If so, it also returns an error unless the place is empty.
 func (p Place) LeftByProcess() (bool, error) {
 	fi, err := os.Stat(string(p))
 	if err != nil || os.Geteuid() != 0 || ownerOf(fi).UID == 0 {
@@ -68,8 +69,8 @@ func (p Place) LeftByProcess() (bool, error) {
 	return true, err
 }
 
-// Make puts what fill makes at a name in the place of the state: completely, or not at all. There may be a state already, which goes; it
-// must not be live. fill is given no more than a name whose parent is there. Whatever fails, and whenever the machine does, what was there is as it was.
+// Make atomically replaces the state, which must not be live, with the directory that fill creates. fill gets a path
+// whose parent exists. After a failure or a crash, the state is either the old one or the complete new one.
 func (p Place) Make(fill func(dir string) error) error {
 	if _, live, err := p.Find(); err != nil || live {
 		if live {
@@ -97,8 +98,7 @@ func (p Place) Make(fill func(dir string) error) error {
 	return Replace(p.fresh(), p.kept())
 }
 
-// Replace puts from, a directory, in the place of to, durably, and removes what was there. Both have one parent. Users
-// of to see the old one or the new one.
+// Replace atomically and durably renames the directory from to to, and removes the old to. Both must have the same parent.
 func Replace(from, to string) error {
 	if err := SyncTree(from); err != nil {
 		return err
@@ -143,8 +143,8 @@ func (p Place) move(from, to string) error {
 	return errors.Join(durable.SyncDir(string(p)), durable.SyncDir(p.keep()))
 }
 
-// Close takes the state out of reach, and then waits until no process has files of it open. If ctx or the patience ends
-// first, the error is an *InUseError; the state is out of reach all the same.
+// Close makes the state unreachable, and then waits until no process has files of it open. If ctx or patience ends
+// first, the error is an *InUseError; the state stays unreachable.
 func (p Place) Close(ctx context.Context, patience time.Duration) error {
 	if left, _ := p.LeftByProcess(); left {
 		return nil // it was never opened
@@ -164,8 +164,8 @@ func (p Place) Close(ctx context.Context, patience time.Duration) error {
 	return awaitUnused(ctx, p.kept(), patience)
 }
 
-// Delete removes the state, as a whole. After a crash there is all of it or nothing, and the next Delete goes on where the first
-// one ended. The directories that held it go too, unless something else is in them.
+// Delete removes the state. After a crash the state is complete or absent, and the next Delete finishes the work.
+// Delete also removes the parent directories if they are empty.
 func (p Place) Delete() error {
 	if left, err := p.LeftByProcess(); left {
 		return err
@@ -207,7 +207,7 @@ func Take(from, to string) error {
 	if !errors.Is(err, unix.EXDEV) {
 		return err
 	}
-	// Owners, holes, hard links, attributes: cp knows them all, also those that are yet to come.
+	// cp -a preserves owners, holes, hard links and all attributes.
 	err = runner.Run(context.Background(), runner.Command{Program: "cp", Args: []string{"-a", "--", from, to}, Timeout: copyTimeout})
 	if err != nil && strings.Contains(strings.ToLower(err.Error()), unix.ENOSPC.Error()) {
 		return fmt.Errorf("%w: %w", unix.ENOSPC, err)
@@ -259,8 +259,8 @@ func CopyFile(from, to string) error {
 	return errors.Join(err, out.Close())
 }
 
-// few is how many files and directories are synced or deleted one after the other while a service waits. For more of them one
-// syncfs is quicker, although it waits for what others have written.
+// few is the largest number of files that are synced or deleted one by one while a service waits. For more, one syncfs
+// is quicker, although it also waits for the writes of other processes.
 const few = 48
 
 // isSmall reports whether a directory has only a few entries.

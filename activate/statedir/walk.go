@@ -19,13 +19,13 @@ type Entry struct {
 	UID, GID uint32
 	Links    uint32 // names that it has
 	Size     uint64
-	Fixed    bool // it may not be changed, or only be appended to
+	Fixed    bool // it is immutable or append-only
 }
 
 // Is reports whether the entry is of a kind, such as unix.S_IFREG.
 func (e *Entry) Is(kind uint32) bool { return e.Mode&unix.S_IFMT == kind }
 
-// Open opens the entry, if it is what it was: nobody can lead it elsewhere with a link.
+// Open opens the entry without following a link. It fails unless the entry is a directory or a regular file.
 func (e *Entry) Open() (*os.File, error) {
 	fd, err := unix.Openat(int(e.At.Fd()), e.Name, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {

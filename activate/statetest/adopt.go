@@ -7,7 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
-// Adopted has an instance take over a state that was there before it. marked reports whether the state has a mark yet: until the start it is only read.
+// Adopted tests that an instance adopts a state that existed before it. marked reports whether the state has a mark
+// yet; it must get none before the start.
 func Adopted(t *testing.T, m activate.Stateful, in activate.Instance, marked func() bool) {
 	t.Helper()
 	adopts := func(want string) {

@@ -36,9 +36,10 @@ type order struct {
 	Payload  activate.Payload
 }
 
-var loads bool // this test binary can be such a process
+var loads bool // whether this test binary has called Loads
 
-// Loads makes a test binary such a process where it is asked to be. It is called by an init function: so the load has the first thread, which strace follows.
+// Loads lets a test binary act as the child process that runs a load for Interrupt. Call it from an init function, so
+// that the load runs on the first thread, which strace follows.
 func Loads(open func(marks string) activate.Stateful) {
 	loads = true
 	path := os.Getenv(loadEnv)
@@ -62,8 +63,8 @@ func Loads(open func(marks string) activate.Stateful) {
 	os.Exit(0)
 }
 
-// fault is what becomes of a load. Something happens at the nth call of the agent, or the agent or one of the programs that it
-// runs is killed after some time.
+// fault is one way to interrupt a load. It is injected at the agent's nth system call, or it kills the agent or one of
+// its programs after some time.
 type fault struct {
 	how     string // as strace injects it; "": a death after some time
 	call    string // its name: strace counts each kind by itself
@@ -82,7 +83,7 @@ func (f fault) String() string {
 	return fmt.Sprintf("killed after %v", f.after)
 }
 
-// interrupted is a state that is replaced by another one, again and again, by agents that do not come to the end of it.
+// interrupted is a state that is replaced again and again, by loads that are interrupted.
 type interrupted struct {
 	*testing.T
 	s       Subject
@@ -93,9 +94,9 @@ type interrupted struct {
 	struck  int // faults that met their load
 }
 
-// Interrupt has loads end in the middle. Afterwards there is the old state or the new one, whole, which can be started or
-// replaced, and deleted. first is one of the two. With ISONOMIA_SOAK it does so with all faults, as far as ten minutes or
-// ISONOMIA_SOAK_FOR suffice; else with three.
+// Interrupt tests loads that are interrupted. Afterwards the old or the new state must be complete, and possible to
+// start, replace and delete. first is one of the two states. It tries three faults. With ISONOMIA_SOAK it tries all,
+// for at most ten minutes or ISONOMIA_SOAK_FOR.
 func Interrupt(t *testing.T, s Subject, first activate.Payload) {
 	t.Helper()
 	ctx := t.Context()
@@ -235,7 +236,7 @@ func (i *interrupted) load(ctx context.Context, meanwhile func(pid int), options
 	return said, err
 }
 
-// calls returns what changes something in a load that comes to its end, in order, as strace shows it.
+// calls returns the modifying system calls of a complete load, in order, as strace shows them.
 func (i *interrupted) calls(ctx context.Context) (calls []string) {
 	i.Helper()
 	i.tidy(ctx)
@@ -276,7 +277,7 @@ func distinct(calls []string, random *rand.Rand) (some []int) {
 	return some
 }
 
-// eachProgram calls started for each process that another one starts, until that ends or started is content.
+// eachProgram calls started for each child of process pid, until that process ends or started returns true.
 func eachProgram(pid int, started func(nth, pid int) (enough bool)) {
 	seen := map[string]bool{}
 	for ; ; time.Sleep(200 * time.Microsecond) {

@@ -12,12 +12,13 @@ import (
 
 // Uses are statements for a database that several services use.
 type Uses struct {
-	Make   string   // makes what one of them needs and another uses
-	Use    string   // changes that as only its owner may, and can be repeated
+	Make   string   // creates an object that another service uses
+	Use    string   // changes that object as only its owner may; repeatable
 	Barred []string // what no service may do
 }
 
-// Logins has services log in to a database, share what they make, come and go, before and after restores. ask speaks to the server.
+// Logins tests that services can log in to a database and share objects, across changes of logins and restores. ask
+// runs statements on the server.
 func Logins(t *testing.T, m activate.Stateful, in activate.Instance, ask func(user, password, statements string) error, u Uses) {
 	t.Helper()
 	must := func(err error) {

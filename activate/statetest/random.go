@@ -18,21 +18,21 @@ import (
 type Random struct {
 	// Begin returns a new instance, started and empty.
 	Begin func() (activate.Stateful, activate.Instance)
-	// Make makes a statement; Run runs them all. Some fail, because they do not fit what is there: that is the database's business.
+	// Make returns a random statement; Run runs statements. Some fail because they do not fit the schema, which is expected.
 	Make func(m *Maker) string
 	Run  func(statements []string)
-	// Said returns the database as the server's own programs have it.
+	// Said returns the database as the server's own dump program prints it.
 	Said func() string
-	// Quote makes a name of a text, and Names are such as people have, and such as they should not.
+	// Quote quotes an identifier. Names are identifiers to use, both ordinary and hostile ones.
 	Quote func(string) string
 	Names []string
 }
 
-// AtRandom compares what the server's own programs say of such databases before and after. It prints the seed of each.
+// AtRandom dumps and restores random databases, and compares the result of Said before and after. It prints the seed of each.
 func AtRandom(t *testing.T, r Random) { Seeds(t, func(seed uint64) { r.one(t, seed) }) }
 
-// Seeds calls try with one seed after the other: with ISONOMIA_SOAK for ten minutes, or as ISONOMIA_SOAK_FOR says, else with one. The first is $ISONOMIA_SEED if
-// that is given.
+// Seeds calls try with one seed. With ISONOMIA_SOAK it tries successive seeds for ten minutes or ISONOMIA_SOAK_FOR. The
+// first seed is $ISONOMIA_SEED if that is set.
 func Seeds(t *testing.T, try func(seed uint64)) {
 	t.Helper()
 	for seed, end := firstSeed(t), soakUntil(); ; seed++ {

@@ -1,4 +1,4 @@
-// Package statetest holds what every module with state must do, as a test that each of them runs against the real thing.
+// Package statetest is the conformance test for modules with state. Each module runs it against its real server or programs.
 package statetest
 
 import (
@@ -30,8 +30,7 @@ type Subject struct {
 	Write func(ctx context.Context, name string) error
 	// Read returns the names of all records, sorted.
 	Read func(ctx context.Context) ([]string, error)
-	// Grow makes things beside records that were not there before, of each kind that the state can have: tables, branches,
-	// directories.
+	// Grow creates new objects other than records, of each kind that the state can have: tables, branches, directories.
 	Grow func(ctx context.Context) error
 	// Initial are the records that the package comes with.
 	Initial []string
@@ -228,7 +227,7 @@ func Run(t *testing.T, s Subject) {
 	Interrupt(t, s, interruptible)
 }
 
-// Gone fails if anything is left where the state's directory was.
+// Gone fails the test if the instance's StateDir still exists.
 func Gone(t *testing.T, in activate.Instance) {
 	t.Helper()
 	if left, err := os.ReadDir(in.StateDir); !errors.Is(err, fs.ErrNotExist) {
@@ -361,7 +360,8 @@ func SmallDisk(t *testing.T, bytes string) string {
 	return dir
 }
 
-// Serve starts a server whose Pdeathsig is set, on a thread that is kept for it: it would die with any other. end waits for it.
+// Serve starts a server whose Pdeathsig is set. It uses a dedicated thread, because the server dies with its parent
+// thread. end waits for the server.
 func Serve(t *testing.T, cmd *exec.Cmd) (end func()) {
 	t.Helper()
 	started, ended := make(chan error), make(chan struct{})

@@ -95,7 +95,7 @@ func skip(in *bufio.Reader, length string) error {
 	return nil
 }
 
-// noEOF makes an end that comes too soon one that is not taken for the right one.
+// noEOF turns io.EOF into io.ErrUnexpectedEOF.
 func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

@@ -39,7 +39,7 @@ var _ activate.Stateful = (*Module)(nil)
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{registry.Directory{Registry: registry.Open(dir)}} }
 
-// work is what is done on one repository: as its owner, and without sight of other files.
+// work runs programs on one repository, as its owner and with no other files visible.
 type work struct {
 	in    activate.Instance
 	dir   string
@@ -47,7 +47,7 @@ type work struct {
 	view  runner.View
 }
 
-// on returns the work on a repository that is there.
+// on returns the work for an existing repository.
 func on(in activate.Instance, dir string) (work, error) {
 	owner, err := statedir.OwnerAt(dir)
 	return work{in: in, dir: dir, owner: owner, view: runner.View{Read: []string{dir}}}, err
@@ -109,7 +109,7 @@ func create(ctx context.Context, in activate.Instance, dir, uuid string, dumps .
 	return nil
 }
 
-// Missing names what of a state should be there and is not.
+// Missing returns the path of a missing part of the state, or "".
 func (m *Module) Missing(in activate.Instance) (string, error) { return m.MissingFile(in, "format") }
 
 // Start makes the repository reachable.
@@ -120,7 +120,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	return m.Open(in)
 }
 
-// Dump makes a copy of the whole repository, in which revisions are links: they never change.
+// Dump copies the whole repository. Revision files never change, so they are hard links.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
 	var left []string
 	p, err := m.CopyOut(in, dir, final, func(from string) (facts map[string]string, err error) {
@@ -142,10 +142,10 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	return p, err
 }
 
-// first are the files that say which revisions there are, and how they are kept. They are copied before those.
+// first are the files that say which revisions exist and which are packed. They are copied before the revisions.
 var first = []string{"db/current", "db/min-unpacked-rev"}
 
-// passing is what is not worth keeping: commits that are not finished, what is found anew by itself, and the templates of hooks.
+// passing matches files that are not worth keeping: unfinished commits, caches, and the templates of hooks.
 var passing = regexp.MustCompile(`^(db/(transactions|txn-protorevs)/|db/rep-cache\.db|db/.*\.tmp$|hooks/.*\.tmpl$)`)
 
 // lasting are the revisions. Their properties are replaced as whole files.
@@ -198,7 +198,7 @@ func youngest(facts map[string]string) int64 {
 	return n
 }
 
-// examine looks, and checks the youngest revision, or all.
+// examine returns the facts of a repository, and verifies its youngest revision, or every revision if all is set.
 func examine(ctx context.Context, w work, all bool) (map[string]string, error) {
 	facts, err := look(ctx, w)
 	if err != nil {
@@ -219,7 +219,7 @@ func examine(ctx context.Context, w work, all bool) (map[string]string, error) {
 	return facts, nil
 }
 
-// Load puts the payload's repository in the place of the state, or makes it anew from a stream of revisions: earlier releases kept that.
+// Load replaces the state with the payload's repository. A payload of an earlier release is an svnadmin dump, which it loads.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	fill := func(dir string) error { return statedir.Take(p.Dir, dir) }
 	if fi, err := os.Lstat(filepath.Join(p.Dir, dumpFile)); err == nil && fi.Mode().IsRegular() {
@@ -270,8 +270,7 @@ func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 	})
 }
 
-// Available returns why the programs that the module needs are not on this machine; nil if they are. Those that a service's
-// settings name are not looked for.
+// Available returns an error if svnadmin is not installed. It ignores the directories that a service's settings name.
 func Available() error {
 	_, err := runner.Find("svnadmin")
 	return err

@@ -1,8 +1,9 @@
-// Package systemd has services that are units of the machine's systemd. A package has their files: in its root, or where Debian and Dysnomia have them
-// (etc/systemd/system). systemd runs them, with all rights that they ask for; this module only installs, starts, watches and removes them.
+// Package systemd is the module for services that are units of the machine's systemd. The unit files are in the
+// package's root, in etc/systemd/system or in lib/systemd/system. systemd runs the units, with all rights that they ask
+// for; this module only installs, starts, watches and removes them.
 //
-// The files are written to /run/systemd/system, so that nothing of them starts at boot without the agent. In them @NAME@ stands for a setting of the
-// service, and @package@ for the directory of the package. The first line says whose they are.
+// The files are written to /run/systemd/system, so that no unit starts at boot without the agent. In them, @NAME@ stands for a setting of
+// the service, and @package@ for the directory of the package. A comment in the first line names the service that owns the file.
 package systemd
 
 import (
@@ -33,11 +34,11 @@ const Type = types.SystemdUnit
 const (
 	unitDir    = "/run/systemd/system"
 	jobTimeout = 15 * time.Minute // of a start or stop: each unit has a shorter deadline of its own
-	settled    = time.Second      // for which a program must have run that does not say when it is ready
+	settled    = time.Second      // how long a unit must stay up after its start
 	maxUnit    = 1 << 20          // bytes
 )
 
-// kinds are the ends of names of units that a service may have, in the order in which they stop.
+// kinds are the suffixes of the units that a service may have, in the order in which they stop.
 var kinds = []string{".socket", ".timer", ".path", ".service", ".target"}
 
 // Module looks after units.
@@ -48,7 +49,7 @@ var _ activate.Module = (*Module)(nil)
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{registry.Open(dir)} }
 
-// Available says why this machine runs no units for services; nil if it does.
+// Available returns an error if this machine cannot run units for services.
 func Available() error {
 	if _, err := os.Stat(unitDir); err != nil { // as sd_booted(3)
 		return errors.New("systemd does not run here")
@@ -63,7 +64,7 @@ func Available() error {
 // unit is a file of a package, filled in.
 type unit struct{ name, text string }
 
-// firstLine says whose a unit is.
+// firstLine returns the comment that names the owner of a unit file.
 func firstLine(in activate.Instance) string {
 	return "# Installed by Isonomia for " + in.System + "/" + in.Service
 }
@@ -133,7 +134,7 @@ func owner(unit string) string {
 	return strings.TrimSpace(line)
 }
 
-// leading returns those that are started: of a socket or a timer and its service only the first.
+// leading returns the units to start. It omits a service that a socket, timer or path unit of the same name activates.
 func leading(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		base, service := strings.CutSuffix(name, ".service")
@@ -236,7 +237,7 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	}
 	_ = keeper.AppendLog(in.LogDir, in.LogName(), "The output is in the journal of this node: journalctl -u "+strings.Join(names, " -u "))
 	if err != nil && ctx.Err() == nil {
-		said, _ := systemctl(ctx, append([]string{"status", "--lines=10", "--"}, names...)...) // it fails for what does not run
+		said, _ := systemctl(ctx, append([]string{"status", "--lines=10", "--"}, names...)...) // it fails for a stopped unit
 		_ = keeper.AppendLog(in.LogDir, in.LogName(), said)
 	}
 	return err
@@ -256,7 +257,7 @@ func ended(ctx context.Context, names []string) error {
 	return nil
 }
 
-// runs reports whether a unit does what it is for. One that only does something and ends has done that.
+// runs reports whether a unit is active, or is a oneshot unit that has succeeded.
 func runs(has map[string]string) bool {
 	switch has["ActiveState"] {
 	case "active", "activating", "reloading":

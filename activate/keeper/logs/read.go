@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// followEvery is how often a followed log is looked at.
+// followEvery is how often a followed log is polled.
 const followEvery = 100 * time.Millisecond
 
 // Options choose what Read yields.
 type Options struct {
-	Tail   int       // at most so many records of what is there; 0: all of them
+	Tail   int       // begin with the last Tail records; 0: with the first
 	Since  time.Time // nothing older; zero: no limit
 	Follow bool      // go on with what is written later, until ctx ends
 }
@@ -137,8 +137,7 @@ func (r *logReader) seek(n int) error {
 // mostFiles is how many files of a log are looked for.
 const mostFiles = 8
 
-// openRotated opens what there is of a log, the newest first. A rotation meanwhile may show one file twice, which is
-// left out, or a gap, which is passed over.
+// openRotated opens the files of a log, the newest first. During a rotation it may see a file twice or see a gap; it skips both.
 func openRotated(path string) ([]*os.File, error) {
 	var files []*os.File
 	for i := range mostFiles {

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// MaxWhole is how many bytes of one line are put together; what is longer comes in pieces that say so.
+// MaxWhole is how many bytes of one line Whole joins. A longer line comes in pieces that have Cut set.
 const MaxWhole = 256 << 10
 
-// Whole puts the records of long lines together. A line whose end is not there has Cut. It waits for no end. While a log is
-// followed, a piece that was written because nothing came after it, such as a question, is passed on at once.
+// Whole joins the records of long lines. A line whose end is missing has Cut set. If followed is set, a partial line
+// that the keeper wrote after a pause, such as a prompt, is yielded at once.
 func Whole(records iter.Seq2[Line, error], followed bool) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
 		open := map[byte]*unfinished{} // by stream
