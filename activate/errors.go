@@ -81,9 +81,9 @@ func (e Exit) String() string {
 // OutOfMemory describes the end of a process that ran out of memory. most is its limit in bytes; 0 means no limit.
 func OutOfMemory(most int64) string {
 	if most == 0 {
-		return "killed, for the machine was out of memory,"
+		return "killed because the machine was out of memory,"
 	}
-	return fmt.Sprintf("killed, for it needs more memory than the %d MiB of its resources,", most>>20)
+	return fmt.Sprintf("killed because it needs more memory than the %d MiB of its resources,", most>>20)
 }
 
 func lastOutput(lines []string) string {

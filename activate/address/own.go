@@ -40,7 +40,7 @@ func GiveOwn(group *os.File, ports []Own, all bool) (err error) {
 		return nil
 	}
 	if group == nil {
-		return errors.New("give the program port numbers of its own: this needs control groups of version 2, and the keeper can make none; keeper.log in the data directory says why")
+		return errors.New("map the program's fixed ports: this needs control groups of version 2, and the keeper cannot create any; keeper.log in the data directory says why")
 	}
 	g := giver{group: int(group.Fd())}
 	defer g.close()
@@ -103,7 +103,7 @@ func (g *giver) attach(typ ebpf.ProgramType, at ebpf.AttachType, code asm.Instru
 		p.Close()
 	}
 	if err != nil {
-		g.err = fmt.Errorf("give the program port numbers of its own (BPF at bind, which takes root and Linux 5.8): %w", err)
+		g.err = fmt.Errorf("map the program's fixed ports (BPF at bind, which needs root and Linux 5.8): %w", err)
 	}
 }
 

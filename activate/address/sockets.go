@@ -202,7 +202,7 @@ func (s *sockets) ask(question []byte, each func(socket)) error {
 		}
 		if err != nil {
 			s.shut() // a late reply must not be taken for the reply to the next query
-			return fmt.Errorf("hear of sockets: %w", err)
+			return fmt.Errorf("receive from sock_diag: %w", err)
 		}
 		messages, err := syscall.ParseNetlinkMessage(s.buf[:n])
 		if err != nil {

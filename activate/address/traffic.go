@@ -288,14 +288,14 @@ func (c *traffic) adopt(k *KeptTraffic) (err error) {
 	defer c.mu.Unlock()
 	ended, err := ebpf.NewMapFromFD(k.Ended)
 	if err != nil {
-		return fmt.Errorf("take over what counts traffic: %w", err)
+		return fmt.Errorf("take over the traffic counters: %w", err)
 	}
 	halves, err := ebpf.NewMapFromFD(k.Halves)
 	if err == nil {
 		c.link, err = link.NewFromFD(k.Link)
 	}
 	if err != nil {
-		return fmt.Errorf("take over what counts traffic: %w", err)
+		return fmt.Errorf("take over the traffic counters: %w", err)
 	}
 	c.ended, c.halves = ended, halves
 	return nil

@@ -169,7 +169,7 @@ func (g *Group) Freeze(still bool) error {
 		case bytes.Contains(b, want):
 			return nil
 		case time.Now().After(give):
-			return fmt.Errorf("its processes do not stand still: %s", bytes.Fields(b))
+			return fmt.Errorf("its processes did not freeze or resume in time: %s", bytes.Fields(b))
 		}
 		time.Sleep(wait)
 	}

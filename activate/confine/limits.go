@@ -94,7 +94,7 @@ func (g *Group) limit() error {
 	write := func(dir string, s setting) error {
 		err := set(filepath.Join(dir, s.file), s.value)
 		if err != nil && !(s.optional && errors.Is(err, os.ErrNotExist)) {
-			return fmt.Errorf("limit what the service may take: %w", err)
+			return fmt.Errorf("set the resource limits of the service: %w", err)
 		}
 		return nil
 	}
@@ -139,7 +139,7 @@ func (g *Group) Admit(pid int, u *User) error {
 			err = u.limit(pid, which, most)
 		}
 		if err != nil {
-			return fmt.Errorf("limit what the service may take: %w", err)
+			return fmt.Errorf("set the resource limits of the service: %w", err)
 		}
 	}
 	return nil

@@ -60,7 +60,7 @@ func (r Root) build(owner *os.File, u User) (*os.File, error) {
 	}
 	unix.Umask(0o022) // this thread's own
 	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
-		return nil, fmt.Errorf("keep mounts to the service: %w", err)
+		return nil, fmt.Errorf("isolate the mounts of the service: %w", err)
 	}
 	pieces, err := r.pieces()
 	defer func() {
@@ -143,7 +143,7 @@ func (b Bind) clone(attr uint64) (int, error) {
 	}
 	from, err := unix.Openat2(unix.AT_FDCWD, b.From, &how)
 	if errors.Is(err, unix.ELOOP) {
-		err = errors.New("the path has a symbolic link; write where that leads")
+		err = errors.New("the path has a symbolic link; use the real path instead")
 	}
 	if err != nil {
 		return -1, &fs.PathError{Op: "mount", Path: b.From, Err: err}
@@ -205,7 +205,7 @@ func (r Root) overlay(owner *os.File) error {
 		return r.overlay(nil)
 	}
 	if err != nil {
-		return fmt.Errorf("mount the image's files as an overlay, whose changes the file system of %s has to keep: %w", r.Work, err)
+		return fmt.Errorf("mount the image's files as an overlay (the file system of %s must support an upper layer): %w", r.Work, err)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func onOwnThread(f func() error) error {
 
 func (v View) mount() error {
 	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
-		return fmt.Errorf("keep mounts to the service: %w", err)
+		return fmt.Errorf("isolate the mounts of the service: %w", err)
 	}
 	tmp, err := unix.Open(v.Tmp, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {

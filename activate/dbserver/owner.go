@@ -28,7 +28,7 @@ type ForeignError struct {
 
 func (e *ForeignError) Error() string {
 	if e.Owner == "" {
-		return fmt.Sprintf("database %q was on the server before: give the service another one, or adopt = true in its settings if it is to have this one", e.Database)
+		return fmt.Sprintf("database %q was on the server before: give the service another database name, or set adopt = true in its settings to use this one", e.Database)
 	}
 	cluster, rest, _ := strings.Cut(e.Owner, "/")
 	system, service, _ := strings.Cut(rest, "/")

@@ -111,7 +111,7 @@ func find(in activate.Instance) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("there is no module %q in its package, nor in %s: isonomia module list shows those there are", module, strings.Join(Path(""), ":"))
+	return "", fmt.Errorf("there is no module %q in its package, nor in %s: isonomia module list shows the installed ones", module, strings.Join(Path(""), ":"))
 }
 
 // wrapper is Dysnomia's module for components that manage themselves. It only calls bin/wrapper of the package, so this
@@ -253,7 +253,7 @@ func deadline(in activate.Instance) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second || d > 7*24*time.Hour {
-		return 0, fmt.Errorf("setting deadline: %q is no time from 1s to 168h", text)
+		return 0, fmt.Errorf("setting deadline: %q is not a duration from 1s to 168h", text)
 	}
 	return d, nil
 }
@@ -405,7 +405,7 @@ func (w *work) snapshot(ctx context.Context) (string, error) {
 	}
 	links, _ := os.ReadDir(generations)
 	if len(links) == 0 {
-		return "", fmt.Errorf("module %s has left no snapshot: it may have none to give", name(w.in))
+		return "", fmt.Errorf("module %s has left no snapshot: it may not support snapshots", name(w.in))
 	}
 	slices.SortFunc(links, func(a, b fs.DirEntry) int { return number(a.Name()) - number(b.Name()) })
 	to, err := os.Readlink(filepath.Join(generations, links[len(links)-1].Name()))

@@ -63,7 +63,7 @@ func stateDirs(in activate.Instance) ([]string, error) {
 	slices.Sort(dirs)
 	for _, d := range dirs {
 		if slices.ContainsFunc(dirs, func(o string) bool { return strings.HasPrefix(o, d+"/") }) {
-			return nil, fmt.Errorf("setting stateDirs: one is in %q, which is one too", d)
+			return nil, fmt.Errorf("setting stateDirs: %q contains another state directory", d)
 		}
 	}
 	return slices.Compact(dirs), nil

@@ -201,7 +201,7 @@ func copyRefs(ctx context.Context, old work, dir string) (refs string, left []st
 			return refs, left, err
 		}
 		if n == attempts {
-			return "", nil, fmt.Errorf("git says that there are %d refs, their files hold %d, or other ones", strings.Count(refs, "\n"), strings.Count(held, "\n"))
+			return "", nil, fmt.Errorf("the copied refs differ from those that git lists (git lists %d, the copy has %d)", strings.Count(refs, "\n"), strings.Count(held, "\n"))
 		}
 		if err := empty(dir); err != nil {
 			return "", nil, err

@@ -65,9 +65,9 @@ func (m *Module) ours(in activate.Instance) (there bool, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("%s, where its files are to be: something is there: %w", path, err)
+		return false, fmt.Errorf("target %s: something is there: %w", path, err)
 	case filepath.Dir(to) != filepath.Dir(in.Package) && in.Package != "":
-		return false, fmt.Errorf("%s, where its files are to be: a link to %q is there", path, to)
+		return false, fmt.Errorf("target %s: a link to %q is there", path, to)
 	}
 	return true, nil
 }
@@ -88,7 +88,7 @@ func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 	for _, e := range all {
 		if other := e.Instance(); other.System != in.System {
 			if theirs, err := os.Lstat(m.target(other)); err == nil && os.SameFile(link, theirs) {
-				return fmt.Errorf("%s, where its files are to be: system %s has its own there", m.target(in), other.System)
+				return fmt.Errorf("target %s: system %s uses it already", m.target(in), other.System)
 			}
 		}
 	}

@@ -209,7 +209,7 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 		notices.Go(func() { readNotify(in.notify, func(n notice) { k.noticed(in, n) }) })
 	}
 	if err := in.group.OnOutOfMemory(func() { in.family.signal(syscall.SIGKILL) }); err != nil {
-		k.log.Warn("what is left of a service that runs out of memory goes on", "id", in.spec.ID, "error", err)
+		k.log.Warn("cannot watch for out-of-memory kills: the service's other processes would keep running", "id", in.spec.ID, "error", err)
 	}
 	k.outlive(in, exit)
 	in.spec.removeSockets()

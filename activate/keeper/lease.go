@@ -122,7 +122,7 @@ func (k *keeper) endLeased() {
 	}
 	k.mu.Unlock()
 	if n > 0 {
-		k.log.Warn("the lease is not renewed: ending what must run in one place only", "starts", n, "kill_after", grace)
+		k.log.Warn("the lease is not renewed: stopping the exclusive services", "starts", n, "kill_after", grace)
 	}
 	if grace > 0 {
 		k.lease.mu.Lock()

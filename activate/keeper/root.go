@@ -24,7 +24,7 @@ func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 		return nil, nil
 	}
 	if !k.views || spec.User == nil {
-		return nil, errors.New("run an image: only an agent of root that may mount can")
+		return nil, errors.New("run an image: the agent must run as root and be allowed to mount")
 	}
 	user, owner := confine.User{UID: spec.User.UID, GID: spec.User.GID}, (*os.File)(nil)
 	if user.UID != 0 {

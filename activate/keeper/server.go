@@ -118,7 +118,7 @@ func checkClient(c *net.UnixConn) error {
 	defer p.Close()
 	below, err := p.Below(os.Getpid())
 	if below {
-		return fmt.Errorf("refuse process %d, which is a service's", p.PID)
+		return fmt.Errorf("refuse process %d, which belongs to a service", p.PID)
 	}
 	return err
 }

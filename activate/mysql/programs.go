@@ -61,7 +61,7 @@ func programsIn(answer string, asked []dbserver.Row) ([]program, error) {
 			f = append(f[:2], f[3:]...)
 		}
 		if len(f) < 6 || !strings.HasPrefix(f[2], "CREATE ") {
-			return nil, fmt.Errorf("of %s %q the server says %.100q", r.Text(0), r.Text(1), line)
+			return nil, fmt.Errorf("unexpected answer to SHOW CREATE %s %q: %.100q", r.Text(0), r.Text(1), line)
 		}
 		all = append(all, program{Create: []byte(unescaped.Replace(f[2])), Mode: f[1], Zone: zone, Charset: f[3], Collation: f[4], Database: f[5]})
 	}

@@ -151,7 +151,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 	for start := true; ; {
 		line, err := in.ReadSlice('\n')
 		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
-			return nil, fmt.Errorf("the server did not say all rows: %w", err)
+			return nil, fmt.Errorf("the server did not send all rows: %w", err)
 		}
 		whole := err == nil
 		if start && bytes.HasPrefix(line, []byte("[")) {
@@ -164,7 +164,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 			}
 			fields := strings.Split(strings.TrimSuffix(string(line), "\n"), "\t")
 			if len(fields) != 4 || at >= len(tables) || fields[1] != strconv.Itoa(at) {
-				return nil, fmt.Errorf("the server says %.100q", line)
+				return nil, fmt.Errorf("unexpected answer from the server: %.100q", line)
 			}
 			t := tables[at]
 			if t.sequence {
@@ -173,7 +173,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 				return nil, err
 			}
 			if !t.sequence && rows && said != counts[t.name] {
-				return nil, fmt.Errorf("the server said %d rows of %q, which has %d", said, t.name, counts[t.name])
+				return nil, fmt.Errorf("the server sent %d rows of %q, which has %d", said, t.name, counts[t.name])
 			}
 			sums[t.name], said = fields[3], 0
 			at++
@@ -181,7 +181,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 		}
 		if start {
 			if at >= len(tables) {
-				return nil, fmt.Errorf("the server says %.100q", line)
+				return nil, fmt.Errorf("unexpected answer from the server: %.100q", line)
 			}
 			said++
 			if long > maxInsert {
@@ -201,7 +201,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 		start = whole
 	}
 	if at != len(tables) {
-		return nil, fmt.Errorf("the server said the rows of %d tables, not %d", at, len(tables))
+		return nil, fmt.Errorf("the server sent the rows of %d tables, not %d", at, len(tables))
 	}
 	facts := counts.Facts()
 	facts["data"] = dbserver.Digest(sums)

@@ -96,7 +96,7 @@ func (s server) as(ctx context.Context, database, role, password string) (server
 		}
 		refused = errors.Join(refused, err)
 	}
-	return own, fmt.Errorf("what a service or an archive has defined is loaded without an administrator's rights, by role %q, which cannot log in with a password: let pg_hba.conf allow that (local all all scram-sha-256): %w",
+	return own, fmt.Errorf("role %q cannot log in with a password, but must load the objects of a service or an archive: let pg_hba.conf allow that (local all all scram-sha-256): %w",
 		role, refused)
 }
 

@@ -161,7 +161,7 @@ func runUntil(ctx context.Context, cmd *exec.Cmd) (int, error) {
 func credentialOf(proc string) (*syscall.Credential, error) {
 	status, err := os.ReadFile(filepath.Join(proc, "status"))
 	if err != nil {
-		return nil, fmt.Errorf("read as whom the service runs: %w", err)
+		return nil, fmt.Errorf("read the user of the service: %w", err)
 	}
 	ids := map[string][]uint32{}
 	for line := range bytes.Lines(status) {
@@ -172,13 +172,13 @@ func credentialOf(proc string) (*syscall.Credential, error) {
 		for _, f := range strings.Fields(rest) {
 			n, err := strconv.ParseUint(f, 10, 32)
 			if err != nil {
-				return nil, fmt.Errorf("read as whom the service runs: %w", err)
+				return nil, fmt.Errorf("read the user of the service: %w", err)
 			}
 			ids[name] = append(ids[name], uint32(n))
 		}
 	}
 	if len(ids["Uid"]) < 2 || len(ids["Gid"]) < 2 {
-		return nil, errors.New("it is not known as whom the service runs")
+		return nil, errors.New("the user of the service is unknown")
 	}
 	return &syscall.Credential{Uid: ids["Uid"][1], Gid: ids["Gid"][1], Groups: ids["Groups"]}, nil
 }

@@ -28,15 +28,15 @@ func cannotRun(path string, errno syscall.Errno) string {
 	case errno == syscall.ENOENT && interpreter != "":
 		return fmt.Sprintf("the interpreter that its first line names, %s, is not on this node", interpreter)
 	case errno == syscall.ENOENT:
-		return "its loader, or a library of it, is not there: build it for this system, or without libraries of its own (CGO_ENABLED=0 for Go)"
+		return "its loader or one of its libraries is missing: build it for this system, or link it statically (CGO_ENABLED=0 for Go)"
 	case errno == syscall.EACCES && noexec(path):
 		return fmt.Sprintf("the file system of %s is mounted with noexec", filepath.Dir(path))
 	case errno == syscall.EACCES && interpreter != "" && noexec(interpreter):
 		return fmt.Sprintf("the file system of its interpreter %s is mounted with noexec", interpreter)
 	case errno == syscall.EACCES && interpreter != "":
-		return fmt.Sprintf("its user may not run it or its interpreter %s, or not pass one of the directories above them or above the working directory", interpreter)
+		return fmt.Sprintf("its user may not run it or its interpreter %s, or may not enter a directory above them or above the working directory", interpreter)
 	case errno == syscall.EACCES:
-		return "its user may not run it, or not pass one of the directories above it or above the working directory"
+		return "its user may not run it, or may not enter a directory above it or above the working directory"
 	case errno == syscall.ENOEXEC:
 		return "it is no program for this machine, and its first line names no interpreter"
 	}
@@ -76,7 +76,7 @@ func whyEnded(in activate.Instance, st keeper.Status) string {
 	case e.Code > 0 && !in.Spec.Floating && in.Spec.User != "root":
 		for _, name := range sortedPorts(in.Spec) {
 			if n := in.Spec.Ports[name]; n < firstFreePort() {
-				return fmt.Sprintf("a program needs a right to listen on port %d; with self.port.%s in its command or env it is given a port that it may use, and port %d leads there",
+				return fmt.Sprintf("a program needs privileges to listen on port %d; pass it self.port.%s in its command or env and let it listen there: connections to port %d then reach it",
 					n, name, n)
 			}
 		}
@@ -89,7 +89,7 @@ func whereToWrite(output []string) string {
 	said := strings.ToLower(strings.Join(output, "\n"))
 	for _, refused := range []string{"permission denied", "read-only file system", "eacces", "erofs"} {
 		if strings.Contains(said, refused) {
-			return "if it wanted to write: its package cannot be changed, and $STATE_DIRECTORY and $TMPDIR are for its files"
+			return "if it tried to write a file: its package is read-only; it may write to $STATE_DIRECTORY and $TMPDIR"
 		}
 	}
 	return ""

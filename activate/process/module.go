@@ -203,7 +203,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if err := errors.Join(os.RemoveAll(in.RunDir), os.RemoveAll(in.SecretsDir)); err != nil {
-		return fmt.Errorf("remove what %q needed to run: %w", in.Service, err)
+		return fmt.Errorf("remove the run directory of %q: %w", in.Service, err)
 	}
 	return m.markStopped(in)
 }

@@ -78,7 +78,7 @@ func (r *readiness) why(st keeper.Status) string {
 	case r.last != nil:
 		return r.last.Error()
 	default:
-		return "no probe came to an end"
+		return "no health probe finished in time"
 	}
 }
 

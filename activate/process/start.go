@@ -223,7 +223,7 @@ func (m *Module) ended(ctx context.Context, in activate.Instance, id string) err
 func (m *Module) late(ctx context.Context, in activate.Instance, ready *readiness, st keeper.Status) error {
 	output, tailErr := m.keeper.Tail(ctx, st.ID, outputLines)
 	last := ready.why(st)
-	last += "; " + cmp.Or(m.whereItListens(ctx, in, st), "if it only needs longer, start_deadline allows that")
+	last += "; " + cmp.Or(m.whereItListens(ctx, in, st), "if it only needs more time, increase start_deadline")
 	if _, err := m.kill(ctx, st.ID, in.Spec); err != nil {
 		return err
 	}

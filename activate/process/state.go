@@ -108,7 +108,7 @@ func (m *Module) stopped(ctx context.Context, in activate.Instance) error {
 	}
 	for _, s := range attempts {
 		if s.State != keeper.Exited {
-			return fmt.Errorf("pid %d of it runs", s.PID)
+			return fmt.Errorf("its process %d still runs", s.PID)
 		}
 	}
 	return nil

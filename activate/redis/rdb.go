@@ -48,11 +48,11 @@ func examine(path string) (map[string]string, error) {
 // check reads a dataset of size bytes and returns its checksum.
 func check(r io.Reader, size int64) (uint64, error) {
 	if size < int64(len(emptyDataset())) {
-		return 0, errors.New("it is too short to be one")
+		return 0, errors.New("it is too short to be an RDB file")
 	}
 	in := bufio.NewReaderSize(r, 1<<16)
 	if magic, err := in.Peek(9); err != nil || !strings.HasPrefix(string(magic), "REDIS") {
-		return 0, errors.New("it does not begin as one")
+		return 0, errors.New("it does not begin as an RDB file")
 	}
 	var crc uint64
 	var last byte
@@ -69,7 +69,7 @@ func check(r io.Reader, size int64) (uint64, error) {
 	}
 	switch want := binary.LittleEndian.Uint64(buf); {
 	case last != endOfDataset:
-		return 0, errors.New("it does not end as one")
+		return 0, errors.New("it does not end as an RDB file")
 	case want == 0:
 		return 0, errors.New("it has no checksum (rdbchecksum)")
 	case want != crc:

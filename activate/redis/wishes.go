@@ -68,7 +68,7 @@ func wishesOf(in activate.Instance) (wishes, error) {
 	}
 	for _, command := range needed {
 		if to, ok := w.renamed[command]; ok && to == "" {
-			return w, fmt.Errorf("redis %q: its configuration takes %s away, without which its dataset cannot be saved: give it another name instead (rename-command %[2]s SOMETHING)", in.Service, command)
+			return w, fmt.Errorf("redis %q: its configuration disables %s, which is needed to save its dataset: rename the command instead (rename-command %[2]s SOMETHING)", in.Service, command)
 		}
 	}
 	return w, nil

@@ -99,10 +99,10 @@ func (v *View) enter() (need []uintptr, err error) {
 	if err := v.mount(); errors.Is(err, unix.EPERM) {
 		need = []uintptr{unix.CAP_DAC_READ_SEARCH} // the directories above are the agent's alone
 		if err := v.restrict(); err != nil {
-			return nil, fmt.Errorf("show a program only its files: the agent may not mount, and the kernel has no Landlock: %w", err)
+			return nil, fmt.Errorf("restrict a helper program to its files: the agent may not mount, and the kernel has no Landlock: %w", err)
 		}
 	} else if err != nil {
-		return nil, fmt.Errorf("show a program only its files: %w", err)
+		return nil, fmt.Errorf("restrict a helper program to its files: %w", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return nil, err

@@ -166,7 +166,7 @@ const magic = "SQLite format 3\x00"
 // Load replaces the state with the payload's database and its other files.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if fi, err := os.Lstat(filepath.Join(p.Dir, file)); err != nil || !fi.Mode().IsRegular() {
-		return fmt.Errorf("load %q: what should be loaded has no file %q: it is no state of a %s", in.Service, file, Type)
+		return fmt.Errorf("load %q: the snapshot has no file %q: it is not the state of a %s", in.Service, file, Type)
 	}
 	return m.Directory.Load(in, p, true, func(dir string) error { return statedir.Take(p.Dir, dir) },
 		func(dir string) (map[string]string, error) { return look(ctx, dir, false, p) })

@@ -74,7 +74,7 @@ func unitsOf(in activate.Instance) ([]unit, error) {
 	places := []string{"@package@", in.Package}
 	for name, value := range in.Settings {
 		if strings.ContainsAny(value, "\n\x00") {
-			return nil, fmt.Errorf("setting %s: a line of a unit cannot have it", name)
+			return nil, fmt.Errorf("setting %s: a value in a unit cannot contain a newline or a zero byte", name)
 		}
 		places = append(places, "@"+name+"@", value)
 	}
@@ -172,7 +172,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if !in.Spec.MayBeRoot {
-		return errors.New("units may do everything, and this node lets no service run as root: start its agent with --allow-root")
+		return errors.New("units can get root's rights, and this node lets no service run as root: start its agent with --allow-root")
 	}
 	if len(in.Secrets) > 0 {
 		return errors.New("everybody on the node can read units: have the program read the secret from a file")
