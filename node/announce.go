@@ -18,8 +18,8 @@ import (
 // factsEvery is how often a node checks whether its announced facts still hold.
 const factsEvery = 5 * time.Second
 
-// announceLoop tells the cluster of changes to this node's address, attributes and version, at most once a minute. A
-// change of its health it tells at once.
+// announceLoop announces changes to this node's address, attributes and version, at most once a minute. It announces a
+// change of disk health at once.
 func (n *Node) announceLoop(ctx context.Context) error {
 	changed, stop := n.fsm.Watch()
 	defer stop()

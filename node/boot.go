@@ -24,12 +24,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// initPart is what cluster.json keeps of a bootstrap until the log has it: a crash in between finishes at the next start.
+// initPart is the bootstrap as stored in cluster.json until the log has it. After a crash in between, the next start
+// finishes it.
 type initPart struct {
 	Init state.Init `cbor:"1,keyasint"`
 }
 
-// enter returns the trust of the data directory's cluster. If it has none, enter makes or joins one first.
+// enter loads the cluster that the data directory belongs to. If there is none, enter creates or joins one.
 func enter(ctx context.Context, cfg Config, id *mesh.Identity) (*trust.Cluster, error) {
 	t, err := trust.Load(paths(cfg.Dir).cluster())
 	if err == nil {
@@ -196,7 +197,7 @@ func joinOne(ctx context.Context, addr string, id *mesh.Identity, fingerprint st
 	return rep, nil
 }
 
-// refusal returns the error to end with, or nil if another try makes sense.
+// refusal returns the final error of a failed join, or nil if the join should be retried.
 func refusal(err error) error {
 	var r *mesh.Refused
 	switch {
@@ -261,7 +262,7 @@ func makeDirs(dir string) error {
 	for _, d := range []string{"", "packages", "state", "run", "logs", "build", "raft", "store", "stage", "modules"} {
 		mode := os.FileMode(0o755) // services of other users pass through; what is private is 0700 below
 		if d == "packages" {
-			mode = 0o711 // and nobody learns there what runs here
+			mode = 0o711 // and they cannot list the packages
 		}
 		if d == "raft" || d == "store" || d == "stage" || d == "modules" {
 			mode = 0o700

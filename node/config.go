@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// Version is this binary's; the build sets it.
+// Version is the version of this binary. The build sets it.
 var Version = "0.1.0-dev"
 
 // Config has an operator's choices. The zero value of a field means its default.
@@ -33,12 +33,13 @@ type Config struct {
 	Join       []string          // addresses of members
 	Token      string            // for joining
 	Attributes map[string]string // zone and other facts
-	Allowed    rights.Allowed    // what services may have here beyond the usual
+	Allowed    rights.Allowed    // extra rights that services may get on this node
 	LogFormat  string            // text (default) or json
 	Rejoin     bool              // come back after having left
-	// StopServices ends services and keeper with the agent.
+	// StopServices stops the services and the keeper when the agent exits.
 	StopServices bool
-	// BackWithin is how soon an agent that is told to end is to be back, while its services go on. 0: its end counts as its node's death.
+	// BackWithin is how long a stopped agent may stay away while its services keep running. With 0, its exit counts as
+	// the node's failure.
 	BackWithin time.Duration
 	Log        *slog.Logger  // default: to standard error
 	Timing     time.Duration // raft's heartbeat timeout; default 250 ms
@@ -84,7 +85,7 @@ func LoadConfig(path string) (Config, error) {
 	}
 	name := path
 	if ext := filepath.Ext(path); ext != ".hcl" && ext != ".json" {
-		name += ".hcl" // what it is called does not matter, but to the decoder
+		name += ".hcl" // the decoder chooses the syntax by the extension
 	}
 	if err := hclsimple.Decode(name, text, nil, &f); err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
@@ -112,7 +113,7 @@ func fitsSocket(path string) error {
 	return fmt.Errorf("the path %s has %d bytes, which is too long for a socket (at most %d): use a shorter data directory (--data)", path, len(path), maxSocketPath)
 }
 
-// A certificate that lives for less is renewed all the time; one that lives for longer is of no use against lost keys.
+// A shorter lifetime would mean constant renewals. A longer one would not limit the damage from a lost key.
 const (
 	minCertLife = 10 * time.Second
 	maxCertLife = 90 * 24 * time.Hour

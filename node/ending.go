@@ -17,10 +17,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
-// An agent that is told to end says to the cluster what that means, while raft still runs here. Its services go on, and it is to be back soon: then
-// nobody takes the node for dead. Or the machine is being switched off: then they are stopped in order, and start elsewhere at once.
+// Before raft closes, a stopping agent tells the cluster which of two cases applies. Either its services keep running
+// and it will be back soon; then the node is not marked down. Or the machine is shutting down; then the services stop
+// in order, and start elsewhere at once.
 
-// ErrPower is the cause of a context that ends because the machine is about to.
+// ErrPower is the cause of a context that was cancelled because the machine is shutting down.
 var ErrPower = errors.New("the machine is about to be switched off")
 
 const (
@@ -29,7 +30,8 @@ const (
 	askWithin  = 2 * time.Second // for asking the service manager
 )
 
-// end says to the cluster why this agent ends, after its loops have. told is the context that it was told by.
+// end tells the cluster why this agent exits. It runs after the loops have ended. told is the context that Run was
+// given.
 func (n *Node) end(told context.Context) {
 	why := ""
 	if n.cfg.StopServices {
@@ -51,7 +53,7 @@ func (n *Node) end(told context.Context) {
 	}
 }
 
-// switchedOff says what tells that the whole machine ends, and not only this agent; "" if nothing does.
+// switchedOff returns the evidence that the whole machine is shutting down, or "" if only the agent is.
 func switchedOff(told context.Context) string {
 	switch {
 	case errors.Is(context.Cause(told), ErrPower):
@@ -75,8 +77,7 @@ func switchedOff(told context.Context) string {
 	return ""
 }
 
-// goAway writes to the log until when this node is to be back. Only then it tells its keeper that exclusive services
-// may go on for as long.
+// goAway records in the log when this node will be back. Only then does it extend the keeper's lease to that time.
 func (n *Node) goAway() error {
 	ctx, cancel := context.WithTimeout(context.Background(), farewell)
 	defer cancel()
@@ -91,7 +92,7 @@ func (n *Node) goAway() error {
 	return n.keeper.Renew(ctx, lease)
 }
 
-// switchOff stops what runs here, and says so.
+// switchOff stops this node's services, and records that in the log.
 func (n *Node) switchOff() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopWithin)
 	defer cancel()
@@ -100,7 +101,7 @@ func (n *Node) switchOff() error {
 	}
 	s, voters := n.fsm.State(), server.Voters(n.fsm)
 	if slices.Equal(voters, []string{n.id.ID}) || state.MayBeAway(s, n.id.ID, voters) != "" {
-		return nil // nobody is left who could start anything
+		return nil // no quorum remains that could start them elsewhere
 	}
 	ctx, cancel = context.WithTimeout(context.Background(), farewell)
 	defer cancel()

@@ -58,7 +58,7 @@ func (n *Node) faultLoop(ctx context.Context) error {
 	return nil
 }
 
-// tags returns what gossip tells the others of this node.
+// tags returns this node's gossip tags.
 func (n *Node) tags() map[string]string {
 	return map[string]string{"name": n.cfg.Name, "version": Version}
 }

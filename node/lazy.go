@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-// An agent is idle most of the time, and busy during a deployment. While State changes it collects garbage seldom, at
-// the price of up to busyGarbage of memory. After calmAfter without a change it saves memory again.
+// An agent is idle most of the time, and busy during a deployment. While State changes, the garbage collector runs less
+// often, which costs up to busyGarbage bytes. After calmAfter without a change it returns to normal.
 const (
 	busyGarbage = 64 << 20
 	calmAfter   = 2 * time.Second
@@ -20,7 +20,8 @@ const (
 	smallHeap   = 4 << 20
 	busyPercent = 400 // more saves next to nothing
 
-	// worthReturning is how many bytes there must be to give back to the machine at once: the runtime takes minutes.
+	// worthReturning is the amount of free memory that is returned to the operating system at once. The runtime would
+	// take minutes.
 	worthReturning = 16 << 20
 )
 
@@ -68,7 +69,7 @@ func percentOf(live uint64) int {
 // liveHeap returns how many bytes the last collection found in use.
 func liveHeap() uint64 { return measured("/gc/heap/live:bytes") }
 
-// garbage returns how many bytes this process has from the machine beyond those.
+// garbage returns how many bytes the heap holds beyond the live ones.
 func garbage() uint64 {
 	return measured("/memory/classes/heap/objects:bytes") + measured("/memory/classes/heap/unused:bytes") + measured("/memory/classes/heap/free:bytes") - liveHeap()
 }

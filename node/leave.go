@@ -13,16 +13,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A drained node leaves in the log. Its agent sees that in State, and ends together with its keeper. systemd would
-// start the agent again, so a file in the data directory keeps it from coming back; with --rejoin it does.
+// A drained node leaves by a log entry. Its agent sees that in State, and exits together with its keeper. systemd would
+// restart the agent, so a file in the data directory prevents that unless --rejoin is given.
 
-// leftFile is in the data directory of a node that left, or that learned that it was removed. Then it says so.
+// leftFile exists in the data directory of a node that left or was removed. After a removal it contains wasRemoved.
 const (
 	leftFile   = "left"
 	wasRemoved = "removed\n"
 )
 
-// leavePause gives the answer time to get out when a node was asked to take itself out.
+// leavePause gives this node time to answer the request that made it leave.
 const leavePause = 500 * time.Millisecond
 
 // errLeft ends the loops of a node that has left.

@@ -40,7 +40,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Node has the handles of a running agent. Changing data are in State, in the packages below, or in one of the loops.
+// Node holds the parts of a running agent. Mutable data are in State, in the subpackages, or local to one of the loops.
 type Node struct {
 	cfg     Config
 	log     *slog.Logger
@@ -70,12 +70,12 @@ type Node struct {
 	rebuild *rebuild.Rebuilder
 	gc      collector
 
-	restarted bool   // it is not the first in its process
-	restart   func() // ends this life of the agent, so that the next begins in the same process
+	restarted bool   // the agent has restarted within this process
+	restart   func() // restarts the agent within this process
 
-	admits atomic.Bool // raft is open, so machines can be admitted: the mesh takes their requests before
+	admits atomic.Bool // raft is open, so machines can be admitted; join requests may arrive earlier
 
-	undo []func() // what open did, in order
+	undo []func() // the cleanups, in the order of opening
 }
 
 // errRestart ends the loops of an agent that is to start anew within its process.
@@ -85,7 +85,7 @@ var errRestart = errors.New("start anew")
 // for a processor would lose its lease of 250 ms. Services, builds and tools keep the normal priority.
 const agentNice = -10
 
-// agentSlack is how late the agent's timers may be: none is shorter than some milliseconds.
+// agentSlack is how late the agent's timers may fire. None of them is shorter than a few milliseconds.
 const agentSlack = time.Millisecond
 
 // Run runs an agent. It returns after an orderly stop when ctx ends, or when the agent cannot go on.
@@ -110,7 +110,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 }
 
-// run is one life of an agent in its process.
+// run runs the agent from one start or restart to the next.
 func run(ctx context.Context, cfg Config, restarted bool) error {
 	n := &Node{cfg: cfg, log: cfg.Log, dir: paths(cfg.Dir), restarted: restarted}
 	defer n.close()
@@ -432,7 +432,7 @@ func (n *Node) emit(e api.Event) {
 	n.events.Add(e)
 }
 
-// record stores who asked this node for what.
+// record adds an entry to the audit log.
 func (n *Node) record(e api.Event) {
 	e.At, e.Node = time.Now().UTC(), n.cfg.Name
 	n.audit.Add(e)

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// letIn returns nil for the key of a person.
+// letIn returns nil if this node is a manager and the key belongs to a person with access.
 func (n *Node) letIn(pub ed25519.PublicKey) error {
 	switch {
 	case !n.admits.Load() || !n.fsm.State().Nodes.At(n.id.ID).Server:
@@ -24,7 +24,7 @@ func (n *Node) letIn(pub ed25519.PublicKey) error {
 	return nil
 }
 
-// enrol answers a person who asks for access with a token.
+// enrol registers the key of a person who logs in with a token.
 func (n *Node) enrol(ctx context.Context, key ed25519.PublicKey, req joinRequest) ([]byte, error) {
 	ask := state.Enrol{Token: req.Token, Name: req.Person, ID: mesh.NodeID(key), Key: key, Proof: req.Proof, Now: time.Now().UTC()}
 	s, err := n.fsm.State(), error(nil)

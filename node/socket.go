@@ -8,9 +8,8 @@ import (
 	"path/filepath"
 )
 
-// listenUnix makes the socket in a private directory, and moves it into place once its mode is right. So it is never
-// open to others, not for an instant; a umask would hold for the whole process. An existing file of that name is
-// replaced.
+// listenUnix creates the socket in a private directory, sets its mode, and then moves it to path. So other users never
+// have access. A umask would affect the whole process. An existing file at path is replaced.
 func listenUnix(path string) (net.Listener, error) {
 	if err := fitsSocket(path); err != nil {
 		return nil, err

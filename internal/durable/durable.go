@@ -1,8 +1,8 @@
-// Package durable replaces files so that a crash of the program or of the machine leaves the old file or the new one,
-// whole.
+// Package durable replaces files atomically: a crash of the program or the machine leaves either the complete old file
+// or the complete new one.
 //
-// The libraries for this (google/renameio, natefinch/atomic) do not sync the directory: after a power cut a new file
-// could be gone again.
+// The usual libraries (google/renameio, natefinch/atomic) do not sync the directory, so a power cut could undo the
+// replacement.
 package durable
 
 import (
@@ -48,20 +48,20 @@ func replace(path string, mode fs.FileMode, fill func(f *os.File) error) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// unfinished is how the names begin under which the next file at path is written.
+// unfinished returns the name prefix of the temporary files for path.
 func unfinished(path string) string { return "." + filepath.Base(path) + ".new-" }
 
-// Sweep removes what writers that were killed left beside path. Nothing may be writing to path meanwhile.
+// Sweep removes the temporary files that killed writers left beside path. Nothing may write to path meanwhile.
 func Sweep(path string) {
 	entries, _ := os.ReadDir(filepath.Dir(path))
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), unfinished(path)) {
-			_ = os.Remove(filepath.Join(filepath.Dir(path), e.Name())) // what stays costs only its space
+			_ = os.Remove(filepath.Join(filepath.Dir(path), e.Name())) // a leftover only wastes space
 		}
 	}
 }
 
-// SyncDir makes the names in a directory durable: which files are there, not what they hold.
+// SyncDir syncs the entries of a directory, but not the contents of its files.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

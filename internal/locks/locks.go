@@ -1,4 +1,4 @@
-// Package locks has one lock for each name.
+// Package locks provides mutexes that are identified by name.
 package locks
 
 import "sync"
@@ -11,7 +11,7 @@ type ByName struct {
 
 type lock struct {
 	sync.Mutex
-	users int // that hold it or wait for it
+	users int // goroutines that hold the lock or wait for it
 }
 
 // Lock waits for the lock of a name and returns the function that releases it.

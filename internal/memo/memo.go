@@ -1,4 +1,4 @@
-// Package memo remembers the last result of a function, for loops that ask the same after each change of State.
+// Package memo caches the last result of a function, for loops that repeat a computation after each change of State.
 package memo
 
 import "sync/atomic"

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// boot makes a namespace the machine of a systemd of its own, which runs one command and ends with it.
+// boot is a script that starts a private systemd in new namespaces. That systemd runs one command and then exits.
 const boot = `set -e
 mount --make-rprivate /
 mount -t proc proc /proc
@@ -35,7 +35,8 @@ mount -t cgroup2 cgroup2 /sys/fs/cgroup
 export container=test SYSTEMD_UNIT_PATH=/run/units:/run/systemd/system
 exec /lib/systemd/systemd --system --unit=default.target --show-status=no`
 
-// Systemd runs a shell script as root where a systemd is the first process and there is no network, and returns what it says. $INSIDE is set there.
+// Systemd runs a shell script as root under a private systemd, without a network, and returns its output. The script
+// sees $INSIDE set.
 func Systemd(t testing.TB, script string) (said string, err error) {
 	t.Helper()
 	if _, err := os.Stat("/lib/systemd/systemd"); err != nil || os.Geteuid() != 0 {

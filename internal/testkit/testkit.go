@@ -1,4 +1,4 @@
-// Package testkit has what the tests of several packages need.
+// Package testkit has helpers that the tests of several packages share.
 package testkit
 
 import (
@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Await waits until why returns "". It ends the test with the last reason if that takes longer than within.
+// Await polls why until it returns "". After the timeout within, it fails the test with the last reason.
 func Await(t testing.TB, within time.Duration, what string, why func() string) {
 	t.Helper()
 	give := time.Now().Add(within)
@@ -27,7 +27,7 @@ func Await(t testing.TB, within time.Duration, what string, why func() string) {
 	}
 }
 
-// OpenDir returns a temporary directory that other users may pass, as a data directory is.
+// OpenDir returns a temporary directory that other users can traverse, like a data directory.
 func OpenDir(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -39,7 +39,7 @@ func OpenDir(t testing.TB) string {
 	return dir
 }
 
-// Exit ends a process that a test binary plays: with status 1 and the reason, or with 0.
+// Exit ends a helper process of a test. It prints err and exits with status 1, or with 0 if err is nil.
 func Exit(err error) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

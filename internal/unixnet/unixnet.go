@@ -1,4 +1,4 @@
-// Package unixnet adds to the standard library: it closes listeners for good, and tells the user at the other end of a
+// Package unixnet closes listeners so that their port is free at once, and identifies the process at the other end of a
 // Unix socket.
 package unixnet
 
@@ -15,10 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Release closes a listener, and its number is free when Release returns. A child between fork and exec has a copy of
-// every descriptor, and would keep the socket listening until its exec. So Release waits for such children with
-// ForkLock. That lock does not cover children in a new user namespace; because of them the socket stops listening
-// first.
+// Release closes a listener; its port is free when Release returns. A child between fork and exec has a copy of every
+// descriptor, and would keep the socket listening. So Release waits for such children with ForkLock. That lock does not
+// cover children in a new user namespace, so Release also shuts the socket down first.
 func Release(l net.Listener) {
 	if c, ok := l.(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {
@@ -36,7 +35,7 @@ type Peer struct {
 	handle        int // a pidfd, so that another process with the same number is not taken for this one; -1 where the kernel has none
 }
 
-// PeerOf returns who is at the other end. The caller closes the Peer.
+// PeerOf returns the process at the other end of c. The caller closes the Peer.
 func PeerOf(c *net.UnixConn) (Peer, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -57,7 +56,7 @@ func PeerOf(c *net.UnixConn) (Peer, error) {
 	return Peer{UID: int(cred.Uid), GID: int(cred.Gid), PID: int(cred.Pid), handle: handle}, nil
 }
 
-// Close gives back what the kernel holds for the Peer.
+// Close releases the Peer's pidfd.
 func (p Peer) Close() {
 	if p.handle >= 0 {
 		_ = unix.Close(p.handle)

@@ -1,4 +1,4 @@
-// Package wait waits for a time, a signal or the end of a context, whatever comes first.
+// Package wait waits for a deadline, a channel or the end of a context, whichever comes first.
 package wait
 
 import (
@@ -15,7 +15,7 @@ func For(ctx context.Context, d time.Duration, signals ...<-chan struct{}) {
 	Until(ctx, time.Now().Add(d), signals...)
 }
 
-// Until is For with a point in time. The zero time never comes.
+// Until is For with a deadline. The zero time means no deadline.
 func Until(ctx context.Context, t time.Time, signals ...<-chan struct{}) {
 	cases := []reflect.SelectCase{receive(ctx.Done())}
 	if !t.IsZero() {
@@ -29,19 +29,19 @@ func Until(ctx context.Context, t time.Time, signals ...<-chan struct{}) {
 	reflect.Select(cases)
 }
 
-// A loop with much work after each change rests for restShare times as long as that work took, up to a bound that
-// nobody notices. So many changes at once are handled together.
+// After work, a loop rests restShare times as long as the work took, but at most maxRest. So it handles a burst of
+// changes in one pass.
 const (
 	restShare = 10
 	maxRest   = 100 * time.Millisecond
 )
 
-// Rest lets a loop rest after work that began at began. One of the signals ends the rest early.
+// Rest pauses a loop in proportion to the time since began. Any of the signals ends the pause early.
 func Rest(ctx context.Context, began time.Time, signals ...<-chan struct{}) {
 	RestAtLeast(ctx, began, 0, signals...)
 }
 
-// RestAtLeast is Rest for no less than least. No rest is longer than 100 ms.
+// RestAtLeast is Rest with a minimum pause. No pause is longer than 100 ms.
 func RestAtLeast(ctx context.Context, began time.Time, least time.Duration, signals ...<-chan struct{}) {
 	For(ctx, min(max(least, restShare*time.Since(began)), maxRest), signals...)
 }

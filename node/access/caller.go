@@ -1,4 +1,4 @@
-// Package access knows who asks a node for something, what he may have, and keeps a record of what he did with that.
+// Package access identifies the sender of a request, checks the sender's rights, and records requests in the audit log.
 package access
 
 import (
@@ -14,14 +14,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
 )
 
-// caller is the sender of a request. It is a person or program on this node's socket, as the kernel knows it; a person elsewhere,
-// as a key proves; or another node.
+// caller is the sender of a request. It is a local process, identified by the kernel; a remote person, identified by a
+// key; or another node.
 type caller struct {
 	name    string // USER@HOST, or that of a person who has logged in
 	person  string // id of that person's key
-	node    string // id of a node, which says itself for whom it asks
+	node    string // id of a node; its request names the person that it acts for
 	from    string // where a person is: HOST:PORT
-	refused string // why nothing is done for it; "" if it may ask
+	refused string // why all its requests are refused; "" if they are not
 }
 
 type callerKey struct{}
@@ -31,8 +31,8 @@ func callerOf(ctx context.Context) caller {
 	return c
 }
 
-// OnSocket notes who opened a connection to the node's socket. An agent without root has the uid of its services: those are refused by their
-// descent from its keeper.
+// OnSocket returns a ConnContext that identifies callers on the node's socket. An agent without root shares its uid
+// with its services, so descendants of the keeper are refused.
 func OnSocket(keeper func() int) func(context.Context, net.Conn) context.Context {
 	return func(ctx context.Context, c net.Conn) context.Context {
 		conn, ok := c.(*net.UnixConn)
@@ -46,7 +46,7 @@ func OnSocket(keeper func() int) func(context.Context, net.Conn) context.Context
 // known is a connection whose other end has proved a key.
 type known interface{ PeerID() string }
 
-// OfNode notes which node is at the other end of a connection.
+// OfNode is a ConnContext that identifies the node at the other end of a connection.
 func OfNode(ctx context.Context, c net.Conn) context.Context {
 	by := caller{refused: "nobody knows which node asks"}
 	if k, ok := c.(known); ok {
@@ -55,7 +55,7 @@ func OfNode(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, callerKey{}, by)
 }
 
-// OfPerson notes which person is at the other end of a connection; name returns that of a key.
+// OfPerson returns a ConnContext that identifies the person at the other end. name returns the owner of a key.
 func OfPerson(name func(key string) string) func(context.Context, net.Conn) context.Context {
 	return func(ctx context.Context, c net.Conn) context.Context {
 		by := caller{refused: "nobody knows who asks"}
@@ -69,10 +69,11 @@ func OfPerson(name func(key string) string) func(context.Context, net.Conn) cont
 // Node returns the id of the node that sent a request over the mesh, or "" for people.
 func Node(ctx context.Context) string { return callerOf(ctx).node }
 
-// Person returns the id of the key of a person who asks from elsewhere, or "".
+// Person returns the key id of the logged-in person who sent a request, or "".
 func Person(ctx context.Context) string { return callerOf(ctx).person }
 
-// Asker returns who is on record for a request: the caller of this node, or what another node found out about its own caller.
+// Asker returns the name to record for a request. If another node forwarded the request, that is said: the name that
+// the node reported.
 func Asker(ctx context.Context, said string) string {
 	c := callerOf(ctx)
 	if c.name != "" {

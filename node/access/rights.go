@@ -15,14 +15,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Right is what a request needs, and what its sender has. Each includes those before it.
+// Right is a level of access. Each level includes the lower ones.
 type Right int
 
 // Rights.
 const (
 	Nothing Right = iota
-	Look          // at what State shows to every member
-	See           // what services say
+	Look          // read State, as every member can
+	See           // read logs and events
 	Deploy        // change what runs, and read and change its data
 	Operate       // change the cluster: machines, people, tokens
 )
@@ -31,23 +31,24 @@ func (r Right) String() string {
 	return [...]string{"do nothing", "look", "see logs", "deploy", "operate the cluster"}[r]
 }
 
-// rightsOf has what people may by their roles. A revoked person has no role.
+// rightsOf maps the roles of people to rights. A revoked person has no role.
 var rightsOf = map[string]Right{state.RoleAdmin: Operate, state.RoleDeployer: Deploy, state.RoleReader: See}
 
 // Routes are requests of the API that need the same right, by method and path.
 type Routes map[string]http.HandlerFunc
 
-// Guard answers only those who have the right to ask.
+// Guard checks the rights of callers before their requests reach a handler.
 type Guard struct {
 	Node   string // id of this one
 	State  func() *state.State
 	Leader func() string
 	Refuse func(http.ResponseWriter, error)
-	Record func(api.Event) // of what was asked for here and changes something, and of all that a person was refused
+	Record func(api.Event) // audits the changes requested here, and all requests refused to a person
 }
 
-// rightOf returns what a request may ask for, and who asks. Other nodes decide for themselves what they take from this one. So a
-// person at the console of a worker may try all while there is no leader. The cluster may have to be rebuilt from there.
+// rightOf returns the caller's right, and a description of the caller for a refusal. While there is no leader, a local
+// caller on a worker has all rights: the cluster may have to be rebuilt there. That is safe because other nodes check
+// this node's requests themselves.
 func rightOf(by caller, s *state.State, self, leader string) (Right, string) {
 	switch n := s.Nodes.At(self); {
 	case by.refused != "":
@@ -98,7 +99,7 @@ func about(r *http.Request) (a subject, err error) {
 	return a, nil
 }
 
-// ofNoSystem are the paths that are about the whole cluster. Where their answers tell of systems, the handler asks MaySee.
+// ofNoSystem are the paths that concern the whole cluster. Their handlers filter data about systems with MaySee.
 var ofNoSystem = []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
 	"/v1/ports", "/v1/whatif", "/v1/events"}
 
@@ -109,7 +110,7 @@ func MaySee(ctx context.Context, s *state.State, system string) bool {
 	return person == "" || known && (system == "" || p.May(system))
 }
 
-// Answer has a handler answer those who may ask.
+// Answer wraps a handler so that it serves only callers with the right needs.
 func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		by, s := callerOf(req.Context()), g.State()
@@ -172,7 +173,7 @@ func (w *watched) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// Unwrap lets http.ResponseController reach what is below.
+// Unwrap returns the underlying writer, for http.ResponseController.
 func (w *watched) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func (w *watched) why() string {
@@ -183,7 +184,8 @@ func (w *watched) why() string {
 	return http.StatusText(w.status)
 }
 
-// MayCompose returns why a node may not have the leader compose. A worker may have its own instances start anew that do not work.
+// MayCompose returns an error unless a node may ask the leader for a new generation. A worker may only ask to replace
+// its own failing instance, whose key is useless.
 func MayCompose(s *state.State, node, useless string) error {
 	if isManager(s, node) || s.IsMember(node) && useless != "" && s.Instances.At(useless).Node == node {
 		return nil
@@ -199,7 +201,8 @@ func OfManager(ctx context.Context, s *state.State) error {
 	return &api.Error{Code: api.CodeDenied, Message: "only managers may ask for that"}
 }
 
-// OfUser returns an error unless a request comes from a manager, or from the node of a service or of its user.
+// OfUser returns an error unless a request comes from a manager, or from a node with the service or one of its
+// dependents.
 func OfUser(ctx context.Context, s *state.State, system, service string) error {
 	for _, r := range s.Instances.Prefix(Node(ctx) + "/") {
 		for _, on := range r.DependsOn {

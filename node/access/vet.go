@@ -14,13 +14,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// MaxAway bounds the absence of an agent, during which its exclusive services start nowhere else. A keeper accepts no longer lease.
+// MaxAway bounds the absence of an agent, during which its exclusive services start nowhere else. It is the longest
+// lease that a keeper accepts.
 const MaxAway = time.Hour
 
 // Vet returns why a command of a node must not reach the log; nil if it may. from is "" for a machine that asks to join.
 //
-// state.MayPropose says which commands a worker has, and Vet looks at what they say. The leader calls it before it writes, so a new rule here
-// changes no result of an old log.
+// state.MayPropose decides which commands a worker may send; Vet checks their content. The leader calls Vet before it
+// appends an entry, so a new rule here does not change how an old log is applied.
 func Vet(s *state.State, from string, c state.Command) error {
 	if isManager(s, from) || from != "" && s.Version < 3 { // there are no workers before that version
 		return nil
@@ -71,7 +72,8 @@ const maxFacts = 64 << 10
 
 var hostName = regexp.MustCompile(`^[\w:][\w.:%-]*$`) // a bound in the pattern would cost each process 200 kB
 
-// vetFacts looks at texts that expressions put into the files and variables of services. With braces, a text could stand for a secret.
+// vetFacts checks texts that expressions can put into the files and variables of services. A text with braces could be
+// taken for a secret's placeholder.
 func vetFacts(host, version string, attributes map[string]string) error {
 	if len(host) > 255 || !hostName.MatchString(host) {
 		return fmt.Errorf("%.80q is no host name and no IP address (--advertise)", host)
@@ -94,7 +96,8 @@ func vetFacts(host, version string, attributes map[string]string) error {
 	return nil
 }
 
-// vetStray takes the snapshot of a stale copy only from a node that had the data. A second record of known content would hide the first.
+// vetStray accepts the snapshot of a stale copy only from a node that had the data. It refuses known content, because a
+// second record would hide the first.
 func vetStray(s *state.State, from string, c state.TakeSnapshot) error {
 	if !c.Foreign {
 		return nil // Apply asks for custody

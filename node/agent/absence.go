@@ -14,13 +14,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// LeaseUntil returns a lease of this node that is over at a time of keeper.Boottime.
+// LeaseUntil returns a lease that expires at the given keeper.Boottime.
 func LeaseUntil(at time.Duration) keeper.Lease {
 	return keeper.Lease{Until: at, Term: reconcile.LeaseTerm, Kill: reconcile.LeaseKill}
 }
 
-// comeBack ends the absence that the last agent here announced. Before that, the keeper's long lease is cut to an ordinary one.
-// Once the log has the node back, it can be marked down and fenced as soon as any other.
+// comeBack ends the absence that the previous agent announced. It first shortens the keeper's lease to the normal length, because the node
+// can be marked down and fenced as soon as the log has it back.
 func (a *Agent) comeBack(ctx context.Context) {
 	for pause := 50 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, time.Second) {
 		self := a.cfg.Replica.State().Nodes.At(a.cfg.Node)
@@ -42,8 +42,8 @@ func (a *Agent) comeBack(ctx context.Context) {
 	}
 }
 
-// StopAll stops what runs here, dependents before what they depend on, each with its grace. It is for the end of a
-// machine, after Run. Services that are then left under the keeper end with that; an error names what does not.
+// StopAll stops all instances, dependents first, each with its grace period. Call it after Run, when the machine shuts down. It ignores
+// failures of instances under the keeper, which end with the keeper, and returns all others.
 func (a *Agent) StopAll(ctx context.Context) error {
 	s := a.cfg.Replica.State()
 	var left []state.Instance
@@ -87,8 +87,8 @@ func (a *Agent) stopForGood(ctx context.Context, s *state.State, r state.Instanc
 	return fmt.Errorf("stop %s: %w", r.Service, err)
 }
 
-// unneeded parts instances into those that no other one needs, and the rest. Where all of them are needed, as those of two generations may be, none
-// is kept waiting.
+// unneeded splits instances into those that no other one needs, and the rest. If all are needed, which can happen across two generations,
+// it returns all as now.
 func unneeded(all []state.Instance) (now, later []state.Instance) {
 	for _, r := range all {
 		if slices.ContainsFunc(all, func(o state.Instance) bool { return o.Key != r.Key && needs(o, r) }) {

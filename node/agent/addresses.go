@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// addresses keeps the addresses of this node's services in the keeper as State wants them. The keeper holds them while no agent lives, and
-// goes on to the next instance by itself when the first one dies.
+// addresses keeps the keeper's addresses in line with State. The keeper holds them while no agent runs, and fails over to the next instance
+// by itself.
 type addresses struct {
 	node   string
 	keeper *keeper.Client
@@ -25,10 +25,10 @@ type addresses struct {
 	log    *slog.Logger
 
 	mu    sync.Mutex // guards what follows; held while the keeper is asked, so that an older wish never replaces a newer one
-	boot  string     // of the keeper that set is about
+	boot  string     // boot id of the keeper that set describes
 	set   map[int]keeper.Address
-	taken map[int]string      // by port: why it could not be had, as it was told
-	relay map[int]int         // by shared port: the number on which this agent takes its callers, for an instance elsewhere
+	taken map[int]string      // by port: the last logged reason why it could not be bound
+	relay map[int]int         // by shared port: the port on which this agent's relay listens behind it
 	away  map[string]struct{} // instances that take no new connections, whatever State says: they are being stopped
 }
 
@@ -36,8 +36,8 @@ func newAddresses(cfg Config, o *own) *addresses {
 	return &addresses{node: cfg.Node, keeper: cfg.Keeper, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]int{}, away: map[string]struct{}{}}
 }
 
-// arrange has the keeper lead every address to the instances that State and their health call for. It arranges the given ports,
-// or all if there are none. It reports whether that has to be tried again.
+// arrange makes the keeper route addresses to instances, according to State and their health. It covers the given ports, or all ports if
+// none is given. It reports whether the caller must retry.
 func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[string]int) (again bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -121,7 +121,7 @@ func goneElsewhere(s *state.State, node string, port int) bool {
 	return false
 }
 
-// LeadShared has the keeper lead callers of a shared port to another number of this node, if it holds that port; 0 ends that.
+// LeadShared routes a shared port to the local port to, and reports whether the keeper holds the shared port. A to of 0 ends the routing.
 func (a *Agent) LeadShared(ctx context.Context, number, to int) (held bool) {
 	defer a.wake()
 	return a.addresses.lead(ctx, number, to)
@@ -149,7 +149,7 @@ func hasFloating(s *state.State, node string) bool {
 	return false
 }
 
-// recall asks the keeper what it has, if it is not the one that was asked last. a.mu is held.
+// recall reloads the addresses from the keeper if the keeper has restarted. a.mu is held.
 func (a *addresses) recall(ctx context.Context) error {
 	if a.set != nil && a.boot == a.keeper.Boot() {
 		return nil
@@ -177,12 +177,11 @@ func (a *addresses) targets(w reconcile.Address) []keeper.Target {
 	return out
 }
 
-// shortDrain is for how long an instance may answer what it was asked while nobody serves in its stead.
+// shortDrain is how long an instance may finish its requests while no other instance serves.
 const shortDrain = 250 * time.Millisecond
 
-// drain leads new connections away from an instance that is about to stop, and waits for its present ones to end. It
-// waits for at most the time that its update allows. If no other instance takes new connections they must wait, so the
-// present ones get only a moment. So do those of an unhealthy instance.
+// drain routes new connections away from an instance that is about to stop, and waits up to Update.Drain for open ones to end. It waits
+// only shortDrain if the instance is unhealthy, or if new connections have no other instance to go to.
 func (a *addresses) drain(ctx context.Context, s *state.State, r state.Instance) {
 	a.holdBack(ctx, s, r)
 	start, _ := a.own.startOf(r.Key)

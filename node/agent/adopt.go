@@ -11,19 +11,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// adopter is a module whose services may have a state that was there before them.
+// adopter is a module whose services can take over existing data.
 type adopter interface {
 	// Adopts names what an instance is about to take over; "": nothing.
 	Adopts(ctx context.Context, in activate.Instance) (string, error)
 }
 
-// adoption is of states that were there before their services.
+// adoption saves existing data before a service takes them over.
 type adoption struct {
 	*instances
 	catalogue Catalogue
 }
 
-// save keeps as a snapshot what an instance is about to take over. If that cannot be done, it is not taken over, and nobody has touched it.
+// save takes a snapshot of the data that an instance is about to adopt. If that fails, the data stay untouched and are not adopted.
 func (a adoption) save(ctx context.Context, s *state.State, r state.Instance) error {
 	if types.Adopt.In(r.Spec.Settings) != "true" {
 		return nil

@@ -1,10 +1,10 @@
-// Package agent does this node's part of what State asks for.
+// Package agent makes this node match State: it starts, stops and watches the node's services.
 //
-// In each turn the agent observes what runs here and asks reconcile.Next for steps. It claims them in the log, and
-// starts those whose claim was accepted. Beside the loop it holds the node's lease and probes active instances. It also
-// takes, restores and deletes snapshots and states, on request and on schedule.
+// In each turn the agent observes the node and asks reconcile.Next for steps. It claims them in the log, and starts those whose claim was
+// accepted. Other loops renew the node's lease and probe active instances. The agent also takes, restores and deletes snapshots and states,
+// on request and on schedule.
 //
-// An agent that is killed anywhere and started again does what is left to do, and nothing twice.
+// If the agent is killed at any point and started again, it does the remaining work, and nothing twice.
 package agent
 
 import (
@@ -39,7 +39,7 @@ type Replica interface {
 	Propose(context.Context, ...state.Command) ([]state.Result, error)
 }
 
-// awaitIndex gives this node's own State a moment to reach an index. Later is fine too: a turn sees it then.
+// awaitIndex waits briefly for the local State to reach an index. A timeout is harmless: a later turn sees the change.
 func awaitIndex(ctx context.Context, r Replica, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -53,7 +53,7 @@ type Config struct {
 	Node     string // this node's id
 	Name     string // and its name
 	Program  string // the path of this program, for the keeper
-	// Allowed is what services may have here beyond the usual.
+	// Allowed lists the extra rights that services may get on this node.
 	Allowed rights.Allowed
 	Secrets Secrets
 	Replica Replica
@@ -63,21 +63,21 @@ type Config struct {
 	Log     *slog.Logger
 
 	Emit         func(api.Event)
-	Journal      func() (*state.State, error)                  // what this node knew of State before it started
+	Journal      func() (*state.State, error)                  // returns the State from this node's journal
 	FetchPackage func(ctx context.Context, tree string) error  // brings a package here and lays it out
-	ReleasePorts func(state.InstanceSpec)                      // stops answering for an instance that comes here
-	AskLease     func(ctx context.Context, epoch uint64) error // asks the leader whether what is exclusive may go on here
+	ReleasePorts func(state.InstanceSpec)                      // closes the relay's listeners on an arriving instance's ports
+	AskLease     func(ctx context.Context, epoch uint64) error // requests a lease from the leader
 	StartKeeper  func(context.Context) error
-	// Replace has the leader start an instance anew that runs and does not work, and says why.
+	// Replace asks the leader to restart an instance that runs but does not work.
 	Replace func(ctx context.Context, r state.Instance, why string) error
 }
 
-// emit writes down what happened to a service here.
+// emit records an event of a service.
 func (c Config) emit(kind string, r state.InstanceSpec, format string, args ...any) {
 	c.Emit(api.Event{Kind: kind, System: r.System, Service: r.Service, Message: fmt.Sprintf(format, args...)})
 }
 
-// Agent does this node's part of what State asks for.
+// Agent makes this node match State.
 type Agent struct {
 	Catalogue Catalogue
 	Garbage   *Garbage
@@ -174,9 +174,8 @@ func (a *Agent) loop(ctx context.Context) {
 	}
 }
 
-// catchUp waits until this node's State is as new as the cluster's was after it started. The one on disk may be old, and acting
-// on it could start again what has moved elsewhere since. Running services go on meanwhile. After a while without a quorum, those
-// that need none are started.
+// catchUp waits until the local State has caught up with the cluster. Acting on an old State could start services that have moved
+// elsewhere. Running services are not affected. After offlineAfter without a quorum, catchUp starts the services that need no lease.
 func (a *Agent) catchUp(ctx context.Context) {
 	began, offline := time.Now(), false
 	for ctx.Err() == nil {
@@ -200,7 +199,7 @@ func (a *Agent) catchUp(ctx context.Context) {
 // turn looks at State and at this node once and starts what Next asks for. All claims of the turn go into one log entry. Then
 // those steps start whose claim was accepted. Losing a claim is normal; State has moved and the next turn sees it.
 func (a *Agent) turn(ctx context.Context) time.Time {
-	busy := a.own.busyKeys() // before State: a step that ends during this turn has done what this State does not show, and must not be done again
+	busy := a.own.busyKeys() // read before State: this State does not show a step that ends during the turn, which must not be repeated
 	s := a.cfg.Replica.State()
 	a.cfg.States.UseKey(s)
 	a.observe(ctx, s)
@@ -231,7 +230,7 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	return wake
 }
 
-// observe takes in what runs on this node, of all types, and which packages are on disk.
+// observe records which instances run on this node, and which packages are on disk.
 func (a *Agent) observe(ctx context.Context, s *state.State) {
 	var looks []look
 	for _, m := range a.modules {
@@ -276,8 +275,8 @@ func (a *Agent) claim(ctx context.Context, s *state.State, steps []reconcile.Ste
 	})
 }
 
-// proposeClaims returns the verdicts, or none if the claims did not get through; the instance's phase tells then, as
-// soon as State has it.
+// proposeClaims returns the verdicts and the log index. If the proposal fails it returns none; the instance's phase in State shows the
+// outcome later.
 func (a *Agent) proposeClaims(ctx context.Context, c state.Claims) ([]state.Verdict, uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -329,19 +328,19 @@ func (a *Agent) start(ctx context.Context, s *state.State, st reconcile.Step, cl
 	})
 }
 
-// onlyLives reports whether a step starts a program of which nothing is asked but to live for a while: waiting for that takes no
-// slot. Its module bounds how many are launched at once.
+// onlyLives reports whether a step starts a process that has no ports and no health check, and so only has to stay alive. Such a step takes
+// no slot; the module limits concurrent launches.
 func onlyLives(s *state.State, st reconcile.Step) bool {
 	spec := s.Instances.At(st.Instance).Spec
 	return (st.Kind == reconcile.StepStart || st.Kind == reconcile.StepRepair) && spec.Type == types.Process && spec.Health == nil && len(spec.Ports) == 0
 }
 
-// Addresses returns those of this node, and by which way their connections go.
+// Addresses returns this node's addresses, and how their connections are routed.
 func (a *Agent) Addresses(ctx context.Context) ([]keeper.AddressStatus, error) {
 	return a.cfg.Keeper.Addresses(ctx)
 }
 
-// Observed returns what there is to say of each instance here.
+// Observed returns the observations of this node's instances, by key.
 func (a *Agent) Observed() map[string]Observation {
 	return a.own.observed(a.cfg.Replica.State(), a.lease.lacking())
 }

@@ -11,10 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// Data that an upgrade could damage are saved ahead of it, so that a rollback can bring them back. Before anything
-// stops, the new instance's state and those that it uses directly are copied. That is done for states that can be
-// copied while their services run. A snapshot that cannot be taken ends the deployment while nothing has happened yet.
-// Other states are saved when their service stops; a copy made before makes that short.
+// Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state and the
+// states of its direct dependencies. A state that can be copied while its service runs is saved before anything stops, and a failure ends
+// the deployment. Other states are saved when their service stops; an earlier warm copy keeps that pause short.
 
 // saveAhead makes the copies that the preparation of an instance waits for.
 func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance) error {
@@ -33,7 +32,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		held := s.Custody.At(used.CustodyKey())
 		at, up := s.Nodes.Get(held.Node)
 		if held.Wanted != "" {
-			continue // it is saved when it returns to that, in whatever state it is
+			continue // it is saved anyway before the wanted snapshot replaces it
 		}
 		if !used.Managed || !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade {
 			continue
@@ -45,7 +44,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 	return nil
 }
 
-// fetchWanted brings the snapshot here that r's data are to return to, before anything is stopped for it. There must be room for it.
+// fetchWanted fetches the snapshot that r's data are to be rolled back to, before anything stops. It fails if there is no room.
 func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.InstanceSpec) error {
 	wanted := s.Custody.At(r.CustodyKey()).Wanted
 	if !r.Managed || wanted == "" {
@@ -65,8 +64,8 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 	return nil
 }
 
-// saveOneAhead saves the state of r, which is at a node. own says that r is the instance that is prepared: if it goes to another
-// node, it moves with a final snapshot of its own.
+// saveOneAhead saves the state of r, which is on the node at. own says that r is the instance being prepared. If that instance moves,
+// nothing is saved here, because the move takes a final snapshot.
 func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.InstanceSpec, own bool, at string, generation uint64) error {
 	switch {
 	case own && at != a.cfg.Node:
@@ -141,7 +140,7 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead) error {
 	}
 	r, ok := activeHere(s, a.cfg.Node, of.System, of.Service, of.Container)
 	if !ok {
-		return nil // it does not work, so there is nothing to save from a program that could damage it
+		return nil // the service is not active, so no snapshot is taken
 	}
 	d, err := a.instances.dump(ctx, s, r, data.Running)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// batcher gathers the reports of a node: those that arrive while one entry is on its way go into the next.
+// batcher gathers a node's reports. Reports that arrive while one log entry is being proposed go into the next entry.
 type batcher struct {
 	node    string
 	replica Replica
@@ -31,9 +31,9 @@ type reportReply struct {
 // maxBatch bounds the reports in one entry.
 const maxBatch = 200
 
-// An entry costs every node more than what is in it. So a node writes entryBurst of them at once, and then one at each beat, with
-// all that was reported meanwhile. It waits no longer than there is a step that could report. The beat is that of the wall clock:
-// what all nodes report then reaches the leader together, and is written, sent and looked at together.
+// A log entry has a fixed cost on every node. So a node writes entryBurst entries without delay, and then one per beat. It waits for the
+// beat only while a running step could still report. Beats follow the wall clock, so the entries of all nodes reach the leader together and
+// are handled together.
 const (
 	entryBeat  = 200 * time.Millisecond
 	entryBurst = 3
@@ -64,7 +64,7 @@ func (b *batcher) report(ctx context.Context, rep state.Report, calm bool) (uint
 }
 
 func (b *batcher) run(ctx context.Context) {
-	var paid time.Time // until when the entries at once would have taken, one at each beat
+	var paid time.Time // the time at which the entries so far would be done, at one per beat
 	for {
 		select {
 		case <-ctx.Done():
@@ -83,7 +83,7 @@ func (b *batcher) run(ctx context.Context) {
 	}
 }
 
-// gather returns what there is to report, and what comes until then, as long as more can come.
+// gather collects reports until the deadline, or until no more can come.
 func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Time) []pendingReport {
 	batch := []pendingReport{first}
 	late := time.NewTimer(time.Until(until))
@@ -109,8 +109,7 @@ func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Ti
 	return batch
 }
 
-// flush proposes a batch. A report is a fact. It is repeated until it got through, or is told to have failed so that the step is
-// done again, which is idempotent.
+// flush proposes a batch and answers each report. If the proposal fails, the steps are repeated, which is safe because they are idempotent.
 func (b *batcher) flush(ctx context.Context, batch []pendingReport) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -10,13 +10,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Catalogue is this node's part of the catalogue of snapshots, which is in State: what it puts there, and what it holds of it.
+// Catalogue updates the list of snapshots in State: it adds snapshots, and records which ones this node holds.
 type Catalogue struct {
 	cfg Config
 }
 
-// Add puts a snapshot into State. It returns the snapshot as it is there, and whether it is a new generation. foreign says
-// that it is not of the state that is here.
+// Add records a snapshot in State. It returns the stored record, and reports whether that is a new generation. foreign marks a snapshot
+// that is not of the state in this node's custody.
 func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (state.Snapshot, bool, error) {
 	before := c.cfg.Replica.State()
 	res, err := c.cfg.Replica.Propose(ctx, state.TakeSnapshot{Snapshot: snap, Epoch: before.Nodes.At(c.cfg.Node).Epoch, Foreign: foreign})
@@ -37,11 +37,10 @@ func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (
 	return got, !before.Snapshots.Has(res[0].Value), nil
 }
 
-// VerifyHeld tells State of the snapshots that this node should hold and that its store does not have. A store that was lost is
-// filled again from others.
+// VerifyHeld records in State which snapshots are missing from this node's store. So a lost store is refilled from other nodes.
 func (c Catalogue) VerifyHeld(ctx context.Context) error { return c.verifyHeld(ctx, true) }
 
-// verifyHeld is VerifyHeld. Where a snapshot went to another node at once, that it is not here is no event.
+// verifyHeld is VerifyHeld with an optional event. A snapshot that was sent straight to another node is expected to be missing.
 func (c Catalogue) verifyHeld(ctx context.Context, event bool) error {
 	s, err := c.cfg.Replica.Read(ctx)
 	if err != nil {
@@ -75,7 +74,7 @@ func (c Catalogue) hold(ctx context.Context, snap state.Snapshot) {
 	}
 }
 
-// holdCopies fetches the snapshots that this node should hold and does not, and says so. It returns how many it fetched.
+// holdCopies fetches the missing snapshots that this node should hold, and records them in State. It returns how many it fetched.
 func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) {
 	held := state.HoldSnapshots{Node: c.cfg.Node}
 	var failed error

@@ -26,10 +26,10 @@ const (
 // release.
 const callersRetry = 500 * time.Millisecond
 
-// demand has services sleep while nobody uses them, and wake when somebody does.
+// demand puts idle services to sleep, and wakes them when a client connects.
 type demand struct{ *Agent }
 
-// watchCallers knows at which ports of this node somebody waits for an instance, until ctx ends.
+// watchCallers tracks the ports at which clients wait for an instance, until ctx ends.
 func (a demand) watchCallers(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := a.cfg.Keeper.Callers(ctx, func(ports []int) {
@@ -46,14 +46,14 @@ func (a demand) watchCallers(ctx context.Context) {
 // use describes the clients of an instance that may sleep.
 type use struct {
 	claim uint64
-	began time.Time // it was seen awake first
+	began time.Time // when it was first seen awake
 	quiet time.Time // since then nobody has used it
-	look  time.Time // then it is looked again
+	look  time.Time // when to check again
 	idle  bool      // it may sleep
-	worn  string    // why it should have another process, if somebody uses it
+	worn  string    // why its process should be replaced although it is in use
 }
 
-// watchUse finds out which instances nobody uses any more, until ctx ends. That is no more than a hint: what is to sleep is looked at once more.
+// watchUse finds idle instances, until ctx ends. The result is only a hint: sleep checks again.
 func (a demand) watchUse(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
@@ -125,12 +125,12 @@ func (a demand) lookAtUse(ctx context.Context, s *state.State, r state.Instance,
 	}
 	u.look = now.Add(lookEvery(r))
 	if ages := r.OnDemand.MaxAge + time.Duration(r.OnDemand.MaxMemory); !used && ages == 0 {
-		u.look = latest(u.look, rests) // nothing can come of it before
+		u.look = latest(u.look, rests) // an earlier check could change nothing
 	}
 	return u
 }
 
-// wornBy returns why an instance should have another process; "" if it is as young and as small as it should be.
+// wornBy returns why an instance's process should be replaced, or "" if it is within its limits of age and memory.
 func (a demand) wornBy(ctx context.Context, r state.Instance) string {
 	start, age := a.own.ageOf(r.Key)
 	if most := r.OnDemand.MaxAge; most > 0 && age > most {
@@ -144,7 +144,7 @@ func (a demand) wornBy(ctx context.Context, r state.Instance) string {
 	return ""
 }
 
-// usedBy reports whether an instance has callers, or something that needs it is awake, and else since when it has had none.
+// usedBy reports whether an instance has clients or an awake dependent. If not, it also returns since when it has been idle.
 func (a demand) usedBy(ctx context.Context, s *state.State, r state.Instance) (quiet time.Time, used bool) {
 	if state.NeededBy(s, r.InstanceSpec) != "" {
 		return time.Time{}, true
@@ -162,8 +162,7 @@ func (a demand) usedBy(ctx context.Context, s *state.State, r state.Instance) (q
 	return quiet, false
 }
 
-// sleep ends an instance that nobody uses. First its callers are held back: one that came before goes on to the instance, one that comes later
-// wakes it again.
+// sleep stops an idle instance. It first holds back new connections: an earlier client is still served, and a later one wakes the instance.
 func (a demand) sleep(ctx context.Context, s *state.State, r state.Instance, generation uint64) {
 	a.addresses.holdBack(ctx, a.cfg.Replica.State(), r)
 	defer a.addresses.stopped(r.Key)
@@ -181,7 +180,7 @@ func (a demand) sleep(ctx context.Context, s *state.State, r state.Instance, gen
 	a.stop(ctx, s, r)
 }
 
-// arm has the keeper start an instance when somebody calls it. Where it cannot, the agent does.
+// arm tells the keeper to start an instance at the first connection. If that fails, the agent does the waking.
 func (a demand) arm(ctx context.Context, s *state.State, r state.Instance) {
 	m, err := a.modules.get(r.Spec.Type)
 	armer, ok := m.Module.(interface {
@@ -199,8 +198,8 @@ func (a demand) arm(ctx context.Context, s *state.State, r state.Instance) {
 	}
 }
 
-// freeStored deletes the files of services that sleep and whose state is a snapshot, once another node has that too. State knows of it first: from then
-// on nothing starts here without restoring.
+// freeStored deletes the files of sleeping services whose state is a snapshot, once another node has that snapshot too. It records this in
+// State first, so that nothing starts here without a restore.
 func (a demand) freeStored(ctx context.Context, s *state.State) {
 	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
 		snap, here, ok := state.InStore(s, r)
@@ -245,7 +244,7 @@ func (a demand) free(ctx context.Context, r state.Instance, here bool) error {
 	return nil
 }
 
-// tellCall has State know that somebody waits for an instance that sleeps, or that nobody does any more.
+// tellCall records in State that a client waits for a sleeping instance, or that none waits any more.
 func (a demand) tellCall(ctx context.Context, r state.Instance) {
 	phase := state.Called
 	if r.Called {
@@ -254,7 +253,7 @@ func (a demand) tellCall(ctx context.Context, r state.Instance) {
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: phase, Claim: r.Claim})
 }
 
-// cannotArm notes that an instance does without, until there is another agent.
+// cannotArm marks an instance as impossible to arm, until the agent restarts.
 func (o *own) cannotArm(inst string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -270,7 +269,7 @@ func (o *own) setCallers(ports []int) {
 	}
 }
 
-// setUses replaces what is known of instances that nobody uses, and of those that are worn. It reports whether there is another one.
+// setUses replaces the sets of idle and worn instances. It reports whether either set has a new member.
 func (o *own) setUses(uses map[string]use) (more bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -305,7 +304,7 @@ func (o *own) wornOut(s *state.State) map[string]string {
 	return out
 }
 
-// ageOf returns the start that runs of an instance, and for how long.
+// ageOf returns the keeper's id of an instance's running process, and its age.
 func (o *own) ageOf(inst string) (start string, age time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -316,5 +315,5 @@ func (o *own) ageOf(inst string) (start string, age time.Duration) {
 	return p.Start, time.Since(p.StartedAt)
 }
 
-// servedFor is how long a program that ends itself must have lived to count as asleep, if somebody waits for it.
+// servedFor is how long an on-demand program must have run for a clean exit to count as sleep, not as a failure.
 const servedFor = time.Second

@@ -19,20 +19,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// States are deleted only when an operator asks. Those are copies that were left behind when a state moved, and states
-// of services that are no longer deployed. Of the latter a last snapshot is kept. Each node deletes what its own
-// modules have marked as garbage. For the last state of a service the log comes first. So a deployment that begins
-// meanwhile either has the state, or begins without.
+// States are deleted only on an operator's request. Garbage is an old copy that a move left behind, or the state of an undeployed service,
+// of which a last snapshot is kept. Each node deletes what its own modules have marked. The last state of a service is given up in the log
+// before its files go. So a concurrent deployment gets the whole state or none.
 
-// Garbage is what no service on this node needs any more of its state.
+// Garbage deletes the states that no service on this node needs any more.
 type Garbage struct {
 	cfg       Config
 	instances *instances
 	catalogue Catalogue
-	deleting  locks.ByName // components whose state is deleted, against preparing an instance of them
+	deleting  locks.ByName // by component: held during a deletion, so that no instance is prepared meanwhile
 }
 
-// Collect deletes what is garbage here of the services asked for.
+// Collect deletes this node's garbage of the requested services.
 func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.CollectedState, error) {
 	s, err := g.cfg.Replica.Read(ctx)
 	if err != nil {
@@ -70,14 +69,14 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 	return slices.Concat(out, g.leftovers(req), g.replaced(ctx, req)), nil
 }
 
-// keepsReplaced are modules that keep what a restore replaced on a server: it could be asked for again.
+// keepsReplaced is a module that keeps the data that a restore replaced on a server, in case they are needed again.
 type keepsReplaced interface {
 	Active() ([]registry.Entry, error)
 	Replaced(ctx context.Context, in activate.Instance) (string, error)
 	Tidy(ctx context.Context, in activate.Instance) error
 }
 
-// replaced deletes such remains of states that are in use.
+// replaced deletes the data that such modules kept for active services.
 func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.CollectedState) {
 	for _, m := range g.instances.modules {
 		mod, ok := m.Module.(keepsReplaced)
@@ -109,7 +108,7 @@ func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.Co
 	return out
 }
 
-// leftovers deletes what a restore replaced and could not delete, such as files that may only be appended to: now somebody wants them gone.
+// leftovers deletes the files that a restore replaced but could not delete, such as append-only files.
 func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 	dirs, _ := filepath.Glob(g.instances.dir.state(req.System, "*")) // names of systems have no pattern in them
 	for _, dir := range dirs {
@@ -131,7 +130,7 @@ func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 	return out
 }
 
-// ownerOf returns whose state an instance that a module remembers has.
+// ownerOf returns the service that owns the state of an instance from a module's records.
 func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) {
 	below, err := filepath.Rel(g.instances.dir.state("", ""), in.StateDir)
 	system, service, two := strings.Cut(below, "/")
@@ -140,7 +139,7 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	return r, err == nil && two && service == in.Service && system != ".."
 }
 
-// deleteState deletes one state, if it still is garbage once nobody can prepare an instance that would have it.
+// deleteState deletes one state, after checking under the lock that it is still garbage.
 func (g *Garbage) deleteState(ctx context.Context, t data.Target) error {
 	defer g.deleting.Lock(t.Spec.CustodyKey())()
 	s, err := g.cfg.Replica.Read(ctx)
@@ -173,7 +172,8 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target) error {
 	return nil
 }
 
-// hostOf names the service in whose server a state is: the module reaches that below the service's own directory. "" = a server of the node.
+// hostOf returns the service that provides the server for a state, found by a setting that points into that service's directory. It returns
+// "" if the node provides the server.
 func (g *Garbage) hostOf(t data.Target) string {
 	root := g.instances.dir.state(t.Spec.System, "")
 	for _, value := range t.Instance.Settings {
@@ -215,7 +215,7 @@ func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target
 	return res[0].Err()
 }
 
-// keepStray keeps what a copy without custody has that no snapshot has: its node may have been given up while it wrote.
+// keepStray saves an old copy as a stray snapshot, unless a snapshot has the same data. The node may have written after it lost custody.
 func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target) error {
 	d, err := g.cfg.States.Dump(ctx, s, t, data.Ended)
 	if err != nil {

@@ -39,7 +39,7 @@ func (i *instances) watchStates(ctx context.Context) {
 	}
 }
 
-// tellGone notes what was gone at two looks in a row: between two steps a state may be on its way.
+// tellGone records the states that were missing in two checks in a row. One miss may be a state in transit between two steps.
 func (i *instances) tellGone(s *state.State, suspects map[string]bool, gone map[string]string) {
 	sure := maps.Clone(gone)
 	maps.DeleteFunc(sure, func(inst, _ string) bool { return !suspects[inst] })
@@ -73,7 +73,7 @@ func (o *own) busy(inst string) bool {
 	return busy
 }
 
-// tellAbsent adds what there is to say of active instances that are not well because something of them is not there. o.mu is held.
+// tellAbsent marks active instances as degraded if their state is missing or they are being repaired. o.mu is held.
 func (o *own) tellAbsent(s *state.State, out map[string]Observation) {
 	for inst, why := range o.gone {
 		if ob := out[inst]; ob.Trouble == "" && s.Instances.At(inst).Phase == state.Active {

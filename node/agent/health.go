@@ -26,16 +26,16 @@ type checker interface {
 	Check(ctx context.Context, in activate.Instance) error
 }
 
-// illness is what the health probes of an instance complain of, without a break.
+// illness is an unbroken series of failed health probes of one instance.
 type illness struct {
 	why    string
 	probes int       // that failed in a row
 	since  time.Time // when the first of them began
-	asked  bool      // it is being asked with patience
-	sure   bool      // it did not answer that either, or said that it is not well
+	asked  bool      // the long probe of askPatiently is running
+	sure   bool      // the long probe failed, too
 }
 
-// watchHealth probes what is active, so that status can say how it is. It is an observation: what follows from it, reconcile.Next says.
+// watchHealth probes active instances. It only records the results; reconcile.Next decides what to do.
 func (i *instances) watchHealth(ctx context.Context) {
 	t := time.NewTicker(healthEvery)
 	defer t.Stop()
@@ -93,8 +93,8 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 	}
 }
 
-// askPatiently gives an instance whose probes fail all the time until its restart to answer once. One that answers so late is slow, not hung,
-// and would be slower on a machine that starts programs besides. An agent that was late itself judges nobody.
+// askPatiently probes a failing instance once more, with the whole restart delay as the timeout. An instance that answers is slow, not
+// hung, and a restart would only add load. The result is ignored if the agent itself was delayed.
 func (i *instances) askPatiently(ctx context.Context, check checker, in activate.Instance, after time.Duration) {
 	health := *in.Spec.Health
 	health.Timeout, in.Spec.Health = after, &health
@@ -137,10 +137,10 @@ func (o *own) setHealth(inst string, err error, began time.Time) (before string,
 	return before, ill
 }
 
-// silence is what is said of an instance that does not send WATCHDOG=1 any more.
+// silence is the reason shown for an instance that has stopped sending WATCHDOG=1.
 const silence = "it does not say any more that it lives (WATCHDOG=1)"
 
-// hangs takes an instance for ill that has fallen silent: it had all its time already. o.mu is held.
+// hangs marks an instance as unhealthy if its watchdog has expired. It gets no further delay. o.mu is held.
 func (o *own) hangs(s *state.State, p activate.Running) {
 	now, ill := o.ill[p.ID]
 	if !ill && !p.Hung {
@@ -157,7 +157,7 @@ func (o *own) hangs(s *state.State, p activate.Running) {
 	}
 }
 
-// doubt reports whether an instance is to be asked with patience: it is ill, and is not being asked so already.
+// doubt reports whether askPatiently should start: the instance is unhealthy and has no such probe yet.
 func (o *own) doubt(inst string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -170,7 +170,7 @@ func (o *own) doubt(inst string) bool {
 	return true
 }
 
-// answered notes what came of asking an instance with patience. One that is not sure to be ill has its whole time again.
+// answered records the result of askPatiently. Unless the failure is confirmed, the restart delay begins again.
 func (o *own) answered(inst string, sure bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -192,7 +192,7 @@ func (o *own) conditions() (ill map[string]string, well map[string]time.Time) {
 	return o.complaints(1), maps.Clone(o.well)
 }
 
-// complaints returns those of instances that have failed so many probes in a row. o.mu is held.
+// complaints returns the probe errors of the instances with at least least failures in a row. o.mu is held.
 func (o *own) complaints(least int) map[string]string {
 	out := map[string]string{}
 	for inst, now := range o.ill {
@@ -228,7 +228,7 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-// revival remembers that what ran in a place was restarted because it was not well.
+// revival records the health restarts of the instances in one place.
 type revival struct {
 	times     int // in a row
 	last      time.Time
@@ -237,11 +237,11 @@ type revival struct {
 
 const (
 	longestPause  = 10 * time.Minute // between two restarts of what is not well
-	refusedPause  = 5 * time.Second  // after the leader did not want one
-	revivedMemory = 10 * time.Minute // having run so long after a restart, a service begins anew
+	refusedPause  = 5 * time.Second  // after the leader refused a restart
+	revivedMemory = 10 * time.Minute // a service that runs this long after a restart has its backoff reset
 )
 
-// revive notes that an instance was to be restarted because it is not well: each restart in a row is later than the one before.
+// revive records a health restart, and doubles the pause before the next one.
 func (o *own) revive(r state.InstanceSpec, err error) {
 	after, _ := plan.RestartAfter(r)
 	o.mu.Lock()

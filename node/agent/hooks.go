@@ -6,8 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// hook is one of the things that are done in order for an instance. The first that fails ends the try. Each may be cut off and
-// done again.
+// hook is one action in an ordered list. The first hook that fails ends the attempt. Each may be interrupted and repeated.
 type hook struct {
 	name string
 	run  func(context.Context, *state.State, state.Instance) error
@@ -52,7 +51,7 @@ func (a *Agent) runHooks(ctx context.Context, hooks []hook, s *state.State, r st
 	return nil
 }
 
-// releasePorts has this node answer no more for the instance on its shared ports: it has them itself now.
+// releasePorts closes the relay's listeners on the instance's shared ports, because the instance now needs them.
 func (a *Agent) releasePorts(ctx context.Context, _ *state.State, r state.Instance) error {
 	a.cfg.ReleasePorts(r.InstanceSpec)
 	a.addresses.arrangeOf(ctx, a.cfg.Replica.State(), r)

@@ -24,7 +24,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// instances are those on this node as their modules know them: whatever is done to one, or to its state, is done through these.
+// instances carries out all operations on this node's instances and their states, through their modules.
 type instances struct {
 	cfg     Config
 	dir     paths
@@ -41,7 +41,7 @@ type instances struct {
 	guards   map[string]guarded
 }
 
-// traits say what any instance of this node may be. Specs change with a generation only, so a loop that asks first spares a walk after each log entry.
+// traits summarise the specs on this node. Specs change only with a generation, so checking traits saves a scan after each log entry.
 type traits struct{ exclusive, onDemand bool }
 
 func (i *instances) traits(s *state.State) traits {
@@ -112,7 +112,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	return in
 }
 
-// groups returns those of the states on the same node that the instance depends on: what is in them is shared with the group.
+// groups returns the group ids of the local states that an instance depends on. Their files are shared through those groups.
 func groups(s *state.State, r state.InstanceSpec) []int {
 	var out []int
 	for _, key := range r.DependsOn {
@@ -134,7 +134,7 @@ func (i *instances) forgotten(inst string) activate.Instance {
 	return in
 }
 
-// check has the module say whether the instance could be started.
+// check asks the module whether the instance could be started.
 func (i *instances) check(ctx context.Context, s *state.State, r state.Instance) error {
 	m, err := i.modules.get(r.Spec.Type)
 	if err == nil {
@@ -176,8 +176,8 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 	return nil
 }
 
-// start has the module start an instance. Where there is no state, Start begins with Create, once what that needs is there: a
-// server may be of the same deployment. State that was restored is there.
+// start starts an instance through its module. If there is no state yet, the module's Start creates it. That cannot happen earlier, because
+// the state's server may be part of the same deployment.
 func (i *instances) start(ctx context.Context, s *state.State, r state.Instance) error {
 	m, err := i.modules.get(r.Spec.Type)
 	if err == nil {
@@ -198,12 +198,12 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if r.Run.Open() {
 		in.Spec.Args = r.Args
 	}
-	// Nothing serves beside which it could prove itself later, and nothing waits for it.
+	// The instance has no trial beside an old one and no dependents, so its start can include the steady time.
 	if r.Phase != state.Active && !r.Trial && r.Update != nil && reconcile.Deployed(s, r) && len(s.UsersOf(r.InstanceSpec)) == 0 {
 		in.Spec.Steady = r.Update.Steady
 	}
 	if _, ok := m.Module.(loginKeeper); ok {
-		in.Logins, _ = i.loginsTo(s, r.InstanceSpec) // else those that there are stay until they can be read
+		in.Logins, _ = i.loginsTo(s, r.InstanceSpec) // on an error the existing logins stay unchanged
 	}
 	return m.Start(ctx, in)
 }
@@ -221,7 +221,8 @@ func (i *instances) stop(ctx context.Context, in activate.Instance) error {
 	return m.Stop(ctx, in)
 }
 
-// stopInPlace is stop for an instance whose state stays where it is. Somebody's shell in that directory must not keep the service down.
+// stopInPlace is stop for an instance whose state stays where it is. It succeeds even if another process, such as a shell, uses the
+// directory.
 func (i *instances) stopInPlace(ctx context.Context, in activate.Instance) error {
 	err := i.stop(ctx, in)
 	if used := new(statedir.InUseError); errors.As(err, &used) {
@@ -232,8 +233,7 @@ func (i *instances) stopInPlace(ctx context.Context, in activate.Instance) error
 	return err
 }
 
-// sweep removes what a power cut left behind: directories of instances that do not run any more, and states on their way. No
-// step is under way yet.
+// sweep removes what a power cut left behind: run directories of dead instances, and the contents of stages. No step is running yet.
 func (i *instances) sweep(ctx context.Context) {
 	warn := func(doing string, err error) {
 		if err != nil {
@@ -266,7 +266,7 @@ func (i *instances) sweep(ctx context.Context) {
 	}
 }
 
-// stage returns where a service's state lies on its way.
+// stage returns the stage of a service.
 func (i *instances) stage(r state.InstanceSpec) data.Stage {
 	return data.Stage(i.dir.stage(r.System, r.Service))
 }
@@ -312,9 +312,8 @@ func (i *instances) dumpTo(ctx context.Context, s *state.State, r state.Instance
 	return i.cfg.States.DumpTo(ctx, s, t, node)
 }
 
-// dumpReplaced is dump of a state that a snapshot is about to replace. A state that cannot be dumped is kept as it is,
-// as a stray: that the data are damaged is no reason to keep them. Where they are gone there is no snapshot, and no
-// error.
+// dumpReplaced is dump for a state that a snapshot is about to replace. A state too damaged to dump is saved as raw files, in a stray
+// snapshot, so the restore can go on. If the data are gone, it returns no snapshot and no error.
 func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
 	d, err := i.dump(ctx, s, r, data.Ended)
 	if errors.As(err, new(*activate.LostError)) {
@@ -359,11 +358,11 @@ func (i *instances) roomOnServer(ctx context.Context, s *state.State, r state.In
 	return nil
 }
 
-// stateFiles are modules whose states are files: these can be looked for and kept whatever they hold.
+// stateFiles is a module whose states are plain files, which can be checked for and copied whatever they contain.
 type stateFiles interface {
 	// Missing names what should be there and is not; "" if all is.
 	Missing(in activate.Instance) (string, error)
-	// Raw is a dump of a stopped state that looks at nothing.
+	// Raw dumps a stopped state without validating it.
 	Raw(in activate.Instance) (activate.Payload, error)
 }
 
@@ -396,7 +395,7 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 	if err != nil && l.Replaced {
 		return fmt.Errorf("finish restoring generation %d of %s: %w", snap.Generation, r.Service, err)
 	}
-	if err != nil { // rather the data of before than none
+	if err != nil { // the previous data are better than none
 		i.cfg.emit("restore-failed", r.InstanceSpec, "generation %d of its state: a restore that was cut off cannot be finished, and its data are those of before: %v", snap.Generation, err)
 		return stage.EndRestore()
 	}
@@ -404,8 +403,8 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 	return stage.EndRestore()
 }
 
-// sharesFiles reports whether an instance has files that it would share with the one that it replaces. A program that keeps
-// something does not expect another one there.
+// sharesFiles reports whether an instance would share files with the one that it replaces. A program with files does not expect a second
+// process to use them.
 func (i *instances) sharesFiles(r state.InstanceSpec) bool {
 	if r.Update == nil || r.Managed {
 		return false

@@ -15,7 +15,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 	t := time.NewTicker(keepEvery)
 	defer t.Stop()
 	verified := false    // VerifyHeld has succeeded
-	settled := uint64(0) // the index of the State in which nothing was left to hold
+	settled := uint64(0) // index of the last State in which no copy was missing
 	again := map[string]time.Time{}
 	for {
 		select {
@@ -46,7 +46,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 	}
 }
 
-// retryAfter is how long the schedule waits after a snapshot that failed, if its own time is not shorter.
+// retryAfter is the pause after a failed scheduled snapshot, unless the schedule's interval is shorter.
 const retryAfter = 5 * time.Minute
 
 // takeDue takes the snapshots of the services here that a schedule asks for. again says when to try failed ones again.

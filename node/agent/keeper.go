@@ -62,7 +62,7 @@ const crowdLook = 500 * time.Millisecond
 // renewEvery is the longest pause before a keeper is asked again that was busy.
 const renewEvery = time.Minute
 
-// renewKeeper has a keeper of another release become this program. Its services go on.
+// renewKeeper upgrades a keeper of another release to this program, in place. Its services keep running.
 func (a *Agent) renewKeeper(ctx context.Context) {
 	for pause := time.Second; ctx.Err() == nil && a.cfg.Keeper.Outdated(a.cfg.Program); pause = min(2*pause, renewEvery) {
 		err := a.cfg.Keeper.Replace(ctx, a.cfg.Program)

@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Lacks are programs that services require and that this node was found not to have. State has them as an attribute of the node, so that the
-// leader chooses others. No node can say beforehand what it lacks.
+// Lacks tracks the programs that services require and this node does not have. They become an attribute of the node, so that the leader
+// chooses other nodes. A node finds out only when an instance requires the program.
 type Lacks struct {
 	changed chan struct{} // capacity 1: one more was found
 
@@ -46,7 +46,7 @@ func (l *Lacks) check(ctx context.Context, _ *state.State, r state.Instance) err
 	return nil
 }
 
-// meet notes what an error is about, if it is about a program that is not here.
+// meet records the missing program that err names, if any.
 func (l *Lacks) meet(err error) {
 	var lack *programs.LackError
 	if !errors.As(err, &lack) {
@@ -65,7 +65,7 @@ func (l *Lacks) meet(err error) {
 	}
 }
 
-// due takes in what State has, and returns what to look for again.
+// due merges the announced list into l, and returns the programs to check again.
 func (l *Lacks) due(announced string) (again []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,7 +83,7 @@ func (l *Lacks) due(announced string) (again []string) {
 	return again
 }
 
-// Still returns what the node lacks, of what was found and what State has, as an attribute. Each is looked for again from time to time.
+// Still returns the attribute that lists the programs that are still missing. It checks each one again after lookAgain.
 func (l *Lacks) Still(ctx context.Context, announced string) string {
 	var there []string
 	for _, text := range l.due(announced) {
@@ -99,5 +99,5 @@ func (l *Lacks) Still(ctx context.Context, announced string) string {
 	return strings.Join(slices.Sorted(maps.Keys(l.found)), lacksBounds)
 }
 
-// Found tells that another program was found to be missing.
+// Found returns a channel that signals when another program is found to be missing.
 func (l *Lacks) Found() <-chan struct{} { return l.changed }

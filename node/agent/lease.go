@@ -13,18 +13,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Each node with anything exclusive has one lease. The node asks the leader every two seconds, and tells its keeper until when it
-// may go on. Processes are the keeper's to end, agent alive or not. The agent stops exclusive instances without a process of
-// ours, such as a database in a server. If the agent is dead they stay reachable on a node that is cut off: that is a limit of
-// exclusivity.
+// A node with exclusive instances has one lease. It renews the lease with the leader every two seconds, and passes the deadline to its
+// keeper. The keeper stops processes at the deadline, with or without an agent. The agent stops exclusive instances that have no process,
+// such as a database in a server. Limitation: if the agent is dead, those stay reachable on a partitioned node.
 
-// leaseTry bounds one question to the leader. When a lease is to be renewed, there is time for more than three.
+// leaseTry is the timeout of one lease request. A renewal has time for more than three.
 const leaseTry = time.Second
 
-// lease is this node's own.
+// lease is this node's lease.
 type lease struct {
 	mu    sync.Mutex
-	why   string        // it could not be renewed at the last try; "" = it was
+	why   string        // why the last renewal failed; "" if it succeeded
 	until time.Duration // on keeper.Boottime: what the keeper was told; 0: nothing
 }
 
@@ -63,7 +62,7 @@ func (l *lease) left() time.Duration {
 // held reports whether exclusive instances may be started.
 func (l *lease) held() bool { return l.left() > 0 }
 
-// atMost returns d, or less where a lease that is held ends before: what happens then must not wait.
+// atMost returns d, or the time left on the lease if that is shorter, so that its expiry is handled on time.
 func (l *lease) atMost(d time.Duration) time.Duration {
 	if left := l.left(); left > 0 {
 		return min(d, left)
@@ -71,7 +70,7 @@ func (l *lease) atMost(d time.Duration) time.Duration {
 	return d
 }
 
-// lapsed reports, once for each time that a lease ends, that it did.
+// lapsed reports whether the lease has expired. It returns true once per expiry.
 func (l *lease) lapsed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -82,7 +81,7 @@ func (l *lease) lapsed() bool {
 	return over
 }
 
-// renew asks once. The lease runs from before the question.
+// renew requests the lease once. The lease counts from before the request.
 func (l *lease) renew(ctx context.Context, cfg Config) error {
 	ctx, cancel := context.WithTimeout(ctx, l.atMost(leaseTry))
 	defer cancel()
@@ -98,7 +97,7 @@ func (l *lease) renew(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// holdLease holds the lease while anything exclusive is here, and has what the keeper cannot end stopped when it lapses.
+// holdLease renews the lease while this node has exclusive instances. If the lease expires, it stops those that the keeper cannot.
 func (a *Agent) holdLease(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()

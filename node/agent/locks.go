@@ -22,11 +22,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A service may have a say in whether it is replaced. Before anything is stopped, the instance that goes is locked: its own command may take its time, and
-// may refuse, which ends the deployment. Rollbacks do not ask. It is unlocked if it stays after all. Modules of others have operations for that.
-// A job with a timetable has its say without a command: its run comes to an end first.
+// A service can veto its replacement. Before anything stops, the old instance is locked: its lock command may take time, or refuse, which
+// ends the deployment. Rollbacks do not ask. If the instance stays after all, it is unlocked. Some modules implement locking themselves. A
+// scheduled job needs no command: its current run finishes first.
 
-// UpgradeLocks has the instances that were locked here.
+// UpgradeLocks tracks the locked instances of this node.
 type UpgradeLocks struct {
 	instances *instances
 	mu        sync.Mutex      // guards what follows
@@ -90,7 +90,8 @@ type lockRequest struct {
 	Instance string `json:"instance"`
 }
 
-// lockThere has no deadline of its own: the other node has that of the lock, and a silent connection ends by itself.
+// lockThere locks an instance on another node. It needs no timeout: that node applies the lock's timeout, and a dead connection ends by
+// itself.
 func (l *UpgradeLocks) lockThere(ctx context.Context, old state.Instance) error {
 	body, err := json.Marshal(lockRequest{old.System, old.Service, old.Key})
 	if err == nil {
@@ -158,7 +159,7 @@ func (l *UpgradeLocks) awaitRun(ctx context.Context, key string) error {
 	return ctx.Err()
 }
 
-// mustAsk reports whether an instance has a say. It has none in a rollback or after the loss of a node.
+// mustAsk reports whether an instance must be locked before it is replaced. That is only so in a deploy, not in a rollback or a failover.
 func (l *UpgradeLocks) mustAsk(s *state.State, old state.Instance) bool {
 	g, _ := s.Generation(old.System, s.Systems.At(old.System).Generation)
 	return g.Kind == state.KindDeploy && old.Obsolete && old.Phase == state.Active && l.canLock(old)
@@ -220,7 +221,7 @@ func (l *UpgradeLocks) forget(key string) {
 	_ = os.Remove(l.file(key))
 }
 
-// settle unlocks what stays, and forgets what is gone.
+// settle unlocks the instances that stay or were replaced, and forgets those that are gone.
 func (l *UpgradeLocks) settle(ctx context.Context, s *state.State) {
 	l.mu.Lock()
 	held := maps.Clone(l.held)
@@ -251,7 +252,7 @@ func (l *UpgradeLocks) successor(s *state.State, old state.Instance) (state.Inst
 	return state.Instance{}, false
 }
 
-// unlock does so once, in the background. Of a process that was replaced nothing is left to be unlocked.
+// unlock unlocks an instance once, in the background. A replaced process needs no unlock command.
 func (l *UpgradeLocks) unlock(ctx context.Context, s *state.State, key string, r state.Instance) {
 	l.forget(key)
 	m, err := l.instances.modules.get(r.Spec.Type)

@@ -17,9 +17,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Each service that uses a database by its URL has a login of its own there. State names these services: they are given the
-// password. So a database gets another login without a restart. Its node makes them when the database starts, when a user is
-// about to start, and soon after any other change.
+// Each service that uses a database by its URL has its own login there. State lists these services: they are the ones that get the
+// password. So adding a login needs no restart. The database's node creates logins when the database starts, when a dependent is about to
+// start, and soon after any other change.
 
 // loginPatience is how long the start of a service waits for its login. A program that starts without one reports that itself.
 const loginPatience = 20 * time.Second
@@ -33,7 +33,7 @@ type loginKeeper interface {
 	SetLogins(ctx context.Context, in activate.Instance) error
 }
 
-// Logins are those to the databases of this node.
+// Logins manages the logins of the databases on this node.
 type Logins struct {
 	*instances
 	busy locks.ByName // instances whose logins are made
@@ -48,8 +48,8 @@ type madeLogins struct {
 	versions map[string]uint64
 }
 
-// loginsTo returns the passwords of a database's users. Until this node can read all of them it is an error: one that lacks would be taken for one that is not
-// wanted.
+// loginsTo returns the passwords of a database's users. It fails unless this node can read all of them, because a missing password would
+// remove its login.
 func (i *instances) loginsTo(s *state.State, r state.InstanceSpec) (map[string][]byte, error) {
 	r.Spec.Secrets = state.LoginsTo(s, r.System, r.Service)
 	values, err := i.cfg.Secrets.Open(s, r)
@@ -64,7 +64,7 @@ func (i *instances) loginsTo(s *state.State, r state.InstanceSpec) (map[string][
 	return byUser, nil
 }
 
-// settle makes the logins of all databases here those that State asks for.
+// settle updates the logins of all local databases to match State.
 func (l *Logins) settle(ctx context.Context, s *state.State) {
 	for r := range l.active(s) {
 		if err := l.set(ctx, s, r); err != nil && ctx.Err() == nil {
@@ -73,7 +73,7 @@ func (l *Logins) settle(ctx context.Context, s *state.State) {
 	}
 }
 
-// set does that for one.
+// set updates the logins of one database.
 func (l *Logins) set(ctx context.Context, s *state.State, r state.Instance) error {
 	m := l.modules.of(r.Spec.Type)
 	if m == nil || r.Phase != state.Active {
@@ -107,7 +107,7 @@ func (l *Logins) set(ctx context.Context, s *state.State, r state.Instance) erro
 	return nil
 }
 
-// await has the databases that an instance is about to use make its logins.
+// await asks the databases that an instance uses to create its logins, and waits for them.
 func (l *Logins) await(ctx context.Context, s *state.State, r state.Instance) error {
 	ctx, cancel := context.WithTimeout(ctx, loginPatience)
 	defer cancel()

@@ -28,7 +28,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// Modules whose instances are in servers of others ask these what there is. The agent loop does not wait for that.
+// Modules whose instances live in external servers poll those servers. The agent loop does not wait for a slow poll.
 const (
 	pollPatience = 250 * time.Millisecond // of one look of the loop
 	pollTimeout  = 30 * time.Second       // for all servers of a type
@@ -51,7 +51,7 @@ type module struct {
 	polling chan struct{} // closed when the poll under way is over; nil: none is
 }
 
-// answer is what servers said.
+// answer is the result of one observation.
 type answer struct {
 	seen    []activate.Running
 	err     error
@@ -211,7 +211,7 @@ func (m *module) poll(ctx context.Context, changes uint64, done func()) {
 	done()
 }
 
-// changed says that something was done to an instance: what was seen before does not count any more.
+// changed invalidates the cached observation, after an operation on an instance.
 func (m *module) changed() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

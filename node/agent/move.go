@@ -18,12 +18,12 @@ import (
 
 const (
 	warmRounds   = 3                // copies made while the old instance runs
-	warmEnough   = 1 << 20          // bytes: what is new in a copy when another would save nothing
+	warmEnough   = 1 << 20          // bytes: after a copy with less new data, another one would gain nothing
 	warmPatience = 15 * time.Minute // for all of them: then the move goes on with what there is
 )
 
-// warm makes copies of a state that is to come here while its instance still runs elsewhere, until a further one would
-// bring little. That it does not work only makes the pause longer, unless there is no room: then nothing may move here.
+// warm copies an arriving state while its instance still runs elsewhere, until another copy would gain little. A failure only lengthens the
+// pause and is ignored, unless the disk is full.
 func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) error {
 	c, ok := s.Custody.Get(r.CustodyKey())
 	if from, up := s.Nodes.Get(c.Node); !ok || !r.Managed || c.Node == a.cfg.Node || !up || from.Down {
@@ -148,8 +148,8 @@ func whySaved(s *state.State, r state.Instance) string {
 	return fmt.Sprintf("ahead of generation %d", s.Systems.At(r.System).Generation)
 }
 
-// restore loads the state that is on its way here. An instance that still runs is of an earlier claim, from before its node was cut off:
-// what that one accepted was never promised.
+// restore loads a state that is moving to this node. An instance that still runs is from a claim before the node was cut off; its writes
+// were never promised to survive.
 func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	f := reconcile.Failure{Claim: r.Claim}
 	c := s.Custody.At(r.CustodyKey())
@@ -161,14 +161,14 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	err := a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
 	if err == nil {
 		err = a.cfg.States.Fetch(ctx, s, snap)
-		f.Missing = err != nil && !disk.IsFull(err) // a holder may come, room does not
+		f.Missing = err != nil && !disk.IsFull(err) // a node with the snapshot may come back, but a full disk stays full
 	}
 	var l data.Loaded
 	if err == nil {
 		l, err = a.instances.load(ctx, s, r, snap)
 	}
 	if err == nil {
-		err = a.instances.stage(r.InstanceSpec).EndRestore() // one that was cut off here when the state was here before is pointless now
+		err = a.instances.stage(r.InstanceSpec).EndRestore() // an interrupted restore from the state's last stay here is obsolete
 	}
 	if err != nil {
 		a.stateFailed(ctx, r, f, "restoring its state", err)

@@ -11,11 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// offlineAfter is how long an agent that starts looks for a quorum before it starts from its journal the services that need
-// none. An election takes a second, a machine that boots with the others some more.
+// offlineAfter is how long a starting agent waits for a quorum before it starts services from its journal. An election takes a second;
+// machines that boot together need some more.
 const offlineAfter = 15 * time.Second
 
-// startOffline starts from the journal what ran here, needs no lease and does not run. It is done again while no quorum is reached.
+// startOffline starts the journal's services that need no lease and are not running. It is repeated until there is a quorum.
 func (a *Agent) startOffline(ctx context.Context, first bool) {
 	s, err := a.cfg.Journal()
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 type own struct {
 	node      string        // its id
 	packages  string        // the directory where packages are laid out
-	stepsOver chan struct{} // holds one: the last step under way has ended, so a rest would gather nothing more
+	stepsOver chan struct{} // capacity 1: the last running step has ended, so the loop need not rest
 
 	mu       sync.Mutex // guards what follows
 	running  map[string]runningStep
@@ -57,8 +57,8 @@ func newOwn(node, packages string) *own {
 		revived: map[string]revival{}, well: map[string]time.Time{}, starts: map[string]activate.Running{}, armless: map[string]bool{}}
 }
 
-// A start is numbered by the claim under which it was made and, below, by the tries under that claim. So a process still tells
-// its claim after the agent was killed.
+// A start number has the claim's log index in its high bits, and the attempt in its low tryBits. So a restarted agent can tell the claim of
+// each process.
 const tryBits = 12
 
 func claimOf(attempt int) uint64 { return uint64(attempt) >> tryBits }
@@ -78,7 +78,7 @@ func (o *own) nextAttempt(inst string, claim uint64) int {
 	return max(last+1, int(claim)<<tryBits)
 }
 
-// forNext copies what Next may look at. Instances of which nothing can be seen count as busy: they are neither dead nor alive.
+// forNext returns a copy of the input for reconcile.Next. Instances that cannot be observed count as busy: neither dead nor alive.
 func (o *own) forNext(s *state.State, leased bool) reconcile.Own {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -110,7 +110,7 @@ func (o *own) underWay() int {
 	return len(o.running)
 }
 
-// reserve makes a key busy, unless it is.
+// reserve marks a key as busy, and reports whether it was free.
 func (o *own) reserve(key string, kind reconcile.StepKind) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -186,7 +186,7 @@ func (o *own) cancelObsolete(s *state.State) {
 	}
 }
 
-// fail counts a failed try of an instance under f.Claim. Tries that failed for want of what other nodes have count apart.
+// fail counts a failed attempt under f.Claim. Attempts that failed for lack of data from other nodes are counted separately.
 func (o *own) fail(r state.Instance, f reconcile.Failure) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -212,7 +212,7 @@ func (o *own) forgetFailure(key string) {
 	delete(o.failures, key)
 }
 
-// fetched notes the end of a try to bring a package here, which is final where there is no room.
+// fetched records the result of fetching a package. A final failure is not retried.
 func (o *own) fetched(tree string, err error, final bool) (attempts int) {
 	key := reconcile.PackageStep(tree)
 	o.mu.Lock()
@@ -243,8 +243,7 @@ type death struct {
 	why  string
 }
 
-// take replaces what was seen before, and returns the deaths that are new. Of a type that could not be observed the last look
-// stays.
+// take replaces the observations, and returns the new deaths. If a type could not be observed, its last observation stays.
 func (o *own) take(s *state.State, looks []look) (deaths []death) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -292,7 +291,7 @@ func (o *own) notice(s *state.State) {
 	}
 }
 
-// startOf returns the keeper's id of the start that runs of an instance, and the ports that it listens on.
+// startOf returns the keeper's id of an instance's running process, and the ports that it listens on.
 func (o *own) startOf(inst string) (start string, ports map[string]int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -333,7 +332,7 @@ func (o *own) lookForPackages(s *state.State) {
 		for r := range s.InstancesOn(o.node, system, state.Planned) {
 			for _, id := range r.Spec.Packages() {
 				if !looked[id] && !o.laidOut[id] {
-					_, err := os.Stat(filepath.Join(o.packages, id)) // whole directories appear by rename: there is there
+					_, err := os.Stat(filepath.Join(o.packages, id)) // a package appears by rename, so an existing one is complete
 					o.laidOut[id], looked[id] = err == nil, true
 				}
 			}
@@ -381,10 +380,10 @@ type Observation struct {
 	Next     time.Time `json:"next,omitzero"`      // when it is tried again
 }
 
-// crashing is for how long an instance that died twice in a row must run for that to be over.
+// crashing is how long an instance that died twice in a row must run before it counts as healthy again.
 const crashing = 10 * time.Second
 
-// observed returns what there is to say of each instance. lacking is why exclusive ones may not be started, if they may not.
+// observed returns the Observation of each instance. lacking is why exclusive instances may not start, or "".
 func (o *own) observed(s *state.State, lacking string) map[string]Observation {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -17,10 +17,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A package may have passwords in it, so it is readable for the services that run from it, and nobody else. Services can share one. So its directory has an
-// access control list, with the group of each service: those that use its files are in that group, too.
+// A package may contain passwords, so only the services that use it may read it. Several services can share one. So its directory has an
+// access control list with the group of each such service. Dependents that use a service's files are in that group, too.
 
-// guardAllOf does that for all packages of an instance.
+// guardAllOf writes the access control lists of all packages of an instance.
 func (i *instances) guardAllOf(seen *state.State, r state.Instance) (err error) {
 	for _, tree := range r.Spec.Packages() {
 		err = errors.Join(err, i.guard(seen, tree))
@@ -28,13 +28,13 @@ func (i *instances) guardAllOf(seen *state.State, r state.Instance) (err error) 
 	return err
 }
 
-// guarded is what the list of a package was made from, and the directory as that left it.
+// guarded caches the specs from which a package's list was made, and the directory's version afterwards.
 type guarded struct {
 	specs state.Table[state.InstanceSpec]
 	dir   directory
 }
 
-// directory tells one from another that took its place, and from itself before a change.
+// directory identifies a version of a directory: it differs after a change or a replacement.
 type directory struct {
 	inode   uint64
 	changed syscall.Timespec
@@ -48,7 +48,8 @@ func lookAtDirectory(path string) (d directory) {
 	return d
 }
 
-// guard writes that list. seen is the State by which the caller acts: without a quorum it is the journal's, and newer than the replica's.
+// guard writes a package's access control list. seen is the caller's State; without a quorum it comes from the journal, and is newer than
+// the replica's.
 func (i *instances) guard(seen *state.State, tree string) error {
 	i.guarding.Lock() // so that the newest State has the last word
 	defer i.guarding.Unlock()
@@ -100,8 +101,8 @@ func (i *instances) guard(seen *state.State, tree string) error {
 	return nil
 }
 
-// forMachine reports whether programs of the machine's own use the files of a service's package. Such are the programs that it is
-// installed for, the machine's systemd, or the server for which a module of others works. They have users of their own.
+// forMachine reports whether programs outside Isonomia read a service's package: users of an installed package, systemd, or the server of a
+// Dysnomia module. They run as other users.
 func forMachine(s state.Spec) bool {
 	switch s.Type {
 	case types.Package, types.SystemdUnit, types.Dysnomia:
@@ -112,7 +113,7 @@ func forMachine(s state.Spec) bool {
 	return false
 }
 
-// guardAll does it for the packages that earlier releases laid out.
+// guardAll writes the access control lists of all packages on disk, including those that earlier releases unpacked.
 func (i *instances) guardAll() {
 	seen, err := i.cfg.Journal()
 	if err != nil {

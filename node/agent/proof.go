@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// A snapshot whose bytes are right may still be of no use. The proof is to restore it: into a directory of its own, which is deleted again.
+// A snapshot with correct checksums may still be unusable. The proof is a test restore into a temporary directory.
 
-// Prove restores the newest snapshot of each service of which this node is the first holder. It says what it did, and what cannot be restored.
+// Prove test-restores the newest snapshot of each service for which this node is the first holder. It returns one line per snapshot.
 func (a *Agent) Prove(ctx context.Context) (done, failed []string) {
 	s := a.cfg.Replica.State()
 	for key := range s.Custody.All() {

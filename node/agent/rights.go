@@ -129,7 +129,8 @@ func linkDirs(allowed rights.Allowed) []string {
 // parked owns the files of a service whose user id was given to another system. No service gets that number.
 var parked = statedir.Owner{UID: math.MaxInt32, GID: math.MaxInt32}
 
-// parkFormer takes from an instance's user id what undeployed services of other systems have left with that id. They get it back with their next start.
+// parkFormer handles a reused user id: it gives the files of other systems' undeployed services with that id to parked. Those services get
+// their files back at their next start.
 func (i *instances) parkFormer(_ context.Context, s *state.State, r state.Instance) error {
 	systems, _ := os.ReadDir(i.dir.state("", ""))
 	for _, system := range systems {

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Secrets are what this node may read of State's.
+// Secrets gives access to the secrets in State that this node may read.
 type Secrets interface {
 	// Open returns the values that an instance on this node is given, by name.
 	Open(s *state.State, r state.InstanceSpec) (map[string][]byte, error)
@@ -54,7 +54,7 @@ func (i *instances) readSecrets(_ context.Context, s *state.State, r state.Insta
 // shortSecret is the length below which a value may stand in a text by chance.
 const shortSecret = 4
 
-// withoutSecrets returns a text for State, which all nodes read: programs may say what they were given when they fail.
+// withoutSecrets removes secret values from a text that goes into State, which all nodes read. A failing program may print its secrets.
 func (i *instances) withoutSecrets(s *state.State, r state.InstanceSpec, text string) string {
 	if len(r.Spec.Secrets) == 0 || text == "" {
 		return text
@@ -70,11 +70,11 @@ func (i *instances) withoutSecrets(s *state.State, r state.InstanceSpec, text st
 	return text
 }
 
-// sweepSecrets removes those of instances that do not run any more.
+// sweepSecrets removes the secret files of instances that no longer run.
 func (i *instances) sweepSecrets(running map[string]bool) {
 	dir, err := i.memory.Find()
 	if err != nil {
-		return // it is told to who needs it
+		return // readSecrets reports this error
 	}
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {

@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Shell returns the program with which people look at the data of an instance here: what its module says, else a shell among its files. A process
-// has a shell beside it. withCommand says that the person names the program. Unless the node allows root, that is never run as root.
+// Shell returns the program for looking at an instance's data: the module's own client, or else a shell. withCommand says that the caller
+// names another program. That never runs as root, unless the node allows root.
 func Shell(a *Agent, r state.Instance, withCommand bool) (runner.Command, error) {
 	c, err := shellOf(a, r)
 	if asRoot := c.User == nil || c.User.UID == 0; asRoot && !a.cfg.Allowed.Root && (withCommand || !c.Closed) {

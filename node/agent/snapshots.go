@@ -14,16 +14,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Snapshots and restores by request happen on the node that has custody of the state. While they are under way the agent loop
-// leaves the instance alone. Dying in the middle leaves an instance that is active and does not run, which the loop repairs. For a
-// restore it leaves a note in the stage too, and that restore is finished before the next start.
+// Requested snapshots and restores run on the node that has custody of the state. Meanwhile the agent loop leaves the instance alone. If
+// the agent dies, the instance is active but not running, and the loop repairs it. A restore also leaves a marker in the stage, and is
+// finished before the next start.
 
-// holdPatience is how long an operator's work waits for a step to end. One may have only its report left, and all others know of
-// that already.
+// holdPatience is how long an operator's request waits for a running step. Other nodes may already see the step's report, so it may be
+// about to end.
 const holdPatience = 2 * time.Second
 
-// hold keeps an instance from the agent loop for an operator's work, if it still is what it was. It must be active under the same
-// claim, with its state here. The caller must read State again, because it may have changed before.
+// hold reserves an instance for an operator's request, so that the agent loop leaves it alone. The instance must still be active or
+// sleeping under the same claim, with its state here. hold returns a fresh State, which the caller must use.
 func (a *Agent) hold(ctx context.Context, r state.Instance) (s *state.State, done func(), err error) {
 	changed := &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
 		Hint: "Try again in a moment; see isonomia status."}
@@ -53,9 +53,9 @@ type Taken struct {
 	Left     []string      // what of the state is not in it, for people
 }
 
-// TakeSnapshot puts the state of an instance that is active, or sleeps, into the store and the catalogue. A state that can be copied
-// consistently while it runs is. For others a warm copy is made first, and the program stops for the changes since. If
-// other programs write the files, these stand still meanwhile.
+// TakeSnapshot saves the state of an active or sleeping instance to the store and the catalogue. If the state cannot be copied consistently
+// while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
+// remaining changes.
 func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (Taken, error) {
 	s, done, err := a.hold(ctx, r)
 	if err != nil {
@@ -74,7 +74,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 			users, without = data.Still, a.whileStill
 		}
 		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
-			for range 3 { // somebody who is no service may write too, but not all the time
+			for range 3 { // a process outside the cluster may write too, so retry
 				if d, err = a.instances.dump(ctx, s, r, users); err == nil || users == data.Ended {
 					break
 				}
@@ -91,9 +91,8 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	return t, err
 }
 
-// whileStopped runs f while an instance is stopped, and starts it again whatever f says, unless it sleeps. Where a restore could neither be made nor
-// taken back, the agent loop's repair goes on with that until it succeeds. After the stop the caller's cancellation is ignored: the
-// instance must be started again.
+// whileStopped stops an instance, runs f, and starts the instance again even if f fails, unless it sleeps. If a restore can be neither
+// finished nor undone, the agent loop retries it. The caller's cancellation is ignored, because the instance must be started again.
 func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
 	ctx = context.WithoutCancel(ctx)
 	began := time.Now()
@@ -118,10 +117,10 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 	return time.Since(began), err
 }
 
-// stillFor is how long programs may be held still: their clients wait.
+// stillFor bounds how long programs are paused, because their clients wait.
 const stillFor = 20 * time.Second
 
-// whileStill runs f while the programs of this node that use an instance's state stand still.
+// whileStill runs f while the local programs that use an instance's state are paused.
 func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
 	var held []string
 	let := context.WithoutCancel(ctx)
@@ -151,8 +150,8 @@ func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context
 	return time.Since(began), err
 }
 
-// Restore replaces the state of an instance that is active, or sleeps, by a snapshot, after one of what there is now. When loading fails, what
-// there was is loaded again.
+// Restore replaces the state of an active or sleeping instance with a snapshot. It first saves the current state, and goes back to that if
+// loading fails.
 func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
 	s, done, err := a.hold(ctx, r)
 	if err != nil {
@@ -182,7 +181,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	return out, err
 }
 
-// replaceState returns the generations of what there was and of what there is now.
+// replaceState loads snap, and returns the snapshot generations of the previous and the new state.
 func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (safety, now uint64, err error) {
 	d, err := a.instances.dumpReplaced(ctx, s, r)
 	var before state.Snapshot
@@ -202,7 +201,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 		if l.Replaced {
 			return before.Generation, 0, errors.Join(err, stage.BeginRestore(before)) // which is finished before the instance starts
 		}
-		return before.Generation, 0, errors.Join(err, stage.EndRestore()) // what there was is there still
+		return before.Generation, 0, errors.Join(err, stage.EndRestore()) // the previous state is intact
 	}
 	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
 	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0

@@ -68,7 +68,7 @@ func (a *Agent) fetchPackage(ctx context.Context, tree string) {
 	if err != nil && ctx.Err() != nil {
 		return
 	}
-	full := disk.IsFull(err) // another node may come to have the package, but room does not come
+	full := disk.IsFull(err) // a node with the package may come back, but a full disk stays full
 	if attempt := a.own.fetched(tree, err, full); err != nil {
 		a.cfg.Log.Warn("fetching a package", "package", tree, "attempt", attempt, "err", err)
 	}
@@ -101,13 +101,13 @@ func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instan
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Active, Claim: r.Claim, Attempts: f.Attempts + 1})
 }
 
-// isOver reports whether an instance that runs to its end has come to it in order before it counted as ready.
+// isOver reports whether err only says that a job exited successfully before it counted as ready.
 func isOver(r state.Instance, err error) bool {
 	var exited *activate.ExitedError
 	return r.IsJob() && errors.As(err, &exited) && exited.Exit.Code == 0 && exited.Exit.Signal == 0
 }
 
-// repair starts again in place what died. Nothing is told to the log: the instance is as active as before.
+// repair restarts a dead instance in place. It writes nothing to the log, where the instance stays active.
 func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
 	if err := a.runHooks(ctx, a.startHooks(), s, r); err != nil {
 		a.startFailed(ctx, r, err)
@@ -133,7 +133,7 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 	a.own.fail(r, f)
 }
 
-// describe parts an error of a module into the reason and the last output.
+// describe splits a module's error into the reason and the last output.
 func describe(err error) (reason, output string) {
 	var exited *activate.ExitedError
 	var late *activate.NotReadyError
@@ -164,7 +164,7 @@ func (a *Agent) stop(ctx context.Context, s *state.State, r state.Instance) {
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Stopped, Claim: r.Claim})
 }
 
-// giveUp stops whatever is left of an instance that failed too often, then says so.
+// giveUp stops the remains of an instance that failed too often, and reports it as failed.
 func (a *Agent) giveUp(ctx context.Context, s *state.State, r state.Instance, reason string) {
 	f, in := a.own.failure(r.Key), a.instances.of(s, r.InstanceSpec, r.Claim)
 	if r.Trial || r.IsJob() {
@@ -204,8 +204,8 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 	}
 }
 
-// report tells the log, together with whatever else this node has to report at the moment, and waits until this node's own State
-// shows it. Until then the instance counts as busy, so that nothing is done twice.
+// report proposes a report in the next batch, and waits until the local State shows it. Until then the instance counts as busy, so that
+// nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
 	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.underWay() >= crowd && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// strangers are the port numbers of this node that a service was to have and a program of somebody else's has. State has them, so that the leader
-// gives out others.
+// strangers tracks the ports that were allocated to services but are used by other programs. They are announced in State, so that the
+// leader allocates different ones.
 type strangers struct {
 	changed chan struct{} // capacity 1: a number was found
 
@@ -23,7 +23,7 @@ func newStrangers() *strangers {
 	return &strangers{changed: make(chan struct{}, 1), ports: map[int]bool{}}
 }
 
-// meet notes the number that an error is about, if it is about one that is taken.
+// meet records the taken port that err names, if any.
 func (s *strangers) meet(err error) {
 	var taken *activate.PortTakenError
 	if !errors.As(err, &taken) {
@@ -40,7 +40,7 @@ func (s *strangers) meet(err error) {
 	}
 }
 
-// still returns, in order, the numbers that strangers have, of those that were found and those that State has. The others are forgotten.
+// still returns the found and announced ports that are still taken, sorted. It forgets the others.
 func (s *strangers) still(ctx context.Context, have state.Node) []int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,10 +59,10 @@ func (s *strangers) still(ctx context.Context, have state.Node) []int {
 	return taken[:min(len(taken), state.MaxTaken)]
 }
 
-// PortsTaken returns the port numbers of this node that programs of others have; have is the node as State has it.
+// PortsTaken returns the ports of this node that other programs use. have is the node's record in State.
 func (a *Agent) PortsTaken(ctx context.Context, have state.Node) []int {
 	return a.strangers.still(ctx, have)
 }
 
-// PortTaken tells that another number was found to be taken.
+// PortTaken returns a channel that signals when another port is found to be taken.
 func (a *Agent) PortTaken() <-chan struct{} { return a.strangers.changed }

@@ -1,9 +1,10 @@
 // Package api holds the types of the HTTP API under /v1 and a client for it.
 //
-// It imports nothing of the project, so that tools can speak to a node without the node's code. Fields may be
-// added; none is renamed or reused. A failed request answers with an Error as its body and a status of 4xx or 5xx.
+// It imports no other package of the project, so that tools can use the API without the node's code. Fields may be
+// added, but are never renamed or reused. A failed request has a status of 4xx or 5xx and an Error as its body.
 //
-// The API listens on the Unix socket DIR/api.sock, with permissions 0660. Everybody who may open it may do everything.
+// The API listens on the Unix socket DIR/api.sock, with mode 0660. On a manager, every user who can open it has all
+// rights; services have none.
 package api
 
 import "time"
@@ -14,7 +15,7 @@ const MaxRequest = 8 << 20
 // DefaultSystem is the system of requests that name none.
 const DefaultSystem = "default"
 
-// Error is every failure, over HTTP and under --json.
+// Error describes any failure, over HTTP and in the output of --json.
 type Error struct {
 	Code    string `json:"code"` // one of the Code constants
 	Message string `json:"message"`
@@ -79,7 +80,7 @@ type Instance struct {
 	Since      time.Time      `json:"since"`  // since when it runs; if it does not, when its phase changed
 	Row        string         `json:"row"`
 	Obsolete   bool           `json:"obsolete,omitempty"`
-	Managed    bool           `json:"managed,omitempty"` // its state is
+	Managed    bool           `json:"managed,omitempty"` // it has managed state
 	Attempts   int            `json:"attempts,omitempty"`
 	Output     string         `json:"output,omitempty"` // last lines, when failed
 	// Restarts counts how often it was started again since it became active, and NextTry is when that is due next.
@@ -91,7 +92,7 @@ type Instance struct {
 	Sockets map[string]string `json:"sockets,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
-	// StoppedBy names who had it stopped: it stays so until it is started.
+	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
 	StoppedBy string `json:"stopped_by,omitempty"`
 	// Traffic is what went through its node's address for each port, by name. Instances of one service on one node share their addresses.
 	Traffic map[string]Traffic `json:"traffic,omitempty"`
@@ -148,14 +149,14 @@ type PortWay struct {
 	Node string `json:"node"` // name
 	Way  string `json:"way"`  // kernel: directly | relay: through the keeper | held: they wait for an instance
 	Why  string `json:"why,omitempty"`
-	Held int    `json:"held,omitempty"` // that wait
+	Held int    `json:"held,omitempty"` // connections that wait
 	// Traffic is nil where nothing is counted.
 	Traffic *Traffic `json:"traffic,omitempty"`
 	// Socket is the path of an address that is a Unix socket.
 	Socket string `json:"socket,omitempty"`
 }
 
-// Traffic is what connections carried that have ended, in bytes as their clients sent and received them.
+// Traffic counts closed connections, and the bytes that their clients sent and received.
 type Traffic struct {
 	Connections uint64 `json:"connections"`
 	Received    uint64 `json:"received"` // from clients
@@ -291,7 +292,8 @@ type Plan struct {
 	// Settled is set if the plan is empty and the system has settled. It is the answer that a deploy would get, so the
 	// client need not ask.
 	Settled *DeployReply `json:"settled,omitempty"`
-	// Strangers are services that would stop for a model of another system, as it seems. That needs DeployRequest.Replace.
+	// Strangers are the services that would stop because the model seems to belong to another system. Deploying then
+	// needs DeployRequest.Replace.
 	Strangers []string      `json:"strangers,omitempty"`
 	Changes   []Change      `json:"changes"`
 	Ports     []Reservation `json:"ports,omitempty"` // new ones
@@ -302,7 +304,7 @@ type Plan struct {
 	Placements []Placement `json:"placements,omitempty"`
 }
 
-// DeployRequest is the body of POST /v1/deploy, for all three kinds.
+// DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.
 type DeployRequest struct {
 	PlanRequest
 	Proposal string `json:"proposal"` // id drawn by the client: a retry after a lost reply gets the same answer
@@ -348,7 +350,7 @@ type LogLine struct {
 	Service string    `json:"service"`
 	Stream  string    `json:"stream"` // stdout|stderr|keeper
 	Text    string    `json:"text"`
-	// Cut: the line goes on in a later one of the same stream, or has no end yet.
+	// Cut is set if the line continues in a later LogLine of the same stream, or has no end yet.
 	Cut bool `json:"cut,omitempty"`
 }
 
@@ -360,7 +362,8 @@ type Event struct {
 	System  string    `json:"system,omitempty"`
 	Service string    `json:"service,omitempty"`
 	Message string    `json:"message"`
-	// By names who asked for it, and From is where he was if that was not the node itself. Of GET /v1/audit only.
+	// By names the sender of a request, and From is the sender's address if it was remote. Only GET /v1/audit sets
+	// them.
 	By   string `json:"by,omitempty"`
 	From string `json:"from,omitempty"`
 }

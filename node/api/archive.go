@@ -35,8 +35,8 @@ type NodeCheck struct {
 	Node     string        `json:"node"`
 	Problems []string      `json:"problems"`           // what is damaged; it is set aside
 	Healed   int           `json:"healed"`             // packages and snapshots that were made whole from other nodes
-	Lost     []string      `json:"lost"`               // those that nobody has whole, and what of them is gone
-	Error    string        `json:"error,omitempty"`    // what kept it from looking
+	Lost     []string      `json:"lost"`               // those that no node has completely, with their missing parts
+	Error    string        `json:"error,omitempty"`    // why the check could not run
 	Restored []string      `json:"restored,omitempty"` // which snapshots were restored as a proof, and which could not be tried
 	Objects  int64         `json:"objects"`
 	Bytes    int64         `json:"bytes"`

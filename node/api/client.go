@@ -45,7 +45,7 @@ func NewClient(socket string) *Client {
 	return NewClientOver(socket, func(ctx context.Context) (net.Conn, error) { return dialer.DialContext(ctx, "unix", socket) })
 }
 
-// NewClientOver returns a client whose connections dial makes. Errors name the node as socket does.
+// NewClientOver returns a client that connects with dial. Errors use socket as the node's name.
 func NewClientOver(socket string, dial func(context.Context) (net.Conn, error)) *Client {
 	transport := &http.Transport{
 		DialContext:         func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
@@ -132,7 +132,7 @@ func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return err
 }
 
-// Missing returns those of the objects that the node's store lacks, in the order of ids. It asks in portions.
+// Missing returns the ids of the objects that the node's store lacks, in their given order. It asks in batches.
 func (c *Client) Missing(ctx context.Context, ids []string) ([]string, error) {
 	var missing []string
 	for len(ids) > 0 {
@@ -146,8 +146,8 @@ func (c *Client) Missing(ctx context.Context, ids []string) ([]string, error) {
 	return missing, nil
 }
 
-// PutObjects sends a stream of snapshotstore frames. The whole may be large and has no deadline; a node that stops
-// reading is noticed like one that falls silent.
+// PutObjects sends a stream of snapshotstore frames. The upload may be large and has no deadline; a watchdog detects a
+// node that stops reading.
 func (c *Client) PutObjects(ctx context.Context, frames io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

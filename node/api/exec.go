@@ -20,7 +20,7 @@ import (
 //	4 bytes  length, big endian, at most MaxFrame
 //	         as many bytes
 
-// ExecProtocol is what the connection becomes.
+// ExecProtocol is the protocol that the connection is upgraded to.
 const ExecProtocol = "isonomia-exec"
 
 // ExecRequest is the body of POST /v1/exec.
@@ -63,7 +63,7 @@ type Frames struct {
 	w  io.Writer
 }
 
-// NewFrames returns what writes frames to w.
+// NewFrames returns a Frames that writes to w.
 func NewFrames(w io.Writer) *Frames { return &Frames{w: w} }
 
 // Send writes one frame.
@@ -115,7 +115,7 @@ func ReadFrame(r io.Reader) (kind byte, p []byte, err error) {
 	return head[0], p, err
 }
 
-// ExecStreams are those of the caller. The command's terminal gets the sizes from Sizes.
+// ExecStreams are the caller's standard streams. Sizes delivers new sizes for the command's terminal.
 type ExecStreams struct {
 	In          io.Reader
 	Out, Errors io.Writer

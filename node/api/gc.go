@@ -18,7 +18,7 @@ type GCRequest struct {
 	Undeployed bool `json:"undeployed,omitempty"` // Services were just undeployed: that nothing is left of one is no error
 }
 
-// GC is its answer.
+// GC is the answer of POST /v1/gc.
 type GC struct {
 	States    []CollectedState  `json:"states"`
 	Snapshots []DroppedSnapshot `json:"snapshots"`

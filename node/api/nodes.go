@@ -31,12 +31,12 @@ type RemoveRequest struct {
 	DryRun bool   `json:"dry_run,omitempty"`
 }
 
-// Removal is its answer.
+// Removal is the answer of POST /v1/remove.
 type Removal struct {
 	Node   string         `json:"node"`
-	Up     bool           `json:"up"`     // it is cut off while it works
+	Up     bool           `json:"up"`     // the node is up, and gets disconnected
 	States []RemovedState `json:"states"` // that it has
-	// Secrets could be read there, and are to be changed: SYSTEM/NAME.
+	// Secrets lists the secrets that the node could read, as SYSTEM/NAME. They should be changed.
 	Secrets []string `json:"secrets"`
 }
 
@@ -53,7 +53,7 @@ func (c *Client) WhatIf(ctx context.Context, req WhatIfRequest) ([]Plan, error) 
 	return call[[]Plan](ctx, c, queryTimeout, http.MethodPost, "/v1/whatif", req)
 }
 
-// Drain moves everything on a node elsewhere, or ends that.
+// Drain moves all services off a node. With req.Undo it ends the drain.
 func (c *Client) Drain(ctx context.Context, req DrainRequest) (Node, error) {
 	return call[Node](ctx, c, changeTimeout, http.MethodPost, "/v1/drain", req)
 }
@@ -72,7 +72,7 @@ type ReconstructRequest struct {
 	RecoveryKey string `json:"recovery_key,omitempty"`
 }
 
-// Reconstruction is its answer: what every node has, and the State from which the cluster goes on.
+// Reconstruction is the answer of POST /v1/reconstruct: what each node has, and the State to rebuild the cluster from.
 type Reconstruction struct {
 	From    string         `json:"from"`  // the node with the newest journal
 	Index   uint64         `json:"index"` // entry up to which that goes
@@ -82,17 +82,18 @@ type Reconstruction struct {
 	// Later names a node that has seen a newer cluster epoch than every State that was found: the newest State would be
 	// lost. "" if there is none.
 	Later string `json:"later,omitempty"`
-	// Closed are the secrets, as SYSTEM/NAME, that nobody can read any more but the nodes that have them in use. No manager is left,
-	// and the recovery key was not given.
+	// Closed lists the secrets, as SYSTEM/NAME, that only the nodes using them can still read. This happens if no
+	// manager is left and no recovery key was given.
 	Closed []string `json:"closed,omitempty"`
-	// ClosedStates are the services, as SYSTEM/NAME, whose snapshots of until now only their holders can read, for the same reason.
+	// ClosedStates lists the services, as SYSTEM/NAME, whose existing snapshots only their holders can still read, for
+	// the same reason.
 	ClosedStates []string `json:"closed_states,omitempty"`
 }
 
 // SurveyedNode describes what one node has.
 type SurveyedNode struct {
 	Name        string            `json:"name"`
-	Voter       bool              `json:"voter"` // as the log has it that the cluster goes on from
+	Voter       bool              `json:"voter"` // according to the chosen log
 	Term        uint64            `json:"term"`  // of the last entry of its raft log
 	Last        uint64            `json:"last"`  // index of that; 0: it has no log
 	Index       uint64            `json:"index"` // entry up to which it knows what is committed; 0: it has no journal
@@ -113,10 +114,10 @@ type RecoverRequest struct {
 	RecoveryKey string `json:"recovery_key,omitempty"` // as in ReconstructRequest
 }
 
-// Recovery is its answer: what every node has, and the State from which the cluster goes on.
+// Recovery is the answer of POST /v1/recover: what each node has, and the State to rebuild the cluster from.
 type Recovery struct {
 	Reconstruction
-	Log    bool     `json:"log"`    // it goes on from a raft log; else from what a node followed, which is newer than any log
+	Log    bool     `json:"log"`    // the State comes from a raft log; else from a node whose committed State is newer
 	Voters []string `json:"voters"` // by that log
 	Silent []string `json:"silent"` // voters that do not answer, or have no log any more
 	Newest []Newest `json:"newest"` // deployments, by system
@@ -134,7 +135,7 @@ func (c *Client) Recover(ctx context.Context, req RecoverRequest) (Recovery, err
 	return call[Recovery](ctx, c, changeTimeout, http.MethodPost, "/v1/recover", req)
 }
 
-// Remove takes a node out of the cluster for ever, and makes its keys worthless.
+// Remove removes a node from the cluster permanently, and revokes its keys.
 func (c *Client) Remove(ctx context.Context, req RemoveRequest) (Removal, error) {
 	return call[Removal](ctx, c, changeTimeout, http.MethodPost, "/v1/remove", req)
 }

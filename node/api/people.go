@@ -10,7 +10,7 @@ import (
 // MaxEntries bounds the managers in an Entrance.
 const MaxEntries = 16
 
-// Entrance is the answer of GET /v1/entrance: how a person finds the cluster, and what he may do there.
+// Entrance is the answer of GET /v1/entrance: how to reach the cluster's managers, and the caller's role.
 type Entrance struct {
 	Cluster  string   `json:"cluster"`
 	CA       []byte   `json:"ca"` // certificate, DER
@@ -45,7 +45,7 @@ type Invitation struct {
 	TTL     time.Duration `json:"ttl"` // nanoseconds, default one hour
 }
 
-// Entrance asks how to find the cluster next time.
+// Entrance returns the managers' addresses, for later connections.
 func (c *Client) Entrance(ctx context.Context) (Entrance, error) {
 	return call[Entrance](ctx, c, queryTimeout, http.MethodGet, "/v1/entrance", nil)
 }
@@ -60,7 +60,7 @@ func (c *Client) Invite(ctx context.Context, req Invitation) (TokenCreated, erro
 	return call[TokenCreated](ctx, c, changeTimeout, http.MethodPost, "/v1/people", req)
 }
 
-// RevokePerson has a person let in no more; CodeNotFound when nobody is called so.
+// RevokePerson revokes a person's access. The error has CodeNotFound if no person has that name.
 func (c *Client) RevokePerson(ctx context.Context, name string) error {
 	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/people/"+url.PathEscape(name), nil)
 	return err

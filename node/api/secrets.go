@@ -52,7 +52,7 @@ type SecretValue struct {
 	Value   []byte `json:"value"`
 }
 
-// RecoveryKey is the answer to POST /v1/recovery-key: the text for the file that somebody keeps. Nobody else has it.
+// RecoveryKey is the answer to POST /v1/recovery-key: the content of the key file. The cluster keeps no copy.
 type RecoveryKey struct {
 	Text  string `json:"text"`
 	Index uint64 `json:"index"`
@@ -63,7 +63,7 @@ func (c *Client) NewRecoveryKey(ctx context.Context) (RecoveryKey, error) {
 	return call[RecoveryKey](ctx, c, changeTimeout, http.MethodPost, "/v1/recovery-key", struct{}{})
 }
 
-// Secrets lists those of a system, without their values.
+// Secrets lists the secrets of a system, without their values.
 func (c *Client) Secrets(ctx context.Context, system string) ([]Secret, error) {
 	return call[[]Secret](ctx, c, queryTimeout, http.MethodGet, "/v1/secrets?"+url.Values{"system": {system}}.Encode(), nil)
 }
@@ -78,7 +78,7 @@ func (c *Client) RevealSecret(ctx context.Context, req SecretRequest) (SecretVal
 	return call[SecretValue](ctx, c, queryTimeout, http.MethodPost, "/v1/secrets/reveal", req)
 }
 
-// RemoveSecret forgets a secret that no service is given.
+// RemoveSecret deletes a secret that no service uses.
 func (c *Client) RemoveSecret(ctx context.Context, system, name string) error {
 	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/secrets/"+url.PathEscape(name)+"?"+url.Values{"system": {system}}.Encode(), nil)
 	return err

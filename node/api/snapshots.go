@@ -36,7 +36,7 @@ type SnapshotRequest struct {
 	Why     string `json:"why,omitempty"`
 }
 
-// SnapshotTaken is its answer.
+// SnapshotTaken is the answer of POST /v1/snapshots.
 type SnapshotTaken struct {
 	Snapshot
 	New   bool          `json:"new"`   // false: nothing had changed since the newest one
@@ -55,14 +55,14 @@ type RestoreRequest struct {
 	TakeOver bool `json:"take_over,omitempty"`
 }
 
-// Restored is its answer. After a take-over the service has not started yet: only Service, Generation and Size are
-// known.
+// Restored is the answer of POST /v1/restore. After a take-over the service has not started yet, so only Service,
+// Generation and Size are set.
 type Restored struct {
 	Service    string        `json:"service"`
 	Node       string        `json:"node"`
 	Generation uint64        `json:"generation"` // that was restored
-	Now        uint64        `json:"now"`        // the generation that its content has as the newest one
-	Safety     uint64        `json:"safety"`     // the generation of what there was before; 0: there is nothing to bring back
+	Now        uint64        `json:"now"`        // the new generation under which the restored content is recorded
+	Safety     uint64        `json:"safety"`     // the generation of the replaced data; 0 if none were saved
 	Size       int64         `json:"size"`
 	Pause      time.Duration `json:"pause"` // nanoseconds
 }
@@ -70,7 +70,8 @@ type Restored struct {
 // stateTimeout bounds work whose time grows with the size of a state.
 const stateTimeout = 6 * time.Hour
 
-// Snapshots lists the kept snapshots of a system, of one service or, where it is empty, of all, newest first.
+// Snapshots lists the kept snapshots of a service, newest first. If service is empty, it lists those of the whole
+// system.
 func (c *Client) Snapshots(ctx context.Context, system, service string) ([]Snapshot, error) {
 	path := "/v1/snapshots?" + url.Values{"system": {system}, "service": {service}, "consistent": {"1"}}.Encode()
 	return call[[]Snapshot](ctx, c, queryTimeout, http.MethodGet, path, nil)

@@ -1,10 +1,11 @@
 // Package build turns source trees into packages, in a sandbox on this node.
 //
-// A build is identified by its input. That is the digest of the source tree, of the build block, of the kind of machine and of
-// the system that it is for. State maps inputs to outputs, and the first output wins. So an unchanged source is never built
-// again, from whichever node it is deployed.
+// A build is identified by its input: a digest of the source tree, the build block, the platform and the Isonomia
+// system. State maps inputs to outputs, and the first output wins. So an unchanged source is never built again,
+// whichever node deploys it.
 //
-// Systems may belong to people who do not trust each other. So what a build leaves, its output too, serves its own system only.
+// Systems may belong to people who do not trust each other. So a build's cache and output are used only by its own
+// system.
 //
 //	DIR/build/work             of the build under way
 //	DIR/build/caches/SYSTEM    HOME of the builds of a system, which stays
@@ -114,7 +115,7 @@ func inputOf(req api.BuildRequest) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// system returns the one that a build is for.
+// system returns the Isonomia system that a build is for.
 func system(req api.BuildRequest) string { return cmp.Or(req.System, api.DefaultSystem) }
 
 func encode(v any) []byte {
@@ -125,7 +126,7 @@ func encode(v any) []byte {
 	return b
 }
 
-// Check refuses a request that makes no sense, and fills in its timeout.
+// Check validates a request, and fills in the default timeout.
 func Check(req *api.BuildRequest) error {
 	req.Timeout = cmp.Or(req.Timeout, defaultTimeout)
 	if !state.ValidSystem(system(*req)) {
@@ -167,8 +168,8 @@ func checkWords(req api.BuildRequest) error {
 	return nil
 }
 
-// Build returns the package for a request: the known one if some node has it, else a new one. It passes on the output
-// of the build. If send is slow it misses lines, so that it does not hold up the build.
+// Build returns the package for a request: the recorded one if some node has it, else a new one. It passes the build's
+// output to send. If send is slow, lines are dropped, so that the build is not blocked.
 func (b *Builder) Build(ctx context.Context, req api.BuildRequest, send func(line string) error) (api.BuildEvent, error) {
 	log := newOutput(send)
 	defer log.close()

@@ -68,8 +68,8 @@ func (b *sandbox) watchDisk(ctx context.Context, cancel context.CancelCauseFunc)
 	return func() { <-ended; b.trimCaches() }, nil
 }
 
-// trimCaches deletes caches if they are too large together, or if the disk is nearly full. The largest go first, so that no
-// system's builds can cost another one its own.
+// trimCaches deletes caches if they are too large together, or if the disk is nearly full. The largest go first, so
+// that one system's builds cannot evict the smaller caches of others.
 func (b *sandbox) trimCaches() {
 	paths, _ := filepath.Glob(filepath.Join(filepath.Dir(b.cache), "*"))
 	size, sum := map[string]int64{}, int64(0)

@@ -30,7 +30,7 @@ func (b *Builder) own() string {
 	return cmp.Or(systemOf(b.cfg.Replica.State().Nodes.At(b.cfg.Node)), runtime.GOOS+"/"+runtime.GOARCH)
 }
 
-// elsewhere has a node of the system that a build is for do it, and brings the package here.
+// elsewhere runs a build on a node of the requested platform, and fetches the package.
 func (b *Builder) elsewhere(ctx context.Context, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
 	s := b.cfg.Replica.State()
 	var able, down []string
@@ -67,7 +67,7 @@ func (b *Builder) elsewhere(ctx context.Context, req api.BuildRequest, log func(
 	return api.BuildEvent{}, last
 }
 
-// at has one node do a build.
+// at runs a build on the given node.
 func (b *Builder) at(ctx context.Context, node string, req api.BuildRequest, log func(string)) (api.BuildEvent, error) {
 	trees := append(slices.Collect(maps.Values(req.Uses)), req.Source)
 	if err := b.cfg.Hold(ctx, node, trees); err != nil { // a worker gets nothing unasked

@@ -55,9 +55,9 @@ func (s initSpec) execute() initStatus {
 	return st
 }
 
-// end kills everything that the build started. A process namespace ends with its init, so there is nothing to do.
-// Without one, this process becomes the parent of all orphans, so each shows up here sooner or later. It never waits
-// for one of them, because others may come meanwhile.
+// end kills all processes of the build. With a process namespace the kernel does that when the init exits. Without one,
+// this process is the subreaper, so every orphan becomes its child. It never blocks on one child, because more may
+// appear meanwhile.
 func (s initSpec) end() {
 	for !s.Namespaces {
 		for _, pid := range childrenOf(os.Getpid()) {

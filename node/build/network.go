@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cutNetwork makes sure that the build reaches nobody. In namespaces it has a network of its own, where it can talk to itself, as
-// tests do. Where there are none, the kernel refuses it all sockets but local ones.
+// cutNetwork isolates the build from the network. With namespaces it gets a private loopback, which tests often need.
+// Without them, the kernel refuses it all sockets but local ones.
 func (s initSpec) cutNetwork() error {
 	if s.Namespaces {
 		if err := loopbackUp(); err != nil {
@@ -69,8 +69,8 @@ func refuseSockets() error {
 	return unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&prog)), 0, 0)
 }
 
-// missedNetwork reports whether the build tried to reach others. The kernel counts that in a network namespace: packets without a
-// route, and questions to a name server on a loopback where none is. Where it cannot be known, it may have.
+// missedNetwork reports whether the build tried to use the network. It reads the namespace's counters of packets
+// without a route, and of DNS queries to the empty loopback. It returns true if it cannot tell.
 func (s initSpec) missedNetwork() bool {
 	v4, err := os.ReadFile("/proc/self/net/snmp")
 	if err != nil || !s.Namespaces {

@@ -23,8 +23,9 @@ func sign(s *state.State, key ed25519.PrivateKey, r state.BuildRecord) state.Bui
 	return r
 }
 
-// checkRecord returns why a record must not spare a system its build; nil if it may. In earlier releases every member could write records, and none
-// signed them. An unsigned record counts only if its package is deployed. So an upgrade restarts nothing.
+// checkRecord returns an error unless a system may reuse a recorded build. In earlier releases any member could write
+// records, and none were signed. An unsigned record is accepted only if its package is deployed, so that an upgrade
+// restarts nothing.
 func checkRecord(s *state.State, system string, r state.BuildRecord) error {
 	builder := s.Nodes.At(r.Origin)
 	newest, _ := s.Intent(system, s.Systems.At(system).Intent)

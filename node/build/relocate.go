@@ -11,17 +11,18 @@ import (
 	"strings"
 )
 
-// Paths into a build's own directory would lead nowhere on the nodes that run the package. So absolute links into ${out} become relative ones,
-// and scripts find an interpreter that is in the package by their own place. A link to a program of the machine, as in a Python venv, becomes that program.
+// Paths into the build directory would be invalid on the nodes that run the package. So absolute links into ${out}
+// become relative, and scripts find an interpreter in the package relative to their own path. A link to a program of
+// the machine, as in a Python venv, is replaced by a copy.
 
 const (
 	maxScript  = 16 << 20 // bytes
 	maxShebang = 255      // that the kernel reads
 )
 
-// relocate does that. No process of the build is left. But the build may have put anything in the place of ${out}, such as a link
-// to /etc. And this process may do what the build may not. So it opens nothing outside of the box, and writes to no file that is
-// there: that may have a second name elsewhere.
+// relocate makes the output independent of its path. No process of the build is left, but the build may have replaced
+// ${out}, for example with a link to /etc. This process has more rights than the build. So it writes only inside the
+// box, and never to an existing file, which could be a hard link.
 func (b *sandbox) relocate() error {
 	box, err := os.OpenRoot(b.dir.work("box")) // a name that is the agent's
 	if err != nil {
@@ -72,7 +73,7 @@ func relink(root *os.Root, name, out string) error {
 	}
 	program, err := filepath.EvalSymlinks(target)
 	if err != nil || !strings.HasPrefix(program, "/usr/") || !everybodyRuns(program) {
-		return nil // no package can have it, which is told
+		return nil // the link stays, and storing the package reports it
 	}
 	from, err := os.Open(program)
 	if err != nil {
@@ -104,7 +105,7 @@ func everybodyRuns(program string) bool {
 	return true
 }
 
-// rewrite has a script find its interpreter.
+// rewrite makes a script's #! line find its interpreter by a relative path.
 func rewrite(root *os.Root, name, out string) error {
 	info, err := root.Lstat(name)
 	if err != nil || info.Mode().Perm()&0o111 == 0 || info.Size() > maxScript {

@@ -156,7 +156,7 @@ func (b *sandbox) launch(ctx context.Context, spec initSpec, line func(string)) 
 	_ = pipes.output.SetReadDeadline(time.Now().Add(endPatience)) // should anything still hold the other end
 	logged.Wait()
 	st, err := pipes.status()
-	if err != nil { // it did not come to say anything
+	if err != nil { // the init exited without writing a status
 		err = errors.Join(sendErr, waitErr, err)
 		if waitErr != nil {
 			err = waitErr

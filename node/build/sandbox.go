@@ -54,7 +54,7 @@ type sandbox struct {
 	cache string
 	mode  isolation
 	uses  []string // names of packages of others
-	// network is the machine's. Without it the build reaches nobody, this machine's own services neither.
+	// network gives the build the machine's network. Without it, the build cannot reach even this machine's services.
 	network bool
 	uid     int // of the build, -1 for the agent's own
 	limits  limits
@@ -149,8 +149,8 @@ func (b *sandbox) makeDirs() error {
 	return nil
 }
 
-// checkCaches closes those of other systems: where there are no namespaces this build could reach them, and all builds run as
-// one user. It begins a new cache if the old one belongs to another user, as after an agent became root.
+// checkCaches makes the caches of other systems inaccessible: all builds run as one user, and without namespaces could
+// reach them. It deletes a cache that belongs to another user, as after the agent became root.
 func (b *sandbox) checkCaches() error {
 	if err := durable.RemoveAll(b.dir.sharedCache()); err != nil {
 		return err
@@ -202,7 +202,7 @@ func (b *Builder) fill(ctx context.Context, box *sandbox, req api.BuildRequest) 
 	return nil
 }
 
-// layOut writes a tree beside the box: its marker is none of the build's business.
+// layOut unpacks a tree beside the box, so that the build does not see the tree's marker file.
 func (b *Builder) layOut(ctx context.Context, box *sandbox, name, tree string) (dir string, err error) {
 	id, err := snapshotstore.ParseID(tree)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 // References come from a State that is no older than the leader's: a node that lags or is cut off collects nothing.
 // There is no list of things to remove. Each round looks at everything again, and so finishes an interrupted one.
 
-// Grace is how long a tree stays after it was put, asked for or referred to.
+// Grace is how long a tree is kept after it was last stored, requested or referenced.
 const Grace = 2 * time.Hour
 
 const (
@@ -128,7 +128,7 @@ func referredOn(s *state.State, node string) map[string]bool {
 	return pkgs
 }
 
-// refresh notes in seen what is referred to now, and returns what has not been for the grace time.
+// refresh updates seen for the referenced trees, and returns the trees that have been unreferenced for the grace time.
 func refresh(seen map[string]time.Time, referred map[string]bool, now time.Time, grace time.Duration) (expired []string) {
 	for tree := range referred {
 		seen[tree] = now
@@ -190,7 +190,7 @@ func (c *Store) remove(pkg string) error {
 		return err
 	}
 	c.cfg.Log.Info("removing a package that nothing refers to", "package", pkg)
-	return cmp.Or(durable.RemoveAll(aside), c.cfg.Objects.RemoveTree(c.path(pkg))) // of that only the marker is left
+	return cmp.Or(durable.RemoveAll(aside), c.cfg.Objects.RemoveTree(c.path(pkg))) // only the package's marker file is left
 }
 
 // sweep removes half-made and half-removed packages from a directory.

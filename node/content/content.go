@@ -1,8 +1,8 @@
 // Package content keeps packages and snapshots on the nodes that need them. It fetches them from other nodes, asks
-// other nodes to keep copies, and removes what nothing refers to.
+// other nodes to keep copies, and removes unreferenced ones.
 //
-// Each is a tree of files that is named by its content, and lies as objects in the store of every node that has it. A package is
-// laid out as well, where it is to run:
+// Both are content-addressed trees of files, kept as objects in a node's store. A node that runs a package also unpacks
+// it ("lays it out"):
 //
 //	DIR/ID        a package, read-only; it appears and vanishes by rename
 //	DIR/.gc-ID    one that is being removed
@@ -50,7 +50,7 @@ type Config struct {
 	Log  *slog.Logger
 }
 
-// Store is this node's part of what the cluster keeps.
+// Store manages this node's packages and snapshots.
 type Store struct {
 	cfg       Config
 	treeLocks locks.ByName // held while a tree is fetched
@@ -58,7 +58,7 @@ type Store struct {
 	permits   *permits
 }
 
-// Open removes what an agent that was killed left unfinished. No package may be in use yet.
+// Open returns a Store, and removes the unfinished work of a killed agent. No package may be in use yet.
 func Open(cfg Config) (*Store, error) {
 	if err := sweep(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("sweep packages: %w", err)
@@ -66,7 +66,7 @@ func Open(cfg Config) (*Store, error) {
 	return &Store{cfg: cfg, permits: newPermits()}, nil
 }
 
-// Run collects what nothing refers to, and holds what a voter should, until ctx ends.
+// Run collects unreferenced data and, on a voter, fetches all deployed packages, until ctx ends.
 func (c *Store) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { c.collect(ctx) })
@@ -75,7 +75,7 @@ func (c *Store) Run(ctx context.Context) error {
 	return nil
 }
 
-// Fetch brings a tree into this node's store from whichever nodes have it. One that is here already costs a look.
+// Fetch copies a tree into this node's store from any nodes that have it. It is cheap if the tree is already here.
 func (c *Store) Fetch(ctx context.Context, tree string) error {
 	return c.FetchWith(ctx, tree, snapshotstore.FetchOptions{})
 }

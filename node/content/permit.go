@@ -12,7 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// A worker gets the packages of its own instances, and those that this node has asked it to hold. State tells everybody the ids of all packages.
+// A worker may fetch only the packages of its own instances, and those that this node asked it to hold. Knowing an id
+// is not enough, because State lists all ids.
 
 const (
 	permitPatience = 500 * time.Millisecond // for this node's State, which may be older than that of the node that asks
@@ -20,7 +21,7 @@ const (
 	maxReach       = 1_000_000 // objects that are remembered
 )
 
-// permits remembers what belongs to packages, and what others were asked to hold.
+// permits caches the objects of each package, and records which packages other nodes were asked to hold.
 type permits struct {
 	mu    sync.Mutex
 	asked map[string]map[string]time.Time          // by node and package: until when it may fetch that
@@ -74,7 +75,7 @@ func (p *permits) remember(pkg string, ids map[snapshotstore.ID]struct{}) {
 	p.reach[pkg] = ids
 }
 
-// permit returns an error if the node that asks is a worker that has nothing to do with some of the objects.
+// permit returns an error if the caller is a worker that may not fetch all of the objects.
 func (c *Store) permit(ctx context.Context, ids []snapshotstore.ID) error {
 	if c.cfg.Asker == nil {
 		return nil

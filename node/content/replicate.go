@@ -17,12 +17,12 @@ import (
 
 const (
 	copies       = 2                      // nodes that have a package before a generation that needs it is made; the voters follow soon
-	probeTimeout = 300 * time.Millisecond // after which another node is asked for what any can do
+	probeTimeout = 300 * time.Millisecond // a node that takes longer is tried last
 	holdEvery    = 5 * time.Second        // how often a voter looks for packages that it should have
 	holdLate     = 10 * time.Minute       // at most between two tries to fetch one
 )
 
-// Replicate makes packages outlive this node: when it returns, another node has them on disk too, if there is another one.
+// Replicate copies packages to a second node, if the cluster has one, so that they survive the loss of this node.
 func (c *Store) Replicate(ctx context.Context, pkgs []string) error {
 	pkgs = slices.Compact(slices.Sorted(slices.Values(pkgs)))
 	for _, pkg := range pkgs {

@@ -10,7 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Schemas returns what the migrations of packages make of a database, by service. A package without migrations has none.
+// Schemas returns the database schema that each package's migrations produce, by service. Packages with no schema files
+// are left out.
 func (c *Store) Schemas(ctx context.Context, packages map[string]string) (map[string]state.Schema, error) {
 	schemas, read := map[string]state.Schema{}, map[string]state.Schema{} // by service, and by package, which many may share
 	for _, service := range state.SortedKeys(packages) {

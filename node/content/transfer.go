@@ -54,7 +54,8 @@ func (s source) Deltas(ctx context.Context, wants []snapshotstore.Want) (io.Read
 	return resp.Body, nil
 }
 
-// Hold fetches the trees that another node asks this one to keep, from that node: others need not let this one have them.
+// Hold fetches the trees that another node asks this one to keep. It fetches from that node, because others may refuse
+// access.
 func (c *Store) Hold(ctx context.Context, ids []byte) ([]byte, error) {
 	asker := ""
 	if c.cfg.Asker != nil {

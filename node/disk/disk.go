@@ -1,5 +1,6 @@
-// Package disk watches the disk of a node's data directory. A node whose disk is sick says so in State. It gets no new
-// instances and another node leads; its instances stay.
+// Package disk watches the disk of a node's data directory. A disk that is full, read-only, stalled or failing is
+// "sick", and the node announces that in State. A sick node gets no new instances and gives up leadership; its
+// instances stay.
 package disk
 
 import (
@@ -44,7 +45,7 @@ type check struct {
 	stall time.Duration // how long the oldest check or write under way has waited
 }
 
-// health is what a node knows of its disk.
+// health is the disk's current condition.
 type health struct {
 	problem  problem
 	text     string    // for people, as it was when the problem began; "" if there is none
@@ -146,7 +147,7 @@ type Watch struct {
 // New returns a Watch whose disk counts as healthy until Run has found something else.
 func New(cfg Config) *Watch { return &Watch{cfg: cfg, changed: make(chan struct{}, 1)} }
 
-// Changed has something after the answer of Sick has changed. It is for one reader.
+// Changed returns a channel that signals when the result of Sick changes. It supports one reader.
 func (w *Watch) Changed() <-chan struct{} { return w.changed }
 
 // Sick returns what is wrong with the disk, for people; "" if nothing is.
@@ -224,7 +225,7 @@ func (w *Watch) judge(now time.Time, stall time.Duration, fault error) (is, was 
 	return w.health, was
 }
 
-// checkDisk asks the file system of a directory how it is, and tries to write if it should.
+// checkDisk reads the free space of dir's file system and, if write is set, tries a write.
 func checkDisk(dir string, write bool) check {
 	s, err := SpaceAt(dir)
 	if err == nil && write && !s.ReadOnly {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Memory is a directory of this agent's in a file system in memory. Its content is gone when the machine is switched off.
+// Memory is this agent's directory on an in-memory file system. Its content is lost when the machine is switched off.
 type Memory struct {
 	Data string // the data directory
 	once sync.Once
@@ -20,7 +20,7 @@ type Memory struct {
 	err  error
 }
 
-// Find looks for it once, and makes it.
+// Find returns the directory's path. The first call creates the directory.
 func (m *Memory) Find() (string, error) {
 	m.once.Do(func() {
 		sum := sha256.Sum256([]byte(m.Data))
@@ -53,7 +53,7 @@ func inMemory(path string) bool {
 	return err == nil && (int64(fs.Type) == unix.TMPFS_MAGIC || int64(fs.Type) == unix.RAMFS_MAGIC)
 }
 
-// ownedDir makes a directory in which only this agent makes others. Another user may have made it first.
+// ownedDir creates a directory that only this agent can write to. It fails if another user created it first.
 func ownedDir(dir string) error {
 	if err := os.Mkdir(dir, 0o711); err != nil && !errors.Is(err, os.ErrExist) {
 		return err

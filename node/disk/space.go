@@ -28,7 +28,7 @@ func SpaceAt(path string) (Space, error) {
 // reserve is how many bytes of a disk stay free for the node itself: for its log, its journal and the logs of services.
 func reserve(size int64) int64 { return min(256<<20, size/20) }
 
-// RoomFor returns nil if so many bytes fit on the disk at path beside the node's reserve, else an error that is
+// RoomFor returns nil if bytes fit on the disk at path in addition to the node's reserve. Otherwise the error wraps
 // syscall.ENOSPC.
 func RoomFor(path string, bytes int64) error {
 	s, err := SpaceAt(path)

@@ -113,7 +113,7 @@ func (l *Log) rotate() {
 	l.size = 0
 }
 
-// Tail returns the newest n events, and the time of the newest of all, from which Follow goes on.
+// Tail returns the newest n events, and the time of the newest event, to pass to Follow.
 func (l *Log) Tail(n int) (events []api.Event, newest time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

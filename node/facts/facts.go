@@ -1,5 +1,5 @@
-// Package facts finds out what a node says of itself: attributes that placement reads from State. The leader composes again when one changes, so each
-// is rounded, or every small change would cause work.
+// Package facts collects the attributes that a node announces in State, for use in placement. The leader composes again
+// whenever one changes, so sizes are rounded.
 package facts
 
 import (
@@ -28,8 +28,9 @@ import (
 // sizeDigits is how many binary digits of a size are announced: the number is less than a hundredth too low.
 const sizeDigits = 7
 
-// Of returns this machine's facts, under the names that models use. dir is the data directory, and announced are those that it announced last. The
-// operator's own attributes win over facts, except for the data directory: the paths of states are made from it.
+// Of returns this machine's facts, under the names that models use. dir is the data directory, and announced holds the
+// last announced facts. The operator's attributes, own, override facts, except for the data directory: the paths of
+// states are derived from it.
 func Of(dir string, own, announced map[string]string, allowed rights.Allowed) map[string]string {
 	out := map[string]string{state.AttrLimits: cmp.Or(strings.Join(limits(), ","), state.None),
 		state.AttrOS: runtime.GOOS, state.AttrArch: runtime.GOARCH, state.AttrCores: strconv.Itoa(runtime.NumCPU()),

@@ -1,5 +1,5 @@
-// Package fresh has people wait while this node's State is older than what they know themselves. That is so for a moment after
-// its agent has started, or that of another node. So a script may start an agent anew and go on at once.
+// Package fresh delays API requests while State is briefly out of date, just after an agent has started here or on
+// another node. So a script can restart an agent and continue at once.
 package fresh
 
 import (
@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	patience = 3 * time.Second        // for how long anybody waits: without a quorum the answer is what there is
+	patience = 3 * time.Second        // the longest delay; without a quorum the local State is used after that
 	look     = 100 * time.Millisecond // how often gossip is looked at
 )
 
@@ -23,13 +23,13 @@ type Replica interface {
 	Read(context.Context) (*state.State, error) // State as new as the leader's
 }
 
-// Start is the time from the start of an agent until its State is as new as the leader's, and has this node back.
+// Start is the period from an agent's start until its State has caught up and no longer marks this node as away.
 type Start struct{ over chan struct{} }
 
 // Begin returns a Start that is not over.
 func Begin() Start { return Start{make(chan struct{})} }
 
-// Follow ends the Start when it is over, or has taken too long. It is to be called once.
+// Follow waits until State has caught up, or for patience, and then ends the Start. Call it once.
 func (s Start) Follow(ctx context.Context, r Replica, node string) {
 	defer close(s.over)
 	ctx, cancel := context.WithTimeout(ctx, patience)
@@ -37,7 +37,7 @@ func (s Start) Follow(ctx context.Context, r Replica, node string) {
 	_, _ = Read(ctx, r, func(id string) bool { return id == node })
 }
 
-// Hold answers requests when the Start is over. Which program runs is known before.
+// Hold returns a handler that delays requests until the Start is over. /v1/version is not delayed.
 func (s Start) Hold(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v1/version" {
@@ -47,7 +47,8 @@ func (s Start) Hold(h http.Handler) http.Handler {
 	})
 }
 
-// Read returns State as new as the leader's. It waits a moment for nodes that count as away although they are there: their agents have just started.
+// Read returns State as new as the leader's. It waits briefly while State marks a reachable node as away, because that
+// node's agent has just started.
 func Read(ctx context.Context, r Replica, there func(node string) bool) (*state.State, error) {
 	changed, stop := r.Watch()
 	defer stop()

@@ -1,7 +1,7 @@
 // Package journal keeps the newest State that a node knows to be committed, in a file beside raft's. After a restart
 // raft does not know which entries of its log are committed until there is a leader.
 //
-// With its journal a node without a quorum can start the services that need none, for example after a power cut. A
+// With its journal, a node without a quorum can start the services that need no lease, for example after a power cut. A
 // cluster that has lost its log is rebuilt from the newest journal.
 package journal
 
@@ -21,7 +21,7 @@ import (
 const (
 	quiet = time.Second      // without a change before State is written, so that a deployment is a few writes
 	late  = 10 * time.Second // after which it is written although changes go on
-	share = 50               // writing takes at most this part of the time
+	share = 50               // writing takes at most 1/share of the time
 )
 
 // File is the path of a journal: a checkpoint of State as raftfsm writes them, which ends with its checksum.

@@ -1,8 +1,8 @@
-// Package leader does the work of the cluster's leader. It marks nodes as down, composes again for those that are left,
-// ends deployments and grants leases.
+// Package leader does the work of the cluster's leader. It marks nodes as down, moves their services to the remaining
+// nodes, ends deployments and grants leases.
 //
-// Decisions are reconcile.Decide's. This package watches the other nodes, proposes what was decided, and forgets everything when
-// its term ends.
+// reconcile.Decide makes the decisions. This package watches the other nodes, proposes those decisions, and keeps none
+// of them beyond the term.
 package leader
 
 import (
@@ -33,7 +33,7 @@ type Replica interface {
 	Prove(ctx context.Context, window time.Duration) error                  // that this node still leads
 }
 
-// Members is what the mesh knows of the other nodes.
+// Members is the mesh's view of the other nodes.
 type Members interface {
 	Heard(node string) time.Time
 	Status(node string) mesh.Status
@@ -112,8 +112,8 @@ type refusals struct {
 	count int
 }
 
-// pause returns how much longer than refusedPause to wait unless State changes. The first time it is nothing, for State has moved.
-// Then it grows, up to ten seconds, so that what is refused again and again does not fill the log.
+// pause returns the backoff to add to refusedPause; a change of State ends it. It is zero at the first refusal, which
+// only means that State has changed. Then it doubles, up to ten seconds, so that repeated refusals do not fill the log.
 func (r *refusals) pause(why string) time.Duration {
 	if why != r.why {
 		*r = refusals{why: why}
@@ -164,7 +164,7 @@ func (l *Leader) propose(ctx context.Context, cmds []state.Command) (refused str
 	return ""
 }
 
-// Event returns what people read of a decision. It has no kind if there is nothing to say.
+// Event returns the event that describes a decision. Its Kind is empty if the decision needs no event.
 func Event(s *state.State, c state.Command) api.Event {
 	switch c := c.(type) {
 	case state.MarkDown:

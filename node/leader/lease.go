@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-// leaseWindow is how long the leader waits for other nodes to ask before it proves to all of them at once that it still leads.
+// leaseWindow is how long the leader collects lease requests, so that one proof of leadership serves them all.
 const leaseWindow = 100 * time.Millisecond
 
 // GrantLease returns nil if a node may go on running its exclusive services. It first commits an entry, which proves

@@ -60,7 +60,7 @@ func (l *Leader) sealToServers(ctx context.Context) error {
 	return res[0].Err()
 }
 
-// sealToReaders has nodes be able to read what services are given there, before these are prepared.
+// sealToReaders gives nodes access to the secrets of their services, before those are prepared.
 func (l *Leader) sealToReaders(ctx context.Context) error {
 	cmds, err := l.cfg.SealSecrets(l.cfg.Replica.State())
 	if len(cmds) == 0 {
@@ -70,7 +70,7 @@ func (l *Leader) sealToReaders(ctx context.Context) error {
 	return errors.Join(err, failed)
 }
 
-// replaceKeys makes worthless what a removed node knows.
+// replaceKeys replaces the keys that a removed node knows.
 func (l *Leader) replaceKeys(ctx context.Context, s *state.State, servers []string) error {
 	keys, err := l.cfg.ReplaceKeys(s, servers)
 	if err != nil {
@@ -94,7 +94,7 @@ func (l *Leader) replaceKeys(ctx context.Context, s *state.State, servers []stri
 	return nil
 }
 
-// sealAgain is how often it is tried to let nodes read what managers cannot read themselves, while nothing changes.
+// sealAgain is the retry interval for secrets that the leader cannot decrypt, while State does not change.
 const sealAgain = 30 * time.Second
 
 const (

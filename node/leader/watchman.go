@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	// probeEvery is how often the leader looks whether each node is there. A third of the time after which a silent node is marked
-	// down is left for the answer, so that one lost datagram convicts nobody.
+	// probeEvery is how often the leader probes each node. probeTimeout covers most of the time after which a silent
+	// node is marked down, so that one lost datagram does no harm.
 	probeEvery   = 500 * time.Millisecond
 	probeTimeout = 2 * time.Second
-	// gossipSilence is how long nobody has had an answer from a node, at least, when gossip begins to call it failed.
+	// gossipSilence is the minimum time for which a node has been silent when gossip marks it as failed.
 	gossipSilence = 1800 * time.Millisecond
 )
 
-// watchman knows for how long the leader has heard nothing from each node. Silence counts from when this term's leader first saw
-// the node in State, on its own clock.
+// watchman is the leader's failure detector: it measures how long each node has been silent. Silence counts on the
+// leader's clock, at the earliest from when it first saw the node in State in this term.
 //
-// The leader hears raft servers all the time. Of followers there may be many. Gossip, whose cost does not grow with their number,
-// watches those, and the leader probes only the ones that gossip doubts.
+// The leader hears from raft servers constantly. Followers may be many, so gossip watches them, at a cost independent
+// of their number. The leader probes only the followers that gossip suspects.
 type watchman struct {
 	*Leader
 	changed chan struct{} // a node fell silent or was heard again
@@ -39,8 +39,9 @@ func newWatchman(l *Leader) *watchman {
 	return &watchman{Leader: l, changed: make(chan struct{}, 1), probing: map[string]bool{}, met: map[string]time.Time{}, alive: map[string]time.Time{}}
 }
 
-// run probes, twice a second, every raft server that was not heard lately and every follower that gossip doubts. The worst lateness
-// of its own ticker, halved at each tick, says how far this process can be trusted to judge others.
+// run probes, twice a second, every raft server that was not heard lately and every follower that gossip suspects. It
+// also tracks how late its own ticker fires, halving that value at each tick. A delayed leader waits longer before it
+// marks nodes down.
 func (w *watchman) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()

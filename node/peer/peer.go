@@ -1,7 +1,7 @@
-// Package peer asks other nodes.
+// Package peer is the HTTP client for requests to other nodes.
 //
-// Nodes speak HTTP/1.1 on mesh streams: a stream is a connection, and the host of a URL is the node's id. Deadlines, streaming
-// bodies and routing are net/http's. The node at the other end is known by its key, not by a header.
+// Nodes speak HTTP/1.1 on mesh streams: a stream is a connection, and the host of a URL is the node's id. net/http
+// provides deadlines, streaming bodies and routing. The other node is identified by its key, not by a header.
 package peer
 
 import (
@@ -35,7 +35,7 @@ var (
 // Client asks other nodes.
 type Client struct {
 	rpc  *http.Client
-	blob *http.Client // what is large goes on streams of its own, so that no short question waits behind it
+	blob *http.Client // large transfers use separate streams, so that short requests do not wait behind them
 }
 
 // New returns a Client that opens its streams with dial.
@@ -151,7 +151,7 @@ func Ask[T any](ctx context.Context, c *Client, node, method, path string, quest
 	return answer, nil
 }
 
-// Answer is that of one node.
+// Answer is the result from one node.
 type Answer[T any] struct {
 	Node  string
 	Value T
@@ -172,7 +172,7 @@ func Each[T any](nodes []string, ask func(node string) (T, error)) []Answer[T] {
 	return all
 }
 
-// Forward hands the leader an entry for the log, as raftfsm has it.
+// Forward sends the leader a log entry, as encoded by raftfsm.
 func (c *Client) Forward(ctx context.Context, leader string, entry []byte) ([]byte, error) {
 	return c.Call(ctx, leader, http.MethodPost, "/raft/forward", entry)
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// Dir is a data directory, in which are
+// Dir is a data directory. This package manages these entries:
 //
 //	raft           the log and checkpoints
-//	raft.seed      a raft directory with a State to begin with, in the next life of the same process only: whoever asked for the
-//	               recovery of an agent that dies before that sees no leader
-//	raft.empty     one that is empty but for its epoch, to enter the cluster of that epoch with, at any start
-//	raft.aside-*   what was there before; it is never deleted
+//	raft.seed      a raft directory with the State to restart from; used only by a restart within the same process, so if
+//	               the agent dies first, the cluster stays without a leader
+//	raft.empty     a raft directory with only an epoch, for joining the rebuilt cluster; used by any start
+//	raft.aside-*   earlier raft directories; they are never deleted
 type Dir string
 
 // Raft returns where the log and the checkpoints are.
@@ -32,7 +32,8 @@ func (d Dir) aside() string {
 // InstallSeed puts a seeded raft directory in the place of the present one, which is set aside. Raft must not be open. If the agent
 // dies in the middle, the next start goes on.
 //
-// Unless the agent was restarted within its process, a seed with a State is dropped: meanwhile the other nodes may have gone on.
+// A seed with a State is used only after a restart within the process. Otherwise it is dropped, because the other nodes
+// may have moved on.
 func (d Dir) InstallSeed(restarted bool, log *slog.Logger) error {
 	if !restarted {
 		if err := os.RemoveAll(d.seed()); err != nil {

@@ -1,9 +1,9 @@
 // Package rebuild rebuilds a cluster that has lost the logs of a majority of its voters, and cannot go on by itself.
 //
-// One node asks all others what they have, and chooses the newest State. It begins with that as the only raft server,
-// in a new epoch of the cluster. The other nodes set their old logs aside and are added like any member.
+// One node asks all others what they have, and chooses the newest State. It restarts from that State as the only raft
+// server, in a new epoch of the cluster. The other nodes set their old logs aside and are added like any member.
 //
-// Recover goes on from a raft log, as long as one is left. Reconstruct goes on from a journal, when none is.
+// Recover starts from a raft log, if one is left. Reconstruct starts from a journal, if none is.
 package rebuild
 
 import (
@@ -29,8 +29,8 @@ import (
 const FirstEpoch = 1
 
 const (
-	// epochStep bounds the random step to the next epoch. Two recoveries that begin at once, on two sides of a partition, are of two
-	// epochs, and the higher one prevails when they meet.
+	// epochStep bounds the random step to the next epoch. So concurrent recoveries on two sides of a partition get
+	// different epochs, and the higher one wins when they meet.
 	epochStep = 1 << 20
 	// lostEntries is the number of indexes that the new log skips, so that none is used twice. Claims are compared by their index,
 	// even outside the cluster. It assumes that no more entries than that were lost.
@@ -60,12 +60,12 @@ type Config struct {
 	Members func() []string // ids of all nodes that were ever heard of
 	// Authority returns the cluster with a CA whose key this node can open, and whether that is another one than before.
 	Authority func(c state.Cluster, recoveryKey string) (_ state.Cluster, renewed bool, err error)
-	Restart   func() // ends this life of the agent, so that the next installs what was seeded
+	Restart   func() // restarts the agent within its process, which installs the seed
 	Emit      func(api.Event)
 	Log       *slog.Logger
 }
 
-// Rebuilder answers what this node has, and rebuilds the cluster from what all nodes have.
+// Rebuilder reports this node's log and journal to others, and rebuilds the cluster from those of all nodes.
 type Rebuilder struct {
 	cfg Config
 
@@ -157,8 +157,8 @@ func (r *Rebuilder) seedOnce(seed func() error) error {
 	return nil
 }
 
-// Run waits until the cluster goes on in a newer epoch, for which this node's log is of no use. Then the node enters
-// the cluster with an empty log.
+// Run waits until another node has rebuilt the cluster in a newer epoch. Then it restarts the agent, which rejoins with
+// an empty log.
 func (r *Rebuilder) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -167,7 +167,7 @@ func (r *Rebuilder) Run(ctx context.Context) error {
 	}
 	for ctx.Err() == nil {
 		own, seen := r.cfg.Replica.Epochs()
-		err := r.cfg.Journal.Write(r.cfg.Replica.State()) // what this node knows, should no other node have more
+		err := r.cfg.Journal.Write(r.cfg.Replica.State()) // in case no other node has a newer State
 		if err == nil {
 			err = r.seedOnce(func() error { return raftfsm.SeedEmpty(r.cfg.Dir.empty(), seen) })
 		}

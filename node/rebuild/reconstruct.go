@@ -51,7 +51,8 @@ func planReconstruction(found surveys, from string) (r reconstruction, err error
 	return r, nil
 }
 
-// Reconstruct returns the State from which the cluster would go on. If the request has its digest, it begins.
+// Reconstruct describes the State that the cluster would be rebuilt from. If the request has that State's digest, it
+// also starts the rebuild.
 func (r *Rebuilder) Reconstruct(ctx context.Context, req api.ReconstructRequest) (api.Reconstruction, error) {
 	found := r.surveyAll(ctx)
 	plan, err := planReconstruction(found, req.From)

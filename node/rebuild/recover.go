@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A cluster is recovered from the log that reaches furthest, with all its entries. One that only a minority has may have been
-// committed by the voters that are lost.
+// A cluster is recovered from the log that reaches furthest, with all its entries. An entry that only a minority has
+// may have been committed by the lost voters.
 //
 // There is one exception. A node may know something to be committed that this log lacks or contradicts, because it followed one of
 // the lost voters. Then the State of that node is the newest.
@@ -68,8 +68,8 @@ func planRecovery(found surveys) (r recovery, err error) {
 	return r, nil
 }
 
-// knowsMore reports whether a node knows something to be committed that is not in log, the State to which the chosen log leads.
-// through is whether that log leads through the node's State.
+// knowsMore reports whether a node has committed entries that the chosen log lacks. log is the State at the end of that
+// log, and through says whether the log passes through the node's State.
 func (r *recovery) knowsMore(log *state.State, through bool) bool {
 	if r.known == "" || r.most.Epoch < log.Cluster.Epoch {
 		return false
@@ -77,7 +77,8 @@ func (r *recovery) knowsMore(log *state.State, through bool) bool {
 	return r.most.Epoch > log.Cluster.Epoch || r.most.Index > log.Index || !through
 }
 
-// Recover returns the State from which the cluster would go on. If the request has its digest, it begins.
+// Recover describes the State that the cluster would be rebuilt from. If the request has that State's digest, it also
+// starts the rebuild.
 func (r *Rebuilder) Recover(ctx context.Context, req api.RecoverRequest) (api.Recovery, error) {
 	found := r.surveyAll(ctx)
 	plan, err := planRecovery(found)

@@ -29,7 +29,7 @@ const (
 	stuckAfter = 3 * time.Second
 )
 
-// Survey is what a node has, for a node that rebuilds the cluster.
+// Survey describes a node's log and committed State, for the node that rebuilds the cluster.
 type Survey struct {
 	Name   string         `json:"name"`
 	Leader string         `json:"leader,omitempty"` // id of the node that it follows
@@ -56,8 +56,8 @@ func (v Survey) newer(than Survey) bool {
 	return v.Epoch > than.Epoch || v.Epoch == than.Epoch && v.Index > than.Index
 }
 
-// Known returns the newest State that this node knows to be committed. After a start raft does not know that of the entries in its
-// log, and the journal does.
+// Known returns the newest State that this node knows to be committed. After a start that is the journal's, because
+// raft does not yet know which entries are committed.
 func (r *Rebuilder) Known() (*state.State, error) {
 	s := r.cfg.Replica.State()
 	journal, err := r.cfg.Journal.Read()
@@ -70,7 +70,7 @@ func (r *Rebuilder) Known() (*state.State, error) {
 	return s, err
 }
 
-// Survey returns what this node has.
+// Survey returns this node's Survey.
 func (r *Rebuilder) Survey() Survey {
 	v := Survey{Name: r.cfg.Name, Leader: r.cfg.Replica.Leader(), End: r.cfg.Replica.LogEnd(), Stuck: r.cfg.Replica.DiskStall() > stuckAfter}
 	own, seen := r.cfg.Replica.Epochs()
@@ -152,7 +152,7 @@ func (r *Rebuilder) surveyOf(ctx context.Context, node string) (v Survey, err er
 		case failed == nil, errors.Is(failed, mesh.ErrUnauthorized):
 			return v, failed
 		case ctx.Err() != nil:
-			return v, cmp.Or(err, failed) // the reason of before says more than that the time is over
+			return v, cmp.Or(err, failed) // the previous error says more than the timeout
 		}
 		err = failed
 		wait.For(ctx, surveyRetry)
@@ -173,7 +173,8 @@ func (f surveys) ids() []string {
 	})
 }
 
-// believed returns the ids of the nodes whose State may be chosen, by name. A worker could forge one, so it counts only if this node is one, too.
+// believed returns the ids of the nodes whose State may be chosen, sorted by name. A worker could forge a State, so
+// workers count only if this node is a worker too.
 func (f surveys) believed() []string {
 	return slices.DeleteFunc(f.ids(), func(id string) bool { return f[id].worker })
 }

@@ -1,8 +1,8 @@
-// Package relay answers the shared ports of services that run elsewhere.
+// Package relay serves the shared ports of services that run on other nodes.
 //
-// A shared port answers on every node and leads to the instance wherever it runs. Where an instance is, it has the port
-// itself. On every other node the agent listens, and relays each connection through the mesh to a node with an active
-// instance, which connects to it. Which node listens follows from State alone.
+// A shared port accepts connections on every node. On a node with an instance, the instance has the port. On every
+// other node the agent listens, and relays each connection through the mesh to a node with an active instance. State
+// alone determines which nodes listen.
 package relay
 
 import (
@@ -42,13 +42,14 @@ type Config struct {
 	Node    string // this node's id
 	Replica Replica
 	Dial    func(ctx context.Context, node string) (net.Conn, error) // opens a stream to another node's relay
-	// Lead has the keeper lead callers of a shared port, if it holds that number on this node, to another one; 0 ends that.
+	// Lead routes a shared port to the local port to, and reports whether the keeper holds the shared port. A to of 0
+	// ends the routing.
 	Lead func(ctx context.Context, number, to int) (held bool)
 	Emit func(api.Event)
 	Log  *slog.Logger
 }
 
-// Relay is this node's part in all shared ports.
+// Relay serves this node's side of all shared ports.
 type Relay struct {
 	cfg Config
 
@@ -205,7 +206,8 @@ func (r *Relay) open(ctx context.Context, p *port) {
 	go r.accept(ctx, p.r, p.l, p.ended)
 }
 
-// openBehind listens on any number, to which the keeper leads the callers if it is the one that has the port. taken is returned if it is not.
+// openBehind listens on a free port, and asks the keeper to route the shared port there. It returns taken if the keeper
+// does not hold the shared port.
 func (r *Relay) openBehind(ctx context.Context, p *port, taken error) (net.Listener, error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(p.host, "0"))
 	if err != nil {
@@ -329,7 +331,7 @@ func (r *Relay) reachInstance(ctx context.Context, of state.Reservation) (net.Co
 	for i := range instances {
 		inst := instances[(i+turn)%len(instances)]
 		var c net.Conn
-		if r.cfg.Replica.State().Nodes.At(inst.Node).Away > 0 { // no relay is there: the address itself is
+		if r.cfg.Replica.State().Nodes.At(inst.Node).Away > 0 { // the node's agent is away, so connect to the address directly
 			c, err = dialDirectly(ctx, inst, of.Name)
 		} else {
 			c, err = r.reachThrough(ctx, inst.Node, request{of.System, of.Service, of.Name})

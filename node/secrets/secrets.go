@@ -1,5 +1,5 @@
-// Package secrets encrypts secrets and opens them again. State has each value encrypted with a key of its own. That key is there for managers, and for
-// each node that is to run a service with the value.
+// Package secrets encrypts and decrypts secrets. In State each value is encrypted with its own key. That key is
+// encrypted for the managers, and for each node that is to run a service with the value.
 package secrets
 
 import (
@@ -40,7 +40,7 @@ type Config struct {
 	Recovery func(state.Cluster) (text []byte, r state.Recovery, err error)
 }
 
-// Vault opens what this node may read. On the leader it also changes secrets.
+// Vault decrypts the secrets that this node may read. On the leader it also changes secrets.
 type Vault struct {
 	cfg Config
 
@@ -54,10 +54,10 @@ type Vault struct {
 // New returns a Vault.
 func New(cfg Config) *Vault { return &Vault{cfg: cfg} }
 
-// setTries is how often a value is tried to be set while others set the same secret.
+// setTries bounds the retries of Set when others set the same secret concurrently.
 const setTries = 5
 
-// purpose names a version of a secret in what is encrypted for it.
+// purpose returns the text that binds a ciphertext to one version of a secret.
 func purpose(system, name string, number uint64) string {
 	return fmt.Sprintf("isonomia secret %s/%s/%d", system, name, number)
 }
@@ -115,7 +115,7 @@ func check(s *state.State, req api.SecretRequest) error {
 	return nil
 }
 
-// seal encrypts a value for managers, and for the nodes on which services have a former one.
+// seal encrypts a value for managers, and for the nodes whose services already use the secret.
 func (v *Vault) seal(s *state.State, req api.SecretRequest, number uint64) (out state.SecretVersion, err error) {
 	managers, err := v.cfg.Keys(s.Cluster)
 	if err != nil {
@@ -200,7 +200,8 @@ func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKe
 // maxSeals bounds one entry of the log.
 const maxSeals = 1000
 
-// Seals lets nodes read what services are given there, and makes the passwords that are missing. Only the leader can.
+// Seals returns the commands that give nodes access to their services' secrets, and that create missing passwords. It
+// works only on the leader.
 func (v *Vault) Seals(s *state.State) (cmds []state.Command, err error) {
 	missing, out, made := state.UnsealedSecrets(s), state.SealSecrets{}, map[string]bool{}
 	for _, seal := range missing[:min(len(missing), maxSeals)] {
@@ -281,7 +282,7 @@ func (v *Vault) Fill(system string, settings map[string]string) map[string]strin
 	return out
 }
 
-// List returns what there is to say of a system's secrets without their values.
+// List describes a system's secrets, without their values.
 func List(s *state.State, system string) []api.Secret {
 	out := []api.Secret{}
 	for _, secret := range s.Secrets.Prefix(state.SecretKey(system, "")) {

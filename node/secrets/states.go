@@ -21,8 +21,8 @@ func statePurpose(component string, number uint64) string {
 	return fmt.Sprintf("isonomia state %s/%d", component, number)
 }
 
-// Key returns the key that encrypts new snapshots of a component; nil while the cluster has a release that knows none. The store of this node can then
-// read all snapshots of the component.
+// Key returns the key that encrypts new snapshots of a component, or nil while a node's release lacks encryption.
+// Afterwards this node's store can read all snapshots of the component.
 func (v *Vault) Key(ctx context.Context, component string) (*[32]byte, error) {
 	s := v.cfg.Replica.State()
 	if s.Version < 3 {
@@ -69,7 +69,7 @@ func (v *Vault) openState(component string, k state.StateKey) (*[32]byte, error)
 	return (*[32]byte)(key), nil
 }
 
-// Use has the store of this node read all snapshots that the node may read.
+// Use gives this node's store the keys of all snapshots that the node may read.
 func (v *Vault) Use(s *state.State) error {
 	v.using.Lock()
 	defer v.using.Unlock()
@@ -97,8 +97,8 @@ func (v *Vault) Use(s *state.State) error {
 	return failed
 }
 
-// Grant lets a node read the snapshots of a component, which gets a key if it has none that managers can read. Only the leader can. It returns the index
-// at which State has that.
+// Grant gives a node access to the snapshots of a component. It creates a new key if managers cannot read the newest
+// one. It works only on the leader, and returns the log index of the change.
 func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64, err error) {
 	v.granting.Lock()
 	defer v.granting.Unlock()
@@ -166,9 +166,9 @@ func newStateKey(managers, sealTo []byte, node, component string, number uint64)
 	return c, err
 }
 
-// mayHave reports whether a node may read the snapshots of a component: a manager may.
-// So may a node that has the state, is to have it, or is to hold a copy.
-// A node that could read them before may go on. That a worker has a copy is its own word, and does not count.
+// mayHave reports whether a node may read the snapshots of a component. Managers may, and nodes that had access before.
+// So may a node that has the state, is to get it, or is to hold a copy. A worker's own claim to have a copy does not
+// count.
 func mayHave(s *state.State, node, component string) bool {
 	n, member := s.Nodes.Get(node)
 	if !member || n.Removed {

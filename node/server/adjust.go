@@ -13,10 +13,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A deployed system can be adjusted without another model: each adjustment is a generation of the newest intent. It has
-// nothing to go back to when a service fails, and that another one failed before does not matter to it.
+// An adjustment changes a deployed system without a new model: it adds a generation to the newest intent. It is never
+// rolled back, and earlier failures of other services do not affect it.
 
-// adjustable gives the intent that an adjustment would belong to.
+// adjustable returns the intent that an adjustment would belong to.
 func adjustable(s *state.State, system string) (state.Intent, error) {
 	sys := s.Systems.At(system)
 	in, ok := s.Intent(system, sys.Intent)
@@ -31,7 +31,7 @@ func adjustable(s *state.State, system string) (state.Intent, error) {
 	return in, nil
 }
 
-// deployed checks that services are deployed, on a node if one is named, and gives its id.
+// deployed checks that services are deployed, on the given node if one is named, and returns that node's id.
 func deployed(s *state.State, system string, services []string, node string) (id string, err error) {
 	if node != "" {
 		n, err := memberNamed(s, node)
@@ -139,7 +139,7 @@ func halted(service, by string) error {
 	return &api.Error{Code: api.CodeConflict, Where: service, Message: fmt.Sprintf("%s was stopped by %s", service, by), Hint: "Start it: isonomia start " + service}
 }
 
-// haltedBy names who stopped a service; "" if nobody did.
+// haltedBy returns the person who stopped a service, or "".
 func haltedBy(s *state.State, system, service string) string {
 	for _, r := range s.ServiceInstances(system, service) {
 		if !r.Obsolete && r.Halted != "" {
@@ -149,7 +149,7 @@ func haltedBy(s *state.State, system, service string) string {
 	return ""
 }
 
-// unscaled says which numbers of instances that somebody asked for end with another model.
+// unscaled returns a warning for each manual scaling that the new model overrides.
 func unscaled(s *state.State, system string, m *config.Model) (warnings []string) {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	for _, name := range state.SortedKeys(in.Scaled) {
@@ -168,7 +168,8 @@ func restart(s *state.State, in state.Intent, what plan.Restart) (change, error)
 	return change{plan: p, draft: plan.Draft{Kind: state.KindRestart, Intent: in.Number, Why: "restart " + strings.Join(what.Services, ", ")}}, nil
 }
 
-// planReplacement has an instance start anew that its node found to be of no use, if it still is part of what is wanted.
+// planReplacement plans the restart of an instance that its node reports as failing, unless it is already being
+// replaced.
 func planReplacement(s *state.State, useless string) (change, error) {
 	r, ok := s.Instances.Get(useless)
 	if !ok || r.Obsolete || r.Phase != state.Active {
@@ -181,7 +182,7 @@ func planReplacement(s *state.State, useless string) (change, error) {
 	return restart(s, in, plan.Restart{Services: []string{r.Service}, Node: r.Node, Useless: true})
 }
 
-// replace asks the leader to have an instance start anew that runs here and does not work.
+// replace asks the leader to restart a local instance that runs but does not work.
 func (n *deploys) replace(ctx context.Context, r state.Instance, why string) error {
 	req := origin{Origin: n.id.ID, Useless: r.Key}
 	req.System, req.Proposal = r.System, fmt.Sprintf("unwell/%s/%d", r.Key, r.Claim)

@@ -48,7 +48,8 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	return snap, id, err
 }
 
-// presentContainer returns that of a service's state, or else of its last snapshot. A service that has changed its type has snapshots in several.
+// presentContainer returns the container of a service's state, or else of its last snapshot. A service that changed its
+// type has snapshots in several containers.
 func presentContainer(s *state.State, system, service string) string {
 	if r, err := stateInstance(s, system, service); err == nil {
 		return r.Container

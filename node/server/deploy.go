@@ -35,7 +35,7 @@ type change struct {
 	draft plan.Draft
 	// same is true if not even the text of the model differs from that of the newest intent.
 	same bool
-	// strangers are the services of what seems to be another system, and would stop.
+	// strangers are the services that would stop because the model seems to belong to another system.
 	strangers []string
 }
 
@@ -335,7 +335,7 @@ type origin struct {
 	Origin string `json:"origin"` // node id that has the packages
 	// Schemas are those of the packages that have migrations, by service: the leader may not have the packages.
 	Schemas map[string]state.Schema `json:"schemas,omitempty"`
-	// Useless is an instance that its node wants replaced. Nobody was shown a plan of that.
+	// Useless is the key of a failing instance that its node wants replaced. No person saw a plan for that.
 	Useless string `json:"useless,omitempty"`
 }
 

@@ -85,7 +85,7 @@ func (n *Server) memberNow(ctx context.Context, name string) (*state.State, stat
 	return s, node, err
 }
 
-// postDrain moves everything on a node elsewhere, or ends that.
+// postDrain starts or ends the drain of a node.
 func (n *Server) postDrain(r *http.Request) (any, error) {
 	req, err := decode[api.DrainRequest](r)
 	if err != nil {

@@ -35,7 +35,8 @@ type streams struct {
 	audit  *events.Log // requests to this node, with their senders
 }
 
-// merge answers a request for events with those of all live nodes, oldest first; with follow=1 it goes on. Other nodes get those of this one.
+// merge returns a handler that sends the events of all live nodes, oldest first, and keeps streaming with follow=1.
+// Requests from other nodes get only this node's events.
 func (n *streams) merge(path string, log *events.Log) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { n.getEvents(w, r, path, log) }
 }
@@ -119,8 +120,9 @@ func sendOrDone[T any](ctx context.Context, c chan<- T, v T) error {
 // maxGathered bounds what one node adds to the lines of several, in bytes.
 const maxGathered = 64 << 20
 
-// gather asks every other live node for lines, for at most two seconds. The header of the answer names the nodes that
-// are down or do not answer. only, unless empty, is the one node to ask. The lines are by the name of their node, which a line could forge.
+// gather asks every other live node for lines, for at most two seconds. If only is not empty, it asks just that node. A
+// header of the answer names the nodes that did not respond. The result is keyed by node name, because the name within
+// a line could be forged.
 func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only string) map[string][]string {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()

@@ -56,7 +56,7 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 	n.session(w, req, pid, shell)
 }
 
-// askerHeader names who asks, where a node passes a connection on.
+// askerHeader names the original caller of a forwarded connection.
 const askerHeader = "Isonomia-Asker"
 
 // passTo hands a request, and the connection that comes of it, to another node.

@@ -150,7 +150,8 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 	return n.sickness(node)
 }
 
-// sickness returns why a node takes no new instances, or "". Of itself this node may know more than its State.
+// sickness returns why a node takes no new instances, or "". For this node it asks the disk watch, which may be ahead
+// of State.
 func (n *members) sickness(node state.Node) string {
 	if node.ID == n.id.ID {
 		return n.disk.Sick()
@@ -209,7 +210,7 @@ func (n *members) faults(s *state.State, gossip map[string]mesh.Member) string {
 	return strings.Join(out, "; ")
 }
 
-// Voters returns the ids of the nodes that the log needs a majority of.
+// Voters returns the ids of the raft voters, sorted.
 func Voters(fsm *raftfsm.Node) []string {
 	var ids []string
 	for _, s := range fsm.Servers() {

@@ -203,7 +203,7 @@ func (n listeners) ofManager(answer func(context.Context, []byte) ([]byte, error
 	}
 }
 
-// only keeps requests about the state of a service for those who may make them.
+// only returns a handler for requests about a service's state, which serves only the callers that may accepts.
 func (n listeners) only(may func(ctx context.Context, s *state.State, system, service string) error, of func(body []byte) (system, service string, err error), answer func(context.Context, []byte) ([]byte, error)) http.HandlerFunc {
 	return n.handleBytes(func(ctx context.Context, body []byte) ([]byte, error) {
 		system, service, err := of(body)

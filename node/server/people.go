@@ -19,8 +19,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 )
 
-// People operate the cluster from their own machines, each by a key that State knows, over the port that nodes have. A manager
-// answers them, and looks in State at each request: a revoked person has no right from that moment.
+// People operate the cluster from their own machines, over the mesh port, each with a key that State knows. A manager
+// checks State at each request, so a revocation takes effect at once.
 
 // servePeople answers people until ctx ends.
 func (n listeners) servePeople(ctx context.Context, start fresh.Start) error {
@@ -41,7 +41,7 @@ func (n listeners) servePeople(ctx context.Context, start fresh.Start) error {
 	return nil
 }
 
-// Entrance returns where and how a person finds the cluster.
+// Entrance returns the managers' addresses and the role of a person.
 func (n *Server) Entrance(p state.Person) api.Entrance {
 	s := n.fsm.State()
 	e := api.Entrance{Cluster: s.Cluster.ID, CA: s.Cluster.CA, Name: p.Name, Role: p.Role, Systems: p.Systems}
@@ -51,7 +51,7 @@ func (n *Server) Entrance(p state.Person) api.Entrance {
 			e.Managers = append(e.Managers, api.Entry{ID: id, Address: addr})
 		}
 	}
-	slices.SortFunc(e.Managers, func(a, b api.Entry) int { // this one answered
+	slices.SortFunc(e.Managers, func(a, b api.Entry) int { // this node first, because it is known to answer
 		return cmp.Or(cmp.Compare(b2i(b.ID == n.id.ID), b2i(a.ID == n.id.ID)), cmp.Compare(a.ID, b.ID))
 	})
 	e.Managers = e.Managers[:min(len(e.Managers), api.MaxEntries)]

@@ -14,10 +14,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// A node that is removed may be in the wrong hands, and up. It gets no say in that: if it leads, it is deposed first.
+// A node that is being removed may be up and compromised. It cannot prevent its removal: if it leads, it is deposed
+// first.
 
 const (
-	askToHandOver = 3 * time.Second  // what a leader is given that is to be removed
+	askToHandOver = 3 * time.Second  // time for the leader to transfer leadership
 	electWithin   = 10 * time.Second // after it was shunned
 	shunFor       = 30 * time.Second // the removal is in the log by then, or has failed
 )
@@ -30,7 +31,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	}
 	s := n.fsm.State()
 	node, err := memberNamed(s, req.Node)
-	if err != nil || node.ID != n.fsm.Leader() { // which may not answer truly
+	if err != nil || node.ID != n.fsm.Leader() { // a leader that is being removed may lie, so it is not asked
 		s, node, err = n.memberNow(r.Context(), req.Node)
 	}
 	if err != nil {
@@ -65,8 +66,8 @@ func (n *Server) mayRemove(s *state.State, node state.Node) error {
 	return nil
 }
 
-// depose has another node lead than the one that is to be removed. It is asked to hand over. If it goes on, the voters end their connections with
-// it and elect another.
+// depose makes sure that the given node does not lead. It first asks the node to transfer leadership. If that fails,
+// the voters disconnect it and elect another leader.
 func (n *Server) depose(ctx context.Context, node state.Node) error {
 	if n.fsm.Leader() != node.ID {
 		return nil
@@ -93,7 +94,7 @@ func (n *Server) depose(ctx context.Context, node state.Node) error {
 	return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("node %s leads, and the other voters elect no other leader", node.Name), Hint: "Switch it off, then try again."}
 }
 
-// otherLeads waits until another node than one leads, and reports whether that came about.
+// otherLeads waits until a node other than id leads, and reports whether that happened before ctx ended.
 func (n *Server) otherLeads(ctx context.Context, id string) bool {
 	for ctx.Err() == nil {
 		if l := n.fsm.Leader(); l != "" && l != id {

@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/leader"
 )
 
-// Two restores are more than loading a snapshot where the service is. One onto another node is a deployment of what there is with
-// one service placed there and its data returned. One of a state whose node is down is a take-over by hand.
+// Two kinds of restore do more than load a snapshot in place. A restore onto another node redeploys the current model,
+// with the service on that node. A restore of a state whose node is down is a manual take-over.
 
 // kindRestore is a request only: in State it is a deploy.
 const kindRestore = "restore"
@@ -86,7 +86,8 @@ func placedOn(s *state.State, system, service, node string) (instances []state.I
 	return instances
 }
 
-// takeOver has the state of a node that is down go on elsewhere, because an operator says so. done is false where the node is up.
+// takeOver moves the state of a node that is down to another node, on an operator's request. done is false if the node
+// is up.
 func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRequest) (out api.Restored, done bool, err error) {
 	r, err := stateInstance(s, req.System, req.Service)
 	if err != nil {
@@ -116,12 +117,12 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 	return api.Restored{Service: r.Service, Generation: snap.Generation, Size: snap.Size}, true, nil
 }
 
-// restoreInOrder restores a state that other services use, where it is, as a deployment does. They stop first and their clients
-// wait, and if it fails everything is as it was.
+// restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their
+// clients wait. If the restore fails, it is rolled back.
 func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
 	began := time.Now().UTC()
 	out := api.Restored{Service: r.Service, Node: n.cfg.Name, Generation: snap.Generation, Size: snap.Size}
-	if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // or nothing need be begun
+	if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
 		return out, err
 	}
 	rep, err := n.beginRestore(ctx, r, snap)
@@ -140,7 +141,7 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 		if x.At.Before(began) {
 			continue
 		}
-		if out.Now = x.Generation; x.ID != snap.ID { // first what there was, unless that was gone or the same; then what there is
+		if out.Now = x.Generation; x.ID != snap.ID { // the replaced data come first, unless they were missing or identical
 			out.Safety = x.Generation
 		}
 	}
@@ -148,7 +149,7 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 	return out, nil
 }
 
-// beginRestore plans and deploys; again if somebody else was faster.
+// beginRestore plans and deploys a restore. It retries if the plan has become stale.
 func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot) (rep api.DeployReply, err error) {
 	req := api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: n.cfg.Name, Snapshot: snap.Generation}
 	for range 3 {

@@ -76,7 +76,7 @@ func (n vaultDoor) askKey(ctx context.Context, component string) (uint64, error)
 	})
 }
 
-// handleKey answers another node that asks for that.
+// handleKey serves another node's askKey.
 func (n vaultDoor) handleKey(r *http.Request) (any, error) {
 	component, err := decode[string](r)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package server answers requests: those of people on the node's socket and from their own machines, and those of other nodes.
+// Package server serves the API: to people on the node's socket or on their own machines, and to other nodes.
 //
 // api.go has the routes of the public API, with the right that each needs. peers.go has the routes between nodes.
 package server
@@ -91,10 +91,10 @@ func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start
 	return g.Wait()
 }
 
-// listeners take requests from the socket and from the mesh. They answer those themselves that only nodes make.
+// listeners accepts requests from the socket and the mesh, and has the handlers of the routes between nodes.
 type listeners struct{ *Server }
 
-// Replace asks the leader to have an instance start anew that runs here and does not work.
+// Replace asks the leader to restart a local instance that runs but does not work.
 func (n *Server) Replace(ctx context.Context, r state.Instance, why string) error {
 	return n.deploys.replace(ctx, r, why)
 }

@@ -98,7 +98,7 @@ func (n *Server) custodianNow(ctx context.Context, system, service string) (*sta
 
 var errIsDown = errors.New("it is down")
 
-// everyNode asks every node that is up, all at once; this one by here. The answers are in the order of names.
+// everyNode asks all live nodes concurrently, and calls here for this node. The answers are sorted by node name.
 func everyNode[T any](n *Server, r *http.Request, path string, body any, here func() (T, error)) []peer.Answer[T] {
 	s := n.fsm.State()
 	var ids []string
@@ -118,7 +118,7 @@ func everyNode[T any](n *Server, r *http.Request, path string, body any, here fu
 	})
 }
 
-// passOn sends a request to the node that has an instance, if that is another; the answer is its.
+// passOn forwards a request to a node and returns its answer. passed is false if that node is this one.
 func passOn[T any](n *Server, r *http.Request, node, path string, body any) (out T, passed bool, err error) {
 	if node == n.id.ID {
 		return out, false, nil
@@ -179,7 +179,7 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 	}
 	inst, err := custodian(s, req.System, req.Service)
 	if failed, none := stateInstance(s, req.System, req.Service); none == nil && failed.Phase == state.Failed {
-		inst, err = failed, nil // its data may be why
+		inst, err = failed, nil // its data may be the cause of the failure
 	}
 	if err != nil {
 		return nil, err

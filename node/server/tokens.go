@@ -24,7 +24,7 @@ func (n *Server) getTokens(*http.Request) (any, error) {
 	return out, nil
 }
 
-// postToken makes a token, stores the hash of its secret, and shows it once.
+// postToken creates a token for joining machines.
 func (n *Server) postToken(r *http.Request) (any, error) {
 	req, err := decode[api.TokenRequest](r)
 	if err != nil {

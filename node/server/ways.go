@@ -14,8 +14,8 @@ import (
 // maxWays bounds the nodes that are asked by which way their addresses go.
 const maxWays = 100
 
-// ways asks nodes by which way connections get from their addresses to the instances: by node id and number. One that does not answer within half a
-// second is left out.
+// ways asks nodes how their addresses route connections, and returns the answers by node id and port. A node that does
+// not answer within half a second is left out.
 func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]keeper.AddressStatus {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
@@ -52,7 +52,7 @@ func hasAddress(s *state.State, node string) bool {
 	return false
 }
 
-// getMembers answers who is in the cluster, and which of the nodes relay connections.
+// getMembers lists the members, and says which of them relay connections.
 func (n *Server) getMembers(r *http.Request) (any, error) {
 	out := n.members.list()
 	ways := n.ways(r.Context(), n.fsm.State())

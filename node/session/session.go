@@ -1,4 +1,4 @@
-// Package session runs a command beside a service's program, for somebody at the other end of a connection.
+// Package session implements isonomia exec: it runs a command beside a service's process, for a remote caller.
 package session
 
 import (
@@ -15,11 +15,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// lastOutput is for how long output is waited for once the command has ended: what it left in the background may hold it open.
+// lastOutput bounds the wait for output after the command has exited, because its background processes may keep the
+// pipes open.
 const lastOutput = 500 * time.Millisecond
 
-// Run runs a command, or else the shell of the service's data, between the frames of its caller and those that it gets. It runs beside the process with that
-// pid, if there is one. It ends with the caller.
+// Run runs req.Command, or shell if that is empty. It reads input frames from the caller and sends output frames back.
+// If pid is not 0, the command runs beside that process. The command is stopped when the caller disconnects.
 func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell runner.Command) (code int, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -104,7 +105,7 @@ func (s *streams) command(req api.ExecRequest) process.Beside {
 	return process.Beside{Argv: req.Command, Stdin: s.theirs[0], Stdout: s.theirs[1], Stderr: s.theirs[2], Terminal: s.terminal}
 }
 
-// feed passes on what the caller says, until the caller is gone.
+// feed passes the caller's input to the command, until the caller disconnects.
 func (s *streams) feed(from io.Reader) {
 	for {
 		kind, p, err := api.ReadFrame(from)

@@ -75,9 +75,9 @@ func (u *Upkeep) openCA(c state.Cluster) (*mesh.CA, error) {
 	return mesh.ParseCA(c.CA, key)
 }
 
-// OwnCA returns the cluster with a CA whose key this node can open, if need be by a recovery key. It also reports whether that CA
-// is new. After a new one nobody is locked out: members know each other by their keys, and get new certificates. But what was
-// encrypted for managers stays closed.
+// OwnCA returns the cluster with a CA whose key this node can decrypt, using recoveryKey if needed. Without either it
+// creates a new CA, and sets renewed. Members then still know each other by their keys, and get new certificates. But
+// data encrypted for managers become unreadable.
 func (u *Upkeep) OwnCA(c state.Cluster, recoveryKey string) (_ state.Cluster, renewed bool, err error) {
 	if _, err := u.openCA(c); err == nil {
 		return c, false, nil
@@ -153,8 +153,8 @@ func (u *Upkeep) formerFor(c state.Cluster, next *mesh.CA) ([]byte, error) {
 	return keepFormer(former, next)
 }
 
-// Introduces returns nil if a CA is that of a fingerprint and signed the certificate of a node. The node that admits a machine
-// could show a CA of its own.
+// Introduces returns nil if a CA has the given fingerprint and signed the node's certificate. Without this check, the
+// admitting node could substitute its own CA.
 func Introduces(authority []byte, fingerprint string, leaf []byte, node *mesh.Identity) error {
 	ca, err := x509.ParseCertificate(authority)
 	if err != nil {

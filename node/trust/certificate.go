@@ -41,7 +41,8 @@ func (u *Upkeep) Renew(ctx context.Context) error {
 	return nil
 }
 
-// rightRole reports whether this node's certificate says of it what State does. Those of former releases said nothing.
+// rightRole reports whether this node's certificate has the role that State records. Certificates of earlier releases
+// have no role.
 func (u *Upkeep) rightRole(leaf []byte) bool {
 	s := u.cfg.Replica.State()
 	n, member := s.Nodes.Get(u.cfg.Identity.ID)
@@ -97,7 +98,7 @@ func LoadPins(journal func() (*state.State, error), log *slog.Logger) *Pins {
 	return p
 }
 
-// Follow has State count from now on.
+// Follow makes Look consult State from now on.
 func (p *Pins) Follow(s func() *state.State) { p.state.Store(&s) }
 
 // Known is what this node knows of another one. The zero value is a stranger.

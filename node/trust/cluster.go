@@ -1,5 +1,5 @@
-// Package trust knows who is a member, and keeps what makes this node one. That is its certificate, the keys of gossip, and on
-// managers the key of the CA. It replaces the keys that a removed node knew.
+// Package trust decides which peers are members, and maintains this node's credentials: its certificate, the gossip
+// keys, and on raft servers the CA's key. It also replaces the keys that a removed node knew.
 package trust
 
 import (
@@ -28,12 +28,12 @@ type File struct {
 	ID         string   `json:"id"`
 	Name       string   `json:"name"`                 // of this node
 	CA         []byte   `json:"ca"`                   // certificate, DER
-	FormerCAs  []string `json:"former_cas,omitempty"` // fingerprints: tokens that configurations still name are of these
+	FormerCAs  []string `json:"former_cas,omitempty"` // fingerprints of earlier CAs, which tokens in configuration files may still name
 	Leaf       []byte   `json:"leaf"`                 // this node's certificate, DER
 	GossipKeys [][]byte `json:"gossip_keys"`
 	Join       []string `json:"join,omitempty"` // addresses as the operator gave them
 	Init       []byte   `json:"init,omitempty"` // of a bootstrap that is not in the log yet: the Init command's parts
-	// Roles says that certificates tell managers from workers: the cluster has no release any more that does not write that.
+	// Roles is set once all members run a release that writes the role, manager or worker, into certificates.
 	Roles   bool      `json:"roles,omitempty"`
 	Created time.Time `json:"created"`
 }
@@ -47,7 +47,7 @@ type Cluster struct {
 	ca      *x509.Certificate // of file
 	roots   authority
 	look    func(id string) Known // never nil
-	shunned map[string]time.Time  // nodes with which this one has nothing to do until then, see Shun
+	shunned map[string]time.Time  // by node: until when it is refused, see Shun
 }
 
 // authority is the CA of State, which signs new members. This node's own certificate may be of a former one for a moment.
@@ -56,7 +56,7 @@ type authority struct {
 	cert *x509.Certificate // nil = State has not come yet
 }
 
-// Know tells how this node knows members.
+// Know sets the function that looks up members.
 func (t *Cluster) Know(look func(id string) Known) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,7 +66,7 @@ func (t *Cluster) Know(look func(id string) Known) {
 // ErrNone says that a data directory belongs to no cluster.
 var ErrNone = errors.New("the data directory belongs to no cluster")
 
-// NodeName is what nodes may be called.
+// NodeName matches valid node names.
 var NodeName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // Load reads cluster.json; ErrNone when there is none.
@@ -122,13 +122,13 @@ func (f File) check() error {
 	return nil
 }
 
-// HeldBy reports whether the file was written for the node of that key.
+// HeldBy returns an error unless the file was written for the node with that identity.
 func (t *Cluster) HeldBy(id *mesh.Identity) error {
 	leaf, err := x509.ParseCertificate(t.file.Leaf)
 	if err != nil {
 		return fmt.Errorf("cluster file %s is damaged: %w", t.path, err)
 	}
-	named, err := mesh.VerifyNode(leaf, []*x509.Certificate{t.ca}, time.Time{}) // that it expired is seen by others, and mended
+	named, err := mesh.VerifyNode(leaf, []*x509.Certificate{t.ca}, time.Time{}) // expiry is not checked: Renew replaces an expired certificate
 	if err != nil {
 		return fmt.Errorf("cluster file %s: %w", t.path, err)
 	}
@@ -166,7 +166,7 @@ func (t *Cluster) Change(edit func(*File)) error {
 	return durable.WriteFile(t.path, text, 0o600)
 }
 
-// Get returns what is in the file.
+// Get returns the content of the file.
 func (t *Cluster) Get() File {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -208,7 +208,7 @@ func (t *Cluster) Chain() ([][]byte, error) {
 	return [][]byte{f.Leaf, f.CA}, nil
 }
 
-// setAuthority has only certificates of State's CA introduce members that this node does not know by their keys.
+// setAuthority sets the CA that must have signed the certificates of peers whose keys this node does not know.
 func (t *Cluster) setAuthority(der []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -220,7 +220,7 @@ func (t *Cluster) setAuthority(der []byte) {
 	}
 }
 
-// Shun has this node accept another one no more for a while. So voters depose a leader that is to be removed.
+// Shun refuses a node until the given time. Voters use it to depose a leader that is being removed.
 func (t *Cluster) Shun(id string, until time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -233,7 +233,7 @@ func (t *Cluster) Shun(id string, until time.Time) {
 	t.shunned = shunned
 }
 
-// Barred returns why nothing that comes from a node counts; nil if it does.
+// Barred returns an error if a node was removed or is shunned.
 func (t *Cluster) Barred(id string) error {
 	t.mu.Lock()
 	shunned, look := t.shunned[id], t.look
@@ -311,7 +311,7 @@ func (m managers) Accept() (net.Conn, error) {
 	}
 }
 
-// learnRoles notes for ever that every member's release writes roles into certificates.
+// learnRoles records permanently that all members write roles into certificates.
 func (t *Cluster) learnRoles() error {
 	if t.Get().Roles {
 		return nil

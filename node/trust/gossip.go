@@ -19,9 +19,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// The gossip key is replaced without gossip, which a removed node could read. State names the new key, which managers can make, and which the
-// others ask them for over connections that know members by their keys. Each node first accepts the new key, then sends with it, then drops
-// the old one.
+// A new gossip key is not sent by gossip, which a removed node could read. State holds its salt and hash. Managers
+// derive the key, and other nodes fetch it from them over authenticated connections. Each node first accepts the new
+// key, then sends with it, then drops the old one.
 
 const (
 	gossipKeySize = 32
@@ -50,7 +50,7 @@ func gossipKey(ca *mesh.CA, salt []byte) ([]byte, error) {
 	return hkdf.Key(sha256.New, secret, salt, "isonomia gossip key", gossipKeySize)
 }
 
-// nameOf names a key in State without telling it.
+// nameOf returns a hash that identifies a key in State without revealing it.
 func nameOf(key []byte) []byte {
 	sum := sha256.Sum256(append([]byte("isonomia gossip key name\x00"), key...))
 	return sum[:16]
@@ -62,8 +62,8 @@ type rotation struct {
 	look  time.Time // when to see next whether gossip shows anybody
 }
 
-// nextKeys returns the keys to have now in place of have, the one to send with first. It also returns when to look again if they
-// are right for the moment. It returns missing if the wanted key is needed first. It is pure.
+// nextKeys returns the keys that should replace have, with the sending key first. If nothing changes yet, again says
+// when to check next. missing is set if the wanted key must be fetched first. It is pure.
 func nextKeys(have [][]byte, want []byte, since, now time.Time) (next [][]byte, again time.Time, missing bool) {
 	at := slices.IndexFunc(have, func(k []byte) bool { return bytes.Equal(nameOf(k), want) })
 	switch {
@@ -149,8 +149,8 @@ func (u *Upkeep) HandleKeys(context.Context, []byte) ([]byte, error) {
 	return cbor.Marshal(u.cfg.Mesh.GossipKeys())
 }
 
-// endLoneliness gets the keys of managers for a node that was away while they were replaced: gossip shows it none of them. It returns when to
-// look again.
+// endLoneliness fetches the gossip keys from managers if gossip shows no live manager, because this node may have
+// missed a rotation. It returns when to check again.
 func (u *Upkeep) endLoneliness(ctx context.Context, s *state.State, r *rotation) time.Time {
 	now := time.Now()
 	if now.Before(r.look) {

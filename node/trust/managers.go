@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Data for managers only are encrypted with a key that they make of the CA's key, as that of gossip. A removed manager knows it, and so it changes
-// with the CA. Older data stay as they are: State has the former keys, encrypted with the present one.
+// Data for managers are encrypted with a key derived from the CA's key. A removed manager knows that key, so it changes
+// with the CA. Older data are not re-encrypted: State keeps the former keys, encrypted with the current one.
 
 const managersKeySize = 32
 
@@ -30,7 +30,7 @@ func managersKey(ca *mesh.CA) ([]byte, error) {
 
 const formerKeys = "isonomia former keys of managers"
 
-// managersKeys returns those of a cluster, the present one first.
+// managersKeys returns the managers' keys of a cluster, the current one first.
 func managersKeys(ca *mesh.CA, c state.Cluster) ([][]byte, error) {
 	key, err := managersKey(ca)
 	if err != nil || len(c.Former) == 0 {
@@ -43,7 +43,8 @@ func managersKeys(ca *mesh.CA, c state.Cluster) ([][]byte, error) {
 	return slices.AppendSeq([][]byte{key}, slices.Chunk(former, managersKeySize)), nil
 }
 
-// ManagersKeys returns the keys with which managers encrypt, the present one first. Only nodes have them that may sign.
+// ManagersKeys returns the keys with which managers encrypt, the current one first. It fails on a node without the CA's
+// key.
 func (u *Upkeep) ManagersKeys(c state.Cluster) ([][]byte, error) {
 	ca, err := u.openCA(c)
 	if err != nil {
@@ -52,7 +53,7 @@ func (u *Upkeep) ManagersKeys(c state.Cluster) ([][]byte, error) {
 	return managersKeys(ca, c)
 }
 
-// keepFormer returns the managers' keys of a cluster as its State has them once it has another CA.
+// keepFormer encrypts the former managers' keys with the key derived from the next CA, for storing in State.
 func keepFormer(former [][]byte, next *mesh.CA) ([]byte, error) {
 	key, err := managersKey(next)
 	if err != nil {

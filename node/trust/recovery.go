@@ -15,8 +15,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The recovery key opens the CA's key, and with that all that managers can read, when no manager is left. Its keeper has it outside of the cluster. It is a
-// key of age (age-encryption.org), so that it can be used without this program, too. State has the public half.
+// When no manager is left, the recovery key decrypts the CA's key, and so everything that managers can read. An
+// operator stores it outside the cluster. It is an age key (age-encryption.org), so it also works without this program.
+// State has the public half.
 
 // maxRecovery bounds what is read of an encrypted key, in bytes.
 const maxRecovery = 64 << 10
@@ -80,8 +81,8 @@ func recoveredCA(c state.Cluster, text string) (*mesh.CA, error) {
 	return mesh.ParseCA(c.CA, key)
 }
 
-// recoveryFor returns the recovery key of a cluster that gets another CA. One that may be on a removed node is replaced by another, which is written down
-// here.
+// recoveryFor returns the recovery record for a new CA. If the recovery key may be on a removed node, it creates a new
+// key and writes it to RecoveryFile.
 func (u *Upkeep) recoveryFor(s *state.State, next *mesh.CA) (r state.Recovery, err error) {
 	if r = s.Cluster.Recovery; r.Node == "" || s.IsMember(r.Node) {
 		if r.Recipient != "" {
@@ -97,7 +98,7 @@ func (u *Upkeep) recoveryFor(s *state.State, next *mesh.CA) (r state.Recovery, e
 	return r, durable.WriteFile(u.cfg.RecoveryFile, text, 0o600)
 }
 
-// AnotherRecovery makes a recovery key in the place of the present one, if there is one. Only the leader can.
+// AnotherRecovery creates a recovery key to replace the current one, if any. It works only on the leader.
 func (u *Upkeep) AnotherRecovery(c state.Cluster) (text []byte, r state.Recovery, err error) {
 	ca, err := u.openCA(c)
 	if err != nil {

@@ -19,7 +19,7 @@ type Replica interface {
 	Leader() string
 }
 
-// Mesh is this node's end of what is between nodes.
+// Mesh is the part of mesh.Mesh that Upkeep uses.
 type Mesh interface {
 	GossipKeys() [][]byte
 	SetGossipKeys(keys [][]byte) error
@@ -37,19 +37,19 @@ type Config struct {
 	Replica  Replica
 	Peers    *peer.Client
 	Log      *slog.Logger
-	// RecoveryFile is where a recovery key is written that had to be made without anybody who takes it.
+	// RecoveryFile is the path for a recovery key that the cluster creates by itself, with no operator to receive it.
 	RecoveryFile string
 }
 
-// Upkeep keeps this node a member, and those that were removed out.
+// Upkeep keeps this node's credentials current, and disconnects removed nodes.
 type Upkeep struct{ cfg Config }
 
 // New returns an Upkeep whose loops do not run yet.
 func New(cfg Config) *Upkeep { return &Upkeep{cfg} }
 
 const (
-	// lastWords is for how long the connections of a removed node stay, so that its agent learns from the log that it is to end. Its requests are
-	// refused from the first moment.
+	// lastWords is how long a removed node's connections stay open, so that its agent can learn of the removal. Its
+	// requests are refused from the start.
 	lastWords   = 2 * time.Second
 	forgetEvery = 5 * time.Second // gossip shows a removed node until it fails there
 )
@@ -68,7 +68,7 @@ func (u *Upkeep) Expel(ctx context.Context) error {
 	})
 }
 
-// FollowKeys has this node use the gossip key that State names, until ctx ends.
+// FollowKeys switches this node to the gossip key that State names, until ctx ends.
 func (u *Upkeep) FollowKeys(ctx context.Context) error {
 	var r rotation
 	return u.follow(ctx, func(s *state.State) time.Time {
@@ -131,7 +131,7 @@ func (u *Upkeep) expel(s *state.State, e *expulsion) time.Time {
 	return e.due
 }
 
-// Shun has this node end its connections to another one for a while: see Cluster.Shun.
+// Shun disconnects a node and refuses it for d: see Cluster.Shun.
 func (u *Upkeep) Shun(id string, d time.Duration) {
 	u.cfg.Cluster.Shun(id, time.Now().Add(d))
 	u.cfg.Mesh.Recheck()

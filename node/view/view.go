@@ -1,4 +1,5 @@
-// Package view makes what people see of State: instances with what their nodes observe, reservations, history.
+// Package view converts State into the API types that people see: instances with their nodes' observations,
+// reservations, and history.
 package view
 
 import (
@@ -18,13 +19,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Settled reports whether a system is as its newest intent wants it, and nothing more happens to it by itself.
+// Settled reports whether a system matches its newest intent, with no further changes pending.
 func Settled(s *state.State, system string) bool {
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
 	return state.CanSettle(s, system) == "" && (!ok || in.Outcome.Final())
 }
 
-// Systems returns the names of those of which something is deployed, in order.
+// Systems returns the sorted names of the systems that have instances.
 func Systems(s *state.State) []string {
 	var names []string
 	for name := range s.Systems.All() {
@@ -61,7 +62,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	}
 	i.Restarts, i.StoppedBy = o.Restarts, r.Halted
 	if i.Health == "healthy" && r.Phase == state.Active || r.Halted != "" {
-		i.Attempts = 0 // how often it took is over
+		i.Attempts = 0 // earlier attempts no longer matter
 	}
 	if o.Trouble != "" && i.Reason == "" {
 		i.Reason = o.Trouble
@@ -95,7 +96,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	return i
 }
 
-// sleepReason returns why an instance sleeps on that somebody calls, or else what is special about its sleep.
+// sleepReason returns why a called instance cannot wake yet, or else which snapshot holds its state, or "".
 func sleepReason(s *state.State, r state.Instance) string {
 	if why := state.CanStart(s, r); r.Called && why != "" {
 		return "somebody calls it; " + why
@@ -182,7 +183,7 @@ func IsOver(s *state.State, system string, number uint64) bool {
 	return in.Outcome.Final()
 }
 
-// Ways says where a reserved number is an address, and by which way that goes.
+// Ways returns the nodes on which a reserved port is an address, and how each routes its connections.
 func Ways(s *state.State, r state.Reservation, ways map[string]map[int]keeper.AddressStatus) (out []api.PortWay) {
 	if r.Resource != "ports" {
 		return nil
@@ -216,7 +217,7 @@ func AddTraffic(s *state.State, instances []api.Instance, ways map[string]map[in
 	}
 }
 
-// Relayed says why a node relays connections; "" if its kernel leads them all.
+// Relayed returns why a node's keeper relays connections, or "" if the kernel routes them all.
 func Relayed(ways map[int]keeper.AddressStatus) string {
 	for _, port := range slices.Sorted(maps.Keys(ways)) {
 		if st := ways[port]; st.Way == address.Relay && st.Leading != "" {

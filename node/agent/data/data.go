@@ -1,7 +1,7 @@
-// Package data carries the states of services between the modules that have them and this node's store.
+// Package data copies the states of services between their modules and this node's store.
 //
-// A module dumps a state as files, and loads it from files. On the way they are in a Stage. The caller names it, so
-// that two operations on one service can run side by side:
+// A module dumps a state as files, and loads it from files. In between, the files are in a Stage. The caller chooses
+// the Stage, so that two operations on one service can run concurrently:
 //
 //	STAGE/dump             what a module dumps
 //	STAGE/facts            what the module saw while dumping, one file
@@ -39,13 +39,14 @@ type Config struct {
 	Log  *slog.Logger
 }
 
-// Keys are those that encrypt snapshots.
+// Keys provides the keys that encrypt snapshots.
 type Keys interface {
-	// Key returns the one for new snapshots of a component; nil: they are not encrypted. Objects can read all of its snapshots then.
+	// Key returns the key for new snapshots of a component, or nil if they are not encrypted. Afterwards Objects can
+	// read all snapshots of the component.
 	Key(ctx context.Context, component string) (*[32]byte, error)
-	// All returns those of a component that this node can read.
+	// All returns the keys of a component that this node can read.
 	All(component string) [][32]byte
-	// Use has Objects read all snapshots that this node may read.
+	// Use gives Objects the keys of all snapshots that this node may read.
 	Use(s *state.State) error
 }
 
@@ -68,7 +69,7 @@ type Target struct {
 	Stage    Stage
 }
 
-// UseKey has the objects of snapshots read and named with the cluster's key, once State has it.
+// UseKey gives the store the cluster's key and the snapshot keys, once State has them.
 func (d *Store) UseKey(s *state.State) {
 	if key := s.Cluster.StoreKey; len(key) == 32 && !d.keyed.Swap(true) {
 		d.cfg.Objects.UseKeys([32]byte(key))
@@ -132,7 +133,7 @@ func (d *Store) Has(ctx context.Context, snap state.Snapshot) (bool, error) {
 	return d.cfg.Objects.HasTree(ctx, id)
 }
 
-// knownRoots returns the newest kept snapshots of a state, newest first: what has not changed is one of them again.
+// knownRoots returns the roots of a state's newest snapshots, newest first. An unchanged state matches one of them.
 func knownRoots(s *state.State, custodyKey string) (states, facts []snapshotstore.ID) {
 	snaps := s.ComponentSnapshots(custodyKey)
 	for _, snap := range slices.Backward(snaps[max(len(snaps)-20, 0):]) {

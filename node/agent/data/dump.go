@@ -25,13 +25,13 @@ type Dumped struct {
 	Fresh    uint64         // bytes that the store did not have
 	Live     bool           // the state may have changed meanwhile: this is a warm copy, not a snapshot
 	Left     []string       // what of the state is in no snapshot, for people
-	Damage   string         // why it is only what was found, for people
+	Damage   string         // why only the raw files were saved, for people
 }
 
-// Users says what those who can write to a state do while it is dumped.
+// Users says what the writers of a state do during a dump.
 type Users int
 
-// A state whose users stand still is as good as one whose users have ended: nothing changes.
+// The writers run, are paused, or have exited. In the last two cases the state does not change.
 const (
 	Running Users = iota
 	Still
@@ -43,7 +43,7 @@ func (d *Store) Dump(ctx context.Context, s *state.State, t Target, users Users)
 	return d.dump(ctx, s, t, users, "")
 }
 
-// DumpTo is Dump of a state whose users have ended into the store of another node. So a state can leave a disk that is full.
+// DumpTo dumps a stopped state straight into another node's store. So a state can leave a full disk.
 func (d *Store) DumpTo(ctx context.Context, s *state.State, t Target, node string) (Dumped, error) {
 	return d.dump(ctx, s, t, Ended, node)
 }
@@ -83,7 +83,7 @@ func (d *Store) keep(ctx context.Context, to, component, dir string, opts snapsh
 	return d.cfg.Objects.SendState(ctx, dir, opts, func(frames io.Reader) error { return d.cfg.Send(ctx, to, component, frames) })
 }
 
-// Take puts into the store what another node's DumpTo sends of a component that is to come here.
+// Take stores the objects that another node's DumpTo sends, for a component that is moving here.
 func (d *Store) Take(ctx context.Context, s *state.State, component string, frames io.Reader) error {
 	d.UseKey(s)
 	if _, err := d.Key(ctx, component); err != nil {
@@ -96,7 +96,8 @@ func (d *Store) Take(ctx context.Context, s *state.State, component string, fram
 	return nil
 }
 
-// Taken reports, once, whether Take has put a component's state into the store: State does not know that it is here.
+// Taken reports whether Take has stored a component's state, and clears that mark. State does not list this node as a
+// holder yet.
 func (d *Store) Taken(component string) bool {
 	_, taken := d.taken.LoadAndDelete(component)
 	return taken

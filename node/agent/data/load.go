@@ -21,11 +21,11 @@ import (
 type Loaded struct {
 	Written uint64 // bytes
 	Took    time.Duration
-	// Replaced says, beside an error, that the state of before is not there any more.
+	// Replaced is set with an error if the previous state has already been overwritten.
 	Replaced bool
 }
 
-// Load makes a snapshot that is in the store the state of a target that is stopped, and verifies it.
+// Load replaces the state of a stopped target with a stored snapshot, and verifies the result.
 func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
 	began := time.Now()
 	defer d.stages.Lock(string(t.Stage))()
@@ -81,7 +81,8 @@ func (d *Store) RoomFor(ctx context.Context, stage Stage, snap state.Snapshot) e
 	return disk.RoomFor(dir, d.Room(ctx, snap))
 }
 
-// LayOut unpacks a stored snapshot in a stage ahead of its Load, which then has little left to write while a service waits.
+// LayOut unpacks a stored snapshot into a stage in advance, so that Load has little to write while the service is
+// stopped.
 func (d *Store) LayOut(ctx context.Context, stage Stage, snap state.Snapshot) {
 	defer d.stages.Lock(string(stage))()
 	dir, err := stage.path("state")
@@ -117,8 +118,8 @@ func hasWarmCopy(dir string) bool {
 	return err == nil
 }
 
-// restore makes a directory the snapshot, and reads it back unless a warm copy had most of it: that was compared when it was
-// made.
+// restore writes a snapshot into dir and verifies it. It skips the verification if most data came from a warm copy,
+// which was verified earlier.
 func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string) (written uint64, err error) {
 	id, err := snapshotstore.ParseID(snap.ID)
 	if err != nil {
@@ -144,8 +145,8 @@ func (d *Store) restore(ctx context.Context, snap state.Snapshot, dir string) (w
 	return info.Written, err
 }
 
-// Warm fetches a copy of a state that still changes elsewhere, and lays it out in a stage for the Load to come. Where there is no
-// room it returns an error that is disk.IsFull.
+// Warm fetches a copy of a state that is still changing elsewhere, and unpacks it into a stage for a later Load. If
+// there is no room, the error satisfies disk.IsFull.
 func (d *Store) Warm(ctx context.Context, s *state.State, snap state.Snapshot, stage Stage) error {
 	need := snap.Size // as files; those of an earlier copy go as these come
 	if !d.holdsAny(s, snap) {

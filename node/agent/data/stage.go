@@ -16,7 +16,7 @@ import (
 // restoringFile marks a stage whose state is being replaced.
 const restoringFile = "restoring.json"
 
-// Stage is a private directory for one state on its way. It is made when it is needed.
+// Stage is a private directory that holds one state between its module and the store. It is created on first use.
 type Stage string
 
 func (s Stage) path(what string) (string, error) {
@@ -38,8 +38,8 @@ func (s Stage) empty(what string) (string, error) {
 	return dir, err
 }
 
-// Sweep removes what work that was cut off has left. A warm copy that is lost costs only time; the note of a restore under way
-// stays.
+// Sweep removes the leftovers of interrupted work, but keeps the marker of an unfinished restore. Losing a warm copy
+// only costs time.
 func (s Stage) Sweep() error {
 	entries, err := os.ReadDir(string(s))
 	for _, e := range entries {
@@ -50,7 +50,8 @@ func (s Stage) Sweep() error {
 	return err
 }
 
-// BeginRestore notes that the state is being replaced: from here on only what the snapshot has may be started.
+// BeginRestore writes a marker that the state is being replaced. From then on the service must not start until the
+// snapshot is loaded.
 func (s Stage) BeginRestore(snap state.Snapshot) error {
 	path, err := s.path(restoringFile)
 	if err != nil {
@@ -63,7 +64,7 @@ func (s Stage) BeginRestore(snap state.Snapshot) error {
 	return durable.WriteFile(path, b, 0o600)
 }
 
-// EndRestore removes the note, if there is one.
+// EndRestore removes the marker, if there is one.
 func (s Stage) EndRestore() error {
 	path, err := s.path(restoringFile)
 	if err == nil {
