@@ -63,7 +63,7 @@ func TestAgentThatCannotBeMeant(t *testing.T) {
 	}{
 		{[]string{"--config", file}, `"junk" is not HOST:PORT`},
 		{[]string{"--config", filepath.Join(dir, "none")}, "none: no such file"},
-		{[]string{"--advertise", "0.0.0.0:7878"}, "not one that others reach this node at"},
+		{[]string{"--advertise", "0.0.0.0:7878"}, "other nodes cannot reach this node at"},
 		{[]string{"--attribute", "=x"}, "needs a name"},
 		{[]string{"--data", filepath.Join(data, strings.Repeat("x", 100))}, "too long for a socket"},
 	} {

@@ -62,7 +62,7 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	}
 	told := state.UpdateNode{ID: n.id.ID, Attributes: now.Attributes, Host: now.Host, Version: now.Version, StateMax: now.StateMax, Sick: sick, Taken: now.Taken}
 	if err := access.Vet(n.fsm.State(), n.id.ID, told); err != nil {
-		n.log.Error("the cluster does not take this node's facts: change them, and start the agent again", "err", err)
+		n.log.Error("the cluster refuses this node's address or attributes: correct them, and restart the agent", "err", err)
 		return true, nil // a try every second would not help
 	}
 	err = n.proposeFacts(ctx, told)

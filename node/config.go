@@ -141,7 +141,7 @@ func (c Config) complete() (Config, error) {
 		}
 	}
 	if host, _, err := net.SplitHostPort(c.Advertise); c.Advertise != "" && (err != nil || host == "" || net.ParseIP(host).IsUnspecified()) {
-		return c, fmt.Errorf("address %q is not one that others reach this node at: HOST:PORT (--advertise)", c.Advertise)
+		return c, fmt.Errorf("other nodes cannot reach this node at address %q: give a specific HOST:PORT (--advertise)", c.Advertise)
 	}
 	if err := fitsSocket(paths(c.Dir).socket()); err != nil {
 		return c, err

@@ -59,7 +59,7 @@ func switchedOff(told context.Context) string {
 	case errors.Is(context.Cause(told), ErrPower):
 		return ErrPower.Error()
 	case os.Getpid() == 1:
-		return "all processes end with the agent, which is the first of them"
+		return "the agent is process 1, so all processes end with it"
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), askWithin)
 	defer cancel()

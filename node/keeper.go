@@ -18,7 +18,7 @@ func RunAcceptor(atOnce int, program []string) error { return acceptor.Run(atOnc
 // CheckKeeper returns an error unless this program can take over from a keeper whose handover file has that version.
 func CheckKeeper(version string) error {
 	if !keeper.Understands(version) {
-		return fmt.Errorf("this release cannot take over from a keeper whose will has version %s", version)
+		return fmt.Errorf("this release cannot take over from a keeper whose handover file has version %s", version)
 	}
 	return nil
 }

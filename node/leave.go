@@ -35,10 +35,10 @@ var (
 func (n *Node) mayStart() error {
 	why, err := os.ReadFile(n.dir.join(leftFile))
 	if string(why) == wasRemoved {
-		return &api.Error{Code: api.CodeConflict, Message: "this node was removed from its cluster, for ever", Hint: "To have the machine back, start it with an empty data directory and a token."}
+		return &api.Error{Code: api.CodeConflict, Message: "this node was removed from its cluster, for ever", Hint: "To add this machine again, start it with an empty data directory and a token."}
 	}
 	if err == nil && !n.cfg.Rejoin {
-		return &api.Error{Code: api.CodeConflict, Message: "this node has left the cluster", Hint: "Start it with --rejoin to have it back."}
+		return &api.Error{Code: api.CodeConflict, Message: "this node has left the cluster", Hint: "To add it again, start it with --rejoin."}
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

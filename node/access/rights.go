@@ -119,7 +119,7 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 			a, err = about(req)
 		}
 		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs {
-			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: "Ask an admin, or on a manager: isonomia members shows those."}
+			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: "Ask an admin, or run this on a manager; isonomia members lists the managers."}
 		}
 		if p := s.People.At(by.person); err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !slices.Contains(ofNoSystem, req.URL.Path) {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", ")),

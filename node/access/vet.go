@@ -52,7 +52,7 @@ func Vet(s *state.State, from string, c state.Command) error {
 // vetID ties an id to its key. A token signs the key only, so the node that passes a request on could put another id beside it.
 func vetID(id string, key []byte) error {
 	if id != mesh.NodeID(key) {
-		return errors.New("the request has an id that is not its key's")
+		return errors.New("the id in the request does not match its key")
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func vetNewcomer(n state.Node) error {
 	case !trust.NodeName.MatchString(n.Name):
 		return fmt.Errorf("%.80q is not a node name", n.Name)
 	case n.Removed || n.Fenced || n.Off || n.Draining || n.Away != 0:
-		return errors.New("the request says of the node what only the cluster decides")
+		return errors.New("the request sets a node status that only the cluster may set")
 	}
 	return errors.Join(vetID(n.ID, n.Key), vetFacts(n.Host, n.Version, n.Attributes))
 }
@@ -91,7 +91,7 @@ func vetFacts(host, version string, attributes map[string]string) error {
 	case strings.ContainsFunc(version, odd):
 		return fmt.Errorf("%.80q is no version", version)
 	case strings.ContainsAny(attributes[state.DataAttribute], "\"'`$;&|<>\\"): // services on other nodes are told paths below it
-		return errors.New("the path of the data directory has a character that means something to a shell (--data)")
+		return errors.New("the path of the data directory contains a shell metacharacter: choose another path (--data)")
 	}
 	return nil
 }

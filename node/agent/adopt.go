@@ -52,6 +52,6 @@ func (a adoption) save(ctx context.Context, s *state.State, r state.Instance) er
 	if err != nil {
 		return fmt.Errorf("%s was there before, and is left alone, because no snapshot of it could be taken: %w", what, err)
 	}
-	a.cfg.emit("adopted", r.InstanceSpec, "%s was there before, and is the service's from now on; what was in it is kept as snapshot %d", what, snap.Generation)
+	a.cfg.emit("adopted", r.InstanceSpec, "%s was there before, and now belongs to the service; its earlier content is kept as snapshot %d", what, snap.Generation)
 	return nil
 }

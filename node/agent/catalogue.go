@@ -60,7 +60,7 @@ func (c Catalogue) verifyHeld(ctx context.Context, event bool) error {
 		return nil
 	}
 	if event {
-		c.cfg.Emit(api.Event{Kind: "snapshots-missing", Message: fmt.Sprintf("%d snapshots that should be here are not", len(lost.Items))})
+		c.cfg.Emit(api.Event{Kind: "snapshots-missing", Message: fmt.Sprintf("%d snapshots are missing from this node's store", len(lost.Items))})
 	}
 	_, err = c.cfg.Replica.Propose(ctx, lost)
 	return err

@@ -151,7 +151,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target) error {
 		return errors.New("it is wanted again")
 	}
 	if host := g.hostOf(t); host != "" && !s.HasInstanceIn(t.Spec.System, state.Active, func(r state.Instance) bool { return r.Service == host && r.Node == g.cfg.Node }) {
-		return fmt.Errorf("it is in the server that service %s provided, which does not run here: deploy that again first, or delete all that the server has: %s",
+		return fmt.Errorf("it is in the server that service %s provided, which does not run here: deploy that service again first, or delete all data of the server: %s",
 			host, g.instances.dir.state(t.Spec.System, host))
 	}
 	if err := t.Module.Stop(ctx, t.Instance); err != nil { // after a power cut it may not be stopped

@@ -138,7 +138,7 @@ func (o *own) setHealth(inst string, err error, began time.Time) (before string,
 }
 
 // silence is the reason shown for an instance that has stopped sending WATCHDOG=1.
-const silence = "it does not say any more that it lives (WATCHDOG=1)"
+const silence = "it has stopped sending its keep-alive message (WATCHDOG=1)"
 
 // hangs marks an instance as unhealthy if its watchdog has expired. It gets no further delay. o.mu is held.
 func (o *own) hangs(s *state.State, p activate.Running) {

@@ -396,7 +396,7 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 		return fmt.Errorf("finish restoring generation %d of %s: %w", snap.Generation, r.Service, err)
 	}
 	if err != nil { // the previous data are better than none
-		i.cfg.emit("restore-failed", r.InstanceSpec, "generation %d of its state: a restore that was cut off cannot be finished, and its data are those of before: %v", snap.Generation, err)
+		i.cfg.emit("restore-failed", r.InstanceSpec, "generation %d of its state: an interrupted restore cannot be finished, so the service keeps its previous data: %v", snap.Generation, err)
 		return stage.EndRestore()
 	}
 	i.cfg.emit("restored", r.InstanceSpec, "generation %d of its state: a restore that was cut off is finished", snap.Generation)

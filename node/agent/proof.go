@@ -48,7 +48,7 @@ func firstHolder(s *state.State, snap state.Snapshot) string {
 	return ""
 }
 
-var errNoProof = errors.New("only files are restored for a proof, for services that are deployed")
+var errNoProof = errors.New("a test restore needs a deployed service whose state is files")
 
 func (i *instances) prove(ctx context.Context, s *state.State, snap state.Snapshot) (err error) {
 	of := slices.IndexFunc(s.ServiceInstances(snap.System, snap.Service), func(r state.Instance) bool { return !r.Obsolete && r.Container == snap.Container })

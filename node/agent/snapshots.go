@@ -141,11 +141,11 @@ func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context
 		switch err := a.cfg.Keeper.Pause(ctx, start, stillFor); {
 		case errors.Is(err, keeper.ErrUnknownID), errors.Is(err, keeper.ErrUnknownOp): // it has ended; an older keeper: then it must not write just now
 		case err != nil:
-			return time.Since(began), fmt.Errorf("hold the programs still that use %s: %w", r.Service, err)
+			return time.Since(began), fmt.Errorf("pause the programs that use %s: %w", r.Service, err)
 		}
 	}
 	if err = f(ctx); err == nil && time.Since(began) > stillFor {
-		err = fmt.Errorf("the latest changes of %s could not be copied within %v, the longest time for which its programs may be held still", r.Service, stillFor)
+		err = fmt.Errorf("the latest changes of %s could not be copied within %v, the longest time for which its programs may be paused", r.Service, stillFor)
 	}
 	return time.Since(began), err
 }

@@ -108,7 +108,7 @@ func ReadFrame(r io.Reader) (kind byte, p []byte, err error) {
 	}
 	n := binary.BigEndian.Uint32(head[1:])
 	if n > MaxFrame {
-		return 0, nil, fmt.Errorf("a frame of %d bytes is larger than there may be", n)
+		return 0, nil, fmt.Errorf("a frame of %d bytes is too large", n)
 	}
 	p = make([]byte, n)
 	_, err = io.ReadFull(r, p)

@@ -36,7 +36,7 @@ func RoomFor(path string, bytes int64) error {
 		return err
 	}
 	if s.Free < bytes+reserve(s.Size) {
-		return fmt.Errorf("%d bytes are needed and %d are free, of which %d stay free: %w", bytes, s.Free, reserve(s.Size), syscall.ENOSPC)
+		return fmt.Errorf("%d bytes are needed and %d are free, of which %d are reserved for the node: %w", bytes, s.Free, reserve(s.Size), syscall.ENOSPC)
 	}
 	return nil
 }

@@ -83,12 +83,12 @@ func (l *Leader) replaceKeys(ctx context.Context, s *state.State, servers []stri
 	if err := res[0].Err(); err != nil {
 		return err
 	}
-	what := "the gossip key was replaced, which a removed node knew"
+	what := "the gossip key was replaced, because a removed node knew it"
 	if len(keys.CA) > 0 {
-		what = "the CA and the gossip key were replaced, which a removed node may have known: tokens that were not used are of no use any more"
+		what = "the CA and the gossip key were replaced, because a removed node may have known them: unused tokens are no longer valid"
 	}
 	if r := keys.Recovery; r.Node != s.Cluster.Recovery.Node && r.Node != "" {
-		what += "; the recovery key, too: the new one is on " + s.NodeName(r.Node) + ", in recovery.key of its data directory, for somebody to keep elsewhere"
+		what += "; the recovery key, too: the new one is on " + s.NodeName(r.Node) + ", in recovery.key of its data directory: move it to a safe place outside the cluster"
 	}
 	l.cfg.Emit(api.Event{Kind: "keys", Message: what})
 	return nil

@@ -105,7 +105,7 @@ func (r *Rebuilder) begin(ctx context.Context, s *state.State, found surveys, re
 // the tokens are gone, for they name the former one. Members know each other by their keys, and get new certificates.
 func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey string) (*state.State, error) {
 	if node, member := s.Nodes.Get(r.cfg.Node); !member || node.Left {
-		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is no member by the newest State", r.cfg.Name), Hint: "Run this on one that is."}
+		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is not a member according to the newest State", r.cfg.Name), Hint: "Run this on a node that is a member."}
 	}
 	next := *s
 	node := s.Nodes.At(r.cfg.Node)

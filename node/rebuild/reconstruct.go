@@ -34,12 +34,12 @@ func planReconstruction(found surveys, from string) (r reconstruction, err error
 	for _, id := range found.believed() {
 		if v := found[id]; v.End.Epoch > 0 && v.End.Epoch >= best.Epoch { // a log of an earlier epoch is of no use any more
 			return r, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s still has its raft log, and what is in it is newer than any journal", v.Name),
-				Hint: "Start the other nodes that have theirs: a majority of the voters goes on by itself. If there is none any more: isonomia recover."}
+				Hint: "Start the other nodes that still have a raft log: a majority of the voters elects a leader by itself. If no majority is left, run isonomia recover."}
 		}
 	}
 	switch {
 	case r.source == "" && from != "":
-		return r, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no node %s answers that has a journal", from), Hint: "isonomia reconstruct without --from shows which have one."}
+		return r, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("node %s does not answer, or has no journal", from), Hint: "isonomia reconstruct without --from shows which have one."}
 	case r.source == "":
 		return r, &api.Error{Code: api.CodeNotFound, Message: "no node that answers has a journal"}
 	}

@@ -52,7 +52,7 @@ func TestPlanReconstructionFrom(t *testing.T) {
 			t.Errorf("from %s: %+v, %v", name, r, err)
 		}
 	}
-	if _, err := planReconstruction(found, "n4"); err == nil || !strings.Contains(err.Error(), "no node n4 answers") {
+	if _, err := planReconstruction(found, "n4"); err == nil || !strings.Contains(err.Error(), "node n4 does not answer") {
 		t.Errorf("from a stranger: %v", err)
 	}
 }

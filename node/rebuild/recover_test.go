@@ -165,7 +165,7 @@ func TestInNewEpoch(t *testing.T) {
 		}
 		return c, renew, nil
 	}})
-	if _, err := r.inNewEpoch(s, 7, ""); err == nil || !strings.Contains(err.Error(), "n1 is no member") {
+	if _, err := r.inNewEpoch(s, 7, ""); err == nil || !strings.Contains(err.Error(), "n1 is not a member") {
 		t.Errorf("of a stranger: %v", err)
 	}
 	s.Nodes = s.Nodes.Set("1", state.Node{ID: "1"})

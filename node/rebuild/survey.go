@@ -247,7 +247,7 @@ func (f surveys) later(epoch uint64) string {
 func (f surveys) refuseIfLed() error {
 	if by := f.refusing(); by != "" {
 		return &api.Error{Code: api.CodeConflict, Message: by + " does not accept this node: it was removed from the cluster, which goes on without it",
-			Hint: "To have this machine back: an empty data directory and a token (isonomia token create on a member)."}
+			Hint: "To add this machine again, start it with an empty data directory and a token (isonomia token create on a member)."}
 	}
 	by, leader := f.leader()
 	if leader == "" {

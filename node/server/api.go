@@ -258,7 +258,7 @@ func (r Replica) Read(ctx context.Context) (*state.State, error) {
 	defer cancel()
 	s, err := r.Node.Read(ctx)
 	if sick := r.Disk.Sick(); err != nil && sick != "" {
-		return nil, &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node does not know what the cluster does: %s (%v)", sick, err), Hint: "Ask another node."}
+		return nil, &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node cannot keep up with the cluster: %s (%v)", sick, err), Hint: "Ask another node."}
 	}
 	return s, err
 }

@@ -166,7 +166,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 
 // nothingToReturn is the answer to a rollback with state that would bring no data back.
 func nothingToReturn(target state.Intent, lack []string) error {
-	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no data need to go back for generation %d: since then no service with managed state has changed, nor one that uses such data", target.Last),
+	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there are no data to roll back for generation %d: since then no service that has or uses managed state has changed", target.Last),
 		Hint: "Roll back without --with-state."}
 	if len(lack) > 0 {
 		e.Message = fmt.Sprintf("there is no snapshot of %s from generation %d or before", strings.Join(lack, ", "), target.Last)

@@ -46,7 +46,7 @@ func unknownService(s *state.State, req api.GCRequest, found []api.CollectedStat
 		if !slices.Contains(known, name) {
 			slices.Sort(known)
 			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no service %q in system %q, and nothing is left of one", name, req.System),
-				Hint: suggest.WayOut(name, slices.Compact(known), "Nothing is deployed in that system, and nothing is left of what was.")}
+				Hint: suggest.WayOut(name, slices.Compact(known), "Nothing is deployed in that system, and no data of earlier services are left.")}
 		}
 	}
 	return nil

@@ -134,7 +134,7 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 		return fault
 	}
 	if node.Removed {
-		return "what may run only once starts elsewhere when its last lease is over"
+		return "its exclusive services start elsewhere when its last lease is over"
 	}
 	if node.StateMax < n.fsm.State().Version {
 		return "node " + node.Name + " must be upgraded"

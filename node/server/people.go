@@ -99,7 +99,7 @@ func (n *Server) postInvite(r *http.Request) (any, error) {
 	case !state.IsPersonRole(req.Role):
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no role %q", req.Role), Hint: "A person is an admin, a deployer or a reader."}
 	case req.Role == state.RoleAdmin && len(req.Systems) > 0:
-		return nil, &api.Error{Code: api.CodeUsage, Message: "an admin operates the cluster, not some systems"}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "an admin has rights on the whole cluster, and cannot be limited to some systems"}
 	}
 	for _, system := range req.Systems {
 		if err := checkSystem(system); err != nil {

@@ -55,11 +55,11 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 func (n *Server) mayRemove(s *state.State, node state.Node) error {
 	switch why := state.MayBeAway(s, node.ID, Voters(n.fsm)); {
 	case node.ID == n.id.ID:
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is the node that you ask, and could not answer", node.Name), Hint: "Run this on another node."}
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is the node that you are connected to, and cannot remove itself", node.Name), Hint: "Run this on another node."}
 	case node.Down:
 		return nil
 	case s.Version < 3:
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is up, and a node of the cluster has a release that cannot remove it so", node.Name), Hint: "Upgrade every node first, or switch it off."}
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is up, and a node of the cluster has a release that cannot remove a running node", node.Name), Hint: "Upgrade every node first, or switch it off."}
 	case why != "":
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot be removed: %s", node.Name, why), Hint: "Start the other voters first, or add nodes. If this cannot wait: switch it off, and see isonomia recover."}
 	}

@@ -53,7 +53,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	for _, now := range m.Instances {
 		if now.Service == name && now.Node != to.ID {
 			return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may not run on %s", name, to.Name),
-				Hint: "See where the model's distribution lets it be, what it must be together with, and isonomia members."}
+				Hint: "Check the model's distribution, the services that must be on the same node, and isonomia members."}
 		}
 	}
 	return newChange(s, system, m, plan.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,

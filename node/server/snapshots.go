@@ -124,7 +124,7 @@ func passOn[T any](n *Server, r *http.Request, node, path string, body any) (out
 		return out, false, nil
 	}
 	if access.Node(r.Context()) != "" {
-		return out, true, &api.Error{Code: api.CodeConflict, Message: "the service moved at this moment", Hint: "Try again."}
+		return out, true, &api.Error{Code: api.CodeConflict, Message: "the service has just moved to another node", Hint: "Try again."}
 	}
 	b, err := json.Marshal(body)
 	if err == nil {

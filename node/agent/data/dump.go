@@ -117,7 +117,7 @@ func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Pa
 	}
 	live := p.Live && users == Running || info.Changed > 0
 	if users != Running && live {
-		return Dumped{}, fmt.Errorf("the state of %s changed while it was saved, though nothing of the cluster's could write to it", r.Service)
+		return Dumped{}, fmt.Errorf("the state of %s changed while it was saved, though its services were stopped or paused: another program writes to it", r.Service)
 	}
 	facts, err := d.putFacts(ctx, t, p.Facts, knownFacts, key, to)
 	if err != nil {
