@@ -19,8 +19,8 @@ func LeaseUntil(at time.Duration) keeper.Lease {
 	return keeper.Lease{Until: at, Term: reconcile.LeaseTerm, Kill: reconcile.LeaseKill}
 }
 
-// comeBack ends the absence that the previous agent announced. It first shortens the keeper's lease to the normal length, because the node
-// can be marked down and fenced as soon as the log has it back.
+// comeBack ends the absence that the previous agent announced. It first shortens the keeper's lease to the normal length. Once the log has
+// the node back, the node can be marked down and fenced after the usual time.
 func (a *Agent) comeBack(ctx context.Context) {
 	for pause := 50 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, time.Second) {
 		self := a.cfg.Replica.State().Nodes.At(a.cfg.Node)
