@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Bounds of the proposals that a leader remembers.
+// Limits on the proposals that a leader remembers.
 const (
 	maxCallsUnderWay = 1024
 	maxCallsDone     = 1024
@@ -16,8 +16,8 @@ const (
 
 var errBusy = errors.New("too many proposals under way")
 
-// calls are the proposals under way on this node, and the newest that are done. A try that comes again while the first is under
-// way, or after its reply was lost, joins it. Within one leader's life a request is written once.
+// calls holds the proposals in flight on this node and the most recently finished ones. A retry of one of them gets the
+// same outcome, so a leader writes each request only once.
 type calls struct {
 	mu      sync.Mutex
 	byID    map[requestID]*call
@@ -43,7 +43,7 @@ func (c *call) wait(ctx context.Context) ([]state.Result, error) {
 
 func (c *calls) init() { c.byID = map[requestID]*call{} }
 
-// join returns the call of a request, and whether the caller has to carry it out.
+// join returns the call for a request, and reports whether the call is new. The caller must carry out a new call.
 func (c *calls) join(id requestID) (*call, bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,7 +59,7 @@ func (c *calls) join(id requestID) (*call, bool, error) {
 	return fresh, true, nil
 }
 
-// finish gives the call its outcome. A failed call is forgotten, so that the next try is a new one.
+// finish records the outcome of a call. A failed call is forgotten, so that a retry starts a new one.
 func (c *calls) finish(id requestID, results []state.Result, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// coalesced shares the work of concurrent readers. A reader that comes while a round runs waits for the next one, whose
-// answer is newer than its question.
+// coalesced lets concurrent callers share one request, called a round. A caller that arrives during a round waits for
+// the next one, so that its answer is never older than its call.
 type coalesced[T any] struct {
 	mu      sync.Mutex
 	running bool
-	next    *round[T] // nil when nobody waits for a round that has not begun
+	next    *round[T] // nil when no caller waits for the next round
 }
 
 type round[T any] struct {
@@ -19,7 +19,7 @@ type round[T any] struct {
 	err    error
 }
 
-// join waits for a round that begins from now on. ask must end by itself.
+// join returns the result of a round that starts after this call. ask must have its own timeout.
 func (rs *coalesced[T]) join(ctx context.Context, ask func() (T, error)) (answer T, err error) {
 	rs.mu.Lock()
 	if rs.next == nil {

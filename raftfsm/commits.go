@@ -7,29 +7,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commits tells a leader's followers at once what is committed. raft alone tells them with the next entries or after
-// Timing.Commit, and a caller on a follower would wait for as long.
+// commits sends the leader's commit index to the other raft servers without delay. raft itself sends it only with the
+// next entries or after Timing.Commit, and callers on those servers would wait that long.
 //
-// It sends the request without entries that raft sends to an idle follower. The request names an entry that the
-// follower has acknowledged in this term, and no later one as committed.
+// commits sends the same empty AppendEntries request that raft sends when idle. The request names an entry that the
+// server has acknowledged in this term, and its commit index is never beyond that entry.
 type commits struct {
 	send func(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest) error
 	done <-chan struct{}
 
 	mu       sync.Mutex // guards what follows
-	index    uint64     // that is committed and applied here
+	index    uint64     // last index that is committed and applied here
 	replicas map[raft.ServerID]*replica
 }
 
-// replica is what a follower has acknowledged.
+// replica records how much of the log another raft server has acknowledged.
 type replica struct {
 	addr      raft.ServerAddress
-	req       raft.AppendEntriesRequest // to send: its previous entry is the last that was acknowledged
-	committed uint64                    // the follower knows that it is committed
+	req       raft.AppendEntriesRequest // the request to send; its previous entry is the last acknowledged one
+	committed uint64                    // commit index that was sent to the server
 	telling   bool
 }
 
-// commitPause is how long to wait for further entries, which carry the same news.
+// commitPause is how long to wait for further entries, which would carry the commit index anyway.
 const commitPause = 2 * time.Millisecond
 
 func newCommits(done <-chan struct{}, send func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest) error) *commits {
@@ -60,7 +60,7 @@ func (c *commits) acknowledged(id raft.ServerID, addr raft.ServerAddress, req *r
 		index, term = req.Entries[n-1].Index, req.Entries[n-1].Term
 	}
 	if r.req.Term > req.Term || index < r.req.PrevLogEntry {
-		return // an answer that was overtaken
+		return // a late answer to an older request
 	}
 	r.addr, r.req = addr, *req
 	r.req.Entries, r.req.PrevLogEntry, r.req.PrevLogTerm = nil, index, term
@@ -68,7 +68,7 @@ func (c *commits) acknowledged(id raft.ServerID, addr raft.ServerAddress, req *r
 	c.tellSoon(id, r)
 }
 
-// committedFor returns the last entry that the follower may know to be committed. Called with mu held.
+// committedFor returns the highest commit index that may be sent to r. Called with mu held.
 func (c *commits) committedFor(r *replica) uint64 { return min(c.index, r.req.PrevLogEntry) }
 
 // tellSoon tells a follower of newly committed entries. Called with mu held.
@@ -96,7 +96,7 @@ func (c *commits) tell(id raft.ServerID, r *replica) {
 			c.mu.Unlock()
 			return
 		}
-		r.committed = news // if it does not arrive, raft tells it
+		r.committed = news // if this request is lost, raft sends the index later
 		c.mu.Unlock()
 		req.LeaderCommitIndex = news
 		if c.send(id, addr, &req) != nil {

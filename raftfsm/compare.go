@@ -14,20 +14,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// Raft servers compare State with each other: every few thousand entries, and when State has been at rest for a while.
-// Each asks the leader for its digest. If the two differ, it asks all voters, and so does the leader. A server whose
-// State differs from that of a majority stops applying. A digest is computed once for each State that is compared.
+// Raft servers compare their States every few thousand entries, and when State has not changed for a while. Each server
+// asks the leader for its digest. If the two differ, both ask all voters. A server whose State differs from the
+// majority's stops applying. The digest of each compared State is computed only once.
 
 const (
-	compareLook  = 10 * time.Second // between looks whether State is at rest
-	compareAgain = time.Second      // after a question without an answer
-	compareTime  = 5 * time.Second  // for all answers
-	maxSums      = 4                // digests that are remembered
+	compareLook  = 10 * time.Second // between checks whether State is unchanged
+	compareAgain = time.Second      // before an unanswered request is retried
+	compareTime  = 5 * time.Second  // timeout for all answers
+	maxSums      = 4                // digests that are cached
 )
 
-// sums remembers the digests of the States that were compared lately.
+// sums caches the digests of recently compared States.
 type sums struct {
-	mu  sync.Mutex // held while a digest is computed, so that many who ask cost one
+	mu  sync.Mutex // held while a digest is computed, so that concurrent callers share the work
 	of  []*state.State
 	sum [][sha256.Size]byte
 }
@@ -47,11 +47,11 @@ func (d *sums) digest(s *state.State) [sha256.Size]byte {
 	return d.sum[len(d.sum)-1]
 }
 
-// comparison holds this server's State against those of the others.
+// comparison compares this server's State with those of the other servers.
 type comparison struct {
 	n       *Node
 	sums    sums
-	doubted chan *state.State // capacity 1: another server has another State than this one
+	doubted chan *state.State // capacity 1: another server has a different digest for this State
 }
 
 func newComparison(n *Node) *comparison {
@@ -71,8 +71,8 @@ func (c *comparison) run() {
 	})
 	look := time.NewTicker(compareLook)
 	defer look.Stop()
-	var compared, rests uint64 // indexes
-	var since time.Time        // when rests was seen first
+	var compared, rests uint64 // indexes of the State last compared and of the State last seen
+	var since time.Time        // when rests was first seen
 	var again <-chan time.Time
 	for {
 		select {
@@ -171,8 +171,8 @@ func (c *comparison) arbitrate(ctx context.Context, s *state.State) error {
 	return nil
 }
 
-// diverge stops applying. Only State is wrong, so a raft server goes on storing its log and voting. The fact is written
-// to disk, because the checkpoint may be as wrong.
+// diverge stops applying. Only State is wrong, so a raft server keeps storing its log and voting. The divergence is
+// recorded on disk, because the checkpoint may be wrong too.
 func (c *comparison) diverge(err error) {
 	if c.n.isServer() {
 		if werr := markDiverged(c.n.cfg.Dir, err); werr != nil {
@@ -228,7 +228,7 @@ func (c *comparison) answerSum(f *feed) error {
 	if !bytes.Equal(own[:], f.to.digest[:]) {
 		select {
 		case c.doubted <- s:
-		default: // it is looking
+		default: // a check is already pending
 		}
 	}
 	if err := f.check(s); err != nil {

@@ -4,8 +4,8 @@
 //	                                                     |
 //	                                                     +--feed--> every other node --Apply--> State
 //
-// Any node may propose and read; only the leader writes. Readers never lock: a State never changes, and each entry
-// makes a new value.
+// Any node may propose and read; only the leader writes. Readers need no lock: a State is immutable, and each entry
+// produces a new one. DESIGN.md explains the operations; this comment defines the formats.
 //
 // # Log entry
 //
@@ -15,7 +15,7 @@
 //	+---------+----------------------------------------------+    at most 1 MiB
 //
 // A body is the command with integer keys. Times are RFC 3339 text in UTC with nanoseconds, the zero time is null.
-// Kinds, for ever:
+// The numbers of kinds never change:
 //
 //	1 Init          7 MarkUp       13 Claims        19 TakeSnapshot
 //	2 Admit         8 RemoveNode   14 Reports       20 HoldSnapshots
@@ -40,13 +40,13 @@
 //	                                                39 SetRecovery
 //	                                                40 KeepStateKey
 //
-// A newer version, an unknown kind and an unknown field are a *MustUpgradeError: the node stops applying, keeps its
-// State and does not lead. So a new field of a command must be omitempty, and may be used only behind a state version
+// A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
+// State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
 // that every member supports.
 //
-// An entry that another node proposed begins with From, which the leader writes. It names that node as its connection proved it.
+// The leader starts each forwarded entry with a From command, which names the authenticated sender.
 //
-// An entry of ProposeLocal counts in one term only. raft's extensions field has that term: 8 bytes, big endian.
+// An entry of ProposeLocal is valid in one term only. raft's extensions field holds that term: 8 bytes, big endian.
 //
 // # Checkpoint
 //
@@ -58,7 +58,7 @@
 //	0
 //	SHA-256 of everything before it         = Digest
 //
-// A record is its length (uvarint) and CBOR as above. The indexes of State are made again on reading. Tables:
+// A record is its length (uvarint) and CBOR as above. State's secondary indexes are rebuilt on reading. Tables:
 //
 //	1 nodes          5 intents        9 reservations   13 pending
 //	2 removed        6 generations    10 counters      14 proposals
@@ -75,15 +75,15 @@
 //
 // # Raft stream
 //
-//	0xe1 epoch(8, big endian)   each way, before anything else; then raft's own, if the epochs are the same
+//	0xe1 epoch(8, big endian)   each way, before anything else; then raft's protocol, if the epochs are equal
 //
 // # Feed
 //
-// A stream from a node to a raft server. The node says once how far its State is. Later it may ask for a sign of life
-// with a byte 1:
+// A follower opens a stream to a raft server and sends this hello. Afterwards it may send the byte 1 as a ping. Flag 1
+// asks a full server to accept the follower anyway. Flag 2 asks only for the server's digest at that index.
 //
-//	version(1 byte)  flags(1 byte: 1 = be fuller than you should)  cluster epoch(8)  index of its State(8)
-//	length of id(1 byte)  id
+//	version(1 byte)  flags(1 byte)  cluster epoch(8)  index of its State(8)
+//	length of id(1 byte)  id  with flag 2: digest(32)
 //
 // The server answers in frames, all numbers big endian:
 //
@@ -99,14 +99,14 @@
 //	5 end      of the checkpoint
 //	6 check    index(8) digest(32) of State there
 //
-// Reasons: 1 no raft server, 2 full, 3 no leader heard, 4 behind the follower, 5 the follower is a raft server, 6 unable. Frames
-// of unknown kinds are passed over; an entry that does not follow on State ends the feed.
+// Reasons: 1 not a raft server, 2 full, 3 no leader known, 4 behind the follower, 5 the follower is a raft server, 6 unable.
+// A follower skips frames of unknown kinds, and ends the feed at an entry that does not follow its State.
 //
 // # Files
 //
 //	DIR/log.db                                 bbolt: log, term, vote
 //	DIR/checkpoints/snapshots/TERM-INDEX-TIME/ raft's layout: meta.json, state.bin
-//	DIR/followed/checkpoint                    of a follower: State as it got or wrote it last
-//	DIR/followed/entries                       since: length(4) CRC-32C(4) [index before(8) index(8) log entry], ...
-//	DIR/followed.diverged/                     the last State of a follower that was not that of the raft servers
+//	DIR/followed/checkpoint                    a follower's last received or saved State
+//	DIR/followed/entries                       later entries: length(4) CRC-32C(4) [index before(8) index(8) log entry], ...
+//	DIR/followed.diverged/                     a follower's last State that differed from the raft servers'
 package raftfsm

@@ -17,40 +17,40 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// A cluster that was rebuilt without a majority of its voters, or without any log, has a new epoch. A raft directory
-// belongs to one epoch, which is stored before its first entry. Servers of different epochs exchange only these
-// numbers: raft's own rules do not cover two configurations that each have a majority. A server that sees a higher
-// epoch was overtaken: its data are set aside, and it enters that epoch's cluster empty. A server without entries tells
-// its epoch only to servers of the same one. Otherwise others would set aside a log that it cannot replace.
+// A cluster gets a new epoch when it is rebuilt without a majority of its voters, or without any log. A raft directory
+// belongs to one epoch, which is stored before its first entry. Servers of different epochs exchange only their epoch
+// numbers, because raft does not cover two configurations that each have a majority. A server that sees a higher epoch
+// is overtaken: it sets its data aside and joins the new cluster empty. A server without entries sends its epoch only
+// to servers of the same epoch. Otherwise other servers would set aside a log that it cannot replace.
 //
 // (The epochs of nodes and of claims, in State, are unrelated.)
 
 // epochKey is the key of the directory's epoch in the stable store.
 var epochKey = []byte("ClusterEpoch")
 
-// EpochError says that two raft servers are of different epochs of the cluster.
+// EpochError means that two raft servers belong to different epochs of the cluster.
 type EpochError struct{ Own, Other uint64 }
 
 func (e *EpochError) Error() string {
 	if e.Other > e.Own {
-		return fmt.Sprintf("the cluster was rebuilt without this server: it is of epoch %d, this is of %d", e.Other, e.Own)
+		return fmt.Sprintf("the cluster was rebuilt without this server: the cluster has epoch %d, this server has epoch %d", e.Other, e.Own)
 	}
-	return fmt.Sprintf("that server is of epoch %d of the cluster, this is of %d", e.Other, e.Own)
+	return fmt.Sprintf("the other server has cluster epoch %d, this server has epoch %d", e.Other, e.Own)
 }
 
-// epoch is that of this node's raft directory.
+// epoch holds the cluster epoch of this node's raft directory.
 type epoch struct {
 	store func(of uint64) error
 	raft  *atomic.Pointer[raft.Raft] // nil until it has started
 	own   atomic.Uint64              // 0 while the directory is empty
-	least atomic.Uint64              // what an empty directory does not go below: that of the State that this node has
+	least atomic.Uint64              // lowest epoch that an empty directory accepts: the highest one heard of
 
 	mu     sync.Mutex    // held while own is written
-	higher chan struct{} // closed when a higher one was seen
-	seen   uint64        // which; guarded by mu
+	higher chan struct{} // closed when a higher epoch was seen
+	seen   uint64        // that higher epoch; guarded by mu
 }
 
-// openEpoch reads the epoch. Old versions stored none: then it is that of the checkpoint, or the first.
+// openEpoch reads the epoch. If an old version stored none, the epoch is that of the checkpoint, or 1.
 func openEpoch(s *stores, r *atomic.Pointer[raft.Raft]) (*epoch, error) {
 	e := &epoch{raft: r, higher: make(chan struct{}), store: func(of uint64) error {
 		return s.stable.Disk.Do(func() error { return s.bolt.SetUint64(epochKey, of) })
@@ -61,7 +61,7 @@ func openEpoch(s *stores, r *atomic.Pointer[raft.Raft]) (*epoch, error) {
 	}
 	if own == 0 {
 		if own, err = s.oldEpoch(); err == nil && own != 0 {
-			err = s.bolt.SetUint64(wholeKey, 1) // that version did not know this either
+			err = s.bolt.SetUint64(wholeKey, 1) // such a version did not store this key either
 		}
 	}
 	if err == nil && own != 0 {
@@ -100,7 +100,7 @@ func (s *stores) oldEpoch() (uint64, error) {
 	return min(last, 1), err
 }
 
-// adopt gives the directory that epoch, and returns when it is on disk.
+// adopt sets the directory's epoch, and returns once it is on disk.
 func (e *epoch) adopt(of uint64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -117,7 +117,7 @@ func (e *epoch) adopt(of uint64) error {
 	return nil
 }
 
-// meet returns nil if another server's epoch is this one's. An empty directory takes on the other's.
+// meet returns nil if another server's epoch equals this one. An empty directory adopts the other server's epoch.
 func (e *epoch) meet(of uint64) error {
 	own := e.own.Load()
 	if least := e.least.Load(); own == 0 && of != 0 {
@@ -133,13 +133,13 @@ func (e *epoch) meet(of uint64) error {
 	return nil
 }
 
-// empty says that there are no entries in the directory.
+// empty reports whether the directory has no entries.
 func (e *epoch) empty() bool {
 	r := e.raft.Load()
 	return r == nil || r.LastIndex() == 0
 }
 
-// hear notes that a node with State or log of that epoch was met.
+// hear records that some node has a State or a log of the given epoch.
 func (e *epoch) hear(of uint64) {
 	for least := e.least.Load(); of > least && !e.least.CompareAndSwap(least, of); least = e.least.Load() {
 	}
@@ -159,23 +159,23 @@ func (e *epoch) hear(of uint64) {
 // node and opens another in a directory made by SeedEmpty.
 func (n *Node) Overtaken() <-chan struct{} { return n.epoch.higher }
 
-// Epochs returns the cluster epoch of this node's raft directory, and the highest that it has seen beyond that. Each
-// may be 0: none.
+// Epochs returns the cluster epoch of this node's raft directory, and the highest later epoch that the node has seen. 0
+// means none.
 func (n *Node) Epochs() (own, seen uint64) {
 	n.epoch.mu.Lock()
 	defer n.epoch.mu.Unlock()
 	return n.epoch.own.Load(), n.epoch.seen
 }
 
-// SeedEmpty makes an empty raft directory that takes entries of that epoch only. It appears whole, by rename; it must
-// not exist.
+// SeedEmpty creates an empty raft directory that accepts only entries of the given epoch. dir must not exist; it is
+// created atomically.
 func SeedEmpty(dir string, of uint64) error {
 	return seed(dir, func(work string) error {
 		return makeEmpty(work, func(log *raftboltdb.BoltStore) error { return log.SetUint64(epochKey, of) })
 	})
 }
 
-// makeEmpty makes a raft directory without entries, whose stable store is filled in.
+// makeEmpty creates a raft directory without entries, and calls fill to write its stable store.
 func makeEmpty(dir string, fill func(log *raftboltdb.BoltStore) error) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -196,7 +196,7 @@ func (e *epoch) hello() []byte {
 	return binary.BigEndian.AppendUint64([]byte{epochHello}, e.own.Load())
 }
 
-// readHello reads the other side's epoch, and returns an error if it is another one.
+// readHello reads the other side's epoch, and returns an error if it differs.
 func (e *epoch) readHello(r io.Reader) error {
 	var b [epochHelloBytes]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {

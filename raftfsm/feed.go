@@ -16,16 +16,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// How a server feeds its followers.
+// Limits and timeouts of the server side of a feed.
 const (
-	maxFollowers = 64  // of one server, while another has room
-	mostInsist   = 256 // of one server, when all are full; nine serve model.MaxNodes
+	maxFollowers = 64  // per server, while another server has room
+	mostInsist   = 256 // per server, when all are full; nine servers then cover all nodes
 
-	keepAlive    = 10 * time.Second // a status is sent after so long a silence
-	checkQuiet   = time.Minute      // so long after the last entry the follower's State is compared
-	helloTime    = 5 * time.Second  // for what a follower says first
-	outOfTouch   = 5 * time.Second  // a server without a leader for so long lets its followers go
-	maxUnhello   = 64               // connections that have not said anything yet
+	keepAlive    = 10 * time.Second // a status is sent after this much silence
+	checkQuiet   = time.Minute      // digests are compared this long after the last entry
+	helloTime    = 5 * time.Second  // timeout for a follower's hello
+	outOfTouch   = 5 * time.Second  // a server without a leader for this long drops its followers
+	maxUnhello   = 64               // connections that have not sent their hello yet
 	chunkBytes   = 32 << 10
 	feedBufBytes = 64 << 10
 )
@@ -35,7 +35,7 @@ type feeds struct {
 	n    *Node
 	mu   sync.Mutex
 	open map[string]*feed // by the follower's id
-	all  chan struct{}    // a place per connection
+	all  chan struct{}    // semaphore: one slot per connection
 	wg   sync.WaitGroup
 }
 
@@ -43,8 +43,8 @@ func newFeeds(n *Node) *feeds {
 	return &feeds{n: n, open: map[string]*feed{}, all: make(chan struct{}, mostInsist+maxUnhello)}
 }
 
-// enter takes a follower on if there is room. An older feed of the same follower ends: the follower noticed first that
-// it is broken.
+// enter adds a follower, and reports whether there was room. It ends an older feed of the same follower, which must be
+// broken.
 func (fs *feeds) enter(f *feed) bool {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -77,7 +77,7 @@ func (fs *feeds) count() int {
 	return len(fs.open)
 }
 
-// serve takes followers until the node closes.
+// serve accepts followers until the node closes.
 func (fs *feeds) serve() {
 	ctx, cancel := context.WithCancel(context.Background())
 	fs.wg.Go(func() {
@@ -140,11 +140,11 @@ type feed struct {
 	pings chan struct{} // capacity 1
 
 	at      uint64    // index of the follower's State, once it has read all that was sent
-	checked uint64    // index at which it was compared
+	checked uint64    // index at which digests were last compared
 	moved   time.Time // when something was sent last
 }
 
-// Write sends to the follower. A follower that takes nothing for the length of a request's deadline is dropped.
+// Write sends to the follower. A follower that accepts no data for Timing.RPC is dropped.
 func (f *feed) Write(b []byte) (int, error) {
 	_ = f.conn.SetWriteDeadline(time.Now().Add(f.n.cfg.Timing.RPC))
 	return f.conn.Write(b)
@@ -217,7 +217,7 @@ func (f *feed) run() error {
 	}
 }
 
-// until fires when a server that lost its leader is out of touch.
+// until returns a channel that fires outOfTouch after the leader was lost, or nil if lost is zero.
 func until(lost time.Time) <-chan time.Time {
 	if lost.IsZero() {
 		return nil
@@ -225,7 +225,7 @@ func until(lost time.Time) <-chan time.Time {
 	return time.After(time.Until(lost.Add(outOfTouch)) + time.Millisecond)
 }
 
-// refuse returns why this node does not feed a follower that asks, or 0.
+// refuse returns the reason to reject a new follower, or 0.
 func (fs *feeds) refuse(to hello) reason {
 	lost := time.Time{}
 	if r, _ := fs.n.roles.look(); r.Leader == "" {
@@ -241,7 +241,7 @@ func (fs *feeds) refuse(to hello) reason {
 	return 0
 }
 
-// refuseNow returns why a follower should go elsewhere, or 0. No leader is known since lost.
+// refuseNow returns the reason to send a follower to another server, or 0. lost is when the leader was lost, or zero.
 func (fs *feeds) refuseNow(to hello, lost time.Time) reason {
 	in := func(id string) bool {
 		return slices.ContainsFunc(fs.n.configuration(), func(s raft.Server) bool { return string(s.ID) == id })
@@ -283,7 +283,7 @@ func (fs *feeds) status() feedStatus {
 	return st
 }
 
-// send brings the follower up to date and names the servers to it.
+// send brings the follower up to date. If tell is set, it first sends the status.
 func (f *feed) send(tell bool, lost time.Time) error {
 	if tell {
 		if r := f.n.feeds.refuseNow(f.to, lost); r != 0 {
@@ -332,8 +332,8 @@ func (f *feed) catchUp() error {
 
 var errShort = errors.New("the log does not reach back that far")
 
-// entries sends from the log, beginning with the first entry that this process applied after the last installed
-// checkpoint. Older entries in the log may never have been committed, so a follower needs at least the State of that
+// entries sends entries from the log, but only those that this process applied after the last installed checkpoint.
+// Older entries in the log may never have been committed, so the follower must have at least the State of that
 // checkpoint.
 func (f *feed) entries(l *logState) error {
 	mark := f.n.machine.compareAt.Load()
@@ -365,7 +365,7 @@ func (f *feed) entries(l *logState) error {
 	return nil
 }
 
-// check makes the follower, whose State is s, compare digests.
+// check sends the digest of s, which the follower compares with its own.
 func (f *feed) check(s *state.State) error {
 	f.checked = s.Index
 	return writeFrame(f.w, frameCheck, check{s.Index, f.n.compare.sums.digest(s)}.encode())
@@ -385,7 +385,7 @@ func (f *feed) checkpoint(s *state.State) error {
 	return err
 }
 
-// chunks writes its input as frames within the limit.
+// chunks is a writer that splits its input into frames of at most maxChunkBytes.
 type chunks struct{ w *bufio.Writer }
 
 func (c chunks) Write(b []byte) (int, error) {

@@ -14,29 +14,29 @@ import (
 // feedVersion is the first byte of a follower's hello.
 const feedVersion = 1
 
-// frameKind is the first byte of a frame. The numbers are for ever. A follower skips unknown kinds, and notices a
-// missed entry by the indexes.
+// frameKind is the first byte of a frame. The numbers never change. A follower skips unknown kinds, and detects a
+// missed entry by its indexes.
 type frameKind byte
 
 const (
-	frameRefusal frameKind = 1 // CBOR refusal: the feed ends, or does not begin
-	frameStatus  frameKind = 2 // CBOR status: the first of a feed, at each change, and when there was nothing else for long
+	frameRefusal frameKind = 1 // CBOR refusal: rejects or ends the feed
+	frameStatus  frameKind = 2 // CBOR status: sent first, at each change, and as a keep-alive
 	frameEntry   frameKind = 3 // previous index(8) index(8) entry
 	frameChunk   frameKind = 4 // a piece of a checkpoint
 	frameEnd     frameKind = 5 // of a checkpoint
 	frameCheck   frameKind = 6 // index(8) digest(32) of State there
 )
 
-// Limits of what comes in.
+// Size limits for received frames.
 const (
 	maxChunkBytes  = 64 << 10
 	maxFrameBytes  = 16 + codec.MaxEntryBytes
-	maxNoteBytes   = 64 << 10 // refusal, status, and what is not known
+	maxNoteBytes   = 64 << 10 // refusal, status and unknown kinds
 	maxToldServers = 64
 	maxIDBytes     = 255
 )
 
-// frameLimit is how long the body of a frame may be.
+// frameLimit returns the maximum length of a frame's body.
 func frameLimit(k frameKind) int {
 	switch k {
 	case frameEntry:
@@ -90,10 +90,10 @@ func readFrame(r *bufio.Reader, buf []byte) (k frameKind, body []byte, err error
 // hello is a follower's first message.
 type hello struct {
 	id     string
-	epoch  uint64 // of the cluster, by its State
+	epoch  uint64 // cluster epoch in the follower's State
 	index  uint64 // of its State; 0 = it has none
-	insist bool   // every server is full: be fuller
-	// compare asks only for the digest of the State of that index, and carries this node's own.
+	insist bool   // every server is full: accept this follower beyond maxFollowers
+	// compare asks only for the server's digest at index. digest is then the sender's own.
 	compare bool
 	digest  [sha256.Size]byte
 }
@@ -146,32 +146,32 @@ func readHello(r io.Reader) (h hello, err error) {
 	return h, nil
 }
 
-// pingByte asks for a status at once. It is all that a follower says after its hello.
+// pingByte asks for a status at once. A follower sends nothing else after its hello.
 const pingByte = 1
 
-// toldServer is a raft server of the configuration.
+// toldServer is a raft server as listed in a status or a refusal.
 type toldServer struct {
 	_     struct{} `cbor:",toarray"`
 	ID    string
 	Voter bool
 }
 
-// status is what a server knows of the raft servers.
+// feedStatus is a server's view of the leader and the raft servers.
 type feedStatus struct {
 	Leader  string       `cbor:"1,keyasint,omitempty"` // "" = none is known
 	Servers []toldServer `cbor:"2,keyasint,omitempty"`
 }
 
-// reason of a refusal. The numbers are for ever; an unknown one is like full.
+// reason says why a node refuses a feed. The numbers never change. After an unknown reason the follower tries the next server.
 type reason uint8
 
 const (
-	reasonNoServer   reason = 1 // it is no raft server: Servers are, as far as it knows
-	reasonFull       reason = 2 // it has as many followers as it should
-	reasonOutOfTouch reason = 3 // it has not heard of a leader for long
-	reasonBehind     reason = 4 // its State is older than the follower's
+	reasonNoServer   reason = 1 // the node is not a raft server; Servers lists those that it knows
+	reasonFull       reason = 2 // the server has enough followers
+	reasonOutOfTouch reason = 3 // the server knows no leader
+	reasonBehind     reason = 4 // the server's State is older than the follower's
 	reasonServer     reason = 5 // the follower is a raft server
-	reasonUnable     reason = 6 // it must be upgraded, or closes
+	reasonUnable     reason = 6 // the server has stopped applying, or is closing
 )
 
 func (r reason) String() string {

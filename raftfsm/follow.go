@@ -21,28 +21,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// How a node follows.
+// Limits and timeouts of the follower side of a feed.
 const (
-	feedSilence  = 25 * time.Second       // a server that says nothing for so long is dead
-	doubtSilence = 750 * time.Millisecond // likewise, when it was asked
-	dialFeed     = 3 * time.Second        // for a connection, and for the first frame
-	firstRound   = 500 * time.Millisecond // before an empty node looks for a feed: it may be made a raft server at once
+	feedSilence  = 25 * time.Second       // a server that is silent for this long counts as dead
+	doubtSilence = 750 * time.Millisecond // the same, after a ping
+	dialFeed     = 3 * time.Second        // timeout for connecting, and for the first frame
+	firstRound   = 500 * time.Millisecond // delay before an empty node follows: it may become a raft server at once
 	shortPause   = 100 * time.Millisecond // between rounds, doubled up to longPause
 	longPause    = 4 * time.Second
-	seatEvery    = 250 * time.Millisecond // how often a node that is becoming a raft server looks whether it is one
-	leaderless   = 3 * time.Second        // a raft server without a leader for so long asks whether it still is one
-	firstContact = time.Second            // likewise, after its start: a leader comes much sooner to a server of its own
-	askedAtMost  = 24                     // nodes, in a round
+	seatEvery    = 250 * time.Millisecond // how often a new raft server checks whether it can stop following
+	leaderless   = 3 * time.Second        // a raft server without a leader for this long asks whether it was removed
+	firstContact = time.Second            // the same, after a start: a leader contacts its servers much sooner
+	askedAtMost  = 24                     // nodes per round
 	maxUnstored  = 64 << 20               // bytes of entries since the last checkpoint
 )
 
-// DivergedError says that this node's State differs from that of the raft servers at the same index. The node keeps its
-// State and its services running, and applies nothing more. A follower's stored State is set aside, so that a restart
-// fetches it anew. A raft server goes on storing the log and voting until ResetLog.
+// DivergedError means that this node's State differs from that of the raft servers at the same index. The node keeps
+// its State, keeps its services running, and applies no more entries. A follower's stored State is set aside, so that a
+// restart fetches it again. A raft server keeps storing the log and voting until ResetLog.
 type DivergedError struct {
 	Index   uint64
-	Server  string // that it was compared with
-	Earlier bool   `json:"-"` // it was found before this node was started
+	Server  string // a server that has the majority's State
+	Earlier bool   `json:"-"` // the divergence was found before this process started
 }
 
 func (e *DivergedError) Error() string {
@@ -52,18 +52,18 @@ func (e *DivergedError) Error() string {
 	return fmt.Sprintf("State differs from that of server %.8s at entry %d: restart this agent, and report this", e.Server, e.Index)
 }
 
-// following gets State from the feed of a raft server, on a node that is none itself. On a raft server it sleeps.
+// following gets State from the feed of a raft server. It is idle while this node is a raft server itself.
 type following struct {
 	n     *Node
 	began time.Time
-	store *followed     // of the loop alone
-	lost  string        // of the loop alone: the server that failed last
-	doubt chan struct{} // capacity 1: the server we follow may be gone
+	store *followed     // used only by run's goroutine
+	lost  string        // used only by run's goroutine: the server that failed last
+	doubt chan struct{} // capacity 1: the followed server may be dead
 
 	mu         sync.Mutex // guards what follows
-	lastStatus feedStatus // by the last server that answered
-	from       string     // whom we follow; "" = nobody
-	outside    time.Time  // when a server said that this node is no raft server; zero = none did
+	lastStatus feedStatus // from the last server that answered
+	from       string     // the followed server; "" = none
+	outside    time.Time  // when a server confirmed that this node is not a raft server; zero = never
 	outSet     atomic.Bool
 }
 
@@ -71,7 +71,7 @@ func newFollowing(n *Node) *following {
 	return &following{n: n, began: time.Now(), store: newFollowed(n.cfg.Dir, n.log), doubt: make(chan struct{}, 1)}
 }
 
-// wasRemoved reports whether this node was told that it is no raft server, and has heard no leader since.
+// wasRemoved reports whether this node was told that it is not a raft server, and has heard no leader since.
 func (f *following) wasRemoved() bool {
 	if !f.outSet.Load() {
 		return false
@@ -99,7 +99,7 @@ func (n *Node) Following() string {
 	return n.follow.from
 }
 
-// suspect notes that the leader did not answer. A node that knows the leader only from its feed may have an old name.
+// suspect records that the leader did not answer. The feed may be dead, and the leader that it named out of date.
 func (f *following) suspect() {
 	select {
 	case f.doubt <- struct{}{}:
@@ -107,14 +107,14 @@ func (f *following) suspect() {
 	}
 }
 
-// isServer reports whether raft's configuration, as this node has it, holds this node.
+// isServer reports whether this node is in its own copy of raft's configuration.
 func (n *Node) isServer() bool {
 	return slices.ContainsFunc(n.configuration(), func(s raft.Server) bool { return string(s.ID) == n.cfg.ID })
 }
 
-// follows reports whether State is to come from a feed. That is so on a node that is no raft server, and on a new one
-// until raft has brought it up to date. It is also so on a server without a leader for long, which may have been
-// removed without knowing.
+// follows reports whether State must come from a feed. That is true for a node that is not a raft server, and for a new
+// server until raft has caught up. It is also true for a server that has long heard no leader: it may have been removed
+// without knowing.
 func (n *Node) follows() bool {
 	if n.Err() != nil && n.isServer() {
 		return false
@@ -134,7 +134,7 @@ func (n *Node) follows() bool {
 	return behind || time.Since(heard) > leaderless
 }
 
-// run follows whenever this node is no raft server, until it closes.
+// run follows a feed whenever this node is not a raft server, until the node closes.
 func (f *following) run() {
 	defer f.store.close()
 	if f.n.State().Index == 0 && !f.sleep(firstRound) {
@@ -160,7 +160,7 @@ func (f *following) run() {
 	}
 }
 
-// sleep waits, and reports whether the node goes on.
+// sleep waits for d. It returns false if the node closes first.
 func (f *following) sleep(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -172,7 +172,7 @@ func (f *following) sleep(d time.Duration) bool {
 	}
 }
 
-// rest waits while this node is a raft server. It deletes the files of its time as a follower.
+// rest drops the follower's state on a raft server: the leader named by the feed, and the files once raft's log has caught up.
 func (f *following) rest() {
 	f.n.roles.hear("")
 	if f.store.any() && !f.n.State().Newer(f.n.machine.fromLog.Load().state) {
@@ -198,8 +198,8 @@ func (f *following) awaitRemoved() bool {
 	return true
 }
 
-// round asks one node after the other for a feed, and follows the first that gives one until it ends. It reports
-// whether there was one.
+// round asks one node after another for a feed, and follows the first feed that it gets to its end. It reports whether
+// there was a feed.
 func (f *following) round() bool {
 	r := asking{f: f, asked: map[string]bool{f.n.cfg.ID: true}, servers: f.lastTold().Servers}
 	for range askedAtMost {
@@ -211,7 +211,7 @@ func (f *following) round() bool {
 			return true
 		}
 	}
-	for _, id := range r.full { // every server is: then one must be fuller
+	for _, id := range r.full { // all servers are full: insist
 		if r.ask(id, true) {
 			return true
 		}
@@ -223,7 +223,7 @@ func (f *following) round() bool {
 type asking struct {
 	f       *following
 	asked   map[string]bool
-	servers []toldServer // that are, or may be
+	servers []toldServer // known or supposed raft servers
 	found   bool         // a raft server answered
 	full    []string     // servers that are full
 }
@@ -262,7 +262,7 @@ func (a *asking) next() string {
 	return others[rand.IntN(len(others))]
 }
 
-// ask follows a server, if it lets us, until its feed ends. It reports whether there was a feed.
+// ask requests a feed from a server and follows it to its end. It reports whether there was a feed.
 func (a *asking) ask(id string, insist bool) bool {
 	a.asked[id] = true
 	carried, err := a.f.followServer(id, insist)
@@ -283,13 +283,13 @@ func (a *asking) ask(id string, insist bool) bool {
 	return carried
 }
 
-// byRendezvous sorts servers by a hash of each with the follower: followers spread evenly, and the loss of one server
-// moves only its own.
+// byRendezvous sorts servers by a rendezvous hash with the follower's id. So followers spread evenly, and the loss of a
+// server moves only its own followers.
 func byRendezvous(follower string, servers []string) []string {
 	weight := func(id string) uint64 {
 		h := fnv.New64a()
 		_, _ = io.WriteString(h, id+"\x00"+follower)
-		x := h.Sum64() // its high bits hardly depend on the last letters: mix them
+		x := h.Sum64() // FNV's high bits hardly depend on the last bytes: mix them
 		x ^= x >> 33
 		x *= 0xff51afd7ed558ccd
 		x ^= x >> 33
@@ -347,7 +347,7 @@ type session struct {
 	conn  net.Conn
 	r     *bufio.Reader
 	buf   []byte
-	first bool // nothing has come yet
+	first bool // no frame has arrived yet
 	asked atomic.Bool
 }
 
@@ -385,8 +385,8 @@ func (s *session) read() error {
 	}
 }
 
-// watch ends the connection when this node closes or becomes a raft server. It asks a server that is in doubt for a
-// sign of life.
+// watch closes the connection when this node closes or becomes a raft server. It pings the server after a call of
+// suspect.
 func (s *session) watch(done <-chan struct{}) {
 	n := s.f.n
 	config, stop := n.machine.config.watch()
@@ -400,7 +400,7 @@ func (s *session) watch(done <-chan struct{}) {
 			}
 			look = time.After(seatEvery)
 			if n.follow.wasRemoved() {
-				look = time.After(8 * seatEvery) // what its raft has is old, maybe for good
+				look = time.After(8 * seatEvery) // the local raft configuration is stale, and may stay so
 			}
 		}
 		select {
@@ -419,7 +419,7 @@ func (s *session) watch(done <-chan struct{}) {
 
 func (s *session) ping() {
 	if s.asked.Swap(true) {
-		return // it has been asked, and has until then
+		return // a ping is outstanding, and its deadline stands
 	}
 	by := time.Now().Add(doubtSilence)
 	_ = s.conn.SetWriteDeadline(by)
@@ -442,7 +442,7 @@ func (s *session) frame(k frameKind, body []byte) error {
 		return s.refused(body)
 	}
 	if s.f.n.Err() != nil {
-		return nil // what cannot be applied is not stored; the leader's name is still of interest
+		return nil // this node has stopped applying, and needs only the leader's name
 	}
 	switch k {
 	case frameEntry:
@@ -464,7 +464,7 @@ func (s *session) status(body []byte) error {
 	f.mu.Lock()
 	f.lastStatus, f.from = st, s.id
 	if s.first {
-		f.outside = time.Now() // it would have refused a raft server
+		f.outside = time.Now() // the server would have refused a raft server
 		f.outSet.Store(true)
 	}
 	f.mu.Unlock()
@@ -484,7 +484,7 @@ func (s *session) refused(body []byte) error {
 	f := s.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(r.Servers) > 0 && r.Reason != reasonNoServer { // what a node that is no server says is hearsay
+	if len(r.Servers) > 0 && r.Reason != reasonNoServer { // only a raft server's list is reliable
 		f.lastStatus.Servers = r.Servers
 	}
 	return r
@@ -579,7 +579,7 @@ func (s *session) check(body []byte) error {
 	m := s.f.n.machine
 	st := m.state.Load()
 	if st.Index != c.index {
-		return nil // raft's log has led further meanwhile
+		return nil // raft's own log has advanced State meanwhile
 	}
 	var sum [32]byte
 	if s.f.store.worthSaving(m.every) {
@@ -597,16 +597,16 @@ func (s *session) check(body []byte) error {
 		s.f.store.setAside()
 		return nil
 	}
-	return fmt.Errorf("server %s has a State of its own at %d", s.id, c.index)
+	return fmt.Errorf("server %s has a different State at entry %d", s.id, c.index)
 }
 
-// tooLong reports whether a start would have too much to replay. worthSaving reports whether there is enough to save a
-// checkpoint when State is serialised anyway.
+// tooLong reports whether a restart would have too many entries to replay. worthSaving reports whether enough entries
+// have accumulated to save a checkpoint when State is encoded anyway.
 func (f *followed) tooLong(every uint64) bool { return f.count > 2*every || f.bytes > maxUnstored }
 
 func (f *followed) worthSaving(every uint64) bool { return f.count > every/2 || f.file == nil }
 
-// loadFollowed restores the State that this node had as a follower before its start, if raft's is older.
+// loadFollowed restores the State that this node stored as a follower, unless raft's State is newer.
 func (n *Node) loadFollowed() error {
 	s, err := n.follow.store.load(func(s *state.State, e feedEntry) (*state.State, error) {
 		next, _, err := n.machine.next(s, e.index, e.entry)

@@ -19,14 +19,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// Files of a follower, in DIR/followed. Nobody relies on them, so a damaged file is dropped and fetched again.
+// Files of a follower, in DIR/followed. They are only a cache: damaged data are dropped and fetched again.
 const (
 	followedDir        = "followed"
 	followedCheckpoint = "checkpoint"
 	followedEntries    = "entries"
 
 	recordHead = 4 + 4       // length, CRC-32C of the rest
-	storeAgain = time.Minute // after State could not be stored
+	storeAgain = time.Minute // delay before a failed write is retried
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -42,8 +42,8 @@ type followed struct {
 	index    uint64    // of the last entry stored
 	count    uint64    // entries since the checkpoint
 	bytes    int64     // of them
-	dirty    bool      // something is not synced
-	reported bool      // that storing fails
+	dirty    bool      // there are unsynced writes
+	reported bool      // the write failure has been logged
 	again    time.Time // when storing may be tried again
 }
 
@@ -98,7 +98,7 @@ func (f *followed) replay(s *state.State, next func(*state.State, feedEntry) (*s
 	size := int64(0)
 	for {
 		e, n, err := readRecord(r)
-		if err == nil && e.index > s.Index { // else it is from before the checkpoint: a crash between the two
+		if err == nil && e.index > s.Index { // older entries remain after a crash in save
 			err = errGap
 			if e.prev == s.Index {
 				s, err = step(s, e, next)
@@ -130,7 +130,7 @@ func appendRecord(b []byte, e feedEntry) []byte {
 	return append(b, body...)
 }
 
-// readRecord reads length(4) CRC-32C(4) previous index(8) index(8) entry. io.EOF: there is no more.
+// readRecord reads length(4) CRC-32C(4) previous index(8) index(8) entry. It returns io.EOF at the end of the file.
 func readRecord(r io.Reader) (e feedEntry, size int64, err error) {
 	var head [recordHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -151,7 +151,7 @@ func readRecord(r io.Reader) (e feedEntry, size int64, err error) {
 	return e, recordHead + int64(n), err
 }
 
-// reopen opens the file of entries to go on after size bytes.
+// reopen opens the file of entries for appending, truncated to size bytes.
 func (f *followed) reopen(size int64) error {
 	file, err := os.OpenFile(f.path(followedEntries), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -183,8 +183,8 @@ func (f *followed) closeFile() {
 	f.file, f.buf = nil, nil
 }
 
-// add stores an entry, to be synced by sync; s is the State after it. If the entry does not follow on the stored ones,
-// State came another way, and all of it is written.
+// add appends an entry, without syncing it; s is the State after the entry. If the entry does not follow the stored
+// ones, add saves all of s as a checkpoint instead.
 func (f *followed) add(e feedEntry, s *state.State) {
 	if f.file == nil || f.index != e.prev {
 		if !time.Now().Before(f.again) {
@@ -211,7 +211,7 @@ func (f *followed) sync() {
 	f.failed(errors.Join(f.buf.Flush(), f.file.Sync()))
 }
 
-// failed gives up on the entries: the next State is written as a whole, if that can be done.
+// failed reports whether err is not nil. If so it closes the file of entries, and a later add tries a full checkpoint.
 func (f *followed) failed(err error) bool {
 	if err == nil {
 		return false

@@ -15,27 +15,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// ApplyFunc makes the next State of one log entry. It must be total and deterministic: see Apply.
+// ApplyFunc returns the State after one log entry. It must be total and deterministic: see state.Apply.
 type ApplyFunc func(s *state.State, index uint64, cmds []state.Command) (*state.State, []state.Result)
 
 // errOtherTerm answers an entry that was proposed for one term and came into the log in another.
 var errOtherTerm = errors.New("the entry was meant for another term")
 
-// machine applies entries to State. They come from raft's log, in raft's own goroutine, which alone calls ApplyBatch,
-// Snapshot and Restore. They also come from the feed of another server, see follow.go. Both have the same history. One
-// may be ahead while a node becomes a raft server, and State is the newer, so it never goes back.
+// machine applies entries to State. Entries come from raft's log or from another server's feed (follow.go); both have
+// the same history. Only raft's own goroutine calls ApplyBatch, Snapshot and Restore. While a node becomes a raft
+// server, either source may be ahead. State is always the newer of the two, so it never goes back.
 type machine struct {
 	apply ApplyFunc
 	log   *slog.Logger
-	every uint64 // entries between two marks
+	every uint64 // entries between two comparisons of digests
 	// applied is called with the index up to which raft's log was applied. Optional.
 	applied func(index uint64)
 
-	fromLog   atomic.Pointer[logState]    // what raft's log led to; never nil
-	compareAt atomic.Pointer[state.State] // that of line whose index last passed a multiple of every; nil = none yet
-	// comparedBefore is the former compareAt, for servers that compare and are a little behind.
+	fromLog   atomic.Pointer[logState]    // State according to raft's own log; never nil
+	compareAt atomic.Pointer[state.State] // the last State of fromLog whose index passed a multiple of every; nil = none yet
+	// comparedBefore is the previous compareAt, kept for servers that lag a little.
 	comparedBefore atomic.Pointer[state.State]
-	newCompareAt   chan struct{} // capacity 1: there is a new mark
+	newCompareAt   chan struct{} // capacity 1: compareAt has changed
 
 	mu     sync.Mutex                  // held while state is replaced
 	state  atomic.Pointer[state.State] // never nil
@@ -48,7 +48,7 @@ type machine struct {
 	config  notifier // of the raft configuration alone
 }
 
-// logState is the State that raft's own log led to.
+// logState is the State that results from raft's own log.
 type logState struct {
 	state *state.State
 	base  uint64 // index of the State that was restored from the last checkpoint
@@ -143,8 +143,8 @@ func (m *machine) next(s *state.State, index uint64, entry []byte) (*state.State
 	return next, results, nil
 }
 
-// safeApply decodes and applies an entry. An entry that cannot be decoded and one on which apply panics end alike: this
-// binary stops applying, and another may go on.
+// safeApply decodes and applies an entry. A decoding error and a panic in apply both return a *MustUpgradeError: this
+// binary stops applying, and another version may continue.
 func (m *machine) safeApply(s *state.State, index uint64, entry []byte) (next *state.State, results []state.Result, err *codec.MustUpgradeError) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -191,7 +191,7 @@ func (m *machine) follow(prev, index uint64, entry []byte) error {
 	s := m.state.Load()
 	switch {
 	case index <= s.Index:
-		return nil // raft's log led there already
+		return nil // already applied from raft's log
 	case prev != s.Index:
 		return fmt.Errorf("%w: entry %d follows %d, State is at %d", errGap, index, prev, s.Index)
 	}
@@ -202,8 +202,8 @@ func (m *machine) follow(prev, index uint64, entry []byte) error {
 	return err
 }
 
-// Snapshot keeps the pointer: a State does not change. A machine that stopped must not write one, for raft would
-// give it an index that the State does not have.
+// Snapshot only keeps the pointer, because a State is immutable. It fails once the machine has stopped: raft would
+// label the checkpoint with an index that State has not reached.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if err := m.err(); err != nil {
 		return nil, err
@@ -228,7 +228,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// checkpoint is a State on its way to disk.
+// checkpoint is a State that raft is about to write to disk.
 type checkpoint struct{ s *state.State }
 
 // Persist writes the checkpoint; raft cancels the sink on an error.
@@ -240,8 +240,7 @@ func (c checkpoint) Release() {}
 // stampTerm returns the extension of an entry that counts only in the term it was proposed for.
 func stampTerm(term uint64) []byte { return binary.BigEndian.AppendUint64(nil, term) }
 
-// inOtherTerm reports whether an entry was proposed for another term than it was written in, so that it counts for
-// nothing.
+// inOtherTerm reports whether an entry was proposed for one term but written in another. Such an entry is ignored.
 func inOtherTerm(l *raft.Log) bool {
 	term, stamped := stampedTerm(l.Extensions)
 	return stamped && term != l.Term
@@ -254,7 +253,7 @@ func stampedTerm(ext []byte) (uint64, bool) {
 	return binary.BigEndian.Uint64(ext), true
 }
 
-// notifier wakes everybody who waits for a change. It carries no data: a woken goroutine looks at the whole State
+// notifier wakes all goroutines that wait for a change. It carries no data: a woken goroutine reads the whole State
 // again.
 type notifier struct {
 	mu      sync.Mutex
@@ -272,7 +271,7 @@ func (n *notifier) tell() {
 	for w := range n.wakes {
 		select {
 		case w <- struct{}{}:
-		default: // it has a wake that it did not take yet
+		default: // a wake-up is already pending
 		}
 	}
 }

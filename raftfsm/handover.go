@@ -13,8 +13,8 @@ import (
 // handover gives leadership to another server.
 type handover struct{ n *Node }
 
-// run gives leadership to a server that may lead. If that fails it waits a little before it closes done. A node that
-// cannot decode the log and finds no successor stops its raft server: it must not go on as leader.
+// run transfers leadership to an eligible server. After a failure it pauses before it closes done. A node that has
+// stopped applying and finds no successor stops its raft server, because it must not remain leader.
 func (h *handover) run(done chan<- struct{}) {
 	defer close(done)
 	pause := time.NewTimer(4 * h.n.cfg.Timing.Election)
@@ -39,11 +39,11 @@ func (h *handover) run(done chan<- struct{}) {
 	}
 }
 
-// successor returns the most advanced voter that answers and that such accepts, or "".
+// successor returns the responsive voter with the longest log among those for which such returns true, or "".
 func (h *handover) successor(such func(state.Node) bool) string {
 	best, most, nodes := "", uint64(0), h.n.State().Nodes
 	for _, s := range h.n.Servers() {
-		fresh := s.Contact > 0 && s.Contact < h.n.cfg.Timing.Heartbeat // raft takes no entries while it asks a dead one
+		fresh := s.Contact > 0 && s.Contact < h.n.cfg.Timing.Heartbeat // raft accepts no entries during a transfer to a dead server
 		if s.Voter && s.ID != h.n.cfg.ID && fresh && such(nodes.At(s.ID)) && (best == "" || s.LastIndex > most) {
 			best, most = s.ID, s.LastIndex
 		}

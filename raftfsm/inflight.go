@@ -8,13 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// inFlight counts the questions to raft that have no answer yet. A raft that is shut down never answers them, and their
-// callers would wait for ever. So close waits for them before raft is shut down.
+// inFlight counts the unanswered calls to raft. After its shutdown raft never answers, and the callers would wait for
+// ever. So close waits for them before raft is shut down.
 type inFlight struct {
 	mu     sync.Mutex
 	shut   bool
 	inside int
-	empty  chan struct{} // closed when the last one leaves a shut gate; nil while nobody waits for that
+	empty  chan struct{} // closed when the last call ends after close; nil while close does not wait
 }
 
 func (g *inFlight) enter() bool {
@@ -36,7 +36,7 @@ func (g *inFlight) leave() {
 	}
 }
 
-// close refuses further questions and waits, for at most longest, until none is in flight.
+// close refuses further calls and waits, for at most longest, until none is in flight.
 func (g *inFlight) close(ctx context.Context, longest time.Duration) {
 	g.mu.Lock()
 	g.shut = true
@@ -54,8 +54,8 @@ func (g *inFlight) close(ctx context.Context, longest time.Duration) {
 	}
 }
 
-// await asks raft and waits for its answer, until ctx or the node ends. Both calls may block for long, hence a
-// goroutine.
+// await calls raft and waits for the future, until ctx or the node ends. It uses a goroutine, because both the call and
+// the future can block.
 func await[F raft.Future](ctx context.Context, n *Node, ask func() F) (F, error) {
 	type answer struct {
 		f   F

@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Lead runs f while this node leads, until ctx ends or the node is closed. Before f runs, a Barrier has brought State
-// up to what earlier leaders wrote. f's context ends when the leadership of that term ends; f is waited for before it
-// is run again. Where f returns while the node still leads, it is run again after a pause of one heartbeat timeout.
+// Lead runs f whenever this node leads, until ctx ends or the node is closed. Before f runs, a Barrier applies all that
+// earlier leaders committed. f's context ends with the leadership of that term, and two runs of f never overlap. If f
+// returns while the node still leads, it runs again after one heartbeat timeout.
 func (n *Node) Lead(ctx context.Context, f func(ctx context.Context, term uint64)) {
 	for ctx.Err() == nil && !isClosed(n.dead) {
 		r, changed := n.roles.look()
@@ -36,7 +36,7 @@ func idle(ctx context.Context, dead, changed <-chan struct{}, timer <-chan time.
 	}
 }
 
-// termKey finds the term in the context of a Lead function.
+// termKey is the context key for the term of a Lead function.
 type termKey struct{}
 
 func (n *Node) leadTerm(ctx context.Context, term uint64, f func(ctx context.Context, term uint64)) {
@@ -52,13 +52,13 @@ func (n *Node) leadTerm(ctx context.Context, term uint64, f func(ctx context.Con
 	if err == nil {
 		f(ctx, term)
 	} else if ctx.Err() == nil {
-		n.log.Info("leading begins later", "term", term, "reason", err)
+		n.log.Info("the leader's work is delayed and will be retried", "term", term, "reason", err)
 	}
 	cancel(nil)
 	<-watched
 }
 
-// whileLeading returns when this node's leadership of a term has ended, or ctx.
+// whileLeading returns when this node's leadership of the term ends, or ctx does.
 func (n *Node) whileLeading(ctx context.Context, term uint64) {
 	for {
 		r, changed := n.roles.look()
@@ -131,8 +131,8 @@ var errNobody = errors.New("no other voter is healthy and caught up")
 
 func healthy(n state.Node) bool { return n.Sick == "" }
 
-// TransferLeadership makes the most advanced healthy voter the leader; if all are sick, the most advanced of them. It
-// returns when this node no longer leads.
+// TransferLeadership hands leadership to the healthy voter with the longest log. If all are sick it takes a sick one,
+// unless this node is Reluctant. It returns when this node no longer leads.
 func (n *Node) TransferLeadership(ctx context.Context) error {
 	r, _ := n.roles.look()
 	if !r.Leading {

@@ -25,11 +25,11 @@ var (
 	ErrNotLeader = errors.New("this node is not the leader")
 	ErrNoQuorum  = errors.New("no quorum: a majority of the raft servers cannot be reached")
 	ErrClosed    = errors.New("the node is closed")
-	// ErrUncertain says that leadership ended before the outcome of a proposal was known: it may yet be applied.
+	// ErrUncertain means that leadership ended before the outcome of a proposal was known: it may yet be applied.
 	ErrUncertain = errors.New("leadership was lost before the outcome was known")
 )
 
-// NotLeaderError is an ErrNotLeader that knows who leads.
+// NotLeaderError is an ErrNotLeader that names the leader.
 type NotLeaderError struct{ Leader string } // "" = not known
 
 func (e *NotLeaderError) Error() string {
@@ -42,13 +42,13 @@ func (e *NotLeaderError) Error() string {
 // Is makes errors.Is(err, ErrNotLeader) true.
 func (e *NotLeaderError) Is(target error) bool { return target == ErrNotLeader }
 
-// Timing are raft's clocks. They are the same on every server of a cluster.
+// Timing holds raft's timeouts, the same on every server. raft randomises the ones marked 1-2x up to twice their value.
 type Timing struct {
-	Heartbeat time.Duration // a follower that hears nothing for this long (to twice) asks for votes
-	Election  time.Duration // a candidate that is not elected for this long (to twice) begins again; >= Heartbeat
-	Lease     time.Duration // a leader that hears no majority for this long steps down; <= Heartbeat, and no reason to be less
-	Commit    time.Duration // an idle leader tells followers again what is committed after this long (to twice)
-	RPC       time.Duration // deadline of one request between servers; a checkpoint has this per 256 KiB
+	Heartbeat time.Duration // 1-2x: a server that hears no leader for this long asks for votes
+	Election  time.Duration // 1-2x: a candidate that is not elected in this time starts again; >= Heartbeat
+	Lease     time.Duration // a leader that hears no majority for this long steps down; <= Heartbeat, best equal
+	Commit    time.Duration // 1-2x: an idle leader repeats its commit index after this long
+	RPC       time.Duration // timeout of one request between servers; for a checkpoint, per 256 KiB
 }
 
 // LAN is the default: failover in about half a second.
@@ -56,10 +56,10 @@ func LAN() Timing {
 	return Timing{250 * time.Millisecond, 250 * time.Millisecond, 250 * time.Millisecond, 250 * time.Millisecond, 5 * time.Second}
 }
 
-// Checkpoints says when State is written to disk and the log is cut.
+// Checkpoints configures when State is written to disk and the log is truncated.
 type Checkpoints struct {
-	Entries  uint64        // write one once so many entries are not in the last; default 8192
-	Interval time.Duration // how often that is looked at (to twice); default 1 min
+	Entries  uint64        // write a checkpoint after this many new entries; default 8192
+	Interval time.Duration // how often Entries is checked, randomised up to twice; default 1 min
 	Trailing uint64        // entries that stay in the log, for followers that lag; default 4096
 }
 
@@ -68,22 +68,22 @@ type Config struct {
 	ID  string // of the node, and its raft address
 	Dir string // made if missing, 0700
 
-	// Listener gives connections from other raft servers. Close closes it.
+	// Listener accepts connections from other raft servers. Node.Close closes it.
 	Listener net.Listener
 	// Dial connects to the Listener of another server.
 	Dial func(ctx context.Context, id string) (net.Conn, error)
-	// Forward carries a proposal to HandleForward on the leader and brings its reply.
+	// Forward sends a proposal to HandleForward on the leader and returns the reply.
 	Forward func(ctx context.Context, leaderID string, request []byte) (reply []byte, err error)
-	// Vet returns why the leader must not write a command that a node has forwarded. nil: it writes all.
+	// Vet returns an error if the leader must reject a command that a node has forwarded. Optional.
 	Vet func(s *state.State, from string, c state.Command) error
-	// LeaderIndex asks HandleReadIndex on the leader.
+	// LeaderIndex calls HandleReadIndex on the leader.
 	LeaderIndex func(ctx context.Context, leaderID string) (uint64, error)
 
-	// Feed gives connections of nodes that follow this one, or ask it whom to follow. Close closes it.
+	// Feed accepts connections from nodes that want to follow this one. Node.Close closes it.
 	Feed net.Listener
 	// DialFeed connects to the Feed of another node.
 	DialFeed func(ctx context.Context, id string) (net.Conn, error)
-	// Members names nodes that may know who the raft servers are, for a node that knows none. Optional.
+	// Members returns nodes to ask for the list of raft servers when this node knows none. Optional.
 	Members func() []string
 
 	Log         *slog.Logger // default: none
@@ -91,7 +91,7 @@ type Config struct {
 	Checkpoints Checkpoints
 	Apply       ApplyFunc // default Apply
 
-	disk func(write func() error) error // tests: stands between raft and the disk
+	disk func(write func() error) error // for tests: wraps each of raft's writes to disk
 }
 
 func (c *Config) complete() error {
@@ -126,8 +126,8 @@ func or[V comparable](v, otherwise V) V {
 	return v
 }
 
-// Node keeps this machine's State, from its own raft server or from the feed of another one. Every node has a raft
-// server; it sleeps while it is in no raft configuration.
+// Node keeps this machine's State up to date, from its own raft server or from the feed of another one. Every node has
+// a raft server, which is idle while it is not in the raft configuration.
 type Node struct {
 	cfg       Config
 	log       *slog.Logger
@@ -140,7 +140,7 @@ type Node struct {
 	streams   *streams
 	trans     *transport
 	raft      *raft.Raft
-	running   atomic.Pointer[raft.Raft] // raft, for what is asked before it has started
+	running   atomic.Pointer[raft.Raft] // the same as raft, for parts that may run before it has started
 	roles     *roles
 	pauses    *pauseDetector
 	handover  *handover
@@ -150,16 +150,16 @@ type Node struct {
 
 	fit        atomic.Int32 // a Fitness
 	inFlight   inFlight
-	begun      atomic.Uint64 // the last term in which a Barrier brought State up to what earlier leaders answered
+	begun      atomic.Uint64 // the last term in which this leader committed a Barrier
 	calls      calls
-	readRounds coalesced[leaderAnswer] // of this node's readers: each asks the leader once
-	askRounds  coalesced[*state.State] // of all nodes' readers, on the leader: each proves leadership once
-	proofs     coalesced[struct{}]     // of Prove
+	readRounds coalesced[leaderAnswer] // shares one request to the leader among this node's readers
+	askRounds  coalesced[*state.State] // on the leader: shares one proof of leadership among all readers
+	proofs     coalesced[struct{}]     // shares one Barrier among callers of Prove
 
-	closing chan struct{} // closed when Close begins: nothing new is taken
-	dead    chan struct{} // closed when raft is shut down: nothing is waited for
+	closing chan struct{} // closed when Close begins: no new work is accepted
+	dead    chan struct{} // closed when raft is shut down: all waits end
 	once    sync.Once
-	// stopRaft shuts raft down once; only the first of raft's own futures waits for it.
+	// stopRaft shuts raft down once and always returns the first future, because only that one waits for the shutdown.
 	stopRaft func() raft.Future
 	loops    sync.WaitGroup
 }
@@ -238,20 +238,20 @@ func newRaftConfig(cfg Config, hlog hclog.Logger) *raft.Config {
 	c.LeaderLeaseTimeout, c.CommitTimeout = cfg.Timing.Lease, cfg.Timing.Commit
 	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = cfg.Checkpoints.Entries, cfg.Checkpoints.Interval, cfg.Checkpoints.Trailing
 	c.BatchApplyCh = true
-	c.ShutdownOnRemove = false // a server that is taken out stays a node with a State
+	c.ShutdownOnRemove = false // a removed server continues as a follower
 	c.NoLegacyTelemetry = true
 	c.Logger = hlog
 	return c
 }
 
-// startRaft turns raft's panics over files that do not fit together into an error.
+// startRaft starts raft. raft panics if its files are inconsistent; startRaft returns ErrDamaged instead.
 func (n *Node) startRaft(c *raft.Config) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: log and checkpoints do not fit together: %v", ErrDamaged, p)
 		}
 	}()
-	before := n.machine.err() // an entry that this node followed: it may start with that
+	before := n.machine.err() // an earlier failure does not prevent the start
 	r, err = raft.NewRaft(c, n.machine, n.stores.logs, n.stores.stable, n.stores.checkpoints, n.trans)
 	if must := n.machine.err(); must != nil && before == nil {
 		return r, must
@@ -269,23 +269,23 @@ func (n *Node) Err() error { return n.machine.err() }
 // Failed is closed when Err becomes set.
 func (n *Node) Failed() <-chan struct{} { return n.machine.stop }
 
-// Eligible reports whether this server may lead. It must understand the log and not have been removed. Its disk must write in
-// time, its raft must be sound, and SetFitness must not have said Unable.
+// Eligible reports whether this server may lead. It must still apply the log and must not have been removed. Its disk
+// must be healthy, its raft must not be stuck, and its Fitness must not be Unable.
 func (n *Node) Eligible() bool {
 	return n.machine.err() == nil && !n.follow.wasRemoved() && n.disk.Healthy() && !n.transfers.isStuck() && n.fitness() != Unable
 }
 
-// Fitness says what the caller knows of this machine's health.
+// Fitness is the caller's judgement of this machine's health.
 type Fitness int32
 
-// Fitnesses.
+// Values of Fitness.
 const (
 	Fit       Fitness = iota
-	Reluctant         // it leads only as long as no healthy server can
-	Unable            // it may not lead
+	Reluctant         // leads only while no healthy server can
+	Unable            // must not lead
 )
 
-// SetFitness sets it. A leader that is not fit hands over; if there is no successor it goes on.
+// SetFitness sets this node's Fitness. A leader that is not Fit hands over, or keeps leading if there is no successor.
 func (n *Node) SetFitness(f Fitness) { n.fit.Store(int32(f)) }
 
 func (n *Node) fitness() Fitness { return Fitness(n.fit.Load()) }
@@ -308,15 +308,15 @@ func (n *Node) DiskStall() time.Duration { return n.disk.UnderWay() }
 // State returns the newest State that this node has: a stale read. It is never nil; before Init it has no cluster id.
 func (n *Node) State() *state.State { return n.machine.state.Load() }
 
-// Changed returns a channel that is closed at the next change of State or of the raft servers. Take it before looking
-// at State.
+// Changed returns a channel that is closed at the next change of State or of the raft servers. Call it before reading
+// State.
 func (n *Node) Changed() <-chan struct{} { return n.machine.changes.next() }
 
-// Watch returns a channel that signals changes of State or of the raft servers, and a function to end it. Changes since
-// the last signal are one signal.
+// Watch returns a channel that signals changes of State or of the raft servers, and a function that stops the watch.
+// Several changes may be merged into one signal.
 func (n *Node) Watch() (wake <-chan struct{}, stop func()) { return n.machine.changes.watch() }
 
-// Wait returns a State that has everything up to a log index.
+// Wait blocks until State has reached the log index, and returns that State.
 func (n *Node) Wait(ctx context.Context, index uint64) (*state.State, error) {
 	for {
 		changed := n.Changed()
@@ -347,10 +347,10 @@ func (n *Node) Checkpoint(ctx context.Context) error {
 // closeGrace bounds each step of Close that waits for others.
 const closeGrace = time.Second
 
-// Close ends the node in this order. It takes no new work. It hands leadership over, which takes milliseconds where an
-// election takes half a second. Proposals under way get their answer. raft stops together with its connections, on
-// which its goroutines wait. The files are closed last, because raft panics without them. If ctx ends before raft has
-// stopped (a disk that hangs), the files stay open and locked.
+// Close shuts the node down in this order. It stops accepting work. It hands leadership over, which takes milliseconds
+// instead of the half second of an election. Proposals in flight get their answer. raft stops together with its
+// connections, on which its goroutines block. The files are closed last, because raft panics without them. If ctx ends
+// before raft has stopped, as with a hung disk, the files stay open and locked.
 func (n *Node) Close(ctx context.Context) error {
 	err := ErrClosed
 	n.once.Do(func() { err = n.close(ctx) })
@@ -385,8 +385,8 @@ func (n *Node) shutDown(ctx context.Context) error {
 	}
 }
 
-// Bootstrap makes a cluster of this server alone and initialises its State. A second call goes on where a crash ended
-// the first; if State has a cluster already, the error is a *state.ResultError with state.ErrInitialised.
+// Bootstrap creates a cluster of this server alone and initialises its State. After a crash, a second call resumes the
+// work. If State already has a cluster, the error is a *state.ResultError with state.ErrInitialised.
 func (n *Node) Bootstrap(ctx context.Context, init state.Init) error {
 	if n.State().Cluster.ID != "" {
 		return state.Result{Code: state.ErrInitialised, Message: "the cluster is initialised already"}.Err()

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// tick is how often a leader looks whether it runs on time: well within any lease. Each look wakes an idle process.
+// tick is how often a leader checks for a pause. It is well below any lease, but each check wakes an idle process.
 const tick = 80 * time.Millisecond
 
-// pauseDetector notices that this leader stood still: stopped, swapped out, or suspended with its machine. After a
-// pause no server may be judged by its earlier answers. The beginning of a term counts as a pause.
+// pauseDetector detects that this leader was paused: stopped, swapped out, or suspended with its machine. After a
+// pause, old answers say nothing about a server's health. The start of a term counts as a pause.
 type pauseDetector struct {
-	longest time.Duration // between two beats without a pause
+	longest time.Duration // a longer gap between two beats is a pause
 
 	mu    sync.Mutex
 	term  uint64
@@ -21,9 +21,9 @@ type pauseDetector struct {
 
 func newPauseDetector(longest time.Duration) *pauseDetector { return &pauseDetector{longest: longest} }
 
-// beat notes that the leader of a term runs at now, and returns the end of the last pause. The monotonic clock stops in
-// a suspended machine, so the wall clock counts too. A wall clock that was merely set looks like a pause, which does no
-// harm.
+// beat records that the leader of a term is running at now, and returns the end of the last pause. The monotonic clock
+// stops in a suspended machine, so beat checks the wall clock too. Setting the wall clock looks like a pause, which is
+// harmless.
 func (p *pauseDetector) beat(term uint64, now time.Time) (since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	tryTime     = 250 * time.Millisecond // of one forwarded try, or one question for a read index
+	tryTime     = 250 * time.Millisecond // timeout of one forwarded try, or of one request for a read index
 	retryPause  = 20 * time.Millisecond  // between tries, unless the role changes first
-	proposeTime = 30 * time.Second       // where the caller's context has no deadline
+	proposeTime = 30 * time.Second       // timeout if the caller's context has no deadline
 	enqueueTime = time.Second            // to get into raft's queue
 )
 
-// errRefused says that no try will help.
+// errRefused means that a retry will not help.
 var errRefused = errors.New("proposal refused")
 
 // Propose writes commands into the log as one entry, through the leader, from any node. It returns one result for each
@@ -111,8 +111,8 @@ func (n *Node) cut(ctx context.Context, r role, f func(context.Context) error) e
 	return f(ctx)
 }
 
-// WithLeader calls f with the id of the present leader. The context of f ends as soon as another leader is known, so
-// that nobody waits for a dead one. It returns the error of f, or ErrNoQuorum if no leader is known.
+// WithLeader calls f with the id of the present leader. The context of f ends as soon as another leader is known, so f
+// does not wait for a dead one. WithLeader returns the error of f, or ErrNoQuorum if no leader is known.
 func (n *Node) WithLeader(ctx context.Context, f func(ctx context.Context, leader string) error) error {
 	r, _ := n.roles.look()
 	if r.Leader == "" {
@@ -121,7 +121,7 @@ func (n *Node) WithLeader(ctx context.Context, f func(ctx context.Context, leade
 	return n.cut(ctx, r, func(ctx context.Context) error { return f(ctx, r.Leader) })
 }
 
-// proposal is one entry on its way, the same bytes at every try.
+// proposal is an entry that is being proposed. Every retry sends the same bytes.
 type proposal struct {
 	n     *Node
 	id    requestID
@@ -146,9 +146,9 @@ func (p proposal) try(ctx context.Context, r role) ([]state.Result, error) {
 	return rep.outcome()
 }
 
-// HandleForward is the leader's side of Config.Forward; from is the node at the other end. On a node that does not lead,
-// the reply says so; nothing is forwarded twice. Its error is only for requests that cannot be answered. When ctx ends
-// the proposal goes on, and a later try joins it.
+// HandleForward is the leader's side of Config.Forward; from is the sending node. A node that does not lead says so in
+// the reply, and never forwards the request again. An error means that no reply could be made. If ctx ends, the
+// proposal continues, and a retry gets its outcome.
 func (n *Node) HandleForward(ctx context.Context, from string, request []byte) ([]byte, error) {
 	id, entry, err := decodeRequest(request)
 	if err != nil {
@@ -162,8 +162,8 @@ func (n *Node) HandleForward(ctx context.Context, from string, request []byte) (
 	return encodeReply(replyOf(results[max(0, len(results)-said):], err))
 }
 
-// signed encodes an entry anew, so that the log has only what our own encoder writes. It notes from which node the entry came,
-// and when where that counts. It returns how many commands that node said.
+// signed vets a forwarded entry and re-encodes it, so that the log holds only our own encoder's output. It adds the sender, and
+// the leader's time to commands that need it. It also returns the number of commands that the sender proposed.
 func signed(entry []byte, from string, s *state.State, vet func(*state.State, string, state.Command) error) ([]byte, int, error) {
 	cmds, err := codec.DecodeCommands(entry)
 	if err != nil {
@@ -185,7 +185,7 @@ func signed(entry []byte, from string, s *state.State, vet func(*state.State, st
 	return entry, said, err
 }
 
-// submit writes an entry as the leader, unless a try of the same request did.
+// submit writes an entry as the leader, unless an earlier try of the same request has done so.
 func (n *Node) submit(ctx context.Context, id requestID, entry []byte) ([]state.Result, error) {
 	select {
 	case <-n.closing:
@@ -205,15 +205,15 @@ func (n *Node) submit(ctx context.Context, id requestID, entry []byte) ([]state.
 	return c.wait(ctx)
 }
 
-// carryOut writes an entry and gives its call the outcome. It ends in any case: raft answers or is shut down.
+// carryOut writes an entry and records the outcome in its call. It always returns: raft either answers or is shut down.
 func (n *Node) carryOut(id requestID, l raft.Log) {
 	results, err := n.write(l)
 	n.calls.finish(id, results, err)
 }
 
-// ProposeLocal writes commands as the leader, and never forwards. Under Lead's context they count only in the term
-// that f runs in; otherwise in the term that this node leads in when called. If another term begins first the commands
-// are not applied, even when this node leads again. Errors: ErrNotLeader (not applied), ErrUncertain, ErrTooLarge.
+// ProposeLocal writes commands as the leader, and never forwards. The commands are valid in one term only: that of
+// Lead's context, or else the present one. If another term begins first they are not applied, even if this node leads
+// again. Errors: ErrNotLeader (not applied), ErrUncertain, ErrTooLarge.
 func (n *Node) ProposeLocal(ctx context.Context, cmds ...state.Command) ([]state.Result, error) {
 	entry, err := codec.EncodeCommands(cmds)
 	if err != nil {
@@ -250,7 +250,7 @@ func (n *Node) write(l raft.Log) ([]state.Result, error) {
 			return nil, &NotLeaderError{}
 		}
 	}
-	return nil, ErrUncertain // it is in the log; a node that understands it will lead and say what became of it
+	return nil, ErrUncertain // the entry is in the log, but this node cannot apply it
 }
 
 // writeError returns ErrUncertain unless the entry was certainly not written.
@@ -258,7 +258,7 @@ func (n *Node) writeError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		r, _ := n.roles.look()
-		if r.Leading { // on its way to somebody
+		if r.Leading { // a transfer of leadership is in progress
 			n.transfers.refused(time.Now())
 			r.Leader = ""
 		}

@@ -16,9 +16,9 @@ type leaderAnswer struct {
 	state *state.State // that State, when this node is the leader
 }
 
-// Read is a linearizable read. The State that it returns has everything that was answered to anybody before the call,
-// and a later Read on any node has no less. It costs a question to the leader and no log entry. Errors: ErrNoQuorum
-// with the last reason when ctx ends.
+// Read is a linearizable read. The returned State includes every result that any node returned before the call, and no
+// later Read returns an older State. It costs one request to the leader and no log entry. Errors: ErrNoQuorum with the
+// last reason when ctx ends.
 func (n *Node) Read(ctx context.Context) (*state.State, error) {
 	ctx, cancel := withDefaultDeadline(ctx)
 	defer cancel()
@@ -49,7 +49,7 @@ func (n *Node) Read(ctx context.Context) (*state.State, error) {
 	}
 }
 
-// askLeader asks the leader once for all readers of this node that wait.
+// askLeader asks the leader for the read index, once for all waiting readers of this node.
 func (n *Node) askLeader() (leaderAnswer, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), tryTime)
 	defer cancel()
@@ -83,13 +83,13 @@ func (n *Node) HandleReadIndex(ctx context.Context) (uint64, error) {
 	return s.Index, nil
 }
 
-// provenState runs on the leader. It returns a State that has everything that any leader has answered before, and no
-// later leader has less.
+// provenState runs on the leader. It returns a State that includes every result that any leader has returned, and that
+// every later leader will have.
 //
-// State is taken first. Then a majority of the voters answers a request of this term that was sent later. So they had
-// not voted in a later term, and nobody else led when State was taken. No lease would do: a voter that is asked to take
-// leadership, maybe late and by an earlier leader, is elected at once. At the beginning of a term a Barrier comes
-// first, because State may lack what an earlier leader answered.
+// It takes State first, then waits until a majority of the voters answers a later request of this term. Those voters
+// had not voted in a later term, so there was no other leader when State was taken. A lease would not be safe: a
+// delayed transfer request from an earlier leader gets a voter elected at once. The first read of a term commits a
+// Barrier, because State may lack entries that an earlier leader committed.
 func (n *Node) provenState() (*state.State, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), tryTime)
 	defer cancel()
@@ -115,9 +115,9 @@ func (n *Node) provenState() (*state.State, error) {
 	return s, nil
 }
 
-// Prove appends an entry as the leader, and returns nil once it is committed and applied here. Then State has
-// everything that was in the log when the call began. Calls within the window share one entry. Errors: ErrNotLeader, or
-// the context's.
+// Prove commits a Barrier as the leader, and returns nil once it is applied here. State then includes everything that
+// was in the log when the call began. Calls within the window share one Barrier. Errors: ErrNotLeader, or the
+// context's.
 func (n *Node) Prove(ctx context.Context, window time.Duration) error {
 	_, err := n.proofs.join(ctx, func() (none struct{}, err error) {
 		ctx, cancel := context.WithTimeout(context.Background(), window+tryTime)
@@ -172,7 +172,7 @@ func (n *Node) hearMajority(ctx context.Context, term uint64, after time.Time) e
 	}
 }
 
-// majority reports whether such holds for most of the voters.
+// majority reports whether such returns true for more than half of the voters.
 func majority(servers []raft.Server, such func(id string) bool) bool {
 	voters, are := 0, 0
 	for _, s := range servers {

@@ -10,9 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// These functions help a cluster that has lost the majority of its voters. An entry that is left in one log only may
-// have been committed with the lost servers, and answered. So the whole log counts, not only the part that this server
-// knows to be committed.
+// This file helps to recover a cluster that has lost the majority of its voters. An entry that survives in only one log
+// may have been committed with the lost servers, and acknowledged. So recovery uses the whole log, not only the part
+// that this server knows to be committed.
 
 // LogEnd describes the end of a server's log.
 type LogEnd struct {
@@ -20,10 +20,10 @@ type LogEnd struct {
 	Term   uint64   `json:"term"`   // of the last entry
 	Index  uint64   `json:"index"`  // of the last entry
 	Voters []string `json:"voters"` // ids, by the newest configuration in the log
-	Whole  bool     `json:"whole"`  // the server votes: its log was not lost since it became a server, or a leader has brought it up to date
+	Whole  bool     `json:"whole"`  // the server may vote: see voteGuard
 }
 
-// Reaches reports whether a log goes further than another, as raft compares them in elections.
+// Reaches reports whether l is more up to date than beyond, by epoch and then as raft compares logs in elections.
 func (l LogEnd) Reaches(beyond LogEnd) bool {
 	switch {
 	case l.Epoch != beyond.Epoch:
@@ -49,9 +49,9 @@ func (n *Node) LogEnd() LogEnd {
 	return l
 }
 
-// lastEntry returns the last entry of a server, or that of its checkpoint if the log has none after it.
+// lastEntry returns the term and index of a server's last entry, or of its checkpoint if that is newer.
 func lastEntry(r *raft.Raft) (term, index uint64) {
-	stats := r.Stats() // raft tells its terms nowhere else
+	stats := r.Stats() // raft exposes these terms nowhere else
 	number := func(key string) (v uint64) { v, _ = strconv.ParseUint(stats[key], 10, 64); return v }
 	term, index = number("last_log_term"), number("last_log_index")
 	if at := number("last_snapshot_index"); at > index {
@@ -60,14 +60,14 @@ func lastEntry(r *raft.Raft) (term, index uint64) {
 	return term, index
 }
 
-// Tail is the State that a log leads to.
+// Tail holds the States that result from a server's log.
 type Tail struct {
-	End       *state.State // committed or not
+	End       *state.State // after the last entry, committed or not
 	Committed uint64       // index of the State that this server knows to be committed
-	At        *state.State // at the entry that was asked for, where the log has that one beyond Committed; else nil
+	At        *state.State // at the requested index, if the log has that entry beyond Committed; else nil
 }
 
-// ErrChanging says that the log changed while it was looked at: there is a leader.
+// ErrChanging means that the log changed while it was read, or that there is a leader.
 var ErrChanging = errors.New("the log changes: there is a leader")
 
 // Tail returns the State after all entries of this server's log, committed or not. It is for servers without a leader.

@@ -15,14 +15,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// A raft server whose State diverged begins anew with an empty log, which the leader then fills. Its old directory is
-// set aside as a whole. The new one keeps the old term and vote. The server gives no further vote before a leader has
-// brought it up to date (see voteGuard).
+// A raft server whose State diverged restarts with an empty log, which the leader then fills. Its whole old directory is
+// set aside. The new one keeps the old term and vote. The server does not vote again until a leader has brought it up to
+// date (see voteGuard).
 //
-//	DIR/diverged     that State diverged: at which entry, from whom
-//	DIR/anew         that the next start is to begin anew
-//	DIR.anew         the new directory, until it has taken the place of the old one
-//	DIR.diverged-N   what was set aside; N is the last index of its log
+//	DIR/diverged      marker: State diverged, at which entry and from which server
+//	DIR/anew          marker: the next start must reset the log
+//	DIR.anew          the new directory, until it has replaced the old one
+//	DIR.diverged-N    the old directory; N is the last index of its log
 const (
 	divergedFile = "diverged"
 	anewFile     = "anew"
@@ -46,20 +46,20 @@ func earlier(dir string) error {
 	}
 	d := &DivergedError{}
 	if err == nil {
-		_ = json.Unmarshal(b, d) // that the file is there says enough
+		_ = json.Unmarshal(b, d) // the file's existence is enough
 	}
 	d.Earlier = true
 	return d
 }
 
-// ResetLog makes the next Open of this directory set the old log aside and begin with an empty one. It is for a server
-// whose Err is an Earlier *DivergedError. The caller should wait for a leader first: without one nobody fills the log,
-// and meanwhile the server gives no vote.
+// ResetLog makes the next Open of this directory set the old log aside and start with an empty one. It is for a server
+// whose Err is a *DivergedError with Earlier set. The caller should wait for a leader first: only a leader fills the
+// log, and until then the server does not vote.
 func (n *Node) ResetLog() error {
 	return durable.WriteFile(filepath.Join(n.cfg.Dir, anewFile), nil, 0o600)
 }
 
-// resetLog does what ResetLog asked for. If it is interrupted, the next start goes on.
+// resetLog performs a reset that ResetLog requested. If it is interrupted, the next start resumes it.
 func resetLog(dir string) error {
 	next := dir + ".anew"
 	if exists(filepath.Join(dir, anewFile)) {

@@ -13,7 +13,7 @@ type role struct {
 	Term    uint64 // a server leads at most once in a term, so (Leading, Term) names one leadership
 }
 
-// roles follows raft's role. Raft wakes it; it looks at the whole again, so that a lost wake costs nothing.
+// roles tracks raft's role. On each notification it reads the whole role again, so a lost notification is harmless.
 type roles struct {
 	id   string
 	raft *raft.Raft
@@ -21,7 +21,7 @@ type roles struct {
 	obs  *raft.Observer
 
 	mu      sync.Mutex
-	heard   string // the leader by the feed that this node follows; "" = none, or it follows none
+	heard   string // the leader that the followed feed named; "" = none, or no feed
 	now     role
 	changed chan struct{} // closed when now changes
 }
@@ -55,7 +55,7 @@ func (rs *roles) run(stop <-chan struct{}) {
 	}
 }
 
-// look asks raft. It reads the term before and after the role, so that the two belong together.
+// look returns the present role, and a channel that is closed when it changes. It reads the term twice to get a consistent pair.
 func (rs *roles) look() (role, <-chan struct{}) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -71,7 +71,7 @@ func (rs *roles) look() (role, <-chan struct{}) {
 		case leading:
 			r.Leader = rs.id
 		case r.Leader == rs.id:
-			r.Leader = "" // between two of raft's writes
+			r.Leader = "" // raft has updated its state but not yet its leader
 		case r.Leader == "":
 			r.Leader = rs.heard
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/logbridge"
 )
 
-// Seed makes a raft directory whose only server is id and whose State is s. The cluster goes on in the epoch of s.
-// Later entries of a lost log are not in it. The directory appears whole, by rename; it must not exist.
+// Seed creates a raft directory whose only server is id and whose State is s. The cluster continues in the epoch of s,
+// without any later entries of a lost log. dir must not exist; it is created atomically.
 func Seed(dir, id string, s *state.State) error {
 	return seed(dir, func(work string) error { return seedInto(work, id, s) })
 }
@@ -57,7 +57,7 @@ func seedInto(dir, id string, s *state.State) error {
 	if err != nil {
 		return err
 	}
-	_, trans := raft.NewInmemTransport("") // it only writes addresses down
+	_, trans := raft.NewInmemTransport("") // only used to encode addresses
 	defer func() { _ = trans.Close() }()
 	servers := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
 	err = errors.Join(st.bolt.SetUint64([]byte("CurrentTerm"), seedTerm), st.bolt.SetUint64(epochKey, max(s.Cluster.Epoch, 1)), st.bolt.SetUint64(wholeKey, 1))
@@ -69,14 +69,14 @@ func seedInto(dir, id string, s *state.State) error {
 		if err = codec.WriteState(sink, s); err != nil {
 			_ = sink.Cancel()
 		} else {
-			err = sink.Close() // synced, the directory too
+			err = sink.Close() // syncs the file and its directory
 		}
 	}
 	return errors.Join(err, st.close(), durable.SyncDir(dir))
 }
 
-// Empty reports whether this node has neither a log nor a State from one. It waits to be added to a cluster, follows,
-// or has lost its log.
+// Empty reports whether this node has neither a raft log nor a State from one. Such a node is waiting to be added to a
+// cluster, is a follower, or has lost its log.
 func (n *Node) Empty() bool {
 	return n.raft.LastIndex() == 0 && n.machine.fromLog.Load().state.Index == 0 && len(n.configuration()) == 0
 }

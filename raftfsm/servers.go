@@ -11,21 +11,21 @@ type Server struct {
 	ID        string
 	Voter     bool
 	Leader    bool
-	Healthy   bool          // answered this leader lately; true of a follower's view of itself and of its leader
+	Healthy   bool          // answered this leader recently; a non-leader sets it only for itself and the leader
 	CaughtUp  bool          // its log ends where the leader's does, give or take caughtUpWithin
-	Contact   time.Duration // since the request that it last answered was sent; 0 = never, or it is this node
+	Contact   time.Duration // age of the last request that it answered; 0 = never answered, or it is this node
 	LastIndex uint64        // of its log; 0 = not known
 }
 
-// caughtUpWithin is how many entries a server may lack and still become a voter: those under way.
+// caughtUpWithin is how many entries a server may lag and still become a voter. It allows for entries in flight.
 const caughtUpWithin = 128
 
 // deadAfter is how long a voter may be silent before it counts as dead, in heartbeat timeouts: 2 s on a LAN. That is
 // twice the time of an election, so a pause that raft survives replaces nobody.
 const deadAfter = 8
 
-// Servers returns the raft configuration, in the order in which servers were added. On a node that is no raft server it
-// is what the followed server told.
+// Servers returns the raft configuration, in the order in which servers were added. A follower returns the list that
+// its server sent last.
 func (n *Node) Servers() []Server {
 	r, _ := n.roles.look()
 	if !n.isServer() || n.follow.wasRemoved() {
@@ -48,7 +48,7 @@ func (n *Node) Servers() []Server {
 	return list
 }
 
-// servers returns those that the followed server named last.
+// servers returns the raft servers that the followed server listed last.
 func (f *following) servers(leader string) []Server {
 	var list []Server
 	for _, s := range f.lastTold().Servers {
@@ -57,8 +57,8 @@ func (f *following) servers(leader string) []Server {
 	return list
 }
 
-// judge sets a leader's view of another server. A voter that has not answered yet in this term, or since this process
-// stood still, is given time to.
+// judge fills in the leader's view of another server. After the start of a term or a pause, a voter counts as healthy
+// until it has had time to answer.
 func (n *Node) judge(s *Server, term, last uint64) {
 	silent := deadAfter * n.cfg.Timing.Heartbeat
 	since := n.pauses.beat(term, time.Now())
@@ -93,9 +93,9 @@ type Stats struct {
 	LastWrite      time.Duration // how long the last write took
 	DiskError      error         // of the last write that failed
 	Eligible       bool
-	ProposalsBegun int    // under way on this node as the leader
+	ProposalsBegun int    // proposals in flight on this node as the leader
 	Following      string // the server whose feed State comes from; "" on a raft server
-	Followers      int    // that State of this server feeds
+	Followers      int    // number of nodes that follow this server
 }
 
 // Stats returns the present figures.

@@ -20,7 +20,7 @@ func (n *Node) ShapeLoop(ctx context.Context) {
 	n.Lead(ctx, func(ctx context.Context, _ uint64) { shaper{n, map[string]time.Time{}}.run(ctx) })
 }
 
-// learnWithin is for how long a removed node stays a raft server: only so does it learn from the log that it is to end.
+// learnWithin is how long a removed node stays a raft server, so that it learns of its removal from the log.
 const learnWithin = time.Second
 
 // shaper changes the raft configuration, one server after the other.
@@ -39,7 +39,7 @@ func (s shaper) run(ctx context.Context) {
 		if err := s.carryOut(ctx, acts); err != nil && ctx.Err() == nil {
 			s.n.log.Info("raft servers are not changed yet", "reason", err)
 		} else if len(acts) > 0 {
-			continue // look at once at what they led to
+			continue // check the new configuration at once
 		}
 		select {
 		case <-wake:
@@ -66,7 +66,7 @@ func (s shaper) servers() []voting.ServerInfo {
 	var infos []voting.ServerInfo
 	for _, v := range s.n.Servers() {
 		index[v.ID] = len(infos)
-		caughtUp := v.CaughtUp && (len(now.Cluster.Sealed) == 0 || now.Cluster.Sealed[v.ID] != nil) // a leader signs
+		caughtUp := v.CaughtUp && (len(now.Cluster.Sealed) == 0 || now.Cluster.Sealed[v.ID] != nil) // needs the CA key
 		infos = append(infos, voting.ServerInfo{ID: v.ID, Present: true, Voter: v.Voter, Healthy: v.Healthy, CaughtUp: caughtUp})
 	}
 	for i, info := range infos {
@@ -91,7 +91,7 @@ func (s shaper) servers() []voting.ServerInfo {
 	return infos
 }
 
-// carryOut carries actions out until one fails. Each change names the configuration that it was decided for.
+// carryOut performs actions until one fails. Each change is conditional on the configuration index that it was decided for.
 func (s shaper) carryOut(ctx context.Context, acts []voting.Action) error {
 	prev := s.n.machine.configIndex.Load()
 	for _, a := range acts {

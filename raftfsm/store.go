@@ -29,7 +29,7 @@ const (
 	checkpointsDir = "checkpoints" // below it, raft's own layout: snapshots/TERM-INDEX-TIME/{meta.json,state.bin}
 	lockWait       = 500 * time.Millisecond
 	logCache       = 512 // entries
-	keptCheckpoint = 2   // a damaged newest one may be replaced by the one before, if the log reaches back that far
+	keptCheckpoint = 2   // the older one can replace a damaged newest one, if the log reaches back that far
 )
 
 // stores are what raft keeps on disk.
@@ -76,7 +76,7 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// sizeOf is a file's size, 0 when there is none.
+// sizeOf returns a file's size, or 0 if it does not exist.
 func sizeOf(path string) (int64, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -88,9 +88,9 @@ func sizeOf(path string) (int64, error) {
 	return info.Size(), nil
 }
 
-// openLog alone knows which log store is used.
+// openLog opens the log store. It turns a panic of bbolt into ErrDamaged.
 func openLog(path string) (store *raftboltdb.BoltStore, err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // bbolt maps the file and believes what it reads
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // bbolt maps the file and does not validate it
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %s: %v", ErrDamaged, logFile, p)
@@ -107,7 +107,7 @@ func openLog(path string) (store *raftboltdb.BoltStore, err error) {
 		Path: path,
 		BoltOptions: &bbolt.Options{
 			Timeout:        lockWait,
-			NoFreelistSync: true, // found again by a scan at start; saves a page write per commit
+			NoFreelistSync: true, // rebuilt by a scan at start; saves a page write per commit
 			FreelistType:   bbolt.FreelistMapType,
 		},
 		MsgpackUseNewTimeFormat: true,
@@ -145,7 +145,7 @@ func logError(err error) error {
 	return fmt.Errorf("%w: %s: %w", ErrDamaged, logFile, err)
 }
 
-// openCheckpoints also removes what a crash left unfinished: raft never looks at it again.
+// openCheckpoints opens the checkpoint store. It removes checkpoints that a crash left unfinished, which raft never does.
 func openCheckpoints(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error) {
 	unfinished, err := filepath.Glob(filepath.Join(dir, "snapshots", "*.tmp"))
 	if err != nil {
@@ -159,13 +159,13 @@ func openCheckpoints(dir string, log hclog.Logger) (*raft.FileSnapshotStore, err
 	return raft.NewFileSnapshotStoreWithLogger(dir, keptCheckpoint, log)
 }
 
-// check refuses a directory with which raft would panic or break a promise.
+// check rejects a directory that would make raft panic or forget acknowledged entries.
 func (s *stores) check(checkpoints string) error {
 	list, err := s.checkpoints.List()
 	if err != nil {
 		return err
 	}
-	if len(list) < keptCheckpoint { // else raft lists no more
+	if len(list) < keptCheckpoint { // raft lists at most keptCheckpoint
 		if err := allListed(checkpoints, list); err != nil {
 			return err
 		}
@@ -184,7 +184,7 @@ func (s *stores) check(checkpoints string) error {
 	return nil
 }
 
-// allListed looks for a checkpoint that raft passed over because it cannot read its description.
+// allListed returns an error if raft skipped a checkpoint because its meta.json is unreadable.
 func allListed(checkpoints string, list []*raft.SnapshotMeta) error {
 	known := map[string]bool{}
 	for _, meta := range list {

@@ -21,7 +21,7 @@ type streams struct {
 	dial  func(ctx context.Context, id string) (net.Conn, error)
 	epoch *epoch
 
-	ctx    context.Context // ends at close, and with it every dial
+	ctx    context.Context // ends at close, which cancels every dial
 	cancel context.CancelFunc
 
 	mu   sync.Mutex
@@ -75,7 +75,7 @@ func (s *streams) keep(c net.Conn) (net.Conn, error) {
 	return st, nil
 }
 
-// closeAll ends every connection, for raft's goroutines wait in reads and writes on them.
+// closeAll closes every connection, because raft's goroutines block in reads and writes on them.
 func (s *streams) closeAll() {
 	s.cancel()
 	s.mu.Lock()
@@ -102,8 +102,8 @@ type stream struct {
 	said, heard bool
 }
 
-// Read begins with the other side's epoch. If it differs, the stream ends. A server that has entries first tells the
-// other side its own epoch.
+// Read first reads the other side's epoch, and fails if it differs. Before it fails, a server that has entries sends
+// its own epoch.
 func (c *stream) Read(b []byte) (int, error) {
 	if !c.heard {
 		if err := c.of.epoch.readHello(c.Conn); err != nil {
@@ -119,7 +119,7 @@ func (c *stream) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// Write begins with this side's epoch.
+// Write sends this side's epoch before the first data.
 func (c *stream) Write(b []byte) (int, error) {
 	if c.said {
 		return c.Conn.Write(b)

@@ -12,7 +12,7 @@ import (
 // happen when leadership is lost during a transfer, and it lasts when the server is elected again (hashicorp/raft issue
 // 696). Only a restart clears it, so such a server does not lead again.
 type transferWatch struct {
-	limit time.Duration // after the end of a transfer raft may need as long as its request takes
+	limit time.Duration // how long raft may still refuse entries after a transfer has ended
 	log   *slog.Logger
 
 	mu    sync.Mutex
@@ -54,7 +54,7 @@ func (w *transferWatch) refused(now time.Time) {
 	defer w.mu.Unlock()
 	if w.under == 0 && now.Sub(w.ended) > w.limit && !w.stuck {
 		w.stuck = true
-		w.log.Error("raft refuses entries for a transfer of leadership that ended: restart this agent", "ended", now.Sub(w.ended))
+		w.log.Error("raft is stuck after a transfer of leadership and refuses all entries: restart this agent", "ended", now.Sub(w.ended))
 	}
 }
 

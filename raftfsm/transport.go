@@ -17,19 +17,19 @@ var (
 	errNoAnswer   = errors.New("no answer from the server that was to take leadership")
 )
 
-// transport is raft's network transport with seven additions.
+// transport is raft's network transport with seven additions:
 //
-// It notes which server answered this leader, when, and how far its log goes: raft does not show that. It falls silent
-// while the disk is stalled, so that others elect a leader that can write. It gives no votes while the server does not
-// know which entries it has acknowledged: see voteGuard. It asks for no votes, and takes no leadership, while the server is
-// ineligible (sick disk, or an entry that it cannot decode). The server goes on storing the log and voting for others. It holds a
-// heartbeat back until one is due. raft sends one every 25 to 50 ms beside the requests for entries, which renew the same
-// contact, and each wakes two idle processes. It holds requests for entries back from a silent server until that answers a
-// heartbeat. raft doubles its pause with every failed request, up to 10 s, and keeps to it when the server is back. It tells
-// followers at once what is committed: see commits.
+//   - It records which server answered this leader, when, and how far its log goes. raft does not expose that.
+//   - It sends no heartbeats while the disk is stalled, so that the others elect a leader that can write.
+//   - It refuses votes while the server may have forgotten entries that it acknowledged: see voteGuard.
+//   - It asks for no votes and refuses leadership while the server is not Eligible. The server still stores the log and votes.
+//   - It delays redundant heartbeats. raft sends one every 25 to 50 ms, and each wakes two idle processes.
+//   - After a failed request for entries it delays the next until the server answers a heartbeat. This avoids raft's
+//     back-off, which grows to 10 s and continues when the server is back.
+//   - It sends the commit index without delay: see commits.
 type transport struct {
 	*raft.NetworkTransport
-	pace     time.Duration // longest silence towards a server that answers
+	pace     time.Duration // longest gap between requests to a responsive server
 	handover time.Duration // longest wait for a server that is asked to take leadership
 	silent   func() bool
 	eligible func() bool
@@ -41,29 +41,29 @@ type transport struct {
 
 	mu      sync.Mutex // guards what follows
 	peers   map[raft.ServerID]contact
-	lost    map[raft.ServerID]contact // requests for entries that failed last: term and sent; none after an answer
-	back    chan struct{}             // closed when one of lost answers
+	lost    map[raft.ServerID]contact // term and time of the last failed request for entries; deleted at the next answer
+	back    chan struct{}             // closed when a server in lost answers
 	pursued func(id raft.ServerID, term uint64) bool
 	answer  chan struct{} // closed at the next answer of a server; nil while nobody waits for one
-	waiting int           // how many need heartbeats at once
-	hurry   chan struct{} // closed when somebody begins to
+	waiting int           // number of callers that need heartbeats without delay
+	hurry   chan struct{} // closed when waiting increases
 }
 
-// contact is the last answer of a server to this one as a leader.
+// contact is the last answer that this leader got from a server.
 type contact struct {
 	term uint64
-	sent time.Time // when the request that it answered was sent: the answer speaks for no later moment
+	sent time.Time // when the answered request was sent: the answer proves nothing about a later time
 	last uint64    // index of its last log entry, committed or not
 	took time.Duration
-	slow time.Time // when an answer took long last
+	slow time.Time // time of the last slow answer
 }
 
 // slowFor is how long a server counts as slow after an answer that took long.
 const slowFor = 2 * time.Second
 
-// newTransport wraps raft's own. Requests are not pipelined (MaxRPCsInFlight 1). raft's pipeline can lock up for good
-// when a follower refuses an entry, and heartbeats hide it (hashicorp/raft issue 612). No cost could be measured beside
-// that of the disk: waiting entries go into the next request, up to 64.
+// newTransport wraps raft's network transport. Requests are not pipelined (MaxRPCsInFlight 1). raft's pipeline can
+// deadlock when a server refuses an entry, and heartbeats hide that (hashicorp/raft issue 612). This has no measurable
+// cost: up to 64 waiting entries go into the next request.
 func newTransport(s raft.StreamLayer, timing Timing, log hclog.Logger, silent, eligible func() bool, votes *voteGuard) *transport {
 	inner := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: timing.RPC, Logger: log, MsgpackUseNewTimeFormat: true})
@@ -75,7 +75,7 @@ func newTransport(s raft.StreamLayer, timing Timing, log hclog.Logger, silent, e
 	return t
 }
 
-// receive passes requests on to raft, but for those that this server must refuse: see refuses.
+// receive passes requests on to raft, except those that this server must refuse.
 func (t *transport) receive() {
 	in := t.NetworkTransport.Consumer()
 	for {
@@ -95,7 +95,7 @@ func (t *transport) receive() {
 	}
 }
 
-// refuses answers a request in raft's stead, if it must.
+// refuses reports whether this server must refuse a request. If so, it has answered with an error.
 func (t *transport) refuses(rpc raft.RPC) bool {
 	switch c := rpc.Command.(type) {
 	case *raft.TimeoutNowRequest:
@@ -121,7 +121,7 @@ func (t *transport) refuses(rpc raft.RPC) bool {
 	return false
 }
 
-// Consumer gives the requests of other servers.
+// Consumer returns the channel of requests from other servers.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
 // Close ends the transport; connections are closed by their streams.
@@ -178,8 +178,8 @@ func (t *transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r
 	return err
 }
 
-// pursue sets the function that reports whether this server leads in a term and the other is one of its servers. Before
-// it is called nothing is held back.
+// pursue sets the function that reports whether this server leads in a term and has id in its configuration. Until then
+// regain never waits.
 func (t *transport) pursue(pursued func(id raft.ServerID, term uint64) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -189,8 +189,8 @@ func (t *transport) pursue(pursued func(id raft.ServerID, term uint64) bool) {
 // regainLook is how often regain checks whether it still has to wait.
 const regainLook = 100 * time.Millisecond
 
-// regain waits, after a failed request, until the server has answered a later one. It returns false when nothing more
-// is to be sent in the term.
+// regain waits, after a failed request, until the server has answered a later one. It returns false if this leader must
+// send nothing more to the server in this term.
 func (t *transport) regain(id raft.ServerID, term uint64) bool {
 	for {
 		t.mu.Lock()
@@ -226,10 +226,9 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && req.LeaderCommitIndex == 0
 }
 
-// hold waits until a heartbeat to the server is due. One is due if nothing sent within the pace was answered, or if a
-// reader waits for an answer. One is also due if an answer was slow lately, as on a loaded machine: then the lease has
-// no time to spare. hold returns after a few paces in any case, because raft checks between heartbeats whether it still
-// leads.
+// hold waits until a heartbeat to the server is due. One is due if no request sent within t.pace was answered, or if a
+// reader is waiting. One is also due after a recent slow answer, as on a loaded machine, where the lease has no time to
+// spare. hold waits at most four times, because raft checks only between heartbeats whether it still leads.
 func (t *transport) hold(id raft.ServerID, term uint64) {
 	for range 4 {
 		wait, hurry := t.untilDue(id, term)

@@ -8,12 +8,12 @@ import (
 )
 
 // A server votes only for candidates that have every entry that it acknowledged. A server whose directory was lost has
-// forgotten which those are. With a server that lags it could elect a leader that lacks committed entries. So a server
-// with a new directory neither gives nor asks for votes until a leader has brought it up to date. That is so once it has applied
-// an entry of the term in which it first heard a leader. That leader had all that was committed before. A server that is being
-// added is brought up to date before it becomes a voter anyway.
+// forgotten those entries, and could help to elect a leader that lacks committed ones. So a server with a new directory
+// neither casts nor asks for votes until it is up to date. It is up to date once it has applied an entry of the term in
+// which it first heard a leader. That leader had every entry committed before. A newly added server catches up before
+// it becomes a voter anyway.
 
-// wholeKey is the key in the stable store that says that the directory was once brought up to date.
+// wholeKey marks, in the stable store, a directory that a leader has brought up to date.
 var wholeKey = []byte("Whole")
 
 var errForgotten = errors.New("this server has lost its log, or is new, and does not vote before a leader has brought it up to date")
@@ -43,7 +43,7 @@ func (m *voteGuard) hear(term uint64) {
 	}
 }
 
-// isWhole reports whether this server has all entries that it may have acknowledged. Once true, it is stored.
+// isWhole reports whether this server has all entries that it may have acknowledged. The first true result is stored on disk.
 func (m *voteGuard) isWhole() bool {
 	if m.whole.Load() {
 		return true
@@ -52,7 +52,7 @@ func (m *voteGuard) isWhole() bool {
 	return r != nil && term != 0 && m.appliedTerm(r) >= term && m.begin() == nil
 }
 
-// begin declares this server whole: the first one of a cluster has nothing to catch up with.
+// begin marks this server as up to date, on disk too. Bootstrap calls it directly: the first server has nothing to catch up with.
 func (m *voteGuard) begin() error {
 	if err := m.store(); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (m *voteGuard) appliedTerm(r *raft.Raft) uint64 {
 		return e.Term
 	}
 	if term, last := lastEntry(r); at == last {
-		return term // of a checkpoint behind which there is no log
+		return term // of a checkpoint with no entries after it
 	}
 	return 0
 }

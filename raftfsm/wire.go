@@ -38,15 +38,15 @@ func decodeRequest(b []byte) (id requestID, entry []byte, err error) {
 	return id, b[1+len(id):], nil
 }
 
-// status of a reply. The numbers are for ever.
+// status is the outcome in a reply. The numbers never change.
 type status uint8
 
 const (
 	statusDone      status = 1 // Results answer the commands
-	statusNotLeader status = 2 // nothing was written here; Leader is who leads, if known
+	statusNotLeader status = 2 // nothing was written here; Leader names the leader, if known
 	statusBusy      status = 3 // nothing was written
 	statusUncertain status = 4 // leadership was lost: it may be written
-	statusRefused   status = 5 // the entry cannot be read here: trying again does not help
+	statusRefused   status = 5 // the entry is undecodable or forbidden: a retry does not help
 )
 
 // reply answers a forwarded proposal.
@@ -95,7 +95,7 @@ func replyOf(results []state.Result, err error) reply {
 	return reply{Status: statusBusy, Message: err.Error()}
 }
 
-// outcome is the opposite of replyOf.
+// outcome is the inverse of replyOf.
 func (r reply) outcome() ([]state.Result, error) {
 	switch r.Status {
 	case statusDone:

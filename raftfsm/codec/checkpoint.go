@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The beginning of a checkpoint, and the largest record that is read: a Pending with all its parts.
+// The first bytes of a checkpoint, and the size limit of a record. The largest record is a Pending with all its parts.
 const (
 	CheckpointVersion = 1
 	CheckpointMagic   = "ISONOMIA"
@@ -30,7 +30,7 @@ type header struct {
 	Cluster state.Cluster
 }
 
-// section opens a table: so many rows follow.
+// section starts a table and gives the number of its rows.
 type section struct {
 	_     struct{} `cbor:",toarray"`
 	Table uint64
@@ -60,7 +60,7 @@ func Digest(s *state.State) [sha256.Size]byte {
 	return sum
 }
 
-// EncodeState is WriteState, and returns the digest too.
+// EncodeState is like WriteState, but also returns the digest.
 func EncodeState(w io.Writer, s *state.State) (sum [sha256.Size]byte, err error) {
 	out := bufio.NewWriterSize(w, 64<<10)
 	h := sha256.New()
@@ -220,7 +220,7 @@ func (r *recordReader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// record decodes the next record into v; false means the list ended.
+// record decodes the next record into v. It returns false at the end of the list.
 func (r *recordReader) record(v any) (bool, error) {
 	n, err := binary.ReadUvarint(r)
 	switch {
@@ -232,7 +232,7 @@ func (r *recordReader) record(v any) (bool, error) {
 		return false, fmt.Errorf("record of %d bytes: the most is %d", n, maxRecordBytes)
 	}
 	r.buf.Reset()
-	// CopyN instead of make([]byte, n): a wrong length then costs no more memory than there are bytes.
+	// CopyN instead of make([]byte, n), so that a corrupt length cannot allocate more than the input holds.
 	if _, err := io.CopyN(&r.buf, r.r, int64(n)); err != nil {
 		return false, fmt.Errorf("a record of %d bytes: %w", n, NoEOF(err))
 	}
@@ -266,7 +266,7 @@ func (r *recordReader) table(s *state.State, sec section) error {
 	return nil
 }
 
-// end checks the sum, and that nothing follows.
+// end verifies the checksum, and that no bytes follow it.
 func (r *recordReader) end() error {
 	var want, got [sha256.Size]byte
 	r.h.Sum(want[:0])

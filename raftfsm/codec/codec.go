@@ -9,27 +9,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Limits of one log entry. A proposer that has more splits it (state.Part).
+// Limits of one log entry. A proposer splits anything larger (state.Part).
 const (
 	EntryVersion  = 1       // first byte of an entry
 	MaxEntryBytes = 1 << 20 // encoded, version byte included
-	MaxCommands   = 1024    // in one entry, and one that says whose they are
+	MaxCommands   = 1024    // per entry, not counting the leader's From command
 
-	groupBytes = MaxEntryBytes / 2 // what Group puts into an entry of several commands; one alone may be larger
+	groupBytes = MaxEntryBytes / 2 // limit for an entry in which Group combines commands; a single command may be larger
 
 	maxNesting  = 16      // deepest command is 6
 	maxElements = 1 << 17 // of one array or map in an entry
 )
 
-// ErrTooLarge says that commands do not fit in one entry.
+// ErrTooLarge means that the commands do not fit in one entry.
 var ErrTooLarge = errors.New("too large for a log entry")
 
-// MustUpgradeError says that this binary does not understand something in the log or in a checkpoint. The node keeps
+// MustUpgradeError means that this binary does not understand something in the log or in a checkpoint. The node keeps
 // its last State, keeps its services running, and does not lead.
 type MustUpgradeError struct {
 	Index uint64 // log index of the entry; 0 when it is a checkpoint or not in the log yet
-	What  string // what it does not understand
-	Err   error  // nil when What says everything
+	What  string // the thing that is not understood
+	Err   error  // the cause; may be nil
 }
 
 func (e *MustUpgradeError) Error() string {
@@ -45,7 +45,7 @@ func (e *MustUpgradeError) Error() string {
 
 func (e *MustUpgradeError) Unwrap() error { return e.Err }
 
-// modes are an encoder and a decoder that agree.
+// modes is a matching pair of encoder and decoder.
 type modes struct {
 	enc cbor.EncMode
 	dec cbor.DecMode
@@ -59,15 +59,15 @@ func (m modes) Unmarshal(b []byte, v any) error { return m.dec.Unmarshal(b, v) }
 
 var (
 	entryModes = newModes(maxElements, cbor.ExtraDecErrorUnknownField)
-	Replies    = newModes(maxElements, cbor.ExtraDecErrorNone) // a newer leader may say more than we ask for
+	Replies    = newModes(maxElements, cbor.ExtraDecErrorNone) // a newer leader may send unknown fields
 	tableModes = newModes(1<<22, cbor.ExtraDecErrorUnknownField)
 )
 
-// newModes gives the project's CBOR: core deterministic, times as RFC 3339 in UTC with nanoseconds.
+// newModes returns the project's CBOR modes: core deterministic, times as RFC 3339 in UTC with nanoseconds.
 //
-// Decoders of commands and State refuse unknown fields: if one were ignored, two versions would make different States
-// of one entry. All accept strings that are not UTF-8. A service's last output may be cut within a character, and an entry in the
-// log must be applied.
+// Decoders of commands and State reject unknown fields. Otherwise two versions could compute different States from one
+// entry. All decoders accept invalid UTF-8, because a service's last output may be cut within a character and its entry
+// must still apply.
 func newModes(elements int, unknown cbor.ExtraDecErrorCond) modes {
 	eo := cbor.CoreDetEncOptions()
 	eo.Time = cbor.TimeRFC3339NanoUTC
@@ -126,7 +126,7 @@ func EncodeCommands(cmds []state.Command) ([]byte, error) {
 	return entry, err
 }
 
-// Group cuts commands into entries of half the limit at most, in order; a larger command is alone in its entry.
+// Group splits commands, in order, into entries of at most half the size limit. A larger command gets its own entry.
 func Group(cmds []state.Command) ([][]state.Command, error) {
 	var groups [][]state.Command
 	first, size := 0, 0

@@ -1,5 +1,5 @@
 // Package codec encodes commands as entries of the log, and State as checkpoints.
 //
-// Numbers of commands and of tables never change, because they are on disks. The comment of package raftfsm draws both
-// formats. A newer version, an unknown number or an unknown field is a *MustUpgradeError.
+// The numbers of commands and tables never change, because they are stored on disk. The comment of package raftfsm
+// describes both formats. Decoding a newer version, an unknown number or an unknown field returns a *MustUpgradeError.
 package codec

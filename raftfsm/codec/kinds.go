@@ -6,15 +6,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// kind is a number of the log format and its type of command.
+// kind maps a number of the log format to a command type.
 type kind struct {
 	number uint64
 	typ    reflect.Type
 	decode func(body []byte) (state.Command, error)
 }
 
-// kinds is append-only: a number is never changed or used again, because it is in logs on disk. The package comment has
-// the same table, and a test pins it.
+// kinds is append-only: a number is never changed or reused, because logs on disk contain it. The comment of package
+// raftfsm repeats this table, and a test pins it.
 var kinds = []kind{
 	kindOf[state.Init](1),
 	kindOf[state.Admit](2),

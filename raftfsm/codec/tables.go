@@ -6,7 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// table is a number of the checkpoint format and its table of State.
+// table maps a number of the checkpoint format to a table of State.
 type table struct {
 	number uint64
 	name   string
@@ -15,7 +15,7 @@ type table struct {
 	load   func(s *state.State, key string, value []byte) error
 }
 
-// tables is append-only like kinds. The indexes (Numbers, ByService, Dependents, Moving, Transit, Unsettled, Listening) are not in it: see reindex.
+// tables is append-only, like kinds. State's secondary indexes are not stored: state.Reindex rebuilds them.
 var tables = []table{
 	tableOf(1, "nodes", func(s *state.State) *state.Table[state.Node] { return &s.Nodes }),
 	tableOf(2, "removed", func(s *state.State) *state.Table[state.Removed] { return &s.Removed }),

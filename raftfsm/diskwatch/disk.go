@@ -10,11 +10,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Disk judges the log's disk by the time that each write takes.
+// Disk judges the health of the log's disk by the duration of each write.
 //
-// A leader whose disk stalls commits nothing, but it goes on sending heartbeats, so nobody would replace it. raft does
+// A leader whose disk stalls commits nothing, but keeps sending heartbeats, so no election would replace it. raft does
 // not notice (hashicorp/raft issues 503 and 614), and cannot step down while its main goroutine waits for the write. So
-// a stalled leader falls silent instead: see transport.
+// the transport of package raftfsm stops sending heartbeats during a stall.
 type Disk struct {
 	slow      time.Duration // a write that takes longer is a stall
 	probation time.Duration // how long after a stall or an error the disk counts as sick
@@ -28,14 +28,14 @@ type Disk struct {
 	last  time.Duration
 	err   error // of the last write that failed
 	erred time.Time
-	told  bool // that there is a stall
+	told  bool // the present stall has been logged
 }
 
-// stallAfter is the longest write that is no stall, in election timeouts: 2 s on a LAN. Half of that is seen on sound
-// but loaded machines, where a change of leader would only add load.
+// stallAfter is the number of election timeouts after which a write counts as stalled: 2 s on a LAN. Healthy but loaded
+// machines can take half of that, and a change of leader would only add load.
 const stallAfter = 8
 
-// New returns the watch over a disk, for a cluster with that election timeout. through carries out each write.
+// New returns a Disk for a cluster with the given election timeout. If through is not nil, each write is passed to it.
 func New(election time.Duration, through func(write func() error) error, log *slog.Logger) *Disk {
 	slow := stallAfter * election
 	if through == nil {
@@ -99,7 +99,7 @@ func (d *Disk) Stalled() bool {
 	return true
 }
 
-// Healthy reports whether all writes of the last while ended in time and without errors.
+// Healthy reports whether all recent writes ended in time and without errors.
 func (d *Disk) Healthy() bool {
 	if d.Stalled() {
 		return false
@@ -109,7 +109,7 @@ func (d *Disk) Healthy() bool {
 	return !time.Now().Before(d.sick)
 }
 
-// Fault returns the error of a write that failed lately, or nil.
+// Fault returns the error of a recently failed write, or nil.
 func (d *Disk) Fault() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -139,14 +139,14 @@ func (t Logs) StoreLogs(logs []*raft.Log) error {
 
 // Stable is a StableStore (term and vote) whose writes are timed, and do not fail.
 //
-// raft panics when it cannot store its term, and a full disk must not end the agent. So a write that fails is tried
-// again until it succeeds: raft's main goroutine waits, and the server, silent, does no harm.
+// raft panics when it cannot store its term, and a full disk must not end the agent. So a failed write is retried until
+// it succeeds. Meanwhile raft's main goroutine waits, and the server is silent, which is safe.
 type Stable struct {
 	raft.StableStore
 	Disk *Disk
 	Log  *slog.Logger
 	Stop <-chan struct{} // closed when raft shuts down
-	On   atomic.Bool     // false while raft starts: then an error is an error of Open
+	On   atomic.Bool     // false while raft starts: errors are then returned, and Open fails
 }
 
 // Set writes a value.
@@ -169,8 +169,8 @@ func (t *Stable) persist(write func() error) error {
 		select {
 		case <-time.After(pause):
 		case <-t.Stop:
-			// raft is shutting down, and neither answer will do. An error makes it panic, and nil would let it give a vote that it may
-			// forget. So its goroutine ends here; its deferred calls refuse the request.
+			// raft is shutting down, and no return value is safe. An error makes raft panic, and nil lets it cast a
+			// vote that is not stored. So its goroutine ends here; its deferred calls refuse the request.
 			runtime.Goexit()
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// bridge is an hclog.Logger over slog. Levels are lowered: much of raft's Info is for its developers, and its errors
-// are normal in a cluster where machines come and go.
+// bridge is an hclog.Logger that writes to slog. It lowers levels: most of raft's Info messages are for its developers,
+// and its errors are normal when machines come and go.
 type bridge struct {
 	log  *slog.Logger
 	name string
@@ -23,7 +23,7 @@ func New(l *slog.Logger) hclog.Logger {
 	return &bridge{log: l.With("component", "raft"), name: "raft"}
 }
 
-// told are the messages worth an Info: each comes once per event.
+// told lists the messages that are logged at Info. Each appears once per event.
 var told = []string{
 	"entering leader state",
 	"entering follower state",
@@ -39,7 +39,7 @@ var told = []string{
 	"removed ourself",
 }
 
-// everyday are errors that repeat for as long as a server is away.
+// everyday lists the errors that repeat while a server is unreachable. They are logged at Debug.
 var everyday = []string{
 	"failed to heartbeat",
 	"failed to appendEntries",

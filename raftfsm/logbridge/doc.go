@@ -1,2 +1,2 @@
-// Package logbridge carries the messages of HashiCorp's libraries into the agent's log, at levels that fit an operator.
+// Package logbridge writes the log messages of hashicorp/raft to the agent's log, at levels that suit an operator.
 package logbridge

@@ -14,7 +14,7 @@ type ServerInfo struct {
 	Voter    bool
 	Healthy  bool // it answers this leader
 	CaughtUp bool // its log ends where the leader's does
-	Sick     bool // it says so itself: somebody else does it better
+	Sick     bool // it reports a problem of its own, such as a full disk
 }
 
 // Act is a kind of change to the raft configuration.
@@ -40,7 +40,7 @@ type Action struct {
 // All other members follow.
 const Standbys = 4
 
-// Voters returns how many voters a cluster of that many members should have.
+// Voters returns the number of voters for a cluster with the given number of members.
 func Voters(members int) int {
 	switch {
 	case members >= 5:
@@ -51,24 +51,24 @@ func Voters(members int) int {
 	return 1
 }
 
-// Shape returns the changes that the leader (self) should make to the raft configuration, in order. After them, or
-// after the first that fails, it is called again. None means that nothing can be improved now. It is pure, and keeps
-// these rules:
+// Shape returns the changes that the leader (self) should make to the raft configuration, in order. The leader calls it
+// again after the last change, or after the first that fails. An empty result means that nothing can be improved now.
+// Shape is pure, and follows these rules:
 //
-//   - 1 voter for one or two members, 3 for three or four, 5 from five up, dead ones counted.
-//   - Besides them at most Standbys non-voters, by id, which change only for a reason: one that is dead goes when another
-//     member can come.
-//   - Growth adds its two voters back to back, once both are healthy and caught up: never an even number for long.
-//   - A dead voter is replaced by a standby: added first, then demoted. Without a standby it stays a voter, for a
-//     smaller majority would be no safer; only of five, when two are dead and three healthy, both are demoted.
-//   - A sick voter that answers is replaced likewise by a standby that is not sick; the leader hands over first.
-//   - A server that is no longer wanted goes at once, and the number of voters follows.
-//   - Every configuration on the way has a healthy majority if the one before had: else the change waits.
-//   - The leader is never demoted or removed: it transfers leadership first, and its successor does that.
+//   - One or two members have 1 voter, three or four have 3, five or more have 5. Dead members count.
+//   - There are at most Standbys non-voters, chosen by id. A dead one is removed when another member can replace it.
+//   - Voters are added in pairs, once both are healthy and caught up. So their number is never even for long.
+//   - A dead voter is replaced by a standby: the standby is promoted first, then the voter is demoted. Without a standby
+//     it stays a voter, because a smaller majority would be no safer. Exception: if two of five are dead, both are demoted.
+//   - A sick voter that still answers is replaced in the same way, by a standby that is not sick. A sick leader hands
+//     over first.
+//   - A server that is no longer wanted is removed at once, and the number of voters is adjusted.
+//   - A change waits if it would leave the voters without a healthy majority.
+//   - The leader is never demoted or removed. It transfers leadership, and its successor makes the change.
 func Shape(servers []ServerInfo, self string) []Action {
 	s := newShape(servers, self)
 	if s.want == 0 {
-		return nil // no member is known: State has not come yet
+		return nil // no member is known: State is still empty
 	}
 	s.dropNonvoters()
 	s.dropSurplus()
@@ -81,7 +81,7 @@ func Shape(servers []ServerInfo, self string) []Action {
 	s.removeUnwanted()
 	for target := s.target(); s.count(ServerInfo.wantedVoter) > target && s.demoteOne(); {
 	}
-	s.removeUnwanted() // what had to wait for the demotion of a dead voter
+	s.removeUnwanted() // removals that had to wait for the demotion of a dead voter
 	return s.acts
 }
 
@@ -210,7 +210,7 @@ func (s *shape) dropNonvoters() {
 	}
 }
 
-// leaving handles a leader that is no longer wanted: it makes sure of a successor and hands over, nothing else.
+// leaving reports whether the leader is no longer wanted. If so, it only picks or promotes a successor and hands over.
 func (s *shape) leaving() bool {
 	if s.count(func(v ServerInfo) bool { return v.ID == s.self && !v.Wanted }) == 0 {
 		return false
@@ -227,7 +227,7 @@ func (s *shape) leaving() bool {
 	return true
 }
 
-// grow promotes standbys to the number wanted, or to the next lower odd one.
+// grow promotes standbys until the wanted number of voters is reached, or the highest odd number possible.
 func (s *shape) grow() {
 	standby := s.pick(ServerInfo.standby)
 	have := s.count(ServerInfo.wantedVoter)
@@ -279,12 +279,12 @@ func (s *shape) target() int {
 	case have == 5 && dead == 2 && s.count(ServerInfo.standby) == 0:
 		return 3
 	case have < s.want && have%2 == 0 && coming == 0:
-		return have - 1 // half of a growth whose other half died
+		return have - 1 // one voter of a pair was promoted, and the other died
 	}
 	return s.want
 }
 
-// demoteOne takes the vote of a dead server, or else of the last one by id that is not the leader.
+// demoteOne demotes a dead voter, or else the last voter by id that is not the leader. It reports whether it did.
 func (s *shape) demoteOne() bool {
 	others := s.pick(func(v ServerInfo) bool { return v.wantedVoter() && v.ID != s.self })
 	dead := s.pick(func(v ServerInfo) bool { return v.wantedVoter() && !v.Healthy })
