@@ -10,7 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-const firstByteTimeout = 5 * time.Second // a stream without a protocol by then is reset
+const firstByteTimeout = 5 * time.Second // a stream that has not named its protocol by then is reset
 
 // acceptLoop takes connections until the mesh ends.
 func (m *Mesh) acceptLoop(ctx context.Context) {
@@ -51,8 +51,7 @@ func (m *Mesh) serveConn(ctx context.Context, qc *quic.Conn) {
 	}
 }
 
-// adopt puts a greeted link to use: streams may be opened on it and are accepted
-// from it until it dies.
+// adopt puts a link to use after the hellos: streams are opened on it and accepted from it until it ends.
 func (m *Mesh) adopt(l *link) error {
 	obsolete, err := m.links.add(l)
 	if err != nil {
@@ -91,7 +90,7 @@ func (m *Mesh) serveLink(ctx context.Context, l *link) {
 	}
 }
 
-// serveStream reads the first byte and hands the stream over.
+// serveStream reads the protocol byte and passes the stream to that protocol's listener.
 func (m *Mesh) serveStream(ctx context.Context, c *Conn) {
 	var first [1]byte
 	_ = c.SetReadDeadline(time.Now().Add(firstByteTimeout))
@@ -112,8 +111,8 @@ func (m *Mesh) serveStream(ctx context.Context, c *Conn) {
 	m.listeners.deliver(ctx, p, c)
 }
 
-// newcomers limits how many handshakes per second unproven addresses may start:
-// beyond it, quic-go asks them to prove their address first (one round trip).
+// newcomers limits the handshakes per second from unverified addresses. Above the limit, quic-go validates the source
+// address first, which costs one round trip.
 type newcomers struct {
 	second atomic.Int64
 	count  atomic.Int64

@@ -8,8 +8,7 @@ import (
 	"syscall"
 )
 
-// listenUDP opens the one socket. An IPv4 host gives an IPv4 socket, a name or
-// an IPv6 host what the system makes of it.
+// listenUDP opens the node's socket. An IPv4 host gives an IPv4 socket; for a name or an IPv6 host the system chooses.
 func listenUDP(bind string) (net.PacketConn, error) {
 	host, _, err := net.SplitHostPort(bind)
 	if err != nil {
@@ -33,8 +32,8 @@ func listenUDP(bind string) (net.PacketConn, error) {
 	return c, nil
 }
 
-// advertised is what others are told: the operator's choice, else the address
-// that the socket is bound to, else that of the default route.
+// advertised returns the address to announce to other nodes: the operator's choice, else the bound address, else that
+// of the default route.
 func advertised(choice string, local net.Addr) (string, error) {
 	if choice != "" {
 		return choice, checkAddr(choice)
@@ -53,8 +52,8 @@ func advertised(choice string, local net.Addr) (string, error) {
 	return net.JoinHostPort(ip.String(), strconv.Itoa(u.Port)), nil
 }
 
-// routeIP is this machine's address towards the rest of the world. Nothing is
-// sent: connecting a UDP socket only looks up the route.
+// routeIP returns this machine's source address on the default route. It sends nothing: connecting a UDP socket only
+// looks up the route.
 func routeIP(v6 bool) (net.IP, error) {
 	tries := [][2]string{{"udp4", "192.0.2.1:9"}}
 	if v6 {
@@ -70,8 +69,8 @@ func routeIP(v6 bool) (net.IP, error) {
 	return interfaceIP()
 }
 
-// interfaceIP serves machines without a default route: the first address that
-// is not loopback, else loopback.
+// interfaceIP is the fallback for machines without a default route. It returns the first address that is not loopback,
+// else a loopback address.
 func interfaceIP() (net.IP, error) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// LeafLife is how long a node's certificate lives unless the cluster has another life; it is renewed at half.
+	// LeafLife is the default lifetime of a node's certificate. A certificate is renewed after half of its lifetime.
 	LeafLife = 7 * 24 * time.Hour
 
 	caLife    = 10 * 365 * 24 * time.Hour
@@ -28,7 +28,7 @@ const (
 	dnsSuffix = ".node.isonomia"
 )
 
-// CA is the cluster's certificate authority (P-256, 10 years). The holder of Key can make members.
+// CA is the cluster's certificate authority (P-256, 10 years). Any holder of Key can issue member certificates.
 type CA struct {
 	Cert *x509.Certificate
 	Key  *ecdsa.PrivateKey
@@ -55,7 +55,7 @@ func NewCA(name string) (*CA, error) {
 	return &CA{Cert: cert, Key: key}, err
 }
 
-// ParseCA puts together what Cert.Raw and KeyDER gave.
+// ParseCA rebuilds a CA from the values of Cert.Raw and KeyDER.
 func ParseCA(certDER, keyDER []byte) (*CA, error) {
 	cert, err := x509.ParseCertificate(certDER)
 	if err != nil {
@@ -72,14 +72,14 @@ func ParseCA(certDER, keyDER []byte) (*CA, error) {
 	return &CA{Cert: cert, Key: key}, nil
 }
 
-// KeyDER is the private key in PKCS #8. Seal it before it leaves the process.
+// KeyDER returns the private key in PKCS #8. Seal it before it leaves the process.
 func (ca *CA) KeyDER() ([]byte, error) { return x509.MarshalPKCS8PrivateKey(ca.Key) }
 
-// Fingerprint names the CA in tokens: 32 characters.
+// Fingerprint returns the 32 characters that identify the CA in tokens.
 func (ca *CA) Fingerprint() string { return fingerprint(ca.Cert.Raw) }
 
-// SignNode makes the leaf of the node with that key: for both sides of a
-// handshake, URI isonomia://node/<id>, DNS <id>.node.isonomia. life 0: LeafLife.
+// SignNode issues the certificate of the node with that key, valid for TLS clients and servers. It has the URI
+// isonomia://node/<id> and the DNS name <id>.node.isonomia. A life of 0 means LeafLife.
 func (ca *CA) SignNode(pub ed25519.PublicKey, now time.Time, life time.Duration) (leafDER []byte, err error) {
 	return ca.signNode(pub, now, life, nodeURI(NodeID(pub)))
 }
@@ -102,8 +102,8 @@ func (ca *CA) signNode(pub ed25519.PublicKey, now time.Time, life time.Duration,
 	return der, nil
 }
 
-// SignServer makes a leaf for an HTTPS server on these hosts (names or
-// addresses). It carries no node URI, so it is no member's certificate.
+// SignServer issues a certificate for an HTTPS server on these hosts (names or addresses). It has no node URI, so it is
+// not valid as a member's certificate.
 func (ca *CA) SignServer(pub crypto.PublicKey, hosts []string, now time.Time) (leafDER []byte, err error) {
 	t := leafTemplate("isonomia api", now, 0)
 	for _, h := range hosts {
@@ -120,8 +120,8 @@ func (ca *CA) SignServer(pub crypto.PublicKey, hosts []string, now time.Time) (l
 	return der, nil
 }
 
-// leafTemplate begins a little in the past, for clocks that are behind. It allows an hour, or an eighth of its life if that is
-// short.
+// leafTemplate returns a certificate template that is backdated for slow clocks: by an hour, but at most an eighth of
+// life.
 func leafTemplate(name string, now time.Time, life time.Duration) *x509.Certificate {
 	life = cmp.Or(life, LeafLife)
 	return &x509.Certificate{
@@ -133,8 +133,8 @@ func leafTemplate(name string, now time.Time, life time.Duration) *x509.Certific
 	}
 }
 
-// VerifyNode reports whether leaf is a valid member certificate of its own key's
-// node, signed by one of cas. now zero: expiry is not looked at.
+// VerifyNode checks that leaf is a valid member certificate, signed by one of cas, and returns the node's id. The
+// certificate must name the node that its key belongs to. If now is zero, expiry is not checked.
 func VerifyNode(leaf *x509.Certificate, cas []*x509.Certificate, now time.Time) (id string, err error) {
 	pub, ok := leaf.PublicKey.(ed25519.PublicKey)
 	if !ok {
@@ -180,8 +180,7 @@ func newSerial() *big.Int {
 	return new(big.Int).SetBytes(b[:])
 }
 
-// selfSigned is what a node presents before it has a leaf: its key, vouched for
-// by nobody.
+// selfSigned returns the certificate that a node presents before the CA has issued one.
 func selfSigned(id *Identity, now time.Time) ([]byte, error) {
 	t := leafTemplate(id.ID, now, 0)
 	t.URIs = []*url.URL{nodeURI(id.ID)}

@@ -23,14 +23,13 @@ type Conn struct {
 
 var _ net.Conn = (*Conn)(nil)
 
-// PeerID is the node at the other end, as proven by its key.
+// PeerID returns the id of the node at the other end, as proven by its key.
 func (c *Conn) PeerID() string { return c.link.id }
 
-// Leaf is the certificate that the node at the other end showed. Nobody but Config.Trust has verified it.
+// Leaf returns the certificate that the other node presented. Only Config.Trust has verified it.
 func (c *Conn) Leaf() *x509.Certificate { return c.link.chain[0] }
 
-// Read is net.Conn's. An error that means "not accepted as a member" is
-// ErrUnauthorized.
+// Read implements net.Conn. It returns ErrUnauthorized if one side does not accept the other as a member.
 func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.stream.Read(b)
 	if n > 0 {
@@ -42,7 +41,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, streamError(err)
 }
 
-// Write is net.Conn's.
+// Write implements net.Conn.
 func (c *Conn) Write(b []byte) (int, error) {
 	if !c.beginWrite() {
 		return 0, net.ErrClosed
@@ -68,7 +67,7 @@ func (c *Conn) endWrite() {
 	c.writing--
 }
 
-// CloseWrite says that nothing more will be sent; reading goes on.
+// CloseWrite closes the sending direction. Reading continues.
 func (c *Conn) CloseWrite() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,8 +75,8 @@ func (c *Conn) CloseWrite() error {
 	return nil
 }
 
-// closeSendLocked ends the send side. A write that is still blocked would leave
-// the peer with a cut message that looks complete, so then the stream is reset.
+// closeSendLocked closes the sending direction. If a write is still blocked it resets the stream, so that the peer
+// cannot take a truncated message for a complete one.
 func (c *Conn) closeSendLocked() {
 	if c.ended {
 		return
@@ -87,7 +86,7 @@ func (c *Conn) closeSendLocked() {
 		c.stream.CancelWrite(streamClosed)
 		return
 	}
-	_ = c.stream.Close() // fails only if the peer has refused to read on
+	_ = c.stream.Close() // fails only if the peer has stopped reading
 }
 
 // Close ends both directions. Data written before is still delivered.

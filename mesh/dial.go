@@ -16,14 +16,12 @@ const (
 	maxCandidates = 8
 )
 
-// Dial opens a stream of protocol p to the node of that id, over a cached
-// connection if there is one. The connection may be one that the peer dialled.
-// Raft, RPC and gossip share one connection, blobs and proxied streams another.
-// Without a deadline in ctx it takes at most 5 s. The net.Conn is a *Conn.
+// Dial opens a stream of protocol p to the node with that id. It reuses an existing connection, even one that the peer
+// dialled. Blobs and proxied streams share one connection, all other protocols another. Without a deadline in ctx, Dial
+// takes at most 5 s. The net.Conn is a *Conn.
 //
-// Errors: ErrUnknownNode, ErrUnreachable, ErrUnauthorized (one side does not
-// accept the other), ErrImpostor (another node is at its addresses). That the
-// protocol is not served is seen at the first read (ErrNotServed).
+// Errors: ErrUnknownNode, ErrUnreachable, ErrUnauthorized (one side does not accept the other), ErrImpostor (another
+// node is at its addresses). If the peer does not serve the protocol, the first read returns ErrNotServed.
 func (m *Mesh) Dial(ctx context.Context, id string, p Proto) (net.Conn, error) {
 	ctx, cancel := m.bounded(ctx, dialTimeout)
 	defer cancel()
@@ -46,7 +44,7 @@ func (m *Mesh) bounded(ctx context.Context, d time.Duration) (context.Context, c
 	return ctx, func() { stop(); cancel() }
 }
 
-// dialStream tries a second time if the cached link turned out to be dead.
+// dialStream opens a stream, and retries once if the cached link turns out to be dead.
 func (m *Mesh) dialStream(ctx context.Context, id string, p Proto) (*Conn, error) {
 	var err error
 	for range 2 {
@@ -84,7 +82,7 @@ func (m *Mesh) linkTo(ctx context.Context, id string, c class) (*link, error) {
 	}
 	l, err := m.race(ctx, k)
 	if err != nil {
-		if back := m.links.pick(k); back != nil { // it reached us meanwhile
+		if back := m.links.pick(k); back != nil { // the peer has dialled us meanwhile
 			return back, nil
 		}
 		return nil, err
@@ -103,8 +101,8 @@ func (m *Mesh) race(ctx context.Context, k linkKey) (*link, error) {
 	})
 }
 
-// raceEach tries each of list (not empty) 200 ms after the one before, or as
-// soon as a try has failed. The first success wins and cancels the others.
+// raceEach calls try for each item of list, which must not be empty. Each try starts 200 ms after the previous one, or
+// as soon as one fails. The first success wins and cancels the others.
 func raceEach[T any](ctx context.Context, list []T, try func(context.Context, T) (*link, error)) (*link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -141,8 +139,7 @@ func raceEach[T any](ctx context.Context, list []T, try func(context.Context, T)
 	return nil, errors.Join(errs...)
 }
 
-// candidates lists where to try a node: the table's addresses, then those that
-// the caller knows.
+// candidates returns the addresses to try for a node: those in the table, then those from Config.Known.
 func (m *Mesh) candidates(id string) []string {
 	addrs := m.table.candidates(id)
 	if m.cfg.Known != nil {
@@ -156,7 +153,7 @@ func (m *Mesh) candidates(id string) []string {
 	return addrs[:min(len(addrs), maxCandidates)]
 }
 
-// dialAddr connects to the node at addr and says hello. want "" accepts any member. The link is in use (m.links) when it returns.
+// dialAddr connects to the node at addr and exchanges hellos. An empty want accepts any member. The returned link is already in m.links.
 func (m *Mesh) dialAddr(ctx context.Context, addr, want string, c class) (*link, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)
 	defer cancel()
@@ -196,7 +193,7 @@ func (m *Mesh) dialIP(ctx context.Context, to netip.AddrPort, want string, c cla
 	return l, nil
 }
 
-// dialError names what went wrong before a connection stood.
+// dialError maps the error of a failed handshake to one of this package's errors.
 func dialError(err error) error {
 	if errors.Is(err, ErrImpostor) || errors.Is(err, ErrUnauthorized) || errors.Is(err, ErrSelf) {
 		return err
@@ -207,7 +204,7 @@ func dialError(err error) error {
 	return err
 }
 
-// resolve turns HOST:PORT into addresses; a literal one without looking up.
+// resolve turns HOST:PORT into IP addresses. A literal IP address needs no lookup.
 func resolve(ctx context.Context, addr string) ([]netip.AddrPort, error) {
 	if a, err := netip.ParseAddrPort(addr); err == nil {
 		return []netip.AddrPort{plain(a)}, nil

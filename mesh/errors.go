@@ -11,17 +11,16 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// Sentinels that callers branch on. All are wrapped with the node or address
-// concerned.
+// Errors that callers test for with errors.Is. They are wrapped with the node or address concerned.
 var (
-	// ErrUnreachable: nobody answered in time. Worth trying again.
+	// ErrUnreachable: no answer came in time. A retry may succeed.
 	ErrUnreachable = errors.New("cannot be reached")
-	// ErrWrongCluster: the server's chain does not end in the CA that the token
-	// names. Nothing was sent to it.
+	// ErrWrongCluster: the server's certificate chain does not end in the CA that the token names. Nothing was sent to
+	// it.
 	ErrWrongCluster = errors.New("belongs to another cluster")
 	// ErrUnauthorized: one side does not accept the other as a member.
 	ErrUnauthorized = errors.New("not accepted as a member")
-	// ErrImpostor: another node than the wanted one answered at the address.
+	// ErrImpostor: a different node answered at the address.
 	ErrImpostor = errors.New("another node answers there")
 	// ErrUnknownNode: no address is known for the id.
 	ErrUnknownNode = errors.New("no address is known")
@@ -29,14 +28,14 @@ var (
 	ErrNotServed = errors.New("protocol is not served there")
 	// ErrBusy: the peer's listener has too many streams waiting.
 	ErrBusy = errors.New("too busy")
-	// ErrReset: the peer gave up the stream or the connection to it broke.
+	// ErrReset: the peer reset the stream, or the connection broke.
 	ErrReset = errors.New("connection lost")
-	// ErrSelf: a node does not dial itself.
+	// ErrSelf: the address or id is this node's own.
 	ErrSelf = errors.New("that is this node itself")
 )
 
-// Refused is the final answer of a join: the server heard the request and said
-// no. Code is for programs, Message for people.
+// Refused is the error of a join request that the server received and rejected. Code is for programs, Message for
+// people.
 type Refused struct {
 	Code    string `cbor:"1,keyasint"`
 	Message string `cbor:"2,keyasint"`
@@ -51,8 +50,8 @@ func (r *Refused) Error() string {
 	return fmt.Sprintf("refused: %s (%s)", r.Message, r.Code)
 }
 
-// Codes of streams that are reset and of connections that are closed. They are
-// on the wire: never renumber, never reuse. Unknown ones mean ErrReset.
+// Codes for resetting streams and closing connections. They are part of the protocol: never renumber or reuse them. An
+// unknown code becomes ErrReset.
 const (
 	streamClosed    quic.StreamErrorCode = 0 // closed by its user
 	streamNotServed quic.StreamErrorCode = 1
@@ -67,8 +66,7 @@ const (
 	connBusy         quic.ApplicationErrorCode = 5
 )
 
-// streamError gives the error of a stream its meaning for our callers.
-// io.EOF and deadline errors pass as they are.
+// streamError maps the error of a stream to one of this package's errors. io.EOF and deadline errors pass unchanged.
 func streamError(err error) error {
 	if err == nil || err == io.EOF || errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
@@ -98,7 +96,7 @@ func resetError(se *quic.StreamError) error {
 	return fmt.Errorf("%w: closed by the peer", ErrReset)
 }
 
-// connError gives the error of a whole connection its meaning.
+// connError maps the error of a connection to one of this package's errors.
 func connError(err error) error {
 	var te *quic.TransportError
 	var ae *quic.ApplicationError
@@ -115,7 +113,7 @@ func connError(err error) error {
 	return fmt.Errorf("%w: %w", ErrReset, err)
 }
 
-// timedOut tells a peer that did not answer from one that answered badly.
+// timedOut reports whether err is a timeout.
 func timedOut(err error) bool {
 	var ne net.Error
 	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &ne) && ne.Timeout()

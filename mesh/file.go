@@ -6,7 +6,7 @@ import (
 	"os"
 )
 
-// readFile reads a file that has no business being larger than limit bytes.
+// readFile reads a file, and fails if it is larger than limit bytes.
 func readFile(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -14,14 +14,14 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// Status is gossip's opinion of a node.
+// Status is a node's liveness according to gossip.
 type Status string
 
 const (
 	StatusAlive   Status = "alive"
 	StatusSuspect Status = "suspect" // alive, but our last gossip probe has had no answer
 	StatusFailed  Status = "failed"
-	StatusLeft    Status = "left" // said goodbye
+	StatusLeft    Status = "left" // announced that it leaves
 )
 
 // Member is a node as gossip sees it.
@@ -34,35 +34,35 @@ type Member struct {
 }
 
 const (
-	ownTags = "_" // tags that begin so are mesh's own
+	ownTags = "_" // prefix of the tags that are reserved for mesh
 	addrTag = "_a"
 	nameTag = "name"
 
-	// A dead node is called failed after 2 to 3 s. A probe comes within half a second, and waits as long. Then the node has 1.5 s to
-	// deny it. The last is three probe intervals, stretched with the logarithm of a cluster beyond ten nodes. A machine that is late
-	// itself slows its own probes down (memberlist's awareness) before it blames others.
+	// Gossip declares a dead node failed after 2 to 3 s. A probe starts within half a second, and times out after another half.
+	// The suspected node then has 1.5 s to refute. That is three probe intervals, scaled by the logarithm of the cluster size
+	// above ten nodes. An overloaded machine slows its own probes (memberlist's awareness) before it suspects others.
 	probeInterval  = 500 * time.Millisecond
 	gossipProbe    = 300 * time.Millisecond
 	suspicionMult  = 3
-	suspicionMax   = 2 // times that, while nobody else has confirmed it
+	suspicionMax   = 2 // further factor while no other node confirms the suspicion
 	pushPull       = 20 * time.Second
 	gossipStream   = 5 * time.Second
 	leaveBroadcast = 2 * time.Second
-	leaveLinger    = 500 * time.Millisecond // answers probes while the goodbye spreads
+	leaveLinger    = 500 * time.Millisecond // time to keep answering probes while the leave message spreads
 
 	forgetNever = 100 * 365 * 24 * time.Hour
 	eventQueue  = 1024
-	heardLately = 1500 * time.Millisecond // spares the connections of a node that gossip calls failed
+	heardLately = 1500 * time.Millisecond // a link with data this recent survives when gossip declares its node failed
 )
 
-// gossip wraps serf, which knows the nodes and whether they live.
+// gossip wraps serf, which tracks the nodes and their liveness.
 type gossip struct {
 	m      *Mesh
 	serf   *serf.Serf
 	ring   *memberlist.Keyring
 	events chan serf.Event
 
-	meeting sync.Mutex // guards leaving; held during a meeting
+	meeting sync.Mutex // guards leaving; held during meet
 	leaving bool
 
 	mu     sync.Mutex // guards what follows
@@ -75,7 +75,7 @@ func newGossip(m *Mesh) *gossip {
 	return &gossip{m: m, events: make(chan serf.Event, eventQueue), status: map[string]serf.MemberStatus{}}
 }
 
-// start joins nobody: that is rejoin's work.
+// start creates serf. It contacts no other node: rejoin does that.
 func (g *gossip) start(t *transport, tags map[string]string, addr string) error {
 	if err := checkTags(tags); err != nil {
 		return err
@@ -90,7 +90,8 @@ func (g *gossip) start(t *transport, tags map[string]string, addr string) error 
 	if g.serf, err = serf.Create(conf); err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
-	// Serf changes its keys at the request of any member. So only memberlist keeps them; no packet is read yet.
+	// Serf would change its keys at the request of any member. So the keys are hidden from serf, and only memberlist
+	// keeps them. This is safe here, because no packet is read yet.
 	keyless := *conf.MemberlistConfig
 	keyless.Keyring, keyless.SecretKey, conf.MemberlistConfig = nil, nil, &keyless
 	return nil
@@ -104,11 +105,11 @@ func (g *gossip) serfConfig(t *transport) *serf.Config {
 	conf.EventCh = g.events
 	conf.Logger = log.New(&logBridge{log: g.m.log}, "", 0)
 	conf.DisableCoordinates = true
-	conf.EnableNameConflictResolution = false // by address: ours never differ
+	conf.EnableNameConflictResolution = false // conflicts are found by address, and the fake addresses never differ
 	conf.ReconnectInterval = forgetNever      // rejoin does it
 	conf.ReconnectTimeout = forgetNever       // Forget does it
 	conf.TombstoneTimeout = 24 * time.Hour
-	conf.QueryResponseSizeLimit = 1 // none: serf would tell its keys to any node that has one of them
+	conf.QueryResponseSizeLimit = 1 // no query responses: serf would reveal all its keys to a node that has one
 	conf.BroadcastTimeout = leaveBroadcast
 	conf.LeavePropagateDelay = leaveLinger
 	conf.MemberlistConfig = g.memberlistConfig(t, conf.Logger)
@@ -120,21 +121,21 @@ func (g *gossip) memberlistConfig(t *transport, l *log.Logger) *memberlist.Confi
 	conf.Transport = t
 	conf.Logger = l
 	conf.Keyring = g.ring
-	conf.RequireNodeNames = false // it needs them only where we give them anyway
+	conf.RequireNodeNames = false // memberlist passes names wherever our transport needs them
 	conf.UDPBufferSize = gossipPacket
-	conf.EnableCompression = false // 64 KB of garbage per packet for few bytes less
+	conf.EnableCompression = false // allocates 64 KB per packet and saves few bytes
 	conf.BindPort, conf.AdvertisePort = fakePort, fakePort
 	conf.ProbeInterval, conf.ProbeTimeout = probeInterval, gossipProbe
 	conf.SuspicionMult, conf.SuspicionMaxTimeoutMult = suspicionMult, suspicionMax
 	conf.PushPullInterval = pushPull
 	conf.TCPTimeout = gossipStream
 	conf.Ping = pings{g.m}
-	// Asked exactly when a direct probe had no answer: the only way to learn it.
+	// memberlist calls this exactly when a direct probe had no answer. It reports that event in no other way.
 	conf.DisableTcpPingsForNode = func(id string) bool { g.missed(id); return false }
 	return conf
 }
 
-// pings learns of answered gossip probes.
+// pings is notified of answered gossip probes.
 type pings struct{ m *Mesh }
 
 func (pings) AckPayload() []byte { return nil }
@@ -143,7 +144,7 @@ func (p pings) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte)
 	p.m.hear(p.m.table.get(n.Name), p.m.table.now())
 }
 
-// hear notes that something authentic came from the peer.
+// hear records that authenticated data came from the peer.
 func (m *Mesh) hear(p *peer, now int64) {
 	was := p.suspect()
 	p.heard.Store(now)
@@ -161,7 +162,7 @@ func (g *gossip) missed(id string) {
 	g.m.notify()
 }
 
-// run takes serf's events until ctx ends. It must not block: serf would.
+// run handles serf's events until ctx ends. It must not block, or serf would block too.
 func (g *gossip) run(ctx context.Context) {
 	for {
 		select {
@@ -200,7 +201,7 @@ func (g *gossip) take(kind serf.EventType, member serf.Member) {
 	}
 }
 
-// alive reports whether gossip holds the node for alive (or suspect).
+// alive reports whether gossip considers the node alive (or suspect).
 func (g *gossip) alive(id string) bool { return g.is(id, serf.StatusAlive) }
 
 func (g *gossip) is(id string, s serf.MemberStatus) bool {
@@ -215,7 +216,7 @@ func (g *gossip) gone(id string) bool {
 	return g.is(id, serf.StatusLeft) || g.is(id, serf.StatusLeaving)
 }
 
-// meet exchanges gossip's whole state with the node. It never runs after our goodbye, which it would take back.
+// meet exchanges the full gossip state with the node. It fails after Leave, because the exchange would undo the leave.
 func (g *gossip) meet(id string) error {
 	g.meeting.Lock()
 	defer g.meeting.Unlock()
@@ -235,7 +236,7 @@ func checkTags(tags map[string]string) error {
 	return nil
 }
 
-// wireTags is what gossip carries: the caller's tags and our address.
+// wireTags returns the tags to gossip: the caller's tags and this node's address.
 func (g *gossip) wireTags() map[string]string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -259,7 +260,7 @@ func (g *gossip) setTags(tags map[string]string) error {
 	return nil
 }
 
-// setAddr tells everybody our new address.
+// setAddr announces this node's new address.
 func (g *gossip) setAddr(addr string) error {
 	g.mu.Lock()
 	g.addr = addr
@@ -273,7 +274,7 @@ func (g *gossip) address() string {
 	return g.addr
 }
 
-// Members lists every node that gossip knows, this one included, by id.
+// Members returns every node that gossip knows, this one included, sorted by id.
 func (m *Mesh) Members() []Member {
 	var out []Member
 	for _, s := range m.gossip.serf.Members() {
@@ -300,7 +301,7 @@ func (m *Mesh) member(s serf.Member) Member {
 	return out
 }
 
-// Status is what gossip thinks of one node, which costs little to ask; "" = it does not know it.
+// Status returns one node's status, or "" if gossip does not know the node. It is much cheaper than Members.
 func (m *Mesh) Status(id string) Status {
 	m.gossip.mu.Lock()
 	s, known := m.gossip.status[id]
@@ -327,12 +328,12 @@ func status(s serf.MemberStatus) Status {
 	return StatusFailed
 }
 
-// SetTags replaces this node's tags, to be seen in everybody's Members. All of
-// them together must stay well under 512 bytes. It takes up to 2 s.
+// SetTags replaces this node's tags, which all nodes see in Members. Together the tags must stay well under 512 bytes.
+// SetTags takes up to 2 s.
 func (m *Mesh) SetTags(tags map[string]string) error { return m.gossip.setTags(tags) }
 
-// Leave says goodbye: the others see this node as left, not failed. Only Close
-// is of use afterwards.
+// Leave announces that this node leaves, so that the others see it as left, not failed. Afterwards the caller should
+// only call Close.
 func (m *Mesh) Leave(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- m.gossip.leave() }()

@@ -19,12 +19,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// Identity is who a node is: a key, never an address. The private parts never
-// leave the node.
+// Identity holds the keys that identify a node. The private keys never leave the node.
 type Identity struct {
 	ID      string             // see NodeID
 	Key     ed25519.PrivateKey // signs handshakes
-	SealPub []byte             // X25519 public key, 32 bytes: what others seal to
+	SealPub []byte             // X25519 public key, 32 bytes: other nodes pass it to Seal
 
 	seal *ecdh.PrivateKey
 }
@@ -34,38 +33,37 @@ const (
 	identityLimit = 16 << 10 // bytes
 	keyBlock      = "ISONOMIA NODE KEY"
 	sealBlock     = "ISONOMIA SEALING KEY"
-	idHeader      = "Id" // of both blocks: what the key must give, so that a flipped bit is noticed
+	idHeader      = "Id" // PEM header of both blocks: the key's fingerprint, to detect corruption
 )
 
 var lowerBase32 = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// fingerprint is how mesh names keys and certificates: the first 20 bytes of
-// the SHA-256, 32 characters of lower-case base32.
+// fingerprint returns the name of a key or certificate: the first 20 bytes of its SHA-256, as 32 characters of
+// lower-case base32.
 func fingerprint(data []byte) string {
 	sum := sha256.Sum256(data)
 	return lowerBase32.EncodeToString(sum[:20])
 }
 
-// NodeID is the id of the node that holds pub's private key.
+// NodeID returns the id of the node with that public key.
 func NodeID(pub ed25519.PublicKey) string { return fingerprint(pub) }
 
 // validID reports whether s has the form of a node id.
 func validID(s string) bool {
-	b, err := lowerBase32.DecodeString(s) // skips line ends, hence both lengths
+	b, err := lowerBase32.DecodeString(s) // the decoder skips line ends, so both lengths are checked
 	return err == nil && len(s) == 32 && len(b) == 20
 }
 
-// Public is the public half of Key.
+// Public returns the public half of Key.
 func (id *Identity) Public() ed25519.PublicKey { return id.Key.Public().(ed25519.PublicKey) }
 
-// LoadIdentity reads dir's node.key, or makes it at first use. A file that is
-// damaged, half written or readable by others is an error: an identity is never
-// replaced silently.
+// LoadIdentity reads node.key in dir, or creates it on first use. A file that is damaged, half written or readable by
+// others is an error: an identity is never replaced silently.
 func LoadIdentity(dir string) (*Identity, error) {
 	return LoadIdentityFile(filepath.Join(dir, identityFile))
 }
 
-// LoadIdentityFile is LoadIdentity with another name of the file.
+// LoadIdentityFile is like LoadIdentity, but takes the path of the file.
 func LoadIdentityFile(path string) (*Identity, error) {
 	data, err := readFile(path, identityLimit)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -75,7 +73,7 @@ func LoadIdentityFile(path string) (*Identity, error) {
 		return nil, err
 	}
 	if fi, err := os.Stat(path); err == nil && fi.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("load identity %q: others may read it (mode %v); chmod 600 if they did not, else remove it and join as a new node", path, fi.Mode().Perm())
+		return nil, fmt.Errorf("load identity %q: others may read it (mode %v); run chmod 600 on it, or, if the key may have leaked, remove it and join as a new node", path, fi.Mode().Perm())
 	}
 	id, err := parseIdentity(data)
 	if err != nil {
@@ -130,7 +128,7 @@ func parseIdentity(data []byte) (*Identity, error) {
 	key, ok1 := k.key.(ed25519.PrivateKey)
 	seal, ok2 := s.key.(*ecdh.PrivateKey)
 	if !ok1 || !ok2 || len(rest) != 0 {
-		return nil, errors.New("not the two keys that belong there")
+		return nil, errors.New("want one Ed25519 key and one X25519 key")
 	}
 	id := newIdentity(key, seal)
 	if id.ID != k.id || fingerprint(id.SealPub) != s.id {

@@ -13,9 +13,9 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// Join asks the node at addr (HOST:PORT) for admission, from a socket of its own, with id's key. The server's
-// certificate chain must end in the CA of that fingerprint: until that is checked nothing is sent, not even our own
-// certificate. The callers give request and reply their meaning.
+// Join asks the node at addr (HOST:PORT) to admit id, using a temporary socket. The server's certificate chain must end
+// in the CA with that fingerprint. Join sends nothing before it has checked that, not even its own certificate. request
+// and reply are opaque to mesh.
 //
 // Errors: ErrUnreachable (try again), ErrWrongCluster, *Refused. Without a
 // deadline in ctx it takes at most 20 s.
@@ -69,8 +69,8 @@ func joinIP(ctx context.Context, to netip.AddrPort, id *Identity, fp string, req
 	return exchange(ctx, qc, request)
 }
 
-// exchange sends the request and waits for the reply. A connection that breaks
-// in between is retryable: admission is idempotent per key.
+// exchange sends the request and waits for the reply. A broken connection may be retried, because admission is
+// idempotent per key.
 func exchange(ctx context.Context, qc *quic.Conn, request []byte) ([]byte, error) {
 	s, err := qc.OpenStreamSync(ctx)
 	if err != nil {
@@ -108,8 +108,7 @@ func joinTLS(id *Identity, fp string, v *verdict) (*tls.Config, error) {
 	}, nil
 }
 
-// checkCluster reports whether the chain is a member's of the CA of that
-// fingerprint.
+// checkCluster returns nil if the chain is a member certificate issued by the CA with that fingerprint.
 func checkCluster(chain []*x509.Certificate, fp string, now time.Time) error {
 	for _, c := range chain {
 		if c.IsCA && fingerprint(c.Raw) == fp {

@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	joinTimeout = 15 * time.Second // of one request, the caller's work included
+	joinTimeout = 15 * time.Second // for one request, including Config.Join
 	joinLinger  = 2 * time.Second  // for the joiner to read the reply
-	maxJoins    = 16               // at once; more wait
+	maxJoins    = 16               // requests handled at once; more wait
 
-	requestTimeout = 5 * time.Second // for a stranger to say what it wants
-	maxSilent      = 256             // strangers that have not said it yet; the oldest goes when there are more
-	maxSilentFrom  = 16              // of them with one address
+	requestTimeout = 5 * time.Second // for an unknown peer to send its request
+	maxSilent      = 256             // connections without a request yet; beyond that the oldest is closed
+	maxSilentFrom  = 16              // the same limit for one source address
 )
 
-// Codes of Refused that mesh itself sends; the caller's Join has its own.
+// Codes of Refused that mesh itself sends. Config.Join may use others.
 const (
-	CodeInternal = "internal" // the message of an error that is no *Refused
+	CodeInternal = "internal" // Config.Join returned an error that is not a *Refused
 	CodeBusy     = "busy"
 )
 
@@ -43,7 +43,7 @@ func (m *Mesh) serveJoin(ctx context.Context, qc *quic.Conn) {
 	_ = qc.CloseWithError(connBye, "")
 }
 
-// answerJoin reads the request, and only then takes one of the few places in which requests are worked on.
+// answerJoin answers a join request. It takes one of the maxJoins slots only after it has read the request.
 func (m *Mesh) answerJoin(ctx context.Context, qc *quic.Conn, heard func()) error {
 	pub, err := peerKey(qc.ConnectionState().TLS.PeerCertificates)
 	if err != nil {
@@ -86,8 +86,8 @@ func (m *Mesh) joinInTurn(ctx context.Context, pub ed25519.PublicKey, request []
 	}
 }
 
-// strangers are the connections of unknown keys that have not said what they want, the oldest first. Every newcomer has
-// a place: a machine with a token speaks at once, so those that go are those that keep silent.
+// strangers lists the connections of unknown keys that have not sent their request yet, oldest first. A new connection is always
+// accepted, and may evict the oldest. A machine with a token sends its request at once, so only silent ones are evicted.
 type strangers struct {
 	mu  sync.Mutex // guards all
 	all []*stranger
@@ -95,10 +95,10 @@ type strangers struct {
 
 type stranger struct {
 	from netip.Prefix
-	send func() // away
+	send func() // closes the connection
 }
 
-// enter takes a place, which leave gives back; calling leave again does nothing.
+// enter adds a connection; away is called if it is evicted. leave removes it, and is idempotent.
 func (s *strangers) enter(addr net.Addr, away func()) (leave func()) {
 	new := &stranger{networkOf(addr), away}
 	s.mu.Lock()
@@ -123,11 +123,11 @@ func (s *strangers) enter(addr net.Addr, away func()) (leave func()) {
 }
 
 func (s *strangers) drop(i int) {
-	go s.all[i].send() // it takes the connection's own locks
+	go s.all[i].send() // in a goroutine, because closing takes the connection's own locks
 	s.all = slices.Delete(s.all, i, i+1)
 }
 
-// networkOf returns what one host can have addresses of: an IPv4 address, or a network of 64 bits.
+// networkOf returns the address range that one host may control: an IPv4 address, or an IPv6 /64.
 func networkOf(addr net.Addr) netip.Prefix {
 	udp, _ := addr.(*net.UDPAddr)
 	ip := udp.AddrPort().Addr().Unmap()
@@ -139,8 +139,7 @@ func networkOf(addr net.Addr) netip.Prefix {
 	return p
 }
 
-// callJoin asks the caller. Any error travels: as it is if it is a *Refused,
-// else as its text.
+// callJoin calls Config.Join. A *Refused is passed on unchanged; any other error becomes a refusal with its text.
 func (m *Mesh) callJoin(ctx context.Context, pub ed25519.PublicKey, request []byte) ([]byte, *Refused) {
 	reply, err := m.cfg.Join(ctx, pub, request)
 	var refused *Refused

@@ -24,7 +24,7 @@ func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 	return memberlist.NewKeyring(keys, keys[0])
 }
 
-// GossipKeys lists the keys that this node accepts, the one it sends with first.
+// GossipKeys returns the keys that this node accepts. The first is the one that it sends with.
 func (m *Mesh) GossipKeys() [][]byte {
 	var out [][]byte
 	for _, k := range m.gossip.ring.GetKeys() {
@@ -33,9 +33,9 @@ func (m *Mesh) GossipKeys() [][]byte {
 	return out
 }
 
-// SetGossipKeys replaces this node's keys, the one to send with first. A key is
-// replaced everywhere in three steps: all nodes accept the new one, send with it,
-// and drop the old one. Connections need no gossip key, so new ones go over those.
+// SetGossipKeys replaces this node's keys; it sends with the first. Rotating a key takes three steps on all nodes:
+// accept the new key, send with it, drop the old one. QUIC connections need no gossip key, so the caller distributes
+// new keys over them.
 func (m *Mesh) SetGossipKeys(keys [][]byte) error {
 	if len(keys) == 0 {
 		return fmt.Errorf("gossip keys: none")
@@ -61,7 +61,7 @@ func (m *Mesh) SetGossipKeys(keys [][]byte) error {
 	return nil
 }
 
-// noteKeys tells the caller when the keys have changed since it last heard.
+// noteKeys calls Config.OnKeys if the keys have changed since the last call.
 func (m *Mesh) noteKeys() {
 	m.keysMu.Lock()
 	defer m.keysMu.Unlock()

@@ -22,13 +22,13 @@ const (
 	helloTimeout     = 5 * time.Second
 	maxStreams       = 2048 // that a peer may have open on one connection
 
-	linkFresh    = 30 * time.Second // a link unused for longer takes no new streams, so that
-	linkUnused   = time.Minute      // its dialler may close it here without a race
-	linksPerPeer = 4                // of a class; more are closed, the oldest first
+	linkFresh    = 30 * time.Second // a link unused for longer takes no new streams
+	linkUnused   = time.Minute      // the dialler then closes it; longer than linkFresh, to avoid a race
+	linksPerPeer = 4                // per class; more are closed, the oldest first
 )
 
-// quicConfig has small first windows: they grow only where data flows, so that
-// an idle control connection costs little memory.
+// quicConfig returns the QUIC settings for a class. The initial windows are small and grow with traffic, so an idle
+// control connection uses little memory.
 func quicConfig(c class) *quic.Config {
 	conf := &quic.Config{
 		HandshakeIdleTimeout: handshakeTimeout, MaxIdleTimeout: idleTimeout, KeepAlivePeriod: keepAlive,
@@ -58,7 +58,7 @@ type link struct {
 	streams  atomic.Int32 // open now
 	used     atomic.Int64 // when a stream was last opened, accepted or released
 	received atomic.Int64 // when a stream last brought data
-	doubted  atomic.Bool  // a check is under way
+	doubted  atomic.Bool  // closeIfSilent is probing
 }
 
 func newLink(m *Mesh, qc *quic.Conn, c class, dialed bool) (*link, error) {
@@ -77,7 +77,7 @@ func newLink(m *Mesh, qc *quic.Conn, c class, dialed bool) (*link, error) {
 	return l, nil
 }
 
-// hear notes that the peer proved to be there just now.
+// hear records that authenticated data just came from the peer.
 func (l *link) hear() {
 	now := l.m.table.now()
 	l.received.Store(now)
@@ -108,8 +108,8 @@ func (l *link) close(code quic.ApplicationErrorCode, why string) {
 	_ = l.qc.CloseWithError(code, why)
 }
 
-// open makes a stream of that protocol. The first byte goes out at once: the
-// peer sees a stream only when something arrives on it.
+// open opens a stream of that protocol. It sends the protocol byte at once, because the peer sees a stream only when
+// data arrive on it.
 func (l *link) open(ctx context.Context, p Proto) (*Conn, error) {
 	s, err := l.qc.OpenStreamSync(ctx)
 	if err != nil {
@@ -126,9 +126,8 @@ func (l *link) open(ctx context.Context, p Proto) (*Conn, error) {
 	return c, nil
 }
 
-// doubt is called when a read on the link ran into its deadline. If nothing
-// else came from there lately either, one probe decides whether it is dropped,
-// long before QUIC's own idle timeout.
+// doubt is called when a read on the link timed out. If the link has been silent recently, a probe decides whether to
+// close it, long before QUIC's idle timeout.
 func (l *link) doubt() {
 	if time.Duration(l.m.table.now()-l.received.Load()) >= keepAlive {
 		l.closeIfSilent()
@@ -150,8 +149,8 @@ func (l *link) closeIfSilent() {
 	})
 }
 
-// greet sends our hello and waits for the peer's. Of a connection that we dialled, it is the first sign that the peer
-// accepted us.
+// greet sends our hello and waits for the peer's. For the dialling side, the peer's hello is the first proof that it
+// was accepted.
 func (l *link) greet(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
@@ -177,7 +176,7 @@ func (l *link) greet(ctx context.Context) error {
 	return err
 }
 
-// greetError returns the connection's own error if it has one: it says more than that the wait ended.
+// greetError returns the connection's own error if there is one, because that is more specific than err.
 func (l *link) greetError(ctx context.Context, err error) error {
 	if cause := context.Cause(l.qc.Context()); cause != nil {
 		return connError(cause)
@@ -218,8 +217,8 @@ func (ls *links) pick(k linkKey) *link {
 	return nil
 }
 
-// add takes a greeted link and returns those that it makes obsolete. These are links to a former life of the same node, and the
-// oldest beyond the bound.
+// add registers a link and returns the links that it makes obsolete. These lead to an earlier process of the same node, or
+// are the oldest beyond the limit.
 func (ls *links) add(l *link) (obsolete []*link, err error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -275,7 +274,7 @@ func (ls *links) list(match func(*link) bool) []*link {
 	return out
 }
 
-// shut refuses further links and returns those there are.
+// shut refuses further links and returns the existing ones.
 func (ls *links) shut() []*link {
 	ls.mu.Lock()
 	ls.closed = true
@@ -283,7 +282,7 @@ func (ls *links) shut() []*link {
 	return ls.list(func(*link) bool { return true })
 }
 
-// gate lets one dial to the same peer and class through at a time.
+// gate allows one dial at a time per peer and class.
 type gate struct {
 	in   chan struct{} // holds one token
 	refs int           // guarded by links.mu

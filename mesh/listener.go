@@ -12,9 +12,8 @@ const (
 	acceptPatience = 2 * time.Second
 )
 
-// Listener returns where streams of protocol p arrive. Accept returns a *Conn.
-// There is one listener per protocol; asking again returns the same until it is
-// closed. Streams of a protocol without a listener are reset (ErrNotServed).
+// Listener returns the listener for streams of protocol p. Its Accept returns a *Conn. Repeated calls return the same
+// listener until it is closed. Streams of a protocol without a listener are reset (ErrNotServed).
 func (m *Mesh) Listener(p Proto) net.Listener { return m.listeners.get(p, nodeAddr(m.id.ID)) }
 
 type listeners struct {
@@ -49,8 +48,7 @@ func (s *listeners) get(p Proto, addr net.Addr) *listener {
 	return l
 }
 
-// deliver queues c for Accept. A full queue is waited for a little: then the
-// peer is told that we are busy.
+// deliver queues c for Accept. If the queue stays full for acceptPatience, the stream is reset as busy.
 func (s *listeners) deliver(ctx context.Context, p Proto, c *Conn) {
 	s.mu.Lock()
 	l := s.open[p]
@@ -88,7 +86,7 @@ func (s *listeners) close() {
 
 func (l *listener) Accept() (net.Conn, error) {
 	select {
-	case <-l.done: // first: a closed listener gives nothing out
+	case <-l.done: // checked first: a closed listener must not return queued streams
 		return nil, net.ErrClosed
 	default:
 	}

@@ -8,10 +8,9 @@ import (
 	"time"
 )
 
-// logBridge takes the lines of serf and memberlist ("[WARN] memberlist: ...")
-// to slog. Both shout: what they call a warning is a lost datagram. So only
-// their errors are more than debug, and of those one a second: a stranger's
-// datagrams must not fill the log.
+// logBridge writes the log lines of serf and memberlist ("[WARN] memberlist: ...") to slog. Their warnings are routine,
+// such as a lost datagram, and become Debug. Their errors become Info, at most one per second, so that junk datagrams
+// cannot fill the log.
 type logBridge struct {
 	log  *slog.Logger
 	last atomic.Int64 // Unix second of the last error shown

@@ -19,40 +19,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// Config is what Open needs. Fields without "optional" must be set.
+// Config configures Open. Fields are required unless they say "optional".
 type Config struct {
 	Identity *Identity
 	Bind     string // host:port of the UDP socket; port 0 picks one
-	// Advertise is the host:port that others are told; optional. Without it: the
-	// host of Bind, or if that is a wildcard the address of the default route,
-	// looked up again and again.
+	// Advertise is the host:port to announce to other nodes. Optional. The default is the host of Bind. If that is a
+	// wildcard, it is the address of the default route, which is looked up every 5 s.
 	Advertise string
-	Dir       string // where the peers file and the reset key live; exists
+	Dir       string // existing directory for the peers file and the reset key
 
-	// Cert returns this node's leaf and the CA certificate behind it. It is asked
-	// in every handshake, so that renewal needs no restart; it must be quick.
-	// Optional: without it, or when it returns none, the node vouches for itself
-	// with its key alone.
+	// Cert returns this node's certificate, followed by the CA's. It is called in every handshake, so that renewal
+	// needs no restart; it must be quick. Optional: without a certificate the node uses a self-signed one.
 	Cert func() (chainDER [][]byte, err error)
-	// Trust decides whether the holder of that key is a member: nil means yes. It
-	// is asked in every handshake of members, on both sides; the chain is what the
-	// peer presented, unverified. VerifyNode helps.
+	// Trust returns nil if the holder of that key is a member. It is called on both sides of every handshake between
+	// members. The chain is as the peer presented it, unverified: see VerifyNode.
 	Trust func(pub ed25519.PublicKey, chain []*x509.Certificate) error
-	// Join answers a request for admission from the holder of that key, within 15
-	// s. Error: a *Refused travels as it is. Optional: without it joining here is
-	// impossible.
+	// Join answers a request for admission from the holder of that key, within 15 s. A *Refused error reaches the
+	// joining node unchanged. Optional: without it this node accepts no joins.
 	Join func(ctx context.Context, peerKey ed25519.PublicKey, request []byte) (reply []byte, err error)
-	// Person decides whether the holder of that key may use ProtoPerson: nil means yes. Optional: without it nobody may.
+	// Person returns nil if the holder of that key may use ProtoPerson. Optional: without it all people are refused.
 	Person func(pub ed25519.PublicKey) error
-	// Known lists further nodes to look for, with addresses to try. Asked often.
-	// Optional.
+	// Known returns further nodes to connect to, with addresses to try. It is called often. Optional.
 	Known func() []Peer
 
 	GossipKey     []byte              // 32 bytes
 	OldGossipKeys [][]byte            // still accepted; optional
-	OnKeys        func(keys [][]byte) // the keys changed, the one in use first; optional
+	OnKeys        func(keys [][]byte) // called when the keys change; the sending key is first; optional
 
-	// OnCopy hears that a copy of this node was refused, and from which address it called; optional.
+	// OnCopy is called with the address of a cloned machine that was started with this node's key, and refused. Optional.
 	OnCopy func(from string)
 
 	Tags map[string]string // this node's tags; "name" becomes Member.Name
@@ -65,7 +59,7 @@ const (
 	readvertise  = 5 * time.Second
 )
 
-// Mesh is this node's end of everything between nodes.
+// Mesh is this node's endpoint for all traffic between nodes.
 type Mesh struct {
 	cfg   Config
 	id    *Identity
@@ -81,7 +75,7 @@ type Mesh struct {
 	listeners *listeners
 	gossip    *gossip
 	rejoin    *rejoin
-	joins     chan struct{} // a place per join under way
+	joins     chan struct{} // semaphore: one slot per join in progress
 	strangers strangers
 	changed   chan struct{} // capacity 1
 
@@ -96,9 +90,9 @@ type Mesh struct {
 	once   sync.Once
 }
 
-// Open binds the socket, starts gossip and begins to look for the nodes of the
-// peers file and Known. It waits for none of them. ctx bounds only Open itself.
-// On error everything that was begun is undone. A *TwinError says that this node runs elsewhere.
+// Open binds the socket, starts gossip, and starts connecting to the nodes from the peers file and Config.Known. It
+// does not wait for them. ctx limits only Open itself. On error Open undoes everything. A *TwinError means that this
+// node is already running elsewhere.
 func Open(ctx context.Context, cfg Config) (*Mesh, error) {
 	return open(ctx, cfg, listenUDP)
 }
@@ -169,8 +163,8 @@ func (m *Mesh) listen() error {
 	return nil
 }
 
-// loadResetKey reads or makes the key with which a restarted node tells its
-// peers that their connections to its former life are dead.
+// loadResetKey reads or creates QUIC's stateless reset key. With it a restarted node tells its peers that their old
+// connections are dead.
 func loadResetKey(dir string) (*quic.StatelessResetKey, error) {
 	var key quic.StatelessResetKey
 	path := filepath.Join(dir, resetKeyFile)
@@ -186,8 +180,7 @@ func loadResetKey(dir string) (*quic.StatelessResetKey, error) {
 	return &key, durable.WriteFile(path, key[:], 0o600)
 }
 
-// start begins gossip and the loops. The listener for gossip streams is there
-// before the first connection can be accepted.
+// start starts gossip and the loops. It opens the listener for gossip streams before any connection is accepted.
 func (m *Mesh) start() error {
 	addr, err := advertised(m.cfg.Advertise, m.udp.LocalAddr())
 	if err != nil {
@@ -208,8 +201,7 @@ func (m *Mesh) start() error {
 	return nil
 }
 
-// spawn runs f in a goroutine that Close waits for; f ends with its ctx. It
-// reports false when the mesh is closed.
+// spawn runs f in a goroutine that Close waits for; f must end with its ctx. spawn returns false if the mesh is closed.
 func (m *Mesh) spawn(f func(ctx context.Context)) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,7 +212,7 @@ func (m *Mesh) spawn(f func(ctx context.Context)) bool {
 	return true
 }
 
-// maintain does what is due once in a while.
+// maintain runs the periodic tasks.
 func (m *Mesh) maintain(ctx context.Context) {
 	t := time.NewTicker(tick)
 	defer t.Stop()
@@ -250,7 +242,7 @@ func (m *Mesh) save() {
 	}
 }
 
-// followAddress notices that this machine's own address has changed.
+// followAddress checks whether this machine's address has changed. If so, it announces the new one and reconnects.
 func (m *Mesh) followAddress() {
 	addr, err := advertised("", m.udp.LocalAddr())
 	if err != nil || addr == m.gossip.address() {
@@ -271,15 +263,16 @@ func (m *Mesh) drop(code quic.ApplicationErrorCode, why string, match func(*link
 	}
 }
 
-// dropFailed closes the links to a node that gossip calls failed, unless it was heard on one of them a moment ago. Then gossip is
-// wrong or soon will be.
+// dropFailed closes the links to a node that gossip has declared failed. It keeps a link that has just received data,
+// because then gossip is probably wrong.
 func (m *Mesh) dropFailed(id string) {
 	m.drop(connStale, "failed", func(l *link) bool {
 		return l.id == id && time.Duration(m.table.now()-l.received.Load()) > heardLately
 	})
 }
 
-// dropMoved closes the links to where the node was before, unless they still answer: any member can gossip an address.
+// dropMoved probes the links to a node's previous address, and closes the silent ones. It does not trust the new
+// address alone, because any member can gossip one.
 func (m *Mesh) dropMoved(id string) {
 	now := m.table.active(id)
 	for _, l := range m.links.list(func(l *link) bool { return l.id == id && l.remote != now }) {
@@ -287,15 +280,15 @@ func (m *Mesh) dropMoved(id string) {
 	}
 }
 
-// dropUnused closes links that we dialled and nobody needs.
+// dropUnused closes unused links that this node dialled.
 func (m *Mesh) dropUnused() {
 	m.drop(connIdle, "unused", func(l *link) bool {
 		return l.dialed && l.streams.Load() == 0 && l.unused() > linkUnused && !l.peer.warm.Load()
 	})
 }
 
-// Recheck asks Trust, or Person, again about everybody connected and closes the
-// links of those that it refuses now. To be called when somebody was removed.
+// Recheck calls Config.Trust or Config.Person again for every link, and closes the links that are now refused. Call it
+// after a node or person was removed.
 func (m *Mesh) Recheck() {
 	for _, l := range m.links.list(func(*link) bool { return true }) {
 		err := error(nil)
@@ -311,8 +304,7 @@ func (m *Mesh) Recheck() {
 	}
 }
 
-// Changed is signalled (capacity 1) after any change in Members. It only wakes:
-// look at Members again.
+// Changed returns a channel (capacity 1) that is signalled after any change in Members. Call Members to see the change.
 func (m *Mesh) Changed() <-chan struct{} { return m.changed }
 
 func (m *Mesh) notify() {
@@ -322,13 +314,13 @@ func (m *Mesh) notify() {
 	}
 }
 
-// ID is this node's id.
+// ID returns this node's id.
 func (m *Mesh) ID() string { return m.id.ID }
 
-// Addr is what others are told: host:port.
+// Addr returns the host:port that this node announces.
 func (m *Mesh) Addr() string { return m.gossip.address() }
 
-// Resolve is the best known address of a node, host:port.
+// Resolve returns the best known host:port of a node, and reports whether there is one.
 func (m *Mesh) Resolve(id string) (string, bool) {
 	if id == m.id.ID {
 		return m.Addr(), true
@@ -339,10 +331,9 @@ func (m *Mesh) Resolve(id string) (string, bool) {
 	return "", false
 }
 
-// Close ends everything: gossip first (it uses the streams), then the listeners,
-// then every connection with a word to its peer, then the socket. It waits for
-// all of mesh's goroutines; those of serf and memberlist end by themselves
-// within a second. Without Leave before it, the others will see a failure.
+// Close stops gossip, which uses the streams, and then closes the listeners, the connections and the socket. It
+// notifies each connected peer. It waits for mesh's goroutines; those of serf and memberlist end by themselves within a
+// second. Unless Leave was called first, the other nodes see this one as failed.
 func (m *Mesh) Close() error {
 	var err error
 	m.once.Do(func() { err = m.shutdown() })

@@ -15,14 +15,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// The peers file remembers where nodes were last seen, so that a node finds its
-// cluster again without quorum and without a token. It is a hint: every address
-// is proven by a handshake. One line each:
+// The peers file records where nodes were last seen, so that a node finds its cluster again without a quorum or a
+// token. It is only a hint: a handshake verifies every address. Its lines are:
 //
 //	isonomia peers 1
 //	join HOST:PORT                 as the operator gave it, never resolved here
 //	node ID HOST:PORT...           newest address first
-//	end COUNT                      lines between, so that a cut file is noticed
+//	end COUNT                      number of join and node lines, to detect truncation
 
 const (
 	peersFile     = "peers"
@@ -34,7 +33,7 @@ const (
 	addrTextLimit = 260
 )
 
-// Peer is a node and where it may be found: host:port, the best first.
+// Peer is a node and its possible addresses (host:port), the best first.
 type Peer struct {
 	ID    string
 	Addrs []string
@@ -98,10 +97,10 @@ func (r *peersRecord) add(f []string) error {
 		r.Peers = append(r.Peers, Peer{ID: f[1], Addrs: append([]string(nil), f[2:]...)})
 		return nil
 	}
-	return errors.New("unknown or too many")
+	return errors.New("unknown kind of line, or too many lines or addresses")
 }
 
-// checkAddr reports whether a is HOST:PORT with a port that can be dialled.
+// checkAddr returns an error unless a is HOST:PORT with a port that can be dialled.
 func checkAddr(a string) error {
 	host, port, err := net.SplitHostPort(a)
 	if err != nil {
@@ -114,8 +113,8 @@ func checkAddr(a string) error {
 	return nil
 }
 
-// loadPeers reads dir's peers file; no file is an empty record. A damaged one is
-// an error that the caller may log and go on without: it is only a hint.
+// loadPeers reads the peers file in dir. A missing file gives an empty record. A damaged file gives an error, which the
+// caller may log and ignore.
 func loadPeers(dir string) (peersRecord, error) {
 	path := filepath.Join(dir, peersFile)
 	data, err := readFile(path, peersLimit)

@@ -17,7 +17,7 @@ import (
 // maxVisits is how many connections one person may have; more are closed, the oldest first.
 const maxVisits = 64
 
-// personTLS accepts the keys of people, for which it asks Config.Person.
+// personTLS returns the TLS configuration for people. It accepts the keys that Config.Person accepts.
 func (m *Mesh) personTLS(members *tls.Config) *tls.Config {
 	conf := members.Clone()
 	conf.NextProtos = []string{alpnPerson}
@@ -54,12 +54,12 @@ type Visit struct {
 	udp net.PacketConn
 	tr  *quic.Transport
 	qc  *quic.Conn
-	// Chain is what the member showed.
+	// Chain is the certificate chain that the member presented.
 	Chain []*x509.Certificate
 }
 
-// Call connects a person to the first of some addresses (HOST:PORT) that answers. accept decides whether that is a member. Errors: ErrUnreachable,
-// and what accept says. That the person is not let in is seen at the first read (ErrUnauthorized).
+// Call connects a person to the first of addrs (HOST:PORT) that answers. accept returns nil if the server is a member. Errors:
+// ErrUnreachable, and those of accept. If the member refuses the person, the first read returns ErrUnauthorized.
 func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain []*x509.Certificate) error) (*Visit, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -141,9 +141,9 @@ func (c visitConn) Write(b []byte) (int, error) {
 	return n, streamError(err)
 }
 
-// Close closes both directions; quic's own closes one.
+// Close closes both directions; quic.Stream.Close closes only the sending one.
 func (c visitConn) Close() error {
-	_ = c.SetWriteDeadline(time.Now()) // a write that is blocked ends
+	_ = c.SetWriteDeadline(time.Now()) // ends a blocked write
 	c.CancelRead(streamClosed)
 	return c.Stream.Close()
 }
@@ -151,7 +151,7 @@ func (c visitConn) Close() error {
 func (c visitConn) LocalAddr() net.Addr  { return c.qc.LocalAddr() }
 func (c visitConn) RemoteAddr() net.Addr { return c.qc.RemoteAddr() }
 
-// recheckPerson returns why a person is not let in any more.
+// recheckPerson returns an error if the person is no longer accepted.
 func (m *Mesh) recheckPerson(pub ed25519.PublicKey) error {
 	if m.cfg.Person == nil {
 		return ErrUnauthorized

@@ -14,9 +14,8 @@ const (
 	probeTimeout = 2 * time.Second  // of Probe when ctx has no deadline
 )
 
-// Probe makes one round trip to the node on its control connection, dialling if
-// need be, and so renews Heard on both sides. At most 2 s without a deadline in
-// ctx.
+// Probe makes one round trip to the node on its control connection, and dials if necessary. That updates Heard on both
+// sides. Without a deadline in ctx it takes at most 2 s.
 func (m *Mesh) Probe(ctx context.Context, id string) error {
 	ctx, cancel := m.bounded(ctx, probeTimeout)
 	defer cancel()
@@ -30,7 +29,7 @@ func (m *Mesh) Probe(ctx context.Context, id string) error {
 	return nil
 }
 
-// probe is one round trip on this very link.
+// probe makes one round trip on this link.
 func (l *link) probe(ctx context.Context) error {
 	c, err := l.open(ctx, protoProbe)
 	if err != nil {
@@ -63,9 +62,8 @@ func serveProbe(c *Conn) {
 	}
 }
 
-// Warm keeps a control connection to the node from now on, so that nothing has
-// to wait for a handshake, and makes it now. An error says only that the first
-// attempt failed; the attempts go on until Cool.
+// Warm opens a control connection to the node and keeps it open, so that later calls need no handshake. An error means
+// only that the first attempt failed: attempts continue until Cool.
 func (m *Mesh) Warm(ctx context.Context, id string) error {
 	if !validID(id) || id == m.id.ID {
 		return fmt.Errorf("warm %q: %w", id, ErrUnknownNode)
@@ -74,7 +72,7 @@ func (m *Mesh) Warm(ctx context.Context, id string) error {
 	return m.Probe(ctx, id)
 }
 
-// Cool takes Warm back: the connection ends when it is unused.
+// Cool undoes Warm: the connection is closed when it is unused.
 func (m *Mesh) Cool(id string) {
 	if p := m.table.lookup(id); p != nil {
 		p.warm.Store(false)
@@ -97,9 +95,8 @@ func (m *Mesh) keepWarm() {
 	}
 }
 
-// Heard is when anything authentic last came from the node: data on a stream, a
-// handshake, or the answer to a gossip probe. It carries the monotonic clock;
-// the zero time means never.
+// Heard returns when authenticated data last came from the node: on a stream, in a handshake, or as the answer to a
+// gossip probe. The time has a monotonic clock reading; the zero time means never.
 func (m *Mesh) Heard(id string) time.Time {
 	p := m.table.lookup(id)
 	if p == nil || p.heard.Load() == 0 {

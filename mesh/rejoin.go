@@ -13,12 +13,12 @@ import (
 const (
 	retryFirst   = 500 * time.Millisecond
 	retryMost    = 8 * time.Second
-	retryLook    = 5 * time.Second // between looks when nobody is missing
-	rejoinAtOnce = 8               // dials
+	retryLook    = 5 * time.Second // between rounds while no node is missing
+	rejoinAtOnce = 8               // concurrent dials
 	rejoinDial   = 4 * time.Second
 )
 
-// backoff says when to try again: 0.5, 1, 2, 4, 8, 8 s, each spread by a fifth.
+// backoff schedules retries after 0.5, 1, 2, 4, 8, 8, ... s, each with 20 % jitter.
 type backoff struct {
 	next time.Time
 	wait time.Duration
@@ -31,7 +31,7 @@ func (b *backoff) failed(now time.Time) {
 	b.next = now.Add(b.wait*4/5 + rand.N(b.wait*2/5))
 }
 
-// begun keeps a try that is under way from being due.
+// begun postpones the next retry while a try is in progress.
 func (b *backoff) begun(now time.Time) { b.next = now.Add(3 * rejoinDial) }
 
 type rejoin struct {
@@ -44,7 +44,7 @@ func newRejoin(m *Mesh) *rejoin {
 	return &rejoin{m: m, woken: make(chan struct{}, 1), slots: make(chan struct{}, rejoinAtOnce)}
 }
 
-// wake asks for a look now.
+// wake requests a round now.
 func (r *rejoin) wake() {
 	select {
 	case r.woken <- struct{}{}:
@@ -57,7 +57,7 @@ func (r *rejoin) run(ctx context.Context) {
 		wait := r.round(ctx)
 		select {
 		case <-r.woken:
-			sleep(ctx, 10*time.Millisecond) // a burst of pokes is one look
+			sleep(ctx, 10*time.Millisecond) // merges a burst of wake-ups into one round
 		case <-time.After(wait):
 		case <-ctx.Done():
 		}
@@ -71,8 +71,8 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// round begins to try what is due and says how long to wait at most before the
-// next round. It waits for none of the tries: the dead must not delay the living.
+// round starts the tries that are due, and returns the longest wait until the next round. It does not wait for the
+// tries, so that dead nodes do not delay live ones.
 func (r *rejoin) round(ctx context.Context) time.Duration {
 	r.learnKnown()
 	now := time.Now()
@@ -108,7 +108,7 @@ func (r *rejoin) begin(b *backoff, now time.Time, try func()) bool {
 	})
 }
 
-// dueNodes lists the missing nodes to try now, and says when the next is due.
+// dueNodes returns the missing nodes to try now, and the time until the next one is due.
 func (r *rejoin) dueNodes(now time.Time) (ids []string, next time.Duration) {
 	t, next := r.m.table, retryLook
 	for _, id := range t.ids() {
@@ -129,8 +129,7 @@ func (r *rejoin) dueNodes(now time.Time) (ids []string, next time.Duration) {
 	return ids, next
 }
 
-// dueAddrs does the same for the operator's addresses at which no live member is
-// known to be.
+// dueAddrs is like dueNodes, for the join addresses at which no live member is known.
 func (r *rejoin) dueAddrs(now time.Time) (joins []*joinAddr, next time.Duration) {
 	t, next := r.m.table, retryLook
 	t.mu.RLock()
@@ -148,7 +147,7 @@ func (r *rejoin) dueAddrs(now time.Time) (joins []*joinAddr, next time.Duration)
 	return joins, next
 }
 
-// learnKnown takes the nodes that the caller knows into the table.
+// learnKnown adds the nodes of Config.Known to the table.
 func (r *rejoin) learnKnown() {
 	if r.m.cfg.Known == nil {
 		return
@@ -187,7 +186,7 @@ func (r *rejoin) tryNode(ctx context.Context, id string) {
 	}
 }
 
-// tryAddr finds out who is at an operator's address.
+// tryAddr connects to a join address and records which node answers there.
 func (r *rejoin) tryAddr(ctx context.Context, j *joinAddr) {
 	ctx, cancel := context.WithTimeout(ctx, rejoinDial)
 	defer cancel()
@@ -209,8 +208,8 @@ func (r *rejoin) tryAddr(ctx context.Context, j *joinAddr) {
 	j.retry.failed(time.Now())
 }
 
-// Rejoin remembers addresses (HOST:PORT, as the operator gave them; names are
-// resolved at every try) and tries all that is missing now. It does not wait.
+// Rejoin remembers join addresses (HOST:PORT; names are resolved at every try). It then retries all missing nodes at
+// once, without waiting for them.
 func (m *Mesh) Rejoin(addrs ...string) error {
 	for _, a := range addrs {
 		if err := m.table.addJoin(a); err != nil {

@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// table holds what this node knows of every other: where it may be found, and
-// when it was last heard.
+// table holds the addresses of every other node, and when each was last heard.
 type table struct {
 	start time.Time // all times below are nanoseconds since then, monotonic
 	self  string
@@ -17,12 +16,12 @@ type table struct {
 	mu    sync.RWMutex // guards the map, and of each peer all but the atomics
 	peers map[string]*peer
 	join  []*joinAddr
-	dirty bool // the peers file is behind
+	dirty bool // the peers file is out of date
 }
 
 type peer struct {
 	id         string
-	advertised string         // what the node itself says in gossip
+	advertised string         // the address that the node announces in gossip
 	active     netip.AddrPort // where gossip datagrams go
 	addrs      []string       // newest first, at most maxAddrs
 	retry      backoff
@@ -47,8 +46,8 @@ func newTable(self string) *table {
 
 func (t *table) now() int64 { return int64(time.Since(t.start)) }
 
-// get returns the peer of that id, made if need be. When the table is full, the
-// one not heard for longest makes room.
+// get returns the peer with that id, and creates it if necessary. If the table is full, it evicts the peer that has
+// been silent longest.
 func (t *table) get(id string) *peer {
 	t.mu.RLock()
 	p := t.peers[id]
@@ -85,7 +84,7 @@ func (t *table) evictLocked() {
 	}
 }
 
-// lookup is get for readers: nil if unknown.
+// lookup returns the peer with that id, or nil.
 func (t *table) lookup(id string) *peer {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -101,8 +100,7 @@ func (t *table) forget(id string) {
 	}
 }
 
-// advertise notes where the node says that it is. It reports whether that is a
-// move: another address than it advertised before.
+// advertise records the address that a node announces. It reports whether that differs from an earlier announcement.
 func (t *table) advertise(id, addr string) (moved bool) {
 	if checkAddr(addr) != nil {
 		return false
@@ -132,8 +130,7 @@ func (t *table) proven(id string, a netip.AddrPort) {
 	t.rememberLocked(p, p.active.String())
 }
 
-// unproven falls back from an address that stopped working to what the node
-// advertises.
+// unproven switches from an address that stopped working back to the one that the node announces.
 func (t *table) unproven(id string, a netip.AddrPort) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -156,7 +153,7 @@ func (t *table) rememberLocked(p *peer, addr string) {
 	t.dirty = true
 }
 
-// active is where datagrams for the node go; the zero value if nowhere.
+// active returns the address to which datagrams for the node go, or the zero value.
 func (t *table) active(id string) netip.AddrPort {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -256,7 +253,7 @@ func (t *table) restore(r peersRecord) {
 	}
 }
 
-// unsaved returns what the peers file should hold, if it does not yet.
+// unsaved returns the new content of the peers file, and reports whether the file needs writing.
 func (t *table) unsaved() (r peersRecord, dirty bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -275,7 +272,7 @@ func (t *table) unsaved() (r peersRecord, dirty bool) {
 	return r, true
 }
 
-// plain writes an IPv4 address as one, however the socket reports it.
+// plain turns an IPv4-mapped IPv6 address into a plain IPv4 address.
 func plain(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 }

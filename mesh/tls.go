@@ -11,12 +11,11 @@ import (
 	"time"
 )
 
-// Every tls.Config here has InsecureSkipVerify or RequireAnyClientCert: the
-// standard check knows one set of roots, ours knows pinned keys and removals.
-// VerifyConnection takes its place; it runs in every handshake, and there is no
-// resumption (no tickets, no session cache) that could skip the certificates.
+// Every tls.Config here sets InsecureSkipVerify or RequireAnyClientCert, because the standard check knows neither
+// pinned keys nor removed nodes. VerifyConnection replaces it. That runs in every handshake, and session resumption is
+// off, so the check cannot be skipped.
 
-// peerKey is the key that the peer proved to hold.
+// peerKey returns the public key that the peer authenticated with.
 func peerKey(chain []*x509.Certificate) (ed25519.PublicKey, error) {
 	if len(chain) == 0 {
 		return nil, fmt.Errorf("%w: no certificate", ErrUnauthorized)
@@ -28,8 +27,7 @@ func peerKey(chain []*x509.Certificate) (ed25519.PublicKey, error) {
 	return pub, nil
 }
 
-// judge decides about a peer of ALPN isonomia/1. want is the id that must
-// answer; "" accepts any member.
+// judge returns nil if the peer is a member. want is the id that must answer; "" accepts any member.
 func (m *Mesh) judge(cs tls.ConnectionState, want string) error {
 	pub, err := peerKey(cs.PeerCertificates)
 	if err != nil {
@@ -73,15 +71,15 @@ func (v *verdict) or(err error) error {
 func (m *Mesh) clientTLS(want string, c class, v *verdict) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{c.alpn()},
-		ServerName:           "node.isonomia", // sent in the clear, so it names nobody
+		ServerName:           "node.isonomia", // sent in clear text, so it identifies no node
 		InsecureSkipVerify:   true,            // judge decides
 		VerifyConnection:     func(cs tls.ConnectionState) error { return v.note(m.judge(cs, want)) },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.certs.get() },
 	}
 }
 
-// serverTLS offers the members' ALPNs, and the join ALPN only to those who ask
-// for nothing else.
+// serverTLS returns the server's TLS configuration. It offers the ALPNs for joins, people and copies only to a client
+// that asks for no other.
 func (m *Mesh) serverTLS() *tls.Config {
 	members := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{alpnControl, alpnBulk},
@@ -118,8 +116,7 @@ func (m *Mesh) serverTLS() *tls.Config {
 	return base
 }
 
-// certificates turns what Config.Cert returns into what TLS wants, and keeps it
-// while it stays the same.
+// certificates converts the result of Config.Cert to a tls.Certificate, and caches it until the chain changes.
 type certificates struct {
 	id   *Identity
 	cert func() ([][]byte, error) // nil: self-signed
@@ -146,8 +143,8 @@ func (c *certificates) get() (*tls.Certificate, error) {
 	return cert, nil
 }
 
-// chain asks for the current leaf and CA. A node without one vouches for itself;
-// peers that pinned its key accept that.
+// chain returns the current certificate chain. Without one it returns a self-signed certificate, which peers accept if
+// they have pinned this node's key.
 func (c *certificates) chain() ([][]byte, error) {
 	if c.cert != nil {
 		chain, err := c.cert()

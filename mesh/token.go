@@ -13,15 +13,14 @@ import (
 //
 //	iso2.<CA fingerprint>.<token id>.<secret>.<checksum>
 //
-// all in lower-case base32. The checksum tells a paste that was cut short from
-// a token that is wrong. The holder proves a token by a signature, so the member
-// that he asks cannot use it. Those of former releases begin with iso1, and the
-// holder sends the secret.
+// all in lower-case base32. The checksum distinguishes a truncated copy from an invalid token. The holder proves
+// possession with a signature, so the member that it contacts cannot reuse the token. Tokens of older releases begin
+// with iso1; their holder sends the secret itself.
 type Token struct {
 	CAFingerprint string // see CA.Fingerprint
-	ID            string // public name, what `token list` and `revoke` use
+	ID            string // public name, used by `token list` and `token revoke`
 	Secret        []byte // 20 bytes; the cluster keeps only its hash, or the public half of Key
-	Sent          bool   // of a former release
+	Sent          bool   // an iso1 token: the holder sends the secret
 }
 
 const (
@@ -46,7 +45,7 @@ func NewToken(caFingerprint string) Token {
 	return Token{CAFingerprint: caFingerprint, ID: lowerBase32.EncodeToString(b[:tokenIDBytes]), Secret: b[tokenIDBytes:]}
 }
 
-// String is the text that ParseToken reads. It contains the secret.
+// String returns the text that ParseToken reads. It contains the secret.
 func (t Token) String() string {
 	prefix := tokenPrefix
 	if t.Sent {
@@ -56,13 +55,13 @@ func (t Token) String() string {
 	return body + "." + checksum(body)
 }
 
-// SecretHash is what the cluster stores in place of the secret: 32 bytes.
+// SecretHash returns the 32 bytes that the cluster stores instead of the secret.
 func (t Token) SecretHash() []byte {
 	sum := sha256.Sum256(append([]byte("isonomia join token\x00"), t.Secret...))
 	return sum[:]
 }
 
-// Key signs for the holder.
+// Key returns the key with which the holder proves possession of the token.
 func (t Token) Key() ed25519.PrivateKey {
 	seed := sha256.Sum256(append([]byte("isonomia token key\x00"), t.Secret...))
 	return ed25519.NewKeyFromSeed(seed[:])

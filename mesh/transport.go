@@ -14,16 +14,16 @@ import (
 
 const (
 	gossipPrefix = 0x2a // first byte of our datagrams; see doc.go
-	gossipPacket = 1200 // bytes at most, prefix not counted: quic-go forbids fragments
+	gossipPacket = 1200 // maximum size without the prefix: quic-go forbids IP fragments
 	packetQueue  = 1024 // datagrams that wait for memberlist; more are dropped
 	fakePort     = 7878
 )
 
 // transport gives memberlist its datagrams and streams.
 //
-// memberlist takes the address for a part of a node's identity: it refuses a live node that moved. So it never sees
-// real addresses. Each node has a constant one made of its id. transport turns that into the real one, which travels in
-// a gossip tag (addrTag).
+// memberlist treats the address as part of a node's identity, and refuses a live node that has moved. So it never sees
+// real addresses. Each node has a constant fake address derived from its id. transport translates that to the real
+// address, which travels in a gossip tag (addrTag).
 type transport struct {
 	m       *Mesh
 	packets chan *memberlist.Packet
@@ -38,7 +38,7 @@ func newTransport(m *Mesh) *transport {
 	return &transport{m: m, packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// fakeIP is the constant address that memberlist knows the node by.
+// fakeIP returns the constant address by which memberlist knows the node.
 func fakeIP(id string) net.IP {
 	b, err := lowerBase32.DecodeString(id)
 	ip := make(net.IP, net.IPv6len)
@@ -49,13 +49,13 @@ func fakeIP(id string) net.IP {
 	return ip
 }
 
-// fakeName is how the node is given to memberlist's Join.
+// fakeName returns the node's name and fake address in the form that memberlist's Join takes.
 func fakeName(id string) string {
 	return fmt.Sprintf("%s/[%s]:%d", id, fakeIP(id), fakePort)
 }
 
-// readPackets copies gossip datagrams from quic-go's short queue (32) to ours.
-// Nothing else belongs into this loop.
+// readPackets copies gossip datagrams from quic-go's short queue (32 packets) to ours. The loop must do nothing else,
+// or that queue overflows.
 func (t *transport) readPackets(ctx context.Context) {
 	buf := make([]byte, 1500)
 	for {
@@ -74,7 +74,7 @@ func (t *transport) offer(data []byte, from net.Addr) {
 	p := &memberlist.Packet{Buf: append([]byte(nil), data...), From: from, Timestamp: time.Now()}
 	select {
 	case t.packets <- p:
-	default: // as the network would
+	default: // queue full: drop it, as the network might
 	}
 }
 
@@ -99,8 +99,8 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return fakeIP(t.m.id.ID), fakePort, nil
 }
 
-// WriteToAddress sends one datagram. Errors look like a socket's: only then does
-// memberlist go on to its indirect probes.
+// WriteToAddress sends one datagram. Its errors look like a socket's, because only then does memberlist go on to
+// indirect probes.
 func (t *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	if to.Name == t.m.id.ID { // answers to our own queries
 		t.offer(b, t.m.udp.LocalAddr())

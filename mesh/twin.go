@@ -17,22 +17,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// A machine that was copied, disk and all, has the key of the original. Two such nodes would take each other's links, votes and leases. So a node that
-// starts at another address than before first asks whether its key still answers at the old one.
+// A cloned machine has the key of the original. Two such nodes would take over each other's links, votes and leases. So
+// a node that starts at a new address first checks whether its key still answers at the old one.
 
 const (
-	addressFile = "address"   // where this node was, HOST:PORT
-	twinTimeout = time.Second // for an answer from there: a machine that only moved waits for it
+	addressFile = "address"   // this node's HOST:PORT at its last start
+	twinTimeout = time.Second // for an answer from the old address; delays the start of a moved machine
 )
 
-// twin is what a mesh does about copies of its node.
+// twin groups the methods that detect a clone of this node.
 type twin struct{ *Mesh }
 
-// TwinError says that another process answers with this node's key.
+// TwinError means that another process answers with this node's key.
 type TwinError struct{ Here, There string } // addresses
 
 func (e *TwinError) Error() string {
-	return fmt.Sprintf("this node runs at %s already, and here is %s: one of the two machines is a copy of the other", e.There, e.Here)
+	return fmt.Sprintf("this node already runs at %s, and this machine is %s: one of the two machines is a copy of the other", e.There, e.Here)
 }
 
 // unlikeItself returns a *TwinError if this node still answers at the address that it had at its last start.
@@ -118,7 +118,7 @@ func (m twin) serveSelf(ctx context.Context, qc *quic.Conn) {
 		_, _ = out.Write(m.boot.hello())
 		_ = out.Close()
 	}
-	select { // the caller ends it
+	select { // the clone closes the connection
 	case <-qc.Context().Done():
 	case <-ctx.Done():
 		_ = qc.CloseWithError(connBye, "")

@@ -9,7 +9,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Proto is the first byte of every stream. On the wire: never renumber.
+// Proto is the first byte of every stream. The numbers are part of the protocol: never renumber them.
 type Proto byte
 
 const (
@@ -20,7 +20,7 @@ const (
 	ProtoBlob   Proto = 5 // bulk
 	ProtoProxy  Proto = 6 // bulk
 	ProtoFeed   Proto = 7
-	ProtoPerson Proto = 8 // of people, to the API
+	ProtoPerson Proto = 8 // API calls of people
 )
 
 func (p Proto) String() string {
@@ -31,13 +31,13 @@ func (p Proto) String() string {
 	return fmt.Sprintf("proto(%d)", byte(p))
 }
 
-// class is which of a peer's two connections a stream belongs on.
+// class selects the connection that carries a stream.
 type class byte
 
 const (
 	control class = iota
 	bulk
-	person // on a connection of his own
+	person // a person's own connection
 )
 
 // The ALPN names.
@@ -76,7 +76,7 @@ func classOf(alpn string) (class, bool) {
 	return 0, false
 }
 
-// boot is a number drawn once in each life of a process.
+// boot is a random number that identifies one run of a node's process.
 type boot [8]byte
 
 const (
@@ -86,7 +86,7 @@ const (
 
 func (b boot) hello() []byte { return append([]byte{helloVersion}, b[:]...) }
 
-// parseHello reads a hello; what a later version adds behind is ignored.
+// parseHello parses a hello. It ignores bytes that a later version may append.
 func parseHello(data []byte) (boot, error) {
 	var b boot
 	if len(data) < 1+len(b) || len(data) > helloLimit {
