@@ -12,14 +12,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/disk"
 )
 
-// isDamage reports whether an error means that the bytes are wrong or can not be read, and will stay so. Others, such
-// as too many open files, may pass.
+// isDamage reports whether an error means that the bytes are permanently wrong or unreadable. Other errors, such as too
+// many open files, may be temporary.
 func isDamage(err error) bool {
 	return errors.Is(err, errDamaged) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO)
 }
 
-// setAside removes a damaged object from the index and returns the error that says so. It keeps the bytes in a file.
-// The file also tells the next Open that the copy in the pack does not count.
+// setAside removes a damaged object from the index and returns a *CorruptError. It saves the bytes in a file, which
+// also tells the next Open to ignore the copy in the pack.
 func (ps *packs) setAside(id ID, l loc, stored []byte, why error) error {
 	cerr := &CorruptError{ID: id, Where: filepath.Base(ps.packPath(l.pack, ".pack")), Reason: why.Error()}
 	ps.log.Error("damaged object moved aside", "object", id.String(), "pack", l.pack, "reason", why)

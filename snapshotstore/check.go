@@ -25,8 +25,8 @@ func (p Problem) String() string {
 	return fmt.Sprintf("%s: object %s: %s", p.Where, p.ID, p.What)
 }
 
-// Check reads everything and returns what is wrong. It moves damaged objects aside, as Get does, and reports them until
-// they are put again. The error says only why Check could not go on.
+// Check verifies the whole store and returns the problems. It moves damaged objects aside, as Get does, and keeps
+// reporting them until they are stored again. An error means that Check itself could not finish.
 func (s *Store) Check(ctx context.Context) ([]Problem, error) {
 	var problems []Problem
 	s.packs.mu.RLock()
@@ -94,7 +94,7 @@ func (ps *packs) check(ctx context.Context, num uint32, objects []packEntry) ([]
 	return problems, nil
 }
 
-// has reports whether there should be a pack.
+// has reports whether the store expects the pack to exist.
 func (ps *packs) has(num uint32) bool {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
@@ -117,7 +117,7 @@ func (ps *packs) checkObject(f *os.File, where string, e packEntry) (Problem, bo
 	return Problem{where, e.id, err.Error()}, true
 }
 
-// checkRest looks at what is not in packs. It leaves out the objects that were reported already.
+// checkRest checks the format file and the objects that were moved aside. It skips objects that were already reported.
 func (s *Store) checkRest(reported map[ID]bool) ([]Problem, error) {
 	var problems []Problem
 	line, err := os.ReadFile(filepath.Join(s.dir, "store"))

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// clock gives the ticks by which Collect knows what was used lately. A tick is a second since 1970, but fence skips
-// ahead. So objects that are touched after a fence have a later tick than all others. That holds within one second,
-// too, and when the wall clock is set back.
+// clock provides the ticks by which Collect knows which objects were used recently. A tick is a Unix time in seconds,
+// but fence advances it by one. So an object touched after a fence has a later tick than any touched before. That holds
+// even within one second, or when the wall clock is set back.
 type clock struct {
 	now func() time.Time
 
 	mu    sync.Mutex
 	floor uint32
-	held  map[*Hold]uint32 // by the tick at which they began
+	held  map[*Hold]uint32 // the tick at which each Hold began
 }
 
 func newClock(now func() time.Time) *clock {
@@ -31,8 +31,8 @@ func (c *clock) tickLocked() uint32 {
 	return c.floor
 }
 
-// fence returns a tick: Collect may remove what was touched before it. It lies back by the grace time, and not after
-// the beginning of the oldest Hold.
+// fence returns the cut-off tick: Collect may remove only objects that were last touched before it. It is now minus the
+// grace time, or the start of the oldest Hold if that is earlier.
 func (c *clock) fence(grace time.Duration) uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -45,8 +45,8 @@ func (c *clock) fence(grace time.Duration) uint32 {
 	return cut
 }
 
-// Hold keeps Collect from removing anything that was put, or was reported as present, since the Hold began. An upload
-// needs one: what the store had when the upload asked must still be there when it ends.
+// Hold keeps Collect from removing any object that was stored, or reported as present, since the Hold began. An upload
+// needs one, because it skips the objects that the store already has.
 type Hold struct{ clock *clock }
 
 func (c *clock) hold() *Hold {

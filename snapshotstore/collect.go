@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	collectSlack = 8 // a pack is written anew if at least 1/8 of it is dead,
+	collectSlack = 8 // a pack is rewritten if at least 1/8 of it is dead,
 	smallPacks   = 8 // or if it is one of at least 8 packs that are smaller than 1/4 of the usual size
 )
 
-// Collect removes the objects that no tree in keep leads to. It spares what was put or asked for within the grace time,
-// or since a Hold began. A crash at any point loses nothing that is to be kept.
+// Collect removes the objects that are not reachable from the roots in keep. It spares objects that were stored or
+// looked up within the grace time, or since a Hold began. A crash at any point loses no object that must be kept.
 //
-// The trees in keep need not be complete. But a damaged list or directory in one is an error: nobody knows what it led
-// to, and it must be fetched again first.
+// The trees in keep need not be complete. But a damaged list or directory in one is an error, because its children
+// would look unreachable. It must be fetched again first.
 //
-// Objects are removed with their pack, or when at least an eighth of the pack is dead. Until then they take room and
-// can be read like any other. bytes is the room that was gained on disk.
+// A pack is rewritten only when at least an eighth of it is dead. Until then its dead objects use space and remain
+// readable. bytes is the disk space that was freed.
 func (s *Store) Collect(ctx context.Context, keep []ID) (removed int, bytes int64, err error) {
 	s.collecting.Lock()
 	defer s.collecting.Unlock()
@@ -48,7 +48,7 @@ func (s *Store) Collect(ctx context.Context, keep []ID) (removed int, bytes int6
 	return c.removed, max(before.Disk-s.Stats().Disk, 0), nil
 }
 
-// mark returns all objects that the trees lead to, as far as their lists and directories are here.
+// mark returns all objects that are reachable from the roots through lists and directories in this store.
 func (s *Store) mark(ctx context.Context, keep []ID) (map[ID]struct{}, error) {
 	live := map[ID]struct{}{}
 	seen := map[tree.Child]struct{}{} // lists and directories
@@ -75,7 +75,7 @@ func (s *Store) mark(ctx context.Context, keep []ID) (map[ID]struct{}, error) {
 		o, err := s.trees.Unbounded(c)
 		var wrong *tree.Error
 		if errors.Is(err, ErrMissing) && !s.packs.wasDamaged(c.ID) || errors.As(err, &wrong) {
-			continue // it is not fetched yet, or was never a tree: it leads nowhere
+			continue // not fetched yet, or not a valid tree object: it has no children
 		}
 		if err != nil {
 			return nil, err
@@ -93,14 +93,14 @@ func (ps *packs) wasDamaged(id ID) bool {
 	return ok
 }
 
-// collect is one call of Collect after its mark.
+// collect is the sweep phase of one call of Collect.
 type collect struct {
 	packs   *packs
 	ctx     context.Context
 	live    map[ID]struct{}
 	cut     uint32 // objects that were touched at this tick or later stay
 	removed int
-	emptied []uint32  // packs to remove when the index leads to the copies of their objects
+	emptied []uint32  // packs to remove once the index points to the copies of their objects
 	out     *openPack // the copies, under a temporary name
 }
 
@@ -186,7 +186,7 @@ func (ps *packs) sealForCollect(plan []uint32) error {
 }
 
 // takeDead removes the dead objects of a pack from the index and returns the others. An object that was touched after
-// the plan was made is not dead any more. The mutex of packs decides whether a Put still finds it.
+// the plan was made is live again. The mutex of packs orders this against a concurrent Put.
 func (c *collect) takeDead(entries []packEntry) (keep []packEntry) {
 	ps := c.packs
 	ps.mu.Lock()
@@ -204,7 +204,7 @@ func (c *collect) takeDead(entries []packEntry) (keep []packEntry) {
 	return keep
 }
 
-// copyAll copies objects into new packs. The index leads to the copies when they are on disk.
+// copyAll copies objects into new packs. The index points to the copies once they are on disk.
 func (c *collect) copyAll(keep []packEntry) error {
 	for _, e := range keep {
 		if err := c.ctx.Err(); err != nil {
@@ -290,7 +290,7 @@ func (c *collect) drop() {
 	}
 }
 
-// removeEmptied removes the emptied packs to which the index does not lead any more. The others wait for publish.
+// removeEmptied removes the emptied packs that the index no longer refers to. The others wait for publish.
 func (c *collect) removeEmptied() error {
 	ps := c.packs
 	var paths []string
@@ -315,7 +315,7 @@ func (c *collect) removeEmptied() error {
 	return ps.disk.SyncDir(ps.dir)
 }
 
-// forgetAside removes the bytes of damaged objects that are here again or not wanted any more, if their pack is gone.
+// forgetAside deletes the saved bytes of a damaged object once its pack is gone and the object is either replaced or no longer needed.
 func (ps *packs) forgetAside(live map[ID]struct{}) error {
 	files, err := os.ReadDir(ps.asideDir)
 	if err != nil {

@@ -21,14 +21,14 @@ const (
 	dictID     = 1
 )
 
-// ErrNoDeltas is a source that can not send deltas, because its program is older.
+// ErrNoDeltas means that a source runs an older version that cannot send deltas.
 var ErrNoDeltas = errors.New("can not send deltas")
 
-// ErrWants is a request that can not be read.
+// ErrWants means that a request for objects is malformed.
 var ErrWants = errors.New("bad request for objects")
 
-// Want asks for an object. The answer may be a delta: the difference from the first 1 MiB of the plain bytes of all
-// Bases.
+// Want is a request for an object. The answer may be a delta against the concatenated plain bytes of Bases, up to 1
+// MiB.
 type Want struct {
 	ID    ID
 	Bases []ID // at most 16 objects that the receiver has and the object may resemble
@@ -37,7 +37,7 @@ type Want struct {
 // DeltaSource is a Source that can send deltas.
 type DeltaSource interface {
 	Source
-	// Deltas is Objects, but may send a delta of an object that has bases. After ErrNoDeltas, Objects is used.
+	// Deltas is like Objects, but may send an object that has bases as a delta. After ErrNoDeltas, Fetch uses Objects.
 	Deltas(ctx context.Context, wants []Want) (io.ReadCloser, error)
 }
 
@@ -84,11 +84,11 @@ type deltaCodec struct {
 	dict []byte
 }
 
-// deltaCodecs spare the tables of a new codec for each object.
+// deltaCodecs avoids allocating a new codec's tables for each object.
 var deltaCodecs = sync.Pool{New: func() any { return &deltaCodec{} }}
 
-// encode returns the delta of an object as a stored object. It returns nil if that saves less than an eighth of whole,
-// the length of the object as it is stored.
+// encode returns the delta of an object, in stored form. whole is the object's stored length. encode returns nil if the
+// delta saves less than an eighth of that.
 func (c *deltaCodec) encode(plain []byte, naming Naming, whole int) ([]byte, error) {
 	opts := []zstd.EOption{zstd.WithEncoderDictRaw(dictID, c.dict)}
 	var err error
@@ -137,7 +137,7 @@ func (c *deltaCodec) decode(stored []byte) ([]byte, storedInfo, error) {
 // isDelta reports whether stored can be read only with the object's bases.
 func isDelta(stored []byte) bool { return len(stored) > 0 && stored[0]&15 == codecDelta }
 
-// fill makes the dictionary.
+// fill builds the dictionary from the bases.
 func (c *deltaCodec) fill(s *Store, bases []ID) error {
 	c.dict = c.dict[:0]
 	for _, id := range bases {
@@ -153,8 +153,8 @@ func (c *deltaCodec) fill(s *Store, bases []ID) error {
 	return nil
 }
 
-// SendDeltas writes a stream as SendObjects does, but with deltas of objects whose bases are all here. Several workers
-// make the next frames while one is written.
+// SendDeltas is like SendObjects, but sends an object as a delta if the store has all its bases. Several workers
+// prepare the next frames while one is written.
 func (s *Store) SendDeltas(ctx context.Context, w io.Writer, wants []Want) error {
 	ctx, cancel := context.WithCancel(ctx)
 	ahead := make(chan chan answer, s.opts.workers-1)
@@ -226,11 +226,11 @@ func (s *Store) delta(want Want, whole []byte) ([]byte, error) {
 	return d, err
 }
 
-// errBase is a delta whose bases are not here any more.
+// errBase means that the bases of a delta are no longer in the store.
 var errBase = errors.New("base of a delta")
 
-// putDelta stores the object of a delta. If the object is not what id names, the error is a *CorruptError, or errBase
-// if the sender is not to blame.
+// putDelta decodes a delta and stores the object. It returns a *CorruptError if the result does not match id, and
+// errBase if a base is unreadable here.
 func (s *Store) putDelta(id ID, stored []byte, bases []ID) error {
 	c := deltaCodecs.Get().(*deltaCodec)
 	defer deltaCodecs.Put(c)
@@ -255,7 +255,7 @@ func (s *Store) putDelta(id ID, stored []byte, bases []ID) error {
 	return err
 }
 
-// here returns those of ids that the store has, at most maxBases, and makes Collect spare them.
+// here returns up to maxBases of the ids that the store has, and protects them from Collect.
 func (s *Store) here(ids []ID) []ID {
 	var out []ID
 	for _, id := range ids {

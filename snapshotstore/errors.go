@@ -21,7 +21,7 @@ type MissingError struct{ ID ID }
 func (e *MissingError) Error() string        { return fmt.Sprintf("object %s: %v", e.ID, ErrMissing) }
 func (e *MissingError) Is(target error) bool { return target == ErrMissing }
 
-// CorruptError names an object whose bytes are not what its ID says.
+// CorruptError names an object whose bytes do not match its ID.
 type CorruptError struct {
 	ID     ID
 	Where  string // the file name of the pack, "" if the bytes came from elsewhere
@@ -44,7 +44,7 @@ type SourceError struct {
 func (e *SourceError) Error() string { return fmt.Sprintf("source %q: %v", e.Source, e.Err) }
 func (e *SourceError) Unwrap() error { return e.Err }
 
-// InUseError is ErrInUse with what the other process wrote about itself.
+// InUseError is an ErrInUse that names the process that holds the lock.
 type InUseError struct {
 	Dir    string
 	Holder string // may be empty

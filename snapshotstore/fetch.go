@@ -17,40 +17,40 @@ const (
 	fetchBytes    = 8 << 20          // plain bytes in one request, about
 	fetchFailures = 3                // failed requests in a row before a source is dropped
 	frameTimeout  = 30 * time.Second // without an object before a source is dropped
-	hedgeAfter    = 2 * time.Second  // before others are asked for the same
+	hedgeAfter    = 2 * time.Second  // before other sources are asked for the same objects
 )
 
-// ErrStalled is a source that sent no object for 30 seconds.
+// ErrStalled means that a source sent no object for 30 seconds.
 var ErrStalled = errors.New("sends nothing")
 
-// errLying is a source whose objects are not what they claim to be.
+// errLying means that a source sent objects that do not match their IDs or the request.
 var errLying = errors.New("sends wrong objects, or some that were not asked for")
 
-// Source is where objects can be had, usually another node.
+// Source provides objects. It is usually another node.
 type Source interface {
 	// String names the source in errors.
 	String() string
-	// Objects asks for some objects and returns a stream of frames: for each, in any order, the object or that it is
+	// Objects requests objects and returns a stream of frames, in any order. Each frame holds an object or marks it as
 	// missing. Reading must fail when ctx ends.
 	Objects(ctx context.Context, ids []ID) (io.ReadCloser, error)
 }
 
-// FetchOptions say how a tree is fetched.
+// FetchOptions configure Fetch.
 type FetchOptions struct {
-	// Name of the state whose snapshot this is, as in StateOptions. The last snapshot that was put or fetched with that
-	// name, since the store was opened, is tried before Older.
+	// Name identifies the state that the snapshot belongs to, as in StateOptions. The last snapshot stored or fetched
+	// under that name since Open is preferred to Older as the base for deltas.
 	Name string
-	// Older are roots of trees that resemble the one to be fetched, the best first. The first one that is here is used:
-	// a DeltaSource sends what has changed since then as a difference.
+	// Older lists roots of similar trees, the best first. The first one in this store is the base against which a
+	// DeltaSource sends deltas.
 	Older []ID
 }
 
-// Fetch brings a whole tree here. It asks the sources side by side and verifies every object. The tree is complete and
-// on disk when Fetch returns without error.
+// Fetch copies a whole tree into the store. It asks the sources in parallel and verifies every object. If Fetch returns
+// nil, the tree is complete and on disk.
 //
-// Fetch drops a source that sends something wrong, or nothing for 30 seconds. A source that fails gets a few more
-// tries. After two seconds without an answer, others are asked for the same. Objects that have arrived stay, so that
-// another Fetch can go on.
+// Fetch drops a source that sends wrong data, is silent for 30 seconds, or fails three times in a row. After two
+// seconds without an answer, it asks other sources for the same objects. Received objects are kept, so that another
+// Fetch can resume.
 //
 // The error joins a *SourceError for each source that was dropped and, if no source has them, a *MissingError for one
 // of the objects. A source is dropped with ErrNoKey if this store has no key for its objects.
@@ -93,13 +93,13 @@ type fetch struct {
 	walk    *walker
 	peers   []*peer
 	queue   []ID           // to be asked for
-	wanted  map[ID]*wanted // not here yet
+	wanted  map[ID]*wanted // not in the store yet
 	busy    int            // peers with a request
 	results chan fetchResult
 	dropped []error
 }
 
-// wanted is an object that is not here yet.
+// wanted is an object that is not in the store yet.
 type wanted struct {
 	refs  []tree.Child // all references to it that were met so far
 	tried map[int]bool // peers that do not have it
@@ -113,12 +113,12 @@ type peer struct {
 	batches  chan []Want
 	asked    []ID // nil if it is idle
 	since    time.Time
-	hedged   bool // what it was asked for is in the queue again
+	hedged   bool // its requested objects were queued again for other peers
 	gone     bool
 	failures int
 }
 
-// fetchResult is what became of one request.
+// fetchResult is the outcome of one request.
 type fetchResult struct {
 	peer       *peer
 	open       map[ID][]ID // not answered yet, with the bases of each
@@ -154,7 +154,7 @@ func (f *fetch) run(ctx context.Context) error {
 	}
 }
 
-// hedge puts into the queue again what slow peers have not sent.
+// hedge queues the objects that slow peers have not sent yet, so that other peers are asked too.
 func (f *fetch) hedge() {
 	for _, p := range f.peers {
 		if p.asked == nil || p.hedged || time.Since(p.since) < f.s.opts.hedgeAfter {
@@ -165,7 +165,7 @@ func (f *fetch) hedge() {
 	}
 }
 
-// fill walks on until the queue is long enough for all peers.
+// fill continues the walk until the queue is long enough for all peers.
 func (f *fetch) fill(ctx context.Context) error {
 	for len(f.queue) < 2*fetchBatch*len(f.peers)+1 {
 		wants, err := f.walk.next(ctx, fetchBatch)
@@ -277,7 +277,7 @@ func (f *fetch) judge(r fetchResult) {
 	}
 }
 
-// verdict returns an error if something is still wanted. Then no source is left that could have it.
+// verdict returns an error if objects are still wanted. It is called when no source is left to ask.
 func (f *fetch) verdict() error {
 	for id := range f.wanted {
 		none := fmt.Errorf("no source left for %d objects: %w", len(f.wanted), &MissingError{id})
@@ -350,7 +350,7 @@ func (p *peer) readFrames(ctx context.Context, s *Store, wants []Want, res *fetc
 	return nil
 }
 
-// take stores the object of a frame and notes what became of it.
+// take stores the object of a frame and records the outcome.
 func (res *fetchResult) take(s *Store, fr Frame, bases []ID) (err error) {
 	switch {
 	case fr.Stored == nil:

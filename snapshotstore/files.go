@@ -9,11 +9,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// ErrTooLarge says that files of a package are larger, or more, than the caller can take.
+// ErrTooLarge means that the files of a package exceed the caller's limit.
 var ErrTooLarge = errors.New("too large")
 
-// PackageFiles returns the content, by name, of the regular files with a suffix in a package's root. If dir is not "", it looks
-// there instead. A package without that directory has none. Together they may have max bytes, else the error is ErrTooLarge.
+// PackageFiles returns the content, by name, of the regular files in a package's root whose names end in suffix. If dir is not "", it reads
+// that subdirectory instead; a missing one has no files. It returns ErrTooLarge if the files exceed max bytes in total.
 func (s *Store) PackageFiles(ctx context.Context, root ID, dir, suffix string, max uint64) (map[string][]byte, error) {
 	top, err := s.trees.Root(root, tree.Package)
 	if err != nil {

@@ -17,7 +17,7 @@ const (
 	frameEnd     = 'E'
 )
 
-// ErrFrames is a stream that does not consist of frames, or that was cut before its end.
+// ErrFrames means that a stream of objects is malformed or truncated.
 var ErrFrames = errors.New("bad stream of objects")
 
 // Frame is one object in a stream, as stored. Stored is nil if the sender does not have it.
@@ -26,7 +26,7 @@ type Frame struct {
 	Stored []byte
 }
 
-// WriteFrames writes a whole stream. An error among the frames ends it without the end mark, so that the reader knows.
+// WriteFrames writes a whole stream. If frames yields an error, the stream gets no end frame, so that the reader sees the failure.
 func WriteFrames(w io.Writer, frames iter.Seq2[Frame, error]) error {
 	b := bufio.NewWriterSize(w, 64<<10)
 	b.WriteString(framesMagic) // a bufio.Writer keeps its error until Flush
@@ -58,8 +58,8 @@ func WriteFrames(w io.Writer, frames iter.Seq2[Frame, error]) error {
 	return nil
 }
 
-// ReadFrames reads a stream. Frame.Stored is valid until the next frame. After an error nothing more comes; it is
-// ErrFrames if the stream is wrong. ReadFrames needs memory for one object, whatever the stream contains.
+// ReadFrames reads a stream. Frame.Stored is valid until the next frame. An error ends the sequence; a malformed stream
+// gives ErrFrames. ReadFrames needs memory for only one object, whatever the stream contains.
 func ReadFrames(r io.Reader) iter.Seq2[Frame, error] {
 	return func(yield func(Frame, error) bool) {
 		fr := &frameReader{r: bufio.NewReaderSize(r, 64<<10)}
@@ -93,7 +93,7 @@ func (fr *frameReader) start() error {
 	return nil
 }
 
-// full fills b. If the stream ends before, it was cut.
+// full fills b. It returns ErrFrames if the stream ends first.
 func (fr *frameReader) full(b []byte) error {
 	_, err := io.ReadFull(fr.r, b)
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
@@ -177,8 +177,8 @@ func (s *Store) frame(ctx context.Context, id ID) (Frame, error) {
 	return Frame{id, stored}, err
 }
 
-// ReceiveObjects verifies and stores the objects of a stream, and returns their number. Those before an error stay.
-// They are on disk when it returns without error.
+// ReceiveObjects verifies and stores the objects of a stream, and returns their number. If it returns no error, they
+// are on disk. Objects received before an error are kept.
 func (s *Store) ReceiveObjects(ctx context.Context, r io.Reader) (n int, err error) {
 	o, err := s.packs.begin()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 const brokenExamples = 10 // objects and paths that a BrokenTree names
 
-// BrokenTree is a tree of which objects are missing here.
+// BrokenTree is a tree with objects that are missing from this store.
 type BrokenTree struct {
 	Root    ID
 	Missing []ID     // objects that are missing or damaged, at most 10
@@ -22,7 +22,7 @@ type BrokenTree struct {
 }
 
 func (b BrokenTree) String() string {
-	s := fmt.Sprintf("tree %s: at least %d objects are missing, which %s need",
+	s := fmt.Sprintf("tree %s: at least %d objects are missing, needed by %s",
 		b.Root, len(b.Missing), strings.Join(b.Paths, ", "))
 	if b.Err != nil {
 		s += ": " + b.Err.Error()
@@ -30,8 +30,8 @@ func (b BrokenTree) String() string {
 	return s
 }
 
-// Broken returns those of the trees of which objects are missing. It looks at the index and reads lists and
-// directories. A damaged chunk is found only after Check or a read has met it.
+// Broken returns the trees among roots that have missing objects. It consults the index, and reads only lists and
+// directories. So it finds a damaged chunk only after Check or a read has detected the damage.
 func (s *Store) Broken(ctx context.Context, roots []ID) ([]BrokenTree, error) {
 	var broken []BrokenTree
 	for _, root := range roots {
@@ -51,12 +51,12 @@ func (s *Store) Broken(ctx context.Context, roots []ID) ([]BrokenTree, error) {
 	return broken, nil
 }
 
-// Heal fetches what is missing of trees: the objects that Check or a read has moved aside. It also writes the format
-// file of the store anew if that was damaged since Open. A pack whose index is damaged lacks nothing; Collect writes it
-// anew.
+// Heal fetches the missing objects of trees, such as those that Check or a read has moved aside. It also rewrites the
+// store's format file if that was damaged since Open. A pack with a damaged index needs no healing: Collect rewrites
+// it.
 //
-// healed is the number of trees that are complete again, broken are the others. The error is one of this store or of
-// ctx.
+// healed is the number of trees that are complete again, and broken lists the others. err is a failure of this store or
+// of ctx, not of a source.
 func (s *Store) Heal(ctx context.Context, roots []ID, sources []Source) (healed int, broken []BrokenTree, err error) {
 	if err := s.healFormat(); err != nil {
 		return 0, nil, fmt.Errorf("heal: %w", err)
@@ -112,7 +112,7 @@ func (f *brokenFinder) add(id ID, path string) {
 	}
 }
 
-// find notes what is missing of a reference that a path needs.
+// find records the missing objects below a reference, with the paths that need them.
 func (f *brokenFinder) find(c tree.Child, path string, depth int) error {
 	if err := f.ctx.Err(); err != nil || f.full() || c.Kind == tree.Hole {
 		return err

@@ -34,13 +34,13 @@ func (x *index) lookup(id ID) (loc, bool) {
 	return x.load(i), true
 }
 
-// load copies a loc while others may touch it.
+// load copies a loc, safely against concurrent calls of touch.
 func (x *index) load(i uint32) loc {
 	l := &x.locs[i]
 	return loc{l.pack, l.offset, l.length, atomic.LoadUint32(&l.touched)}
 }
 
-// touch reports whether an object is here, and notes that it was asked for at a tick.
+// touch reports whether the index has an object, and records the tick of this use.
 func (x *index) touch(id ID, tick uint32) bool {
 	i, ok := x.at[id]
 	if !ok {

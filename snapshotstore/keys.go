@@ -12,9 +12,9 @@ import (
 type Naming byte
 
 const (
-	// PlainNaming is BLAKE3 without a key: of packages, which a command line without keys must be able to name.
+	// PlainNaming is BLAKE3 without a key. Packages use it, because the command line computes their IDs and has no keys.
 	PlainNaming Naming = 0
-	// KeyedNaming is BLAKE3 with the cluster's store key: of snapshots.
+	// KeyedNaming is keyed BLAKE3. Snapshots use it, with the cluster's store key or a key derived from their own.
 	KeyedNaming Naming = 1
 )
 
@@ -63,13 +63,13 @@ func (r *keyring) name(plain []byte, naming Naming) (ID, error) {
 	return key.Name(plain), nil
 }
 
-// verify compares plain bytes with their name.
+// verify checks plain bytes against their ID.
 func (r *keyring) verify(id ID, plain []byte, naming Naming) error {
 	if naming == KeyedNaming {
 		return r.verifyKeyed(id, plain)
 	}
 	if got := tree.PlainName(plain); got != id {
-		return fmt.Errorf("%w: content is that of %s", errDamaged, got)
+		return fmt.Errorf("%w: its content has the hash %s", errDamaged, got)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (r *keyring) verifyKeyed(id ID, plain []byte) error {
 		}
 	}
 	if len(ring) > 0 || tree.PlainName(plain) == id { // the latter if the format byte is damaged
-		return fmt.Errorf("%w: content is not what its keyed name says", errDamaged)
+		return fmt.Errorf("%w: its content does not match its keyed hash", errDamaged)
 	}
-	return ErrNoKey // a store without its key is not a damaged one
+	return ErrNoKey // a missing key does not mean damage
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/disk"
 )
 
-// load reads the indexes of all packs, and completes what a crash interrupted. Nobody else has the store yet, so it
-// locks nothing.
+// load reads the indexes of all packs, and completes work that a crash interrupted. It takes no locks, because the
+// store is not shared yet.
 func (ps *packs) load() error {
 	byState := map[string][]uint32{}
 	files, err := os.ReadDir(ps.dir)
@@ -94,7 +94,7 @@ func (ps *packs) loadOpen(num uint32) error {
 	if err != nil {
 		return err
 	}
-	created, _ := readPackHeader(f) // 0 if it is damaged, which is a good date too
+	created, _ := readPackHeader(f) // 0 if the header is damaged, which is harmless
 	entries, end := scanRecords(f, size, ps.goodRecord)
 	f.Close()
 	p := &pack{num: num, created: ps.tickOf(created), size: end}
@@ -145,7 +145,7 @@ func openSized(path string) (*os.File, int64, error) {
 	return f, info.Size(), nil
 }
 
-// isGood reads one object.
+// isGood reports whether the copy of an object at l is intact.
 func (ps *packs) isGood(id ID, l loc) bool {
 	stored, err := readAt(ps.pathLocked(l.pack), id, l, nil)
 	return err == nil && ps.goodRecord(id, stored)
@@ -178,9 +178,8 @@ func (ps *packs) addPack(p *pack, entries []packEntry) {
 	}
 }
 
-// loadAside removes objects from the index whose copy was found to be damaged earlier. If the pack is gone and the
-// object is here again, it removes the file that remembers that. The same pack may have a good copy, too: it was open
-// when the object was put again.
+// loadAside removes the copies from the index that were found damaged earlier. It deletes the aside file if a good copy
+// exists and the damaged pack is gone. It also deletes the file if the same pack has a later, good copy.
 func (ps *packs) loadAside() error {
 	files, err := os.ReadDir(ps.asideDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -198,7 +197,7 @@ func (ps *packs) loadAside() error {
 			}
 			continue
 		}
-		ps.lastPack = max(ps.lastPack, num) // no other pack gets the number
+		ps.lastPack = max(ps.lastPack, num) // so that no new pack reuses the number
 		ps.aside[id] = struct{}{}
 		if here && l.pack == num {
 			ps.index.remove(id)

@@ -37,8 +37,8 @@ func lockDir(dir, path string, shared bool) (*os.File, error) {
 	return nil, fmt.Errorf("lock store %q: %w", dir, err)
 }
 
-// noteHolder writes the process id into the lock file, for the error that other processes get. If that fails, the error
-// says less.
+// noteHolder writes the process id into the lock file, for the InUseError of other processes. A failure only makes that
+// error less informative.
 func noteHolder(f *os.File) {
 	_ = f.Truncate(0)
 	_, _ = f.WriteAt(fmt.Appendf(nil, "pid %d\n", os.Getpid()), 0)
@@ -50,7 +50,7 @@ func readHolder(f *os.File) string {
 	return strings.TrimSpace(strings.ToValidUTF8(string(buf[:n]), ""))
 }
 
-// unlockDir unlocks a store. To close the file would not be enough: a child process that is just being started shares
+// unlockDir unlocks a store explicitly. Closing the file is not enough: a child process that is being started shares
 // the lock until its exec.
 func unlockDir(f *os.File) error {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_UN)

@@ -7,13 +7,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// nearby guesses which objects here resemble those of a tree that is being fetched: those that have the same place in
-// an older tree. It goes down both trees at once and compares the children of an object with the children of the
-// objects that it resembles. A wrong guess costs bytes only.
+// nearby chooses the bases for deltas while a tree is fetched: the objects at the same position in an older tree. It
+// descends both trees together, and compares an object's children with the children of its bases. A wrong guess only
+// makes the transfer larger.
 type nearby struct {
 	s *Store
-	// bases of objects that were met and not visited yet. There are at most as many as references that the walker
-	// holds.
+	// bases maps each object that was found but not yet visited to its bases. It is no larger than the walker's stack.
 	bases map[ID][]ID
 }
 
@@ -43,7 +42,7 @@ func (l *latest) set(name string, root ID) {
 	if l.roots == nil {
 		l.roots = map[string]ID{}
 	}
-	for other := range l.roots { // any will do: to forget one costs only bytes
+	for other := range l.roots { // evict any entry: that only makes a later transfer larger
 		if len(l.roots) < maxLatest {
 			break
 		}
@@ -63,14 +62,14 @@ func newNearby(s *Store, root ID, older []ID) *nearby {
 	return n
 }
 
-// forget is called for an object that is here.
+// forget drops the bases of an object that the store already has.
 func (b *nearby) forget(id ID) {
 	if b != nil {
 		delete(b.bases, id)
 	}
 }
 
-// visit notes bases for the objects to which an object leads.
+// visit records bases for the children of an object.
 func (b *nearby) visit(id ID, n *tree.Object) {
 	if b == nil {
 		return
@@ -98,10 +97,10 @@ func (b *nearby) visit(id ID, n *tree.Object) {
 // maxOlds bounds how many objects of the older tree are read for one of the new tree.
 const maxOlds = 4 * maxBases
 
-// olds reads the objects that an object resembles, and forgets them.
+// olds reads the bases of an object and removes them from b.bases.
 //
-// How many levels a list or directory has depends on its content. If the older one has more, its upper levels are left
-// out. If it has fewer, lower are bases for the children.
+// The number of levels of a list or directory depends on its content. If the older one has more levels, olds descends
+// to the matching level. If it has fewer, olds returns it in lower, as a base for the children.
 func (b *nearby) olds(id ID, n *tree.Object) (olds []*tree.Object, lower []ID) {
 	bases := b.bases[id]
 	delete(b.bases, id)
@@ -195,15 +194,15 @@ func (b *nearby) file(e, o *tree.Entry) {
 	}
 }
 
-// places say how two sequences of references are compared.
+// places defines how positions in two sequences of references are compared.
 type places struct {
-	weight func(tree.Ref) uint64 // how long the place of a reference is
+	weight func(tree.Ref) uint64 // the length of a reference's position
 	slack  int                   // neighbours to take as well
 	most   int                   // bases that one way of counting may give
 }
 
-// ofTrees is for directories. They get more bases than chunks: they are small, and an object that is not found in them
-// has no bases itself.
+// ofTrees is for directories. They get more bases than chunks, because they are small, and a child without a match gets
+// no bases at all.
 var ofTrees = places{func(r tree.Ref) uint64 { return r.Entries + 1 }, 1, maxBases / 2}
 
 // ofFiles is for lists of a level, or for chunks if it is 0.

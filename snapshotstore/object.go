@@ -16,14 +16,14 @@ const (
 	codecZstd    = 2
 	codecDelta   = 3  // a difference from other objects: in streams only
 	minSaving    = 3  // per cent that zstd must save
-	decodeSlack  = 16 // bytes behind its output with which zstd copies 16 bytes at a time
+	decodeSlack  = 16 // spare output bytes that let zstd copy 16 bytes at a time
 
 	// MaxStored bounds the stored bytes of an object.
 	MaxStored = storedHeader + tree.MaxObject + sealOverhead
 )
 
-// codec turns plain objects into stored ones and back. As many goroutines may use it as it was made for; others wait.
-// It has no goroutine of its own and needs no Close.
+// codec converts between plain and stored objects. Callers beyond its number of workers wait. It has no goroutines and
+// needs no Close.
 type codec struct {
 	enc *zstd.Encoder
 	dec *zstd.Decoder
@@ -62,7 +62,7 @@ type storedInfo struct {
 	plain  int // plain length, at most MaxObject
 }
 
-// appendStoredHeader begins a stored object. The 0 is the key number of what is not encrypted.
+// appendStoredHeader appends the header of a stored object, with key number 0: not encrypted.
 func appendStoredHeader(dst []byte, naming Naming, codec byte, plain int) []byte {
 	dst = append(dst, byte(naming)<<4|codec)
 	dst = binary.LittleEndian.AppendUint32(dst, 0)

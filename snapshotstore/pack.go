@@ -45,8 +45,8 @@ func appendRecord(dst []byte, id ID, stored []byte) []byte {
 // castagnoli is the polynomial for which processors have an instruction.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// recordSum covers what the object's hash does not: the header of the record, and bits of the compressed bytes that do
-// not matter for decoding.
+// recordSum returns a record's checksum. It covers what the object's hash does not: the record header, and compressed
+// bits that do not affect decoding.
 func recordSum(head, stored []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head[:36], castagnoli), castagnoli, stored)
 }
@@ -148,8 +148,8 @@ func parseIndex(raw []byte, end int64) ([]packEntry, error) {
 	return entries, nil
 }
 
-// scanRecords reads a pack from the front, without its index, and returns the records that good accepts. It stops where
-// no record can be: after a crash the rest may be anything. end is where the last good record ends.
+// scanRecords reads a pack sequentially, without its index, and returns the records that good accepts. It stops at the
+// first impossible length, because a crash may leave garbage. end is the offset after the last good record.
 func scanRecords(r io.ReaderAt, size int64, good func(ID, []byte) bool) (entries []packEntry, end int64) {
 	at := int64(packHeader)
 	end = at

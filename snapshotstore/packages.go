@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// PutTree makes a package of a directory, as directory.Scan says. It is on disk when PutTree returns without error.
+// PutTree stores a directory as a package: see directory.Scan. If PutTree returns no error, the package is on disk.
 func (s *Store) PutTree(ctx context.Context, dir string) (TreeInfo, error) {
 	o, err := s.packs.begin()
 	if err != nil {
@@ -34,7 +34,7 @@ func scanPackage(ctx context.Context, dir string, limits Limits, workers int, em
 	return TreeInfo{found.Top.Dir.ID, found.Top.Dir.Totals}, nil
 }
 
-// Materialise makes a directory of a package: see directory.Writer.Materialise.
+// Materialise unpacks a package as a directory: see directory.Writer.Materialise.
 func (s *Store) Materialise(ctx context.Context, root ID, dest string) error {
 	return s.dirs.Materialise(ctx, root, dest)
 }

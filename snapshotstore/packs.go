@@ -19,7 +19,7 @@ type pack struct {
 	suspect bool // its index was damaged: Collect writes the pack anew
 }
 
-// packs are the files in which the objects are, and the index that finds them there.
+// packs holds the pack files and the index that locates objects in them.
 type packs struct {
 	dir, asideDir string
 
@@ -31,8 +31,8 @@ type packs struct {
 	keys       *keyring
 	log        *slog.Logger
 
-	w        writer       // whose mutex is locked before
-	mu       sync.RWMutex // this one, which guards all below
+	w        writer       // lock w.mu before mu
+	mu       sync.RWMutex // guards the fields below
 	index    *index
 	files    map[uint32]*pack
 	aside    map[ID]struct{} // objects that were damaged at some time: see aside.go
@@ -47,7 +47,7 @@ func newPacks(store string, keys *keyring, opts Options) *packs {
 		index: newIndex(), files: map[uint32]*pack{}, aside: map[ID]struct{}{}}
 }
 
-// close seals the open pack, and lets nothing more be written or read. was says that this had been done before.
+// close seals the open pack and refuses further reads and writes. was reports whether packs was already closed.
 func (ps *packs) close() (was bool, err error) {
 	ps.w.mu.Lock()
 	defer ps.w.mu.Unlock()
@@ -78,7 +78,7 @@ func (ps *packs) writable() error {
 	return nil
 }
 
-// touch reports whether an object is here, and makes Collect spare it for a while.
+// touch reports whether the store has an object, and protects it from Collect for the grace time.
 func (ps *packs) touch(id ID) bool {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
@@ -94,7 +94,7 @@ func (ps *packs) put(id ID, plain []byte, naming Naming) (int, error) {
 	return ps.putSealed(id, plain, naming, nil)
 }
 
-// putSealed is put for an object that is encrypted by a key; nil: it is not.
+// putSealed is like put, but encrypts the object with by, unless that is nil.
 func (ps *packs) putSealed(id ID, plain []byte, naming Naming, by *sealer) (int, error) {
 	if len(plain) > tree.MaxObject {
 		return 0, fmt.Errorf("%d bytes, at most %d", len(plain), tree.MaxObject)

@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Reach returns the objects of a tree, as far as the lists and directories that are here lead to them. It also reports whether
-// all of those are here.
+// Reach returns the IDs of all objects that are reachable from root through the lists and directories in this store.
+// whole reports whether none of those lists and directories is missing.
 func (s *Store) Reach(ctx context.Context, root ID) (ids map[ID]struct{}, whole bool, err error) {
 	ids, whole = map[ID]struct{}{root: {}}, true
 	seen := map[tree.Child]struct{}{} // lists and directories
@@ -51,8 +51,9 @@ func (s *Store) OfPackage(id ID) bool {
 	return err == nil && Naming(head[0]>>4) == PlainNaming
 }
 
-// CheckKeys returns an error if a snapshot has objects of a package, or such that none of these keys has encrypted. Objects without encryption pass.
-// A store reads with all of its keys, so a forged snapshot could else bring the data of another state.
+// CheckKeys returns an error if a snapshot refers to an object of a package, or to one encrypted with a key not
+// in keys. Unencrypted snapshot objects pass. The store reads with all its keys, so without this check a forged
+// snapshot could expose another state's data.
 func (s *Store) CheckKeys(ctx context.Context, root ID, keys ...[32]byte) error {
 	numbers := []uint32{0}
 	for _, k := range keys {

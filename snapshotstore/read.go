@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Get returns the plain bytes of an object, which are what id names. A damaged object is a *CorruptError and is moved
-// aside, so that it can be put again.
+// Get returns the plain bytes of an object, verified against id. For a damaged object it returns a *CorruptError, and
+// moves the object aside so that it can be stored again.
 func (s *Store) Get(id ID) ([]byte, error) { return s.packs.plain(id, nil) }
 
 func (ps *packs) plain(id ID, in *tree.Scratch) ([]byte, error) {
@@ -27,8 +27,7 @@ func (s *Store) GetRaw(id ID) ([]byte, error) {
 	return stored, err
 }
 
-// read reads and verifies one object. Between the look at the index and the read, the pack may get another name or be
-// removed; then it looks again.
+// read reads and verifies one object. It retries if the pack was renamed or removed after the index lookup.
 func (ps *packs) read(id ID, in *tree.Scratch) (stored, plain []byte, err error) {
 	for range 10 {
 		ps.mu.RLock()
@@ -80,7 +79,7 @@ func openPackFile(path string) (*os.File, error) {
 	return f, err
 }
 
-// openPlain is os.Open for a regular file. It spares the five system calls by which os.Open finds out that the file cannot be polled.
+// openPlain is like os.Open for a regular file. It avoids the five system calls with which os.Open finds that the file cannot be polled.
 func openPlain(path string) (*os.File, error) {
 	for {
 		switch fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0); {
@@ -105,7 +104,7 @@ func readAt(path string, id ID, l loc, in *tree.Scratch) ([]byte, error) {
 func readRecord(f io.ReaderAt, e packEntry, in *tree.Scratch) ([]byte, error) {
 	record := in.Take(recordHeader + int(e.length))
 	n, err := f.ReadAt(record, int64(e.offset)-recordHeader)
-	clear(record[n:]) // a damaged record is kept on disk, and must have no plain bytes of another object
+	clear(record[n:]) // a damaged record is saved to disk, and must not leak another object's plain bytes
 	if err == io.EOF {
 		err = io.ErrUnexpectedEOF
 	}
@@ -122,7 +121,7 @@ func readRecord(f io.ReaderAt, e packEntry, in *tree.Scratch) ([]byte, error) {
 // errDamaged wraps what is wrong with the bytes of an object or a record.
 var errDamaged = errors.New("damaged")
 
-// verify decodes a stored object and compares it with its name.
+// verify decodes a stored object and checks it against its ID.
 func (ps *packs) verify(id ID, stored []byte, in *tree.Scratch) ([]byte, error) {
 	open, by, err := ps.keys.unseal(stored, in)
 	if err != nil {

@@ -15,10 +15,10 @@ import (
 // sealOverhead is what encryption adds to an object: a nonce and a tag.
 const sealOverhead = 12 + 16
 
-// sealer encrypts the objects of one state (AES-256-GCM with random nonces), and names them. So an object of one state is never taken for that of
-// another one, whose readers have another key.
+// sealer encrypts and names the objects of one state (AES-256-GCM with random nonces). Names depend on the key, so
+// states with different keys never share an object.
 type sealer struct {
-	number uint32 // stands in stored objects for the key; two keys may have the same one
+	number uint32 // identifies the key in stored objects; not necessarily unique
 	name   *tree.Key
 	aead   cipher.AEAD
 }
@@ -39,7 +39,7 @@ func newSealer(secret [32]byte) (*sealer, error) {
 	return &sealer{number: max(1, binary.LittleEndian.Uint32(derive("number", 4))), name: tree.NewKey([32]byte(derive("names", 32))), aead: aead}, err
 }
 
-// seal appends the encrypted form of a stored object to dst[:0]. The header stays readable, but for the key number.
+// seal appends the encrypted form of a stored object to dst[:0]. The header stays in clear text, and gets the key number.
 func (k *sealer) seal(dst, stored []byte) []byte {
 	dst = append(dst[:0], stored[:storedHeader]...)
 	binary.LittleEndian.PutUint32(dst[1:], k.number)
@@ -54,8 +54,8 @@ func (k *sealer) open(sealed []byte, in *tree.Scratch) ([]byte, error) {
 	return k.aead.Open(stored, nil, sealed[storedHeader:], sealed[:storedHeader])
 }
 
-// UseStateKeys adds keys that encrypt states: see StateOptions.Key. Without its key the store keeps an encrypted object, but neither reads nor accepts any
-// (ErrNoKey).
+// UseStateKeys adds keys that encrypt states: see StateOptions.Key. Without the key, the store keeps encrypted objects
+// that it has, but cannot read them or accept new ones (ErrNoKey).
 func (s *Store) UseStateKeys(keys ...[32]byte) error {
 	for _, k := range keys {
 		if _, err := s.keys.sealer(&k); err != nil {
@@ -65,7 +65,7 @@ func (s *Store) UseStateKeys(keys ...[32]byte) error {
 	return nil
 }
 
-// sealer returns what encrypts with a key; nil for none.
+// sealer returns the sealer for a key, and registers it. It returns nil for a nil key.
 func (r *keyring) sealer(secret *[32]byte) (*sealer, error) {
 	if secret == nil {
 		return nil, nil
@@ -86,7 +86,7 @@ func (r *keyring) sealer(secret *[32]byte) (*sealer, error) {
 	return k, nil
 }
 
-// unseal returns an object as it was before it was encrypted, and by what; nil: it was not.
+// unseal decrypts a stored object, and returns the sealer that it used. An unencrypted object is returned unchanged, with a nil sealer.
 func (r *keyring) unseal(stored []byte, in *tree.Scratch) ([]byte, *sealer, error) {
 	if len(stored) < storedHeader {
 		return stored, nil, nil
@@ -117,13 +117,13 @@ func (r *keyring) naming(by *sealer) (*tree.Key, error) {
 	return r.first()
 }
 
-// verifySealed is verify for an object that was encrypted by a key; nil: it was not.
+// verifySealed is like verify, for an object that by has encrypted. by is nil for an unencrypted object.
 func (r *keyring) verifySealed(by *sealer, id ID, plain []byte, naming Naming) error {
 	if by == nil {
 		return r.verify(id, plain, naming)
 	}
 	if by.name.Name(plain) != id {
-		return fmt.Errorf("%w: content is not what its keyed name says", errDamaged)
+		return fmt.Errorf("%w: its content does not match its keyed hash", errDamaged)
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (r *keyring) verifySealed(by *sealer, id ID, plain []byte, naming Naming) e
 // keyOf returns the key that names the objects of a snapshot.
 func (s *Store) keyOf(root ID) (*tree.Key, error) {
 	stored, err := s.GetRaw(root)
-	if errors.Is(err, ErrMissing) { // which key it has is not known; without any nothing can be restored
+	if errors.Is(err, ErrMissing) { // its key is unknown, but with no key at all nothing can be restored
 		return s.keys.first()
 	}
 	if err != nil {

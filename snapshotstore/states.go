@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// StateOptions say how a directory becomes a snapshot.
+// StateOptions configure how a snapshot is taken.
 type StateOptions struct {
 	// Known are roots of earlier snapshots of the same state, newest first. If one of them has the same content, it is
 	// the result.
@@ -23,35 +23,35 @@ type StateOptions struct {
 	Name string
 	// NoCache reads every file and leaves the scan cache as it is.
 	NoCache bool
-	// Quiet says that no running program can write to the directory. It spares a syncfs.
+	// Quiet means that no running program can write to the directory. It saves a syncfs.
 	Quiet bool
-	// Key encrypts the snapshot, and names its objects; nil: it is not encrypted, and the first key of the store names it. Only snapshots with one key
-	// share objects.
+	// Key encrypts the snapshot and names its objects. If it is nil, the snapshot is not encrypted, and the store's
+	// first key names the objects. Only snapshots with the same key share objects.
 	Key *[32]byte
 }
 
-// StateInfo is what is known of a snapshot.
+// StateInfo describes a snapshot.
 type StateInfo struct {
 	Root ID
-	// Content names what Root names except for the times: two snapshots with the same Content are of the same state.
+	// Content is a hash of everything in the snapshot except the times. Two snapshots with the same Content have the same data.
 	Content ID
 	Totals
 	Same      bool   // Root is one of StateOptions.Known
 	Stored    uint64 // bytes added to packs
 	Read      uint64 // bytes read from files
 	Unchanged uint64 // files that were not read
-	// Changed counts entries that changed while they were read. Only if it is 0 the snapshot is one of a single moment;
-	// any other is good for a warm copy only.
+	// Changed counts entries that changed while they were read. The snapshot is consistent only if it is 0; otherwise
+	// it is usable only for a warm copy.
 	Changed uint64
 	Skipped uint64   // sockets and devices, which are left out
-	Left    []string // the first of them, with what they are
+	Left    []string // the first skipped entries, each with its kind
 }
 
-// PutState takes a snapshot of a directory, as directory.Scan says. It is on disk when PutState returns without error.
-// Without a key of its own the first one of the store names it (ErrNoKey without one).
+// PutState takes a snapshot of a directory: see directory.Scan. If PutState returns no error, the snapshot is on disk.
+// It returns ErrNoKey if neither opts nor the store has a key.
 //
-// Files that the scan cache knows are not read. A file that changed within two seconds before the scan is not
-// remembered.
+// Files that are unchanged according to the scan cache are not read. A file that changed less than two seconds before
+// the scan is not cached.
 func (s *Store) PutState(ctx context.Context, dir string, opts StateOptions) (StateInfo, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -106,8 +106,9 @@ func (s *Store) putState(ctx context.Context, dir string, opts StateOptions) (in
 	return info, err
 }
 
-// SendState takes a snapshot of a directory into a store elsewhere, and writes nothing here. carry brings a stream of frames to ReceiveObjects of that
-// store, which needs the key. No program may write to the directory meanwhile. StateInfo.Stored is the length of all objects: none is left out.
+// SendState takes a snapshot of a directory directly into a remote store, and writes nothing locally. carry must
+// deliver the stream to that store's ReceiveObjects, which needs the key. No program may write to the directory
+// meanwhile. Every object is sent, and StateInfo.Stored is their total length.
 func (s *Store) SendState(ctx context.Context, dir string, opts StateOptions, carry func(frames io.Reader) error) (info StateInfo, err error) {
 	by, err := s.keys.sealer(opts.Key)
 	if err != nil {
@@ -158,7 +159,7 @@ func (s *Store) snapshotWriter(key *tree.Key, by *sealer, stored *atomic.Uint64)
 	})
 }
 
-// putRoot completes a snapshot: with its root object, or with an earlier snapshot that has the same content.
+// putRoot completes a snapshot. It reuses a known snapshot that has the same content, or else stores the new root object.
 func (s *Store) putRoot(ctx context.Context, objects *tree.Writer, root *tree.SnapshotRoot, known []ID, info *StateInfo) (err error) {
 	info.Content = root.Content
 	for _, id := range known {
@@ -196,7 +197,7 @@ func (s *Store) hasContent(ctx context.Context, e *tree.Entry) bool {
 	return true
 }
 
-// openCache opens the scan cache of a kind that belongs to a name. A damaged one is as good as none.
+// openCache opens the scan cache with the given kind and name. A damaged cache is treated as empty.
 func (s *Store) openCache(kind, name string, key *tree.Key) *scancache.Cache {
 	id := key.Name([]byte(kind + "\x00" + name))
 	path := filepath.Join(s.dir, "scans", fmt.Sprintf("%s-%x", kind, id[:16]))
@@ -207,12 +208,12 @@ func (s *Store) openCache(kind, name string, key *tree.Key) *scancache.Cache {
 	return c
 }
 
-// RestoreState makes dest exactly the snapshot: see directory.Writer.Restore.
+// RestoreState makes dest identical to the snapshot: see directory.Writer.Restore.
 func (s *Store) RestoreState(ctx context.Context, root ID, dest string, opts RestoreOptions) (RestoreInfo, error) {
 	return s.dirs.Restore(ctx, root, dest, opts)
 }
 
-// StateRoom returns how many bytes a snapshot takes on a disk: holes take none.
+// StateRoom returns the size of a snapshot's files when restored, not counting holes.
 func (s *Store) StateRoom(ctx context.Context, root ID) (room uint64, err error) {
 	top, err := s.trees.Root(root, tree.Snapshot)
 	if err != nil {
@@ -235,7 +236,7 @@ func (s *Store) StateRoom(ctx context.Context, root ID) (room uint64, err error)
 	return room, err
 }
 
-// VerifyState returns in what a directory differs from a snapshot: see directory.Writer.Verify.
+// VerifyState returns the differences between a directory and a snapshot: see directory.Writer.Verify.
 func (s *Store) VerifyState(ctx context.Context, root ID, dir string, opts VerifyOptions) ([]Difference, error) {
 	return s.dirs.Verify(ctx, root, dir, opts)
 }
@@ -262,11 +263,11 @@ func (s *Store) ExportTar(ctx context.Context, root ID, w io.Writer) error {
 	return nil
 }
 
-// ImportOptions bound what ImportTar takes.
+// ImportOptions configure ImportTar.
 type ImportOptions struct {
 	Limits Limits // default archive.Limits
-	// Foreign says that the archive is from elsewhere: its numbers of users mean nothing here, and it must not bring rights. All of it belongs
-	// to one owner then, and nothing runs as somebody else.
+	// Foreign marks an archive from another system, whose user ids mean nothing here. Owners, set-uid, set-gid and
+	// access control lists are then dropped.
 	Foreign bool
 	Key     *[32]byte // as in StateOptions
 }

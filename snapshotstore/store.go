@@ -24,20 +24,19 @@ const (
 	defaultGrace = 10 * time.Minute
 )
 
-// Options of a store. The zero value is good.
+// Options configure a store. The zero value is usable.
 type Options struct {
 	// Keys of KeyedNaming: see UseKeys. Without one, the store refuses keyed objects (ErrNoKey).
 	Keys [][32]byte
 	// ReadOnly shares the store with other readers and changes nothing.
 	ReadOnly bool
-	// Grace is how long Collect spares an object that was put, or was asked for and found; default 10 minutes, negative
-	// for none. It must last from an upload until its root is among those to keep.
+	// Grace is how long Collect spares an object after it was stored or looked up; default 10 minutes, negative for
+	// none. It must cover the time from an upload until the caller passes the new root to Collect.
 	Grace time.Duration
 	// Limits of packages, StateLimits of snapshots.
 	Limits, StateLimits Limits
-	// Room is asked before the store writes so many more bytes, every few megabytes. Its error ends the put or the
-	// fetch. So a caller can keep some of the disk free. Collect does not ask, because it makes room. Default: there is
-	// always room.
+	// Room is called every few megabytes, before the store writes that many more bytes. An error from it aborts the put
+	// or fetch, so a caller can keep part of the disk free. Collect does not call it. The default allows every write.
 	Room func(bytes int64) error
 	// Log; default none.
 	Log *slog.Logger
@@ -83,8 +82,8 @@ type Store struct {
 	latest     latest
 }
 
-// Open opens the store in a directory, or makes one, and removes what a crash left. A store that another process uses
-// is an *InUseError, one of a newer format ErrFormat.
+// Open opens or creates the store in a directory, and removes the leftovers of a crash. It returns an *InUseError if
+// another process uses the store, and ErrFormat for an unknown format.
 func Open(dir string, opts Options) (_ *Store, err error) {
 	s := newStoreAt(dir, opts.withDefaults())
 	if !s.opts.ReadOnly {
@@ -157,7 +156,7 @@ func (s *Store) checkFormat() error {
 
 func (s *Store) writeFormat() error {
 	path := filepath.Join(s.dir, "store")
-	_ = s.disk.Remove(path + disk.TempSuffix) // of a try that a crash ended
+	_ = s.disk.Remove(path + disk.TempSuffix) // left by a crash
 	return disk.WriteFile(s.disk, path, []byte(formatLine))
 }
 
@@ -210,8 +209,8 @@ func (s *Store) Put(naming Naming, plain []byte) (ID, error) {
 
 // PutRaw stores an object as GetRaw of another store returned it. After Flush it survives a crash of the machine.
 //
-// If the object is not what id names, PutRaw stores nothing and returns a *CorruptError, or ErrNoKey if it can not
-// know.
+// If the object does not match id, PutRaw stores nothing and returns a *CorruptError. It returns ErrNoKey if it lacks
+// the key to check.
 func (s *Store) PutRaw(id ID, stored []byte) error {
 	if _, err := s.packs.verify(id, stored, nil); errors.Is(err, ErrNoKey) {
 		return fmt.Errorf("put object %s: %w", id, err)

@@ -6,7 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Types of the packages beneath that a Store has in its signatures.
+// Aliases for the types of subpackages that appear in the methods of Store.
 type (
 	ID         = tree.ID
 	Totals     = tree.Totals
@@ -21,7 +21,7 @@ type (
 	Difference     = directory.Difference
 )
 
-// Errors of the packages beneath, for errors.Is.
+// Errors of subpackages, for errors.Is.
 var (
 	ErrExists = directory.ErrExists
 	ErrTar    = archive.ErrTar
@@ -30,7 +30,7 @@ var (
 // ParseID reads what ID.String returns.
 func ParseID(s string) (ID, error) { return tree.ParseID(s) }
 
-// TreeInfo is what is known of a whole tree.
+// TreeInfo describes a whole tree.
 type TreeInfo struct {
 	Root ID
 	Totals

@@ -13,9 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-const askAtOnce = 4096 // ids in one question for what is missing
+const askAtOnce = 4096 // ids in one call of Remote.Absent
 
-// Remote is a store elsewhere that accepts a package: see Upload.
+// Remote is a store on another machine that accepts a package: see Upload.
 type Remote interface {
 	// Absent returns those of at most 4,096 ids that the remote lacks.
 	Absent(ctx context.Context, ids []ID) ([]ID, error)
@@ -23,11 +23,11 @@ type Remote interface {
 	Send(ctx context.Context, frames io.Reader) error
 }
 
-// Upload brings the package that a directory is to a remote store. It needs no store here: a first scan computes the
-// objects, a second one sends those that the remote lacks. If the directory changes in between, the error is
+// Upload sends a directory to a remote store as a package. It needs no local store: a first scan computes the IDs, and
+// a second sends the objects that the remote lacks. If the directory changes in between, the error is
 // directory.ErrChanged.
 //
-// progress is called with the number of objects that were sent and that are to be sent. It may be nil.
+// progress is called with the number of objects sent so far and the total to send. It may be nil.
 func Upload(ctx context.Context, dir string, remote Remote, progress func(sent, total int)) (TreeInfo, error) {
 	var mu sync.Mutex
 	ids := map[ID]struct{}{}
@@ -62,7 +62,7 @@ func Upload(ctx context.Context, dir string, remote Remote, progress func(sent, 
 	return info, nil
 }
 
-// scanDir makes the objects of the package that a directory is, with the default limits.
+// scanDir converts a directory to the objects of a package, with the default limits.
 func scanDir(ctx context.Context, dir string, emit tree.Emit) (TreeInfo, error) {
 	return scanPackage(ctx, dir, tree.PackageLimits, runtime.GOMAXPROCS(0), emit)
 }
@@ -99,7 +99,7 @@ func sendTree(
 	return info, err
 }
 
-// streamFrames carries what scan sends, from any goroutine, to a store elsewhere.
+// streamFrames runs scan, encodes the frames that it sends from any goroutine, and passes the stream to carry.
 func streamFrames(ctx context.Context, carry func(frames io.Reader) error, scan func(ctx context.Context, send func(Frame) error) error) error {
 	scanCtx, cancel := context.WithCancel(ctx) // carry must outlive the scan
 	defer cancel()

@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// walker goes through the objects of trees, each list and directory once. It returns references to objects that are not
-// here; the caller puts them back on the stack when the objects have come.
+// walker traverses trees, visiting each list and directory once. It returns references to missing objects; the caller
+// pushes them back on the stack once they are stored.
 type walker struct {
 	s     *Store
 	stack []tree.Child
@@ -40,7 +40,7 @@ func (w *walker) next(ctx context.Context, limit int) ([]tree.Child, error) {
 	return missing, nil
 }
 
-// visit looks at one object and puts what it leads to on the stack.
+// visit reports whether the store has an object, and pushes its children on the stack.
 func (w *walker) visit(c tree.Child) (here bool, err error) {
 	switch c.Kind {
 	case tree.Hole:

@@ -118,7 +118,7 @@ func (ps *packs) append(id ID, stored []byte) (int, error) {
 	return recordHeader + len(stored), nil
 }
 
-// roomAtOnce is how many bytes one question to Room covers.
+// roomAtOnce is how many bytes one call of Options.Room reserves.
 const roomAtOnce = 4 << 20
 
 // askRoom asks Room if the bytes that it allowed are used up.
@@ -136,8 +136,8 @@ func (ps *packs) askRoom(bytes int64) error {
 	return nil
 }
 
-// flush returns when everything that was appended before is on disk. The pack stays open: after a crash its records
-// prove themselves.
+// flush returns when everything that was appended before is on disk. The pack stays open: after a crash its records are
+// verified by their checksums.
 func (ps *packs) flush() error {
 	ps.w.mu.Lock()
 	defer ps.w.mu.Unlock()
@@ -161,9 +161,9 @@ func (ps *packs) flushLocked() error {
 	return nil
 }
 
-// abandon gives up a pack whose fsync failed. Nobody knows how much of the unsynced part is on disk, and a second fsync
-// would not tell. Objects that were synced before stay readable. The rest leaves the index, and operations that wrote
-// it get an error.
+// abandon gives up a pack whose fsync failed. It is unknown how much of the unsynced part is on disk, and a second
+// fsync would not tell. Objects that were synced before stay readable. The others leave the index, and operations in
+// progress get an error.
 func (ps *packs) abandon(o *openPack) {
 	ps.w.cur = nil
 	ps.w.failed++

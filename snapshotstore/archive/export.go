@@ -1,4 +1,4 @@
-// Package archive makes tar archives of snapshots, and snapshots of tar archives.
+// Package archive converts between snapshots and tar archives.
 package archive
 
 import (

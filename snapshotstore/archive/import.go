@@ -13,13 +13,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// ErrTar is an archive that can not be a snapshot.
+// ErrTar means that an archive is malformed or cannot be stored as a snapshot.
 var ErrTar = errors.New("archive refused")
 
 // Limits are the default limits of an archive.
 var Limits = tree.Limits{Entries: 1_000_000, Files: 1_000_000, Bytes: 1 << 40, Depth: 256, Path: 16 << 10}
 
-// Options say how an archive is taken in.
+// Options configure Import.
 type Options struct {
 	Limits  tree.Limits // default Limits
 	Foreign bool        // owners, set-uid, set-gid and access control lists are dropped
@@ -32,11 +32,11 @@ type Imported struct {
 	Skipped uint64 // devices
 }
 
-// Import makes the objects of the snapshot that a tar archive is, without a directory in between. It needs memory for
-// all entries, not for their content.
+// Import converts a tar archive to the objects of a snapshot, without unpacking it to disk. It holds all entries in
+// memory, but not their content.
 //
-// Names must be relative, without "..", and beneath directories. Of a file that comes twice the later one counts, as
-// for tar. The error is a *tree.EntryError or ErrTar if the archive is refused.
+// Names must be relative and free of "..", and their parents must be directories. If a file appears twice, the later
+// one wins, as in tar. A refused archive gives a *tree.EntryError or ErrTar.
 func Import(ctx context.Context, r io.Reader, objects *tree.Writer, opts Options) (out Imported, err error) {
 	m := &importer{ctx: ctx, objects: objects, limits: opts.Limits.Or(Limits), foreign: opts.Foreign, top: newDir(),
 		first: map[*tree.Entry]string{}}
@@ -60,7 +60,7 @@ func Import(ctx context.Context, r io.Reader, objects *tree.Writer, opts Options
 type tailReader struct {
 	r    io.Reader
 	last [1024]byte
-	n    int // bytes of last that are known
+	n    int // valid bytes in last
 }
 
 func (t *tailReader) Read(b []byte) (int, error) {
@@ -141,7 +141,7 @@ func (m *importer) member(path string, h *tar.Header, r io.Reader) error {
 	return m.put(path, e, h)
 }
 
-// dropRights leaves of an entry's metadata what means the same everywhere.
+// dropRights removes the metadata that depends on the source machine or grants privileges: owners, set-uid, set-gid and ACLs.
 func dropRights(e *tree.Entry) {
 	e.Mode &= 0o1777
 	e.UID, e.GID = 0, 0
@@ -220,7 +220,7 @@ func (m *importer) content(e *tree.Entry, r io.Reader) error {
 	}
 }
 
-// put puts an entry where its path says.
+// put inserts an entry into the tree at path.
 func (m *importer) put(path string, e *tree.Entry, h *tar.Header) error {
 	if path == "." {
 		if e.Kind != tree.Dir {
@@ -236,7 +236,7 @@ func (m *importer) put(path string, e *tree.Entry, h *tar.Header) error {
 			x = m.find(to)
 		}
 		if x == nil || x.Kind != tree.File {
-			return fmt.Errorf("%w: hard link to %q, which is not a file before it", ErrTar, h.Linkname)
+			return fmt.Errorf("%w: hard link to %q, which is not an earlier regular file", ErrTar, h.Linkname)
 		}
 		e = x.Entry
 	}
@@ -251,11 +251,11 @@ func (m *importer) put(path string, e *tree.Entry, h *tar.Header) error {
 		if err := m.count(path); err != nil {
 			return err
 		}
-	case old.Kind == tree.Dir && e.Kind == tree.Dir: // again, with other metadata
+	case old.Kind == tree.Dir && e.Kind == tree.Dir: // a repeated directory: take the new metadata
 		*old.Entry = *e
 		return nil
 	case old.Kind == tree.Dir:
-		return fmt.Errorf("%w: in the place of a directory", ErrTar)
+		return fmt.Errorf("%w: the entry would replace a directory", ErrTar)
 	}
 	dir.add(last, &node{Entry: e})
 	return nil
@@ -273,7 +273,7 @@ func (x *node) add(name string, child *node) {
 	x.children[name] = child
 }
 
-// parent finds the directory of a path. It makes those that the archive does not name.
+// parent returns the parent directory of a path. It creates directories that the archive does not list.
 func (m *importer) parent(path string) (*node, error) {
 	at := m.top
 	names := strings.Split(path, "/")
@@ -304,7 +304,7 @@ func (m *importer) find(path string) *node {
 	return at
 }
 
-// root makes the directories, which are complete now.
+// root writes the directory objects, once all entries are known, and returns the root.
 func (m *importer) root() (*tree.SnapshotRoot, error) {
 	top := *m.top.Entry
 	var content tree.ID
@@ -315,7 +315,7 @@ func (m *importer) root() (*tree.SnapshotRoot, error) {
 	return m.objects.Root(&top, content), nil
 }
 
-// dir makes one directory. How deep it goes is bounded by the limit of paths.
+// dir writes the objects of one directory and of all below it. The depth limit on paths bounds the recursion.
 func (m *importer) dir(x *node, rel string) (tree.Ref, tree.ID, error) {
 	out := m.objects.Dir()
 	for _, part := range slices.Sorted(maps.Keys(x.children)) {

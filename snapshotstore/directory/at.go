@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Names below are one component, relative to an open directory, and no symlink is ever followed. So nothing outside a
-// tree can be reached.
+// The functions below take a single path component relative to an open directory, and do not follow symlinks. So they
+// cannot reach anything outside a tree.
 
 // retry repeats a system call that a signal interrupted.
 func retry(call func() error) error {
@@ -32,7 +32,7 @@ func pathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }
 
-// openDir opens the top directory of a tree, to which a symlink may lead.
+// openDir opens the top directory of a tree. Its path may contain symlinks.
 func openDir(path string) (*os.File, error) {
 	return os.OpenFile(path, unix.O_RDONLY|unix.O_DIRECTORY, 0)
 }
@@ -99,7 +99,7 @@ func chownAt(dir *os.File, name string, uid, gid uint32) error {
 	}))
 }
 
-// chmodAt is the one that follows symlinks: the caller has made name, or looked that it is none.
+// chmodAt is the exception that follows symlinks. The caller must have created name, or checked that it is not a symlink.
 func chmodAt(dir *os.File, name string, mode uint32) error {
 	return pathError("chmod", name, retry(func() error { return unix.Fchmodat(int(dir.Fd()), name, mode, 0) }))
 }
@@ -186,8 +186,8 @@ func removeXattr(f *os.File, name string) error {
 	}))
 }
 
-// nextData returns where the next data at or after at begin and end. Where the file system does not know, everything is
-// data.
+// nextData returns the start and end of the first data range at or after at. If the file system cannot report holes,
+// everything counts as data.
 func nextData(f *os.File, at, size uint64) (start, end uint64) {
 	from, err := unix.Seek(int(f.Fd()), int64(at), unix.SEEK_DATA)
 	if err == unix.ENXIO { // there is only a hole up to the end
@@ -223,7 +223,7 @@ func punchHole(f *os.File, at, n uint64) error {
 	return nil
 }
 
-// syncFS brings the whole file system of f to disk.
+// syncFS syncs the whole file system that holds f.
 func syncFS(f *os.File) error {
 	return pathError("sync", f.Name(), retry(func() error { return unix.Syncfs(int(f.Fd())) }))
 }

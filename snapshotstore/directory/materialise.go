@@ -11,13 +11,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// ErrExists is a destination that exists and is not the tree.
+// ErrExists means that the destination exists and is not the requested tree.
 var ErrExists = errors.New("destination exists and is not this tree")
 
-// Materialise makes the directory dest from a package. Files have mode 0444 or 0555, directories 0555.
+// Materialise unpacks a package as the directory dest. Files have mode 0444 or 0555, directories 0555.
 //
-// dest appears whole, by rename, after everything is on disk. Beside it a marker, ".NAME.complete", names the tree. A
-// dest with the marker of this tree stays as it is; any other is ErrExists. After a crash, call it again.
+// dest appears atomically, after everything is on disk. A marker file beside it, ".NAME.complete", names the tree. If dest exists
+// with this tree's marker, Materialise does nothing; any other existing dest gives ErrExists. After a crash, call it again.
 func (w *Writer) Materialise(ctx context.Context, root tree.ID, dest string) error {
 	t, err := w.open(dest)
 	if err == nil {
@@ -33,8 +33,8 @@ func (w *Writer) Materialise(ctx context.Context, root tree.ID, dest string) err
 	return nil
 }
 
-// Remove removes a directory that Materialise made, and its marker. One without a marker is ErrExists. A directory that
-// is not there is no error.
+// Remove removes a directory that Materialise created, and its marker. It returns ErrExists for a directory without a
+// marker, and nil for a missing one.
 func (w *Writer) Remove(dest string) error {
 	t, err := w.open(dest)
 	if err == nil {
@@ -47,8 +47,8 @@ func (w *Writer) Remove(dest string) error {
 	return nil
 }
 
-// RemoveUnfinished removes what calls of Materialise and Remove left in a directory when the process died. Call it
-// before the first of them.
+// RemoveUnfinished removes the leftovers of interrupted calls of Materialise and Remove from a directory. Call it
+// before the first call of either.
 func RemoveUnfinished(parent string) error {
 	root, err := os.OpenRoot(parent)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -108,8 +108,8 @@ func (t *target) clean() error {
 	return removeMatching(t.parent, func(name string) bool { return name == t.temp() || name == mark })
 }
 
-// mark writes the marker, before the directory has its name. So a directory without a marker was made by others. A
-// marker without a directory means nothing.
+// mark writes the marker, before the directory gets its final name. So a directory without a marker was not created by
+// Materialise. A marker without a directory is ignored.
 func (t *target) mark(root tree.ID) error {
 	temp := t.marker() + unfinished
 	f, err := t.parent.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
@@ -129,7 +129,7 @@ func (t *target) mark(root tree.ID) error {
 	return t.parent.Rename(temp, t.marker())
 }
 
-// remove takes the directory away in one step, then deletes it.
+// remove renames the directory away atomically, then deletes it.
 func (t *target) remove() error {
 	if err := t.clean(); err != nil {
 		return err

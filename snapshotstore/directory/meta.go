@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// expected returns the owner that an entry of a snapshot must have. ok is false if it may have any: a process that is
-// not root can not give files away.
+// expected returns the owner that an entry of a snapshot must have. ok is false if any owner will do, because only root
+// can change owners.
 func (o *Owner) expected(e *tree.Entry, isRoot bool) (owner Owner, ok bool) {
 	if o != nil {
 		return *o, true
@@ -16,7 +16,7 @@ func (o *Owner) expected(e *tree.Entry, isRoot bool) (owner Owner, ok bool) {
 	return Owner{e.UID, e.GID}, isRoot
 }
 
-// mode returns the permissions of an entry. Nobody may write to a package.
+// mode returns the permissions of an entry. Entries of a package are read-only.
 func (x *writing) mode(e *tree.Entry) uint32 {
 	if x.version == tree.Package {
 		return e.Mode & 0o555
@@ -24,7 +24,7 @@ func (x *writing) mode(e *tree.Entry) uint32 {
 	return e.Mode
 }
 
-// metaAt sets owner, mode and time of what is neither file nor directory.
+// metaAt sets owner, mode and time of an entry that is neither a file nor a directory.
 func (d *outputDir) metaAt(x *output) error {
 	if d.version == tree.Package {
 		return nil
@@ -85,7 +85,7 @@ func (x *writing) meta(f *os.File, e *tree.Entry, st *fileStat, fresh bool) (cha
 			}
 		}
 	}
-	if mode := x.mode(e); changed || st.mode != mode { // chown takes set-uid away
+	if mode := x.mode(e); changed || st.mode != mode { // chown clears set-uid
 		changed = true
 		if err := chmodFile(f, mode); err != nil {
 			return true, err

@@ -16,18 +16,18 @@ import (
 // Owner is a user and a group, by number.
 type Owner struct{ UID, GID uint32 }
 
-// RestoreOptions say how a snapshot becomes a directory.
+// RestoreOptions configure Restore.
 type RestoreOptions struct {
 	// Owner is given to every entry instead of the one in the snapshot.
 	Owner *Owner
-	// Warm makes a warm copy beside dest and leaves dest alone. The next Restore with the same dest changes only what
-	// differs from that copy.
+	// Warm builds a warm copy beside dest and leaves dest untouched. The next Restore to the same dest writes only the
+	// differences from that copy.
 	Warm bool
 	// Discard removes the old dest instead of keeping it.
 	Discard bool
 }
 
-// RestoreInfo is what Restore did.
+// RestoreInfo describes the result of Restore.
 type RestoreInfo struct {
 	tree.Totals
 	Written  uint64 // bytes
@@ -35,13 +35,13 @@ type RestoreInfo struct {
 	Previous string // where the old dest is kept, "" if there was none
 }
 
-// Restore makes dest exactly the snapshot: what is not in it is gone.
+// Restore makes dest identical to the snapshot. Entries that are not in the snapshot disappear from dest.
 //
-// The directory is built beside dest, brought to disk and swapped with it in one step. So a crash leaves the old one or
-// the new one, whole. The old one is kept as ".NAME.previous-N" until RemovePrevious.
+// The new directory is built beside dest, synced, and swapped with dest atomically. So a crash leaves either the
+// complete old directory or the complete new one. The old one is kept as ".NAME.previous-N" until RemovePrevious.
 //
-// Where the process is root, entries have the owners of the snapshot, else its own. Holes stay holes, and zeros that
-// fill whole pages become holes. After a crash or a cancellation, call it again: it uses what is built already.
+// If the process is root, entries get the owners in the snapshot; otherwise they belong to the process. Holes stay holes, and
+// whole pages of zeros become holes. After a crash or a cancellation, call Restore again: it reuses the work done.
 func (w *Writer) Restore(ctx context.Context, root tree.ID, dest string, opts RestoreOptions) (RestoreInfo, error) {
 	info, err := w.restore(ctx, root, dest, opts)
 	if err != nil {
@@ -82,7 +82,7 @@ func (w *Writer) restore(ctx context.Context, root tree.ID, dest string, opts Re
 	return info, err
 }
 
-// warm makes the warm copy the snapshot, until it is on disk. If the copy is to stay, it gets a cache.
+// warm updates the warm copy to the snapshot and syncs it. If stays is set, it also writes a scan cache for the copy.
 func (w *Writer) warm(ctx context.Context, t *target, top *tree.Entry, x *writing, stays bool) error {
 	cache := w.Cache(t.dest, x.key)
 	defer cache.Close()
@@ -97,7 +97,7 @@ func (w *Writer) warm(ctx context.Context, t *target, top *tree.Entry, x *writin
 	}
 	cached, err := x.run(ctx, t.parent, t.warm(), top)
 	if err != nil {
-		if x.fresh && ctx.Err() == nil { // the disk may be full of it
+		if x.fresh && ctx.Err() == nil { // the partial copy may have filled the disk
 			err = errors.Join(err, removeAll(t.parent, t.warm()))
 		}
 		return err
@@ -147,7 +147,7 @@ func (t *target) swap(discard bool) (previous string, err error) {
 	return filepath.Join(filepath.Dir(t.dest), previous), err
 }
 
-// endSwap ends a swap that a crash interrupted.
+// endSwap cleans up after a swap that a crash interrupted.
 func (t *target) endSwap() error {
 	dir, err := t.parent.Open(".")
 	if err != nil {
@@ -175,7 +175,7 @@ func (t *target) endSwap() error {
 	return nil
 }
 
-// siblings lists names beside dest that are a prefix and a number.
+// siblings lists the names beside dest that consist of prefix and a number.
 func (t *target) siblings(prefix string) ([]string, error) {
 	all, err := names(t.parent)
 	all = slices.DeleteFunc(all, func(name string) bool {
@@ -186,7 +186,7 @@ func (t *target) siblings(prefix string) ([]string, error) {
 	return all, err
 }
 
-// keep gives an old dest the next free name of those that are kept.
+// keep renames an old dest to the next free ".NAME.previous-N".
 func (t *target) keep(old string) (string, error) {
 	kept, err := t.siblings(t.previousPrefix())
 	if err != nil {

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	atOnce     = 256 // entries of one directory that are in work at the same time
+	atOnce     = 256 // entries of one directory that are processed concurrently
 	readTries  = 3   // of a file that changes while it is read
-	maxLeft    = 20  // names of what is left out
+	maxLeft    = 20  // skipped entries that are listed by name
 	racyWindow = 2   // seconds: the coarsest times that file systems keep
 )
 
@@ -32,25 +32,25 @@ var (
 	ErrChanged     = errors.New("changed while it was read")
 )
 
-// ScanOptions say how a directory becomes a tree.
+// ScanOptions configure Scan.
 type ScanOptions struct {
 	Limits tree.Limits
 	// Now is the time at which the scan begins.
 	Now time.Time
 
-	// Known is what the last scan of the same directory has left, Next what this one leaves. Without Next every file is
-	// read.
+	// Known is the cache from the last scan of this directory, and Next receives the new cache. Without Known every
+	// file is read.
 	Known *scancache.Dir
 	Next  *scancache.Writer
-	// Has reports whether the content of a file, as Known has it, is still there.
+	// Has reports whether the store still has the content that Known records for a file.
 	Has func(*tree.Entry) bool
-	// Quiet says that no running program can write to the directory. It spares a syncfs, which otherwise makes sure
-	// that later writes through memory maps show in the times of files.
+	// Quiet means that no running program can write to the directory. Scan then skips the syncfs which ensures that
+	// later writes through memory maps update file times.
 	Quiet bool
 	Log   *slog.Logger
 }
 
-// Scanned is what a scan has found.
+// Scanned is the result of a scan.
 type Scanned struct {
 	Top       *tree.Entry // the root directory
 	Content   tree.ID     // of the root directory, in a snapshot
@@ -62,15 +62,15 @@ type Scanned struct {
 	Left      []string    // the first of them, for people: "app.sock (a socket)"
 }
 
-// Scan makes the objects of the tree that a directory is, children before parents.
+// Scan converts a directory to the objects of a tree, children before parents.
 //
-// Of a package only names, content, symlinks and the permission to execute count. An entry that can not be in a
-// package, or that changes while it is read, ends the scan with a *tree.EntryError.
+// A package keeps only names, content, symlinks and the permission to execute. An entry that a package cannot hold, or
+// that changes while it is read, ends the scan with a *tree.EntryError.
 //
-// A snapshot keeps everything but sockets and devices. A file that changes is read three times at most and then taken
-// as it was read; Scanned.Changed counts it.
+// A snapshot keeps everything but sockets and devices. A file that keeps changing is read at most three times. The last
+// read is then used, and Scanned.Changed counts the file.
 //
-// Memory is bounded by the entries of the largest directory and, in a snapshot, the names of files with several names.
+// Memory use grows with the entries of the largest directory and, in a snapshot, with the number of hard-linked files.
 func Scan(ctx context.Context, dir string, objects *tree.Writer, opts ScanOptions) (Scanned, error) {
 	top, err := openDir(dir)
 	if err != nil {
@@ -78,7 +78,7 @@ func Scan(ctx context.Context, dir string, objects *tree.Writer, opts ScanOption
 	}
 	defer top.Close()
 	if opts.Next != nil && !opts.Quiet {
-		// This brings to disk what was written through memory maps. So the next write to the same page sets the times.
+		// Syncing cleans the pages that were written through memory maps. So the next write to such a page updates the file's times.
 		if err := syncFS(top); err != nil {
 			return Scanned{}, err
 		}
@@ -109,7 +109,7 @@ type scan struct {
 	isPackage bool
 	links     map[inode]*link
 	seen      tree.Totals
-	settled   tree.Time // a file that changed later may change again without new times
+	settled   tree.Time // a file changed after this time may change again without new timestamps
 	unchanged uint64
 	skipped   uint64
 	left      []string
@@ -117,18 +117,18 @@ type scan struct {
 	read, changed atomic.Uint64
 }
 
-// link is a file with several names.
+// link is a file with several hard links.
 type link struct {
 	path string // the first one met
 	left uint64 // names not met yet
 }
 
-// item is one name of a directory, and what became of it.
+// item is one entry of a directory, with the result of scanning it.
 type item struct {
 	tree.Entry
 	stat    fileStat
 	gone    bool            // it is not there any more, or left out
-	known   *scancache.File // what the last scan knew, if that holds
+	known   *scancache.File // the cache record, if it is still valid
 	racy    bool            // the next scan must read it again
 	content tree.ID         // of a directory
 	cached  uint64          // of a directory: its records in the next cache
@@ -209,8 +209,8 @@ type scanDir struct {
 	records *scancache.DirWriter
 }
 
-// window scans some names and adds them in order: directories in this goroutine, files on the workers. The error is
-// that of the first name.
+// window scans a batch of names and adds them in order: directories in this goroutine, files on the workers. It returns
+// the error of the first name that failed.
 func (d *scanDir) window(names []string) error {
 	items := make([]item, len(names))
 	var files sync.WaitGroup
@@ -225,7 +225,7 @@ func (d *scanDir) window(names []string) error {
 		}
 		switch {
 		case x.Kind != tree.File || x.gone || x.known != nil:
-		case x.stat.links > 1 && !d.isPackage: // its other names need to know what became of it
+		case x.stat.links > 1 && !d.isPackage: // its other hard links need the result, so read it now
 			d.objects.Workers.Do(func() { x.err = d.file(x) })
 			d.noteLink(x)
 		default:
@@ -245,7 +245,7 @@ func (d *scanDir) window(names []string) error {
 	return nil
 }
 
-// look finds out what a name is, as far as that needs no reading of a file.
+// look determines the kind and metadata of an entry, without reading a file's content.
 func (d *scanDir) look(x *item) error {
 	rel := tree.Join(d.rel, x.Name)
 	err := tree.CheckName(x.Name)
@@ -266,7 +266,7 @@ func (d *scanDir) look(x *item) error {
 	return err
 }
 
-// isGone reports whether an error means that a name is not what it was a moment ago.
+// isGone reports whether an error means that an entry was just removed or replaced.
 func isGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP)
 }
@@ -321,7 +321,7 @@ func (d *scanDir) child(rel string, x *item) error {
 	return d.dir(sub, x, rel, d.depth+1, d.known.Dir(x.Name))
 }
 
-// lookFile makes a file another name of one that was met before, or takes it from the cache. Otherwise it must be read.
+// lookFile records a file as a hard link to an earlier one, or takes it from the cache. Otherwise the file must be read.
 func (d *scanDir) lookFile(rel string, x *item) error {
 	if l := d.links[x.stat.inode]; l != nil {
 		x.Kind, x.Target = tree.HardLink, l.path
@@ -343,7 +343,7 @@ func (d *scanDir) lookFile(rel string, x *item) error {
 	return nil
 }
 
-// unchanged reports whether a file is what it was when its content was read. Programs can not set ctime back.
+// unchanged reports whether a file is unchanged since its content was read. Programs cannot set ctime back.
 func unchanged(old *scancache.File, st *fileStat) bool {
 	return old.Entry.Size == st.size && old.Entry.Time == st.mtime && old.Ctime == st.ctime &&
 		inode{old.Dev, old.Ino} == st.inode
@@ -373,7 +373,7 @@ func (d *scanDir) add(x *item) error {
 
 // file reads a regular file. If it changes meanwhile, a snapshot reads it again, a few times.
 func (d *scanDir) file(x *item) error {
-	// The flags keep it from waiting for a fifo that has taken the file's place.
+	// O_NONBLOCK avoids blocking on a fifo that has replaced the file.
 	f, err := openFileAt(d.f, x.Name, unix.O_RDONLY|unix.O_NONBLOCK, 0)
 	if isGone(err) {
 		x.gone = true
@@ -423,7 +423,7 @@ func (d *scanDir) readFile(f *os.File, x *item) (same bool, err error) {
 	return same, err
 }
 
-// content gives the bytes of a file to out, up to the size that it had. In a snapshot it does not read holes.
+// content writes the bytes of a file to out, up to the size in st. In a snapshot it does not read holes.
 func (d *scanDir) content(f *os.File, st *fileStat, out *tree.FileWriter) error {
 	dataEnd := st.size
 	if st.sparse && !d.isPackage {
@@ -454,7 +454,7 @@ func (d *scanDir) content(f *os.File, st *fileStat, out *tree.FileWriter) error 
 	return nil
 }
 
-// dataFrom returns where the next data begin and end, at whole grains. The rest after the last whole grain is data.
+// dataFrom returns the next data range, rounded outwards to multiples of tree.HoleGrain. A final partial grain is always data.
 func dataFrom(f *os.File, at, size uint64) (start, end uint64) {
 	const grain = tree.HoleGrain
 	start, end = nextData(f, at, size)

@@ -11,20 +11,20 @@ import (
 // inode identifies a file, whatever its name.
 type inode struct{ dev, ino uint64 }
 
-// fileStat is what the kernel says of a file.
+// fileStat is the result of stat.
 type fileStat struct {
 	inode
 	kind         tree.Kind // 0 for sockets and devices
-	leftAs       string    // what it is then: " (a socket)"
+	leftAs       string    // description if kind is 0: " (a socket)"
 	mode         uint32
 	uid, gid     uint32
 	size         uint64
-	links        uint64 // names that the file has
+	links        uint64 // number of hard links
 	sparse       bool   // it has fewer blocks than its size needs
 	mtime, ctime tree.Time
 }
 
-// same reports whether nothing suggests that the content of a file changed between two looks.
+// same reports whether two stats suggest that a file's content is unchanged.
 func (st *fileStat) same(o *fileStat) bool {
 	return st.kind == o.kind && st.size == o.size && st.inode == o.inode && st.mtime == o.mtime && st.ctime == o.ctime
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// target is where a tree becomes a directory: an open parent and a name in it. Directories that are not complete yet,
-// or not used any more, have names beside it.
+// target is the destination of a tree: an open parent directory and a name in it. Unfinished and replaced directories
+// get hidden names in the same parent.
 type target struct {
 	dest, name string
 	parent     *os.Root

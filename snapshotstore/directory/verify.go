@@ -14,16 +14,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// VerifyOptions say what Verify compares.
+// VerifyOptions configure Verify.
 type VerifyOptions struct {
 	// Owner that every entry must have instead of the one in the snapshot. Without it, owners are compared if the
 	// process is root.
 	Owner *Owner
-	// Most differences to return; default 100.
+	// Most is the maximum number of differences to return; default 100.
 	Most int
 }
 
-// Difference is something in which a directory differs from the snapshot.
+// Difference is one way in which a directory differs from the snapshot.
 type Difference struct{ Path, What string }
 
 func (d Difference) String() string { return d.Path + ": " + d.What }
@@ -132,7 +132,7 @@ type verifyDir struct {
 	have  []string // names not met yet
 }
 
-// extraBefore notes names that the snapshot does not have: those before a name, or all that are left for "".
+// extraBefore reports the names on disk that sort before name and are not in the snapshot. "" means all remaining names.
 func (d *verifyDir) extraBefore(name string) error {
 	for len(d.have) > 0 && (name == "" || d.have[0] < name) {
 		if err := d.note(tree.Join(d.rel, d.have[0]), "not in the snapshot"); err != nil {
@@ -191,7 +191,7 @@ func (d *verifyDir) child(e *tree.Entry) error {
 	return d.dir(sub, e, rel, d.depth+1)
 }
 
-// compare returns in what an entry that is no directory differs.
+// compare returns the differences of an entry that is not a directory.
 func (d *verifyDir) compare(e *tree.Entry) ([]string, error) {
 	st, err := statAt(d.f, e.Name)
 	switch {

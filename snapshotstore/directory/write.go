@@ -20,7 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Writer makes directories of trees, and compares them. Its methods may be called by several goroutines at once.
+// Writer creates directories from trees, and compares directories with trees. It is safe for concurrent use.
 type Writer struct {
 	Trees   *tree.Reader
 	Workers int                                   // files that are written at the same time
@@ -38,14 +38,14 @@ type Writer struct {
 // files, and ten times as long for 1,000.
 const syncEachMost = 48
 
-// writing is one tree on its way to a directory. One goroutine goes through the directories and opens the files, and workers fill them.
-// So workers do not wait for a directory's lock, and a directory is finished without waiting for its files.
+// writing is the state of writing one tree to a directory. One goroutine walks the directories and opens the files, and workers
+// fill them. So workers do not wait for a directory's lock, and a directory is finished without waiting for its files.
 type writing struct {
 	version tree.Version
 	key     *tree.Key // of a snapshot
-	owner   *Owner    // nil for those of the tree
+	owner   *Owner    // nil: use the owners in the tree
 	known   *scancache.Dir
-	next    *scancache.Writer // nil if nothing is to be remembered
+	next    *scancache.Writer // nil if no cache is written
 
 	trees   *tree.Reader
 	ctx     context.Context // of run
@@ -58,7 +58,7 @@ type writing struct {
 	workers int
 	opened  chan openFile
 	files   sync.WaitGroup // of the files that are open
-	flush   chan struct{}  // holds one: another flushEvery bytes were written
+	flush   chan struct{}  // capacity 1: another flushEvery bytes were written
 
 	written, reused atomic.Uint64
 	dirty           atomic.Int64 // files and directories to bring to disk
@@ -68,8 +68,8 @@ func (w *Writer) writing(version tree.Version) *writing {
 	return &writing{version: version, trees: w.Trees, workers: w.Workers, isRoot: os.Geteuid() == 0}
 }
 
-// run makes a directory of a parent the tree, until it is on disk. It returns where the records of the directory are in
-// the next cache.
+// run writes the tree to the named directory in parent, and syncs it. It returns the offset of the directory's records
+// in the next cache.
 func (x *writing) run(ctx context.Context, parent *os.Root, name string, e *tree.Entry) (cached uint64, err error) {
 	err = parent.Mkdir(name, 0o700)
 	if x.fresh = err == nil; err != nil && !errors.Is(err, fs.ErrExist) {
@@ -99,11 +99,12 @@ func (x *writing) run(ctx context.Context, parent *os.Root, name string, e *tree
 	return cached, err
 }
 
-// flushEvery is after how many bytes the disk is set to work. The kernel would wait until a tenth of its memory is to be written.
+// flushEvery is the number of written bytes after which a background sync starts. The kernel alone would wait until a
+// tenth of its memory is dirty.
 const flushEvery = 16 << 20
 
-// flushBeside brings written bytes to disk while more are unpacked, until the returned function is called. A failure ends the writing: the kernel
-// reports it only once.
+// flushBeside syncs written bytes in the background, until the returned function is called. A failed sync aborts the
+// writing, because the kernel reports the error only once.
 func (x *writing) flushBeside() (wait func()) {
 	x.flush = make(chan struct{}, 1)
 	var flusher sync.WaitGroup
@@ -122,7 +123,7 @@ func (x *writing) flushBeside() (wait func()) {
 
 // wrote counts bytes of files.
 func (x *writing) wrote(n uint64) {
-	if x.written.Add(n)%flushEvery < n && x.dirty.Load() > x.each { // a few files are synced one by one, without the writes of others
+	if x.written.Add(n)%flushEvery < n && x.dirty.Load() > x.each { // few files are synced one by one instead
 		select {
 		case x.flush <- struct{}{}:
 		default:
@@ -148,7 +149,7 @@ func (x *writing) open(parent *os.Root, name string) error {
 	return err
 }
 
-// settle brings to disk what was changed: now, or with everything else at the end.
+// settle syncs a changed file now, or leaves it to the syncfs at the end.
 func (x *writing) settle(f *os.File) error {
 	if x.dirty.Add(1) <= x.each {
 		return f.Sync()
@@ -159,7 +160,7 @@ func (x *writing) settle(f *os.File) error {
 // output is one entry that becomes a file or directory.
 type output struct {
 	tree.Entry
-	stat   fileStat // of what is there
+	stat   fileStat // of the existing entry
 	exists bool
 	known  *scancache.File // what the cache says about it
 	cached uint64          // of a directory: where its records are in the next cache
@@ -173,12 +174,12 @@ type outputDir struct {
 	depth   int
 	known   *scancache.Dir
 	fresh   bool     // it is empty
-	have    []string // names that are there and not met yet
+	have    []string // existing names that were not visited yet
 	changed bool     // a name was added or removed
 	records *scancache.DirWriter
 }
 
-// write makes the directory what e says, and returns where its records are in the next cache.
+// write makes the directory match e, and returns the offset of its records in the next cache.
 func (d *outputDir) write(e *tree.Entry) (cached uint64, err error) {
 	d.records = d.next.Dir()
 	if err = d.list(); err == nil {
@@ -196,7 +197,7 @@ func (d *outputDir) write(e *tree.Entry) (cached uint64, err error) {
 	return d.records.Finish(), nil
 }
 
-// list finds out what is there.
+// list reads the names that already exist in the directory.
 func (d *outputDir) list() error {
 	if d.depth > d.trees.Limits(d.version).Depth {
 		return tree.ErrTooDeep
@@ -215,7 +216,7 @@ func (d *outputDir) list() error {
 	return err
 }
 
-// fill makes the entries of the directory, and removes what is not among them.
+// fill creates the entries of the directory, and removes all others.
 func (d *outputDir) fill(e *tree.Entry) error {
 	var some []*output
 	for sub, err := range d.trees.Entries(d.ctx, e, d.version) {
@@ -257,7 +258,7 @@ func (d *outputDir) record(some []*output) {
 	}
 }
 
-// removeBefore removes names that are there and not in the tree: those before a name, or all that are left for "".
+// removeBefore removes the existing names that sort before name and are not in the tree. "" means all remaining names.
 func (d *outputDir) removeBefore(name string) error {
 	for len(d.have) > 0 && (name == "" || d.have[0] < name) {
 		if err := d.remove(d.have[0]); err != nil {
@@ -363,8 +364,8 @@ func (d *outputDir) symlink(x *output) error {
 	return d.metaAt(x)
 }
 
-// hardLink makes another name of a file. It goes through the path one directory at a time, so that the path can not
-// lead out of the tree.
+// hardLink creates a hard link. It opens the target's path one directory at a time, so that the path cannot lead out of
+// the tree.
 func (d *outputDir) hardLink(x *output) error {
 	d.files.Wait()
 	from, name, err := parentOf(d.top, x.Target)

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// openAhead is how many open files may wait for a worker. Making a file may wait for the disk, and workers go on meanwhile.
+// openAhead is how many open files may wait for a worker. The queue keeps the workers busy while creating a file blocks on the disk.
 const openAhead = 256
 
 // openFile is a file that waits for its content.
@@ -23,7 +23,7 @@ type openFile struct {
 	rel   string
 }
 
-// startWorkers has files filled and closed as they are opened. The returned function waits for the last one.
+// startWorkers starts the workers that fill and close opened files. The returned function waits for the last file.
 func (x *writing) startWorkers() (wait func()) {
 	x.opened = make(chan openFile, openAhead)
 	var workers sync.WaitGroup
@@ -109,9 +109,9 @@ func (x *writing) writeFile(f *os.File, o *output) error {
 	return err
 }
 
-// content makes the bytes of a file right and returns how many it wrote.
+// content writes the parts of a file that differ from the entry, and returns the number of bytes written.
 func (x *writing) content(f *os.File, o *output) (written uint64, err error) {
-	var size uint64 // up to where the file is known to reach
+	var size uint64 // the file is at least this long
 	if o.exists {
 		if size = o.stat.size; size > o.Size {
 			if err := f.Truncate(int64(o.Size)); err != nil {
@@ -142,7 +142,7 @@ func (x *writing) content(f *os.File, o *output) (written uint64, err error) {
 	return written, err
 }
 
-// leaf writes a chunk or makes a hole. It returns the size of the chunk, and up to where the file reaches at least.
+// leaf writes a chunk or makes a hole. It returns the size of the chunk, and a lower bound for the file's length.
 func (x *writing) leaf(f *os.File, l tree.Leaf, exists bool) (n, end uint64, err error) {
 	if l.ID.IsZero() {
 		if exists {
@@ -187,7 +187,7 @@ func writeSparse(f io.WriterAt, data []byte, at uint64) (end uint64, err error) 
 	return end, nil
 }
 
-// existingFile knows which chunks and holes a file has that is already there. Leaves must be asked for in order.
+// existingFile tells which chunks and holes an existing file already has. Leaves must be queried in order.
 type existingFile struct {
 	f     *os.File // nil if nothing is known, as of a new file
 	size  uint64
@@ -243,7 +243,7 @@ func (e *existingFile) matches(l tree.Leaf) bool {
 
 var chunkBuffers = sync.Pool{New: func() any { return new([tree.MaxChunk]byte) }}
 
-// reads reads the place of a leaf, but not the holes in it, and reports whether the leaf is there.
+// reads reports whether the file has the leaf at its offset, by reading that range. It skips the file's holes.
 func (e *existingFile) reads(l tree.Leaf) (bool, error) {
 	switch {
 	case l.At+l.Bytes > e.size:

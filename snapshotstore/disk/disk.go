@@ -1,5 +1,5 @@
-// Package disk is how the store changes its own directory. Tests put a Disk in between that dies, fails, or forgets
-// what was not synced.
+// Package disk is the interface through which the store writes to its own directory. Tests substitute a Disk that
+// crashes, fails, or loses unsynced data.
 package disk
 
 import (
@@ -49,7 +49,7 @@ func (OS) SyncDir(path string) error {
 // TempSuffix ends the names of files that are not complete. A store removes them when it is opened.
 const TempSuffix = ".tmp"
 
-// WriteFile makes a file appear with all its data, or not at all. It replaces an older one.
+// WriteFile creates or replaces a file atomically, and syncs it.
 func WriteFile(d Disk, path string, data []byte) error {
 	temp := path + TempSuffix
 	f, err := d.Create(temp)

@@ -1,8 +1,8 @@
-// Package scancache remembers which content a file had when it was last read. A file whose size, times and inode are
-// the same need not be read again.
+// Package scancache records the content that each file had when it was last read. A file whose size, times and inode
+// are unchanged need not be read again.
 //
-// A cache is a tree of blocks with one list of records for each directory. It is read side by side with the
-// directories, by names in ascending order, so that it needs memory for one block of each level.
+// A cache is a tree of blocks, with one list of records per directory. It is read in step with the directory scan, in
+// ascending order of names. So it needs memory for only one block per directory level.
 //
 //	cache  = "ISOSCAN1" created[8] block*
 //	block  = length[4] tag[32] kind[1] payload      length of kind and payload, at most 1 MiB
@@ -13,7 +13,7 @@
 //	record = 'f' ctime dev ino entry                 entry as in a snapshot, ctime as its time
 //	       | 'd' nameLen name offset                 of that directory's index
 //
-// A block proves by its tag where and in which cache it is. Any damage means that files are read, and nothing more.
+// A block's tag authenticates its content, its offset and its cache. The only effect of damage is that files are read again.
 package scancache
 
 const (
@@ -23,8 +23,8 @@ const (
 	endLen    = tagLen + 17    // the last block
 	fullBlock = 64 << 10       // bytes after which a block of records ends
 	maxBlock  = 1 << 20        // bytes of a block
-	maxSize   = int64(1) << 30 // bytes of a cache: files beyond are not remembered
-	maxCaches = 1024           // in a directory: the oldest go
+	maxSize   = int64(1) << 30 // bytes of a cache: further files are not recorded
+	maxCaches = 1024           // per directory: Trim removes the oldest
 
 	kindRecords = 'E'
 	kindIndex   = 'I'

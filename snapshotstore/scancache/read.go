@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// ErrDamaged is a cache that can not be used.
+// ErrDamaged means that a cache is unusable.
 var ErrDamaged = errors.New("scan cache is damaged")
 
-// File is what a regular file looked like when its content was read.
+// File records the stat and the content of a regular file at the time it was read.
 type File struct {
 	Ctime    tree.Time // of the last change of its inode
 	Dev, Ino uint64
@@ -37,12 +37,12 @@ type Cache struct {
 	removed bool
 }
 
-// Open opens the cache at path. If there is none, or with ErrDamaged, the Cache is empty and can be replaced.
+// Open opens the cache at path. If the file is missing or damaged (ErrDamaged), the returned Cache is empty but can be replaced.
 func Open(d disk.Disk, path string, key *tree.Key) (*Cache, error) {
 	c := &Cache{disk: d, path: path, key: key}
 	f, err := os.Open(path)
 	if err != nil {
-		return c, nil // it is as good as none
+		return c, nil // treat it as missing
 	}
 	info, err := f.Stat()
 	if err == nil {

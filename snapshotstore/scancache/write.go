@@ -24,8 +24,8 @@ type Writer struct {
 	err     error
 }
 
-// Replace begins a new cache in the place of c. created, any number that no cache had before, tells its blocks from
-// those of older ones.
+// Replace starts a new cache that will replace c. created must differ from the value of every earlier cache, so that
+// stale blocks are rejected.
 func (c *Cache) Replace(created int64) *Writer {
 	w := &Writer{old: c, at: headerLen}
 	binary.LittleEndian.PutUint64(w.created[:], uint64(created))
@@ -74,8 +74,8 @@ func (w *Writer) block(kind byte, payload []byte) uint64 {
 
 func (w *Writer) full() bool { return w.err != nil || w.at > maxSize }
 
-// Commit ends the cache and puts it in the place of the old one. If both say the same, the old one stays. root is what
-// DirWriter.Finish returned for the root directory.
+// Commit finishes the cache and replaces the old one, unless both have the same records. root is the result of
+// DirWriter.Finish for the root directory.
 func (w *Writer) Commit(root uint64) error {
 	if w.err == nil && w.old.f != nil && !w.old.removed && w.same == w.files && w.same == w.old.files {
 		w.Drop()
@@ -147,7 +147,7 @@ func (d *DirWriter) Dir(name string, at uint64) {
 	d.flush(fullBlock)
 }
 
-// flush writes the records that wait, if they are more than most bytes.
+// flush writes the buffered records if they exceed most bytes.
 func (d *DirWriter) flush(most int) {
 	if len(d.part) <= most {
 		return

@@ -2,7 +2,7 @@ package tree
 
 const anyLevel = -1
 
-// Child is a reference to an object, with what the object must be.
+// Child is a reference to an object, with the kind, version and level that the object must have.
 type Child struct {
 	Ref
 	Kind    ObjectKind
@@ -25,7 +25,7 @@ func StateRoot(id ID) Child {
 	return Child{Ref: Ref{ID: id}, Kind: Root, version: Snapshot, level: anyLevel, root: true}
 }
 
-// fits reports whether an object can stand where c leads to.
+// fits reports whether o has the kind, version and level that c requires.
 func (c Child) fits(o *Object) bool {
 	if c.Kind == anyRoot {
 		return o.Kind == Root || o.Kind == Directory && o.Version == Package
@@ -42,8 +42,8 @@ func (o *Object) Children() []Child {
 	return out
 }
 
-// Parts returns the references of an object without those of its entries. A root has one to its directory; a list or a
-// large directory has some to its parts.
+// Parts returns the references of an object, except those in its entries. A root refers to its directory; a list or a
+// large directory refers to its parts.
 func (o *Object) Parts() []Child {
 	if o.Root != nil {
 		return o.Root.Entry().Children(Snapshot)

@@ -12,13 +12,13 @@ var buffers = sync.Pool{New: func() any { return new([1 << 20]byte) }}
 
 // FileWriter cuts the content of one file into chunks and holes. Close must be called when it is not needed any more.
 //
-// In snapshots zeros that fill whole grains are holes, however the file system keeps them. So a file that is restored
-// elsewhere has the same ID.
+// In a snapshot, every aligned block of HoleGrain zeros is a hole, regardless of how the file system stores it. So a
+// file that is restored elsewhere has the same ID.
 type FileWriter struct {
 	refs refWriter
 	buf  *[1 << 20]byte
 	have int    // bytes in buf that are not cut yet
-	hole uint64 // zeros before what comes next
+	hole uint64 // length of the pending hole
 	size uint64
 }
 
@@ -104,7 +104,7 @@ func (f *FileWriter) endHole() error {
 	return f.refs.add(0, Ref{Totals: Totals{Bytes: n}})
 }
 
-// cut makes chunks of what is in the buffer, and of all of it if that is the end.
+// cut splits the buffered bytes into chunks. Unless end is set, it keeps a remainder of less than MaxChunk.
 func (f *FileWriter) cut(end bool) error {
 	data := f.buf[:f.have]
 	var pieces [][]byte

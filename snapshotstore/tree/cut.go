@@ -14,8 +14,8 @@ const (
 	maskLate  = uint64(1<<14-1) << (64 - 14)
 )
 
-// gearTable gives each byte value a random number. It is part of the format, and therefore computed, never drawn: two
-// machines must cut alike.
+// gearTable maps each byte value to a pseudo-random number. It is derived from a fixed string, because all machines
+// must cut at the same places.
 type gearTable [256]uint64
 
 var gear = sync.OnceValue(func() *gearTable {

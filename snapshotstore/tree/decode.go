@@ -2,7 +2,7 @@ package tree
 
 import "encoding/binary"
 
-// Decoder takes encoded values apart. After bytes that no encoder writes it has failed, and returns zero values.
+// Decoder reads encoded values. After any non-canonical input it is in the failed state, and returns zero values.
 type Decoder struct {
 	rest    []byte
 	version Version // of entries
@@ -18,7 +18,7 @@ func (d *Decoder) More() bool { return len(d.rest) > 0 && !d.failed }
 // Failed reports whether something could not be read.
 func (d *Decoder) Failed() bool { return d.failed }
 
-// Fail makes the Decoder fail: the caller has found a value that can not be.
+// Fail puts the Decoder in the failed state. The caller uses it for an invalid value.
 func (d *Decoder) Fail() { d.failed = true }
 
 func (d *Decoder) take(n uint64) []byte {
@@ -132,7 +132,7 @@ func (d *Decoder) packageEntry(e *Entry) {
 	case e.Kind == File && (e.Mode == ModeFile || e.Mode == ModeExec):
 		d.file(e)
 	case e.Kind == Symlink && e.Mode == ModeSymlink:
-		// Whether it leads out depends on its depth, which the writer of the directory knows.
+		// Whether the link leaves the tree depends on its depth, so directory.Writer checks that.
 		e.Target = d.String()
 		d.failed = d.failed || CheckTarget(e.Target, MaxTarget) != nil
 	default:

@@ -15,9 +15,9 @@ type Change struct {
 	Old, New *Entry
 }
 
-// Diff calls each for all paths in which snapshot b differs from a, in the order of Walk. A directory that only one of
-// them has is followed by all that is in it. An entry whose kind changed is removed and added. Times alone are no
-// difference. Diff does not read subtrees that have the same ID. each may return fs.SkipAll to end it.
+// Diff calls each for every path at which snapshot b differs from a, in the order of Walk. An added or removed
+// directory is followed by all its contents. An entry whose kind changed is reported as removed and added. Diff ignores
+// times, and skips subtrees with equal IDs. each may return fs.SkipAll to stop.
 func (r *Reader) Diff(ctx context.Context, a, b ID, each func(Change) error) error {
 	d := &differ{r: r, ctx: ctx, each: each}
 	if err := d.roots(a, b); err != fs.SkipAll {

@@ -1,15 +1,15 @@
-// Package tree is the format of packages and snapshots: trees of objects that are named by their content.
+// Package tree defines the format of packages and snapshots: Merkle trees of content-addressed objects.
 //
-// An object has at most MaxObject plain bytes. Its ID is their BLAKE3 hash, which in snapshots has a key. There are
-// four kinds:
+// An object has at most MaxObject plain bytes. Its ID is their BLAKE3 hash, which is keyed in snapshots. There are four
+// kinds:
 //
-//	chunk      a piece of a file, cut where the content says (cut.go)
+//	chunk      a piece of a file, with content-defined boundaries (cut.go)
 //	list       refs to the chunks, or smaller lists, of one large file
 //	directory  entries, or refs to the parts of one large directory
 //	root       the root of a snapshot
 //
-// A package is the ID of its root directory, a snapshot the ID of its root. The same content has the same ID on every
-// machine.
+// A package is identified by the ID of its root directory, a snapshot by the ID of its root object. The same content
+// has the same ID on every machine.
 //
 // # Packages: version 1
 //
@@ -32,8 +32,8 @@
 //
 // Level 0 in the entry of a file means that its refs are chunks.
 //
-// Each ref states the totals of what it leads to, and every reader that follows the ref checks them. So the totals in a
-// root hold for the whole tree. One comparison refuses a tree that is too large, however often it repeats its parts.
+// Each ref states the totals of its subtree, and every reader that follows the ref checks them. So the totals in a root are valid
+// for the whole tree. One comparison at the root rejects a tree that is too large, even if it repeats subtrees.
 //
 // # Snapshots: version 2
 //
@@ -53,11 +53,10 @@
 // mode is at most 07777; that of a hard link is 0, and its meta is empty. seconds is a signed (zigzag) varint.
 // Attributes are in ascending order: user.* and the two system.posix_acl_*, together at most 64 KiB.
 //
-// A ref in a file or list whose id is all zeros is a hole. Zeros that fill whole grains of 64 KiB, counted from the
-// beginning of the file, are always a hole, however the file system keeps them. The data between holes are cut into
-// chunks by themselves.
+// A ref in a file or list whose id is all zeros is a hole. Every aligned 64 KiB block of zeros (a grain) is a hole,
+// regardless of how the file system stores it. Each run of data between holes is chunked separately.
 //
-// content is the keyed hash of the root's entry: without name and time, and with the directory's content in the place
-// of its id. The content of a directory is the keyed hash of its entries one after the other, changed in the same way.
-// The parts of a large directory do not matter for it.
+// content identifies a snapshot without its times. It is the keyed hash of the root's entry, with name and time cleared and the
+// directory's id replaced by the directory's content. The content of a directory is the keyed hash of its concatenated entries,
+// with times and ids changed in the same way. It does not depend on how a large directory is split.
 package tree

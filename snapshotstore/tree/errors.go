@@ -27,8 +27,7 @@ type EntryError struct {
 func (e *EntryError) Error() string { return fmt.Sprintf("entry %q: %v", e.Path, e.Err) }
 func (e *EntryError) Unwrap() error { return e.Err }
 
-// At returns err as an *EntryError with that path. An error that names an entry already stays as it is, and so does
-// nil.
+// At wraps err in an *EntryError with that path. It returns nil and an existing *EntryError unchanged.
 func At(path string, err error) error {
 	var e *EntryError
 	if err == nil || errors.As(err, &e) {
@@ -37,8 +36,8 @@ func At(path string, err error) error {
 	return &EntryError{path, err}
 }
 
-// Error reports an object that is not damaged but can not stand where the tree has it. The tree was made wrong; to
-// fetch the object again does not help.
+// Error reports an object that is intact but invalid at its position in the tree. The tree was built wrongly, so
+// fetching the object again does not help.
 type Error struct {
 	ID     ID
 	Reason string

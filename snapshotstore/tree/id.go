@@ -52,8 +52,8 @@ func (id *ID) UnmarshalText(text []byte) error {
 // PlainName returns the ID of an object of a package: its BLAKE3 hash.
 func PlainName(plain []byte) ID { return blake3.Sum256(plain) }
 
-// Key names the objects of snapshots by their keyed BLAKE3 hash, so that an ID tells a stranger nothing about the
-// content. A Key may be used by several goroutines at once.
+// Key names the objects of snapshots by their keyed BLAKE3 hash, so that an ID reveals nothing about the content
+// without the key. A Key is safe for concurrent use.
 type Key struct {
 	secret [32]byte
 	pool   sync.Pool // of hashers, which are 10 KiB each

@@ -35,8 +35,8 @@ func (t Time) Before(o Time) bool { return t.Sec < o.Sec || t.Sec == o.Sec && t.
 // Xattr is an extended attribute.
 type Xattr struct{ Name, Value string }
 
-// KeptXattr reports whether snapshots keep an attribute: those of programs and access control lists. Others belong to
-// the machine.
+// KeptXattr reports whether snapshots keep an extended attribute: user.* and the access control lists. Other attributes
+// are specific to the machine.
 func KeptXattr(name string) bool {
 	if name == "system.posix_acl_access" || name == "system.posix_acl_default" {
 		return true
@@ -80,8 +80,8 @@ func appendMeta(dst []byte, m *Meta) []byte {
 
 // SnapshotRoot is the root object of a snapshot.
 type SnapshotRoot struct {
-	// Content names what the snapshot holds except for the times: two snapshots with the same Content are of the same
-	// state.
+	// Content is a hash of everything in the snapshot except the times. Two snapshots with the same Content have the
+	// same data.
 	Content ID
 	Mode    uint32
 	Meta
@@ -113,8 +113,8 @@ func (o *Object) decodeRoot(d *Decoder) error {
 	return nil
 }
 
-// appendContent encodes an entry without what changes when the same content is written again: its time and, for a
-// directory, the times beneath it. dir is the content of that directory.
+// appendContent encodes an entry for the content hash, without its time. For a directory, dir is its content hash,
+// which replaces the ID.
 func appendContent(dst []byte, e *Entry, dir ID) []byte {
 	same := *e
 	same.Time = Time{}

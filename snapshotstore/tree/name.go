@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// CheckName refuses what is not one name in a directory. Names are bytes and need not be UTF-8.
+// CheckName returns an error unless name is a valid single path component. Names are bytes and need not be UTF-8.
 func CheckName(name string) error {
 	switch {
 	case name == "", name == ".", name == "..":
@@ -18,11 +18,11 @@ func CheckName(name string) error {
 	return nil
 }
 
-// CheckTarget refuses a symlink of a package whose target could lead out of the tree. depth is the number of
-// directories between the root and the symlink.
+// CheckTarget returns an error if a symlink in a package could lead out of the tree. depth is the number of directories
+// between the root and the symlink.
 //
-// ".." is allowed at the beginning only, where it is counted from a real directory. After a name it could follow
-// another symlink to a directory that is less deep.
+// ".." is allowed only at the beginning, where it starts from a real directory. After a name, it could start from the
+// target of another symlink, which may be nearer to the root.
 func CheckTarget(target string, depth int) error {
 	switch {
 	case !GoodTarget(target):
@@ -45,8 +45,8 @@ func CheckTarget(target string, depth int) error {
 	return nil
 }
 
-// GoodTarget reports whether the kernel accepts a text as the target of a symlink. Snapshots keep any such text,
-// because nothing here follows it.
+// GoodTarget reports whether the kernel accepts a string as the target of a symlink. Snapshots keep any such target,
+// because the store never follows symlinks.
 func GoodTarget(target string) bool {
 	return target != "" && len(target) <= MaxTarget && !strings.Contains(target, "\x00")
 }
@@ -64,7 +64,7 @@ func GoodPath(p string) bool {
 	return true
 }
 
-// Join appends one name to a path. It changes no byte of either, as path.Join would.
+// Join appends one name to a path. Unlike path.Join, it does not clean the result.
 func Join(dir, name string) string {
 	if dir == "." {
 		return name

@@ -47,8 +47,8 @@ const (
 	ModeSymlink = 0o777
 )
 
-// Ref leads to an object and states the totals beneath it. Of chunks and lists only Bytes is used. A Ref without an ID
-// is a hole; only files of snapshots have holes.
+// Ref refers to an object and states the totals of its subtree. For chunks and lists only Bytes is used. A Ref with a
+// zero ID is a hole; only files of snapshots have holes.
 type Ref struct {
 	ID ID
 	Totals

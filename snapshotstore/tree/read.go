@@ -11,7 +11,7 @@ import (
 type Reader struct {
 	// Get returns the plain bytes of an object, which it has verified. They may be in the Scratch.
 	Get func(ID, *Scratch) ([]byte, error)
-	// Packages and Snapshots bound the trees that are read, as their roots state the totals.
+	// Packages and Snapshots limit the trees that are read. They are checked against the totals in the root.
 	Packages, Snapshots Limits
 }
 
@@ -44,10 +44,10 @@ func (r *Reader) Unbounded(c Child) (*Object, error) {
 	}
 	switch {
 	case !c.fits(o):
-		return nil, &Error{c.ID, "not of the kind that leads to it"}
+		return nil, &Error{c.ID, "its kind does not match the reference to it"}
 	case !c.root && o.Totals != c.Totals:
-		return nil, &Error{c.ID, "totals are not those that lead to it"}
-	case c.level != anyLevel && o.Totals == Totals{} && !c.only: // earlier releases made an only part of one empty directory in 256
+		return nil, &Error{c.ID, "its totals do not match the reference to it"}
+	case c.level != anyLevel && o.Totals == Totals{} && !c.only: // older releases gave one in 256 empty directories a single empty part
 		return nil, &Error{c.ID, "an empty part"}
 	}
 	return o, nil
@@ -69,8 +69,8 @@ func (r *Reader) Root(id ID, version Version) (*Entry, error) {
 	return o.Root.Entry(), nil
 }
 
-// Entries yields what is in a directory, in order of names. It holds one part of the directory in memory at a time.
-// After an error nothing more comes.
+// Entries yields the entries of a directory in order of names. It holds one part of the directory in memory at a time.
+// An error ends the sequence.
 func (r *Reader) Entries(ctx context.Context, dir *Entry, version Version) iter.Seq2[*Entry, error] {
 	return func(yield func(*Entry, error) bool) {
 		last := ""
@@ -117,7 +117,7 @@ type Leaf struct {
 	At uint64
 }
 
-// Leaves yields what a file consists of, in order. After an error nothing more comes.
+// Leaves yields the chunks and holes of a file, in order. An error ends the sequence.
 func (r *Reader) Leaves(ctx context.Context, file *Entry, version Version) iter.Seq2[Leaf, error] {
 	return func(yield func(Leaf, error) bool) {
 		var at uint64

@@ -2,8 +2,8 @@ package tree
 
 import "sync"
 
-// Scratch is memory for reading one object: as stored, decrypted and decompressed. To reuse it spares the garbage collector three times the bytes that
-// are read. A nil Scratch allocates.
+// Scratch is reusable memory for reading one object: as stored, decrypted and decompressed. Without it, each read would
+// allocate three times the object's size. A nil Scratch allocates.
 type Scratch struct {
 	used int
 	room [3*MaxObject + 1024]byte

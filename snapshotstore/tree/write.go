@@ -173,8 +173,8 @@ func (w *Writer) Dir() *DirWriter {
 	return d
 }
 
-// Add appends an entry; names must come in ascending order. content is that of a directory, as its DirWriter returned
-// it.
+// Add appends an entry; names must come in ascending order. For a directory, content is the content hash from its
+// DirWriter's Finish.
 func (d *DirWriter) Add(e *Entry, content ID) error {
 	if d.content != nil {
 		d.buf = appendContent(d.buf[:0], e, content)
@@ -201,7 +201,7 @@ func (d *DirWriter) close() error {
 	return d.refs.add(0, part)
 }
 
-// Finish returns the directory and, in a snapshot, its content without the times.
+// Finish returns the ref to the directory and, in a snapshot, its content hash, which ignores times.
 func (d *DirWriter) Finish() (dir Ref, content ID, err error) {
 	if d.part == nil && len(d.refs.levels) == 0 {
 		d.part = appendHeader(nil, Directory, d.refs.w.version, 0) // an empty directory
