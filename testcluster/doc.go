@@ -1,4 +1,4 @@
-// Package testcluster runs real nodes as real processes, breaks them, and compares their State with reality.
+// Package testcluster runs real nodes as real processes, injects faults, and compares their State with reality.
 //
 //	c := testcluster.Start(t, 3)               // three machines, one cluster
 //	dir := testcluster.Chain(5).Write(t)
@@ -6,10 +6,10 @@
 //	c.WaitLeader().PowerOff()
 //	c.AwaitSettled(time.Minute, 1)
 //
-// A node has network, mount, process, host-name, IPC and cgroup namespaces of its own. It sees no other node's files,
-// and every node's paths are the same. Nothing in the product knows that it is being tested: partitions are made in the
-// network, deaths by signals, full disks by small ones.
+// Each node has its own network, mount, process, host-name, IPC and cgroup namespaces. All nodes use the same paths,
+// and none sees another's files. The product has no test hooks: partitions are made in the network, deaths are signals,
+// and full disks are small disks.
 //
-// At the end of each test Invariants looks at processes, sockets, files and an
-// outside observer, compares them with State, and ends everything. See DESIGN.md.
+// After each test, Invariants compares State with the processes, sockets and files, and with the journal of an external
+// observer. Then it stops everything. See DESIGN.md.
 package testcluster

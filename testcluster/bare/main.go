@@ -1,7 +1,7 @@
-// Bare runs only raft and serf, with the product's timers and their own transports. An agent's idle memory and CPU are
-// compared with it.
+// Bare runs only raft and serf, with the product's timers and the libraries' own transports. It is the baseline for an
+// agent's idle memory and CPU use.
 //
-//	bare DIR IP SELF PEER...    SELF and PEERs are names; the first of all, sorted, bootstraps with everybody
+//	bare DIR IP SELF PEER...    SELF and PEERs are names; the first in sorted order bootstraps the cluster
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Demo shows what Isonomia is for, on this machine, in real processes. It spreads StaffTracker over three nodes, kills the
-// leader, and deploys version 2 through another node. It prints each command as one would type it.
+// Demo demonstrates Isonomia on this machine, with real processes. It deploys StaffTracker on three nodes, kills the
+// leader, and deploys version 2 through another node. It prints each command as an operator would type it.
 package main
 
 import (

@@ -1,15 +1,14 @@
 //go:build linux
 
-// Command hostinit is the first process of a test host and the wrapper through
-// which the agent is started there.
+// Command hostinit is PID 1 of a simulated machine. It is also the wrapper that starts the agent there.
 //
 //	hostinit            PID 1 of the host: one JSON request per line on stdin,
 //	                    one JSON reply per line on stdout. End of input (the
 //	                    test process is gone) ends it, and with it the host.
 //	hostinit run [--syncs] PROGRAM ARGS...
-//	                    joins the cgroup of the agent and becomes PROGRAM. With
-//	                    --syncs every fsync of PROGRAM asks the process at the
-//	                    other end of file descriptor 3 first.
+//	                    joins the cgroup of the agent and executes PROGRAM. With
+//	                    --syncs every fsync of PROGRAM waits for the process at the
+//	                    other end of file descriptor 3 to decide its result.
 package main
 
 import (

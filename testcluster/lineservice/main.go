@@ -1,5 +1,5 @@
-// Command lineservice is a service that keeps lines in the server of another service, through that server's own client
-// program.
+// Command lineservice is a test service that stores lines in a server that another service provides, through that
+// server's client program.
 //
 // Environment: HOST and PORT are where to listen. ADD is a shell command that stores $LINE durably, LIST one that
 // prints all lines. VERSION, ISONOMIA_SERVICE and ISONOMIA_NODE name this process. Served: /state (GET lists the lines,

@@ -1,11 +1,11 @@
 // Package pages reads the code blocks of the documentation, for tests that run them.
 //
-// A comment before a block tells the test more. Readers do not see it:
+// An HTML comment before a block gives the test instructions, and is invisible to readers:
 //
 //	<!-- on: n2 n3 -->               the commands run on these nodes; default n1
 //	<!-- file: shop/services.hcl --> the block is the content of this file
 //	<!-- not run: REASON -->         the commands cannot run in a test
-//	<!-- not a model -->             HCL that is no model
+//	<!-- not a model -->             the block is HCL, but not a model
 package pages
 
 import (

@@ -1,4 +1,4 @@
-// Command sqliteservice is a service that keeps numbered lines in an SQLite database that another service provides.
+// Command sqliteservice is a test service that stores numbered lines in an SQLite database that another service provides.
 //
 // Environment: HOST and PORT are where to listen, and DB is the database's file. VERSION, ISONOMIA_SERVICE and
 // ISONOMIA_NODE name this process. Served: /state (GET reads the lines in order, POST appends one), /healthz, and for

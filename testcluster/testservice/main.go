@@ -1,16 +1,16 @@
-// Command testservice is the service that tests deploy. It answers HTTP on HOST:PORT, and reports its events to an
-// outside observer before their consequences can be seen. It does not use net/http, so that a thousand of them fit on a
+// Command testservice is the service that tests deploy. It answers HTTP on HOST:PORT, and reports each event to an
+// external observer before the event's effects are visible. It avoids net/http, so that a thousand instances fit on a
 // small machine.
 //
 // Environment:
 //
-//	HOST, PORT   where to listen; no PORT: nowhere
-//	ADDRESS      HOST:PORT that leads there; default: the same
+//	HOST, PORT   where to listen; without PORT it does not listen
+//	ADDRESS      the address at which clients reach it; default: HOST:PORT
 //	JOURNAL      URL of the observer; empty: none
 //	VERSION      reported and served
 //	DEPS         space-separated SERVICE@VERSION=HOST:PORT, tried once at start
 //	MODES        comma-separated misbehaviour, see parseModes
-//	ISONOMIA_SERVICE, ISONOMIA_NODE, ISONOMIA_EPOCH, STATE_DIRECTORY: the agent's
+//	ISONOMIA_SERVICE, ISONOMIA_NODE, ISONOMIA_EPOCH, STATE_DIRECTORY: set by the agent
 //
 // Served: /healthz (200 or 503), /state (GET reads, POST appends a line to $STATE_DIRECTORY/state), /deps (200 if each
 // dependency answers now). /stay is a connection that echoes lines until one side ends. Any other path returns one line

@@ -1,5 +1,5 @@
-// Witness sleeps and measures how late it is woken: that tells how far measurements on this machine can be trusted. For
-// every line on its standard input it prints the worst lateness since the line before, in microseconds.
+// Witness measures scheduling latency, which shows how reliable timings on this machine are. It sleeps repeatedly and records how
+// late it wakes. For each line on its standard input it prints the worst delay since the previous line, in microseconds.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Command stub stands in for isonomia in the tests of testcluster itself. It has an agent, a keeper that outlives it, and the
-// commands that the library calls. It decides nothing. Two files in its data directory say what it runs and prints: services.json
-// and world.json.
+// Command stub is a fake isonomia for the tests of testcluster itself. It has an agent, a keeper that outlives the
+// agent, and the commands that testcluster calls. It has no logic of its own. In its data directory, services.json
+// lists the services to run, and world.json holds the answers to print.
 package main
 
 import (
