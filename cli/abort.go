@@ -75,7 +75,7 @@ func (op *operation) running(ctx context.Context) (api.HistoryEntry, error) {
 		Hint: "isonomia rollback goes back from one that has settled"}
 }
 
-// patience returns how long to keep trying: d, unless a test is less patient.
+// patience returns how long to retry: d, or the shorter limit that a test has set.
 func (c *console) patience(d time.Duration) time.Duration {
 	if c.impatience > 0 {
 		return min(d, c.impatience)

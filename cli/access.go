@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// access is what the commands about people need of the console.
+// access returns the console functions that package people needs.
 func (c *console) access() people.Console {
 	return people.Console{Client: c.client, Getenv: c.getenv, Now: c.now, Duration: duration,
 		Exact: func(n int) cobra.PositionalArgs { return []cobra.PositionalArgs{noArguments, exactlyOne}[n] }, None: subcommandOnly, TokenIDs: completeTokens(c),
@@ -31,7 +31,7 @@ func (c *console) access() people.Console {
 		Table: func(head []string, rows [][]string) string { return plainTable(c.paint(), c.wrapWidth(), head, rows) }}
 }
 
-// forSecrets is what the commands about secrets need of the console.
+// forSecrets returns the console functions that package secrets needs.
 func (c *console) forSecrets() secrets.Console {
 	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Value: func(_ context.Context, question string) (io.Reader, error) {
 		if !c.canAsk || !term.IsTerminal(int(os.Stdin.Fd())) {
@@ -44,7 +44,7 @@ func (c *console) forSecrets() secrets.Console {
 	}}
 }
 
-// forModules is what the commands about modules need of the console.
+// forModules returns the console functions that package modules needs.
 func (c *console) forModules() modules.Console {
 	return modules.Console{Console: c.access(), Flag: systemFlag, Services: completeServices(c), Exec: c.execSurely}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Kinds of operation that change services of what is deployed, and wait for these alone.
+// Kinds of operation that adjust deployed services, and wait only for those services.
 const (
 	restartKind = "restart"
 	stopKind    = "stop"
@@ -25,7 +25,7 @@ func (op *operation) adjusts() bool {
 	return slices.Contains([]string{runKind, restartKind, stopKind, startKind, scaleKind}, op.kind)
 }
 
-// adjustment completes a command that changes services: it does not ask, unless others change with them.
+// adjustment completes a command that adjusts services. The command asks for confirmation only if it stops other services, too.
 func (op *operation) adjustment(cmd *cobra.Command, request func(args []string) error) *cobra.Command {
 	cmd.ValidArgsFunction = oneArgument(completeServices(op.console))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -112,7 +112,7 @@ func (op *operation) services(args []string) error {
 	return nil
 }
 
-// others returns the services beside those asked for that a plan changes.
+// others returns the services that plan changes although the request does not name them.
 func (op *operation) others(plan api.Plan) (names []string) {
 	for _, ch := range plan.Changes {
 		if !slices.Contains(op.req.Services, ch.Service) {
@@ -123,13 +123,13 @@ func (op *operation) others(plan api.Plan) (names []string) {
 	return slices.Compact(names)
 }
 
-// onlyThese narrows a status to some services.
+// onlyThese returns s with only the instances of the given services.
 func onlyThese(s api.Status, services []string) api.Status {
 	s.Instances = slices.DeleteFunc(slices.Clone(s.Instances), func(in api.Instance) bool { return !slices.Contains(services, in.Service) })
 	return s
 }
 
-// adjusted reports whether services are as a generation wants them, or gave up.
+// adjusted reports whether all instances in s have reached the phase that generation wants, or one has failed. It also returns that one.
 func adjusted(s api.Status, generation uint64) (over bool, failed *api.Instance) {
 	if s.Generation < generation {
 		return false, nil
@@ -148,7 +148,7 @@ func adjusted(s api.Status, generation uint64) (over bool, failed *api.Instance)
 	return over, nil
 }
 
-// adjustment returns the verdict on services that were adjusted.
+// adjustment prints the result of an adjustment, or returns an error if an instance failed.
 func (w *watcher) adjustment(last api.Status, took time.Duration) error {
 	if _, failed := adjusted(last, w.generation); failed != nil {
 		w.track.failed = failed
@@ -166,11 +166,11 @@ func (w *watcher) adjustment(last api.Status, took time.Duration) error {
 	return nil
 }
 
-// alivePatience is how long something may seem not to work: an agent that was just started has not looked yet.
+// alivePatience is how long alive waits for an instance to look healthy: an agent that has just started has not checked it yet.
 const alivePatience = 5 * time.Second
 
-// alive is an error if something that is deployed does not work, although the operation found nothing to do about it. but says how the operation
-// ended.
+// alive returns an error if a deployed instance is not working, although the operation changed no service. The error's
+// message begins with the text in but.
 func (op *operation) alive(ctx context.Context, but string) error {
 	if op.kind != deployKind && op.kind != rollbackKind {
 		return nil
@@ -201,7 +201,7 @@ func (op *operation) sayStopped(s api.Status) {
 	}
 }
 
-// notRunning says of what is deployed that it does not work, a line for each instance.
+// notRunning returns a line for each deployed instance that is not working.
 func notRunning(s api.Status, now time.Time) (lines []string) {
 	for _, in := range s.Instances {
 		if in.Obsolete || in.Phase == "active" && in.Health != "degraded" || in.Phase == "sleeping" || in.Phase == "done" || in.StoppedBy != "" {

@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/build"
 )
 
-// agentFlags are what the agent command takes. Those that the operator did not give leave what the file says.
+// agentFlags are the flags of the agent command. A flag overrides the configuration file only if the operator gave it.
 type agentFlags struct {
 	config, data, bind, advertise, name string
 	bootstrap                           bool
@@ -112,7 +112,7 @@ func runAgentCommand(cmd *cobra.Command, c *console, f *agentFlags) error {
 	return node.Run(ctx, cfg)
 }
 
-// untilPowerFails returns a context that ends with SIGPWR, too: what init and the guards of power supplies send when a machine is about to end.
+// untilPowerFails returns a context that SIGPWR cancels, too. Init and UPS daemons send that signal before a machine goes down.
 func untilPowerFails(ctx context.Context) (told context.Context, stop func()) {
 	told, end := context.WithCancelCause(ctx)
 	power := make(chan os.Signal, 1)
@@ -127,8 +127,7 @@ func untilPowerFails(ctx context.Context) (told context.Context, stop func()) {
 	return told, func() { signal.Stop(power); end(nil) }
 }
 
-// unitArguments returns the flags that were given and that an agent needs each time it is started; the unit names the data
-// directory anyway.
+// unitArguments returns the given flags that an agent needs at every start. It omits --data, which the unit always has.
 func unitArguments(cmd *cobra.Command) (args []string, err error) {
 	for _, name := range []string{"config", "bind", "advertise", "name", "attribute", "allow-root", "allow-capability", "allow-path", "log-format", "stop-services", "back-within"} {
 		if !cmd.Flags().Changed(name) {
@@ -148,7 +147,7 @@ func unitArguments(cmd *cobra.Command) (args []string, err error) {
 	return args, nil
 }
 
-// check completes the flags from the environment and refuses what cannot be meant.
+// check completes the flags from the environment, and rejects invalid values and combinations.
 func (f *agentFlags) check(c *console) error {
 	var err error
 	if f.data, err = filepath.Abs(f.data); err != nil {
@@ -180,7 +179,7 @@ func (f *agentFlags) check(c *console) error {
 	return nil
 }
 
-// readToken takes the token from where it was given: the flag, the file, the environment, in this order.
+// readToken returns the token from the flag, else from the file, else from the environment.
 func readToken(flag, file string, getenv func(string) string) (string, error) {
 	switch {
 	case flag != "" && file != "":
@@ -231,7 +230,7 @@ func newAcceptCommand() *cobra.Command {
 			return node.RunAcceptor(n, args[1:])
 		},
 	}
-	cmd.Flags().SetInterspersed(false) // what follows is the program's
+	cmd.Flags().SetInterspersed(false) // later flags belong to the program
 	return cmd
 }
 
@@ -246,7 +245,7 @@ func newBuildSandboxCommand() *cobra.Command {
 	}
 }
 
-// nodeConfig returns what the file says, overridden by the flags that were given.
+// nodeConfig returns the configuration from the file, overridden by the flags that were given.
 func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, error) {
 	var cfg node.Config
 	if f.config != "" {

@@ -40,8 +40,8 @@ func newCompletionCommand() *cobra.Command {
 	}
 }
 
-// completer asks a node for what an argument may be, and offers what was not typed yet. Without a node it offers
-// nothing.
+// completer returns a completion function that asks the node for candidates, and omits those already typed. Without a
+// node it offers nothing.
 func completer(c *console, list func(context.Context, *cobra.Command, *api.Client) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(context.Background(), completionPatience)

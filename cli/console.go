@@ -20,18 +20,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const plainWidth = 80 // columns, where a terminal does not say
+const plainWidth = 80 // columns, if the terminal's width is unknown
 
-// console is what a command reads and writes, and what it knows about the person at the other end.
+// console holds a command's standard streams and environment, and the properties of its terminal.
 type console struct {
-	in       *bufio.Reader // one for all questions: what was typed ahead stays in it
+	in       *bufio.Reader // shared by all prompts, so that typed-ahead input is not lost
 	out, err io.Writer
-	screen   io.Writer // stdout as it is, for bars
+	screen   io.Writer // unfiltered stdout, for progress bars
 	getenv   func(string) string
 	now      func() time.Time
 
 	live     bool // stdout is a terminal that can move its cursor: show bars, fold to its width
-	canAsk   bool // stdin is a terminal and so is what shows the question
+	canAsk   bool // stdin and stderr are terminals
 	colorOut bool
 	colorErr bool
 	width    int // columns of the terminal
@@ -39,7 +39,7 @@ type console struct {
 	node string // --node
 	json bool   // --json
 
-	impatience time.Duration // bounds every retry; 0 leaves the constants
+	impatience time.Duration // in tests: upper limit for every retry timeout; 0 means none
 }
 
 func newConsole(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) *console {
@@ -65,7 +65,7 @@ func newConsole(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) s
 	return c
 }
 
-// terminal reports whether f is one, and how many columns it has (0 when it does not say).
+// terminal reports whether f is a terminal, and returns its number of columns (0 if unknown).
 func terminal(f any) (cols int, ok bool) {
 	file, isFile := f.(*os.File)
 	if !isFile || !term.IsTerminal(int(file.Fd())) {
@@ -75,7 +75,7 @@ func terminal(f any) (cols int, ok bool) {
 	return cols, true
 }
 
-// wrapWidth returns the width to break lines at: 0, never, where no terminal shows them.
+// wrapWidth returns the width at which to wrap lines, or 0 (no wrapping) if stdout is not a terminal.
 func (c *console) wrapWidth() int {
 	if !c.live {
 		return 0
@@ -83,10 +83,10 @@ func (c *console) wrapWidth() int {
 	return c.width
 }
 
-// paint colours what goes to stdout.
+// paint returns the painter for stdout.
 func (c *console) paint() painter { return painter{c.colorOut} }
 
-// talk returns where to write what is for people only: stdout, or stderr when stdout carries JSON.
+// talk returns the writer for messages to people: stdout, or stderr when stdout carries JSON.
 func (c *console) talk() io.Writer {
 	if c.json {
 		return c.err
@@ -94,7 +94,7 @@ func (c *console) talk() io.Writer {
 	return c.out
 }
 
-// display returns what shows long work.
+// display returns the progress display that suits stdout.
 func (c *console) display() progress.Display {
 	if c.live && !c.json {
 		return progress.Bars(c.screen, c.width)
@@ -107,14 +107,14 @@ func (c *console) sayf(format string, args ...any) {
 	fmt.Fprintf(c.talk(), format+"\n", args...)
 }
 
-// warn writes what an operator should know on stderr. Under --json the warning is in the answer.
+// warn writes a warning to stderr. Under --json it does nothing, because the answer contains the warning.
 func (c *console) warn(text string) {
 	if text != "" && !c.json {
 		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(text))
 	}
 }
 
-// printJSON writes one value, indented for people who look at it.
+// printJSON writes v as indented JSON.
 func (c *console) printJSON(v any) error {
 	enc := json.NewEncoder(c.out)
 	enc.SetIndent("", "  ")
@@ -129,11 +129,11 @@ func printList[T any](c *console, list []T) error {
 	return c.printJSON(list)
 }
 
-// printLine writes one value on a line of its own: the form of streams.
+// printLine writes v as one line of JSON, the format of streams.
 func (c *console) printLine(v any) error { return json.NewEncoder(c.out).Encode(v) }
 
-// ask puts a question on stderr that is answered with y or yes; everything else, the end of input too, means no.
-// Without a terminal nobody can be asked, which is wrong usage.
+// ask prints a question on stderr, and reports whether the answer is y or yes. End of input means no. Without a
+// terminal, or under --json, it returns a usage error.
 func (c *console) ask(ctx context.Context, question string) (bool, error) {
 	if !c.canAsk || c.json {
 		return false, usagef("add --yes to go ahead without being asked", "nobody can be asked: %q needs a terminal", question)
@@ -165,7 +165,8 @@ func (c *console) client() (*api.Client, error) {
 	return api.NewClient(socket), nil
 }
 
-// login returns that of --node or $ISONOMIA_NODE. If neither names anything it is the user's own, unless an agent of his runs here.
+// login returns the login in the directory that --node or $ISONOMIA_NODE names, or nil. If neither is set it returns
+// the user's default login, unless the user runs an agent here.
 func (c *console) login() *login.Login {
 	dir := cmp.Or(c.node, c.getenv("ISONOMIA_NODE"))
 	if dir == "" {
@@ -176,12 +177,12 @@ func (c *console) login() *login.Login {
 	}
 	l, err := login.Open(dir)
 	if err != nil {
-		return nil // a socket, or nothing: the error is that of the socket
+		return nil // no login: the caller tries the path as a socket
 	}
 	return l
 }
 
-// socket finds the socket to speak to. A directory stands for the socket in it.
+// socket returns the path of the node's socket. If the operator named a directory, it is the socket in that directory.
 func (c *console) socket() (string, error) {
 	path := c.node
 	if path == "" {
@@ -205,7 +206,7 @@ const (
 	systemDataDir = "/var/lib/isonomia"
 )
 
-// localSocket is that of the user's own agent if it is there, else that of the machine's.
+// localSocket returns the socket of the user's own agent if it exists, else that of the machine's agent.
 func (c *console) localSocket() string {
 	own := filepath.Join(node.DefaultDir(), socketName)
 	shared := filepath.Join(systemDataDir, socketName)

@@ -22,10 +22,10 @@ const (
 	rollbackKind = "rollback"
 	restoreKind  = "restore"
 
-	// staleRetries is how often --yes plans again when somebody else was faster.
+	// staleRetries is how often --yes plans again after a concurrent change made the plan stale.
 	staleRetries = 3
-	// replyPatience is how long a deploy whose reply was lost is sent again. Longer than a failover and a restart of
-	// the agent; sending it again is safe because the proposal has an id.
+	// replyPatience is how long a proposal is resent after its reply was lost. It exceeds a failover and an agent
+	// restart. Resending is safe because the proposal's id makes it idempotent.
 	replyPatience = 20 * time.Second
 )
 
@@ -39,17 +39,17 @@ type operation struct {
 	yes, noWait, rebuild bool
 	inventories          []string
 	given                []config.Argument // values for variables
-	replace              bool              // deploy: also what seems to be another system
+	replace              bool              // deploy: replace the system even if the model seems unrelated
 	givenSystem          func() bool
-	deleteState          bool     // undeploy: of what goes
+	deleteState          bool     // undeploy: also delete the services' state
 	going                []string // services whose state is deleted
 	deleted              []api.CollectedState
-	also                 []string      // other services that an adjustment is about
+	also                 []string      // dependents that a stop also stops
 	timeout              time.Duration // of watching; 0 means none
 	why                  string
-	settled              bool      // what is asked for runs already
-	notes                []string  // on the packages, for the plan
-	shown                logPlaces // run: of the job's output
+	settled              bool      // the requested generation has settled already
+	notes                []string  // warnings about packages, shown with the plan
+	shown                logPlaces // run: how much of the job's output was shown
 	changes              bool      // the plan starts, stops or replaces services
 }
 
@@ -147,7 +147,7 @@ func (op *operation) flags(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&op.yes, "yes", "y", false, "do not ask")
 }
 
-// waitFlags are those of an operation that does not ask.
+// waitFlags adds the flags that every operation has, whether or not it asks for confirmation.
 func (op *operation) waitFlags(cmd *cobra.Command) {
 	systemFlag(cmd, &op.req.System)
 	flags := cmd.Flags()
@@ -166,7 +166,7 @@ func (op *operation) connect() (err error) {
 	return err
 }
 
-// begin is connect for what will ask: before packages are sent and built rather than after.
+// begin is connect for commands that ask for confirmation. Without a terminal it fails early, before packages are sent and built.
 func (op *operation) begin() error {
 	if !op.yes && (!op.canAsk || op.json) {
 		return usagef("add --yes to go ahead without being asked", "%s asks before it changes anything, and there is no terminal to ask on", op.kind)
@@ -195,7 +195,7 @@ func (op *operation) execute(ctx context.Context) error {
 	return op.watch(ctx, reply)
 }
 
-// findServices looks for the services that an undeploy is about.
+// findServices checks that the services of an undeploy exist, and records them in op.going.
 func (op *operation) findServices(ctx context.Context) error {
 	if op.kind != undeployKind || len(op.req.Services) == 0 && !op.deleteState {
 		return nil
@@ -213,7 +213,7 @@ func (op *operation) findServices(ctx context.Context) error {
 	return knownServices(status, op.req.Services)
 }
 
-// deleteStates deletes the states of what was undeployed, wherever they are.
+// deleteStates deletes the state of the undeployed services on all nodes.
 func (op *operation) deleteStates(ctx context.Context) ([]api.CollectedState, error) {
 	if !op.deleteState || len(op.going) == 0 {
 		return nil, nil
@@ -228,7 +228,7 @@ func (op *operation) deleteStates(ctx context.Context) ([]api.CollectedState, er
 	return gc.States, notDeleted(gc)
 }
 
-// unchanged says that there was nothing to do. The same change may still be under way: then it is watched.
+// unchanged tells the operator that there was nothing to do. If the identical generation is still being deployed, it watches that.
 func (op *operation) unchanged(ctx context.Context, reply api.DeployReply) error {
 	if !op.settled && op.underWay(ctx) && reply.Intent != 0 {
 		op.sayf("Unchanged: generation %d is the same, and is under way.", reply.Generation)
@@ -272,7 +272,7 @@ func (op *operation) watch(ctx context.Context, reply api.DeployReply) error {
 	return op.result(reply, last.Outcome, last.Why)
 }
 
-// result returns what --json prints of a change that did not fail.
+// result prints the JSON answer for a change that did not fail. Without --json it prints nothing.
 func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 	if !op.json {
 		return nil
@@ -285,8 +285,8 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 	}{reply, outcome, why, op.deleted})
 }
 
-// propose plans and asks until a plan is accepted that the leader still agrees with. agreed is false when the
-// operator said no.
+// propose plans, asks and sends until the leader accepts a plan that is not stale. agreed is false if the operator said
+// no.
 func (op *operation) propose(ctx context.Context) (reply api.DeployReply, agreed bool, err error) {
 	for attempt := 0; ; attempt++ {
 		plan, err := op.plan(ctx)
@@ -345,7 +345,7 @@ func (op *operation) consent(ctx context.Context, plan api.Plan) (bool, error) {
 	return op.ask(ctx, question)
 }
 
-// send proposes a plan. A reply that is lost is asked for again under the same id, so that nothing is done twice.
+// send proposes a plan. If the reply is lost, it resends the proposal with the same id, so the change is applied only once.
 func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, error) {
 	proposal, err := newProposal()
 	if err != nil {
@@ -367,7 +367,7 @@ func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, 
 	}
 }
 
-// lostReply is for a proposal of which nobody knows whether it was accepted.
+// lostReply returns the error for a proposal that may or may not have been accepted.
 func lostReply(err error) error {
 	e := *explain(err)
 	e.Message += "; it is not known whether the change was accepted"
@@ -375,7 +375,7 @@ func lostReply(err error) error {
 	return &e
 }
 
-// newProposal draws the id of a proposal: 128 bits, so that no two operators draw the same.
+// newProposal returns a random proposal id of 128 bits.
 func newProposal() (string, error) {
 	var id [16]byte
 	if _, err := rand.Read(id[:]); err != nil {
@@ -384,7 +384,7 @@ func newProposal() (string, error) {
 	return hex.EncodeToString(id[:]), nil
 }
 
-// retry spaces attempts with growing pauses until its patience is over.
+// retry is an exponential backoff with a deadline.
 type retry struct {
 	until time.Time
 	pause time.Duration
@@ -399,7 +399,7 @@ func newRetry(patience time.Duration) *retry {
 	return &retry{until: time.Now().Add(patience), pause: firstPause}
 }
 
-// wait pauses before the next attempt; false when there should be none.
+// wait pauses before the next attempt, and reports whether to make one.
 func (r *retry) wait(ctx context.Context) bool {
 	if time.Now().After(r.until) {
 		return false

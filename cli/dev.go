@@ -32,7 +32,7 @@ type devCluster struct {
 	*console
 	exe   string
 	dir   string // holds one data directory for each node
-	keep  bool   // dir is the operator's: leave it
+	keep  bool   // the operator chose dir: do not remove it
 	port  int
 	nodes []*child.Agent
 
@@ -91,9 +91,9 @@ func (d *devCluster) prepare(data string) (err error) {
 	return os.MkdirAll(d.dir, devDirMode)
 }
 
-// run has the life of the cluster: start, deploy, follow, end. It ends everything however it is left.
+// run starts the cluster, deploys the model and shows events. It always stops the cluster before it returns.
 func (d *devCluster) run(ctx context.Context, n int, system string, args []string) (err error) {
-	// The kernel sends an agent its signal when the *thread* that started it ends, so this one stays for as long.
+	// The kernel signals an agent when the *thread* that started it exits, so this thread must outlive the agents.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer func() { err = errors.Join(err, d.end()) }()
@@ -117,7 +117,7 @@ func countNodes(n int) string {
 	return fmt.Sprintf("%d nodes", n)
 }
 
-// interrupted makes Ctrl-C the normal end.
+// interrupted returns nil after Ctrl-C, which is the normal end. If an agent has exited, it adds the agent's last output to err.
 func (d *devCluster) interrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
@@ -137,7 +137,7 @@ func (d *devCluster) add(i int) *child.Agent {
 	return n
 }
 
-// end ends all agents, in parallel, and what they may have left, and removes the data.
+// end stops all agents in parallel, then any keepers that they left, and removes the data unless --data was given.
 func (d *devCluster) end() error {
 	d.sayf("Ending the cluster.")
 	var wg sync.WaitGroup
@@ -154,7 +154,7 @@ func (d *devCluster) end() error {
 	return durable.RemoveAll(d.dir)
 }
 
-// start founds the cluster with the first node and lets the others join it.
+// start bootstraps the cluster on the first node and lets the others join it.
 func (d *devCluster) start(ctx context.Context, n int) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, devStartLimit, fmt.Errorf("the nodes did not come up within %s", devStartLimit))
 	defer cancel()
@@ -208,7 +208,7 @@ func (d *devCluster) awaitMembers(ctx context.Context, n int) error {
 	})
 }
 
-// await asks again until try answers without an error; one that ends while it is waited for is an error at once.
+// await retries try until it succeeds. It fails at once if an agent exits meanwhile.
 func (d *devCluster) await(ctx context.Context, try func() error) error {
 	for {
 		last := try()
@@ -230,8 +230,8 @@ func (d *devCluster) await(ctx context.Context, try func() error) error {
 	}
 }
 
-// deploy is the deploy command through the first node. A system that does not come up is reported; the cluster stays
-// for looking at it.
+// deploy runs the deploy command through the first node. If that fails, it prints the error and leaves the cluster
+// running for inspection.
 func (d *devCluster) deploy(ctx context.Context, system, dir string) error {
 	op := &operation{console: d.console, kind: deployKind, client: d.nodes[0].Client, yes: true, why: "isonomia dev",
 		given: d.given, givenSystem: d.givenSystem}
@@ -276,7 +276,7 @@ func (d *devCluster) follow(ctx context.Context) error {
 	}
 }
 
-// announceEnds says when an agent ends; the channel is closed when all have.
+// announceEnds prints a line when an agent exits. It returns a channel that is closed when all agents have exited.
 func (d *devCluster) announceEnds(ctx context.Context) <-chan struct{} {
 	all := make(chan struct{})
 	go func() {

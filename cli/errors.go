@@ -39,12 +39,12 @@ type failedService struct {
 func (e *failedService) Error() string { return e.problem.Message }
 func (e *failedService) Unwrap() error { return &e.problem }
 
-// usagef returns an error in what was typed: exit code 2.
+// usagef returns a usage error, which leads to exit code 2.
 func usagef(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
-// explain finds the api.Error in err, or makes one of it.
+// explain returns the api.Error in err's chain, or converts err to one.
 func explain(err error) *api.Error {
 	var e *api.Error
 	switch {
@@ -82,7 +82,7 @@ func (c *console) failJSON(e *api.Error, failed *failedService) {
 
 func (c *console) failText(e *api.Error, failed *failedService) {
 	paint := painter{c.colorErr}
-	if len(e.Diagnostics) > 0 { // each shows its own place and way out
+	if len(e.Diagnostics) > 0 { // each has its own position and hint
 		fmt.Fprintf(c.err, "%s the model has %s\n", paint.red("isonomia:"), count(len(e.Diagnostics), "problem"))
 		for _, d := range e.Diagnostics {
 			fmt.Fprintf(c.err, "\n%s\n", strings.TrimRight(d, "\n"))

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// exitStatus is the exit code of a command that was run for somebody: it becomes that of this process, without a word.
+// exitStatus is the exit code of a remote command. This process exits with the same code, and prints no error.
 type exitStatus int
 
 func (exitStatus) Error() string { return "the command failed" }
@@ -41,7 +41,7 @@ func newExecCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// execSurely is passExit, once it is clear which system is meant.
+// execSurely checks that the system is unambiguous, and then calls passExit.
 func (c *console) execSurely(cmd *cobra.Command, req api.ExecRequest) error {
 	client, err := c.client()
 	if err != nil {
@@ -53,7 +53,7 @@ func (c *console) execSurely(cmd *cobra.Command, req api.ExecRequest) error {
 	return c.passExit(cmd.Context(), client, req)
 }
 
-// passExit is exec where the command's exit code becomes that of this process.
+// passExit calls exec, and returns a non-zero exit code as an exitStatus.
 func (c *console) passExit(ctx context.Context, client *api.Client, req api.ExecRequest) error {
 	code, err := c.exec(ctx, client, req)
 	if err == nil && code != 0 {
@@ -62,7 +62,7 @@ func (c *console) passExit(ctx context.Context, client *api.Client, req api.Exec
 	return err
 }
 
-// exec runs a command with the streams of this process. A person at a terminal gets one there.
+// exec runs a remote command with the streams of this process. If they are a terminal, the command gets a terminal, too.
 func (c *console) exec(ctx context.Context, client *api.Client, req api.ExecRequest) (int, error) {
 	streams := api.ExecStreams{In: c.in, Out: c.out, Errors: c.err}
 	if c.canAsk && c.live {

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// collection is one gc: look, ask, delete.
+// collection is one run of gc: a dry run, confirmation, deletion.
 type collection struct {
 	*console
 	req  api.GCRequest
@@ -90,7 +90,7 @@ func orError(err, otherwise error) error {
 	return otherwise
 }
 
-// done prints what was done; states that could not be deleted make it a failure.
+// done prints the result. It returns an error if a state could not be deleted.
 func (g *collection) done(gc api.GC, nothing string) error {
 	if g.json {
 		if err := g.printJSON(gc); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// image brings a container image to the node as a package. The name of one in a registry may mean another image tomorrow; the package is what it means now.
+// image sends a container image to the node as a package. A tag in a registry can change; the package holds the image that it names now.
 func (s *shipment) image(ctx context.Context, dir string, svc *config.Service, pkg config.Package, trees map[string]string) error {
 	members, err := s.nodes(ctx)
 	if err != nil {
@@ -38,9 +38,9 @@ func (s *shipment) image(ctx context.Context, dir string, svc *config.Service, p
 	return nil
 }
 
-// nodes returns the members, which are asked for once.
+// nodes returns the members of the cluster, and caches them.
 func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
-	for patience := newRetry(replyPatience); len(s.members) == 0; { // a node that has just started knows of nobody yet
+	for patience := newRetry(replyPatience); len(s.members) == 0; { // a node that has just started knows no members yet
 		m, err := s.client.Members(ctx)
 		if err != nil {
 			return nil, err
@@ -52,7 +52,7 @@ func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
 	return s.members, nil
 }
 
-// unpackImage lays an image out and sends it, unless the node has it from another time.
+// unpackImage unpacks an image and sends it, unless the node has it from an earlier deployment.
 func (s *shipment) unpackImage(ctx context.Context, dir, system string, svc *config.Service, pkg config.Package) (k pack.Known, err error) {
 	digest, lay := "", (func(to string) (image.Config, error))(nil)
 	if pkg.Registry {

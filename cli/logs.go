@@ -105,12 +105,12 @@ func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
 	return nil
 }
 
-// missing says whose lines are not there. It is no part of the lines, so it is said under --json too.
+// missing warns that the output lacks the lines of these nodes. It writes to stderr, also under --json.
 func (c *console) missing(nodes []string) {
 	fmt.Fprintf(c.err, "%s what %s has is missing: down, or no answer\n", painter{c.colorErr}.yellow("warning:"), oneLine(strings.Join(nodes, ", ")))
 }
 
-// endOfStream makes Ctrl-C the normal end of what is followed.
+// endOfStream returns err, or nil after Ctrl-C, which is the normal way to end --follow.
 func endOfStream(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
@@ -124,7 +124,7 @@ func (c *console) showLine(line api.LogLine) error {
 	}
 	p, text := c.paint(), line.Text
 	if _, shown := c.out.(tamed); shown {
-		text = cleanText(text) // colours of its own too; a file gets what was written
+		text = cleanText(text) // also removes the service's colours; a file gets the text unchanged
 	}
 	switch line.Stream {
 	case "stderr":

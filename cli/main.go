@@ -19,9 +19,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/secrets"
 )
 
-// Main runs one command line (without the program's name) and returns the exit code of the process. SIGINT and
-// SIGTERM end it in an orderly way. A second SIGINT ends it at once: somebody is impatient. A second SIGTERM does not:
-// the kernel sends several when a parent of many threads dies, and an agent would leave its keeper behind.
+// Main runs one command line (without the program's name) and returns the exit code. SIGINT and SIGTERM end the command
+// cleanly, and a second SIGINT ends it at once. A second SIGTERM is ignored: the kernel sends several when a
+// multi-threaded parent dies, and an agent would leave its keeper behind.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -29,7 +29,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	return run(ctx, args, newConsole(stdin, stdout, stderr, os.Getenv))
 }
 
-// run is Main with everything outside the process passed in.
+// run is Main with the context and the console as parameters, for tests.
 func run(ctx context.Context, args []string, c *console) int {
 	c.json = asksForJSON(args)
 	root := newRootCommand(c)

@@ -48,8 +48,8 @@ func renderMembers(members api.Members, p painter, width int) string {
 	return t.render(width)
 }
 
-// memberNote returns what the node says about a member, then the attributes that its operator gave it and that have no
-// column of their own. Facts that the node found out itself are shown by infrastructure.
+// memberNote returns the NOTE column of a member: its note, then the attributes that the operator set, except zone. The
+// command infrastructure shows the attributes that the node detected itself.
 func memberNote(m api.Member) string {
 	var parts []string
 	if m.Note != "" {

@@ -47,7 +47,7 @@ func newWhatIfCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// showPlans shows the plans that say something.
+// showPlans shows the plans that have changes or warnings.
 func (c *console) showPlans(plans []api.Plan) {
 	said := false
 	for _, p := range plans {
@@ -64,11 +64,11 @@ func (c *console) showPlans(plans []api.Plan) {
 	}
 }
 
-// drain is one drain: look, ask, begin, watch until nothing is left.
+// drain is one run of drain or leave: show the plans, confirm, start, and wait until the node is empty.
 type drain struct {
 	*console
 	undo, yes, noWait bool
-	leave             bool // and take it out then
+	leave             bool // also take the node out of the cluster
 	timeout           time.Duration
 }
 
@@ -157,7 +157,7 @@ func newLeaveCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// depart waits until nothing keeps a drained node, and takes it out.
+// depart takes a drained node out of the cluster, and retries while the cluster still needs the node.
 func (d *drain) depart(ctx context.Context, client *api.Client, node string) error {
 	if d.timeout > 0 {
 		var cancel context.CancelFunc
@@ -169,7 +169,7 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 		switch api.CodeOf(err) {
 		case api.CodeConflict, api.CodeNoQuorum, api.CodeUnreachable:
 		default:
-			return err // nil is none
+			return err // nil on success
 		}
 		if err.Error() != told {
 			told = err.Error()
@@ -183,8 +183,8 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 	}
 }
 
-// await waits until no instance of the systems is on the node. It says what is left and why, once for each, because a failure is
-// tried again.
+// await waits until the node has no instance of the planned systems. It prints each distinct list of remaining
+// instances once, because retries of a failure repeat them.
 func (d *drain) await(ctx context.Context, client *api.Client, node string, plans []api.Plan) error {
 	if d.timeout > 0 {
 		var cancel context.CancelFunc
@@ -214,7 +214,7 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 	}
 }
 
-// instancesOn names what is on a node, each service once.
+// instancesOn returns the services on a node with their phases, sorted and without duplicates.
 func instancesOn(ctx context.Context, client *api.Client, node string, plans []api.Plan) ([]string, error) {
 	var left []string
 	for _, p := range plans {
@@ -296,7 +296,7 @@ func removeQuestion(r api.Removal) string {
 	return fmt.Sprintf("Remove %s for ever?", oneLine(r.Node))
 }
 
-// exposedSecrets says which values are known to the holder of a removed node.
+// exposedSecrets returns a warning about the secrets that a removed node could read.
 func exposedSecrets(r api.Removal) string {
 	return fmt.Sprintf("secrets that %s could read: %s. Change them where they are used, and here: isonomia secret set NAME", r.Node, strings.Join(r.Secrets, ", "))
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// packages brings the packages of all services into the node's store and builds there what is to be built. It answers with the tree of
-// each, by config.PackageKey.
+// packages uploads the packages of all services to the node's store, and has the node run their builds. It returns the
+// tree of each package, by config.PackageKey.
 func (op *operation) packages(ctx context.Context, dir string, m *config.Model) (map[string]string, error) {
 	show := op.display()
 	defer show.Close()
@@ -60,7 +60,7 @@ func (op *operation) packages(ctx context.Context, dir string, m *config.Model) 
 	return trees, nil
 }
 
-// shipment is what one deployment brings to the node.
+// shipment is the upload of one deployment's packages to the node.
 type shipment struct {
 	remote  *pack.Remote
 	show    progress.Display
@@ -75,7 +75,7 @@ type shipment struct {
 	notes   []string              // for the plan
 }
 
-// bring finds a package, unpacks it if it is an archive, and sends what the node lacks of it.
+// bring downloads or finds a package, unpacks it if it is an archive, and sends the objects that the node lacks.
 func (s *shipment) bring(ctx context.Context, dir string, svc *config.Service, pkg config.Package) (string, error) {
 	path := filepath.Join(dir, filepath.FromSlash(pkg.Location))
 	if pkg.Remote() {
@@ -114,7 +114,7 @@ func (s *shipment) bring(ctx context.Context, dir string, svc *config.Service, p
 	return tree, err
 }
 
-// downloadError says what is wrong with a URL, and where it is written.
+// downloadError adds the position in the model to the error of a download.
 func downloadError(ctx context.Context, svc *config.Service, pkg config.Package, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -127,7 +127,7 @@ func downloadError(ctx context.Context, svc *config.Service, pkg config.Package,
 	return e
 }
 
-// send scans one directory and sends what the node lacks of it.
+// send scans one directory and sends the objects that the node lacks.
 func (s *shipment) send(ctx context.Context, svc *config.Service, path string) (string, error) {
 	m := s.show.Meter("sending " + svc.Name)
 	defer m.End()
@@ -143,7 +143,7 @@ func (s *shipment) send(ctx context.Context, svc *config.Service, path string) (
 	return info.Root.String(), nil
 }
 
-// packageError tells what the node said from what is wrong with the directory.
+// packageError returns the node's error unchanged, and reports a local error as a problem of the model.
 func packageError(ctx context.Context, svc *config.Service, err error) error {
 	var said *api.Error
 	var here *snapshotstore.EntryError
@@ -158,7 +158,7 @@ func packageError(ctx context.Context, svc *config.Service, err error) error {
 	return source.Invalid(config.Line(svc.Range), "package of service %q: %v", svc.Name, err)
 }
 
-// build runs a service's build on the node, or on one of the system that the package is for, and shows its log. trees are those of the packages that came before.
+// build runs a service's build on a node of the package's platform, and shows its log. trees holds the packages processed so far.
 func (op *operation) build(ctx context.Context, show progress.Display, m *config.Model, svc *config.Service, pkg config.Package, from string, trees map[string]string) (string, error) {
 	bar := show.Meter("building " + svc.Name)
 	defer bar.End()
@@ -198,7 +198,7 @@ func showBuildLog(show progress.Display, p painter, service, log string) {
 	}
 }
 
-// buildError says where the build that failed is written down.
+// buildError adds the service's name and its position in the model to the error of a build.
 func buildError(svc *config.Service, err error) error {
 	e := *explain(err)
 	if e.Where == "" {

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// parse reads a model and, when something is wrong with it, says all that is, each with its place.
+// parse parses a model. Its error lists all problems, each with its position.
 func (c *console) parse(src state.Source, known config.Known) (*config.Model, error) {
 	m, diags := config.Parse(src, known)
 	if !diags.HasErrors() {

@@ -99,7 +99,7 @@ func actionNamed(name string) planAction {
 	return planAction{sign: "?", paint: painter.bold}
 }
 
-// renderPlan shows what changes; what is kept is only counted.
+// renderPlan returns the text of a plan. Unchanged instances are only counted.
 func renderPlan(plan api.Plan, p painter, width int) string {
 	var b strings.Builder
 	if plan.Empty {
@@ -141,7 +141,7 @@ func planTable(plan api.Plan, p painter) *table {
 	return t
 }
 
-// planPauses says which of the services that restart can be reached all the time, and why the others cannot.
+// planPauses returns a text about the services that restart: which stay reachable, and why the others do not.
 func planPauses(plan api.Plan) string {
 	var smooth, paused []string
 	for _, ch := range plan.Changes {
@@ -178,7 +178,7 @@ func planPorts(plan api.Plan, p painter, width int) string {
 	return "\nReservations:\n\n" + t.render(width)
 }
 
-// planPlacements returns why services are where they are. Nodes with one reason are told together.
+// planPlacements returns the output of --explain. Nodes with the same reason share a row.
 func planPlacements(plan api.Plan, p painter, width int) string {
 	var b strings.Builder
 	for _, pl := range plan.Placements {
@@ -194,7 +194,7 @@ func planPlacements(plan api.Plan, p painter, width int) string {
 	return b.String()
 }
 
-// addReasons adds a row for each reason, with the nodes that it holds for, in order of the first.
+// addReasons adds a row for each distinct reason, with its nodes, in order of first appearance.
 func addReasons(t *table, word string, paint func(string) string, reasons []api.NodeReason) {
 	var order []string
 	nodes := map[string][]string{}

@@ -47,7 +47,7 @@ func newPortsCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// renderTraffic shows what went to each service through its addresses, on all nodes together.
+// renderTraffic returns a table of the traffic at each service's addresses, summed over all nodes.
 func renderTraffic(ports []api.Reservation, p painter, width int) string {
 	var t table
 	t.head(p, "SYSTEM", "SERVICE", "NAME", "NUMBER", "CONNECTIONS", "RECEIVED", "SENT")
@@ -76,7 +76,7 @@ func renderPorts(ports []api.Reservation, p painter, width int) string {
 	t.head(p, "RESOURCE", "NUMBER", "SYSTEM", "SERVICE", "NAME", "SCOPE", "NODE", "WAY", "NOTE")
 	several := slices.ContainsFunc(sorted, func(r api.Reservation) bool { return r.System != sorted[0].System })
 	for _, r := range sorted {
-		system := "" // the column is left out while all are of one
+		system := "" // the column is omitted if there is only one system
 		if several {
 			system = r.System
 		}
@@ -85,7 +85,7 @@ func renderPorts(ports []api.Reservation, p painter, width int) string {
 	return t.render(width)
 }
 
-// portWay returns how connections get to the service, if it is the same everywhere.
+// portWay returns how connections reach the service, or "several" if that differs between nodes.
 func portWay(r api.Reservation) string {
 	way := ""
 	for _, w := range r.Ways {
@@ -97,7 +97,7 @@ func portWay(r api.Reservation) string {
 	return way
 }
 
-// portNote says where a shared port is not answered, and why connections do not go by the kernel alone.
+// portNote returns the NOTE column of a port: nodes that do not answer, Unix sockets, relays and waiting connections.
 func portNote(r api.Reservation) string {
 	var parts []string
 	if len(r.NotAnswering) > 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// reconstructedWithin is how long a node that starts anew may take until it leads.
+// reconstructedWithin is how long the rebuilt cluster may take to elect a leader.
 const reconstructedWithin = time.Minute
 
 func newReconstructCommand(c *console) *cobra.Command {
@@ -51,15 +51,15 @@ func newReconstructCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// rebuilding is what recover and reconstruct do: they show what there is, ask, and have the cluster go on from it.
+// rebuilding holds the steps that differ between recover and reconstruct. Both show a survey, ask, and rebuild the cluster.
 type rebuilding[R any] struct {
 	key      *recoveryKey
 	yes      bool
 	question string
-	call     func(digest string) (R, error) // "" only looks
-	digest   func(R) string                 // of what was shown
+	call     func(digest string) (R, error) // an empty digest is a dry run
+	digest   func(R) string                 // of the survey that was shown
 	render   func(w io.Writer, r R, p painter, width int)
-	done     func(R) string // what is said in the end
+	done     func(R) string // the final message
 }
 
 func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuilding[R]) error {
@@ -93,7 +93,7 @@ func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuil
 	return nil
 }
 
-// recoveryKey is that of the cluster, from a file.
+// recoveryKey is the cluster's recovery key, read from a file.
 type recoveryKey struct{ file, text string }
 
 func (k *recoveryKey) flag(cmd *cobra.Command) {

@@ -48,7 +48,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// laterText is said when the cluster was rebuilt before.
+// laterText is the warning for a node that has been in an earlier rebuild of the cluster.
 const laterText = "%s has been in a cluster that was rebuilt before, by a node that does not answer now: what was decided there is lost. Start that node instead if you can."
 
 func renderRecovery(w io.Writer, r api.Recovery, p painter, width int) {

@@ -63,7 +63,7 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// findSnapshot returns a kept generation of a service; 0 is the newest.
+// findSnapshot returns the service's snapshot with the given generation; 0 means the newest.
 func findSnapshot(ctx context.Context, client *api.Client, system, service string, generation uint64) (api.Snapshot, error) {
 	list, err := client.Snapshots(ctx, system, service)
 	if err != nil {

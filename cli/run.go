@@ -17,7 +17,7 @@ import (
 // runKind is the kind of operation that runs a job by hand.
 const runKind = "run"
 
-// jobLook is the time between two looks at a job that runs.
+// jobLook is the interval at which a running job is polled.
 const jobLook = 200 * time.Millisecond
 
 func newRunCommand(c *console) *cobra.Command {
@@ -36,7 +36,7 @@ func newRunCommand(c *console) *cobra.Command {
 	})
 }
 
-// followJob shows the output of the run that a generation has begun, until that has ended.
+// followJob shows the output of the job run that reply's generation started, until the run ends.
 func (op *operation) followJob(ctx context.Context, reply api.DeployReply) error {
 	if op.timeout > 0 {
 		var cancel context.CancelFunc
@@ -48,7 +48,7 @@ func (op *operation) followJob(ctx context.Context, reply api.DeployReply) error
 		look := time.Now()
 		status, err := op.client.Status(ctx, op.req.System, false)
 		if err == nil {
-			err = op.showOutput(ctx) // after the status, so that a job that has ended has said all
+			err = op.showOutput(ctx) // after the status, so that a finished job's output is complete
 		}
 		if err != nil && ctx.Err() == nil && !again.wait(ctx) {
 			return withHint(err, "the job goes on; see isonomia status on another node")
@@ -71,14 +71,14 @@ func (op *operation) followJob(ctx context.Context, reply api.DeployReply) error
 			code := op.fail(&api.Error{Code: api.CodeFailed, Where: name, Message: fmt.Sprintf("job %s failed on %s: %s", name, in.Node, in.Run.Reason)})
 			return exitStatus(max(code, in.Run.ExitCode))
 		}
-		wait.Rest(ctx, look) // a long log costs its node more
+		wait.Rest(ctx, look) // poll less often if a long log makes it expensive
 	}
 	return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the job goes on", Hint: "see isonomia status, and isonomia logs --follow " + name}
 }
 
-// logPlaces says how far a log was shown.
+// logPlaces records how much of a log was shown.
 type logPlaces struct {
-	since   time.Time // all before it
+	since   time.Time // all earlier lines were shown
 	streams map[string]logPlace
 }
 
@@ -88,7 +88,7 @@ type logPlace struct {
 	lines int
 }
 
-// streamLag is how much later than the lines of one stream those of the other may reach a log.
+// streamLag is how far stdout and stderr may lag behind each other in a log.
 const streamLag = 5 * time.Second
 
 // skipOutput notes where the job's log ends before the run, by the clock of the job's node.

@@ -49,7 +49,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// newestSnapshots keeps the first of each service and container that is no stray; the list is newest first.
+// newestSnapshots returns the newest snapshot of each service and container, ignoring strays. list must be sorted newest first.
 func newestSnapshots(list []api.Snapshot) []api.Snapshot {
 	list = slices.DeleteFunc(list, func(s api.Snapshot) bool { return s.Stray })
 	return slices.CompactFunc(list, func(a, b api.Snapshot) bool { return a.Service == b.Service && a.Container == b.Container })
@@ -122,7 +122,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// managedServices returns those of which status says that their state is managed.
+// managedServices returns the names of the deployed services that have managed state.
 func managedServices(ctx context.Context, client *api.Client, system string) ([]string, error) {
 	status, err := client.Status(ctx, system, true)
 	if err != nil {
@@ -226,7 +226,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// restoreOnto plans, asks and watches like a deployment, which it is.
+// restoreOnto restores a snapshot on another node. That is a deployment, so it plans, asks and watches like one.
 func (c *console) restoreOnto(ctx context.Context, system, what, node string, yes bool) error {
 	service, generation, err := parseGeneration(what)
 	if err != nil {
@@ -240,7 +240,7 @@ func (c *console) restoreOnto(ctx context.Context, system, what, node string, ye
 	return op.execute(ctx)
 }
 
-// restoreRequests returns what to restore: what was named, or all that can be.
+// restoreRequests returns a request for the named service, or else for every service with managed state and a snapshot.
 func restoreRequests(ctx context.Context, client *api.Client, system string, args []string) ([]api.RestoreRequest, error) {
 	if len(args) == 1 {
 		service, generation, err := parseGeneration(args[0])
@@ -281,12 +281,12 @@ func sayRestored(c *console, done api.Restored) {
 	c.sayf("%s on %s has the data of snapshot %d again (%s), as snapshot %d; it was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
 	if done.Safety == 0 {
-		return // they were gone
+		return // there were no earlier data to save
 	}
 	c.sayf("Its data of before are snapshot %d: isonomia restore %s@%d brings them back.", done.Safety, oneLine(done.Service), done.Safety)
 }
 
-// parseGeneration parts SERVICE@GENERATION; without a generation it is 0.
+// parseGeneration splits SERVICE@GENERATION. The generation is 0 if there is none.
 func parseGeneration(arg string) (service string, generation uint64, err error) {
 	service, text, given := strings.Cut(arg, "@")
 	if given {

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// modelFlags are those of commands that read a model.
+// modelFlags adds the flags of commands that read a model.
 func (op *operation) modelFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&op.rebuild, "rebuild", false, "build all packages again, even if nothing changed")
 	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
@@ -19,7 +19,7 @@ func (op *operation) modelFlags(cmd *cobra.Command) {
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
 }
 
-// valueFlags are those that give values to a model's variables.
+// valueFlags adds the flags that set a model's variables.
 func valueFlags(cmd *cobra.Command, given *[]config.Argument) {
 	cmd.Flags().Var(source.ValueFlag{Given: given}, "var", "value for a variable of the model, as `NAME=VALUE` (repeatable)")
 	cmd.Flags().Var(source.ValueFlag{Given: given, File: true}, "var-file", "`FILE` *.vars.hcl with values for variables, and maybe the system's name (repeatable)")

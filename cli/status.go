@@ -57,14 +57,14 @@ func newStatusCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// withHint gives an api.Error a hint in place of its own.
+// withHint returns err as an api.Error with its hint replaced.
 func withHint(err error, hint string) error {
 	e := *explain(err)
 	e.Hint = hint
 	return &e
 }
 
-// withClient returns a command that begins with the client for its node.
+// withClient returns a RunE function that creates the API client and passes it to run.
 func (c *console) withClient(run func(cmd *cobra.Command, client *api.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		client, err := c.client()
@@ -75,7 +75,7 @@ func (c *console) withClient(run func(cmd *cobra.Command, client *api.Client, ar
 	}
 }
 
-// systemFlag is --system, the same for every command that has it.
+// systemFlag adds --system to a command.
 func systemFlag(cmd *cobra.Command, system *string) {
 	cmd.Flags().StringVar(system, "system", api.DefaultSystem, "`NAME` of the system")
 	_ = cmd.RegisterFlagCompletionFunc("system", cobra.NoFileCompletions)
@@ -113,7 +113,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	return b.String()
 }
 
-// statusLine says the whole in one line.
+// statusLine returns the summary that precedes the table of instances.
 func statusLine(s api.Status, p painter) string {
 	if s.Generation == 0 && len(s.Instances) == 0 {
 		return fmt.Sprintf("System %s: nothing deployed; %s.", p.bold(oneLine(s.System)), leaderText(s))
@@ -154,7 +154,7 @@ func sortedInstances(list []api.Instance) []api.Instance {
 	})
 }
 
-// shownPhase returns the phase, or what an operator would rather read in its place.
+// shownPhase returns the instance's phase, or "degraded" if it is active and not healthy.
 func shownPhase(in api.Instance) string {
 	if in.Phase == "active" && in.Health == "degraded" {
 		return "degraded"
@@ -176,7 +176,7 @@ func (p painter) byPhase(in api.Instance) func(string) string {
 	return p.yellow
 }
 
-// instanceNote returns all that explains the phase.
+// instanceNote returns the NOTE column of an instance, which explains its phase.
 func instanceNote(in api.Instance, newest uint64, now time.Time) string {
 	var parts []string
 	if in.Obsolete {

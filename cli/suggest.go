@@ -50,7 +50,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// between takes so many arguments; most is -1 for any number.
+// between accepts from least to most arguments. If most is -1, there is no upper limit.
 func between(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -77,7 +77,7 @@ func exactlyOne(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// flagError makes wrong usage of what pflag says, with the flag that was probably meant.
+// flagError converts an error of pflag to a usage error, and suggests a similar flag.
 func flagError(cmd *cobra.Command, err error) error {
 	var missing *pflag.NotExistError
 	if !errors.As(err, &missing) {
@@ -96,7 +96,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	return usagef(hint, "%v", err)
 }
 
-// knownServices complains about the first name that is no service of the system.
+// knownServices returns an error for the first name that is not a service of the system.
 func knownServices(status api.Status, names []string) error {
 	known := serviceNames(status)
 	for _, name := range names {

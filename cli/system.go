@@ -10,15 +10,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// sureOfSystem refuses to guess which system is meant, for a command that changes one and has no --system. The command's services
-// must be part of the default system alone. No services means the whole system.
+// sureOfSystem returns a usage error if --system is missing and the command could mean a system other than the default.
+// It checks the first of services, or the whole system if services is empty.
 func (c *console) sureOfSystem(ctx context.Context, cmd *cobra.Command, client *api.Client, services []string) error {
 	if cmd.Flags().Changed("system") {
 		return nil
 	}
 	here, err := client.Status(ctx, api.DefaultSystem, false)
 	if err != nil || len(here.Others) == 0 {
-		return nil // what is wrong, the command itself will hear
+		return nil // the command itself will report an error
 	}
 	var in []string
 	for _, name := range append([]string{api.DefaultSystem}, here.Others...) {

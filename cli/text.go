@@ -23,7 +23,7 @@ func (p painter) green(text string) string  { return p.wrap("32", text) }
 func (p painter) yellow(text string) string { return p.wrap("33", text) }
 func (p painter) cyan(text string) string   { return p.wrap("36", text) }
 
-// Words for people: see package words.
+// Short names for functions of package words.
 var (
 	cleanText, oneLine, tame = words.Clean, words.OneLine, words.Tame
 	indent, fold             = words.Indent, words.Fold
@@ -31,8 +31,8 @@ var (
 	count, nearest           = words.Count, words.Nearest
 )
 
-// tamed is a terminal that gets text and colours. Every command writes through it, so that no place that shows a foreign name can
-// forget to clean it.
+// tamed is a writer that removes all control sequences except colours. All output to a terminal goes through it, so no
+// caller can forget to clean untrusted text.
 type tamed struct{ terminal io.Writer }
 
 func (t tamed) Write(b []byte) (int, error) {
@@ -42,13 +42,13 @@ func (t tamed) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// table is a words.Table whose cells are foreign texts.
+// table is a words.Table that cleans the untrusted text in its cells.
 type table struct{ words.Table }
 
 // cell is one entry: plain text, painted when it is written.
 type cell struct {
 	text  string
-	paint func(string) string // nil leaves it
+	paint func(string) string // nil: no colour
 }
 
 func plain(text string) cell { return cell{text: text} }
@@ -62,7 +62,7 @@ func (t *table) row(cells ...cell) {
 	t.Rows = append(t.Rows, row)
 }
 
-// head names the columns. One that is empty in all rows is left out.
+// head names the columns. A column that is empty in all rows is omitted.
 func (t *table) head(p painter, names ...string) {
 	for _, name := range names {
 		t.Names = append(t.Names, words.Cell{Text: name, Paint: p.bold})

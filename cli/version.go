@@ -39,7 +39,7 @@ func newVersionCommand(c *console) *cobra.Command {
 	}
 }
 
-// askVersion is nil when no node answers soon: the version of this binary is then the whole answer.
+// askVersion returns the node's version, or nil if no node answers within two seconds.
 func askVersion(ctx context.Context, c *console) *api.Version {
 	client, err := c.client()
 	if err != nil {

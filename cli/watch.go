@@ -14,7 +14,7 @@ import (
 // watchPatience is how long a watcher waits for its node to come back before it gives up.
 const watchPatience = 30 * time.Second
 
-// errTimeout is the cause of the end of --timeout.
+// errTimeout is the context's cause when --timeout expires.
 var errTimeout = errors.New("timeout")
 
 // watcher follows an intent to its end and shows what happens.
@@ -25,7 +25,7 @@ type watcher struct {
 	intent     uint64
 	generation uint64
 	kind       string
-	only       []string // services: nothing else matters, and the intent need not settle; nil: all
+	only       []string // watch only these services, without waiting for the intent to settle; nil: all
 
 	track   tracker
 	retreat bool // the end of the intent was announced, its rollback is being watched
@@ -63,7 +63,7 @@ func (w *watcher) follow(ctx context.Context, timeout time.Duration) (api.WatchE
 	return last, w.verdict(last, w.now().Sub(started))
 }
 
-// stream reads events until the last one, over as many connections as it takes.
+// stream reads events until the last one, and reconnects when the connection breaks.
 func (w *watcher) stream(ctx context.Context, show progress.Display, bar progress.Meter) (last api.WatchEvent, err error) {
 	again := newRetry(w.patience(watchPatience))
 	broken := false
@@ -101,7 +101,7 @@ func (w *watcher) stream(ctx context.Context, show progress.Display, bar progres
 	}
 }
 
-// watchElsewhere returns the error of a watcher whose node stays away: the others know as much.
+// watchElsewhere returns the error for a node that stays unreachable, with the hint to watch from another node.
 func watchElsewhere(err error) error {
 	e := *explain(err)
 	e.Message += "; the deployment goes on without it"
@@ -109,7 +109,7 @@ func watchElsewhere(err error) error {
 	return &e
 }
 
-// show prints what is new in an event and moves the bar.
+// show prints the changes in an event and updates the progress bar.
 func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Meter) {
 	for _, line := range w.track.observe(ev.Status, w.paint()) {
 		show.Line(line)
@@ -122,8 +122,8 @@ func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Me
 	bar.Set(int64(done), int64(total), now)
 }
 
-// progressOf counts what of a status is as it should be: active instances and obsolete ones that are gone. The note
-// names what is under way.
+// progressOf returns how many instances are ready, and how many there are, obsolete ones included. The note lists the
+// instances that are starting or stopping.
 func progressOf(s api.Status) (done, total int, note string) {
 	var doing []string
 	for _, in := range s.Instances {
@@ -138,7 +138,7 @@ func progressOf(s api.Status) (done, total int, note string) {
 	return done, total, strings.Join(doing, ", ")
 }
 
-// verdict turns the last event into words, and into an error unless the intent settled.
+// verdict prints the success message if the intent settled, and otherwise returns the error for its outcome.
 func (w *watcher) verdict(last api.WatchEvent, took time.Duration) error {
 	switch last.Outcome {
 	case "settled":
@@ -180,13 +180,13 @@ func activeInstances(s api.Status) int {
 
 // tracker compares one status with the next. The zero value is ready.
 type tracker struct {
-	brief  bool // no lines for what is under way as it should be: a bar names it
+	brief  bool // omit lines for normal starts and stops, which the progress bar shows
 	rows   map[string]api.Instance
 	failed *api.Instance // the newest that gave up; it may be gone from the status by the time the verdict is known
 }
 
-// observe returns a line for each instance whose phase changed. The first status is where it begins: of it only
-// what is neither planned, prepared nor as it should be is worth a line.
+// observe returns a line for each instance whose phase changed. In the first status it skips instances that are active,
+// sleeping, done or stopped. It always skips planned and prepared ones.
 func (t *tracker) observe(s api.Status, p painter) []string {
 	var lines []string
 	first, rows := t.rows == nil, make(map[string]api.Instance, len(s.Instances))
@@ -214,7 +214,7 @@ func (t *tracker) observe(s api.Status, p painter) []string {
 	return lines
 }
 
-// underWay is a phase that passes by itself, entered for the first time.
+// underWay reports whether an instance is starting or stopping, in its first attempt.
 func underWay(in api.Instance) bool {
 	return (in.Phase == "starting" || in.Phase == "stopping") && in.Attempts <= 1
 }
@@ -234,14 +234,14 @@ func phaseLine(in api.Instance, p painter) string {
 	return line
 }
 
-// blame takes the node's word for what failed: an instance that gave up may be gone before any status showed it.
+// blame records the failed instance that the event names. That instance may have disappeared before any status showed it.
 func (t *tracker) blame(last api.WatchEvent) {
 	if last.Service != "" {
 		t.failed = &api.Instance{Service: last.Service, Node: last.Node, Reason: last.Why, Output: last.Output}
 	}
 }
 
-// failure returns the error of a deployment that did not succeed: what failed, where, why and its last words.
+// failure returns the error of a failed deployment, with the failed instance, the reason and the instance's last output.
 func (t *tracker) failure(code, what, why string) error {
 	e := api.Error{Code: code, Message: reasoned(what, why), Hint: "see isonomia history and isonomia logs"}
 	in := t.failed

@@ -1,4 +1,4 @@
-// Package child runs agents as children of this process, for a cluster on one machine.
+// Package child runs agents as child processes, for the one-machine cluster of isonomia dev.
 package child
 
 import (
@@ -29,13 +29,13 @@ const (
 // Agent is one agent, a child process.
 type Agent struct {
 	Name, Address string
-	Token         string // with which it joins
+	Token         string // for joining the cluster
 	Client        *api.Client
 	dir           string
 
 	cmd    *exec.Cmd
 	Exited chan struct{} // closed when the agent has ended
-	Err    error         // how; valid after Exited is closed
+	Err    error         // the result of Wait; valid after Exited is closed
 }
 
 // New returns an agent that is not started yet, with an address and a directory of its own.
@@ -45,10 +45,10 @@ func New(name, dir, address string) *Agent {
 	return n
 }
 
-// Socket is where it answers.
+// Socket returns the path of the agent's API socket.
 func (n *Agent) Socket() string { return filepath.Join(n.dir, "api.sock") }
 
-// Launch starts the agent. how says how it comes into the cluster; a directory that was used before knows.
+// Launch starts the agent. how holds the flags for bootstrapping or joining; they are ignored if the data directory was used before.
 func (n *Agent) Launch(exe string, how ...string) error {
 	if known, err := os.ReadDir(n.dir); err == nil && len(known) > 0 {
 		how = nil
@@ -63,8 +63,8 @@ func (n *Agent) Launch(exe string, how ...string) error {
 	n.cmd = exec.Command(exe, append(args, how...)...)
 	n.cmd.Env = append(os.Environ(), "ISONOMIA_TOKEN="+n.Token)
 	n.cmd.Stdout, n.cmd.Stderr = log, log
-	// A group of its own: Ctrl-C is for this process, which then ends the agents in order. If we are killed, they get
-	// the signal.
+	// In its own process group the agent gets no Ctrl-C: this process stops it cleanly. If this process is killed, the
+	// agent gets SIGTERM.
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	if err := n.cmd.Start(); err != nil {
 		return fmt.Errorf("start agent %s: %w", n.Name, err)
@@ -96,7 +96,7 @@ func (n *Agent) AwaitAnswer(ctx context.Context) error {
 	}
 }
 
-// EndedError says that an agent has ended by itself.
+// EndedError reports that an agent has exited on its own.
 type EndedError struct {
 	Agent, How string
 	Output     string // its last lines
@@ -104,7 +104,7 @@ type EndedError struct {
 
 func (e *EndedError) Error() string { return fmt.Sprintf("agent %s has ended: %s", e.Agent, e.How) }
 
-// Ended is nil while the agent runs, and then how it ended with the last that it wrote.
+// Ended returns nil while the agent runs. Afterwards it returns an *EndedError with the exit status and the last output.
 func (n *Agent) Ended() error {
 	select {
 	case <-n.Exited:
@@ -149,8 +149,8 @@ func (n *Agent) Stop() {
 	}
 }
 
-// Sweep ends what an agent that was killed left behind: processes of this binary whose arguments name a directory beneath dir,
-// which are keepers. Their services end with them. It waits until all are gone.
+// Sweep stops the keepers that killed agents left below dir; their services end with them. It reports whether all were
+// gone within limit.
 func Sweep(dir string, limit time.Duration) bool {
 	deadline := time.Now().Add(limit)
 	for first := true; ; first = false {
@@ -172,7 +172,7 @@ func Sweep(dir string, limit time.Duration) bool {
 	}
 }
 
-// Keepers returns the pids of keepers with an argument beneath dir, other than this one.
+// Keepers returns the pids of other processes that are keepers and have an argument below dir.
 func Keepers(dir string) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {

@@ -1,7 +1,7 @@
-// Package login keeps a person's access to a cluster, and connects him to one of its managers.
+// Package login stores a person's credentials for a cluster, and connects to one of the cluster's managers.
 //
 //	DIR/person.key   the person's key, which never leaves the machine
-//	DIR/login.json   where the cluster is, and by what its managers are known
+//	DIR/login.json   the cluster's CA certificate, and the addresses and ids of its managers
 package login
 
 import (
@@ -29,7 +29,7 @@ import (
 const (
 	keyFile     = "person.key"
 	loginFile   = "login.json"
-	freshFor    = time.Hour // then the cluster is asked again where its managers are
+	freshFor    = time.Hour // after this the list of managers is refreshed
 	enterWithin = 20 * time.Second
 )
 
@@ -40,7 +40,7 @@ type Login struct {
 	file file
 
 	mu    sync.Mutex
-	visit *mesh.Visit // nil until something is asked
+	visit *mesh.Visit // nil until the first request
 }
 
 type file struct {
@@ -48,7 +48,7 @@ type file struct {
 	Asked time.Time `json:"asked"`
 }
 
-// Dir returns where a user's login is by default.
+// Dir returns the default directory of a user's login.
 func Dir(getenv func(string) string) string {
 	base := getenv("XDG_CONFIG_HOME")
 	if base == "" {
@@ -57,7 +57,7 @@ func Dir(getenv func(string) string) string {
 	return filepath.Join(base, "isonomia")
 }
 
-// Open reads a login.
+// Open reads the login that is stored in dir.
 func Open(dir string) (*Login, error) {
 	l := &Login{dir: dir}
 	b, err := os.ReadFile(filepath.Join(dir, loginFile))
@@ -71,14 +71,14 @@ func Open(dir string) (*Login, error) {
 	return l, err
 }
 
-// request is what a member is asked to admit a person: that of a machine which wants to join, with other fields.
+// request asks a member to admit a person. It is the join request of a node, with other fields set.
 type request struct {
 	Token  string `cbor:"1,keyasint"`
 	Proof  []byte `cbor:"4,keyasint"`
 	Person string `cbor:"5,keyasint"`
 }
 
-// Enter makes a key for a person, and has the cluster let it in by a token. It stores the login in place of an earlier one.
+// Enter loads or creates a person's key, and uses the token to register it with the cluster. The new login replaces any earlier one in dir.
 func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
 	ctx, cancel := context.WithTimeout(ctx, enterWithin)
 	defer cancel()
@@ -109,7 +109,7 @@ func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
 	if err != nil || (&mesh.CA{Cert: ca}).Fingerprint() != tok.CAFingerprint {
 		return nil, errors.New(addr + " is no honest member: it names another CA than the token")
 	}
-	l.file.Managers = append(l.file.Managers, api.Entry{Address: addr}) // the node that answered may be a worker, and only a manager's word counts
+	l.file.Managers = append(l.file.Managers, api.Entry{Address: addr}) // the answer may come from a worker, so its ids are not trusted
 	for i := range l.file.Managers {
 		l.file.Managers[i].ID = ""
 	}
@@ -127,12 +127,12 @@ func explain(err error, addr string) error {
 	return &api.Error{Code: api.CodeUnreachable, Message: err.Error(), Hint: "UDP port 7878 of a manager has to be reachable."}
 }
 
-// Client returns a client that asks as this person.
+// Client returns an API client that authenticates as this person.
 func (l *Login) Client() *api.Client { return api.NewClientOver(l.String(), l.dial) }
 
 func (l *Login) String() string { return fmt.Sprintf("%s's login in %s", l.file.Name, l.dir) }
 
-// Person returns who has logged in, and as what.
+// Person returns the person's name, role and systems, and the cluster's entry points.
 func (l *Login) Person() api.Entrance { return l.file.Entrance }
 
 // dial opens a connection to the manager that answered last, or to another one.
@@ -165,7 +165,7 @@ func (l *Login) dial(ctx context.Context) (net.Conn, error) {
 	return l.heard(c), nil
 }
 
-// heard is a connection that says it if the manager does not let the person in. That is known only once something was asked.
+// heard wraps c so that a refusal by the manager becomes a readable error. A refusal shows only after the first request.
 func (l *Login) heard(c net.Conn) net.Conn { return heard{c, l} }
 
 type heard struct {
@@ -191,7 +191,8 @@ func (l *Login) explain(err error) error {
 		Hint: fmt.Sprintf("Ask an admin for a new token: isonomia people invite %s. If nobody has revoked it, a manager may just be starting: try again.", l.file.Name)}
 }
 
-// accept returns nil for a manager: one that this login knows, or one that the CA says is one. A worker could answer, too, and lie.
+// accept returns nil if the certificate belongs to a manager: a known one, or one that the CA certifies. A worker's
+// answers cannot be trusted.
 func (l *Login) accept(chain []*x509.Certificate) error {
 	if len(chain) == 0 {
 		return mesh.ErrUnauthorized
@@ -214,7 +215,7 @@ func (l *Login) accept(chain []*x509.Certificate) error {
 	return nil
 }
 
-// refresh asks a manager where the cluster is now, and stores that.
+// refresh fetches the current list of managers from a manager, and stores it.
 func (l *Login) refresh(ctx context.Context) error {
 	c := l.Client()
 	defer c.Close()
@@ -230,7 +231,7 @@ func (l *Login) refresh(ctx context.Context) error {
 	return durable.WriteFile(filepath.Join(l.dir, loginFile), b, 0o600)
 }
 
-// refreshLater does so beside what is asked. If it fails, the next command tries again.
+// refreshLater runs refresh on a separate connection. If it fails, the next command tries again.
 func (l *Login) refreshLater() {
 	ctx, cancel := context.WithTimeout(context.Background(), enterWithin)
 	defer cancel()

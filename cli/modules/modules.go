@@ -1,4 +1,4 @@
-// Package modules has the commands about modules: what activates services of each type on the nodes.
+// Package modules implements isonomia module. A module is the code that starts, stops and snapshots the services of one type.
 package modules
 
 import (
@@ -14,15 +14,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Console is what these commands need of the one at which somebody sits.
+// Console holds the functions of the cli's console that these commands need.
 type Console struct {
 	people.Console
-	Exec     func(cmd *cobra.Command, req api.ExecRequest) error // with the streams of this process, and its exit code
+	Exec     func(cmd *cobra.Command, req api.ExecRequest) error // runs a remote command with this process's streams, and passes on its exit code
 	Flag     func(cmd *cobra.Command, system *string)
 	Services cobra.CompletionFunc
 }
 
-// Command returns the command about modules.
+// Command returns the command isonomia module.
 func Command(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "module",
@@ -38,10 +38,10 @@ func Command(c Console) *cobra.Command {
 	return cmd
 }
 
-// Found is a module, and the nodes that have it there.
+// Found is a module, its origin, and the nodes that have it from that origin.
 type Found struct {
 	Module string   `json:"module"`
-	From   string   `json:"from"` // a directory; "isonomia" for its own
+	From   string   `json:"from"` // a directory; "isonomia" for a built-in module
 	Nodes  []string `json:"nodes"`
 }
 
@@ -78,7 +78,7 @@ func list(c Console) *cobra.Command {
 	}
 }
 
-// Of returns the modules that nodes have, those of Isonomia first.
+// Of returns the modules that the members have, built-in ones first.
 func Of(members []api.Member) []Found {
 	all := []Found{}
 	add := func(module, from, node string) {
@@ -107,7 +107,7 @@ func Of(members []api.Member) []Found {
 	return all
 }
 
-// call has a shell beside the service call its module. Of a service of another type there is none.
+// call is the shell script that calls a service's Dysnomia module. It fails for services of other types.
 const call = `[ -n "$this_dysnomia_module" ] || { echo "this service is of no type dysnomia: it has no module to run by hand" >&2; exit 2; }
 case "$this_dysnomia_module" in */bin/wrapper) exec "$this_dysnomia_module" "$0" "$this_container";; esac
 exec "$this_dysnomia_module" "$0" "$this_component" "$this_container"`

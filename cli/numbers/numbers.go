@@ -1,4 +1,4 @@
-// Package numbers has the commands that bring reserved numbers from Dynamic Disnix or another cluster, and take them there.
+// Package numbers implements isonomia ids, which exports and imports reserved numbers (ports, user ids) in the formats of Dynamic Disnix.
 package numbers
 
 import (
@@ -82,7 +82,7 @@ func read(into ids.Resources, name string) error {
 	return into.Read(text)
 }
 
-// assignments returns the numbers that were given to the services of a system. Fixed ones are in its model already.
+// assignments returns the numbers that were allocated to the services of a system. It omits fixed ports, which the model has already.
 func assignments(all []api.Reservation, system string) ids.Assignments {
 	all = slices.DeleteFunc(all, func(r api.Reservation) bool { return r.System != system })
 	slices.SortStableFunc(all, func(a, b api.Reservation) int { return strings.Compare(a.Node, b.Node) })
@@ -122,7 +122,7 @@ func put(m map[string]map[string]int, outer, inner string, n int) {
 	m[outer][inner] = n
 }
 
-// blocks returns the resources as a model has them.
+// blocks returns the resources as ids blocks for a model.
 func blocks(all ids.Resources) string {
 	var b strings.Builder
 	for _, name := range state.SortedKeys(all) {
@@ -147,13 +147,13 @@ func blocks(all ids.Resources) string {
 	return string(config.Format([]byte(strings.TrimPrefix(b.String(), "\n"))))
 }
 
-// after returns a thousand numbers behind a range.
+// after returns the range of the thousand numbers that follow r.
 func after(r ids.Range) ids.Range {
 	end := r[len(r)-1].Max
 	return ids.Range{{Min: end + 1, Max: end + 1000}}
 }
 
-// table returns an attribute with a map, whose values are written by verb; "" for an empty one.
+// table returns an HCL attribute for m, with the values formatted by verb. It returns "" if m is empty.
 func table[V any](name, verb string, m map[string]V) string {
 	if len(m) == 0 {
 		return ""
@@ -165,5 +165,5 @@ func table[V any](name, verb string, m map[string]V) string {
 	return name + " = {\n" + b.String() + "}\n"
 }
 
-// modelName returns a name of Nix as a model can have it: hello_World is hello-world.
+// modelName converts a Nix name to a name that is valid in a model: hello_World becomes hello-world.
 func modelName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }

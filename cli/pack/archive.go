@@ -16,7 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// kinds of archives, by their first bytes. Names say too little: servers rename files.
+// kinds lists the archive formats by their magic bytes. File names are not reliable, because servers rename files.
 var kinds = []struct {
 	magic string
 	name  string
@@ -37,11 +37,11 @@ var kinds = []struct {
 	{"", "tar", func(r io.Reader) (io.Reader, error) { return r, nil }},
 }
 
-// Package unpacks the archive of a package into a directory: tar, with gzip, bzip2 or zstd or plain, or zip. Files belong to the
-// caller, and keep no rights but those to read, write and execute.
+// Package unpacks a package's archive into dir. The archive is zip or tar: plain, gzip, bzip2 or zstd. The files belong
+// to the caller, and keep only their read, write and execute bits.
 func Package(file, dir string) error { return PackageFiles(file, dir, "") }
 
-// PackageFiles is Package for those files whose names have a suffix.
+// PackageFiles is like Package, but unpacks only the files whose names end in suffix.
 func PackageFiles(file, dir, suffix string) error {
 	f, err := os.Open(file)
 	if err != nil {
@@ -78,7 +78,7 @@ func PackageFiles(file, dir, suffix string) error {
 			}
 			return err
 		}
-		return nil // the last kind has every beginning
+		return nil // not reached: the last kind matches everything
 	})
 }
 

@@ -26,7 +26,7 @@ const (
 	keptUnused    = 30 * 24 * time.Hour // in the cache
 )
 
-// DigestError says that a file has another content than its digest promises.
+// DigestError reports that a downloaded file does not match its expected digest.
 type DigestError struct{ URL, Got, Want string }
 
 func (e *DigestError) Error() string {
@@ -44,8 +44,8 @@ func CacheDir(getenv func(string) string) string {
 	return filepath.Join(os.TempDir(), fmt.Sprintf("isonomia-cache-%d", os.Geteuid()))
 }
 
-// Download returns the path of the file that a URL has, with a SHA-256 digest in hex. It comes from the cache if that has it. progress is
-// called with the bytes that came and that are to come, or 0.
+// Download returns the path of a cached copy of url, and downloads it if necessary. digest is the expected SHA-256 in
+// hex. progress gets the bytes received so far and the total, which is 0 if unknown.
 func Download(ctx context.Context, cache, url, digest string, progress func(came, total int64)) (string, error) {
 	if err := os.MkdirAll(cache, 0o700); err != nil {
 		return "", err
@@ -73,7 +73,7 @@ func Download(ctx context.Context, cache, url, digest string, progress func(came
 	return "", err
 }
 
-// refusedError is an answer that stays the same when one asks again.
+// refusedError is an HTTP status that a retry would not change.
 type refusedError struct{ status string }
 
 func (e *refusedError) Error() string { return "the server says " + e.status }
@@ -81,7 +81,7 @@ func (e *refusedError) Error() string { return "the server says " + e.status }
 var client = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, ResponseHeaderTimeout: answerWithin,
 	DialContext: (&net.Dialer{Timeout: answerWithin}).DialContext, TLSHandshakeTimeout: answerWithin}}
 
-// download writes the file, which appears whole and only with the right digest.
+// download fetches url to path. The file is created atomically, and only if its digest is right.
 func download(ctx context.Context, path, url, digest string, progress func(came, total int64)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -102,7 +102,7 @@ func download(ctx context.Context, path, url, digest string, progress func(came,
 		}
 		return fmt.Errorf("get %s: %w", url, &refusedError{resp.Status})
 	}
-	var wrong error // of which the file here is no part
+	var wrong error // an error of the download, not of the local file
 	err = durable.Replace(path, 0o600, func(f *os.File) error {
 		sum := sha256.New()
 		var came int64
@@ -139,7 +139,7 @@ func digestOf(path string) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), err
 }
 
-// forgetUnused removes files that nobody has used for long.
+// forgetUnused removes the files in the cache that were not used for keptUnused.
 func forgetUnused(cache string) {
 	entries, _ := os.ReadDir(cache)
 	for _, e := range entries {

@@ -28,18 +28,18 @@ import (
 const (
 	maxDocument = 4 << 20 // bytes of an index, a manifest or a configuration
 	maxLayers   = 1000
-	maxIndexes  = 8 // that lead from one to the next
+	maxIndexes  = 8 // depth of nested indexes
 )
 
-// layered is an image as its makers deliver it.
+// layered is an image in its original form: a configuration and layers.
 type layered struct {
-	system string // that it is to be for; "": any
+	system string // the required platform; "": any
 	config []byte
 	layers []func() (io.ReadCloser, error) // the lowest first; tar, compressed or not
 }
 
-// Image lays a container image out as a package: package image says how. The image is a directory with a layout of OCI, or an archive: of such a layout, or
-// by docker save. Of one for several systems, the one for system is taken, such as linux/amd64.
+// Image unpacks a container image into dir, in the layout that package image describes. The path at is an OCI layout, an archive
+// of one, or an archive from docker save. From a multi-platform image it takes the one for system, such as linux/amd64.
 func Image(at, system, dir string) (image.Config, error) {
 	info, err := os.Stat(at)
 	if err != nil {
@@ -116,7 +116,8 @@ func openIndex(files *os.Root, raw []byte, system string, more int) (layered, er
 	return l, nil
 }
 
-// choose returns the only image, or the one for a system. An entry for no system is no program: a signature, or a list of ingredients.
+// choose returns the only image, or the one for system. It skips entries for the platform "unknown", which are
+// signatures or bills of materials.
 func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 	all = slices.DeleteFunc(slices.Clone(all), func(d v1.Descriptor) bool { return d.Platform != nil && d.Platform.OS == "unknown" })
 	all = slices.CompactFunc(all, func(a, b v1.Descriptor) bool { return a.Digest == b.Digest }) // each tag has a line
@@ -140,7 +141,7 @@ func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 	return v1.Descriptor{}, fmt.Errorf("it is for %s, and not for %s", strings.Join(has, ", "), system)
 }
 
-// openSaved reads the image that docker save has written, as older releases do.
+// openSaved reads an image in the format of older versions of docker save.
 func openSaved(files *os.Root) (layered, error) {
 	raw, err := document(files, "manifest.json")
 	if errors.Is(err, fs.ErrNotExist) {
@@ -197,7 +198,7 @@ func blob(files *os.Root, h v1.Hash) ([]byte, error) {
 	return raw, nil
 }
 
-// unpack applies the layers, and writes down what the image says of itself.
+// unpack applies the layers below dir, and writes the image's configuration there.
 func (l layered) unpack(dir string) (image.Config, error) {
 	said, err := v1.ParseConfigFile(bytes.NewReader(l.config))
 	if err != nil {
@@ -239,7 +240,7 @@ func (l layered) unpack(dir string) (image.Config, error) {
 	return c, err
 }
 
-// configOf takes over what we know how to do.
+// configOf returns the parts of an image's configuration that Isonomia supports.
 func configOf(said v1.Config, files *os.Root) (image.Config, error) {
 	c := image.Config{Entrypoint: said.Entrypoint, Cmd: said.Cmd, Env: said.Env, Dir: path.Join("/", said.WorkingDir)}
 	for v := range said.Volumes {
@@ -253,7 +254,7 @@ func configOf(said v1.Config, files *os.Root) (image.Config, error) {
 	return c, c.Check()
 }
 
-// whoRuns finds the user of an image. The image gives a name or a number, and sometimes a group.
+// whoRuns returns the name and home directory of an image's user. user is a name or a uid, optionally with a group.
 func whoRuns(user string, files *os.Root) (name, home string) {
 	user, _, _ = strings.Cut(cmp.Or(user, "0"), ":")
 	accounts, _ := document(files, "etc/passwd") // an image need not have one
@@ -268,10 +269,10 @@ func whoRuns(user string, files *os.Root) (name, home string) {
 	return "", ""
 }
 
-// signals are those that a program can be asked to end with, by their numbers.
+// signals maps the numbers of the supported stop signals to their names.
 var signals = map[string]string{"1": "SIGHUP", "2": "SIGINT", "3": "SIGQUIT", "10": "SIGUSR1", "12": "SIGUSR2", "15": "SIGTERM", "28": "SIGWINCH"}
 
-// signalName returns the name of a signal, which an image may have as a number. "": it is none of these, and SIGTERM has to do.
+// signalName returns the name of a signal given by name or number. It returns "" for an unsupported signal, and SIGTERM is used instead.
 func signalName(s string) string {
 	s = strings.ToUpper(s)
 	for number, name := range signals {
@@ -282,7 +283,7 @@ func signalName(s string) string {
 	return ""
 }
 
-// Image lays out what was asked for.
+// Image downloads the layers and unpacks the image into dir.
 func (p *Pulled) Image(dir string, progress func(came, total int64)) (image.Config, error) {
 	p.progress = progress
 	return p.unpack(dir)

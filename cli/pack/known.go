@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
-// Known is a container image that was unpacked and sent before. A node that still has all of it needs nothing.
+// Known is the cache entry of a container image that was sent before. If the node still has all its objects, unpacking is skipped.
 type Known struct {
 	Tree    string       `json:"tree"`
 	Said    image.Config `json:"said"`
@@ -22,8 +22,8 @@ type Known struct {
 }
 
 const (
-	askAtOnce = 4096 // objects in one question to a node
-	// rules are those by which an image becomes a package. Others make others of the same image.
+	askAtOnce = 4096 // objects in one request to a node
+	// rules is the version of the conversion from image to package. It is part of the cache key.
 	rules = "1"
 )
 
@@ -32,7 +32,7 @@ func knownPath(cache, digest, system string) string {
 	return filepath.Join(cache, hex.EncodeToString(sum[:]))
 }
 
-// Recall returns what is known of an image, by the digest of its content, if the node has all of it.
+// Recall returns the cache entry for the image with this digest. ok is false unless the node has all its objects.
 func Recall(ctx context.Context, cache, digest, system string, node *Remote) (k Known, ok bool) {
 	path := knownPath(cache, digest, system)
 	raw, err := os.ReadFile(path)
@@ -49,7 +49,7 @@ func Recall(ctx context.Context, cache, digest, system string, node *Remote) (k 
 	return k, true
 }
 
-// Remember keeps what became of an image. If that fails, the next deployment does the work again.
+// Remember stores the cache entry for an image. If that fails, the next deployment unpacks the image again.
 func Remember(cache, digest, system string, k Known) {
 	if digest == "" {
 		return
@@ -60,7 +60,7 @@ func Remember(cache, digest, system string, k Known) {
 	}
 }
 
-// FileDigest returns one of a file's content; "" for a directory.
+// FileDigest returns a digest of a file's content, or "" if path is a directory or cannot be read.
 func FileDigest(path string) string {
 	sum, err := digestOf(path)
 	if err != nil {

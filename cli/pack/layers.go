@@ -18,19 +18,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Names in a layer that take files of the layers below away (image-spec, layer.md).
+// Whiteouts are names in a layer that delete files of lower layers (image-spec, layer.md).
 const (
 	whiteout = ".wh."
-	opaque   = ".wh..wh..opq" // all that is in the directory
+	opaque   = ".wh..wh..opq" // deletes the directory's whole content
 )
 
 const maxLinks = 40 // on the way to a file
 
-// layers applies the layers of an image to a directory, one after the other. Nothing of them gets out of it, wherever their names and links lead. Files
-// belong to the caller, with the right to read and write them. The field modes keeps the permissions that this changes.
+// layers applies the layers of an image to a directory, in order. No name or link in a layer can escape the directory.
+// The files belong to the caller, who may read and write them. The field modes records restricted permissions.
 type layers struct {
 	root    *os.Root
-	modes   map[string]fs.FileMode // of what not everybody may read
+	modes   map[string]fs.FileMode // of paths that are not world-readable
 	added   map[string]bool        // by the present layer, with the directories above
 	entries int
 	room    int64
@@ -77,7 +77,7 @@ func (l *layers) apply(open func() (io.ReadCloser, error)) error {
 			return fmt.Errorf("%s%w", name, err)
 		}
 	}
-	_, err = io.Copy(io.Discard, r) // a check of the content comes at its end
+	_, err = io.Copy(io.Discard, r) // the digest is verified at EOF
 	return err
 }
 
@@ -136,7 +136,7 @@ func (l *layers) entry(h *tar.Header, content io.Reader) error {
 	return err
 }
 
-// note remembers that the present layer has a path, and forgets what it was before.
+// note records that the current layer adds a path, and forgets the path's earlier mode.
 func (l *layers) note(at string) {
 	delete(l.modes, at)
 	for ; at != "." && !l.added[at]; at = path.Dir(at) {
@@ -144,7 +144,7 @@ func (l *layers) note(at string) {
 	}
 }
 
-// keepMode remembers the mode of what fewer people may read than usual. The owner can do everything in any case.
+// keepMode records a mode that is more restrictive than usual. The owner's bits are ignored.
 func (l *layers) keepMode(at string, mode, usual fs.FileMode) {
 	if mode = mode&0o055 | usual&0o700; mode != usual {
 		l.modes[at] = mode
@@ -168,7 +168,7 @@ func (l *layers) file(at string, mode fs.FileMode, content io.Reader) error {
 	return errors.Join(err, f.Close(), l.root.Chmod(at, usual)) // whatever the umask
 }
 
-// link gives a file a second name. That of a link is a link to the same place.
+// link creates a hard link. If the target is a symbolic link, it creates a symbolic link to the same place instead.
 func (l *layers) link(to, at string) error {
 	to = strings.TrimPrefix(path.Clean("/"+to), "/")
 	dir, err := l.directory(path.Dir("/" + to))
@@ -193,7 +193,7 @@ func (l *layers) link(to, at string) error {
 	return l.root.Link(to, at)
 }
 
-// directory returns a directory without links on the way to it, and makes it if the layers have none.
+// directory resolves the symbolic links in name, creates missing directories, and returns the resolved path.
 func (l *layers) directory(name string) (string, error) {
 	at, rest := ".", strings.Split(strings.TrimPrefix(name, "/"), "/")
 	for links := 0; len(rest) > 0; {
@@ -233,7 +233,8 @@ func (l *layers) directory(name string) (string, error) {
 	return at, nil
 }
 
-// inside returns the target of a link in a directory as a package can have it: relative, and not leading out. In an image, a path begins at its root.
+// inside rewrites the target of a symbolic link in dir so that it is relative and stays inside the package. Absolute
+// targets start at the image's root.
 func inside(dir, target string) string {
 	up, down := 0, false
 	for part := range strings.SplitSeq(target, "/") {
@@ -260,7 +261,7 @@ func inside(dir, target string) string {
 	return path.Join(strings.Repeat("../", depth), path.Join(".", strings.TrimPrefix(path.Clean(target), "/")))
 }
 
-// empty removes what the layers below have in a directory.
+// empty removes the entries that lower layers put into dir.
 func (l *layers) empty(dir string) error {
 	f, err := l.root.Open(dir)
 	if err != nil {
@@ -293,7 +294,7 @@ func (l *layers) special() map[string][]string {
 	return out
 }
 
-// checked is a file whose content is known by its digest. The end is an error if it has another one.
+// checked is a reader that verifies a digest. At EOF it returns an error if the content does not match.
 type checked struct {
 	io.Closer
 	from io.Reader

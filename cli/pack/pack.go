@@ -1,4 +1,5 @@
-// Package pack lays archives out as directories: snapshots that an operator looks at, and packages of services.
+// Package pack downloads and unpacks archives and container images. They are packages of services, or snapshots that an
+// operator wants to inspect.
 package pack
 
 import (
@@ -16,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Limits on what is unpacked from elsewhere.
+// Limits on the size of untrusted archives.
 const (
 	maxEntries = 1_000_000
 	maxBytes   = 20 << 30
@@ -32,7 +33,7 @@ type Unpacker struct {
 	room    int64
 }
 
-// entry is what an archive says of a file.
+// entry is the metadata of one file in an archive.
 type entry struct {
 	name     string // clean, relative
 	mode     fs.FileMode
@@ -40,7 +41,7 @@ type entry struct {
 	uid, gid int
 }
 
-// Snapshot unpacks a tar archive of a snapshot. Root gives the files their owners.
+// Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
 func Snapshot(r io.Reader, dir string) error {
 	return unpack(dir, os.Geteuid() == 0, 1<<62, func(u *Unpacker) error { return u.tar(r) })
 }
@@ -149,7 +150,7 @@ func (u *Unpacker) dress(e entry) error {
 	return u.root.Chtimes(e.name, e.time, e.time)
 }
 
-// Appear makes a directory that is there only if fill succeeded.
+// Appear creates dir atomically: fill writes into a temporary directory, which is renamed to dir on success.
 func Appear(dir string, fill func(work string) error) error {
 	if _, err := os.Lstat(dir); err == nil {
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s exists", dir), Hint: "Name another directory, or remove it."}

@@ -20,15 +20,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Pulled is an image that a registry has. Its layers come when it is laid out.
+// Pulled is an image in a registry. Its layers are downloaded when Image is called.
 type Pulled struct {
 	Digest string // of the image for one system
 	layered
 	progress func(came, total int64)
 }
 
-// Pull asks a registry for an image. Passwords are those that docker login has kept on this machine. If the registry refuses those,
-// secret is asked for USER:PASSWORD under a name such as registry-ghcr-io; it returns nil if there is none.
+// Pull fetches an image's manifest from its registry, with the credentials that docker login has stored on this machine. If the
+// registry refuses them, Pull calls secret with a name such as registry-ghcr-io. secret returns USER:PASSWORD, or nil.
 func Pull(ctx context.Context, at, system string, secret func(name string) []byte) (*Pulled, error) {
 	ref, err := name.ParseReference(at)
 	if err != nil {
@@ -90,7 +90,8 @@ func Pull(ctx context.Context, at, system string, secret func(name string) []byt
 	return p, nil
 }
 
-// secretOf names the secret with the login for a registry. No other host has that name, or it could ask for the password.
+// secretOf returns the name of the secret with a registry's credentials. The name is unique to the host, so no other
+// host gets the password.
 func secretOf(registry string) string {
 	name := "registry-" + strings.NewReplacer(".", "-", "-", "--", ":", "_").Replace(registry)
 	if !state.ValidSecret(name) || strings.Contains(registry, "_") || strings.Contains(name, "---") {
@@ -101,7 +102,7 @@ func secretOf(registry string) string {
 
 var errRefused = errors.New("the registry refuses it")
 
-// refusal says what a registry's answer means, in one line.
+// refusal converts a registry's error to a one-line message.
 func refusal(err error) error {
 	var said *transport.Error
 	if !errors.As(err, &said) {
@@ -116,7 +117,7 @@ func refusal(err error) error {
 	return errors.New(strings.ReplaceAll(err.Error(), "\n", " "))
 }
 
-// stalling ends a download from which nothing comes any more.
+// stalling is a reader that aborts a download when no data arrive for stallsAfter.
 type stalling struct {
 	io.ReadCloser
 	timer   *time.Timer

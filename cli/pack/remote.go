@@ -23,7 +23,7 @@ func RemoteStore(client *api.Client) *Remote { return &Remote{client: client} }
 // Sent returns how many bytes were sent.
 func (r *Remote) Sent() int64 { return r.bytes.Load() }
 
-// Asked returns the objects that the node was asked for since the last call: of an upload, those are all.
+// Asked returns the objects passed to Absent since the last call. After an upload, these are all objects of the package.
 func (r *Remote) Asked() []string {
 	defer func() { r.asked = nil }()
 	return r.asked

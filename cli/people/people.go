@@ -1,4 +1,5 @@
-// Package people has the commands about who gets access to a cluster, and who loses it: people from their own machines, and nodes.
+// Package people implements the commands that grant and revoke access to a cluster. These are token for nodes, and
+// people and login for people.
 package people
 
 import (
@@ -12,22 +13,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Console is what these commands need of the one at which somebody sits.
+// Console holds the functions of the cli's console that these commands need.
 type Console struct {
 	Client func() (*api.Client, error)
-	Token  func(file string) (string, error) // of a file, or the environment
+	Token  func(file string) (string, error) // reads a token from the file, or from the environment
 	Getenv func(string) string
 	Now    func() time.Time
-	// Answer prints a value as JSON if that is wanted, else the text that say makes.
+	// Answer prints value as JSON under --json, and otherwise the text that say returns.
 	Answer   func(value any, say func() string) error
 	Table    func(head []string, rows [][]string) string
 	Duration func(time.Duration) string
 	Exact    func(args int) cobra.PositionalArgs // 0 or 1
-	None     cobra.PositionalArgs                // of a command that only has others below it
+	None     cobra.PositionalArgs                // for a command that only has subcommands
 	TokenIDs cobra.CompletionFunc
 }
 
-// Login returns the command with which a person gets access from this machine.
+// Login returns the command isonomia login.
 func Login(c Console) *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
@@ -67,7 +68,7 @@ func systems(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// People returns the command about who has access.
+// People returns the command isonomia people.
 func People(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "people",

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Token returns the command about tokens with which nodes join.
+// Token returns the command isonomia token, which manages the join tokens of nodes.
 func Token(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "token",
@@ -83,7 +83,7 @@ func listTokens(c Console) *cobra.Command {
 	}
 }
 
-// TokenTable returns the rows that people see.
+// TokenTable returns the header and the rows of isonomia token list.
 func TokenTable(tokens []api.Token, now time.Time, duration func(time.Duration) string) (head []string, rows [][]string) {
 	for _, tok := range tokens {
 		expires := "in " + duration(tok.Expires.Sub(now))

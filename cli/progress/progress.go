@@ -1,4 +1,4 @@
-// Package progress shows long work to people: with bars on a terminal, and with plain lines elsewhere.
+// Package progress shows the progress of long operations: with bars on a terminal, and with plain lines elsewhere.
 package progress
 
 import (
@@ -15,20 +15,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/words"
 )
 
-// Display shows long work: lines that stay, and meters that move while it lasts. On a terminal the meters are bars
-// below the lines; elsewhere there are only lines.
+// Display shows permanent lines and temporary progress meters. On a terminal the meters are bars below the lines;
+// elsewhere there are only lines.
 type Display interface {
-	// Line shows text, which may hold several lines, for good.
+	// Line prints text permanently. The text may have several lines.
 	Line(text string)
-	// Meter starts to show how far a piece of work is; call its End before the next.
+	// Meter starts the meter for one task. The caller must End it before starting the next.
 	Meter(name string) Meter
 	// Close removes the meters. Nothing may be shown after it.
 	Close()
 }
 
-// Meter shows how far one piece of work is.
+// Meter shows the progress of one task.
 type Meter interface {
-	// Set says how much of how much is done (total 0: not known) and what happens just now.
+	// Set updates the meter. total is 0 if unknown, and note describes the current step.
 	Set(current, total int64, note string)
 	End()
 }
@@ -38,10 +38,10 @@ func Bars(terminal io.Writer, width int) Display {
 	return &barDisplay{progress: mpb.New(mpb.WithOutput(terminal), mpb.WithWidth(30)), width: width}
 }
 
-// Lines returns the display for files and pipes. It names a piece of work once that has lasted for the time slow.
+// Lines returns the display for files and pipes. It prints a task's name once the task has taken longer than slow.
 func Lines(w io.Writer, slow time.Duration) Display { return &lineDisplay{w: w, slow: slow} }
 
-// lineDisplay is for files, pipes and CI. Its meters say one line, and only if the work lasts.
+// lineDisplay is for files, pipes and CI. A meter prints one line, and only if its task is slow.
 type lineDisplay struct {
 	mu   sync.Mutex // guards w
 	w    io.Writer
@@ -75,8 +75,7 @@ type barDisplay struct {
 	width    int
 }
 
-// Line is not ended by the bars' package when it is longer than the terminal, so it may take several rows. It stays above the
-// bars all the same.
+// Line prints text above the bars. Package mpb does not truncate it, so a long line may take several rows.
 func (d *barDisplay) Line(text string) {
 	_, _ = io.WriteString(d.progress, words.Tame(text)+"\n") // the terminal is gone: nothing to show, the work goes on
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// RecoveryKey returns the command that makes another recovery key.
+// RecoveryKey returns the command isonomia recovery-key, which replaces the cluster's recovery key.
 func RecoveryKey(c Console) *cobra.Command {
 	return &cobra.Command{
 		Use:   "recovery-key FILE",
@@ -25,7 +25,7 @@ func RecoveryKey(c Console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // before the former one ends
+			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // first: creating the new key invalidates the old one
 			if err != nil {
 				return &api.Error{Code: api.CodeUsage, Message: err.Error()}
 			}

@@ -1,4 +1,5 @@
-// Package secrets has the commands about secrets. Their values come from standard input or a file, never from the command line, which everybody can see.
+// Package secrets implements isonomia secret and isonomia recovery-key. Values come from standard input or a file,
+// never from the command line, which other users can see.
 package secrets
 
 import (
@@ -15,18 +16,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Console is what these commands need of the one at which somebody sits.
+// Console holds the functions of the cli's console that these commands need.
 type Console struct {
 	people.Console
-	Value func(ctx context.Context, question string) (io.Reader, error) // standard input; a person is asked, and nobody sees the answer
+	Value func(ctx context.Context, question string) (io.Reader, error) // returns standard input; on a terminal it prompts, without echo
 	Flag  func(cmd *cobra.Command, system *string)
 	Names cobra.CompletionFunc
 }
 
-// maxInput bounds what is read: a node takes less, and says how much.
+// maxInput limits how many bytes of a value are read. The node has a lower limit, and reports it.
 const maxInput = 1 << 20
 
-// Command returns the command about secrets.
+// Command returns the command isonomia secret.
 func Command(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "secret",

@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// systemsOf returns the systems that nodes have, in order.
+// systemsOf returns the platforms of the members, such as linux/amd64, sorted.
 func systemsOf(members []api.Member) (all []string) {
 	for _, m := range members {
 		if system := config.SystemOf(m.Attributes); system != "/" && !slices.Contains(all, system) {
@@ -20,8 +20,8 @@ func systemsOf(members []api.Member) (all []string) {
 	return all
 }
 
-// Build has a package built, and puts it into trees. One that is for all nodes is built for each system that they have. A system for which that fails is
-// left out, and a note says so: its nodes may be down, or never have the service.
+// Build calls build for a package, and stores the result in trees. A package that names no platform is built for each platform of the
+// members. If some of these builds fail, Build returns notes instead of an error: those nodes may be down, or never run the service.
 func Build(members []api.Member, svc *config.Service, pkg config.Package, trees map[string]string, build func(config.Package) (string, error)) (notes []string, err error) {
 	systems := systemsOf(members)
 	if pkg.System != "" || len(systems) == 0 {
@@ -50,7 +50,8 @@ func Build(members []api.Member, svc *config.Service, pkg config.Package, trees 
 	return notes, nil
 }
 
-// ForSystem puts a package into trees that works on one system only. If the model does not say that, releases before this one look for it under the service's name.
+// ForSystem stores the tree of a package for one platform in trees. If the model names no platform, it also stores the
+// first tree under the service's name, where earlier releases look.
 func ForSystem(svc *config.Service, pkg config.Package, system, tree string, trees map[string]string) {
 	trees[config.PackageKey(svc.Name, system)] = tree
 	if pkg.System == "" && trees[svc.Name] == "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Format formats the files of a directory, and returns the paths of those that change. One that cannot be parsed stays as it is.
+// Format formats the *.hcl files in dir, and returns the paths of those that change. With check it writes nothing. A syntax error stops it.
 func Format(dir string, check bool) (changed []string, err error) {
 	names, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.hcl"))
 	if err != nil {
@@ -43,7 +43,7 @@ func Format(dir string, check bool) (changed []string, err error) {
 	return changed, nil
 }
 
-// escapeGlob has a path mean itself in a pattern.
+// escapeGlob escapes the glob metacharacters in path.
 func escapeGlob(path string) string {
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(path)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// ImageSystem returns the system that an image must be for: that of all nodes, unless the model has an image for each.
+// ImageSystem returns the platform that an image must be for. That is the platform that the model names, or else the
+// one that all nodes share.
 func ImageSystem(svc *config.Service, pkg config.Package, members []api.Member) (string, error) {
 	if pkg.System != "" {
 		return pkg.System, nil
@@ -26,7 +27,7 @@ func ImageSystem(svc *config.Service, pkg config.Package, members []api.Member) 
 		Hint: fmt.Sprintf("Write image = { %q = %q }, with one for each system on which the service may run.", all[0], pkg.Location)}
 }
 
-// ImageNotes says what an image wants that the model does not give.
+// ImageNotes returns warnings about volumes and ports that an image declares and its service does not configure.
 func ImageNotes(svc *config.Service, said image.Config) (notes []string) {
 	if svc.Type == types.Job {
 		return nil

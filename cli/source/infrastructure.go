@@ -12,7 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Infrastructure writes node blocks. dim paints comments. The data directory is left out: no model can set it.
+// Infrastructure returns the nodes as node blocks for a model. dim colours the comments. The data directory is omitted,
+// because no model can set it.
 func Infrastructure(nodes []api.InventoryNode, dim func(string) string) string {
 	var b strings.Builder
 	for i, n := range nodes {
@@ -47,7 +48,7 @@ func writeValues(b *strings.Builder, indent string, values, provenance map[strin
 	}
 }
 
-// quoteHCL returns a text as HCL writes it, in which ${ and %{ mean themselves.
+// quoteHCL returns s as an HCL string literal, with ${ and %{ escaped.
 func quoteHCL(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')

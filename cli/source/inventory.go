@@ -19,14 +19,14 @@ import (
 
 const (
 	generatorTimeout = 30 * time.Second
-	generatorPause   = 2 * time.Second // for what it started, once it has ended or was killed
-	maxInventory     = 1 << 20         // bytes that one prints
+	generatorPause   = 2 * time.Second // how long its children may keep its output open after it has ended
+	maxInventory     = 1 << 20         // bytes of one inventory
 	maxInventories   = 20
-	maxComplaint     = 2 << 10 // bytes of what it says on stderr, in an error
+	maxComplaint     = 2 << 10 // bytes of a generator's stderr that an error includes
 )
 
-// AddInventories adds to a model what generators say of nodes. They run here, before anything is sent. Their output travels with
-// the model, so a node that composes it later needs no generator.
+// AddInventories adds inventories to a model: JSON files that describe nodes, or the output of programs (generators).
+// Generators run on this machine. Their output is sent with the model, so nodes never need to run them.
 func AddInventories(ctx context.Context, paths []string, src state.Source) error {
 	if len(paths) > maxInventories {
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--inventory is given %d times, and %d is the most", len(paths), maxInventories)}
@@ -48,7 +48,7 @@ func AddInventories(ctx context.Context, paths []string, src state.Source) error
 	return nil
 }
 
-// readInventory runs an executable, or reads a file that is none.
+// readInventory returns the output of path if it is executable, and otherwise its content.
 func readInventory(ctx context.Context, path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	switch {
@@ -62,7 +62,7 @@ func readInventory(ctx context.Context, path string) ([]byte, error) {
 	return readFile(path, maxInventory)
 }
 
-// runGenerator gives what an executable prints. Its process group ends with it, or with the deadline.
+// runGenerator runs an executable and returns its output. At the deadline it kills the executable's process group.
 func runGenerator(ctx context.Context, path string, deadline time.Duration) ([]byte, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -89,7 +89,7 @@ func runGenerator(ctx context.Context, path string, deadline time.Duration) ([]b
 	return out.kept.Bytes(), nil
 }
 
-// limited keeps what is written to it up to a limit, and notes that there was more.
+// limited is a buffer with a size limit. It records whether it dropped anything.
 type limited struct {
 	kept bytes.Buffer // not embedded: its ReadFrom has no limit
 	room int

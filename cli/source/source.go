@@ -1,4 +1,4 @@
-// Package source reads a model where an operator has it: the files of a directory, and what generators say of nodes.
+// Package source reads a model on the operator's machine: its files, the values of its variables, and inventories of nodes.
 package source
 
 import (
@@ -15,8 +15,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Read reads the files of a model: *.hcl and *.hcl.json directly in dir, not hidden, of bounded size. Of those with values for variables
-// it reads the ones that count without being asked for.
+// Read reads the files of a model: *.hcl and *.hcl.json directly in dir, not hidden, of bounded size. Of the files with
+// values for variables, it reads only the automatic ones, such as *.auto.vars.hcl.
 func Read(dir string) (state.Source, error) {
 	src := state.Source{Files: map[string][]byte{}}
 	entries, err := os.ReadDir(dir)
@@ -45,7 +45,7 @@ func Read(dir string) (state.Source, error) {
 	return src, nil
 }
 
-// CheckPackage looks for the directory or the archive that a package names.
+// CheckPackage returns an error if the directory or archive of a local package does not exist.
 func CheckPackage(dir string, svc *config.Service, pkg config.Package) error {
 	if pkg.Remote() {
 		return nil
@@ -81,6 +81,7 @@ func readFile(path string, room int64) ([]byte, error) {
 	return raw, nil
 }
 
+// Invalid returns an error in the model, at the position where.
 func Invalid(where, format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidModel, Where: where, Message: fmt.Sprintf(format, args...)}
 }

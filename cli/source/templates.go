@@ -14,17 +14,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Known returns what the parser needs to find the files of a model in dir.
+// Known returns the config.Known with which the parser reads files and templates of the model in dir.
 func Known(dir string, src state.Source) config.Known {
 	t := templates{dir, src, map[string]error{}}
 	return config.Known{Modules: config.Types(), Text: t.text, Templates: t.list, Each: wait.Each}
 }
 
-// templates finds those of the packages beside a model.
+// templates finds the template files in the local packages of a model.
 type templates struct {
 	dir    string
 	src    state.Source
-	unread map[string]error // by name: why one in an archive is not in src
+	unread map[string]error // by name: why a template in an archive could not be added to src
 }
 
 func (t templates) text(name string) ([]byte, error) {
@@ -34,7 +34,8 @@ func (t templates) text(name string) ([]byte, error) {
 	return Texts(t.dir, t.src)(name)
 }
 
-// list returns the names of a package's templates. Those of an archive are named as if it were a directory, and are added to the Source at once.
+// list returns the names of a package's templates. Templates in an archive are named as if it were a directory, and are
+// added to src at once.
 func (t templates) list(pkg string) (names []string) {
 	file := filepath.Join(t.dir, pkg)
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {

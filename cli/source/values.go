@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// ValueFlag is --var or --var-file. Both add to one list, because the last one counts.
+// ValueFlag implements --var and --var-file. Both append to one list, because the last value wins.
 type ValueFlag struct {
 	Given *[]config.Argument
 	File  bool
@@ -23,7 +23,7 @@ type ValueFlag struct {
 func (ValueFlag) Type() string   { return "value" }
 func (ValueFlag) String() string { return "" }
 
-// Set adds one.
+// Set appends one argument to the list.
 func (f ValueFlag) Set(text string) error {
 	a := config.Argument{File: text}
 	if !f.File {
@@ -39,8 +39,8 @@ func (f ValueFlag) Set(text string) error {
 	return nil
 }
 
-// AddValues adds to a model what was given for its variables: by --var and --var-file, and in the
-// environment. All of it travels with the model, so a node that composes it later gets the same values.
+// AddValues adds the values of a model's variables to src: from --var, --var-file and the environment. They are sent
+// with the model, so a node that evaluates it later gets the same values.
 func AddValues(src state.Source, arguments []config.Argument, getenv func(string) string) error {
 	given := config.Given{}
 	for _, name := range config.VariableNames(src) {
@@ -71,7 +71,7 @@ func AddValues(src state.Source, arguments []config.Argument, getenv func(string
 	return err
 }
 
-// addFile adds a file with values. Its name in the model is the last part of its path, or the path where two have that name.
+// addFile adds a file with values to src, and returns its name there. That is its base name, or its path if a different file has that name.
 func addFile(src state.Source, path string) (string, error) {
 	if !config.IsVarsFile(path) {
 		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--var-file %s: a file with values has a name that ends in .vars.hcl or .vars.hcl.json", path),
@@ -89,10 +89,10 @@ func addFile(src state.Source, path string) (string, error) {
 	return name, nil
 }
 
-// Texts reads the files that a model in dir names with file or template.
+// Texts returns the reader for files that the model in dir refers to with the functions file and template.
 func Texts(dir string, src state.Source) func(string) ([]byte, error) {
 	return func(name string) ([]byte, error) {
-		root, err := os.OpenRoot(dir) // a link does not lead out either
+		root, err := os.OpenRoot(dir) // symbolic links cannot escape dir either
 		if err != nil {
 			return nil, err
 		}
@@ -112,7 +112,7 @@ func Texts(dir string, src state.Source) func(string) ([]byte, error) {
 	}
 }
 
-// beside names the file that was probably meant.
+// beside returns a suggestion for a misspelt file name, or "".
 func beside(root *os.Root, name string) string {
 	dir, base := filepath.Split(name)
 	f, err := root.Open(filepath.Clean(dir))

@@ -5,17 +5,17 @@ import (
 	"unicode/utf8"
 )
 
-// Table aligns columns. Unlike text/tabwriter it knows colours, which take no room, and folds the last column at the width of the terminal.
+// Table aligns columns. Unlike text/tabwriter it ignores colour codes when it measures, and wraps the last column at the terminal's width.
 type Table struct {
 	Indent string
-	Names  []Cell // of the columns, if they are shown. One that is empty in all rows is left out
+	Names  []Cell // the header; nil for none. A column that is empty in all rows is omitted
 	Rows   [][]Cell
 }
 
 // Cell is one entry: plain text, painted when it is written.
 type Cell struct {
 	Text  string
-	Paint func(string) string // nil leaves it
+	Paint func(string) string // nil: no colour
 }
 
 // Render lays the table out; width 0 never folds.

@@ -1,4 +1,4 @@
-// Package words writes times, tables, sizes and foreign texts for people, and for their terminals.
+// Package words formats durations, sizes and tables for people, and makes untrusted text safe for a terminal.
 package words
 
 import (
@@ -10,16 +10,16 @@ import (
 	"unicode/utf8"
 )
 
-// controlSequence is what terminals obey: an escape with its parameters, as in ECMA-48.
+// controlSequence matches a terminal escape sequence with its parameters, as in ECMA-48.
 var controlSequence = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|.)?`)
 
-// Drives reports whether a terminal does something else with a character than to show it. Some change the direction of writing, and
-// so what a line seems to say.
+// Drives reports whether r is a control character other than newline and tab. That includes bidirectional controls,
+// which can disguise a line's content.
 func Drives(r rune) bool {
 	return r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r))
 }
 
-// Clean removes what could drive a terminal: services write what they like, and names may hold anything.
+// Clean removes escape sequences and control characters from untrusted text, such as names and the output of services.
 func Clean(text string) string {
 	text = strings.ToValidUTF8(text, "\uFFFD") // a single byte can be a control character to a terminal with another character set
 	if !strings.ContainsFunc(text, Drives) {
@@ -33,10 +33,10 @@ func Clean(text string) string {
 	}, controlSequence.ReplaceAllString(text, ""))
 }
 
-// Colour is the only sequence that a command itself writes between its words.
+// Colour matches colour codes, the only escape sequences that the cli itself writes in text.
 var Colour = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// Tame is Clean for a line with colours of our own.
+// Tame is like Clean, but keeps colour codes.
 func Tame(text string) string {
 	var out strings.Builder
 	from := 0
@@ -61,7 +61,7 @@ func Indent(text, prefix string) string {
 	return b.String()
 }
 
-// Duration returns a length of time as people say it: in its largest unit, below ten with the next one.
+// Duration formats d in its largest unit. Below ten minutes or ten hours it adds the next smaller unit, as in 3m05s.
 func Duration(d time.Duration) string {
 	seconds, minutes, hours := int(d.Seconds()), int(d.Minutes()), int(d.Hours())
 	switch {
@@ -84,7 +84,7 @@ func twoUnits(large int, unit string, small int, smallUnit string) string {
 	return fmt.Sprintf("%d%s%02d%s", large, unit, small, smallUnit)
 }
 
-// Ago returns how long t is past, "" for the zero time.
+// Ago formats the time from t to now. It returns "" for the zero time.
 func Ago(now, t time.Time) string {
 	if t.IsZero() {
 		return ""
