@@ -72,7 +72,7 @@ func (op *operation) running(ctx context.Context) (api.HistoryEntry, error) {
 		}
 	}
 	return api.HistoryEntry{}, &api.Error{Code: api.CodeConflict, Where: op.req.System, Message: "no deployment of system " + op.req.System + " is under way",
-		Hint: "isonomia rollback goes back from one that has settled"}
+		Hint: "to undo a finished deployment, use isonomia rollback"}
 }
 
 // patience returns how long to retry: d, or the shorter limit that a test has set.

@@ -48,10 +48,10 @@ func newRestartCommand(c *console) *cobra.Command {
 	op := &operation{console: c, kind: restartKind}
 	return op.adjustment(&cobra.Command{
 		Use:   "restart SERVICE[@NODE]",
-		Short: "Start a service anew, without an interruption where possible",
-		Long: "Start a service anew on all of its nodes, or on one of them. It is replaced as by an update: the new instance\n" +
-			"starts beside the old one, which ends once the new one has been well for some seconds. If the new one fails, the\n" +
-			"old one runs on.\n\n" +
+		Short: "Restart a service, without an interruption where possible",
+		Long: "Restart a service on all of its nodes, or on one of them. This works like an upgrade: the new instance\n" +
+			"starts beside the old one, which stops once the new one has been healthy for some seconds. If the new one fails, the\n" +
+			"old one keeps running.\n\n" +
 			"A service that has data of its own, or of which only one may run, stops first, and its clients wait.",
 		Example: "  isonomia restart web\n  isonomia restart web@n2 --why 'too much memory'",
 		Args:    exactlyOne,
@@ -67,9 +67,9 @@ func newStopCommand(c *console) *cobra.Command {
 	cmd := op.adjustment(&cobra.Command{
 		Use:   "stop SERVICE",
 		Short: "Stop a service until it is started again",
-		Long: "Stop a service. It keeps its place, ports and data, and stays stopped until isonomia start, or until a deployment\n" +
+		Long: "Stop a service. It keeps its node, ports and data, and stays stopped until isonomia start, or until a deployment\n" +
 			"changes it, whatever happens to nodes meanwhile.\n\n" +
-			"Services that depend on it stop as well. Then you are asked first.",
+			"Services that depend on it stop as well. In that case the command asks for confirmation.",
 		Example: "  isonomia stop web\n  isonomia stop db --yes   # and all that depend on it",
 		Args:    exactlyOne,
 	}, op.services)
@@ -93,14 +93,14 @@ func newScaleCommand(c *console) *cobra.Command {
 	return op.adjustment(&cobra.Command{
 		Use:   "scale SERVICE NUMBER",
 		Short: "Change how many instances of a service run",
-		Long: "Change how many instances of a service run, on as many nodes. This counts until the next deployment, which has the\n" +
+		Long: "Change how many instances of a service run, each on its own node. The next deployment goes back to the\n" +
 			"number in its model.",
 		Example: "  isonomia scale web 3",
 		Args:    between(2, 2),
 	}, func(args []string) error {
 		n, err := strconv.Atoi(args[1])
 		if err != nil || n < 1 {
-			return usagef("give a number from 1; isonomia stop "+args[0]+" stops all", "%q is no number of instances", args[1])
+			return usagef("give a number of at least 1; isonomia stop "+args[0]+" stops all instances", "%q is not a valid number of instances", args[1])
 		}
 		op.req.Services, op.req.Instances = args[:1], n
 		return nil
@@ -157,7 +157,7 @@ func (w *watcher) adjustment(last api.Status, took time.Duration) error {
 		}
 		what := fmt.Sprintf("the new %s does not work, and is tried again", failed.Service)
 		if slices.ContainsFunc(last.Instances, func(in api.Instance) bool { return in.Service == failed.Service && in.Phase == "active" }) {
-			what += "; one that ran before runs on"
+			what += "; the old instance keeps running"
 		}
 		return w.track.failure(api.CodeFailed, what, failed.Reason)
 	}
@@ -187,7 +187,7 @@ func (op *operation) alive(ctx context.Context, but string) error {
 		}
 		if !again.wait(ctx) {
 			return &api.Error{Code: api.CodeFailed, Message: but + " " + strings.Join(down, "; "),
-				Hint: "see isonomia status and isonomia logs; isonomia restart SERVICE starts one anew"}
+				Hint: "see isonomia status and isonomia logs; isonomia restart SERVICE restarts a service"}
 		}
 	}
 }

@@ -41,7 +41,7 @@ func newAgentCommand(c *console) *cobra.Command {
 		Short: "Run this machine's node",
 		Long: "Run this machine's node until SIGTERM or Ctrl-C.\n\n" +
 			"Start the first node of a cluster with --bootstrap, and every other node with --join and a token. Later starts need\n" +
-			"neither: the data directory knows its cluster.\n\n" +
+			"neither: the data directory remembers the cluster.\n\n" +
 			"When the agent stops, services keep running, and the next agent finds them: nothing moves if it is back within a minute, or\n" +
 			"--back-within. When the machine is being switched off, or on SIGPWR, or with --stop-services, they stop too and start elsewhere.",
 		Example: "  isonomia agent --bootstrap\n" +
@@ -77,7 +77,7 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "let models name paths below `DIR` in mounts and targetDir (repeatable)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
 	flags.BoolVar(&f.stopServices, "stop-services", false, "stop all services when the agent stops")
-	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` within which an agent that was stopped is back, while its services go on; 0: it counts as dead at once")
+	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` that the cluster waits for a stopped agent before it moves the node's services; 0: do not wait")
 	flags.BoolVar(&f.rejoin, "rejoin", false, "return to the cluster that this node has left")
 	flags.BoolVar(&f.printUnit, "print-unit", false, "print a systemd unit with these flags, and exit")
 	for _, name := range []string{"config", "token-file"} {
@@ -225,7 +225,7 @@ func newAcceptCommand() *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			n, err := strconv.Atoi(args[0])
 			if err != nil || n < 1 {
-				return usagef("", "%q is no number of connections", args[0])
+				return usagef("", "%q is not a valid number of connections", args[0])
 			}
 			return node.RunAcceptor(n, args[1:])
 		},

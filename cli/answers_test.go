@@ -20,7 +20,7 @@ func TestMissingLinesAreNoticed(t *testing.T) {
 	for _, args := range [][]string{{"logs", "web"}, {"logs", "web", "--json"}, {"events"}} {
 		got := invoke(t, n, args)
 		got.want(t, 0)
-		wantContains(t, got.err, "what n2, n3 has is missing")
+		wantContains(t, got.err, "lines from n2, n3 are missing")
 	}
 }
 

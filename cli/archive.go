@@ -147,8 +147,8 @@ func newCheckCommand(c *console) *cobra.Command {
 		Short: "Check stored packages and snapshots, and repair damaged ones",
 		Long: "Every node reads all packages and snapshots in its store and compares them with their checksums. Damaged ones are\n" +
 			"set aside and fetched again from other nodes.\n\n" +
-			"With --restore the newest snapshot of each service is also restored, into a directory that is deleted again. That is\n" +
-			"the proof that it can be used. Databases on servers are only read.\n\n" +
+			"With --restore the newest snapshot of each service is also restored, into a temporary directory. That\n" +
+			"proves that it can be used. Databases on servers are only read.\n\n" +
 			"The exit code is 1 if anything was damaged, even if it was repaired: replace a disk that damages files. It is also 1\n" +
 			"if a node could not be asked.",
 		Example:           "  isonomia check\n  isonomia check --restore\n  isonomia check --json | jq '.[].problems'",
@@ -179,7 +179,7 @@ func newCheckCommand(c *console) *cobra.Command {
 			if bad > 0 {
 				hint := "Everything damaged was repaired. Check the disk that damaged it."
 				if lost > 0 {
-					hint = "No node has a good copy of the lost objects. Services go on; take new snapshots: isonomia snapshot SERVICE."
+					hint = "No node has a good copy of the lost objects. Services keep running; take new snapshots: isonomia snapshot SERVICE."
 				}
 				return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s found, %s healed, %d lost", count(bad, "problem"), count(healed, "tree"), lost), Hint: hint}
 			}
@@ -189,7 +189,7 @@ func newCheckCommand(c *console) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also restore the newest snapshot of each service, as a proof")
+	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also restore the newest snapshot of each service into a temporary directory, as a test")
 	return cmd
 }
 

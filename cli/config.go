@@ -14,7 +14,7 @@ import (
 func newConfigCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
-		Short:   "Check and align the files of a model",
+		Short:   "Check and format the files of a model",
 		Example: "  isonomia config check ./mysystem\n  isonomia config fmt ./mysystem",
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -29,7 +29,7 @@ func newConfigCheckCommand(c *console) *cobra.Command {
 		Use:   "check [DIR]",
 		Short: "Find mistakes in a model, without a cluster",
 		Long: "Read the model in DIR (default: the current directory) as isonomia deploy does, and report its mistakes with file and line.\n" +
-			"No node is asked. So what depends on the nodes, for example where services go, is for isonomia plan.",
+			"No node is asked. To check what depends on the nodes, for example where services go, use isonomia plan.",
 		Example:           "  isonomia config check ./mysystem\n  isonomia config check --var-file prod.vars.hcl",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
@@ -76,7 +76,7 @@ func newConfigFormatCommand(c *console) *cobra.Command {
 	var check bool
 	cmd := &cobra.Command{
 		Use:   "fmt [DIR]",
-		Short: "Align the text of a model's files",
+		Short: "Format the files of a model",
 		Long: "Write the files *.hcl in DIR (default: the current directory) in the usual layout, and print the names of those that changed. Their\n" +
 			"meaning stays. Files *.hcl.json are left alone.",
 		Example:           "  isonomia config fmt ./mysystem\n  isonomia config fmt --check   # only fails if a file would change",
@@ -91,7 +91,7 @@ func newConfigFormatCommand(c *console) *cobra.Command {
 				return printList(c, changed)
 			}
 			if check && len(changed) > 0 {
-				return &api.Error{Code: api.CodeFailed, Message: "not in the usual layout: " + strings.Join(changed, ", "), Hint: "isonomia config fmt aligns them"}
+				return &api.Error{Code: api.CodeFailed, Message: "not in the usual layout: " + strings.Join(changed, ", "), Hint: "isonomia config fmt formats them"}
 			}
 			for _, name := range changed {
 				fmt.Fprintln(c.out, name)

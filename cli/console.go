@@ -136,7 +136,7 @@ func (c *console) printLine(v any) error { return json.NewEncoder(c.out).Encode(
 // terminal, or under --json, it returns a usage error.
 func (c *console) ask(ctx context.Context, question string) (bool, error) {
 	if !c.canAsk || c.json {
-		return false, usagef("add --yes to go ahead without being asked", "nobody can be asked: %q needs a terminal", question)
+		return false, usagef("add --yes to go ahead without being asked", "cannot ask for confirmation: %q needs a terminal", question)
 	}
 	fmt.Fprintf(c.err, "%s [y/N] ", question)
 	answer := make(chan string, 1)

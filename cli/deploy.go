@@ -78,7 +78,7 @@ func newDeployCommand(c *console) *cobra.Command {
 	}
 	op.flags(cmd)
 	op.modelFlags(cmd)
-	cmd.Flags().BoolVar(&op.replace, "replace", false, "stop what runs, even if this model has nothing to do with it")
+	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the running system, even if this model seems unrelated to it")
 	return cmd
 }
 
@@ -119,9 +119,9 @@ func newRollbackCommand(c *console) *cobra.Command {
 		Short: "Go back to what ran before the last deployment",
 		Long: "Go back to what ran before the last deployment that succeeded, or to a generation of isonomia history. This makes a\n" +
 			"new generation with the old content. A second rollback goes one step further back.\n\n" +
-			"The data of services stay as they are. With --with-state, services with managed state get their data of that time\n" +
-			"back, if they have changed since or a service that uses them has: from the snapshot taken when they were replaced,\n" +
-			"or the last one before. Today's data are kept as a snapshot; isonomia restore SERVICE brings them back.",
+			"The data of services stay as they are. With --with-state, services with managed state also get their old data\n" +
+			"back, if they or a service that uses them changed since. The data come from the snapshot taken when they were replaced,\n" +
+			"or the last one before that. The current data are kept as a snapshot; isonomia restore SERVICE brings them back.",
 		Example:           "  isonomia rollback\n  isonomia rollback --yes --to 12\n  isonomia rollback --with-state",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -22,12 +22,12 @@ func newExecCommand(c *console) *cobra.Command {
 	var req api.ExecRequest
 	cmd := &cobra.Command{
 		Use:   "exec SERVICE[@NODE] [-- COMMAND [ARGUMENT...]]",
-		Short: "Run a command where a service runs, as the service does",
+		Short: "Run a command with a service's user and environment",
 		Long: "Run a command on a node that runs the service, wherever that is: as its user, in its working directory, with its\n" +
 			"environment. Input, output and the exit code are passed on, and so is your terminal.\n\n" +
-			"Without a command you get what is right for the service: a shell, or psql, mariadb, sqlite3 or redis-cli in its\n" +
-			"database. Other commands find a database, too: pg_dump needs no arguments. None runs as root, unless its node allows that.\n\n" +
-			"The command ends with the service at the latest.",
+			"Without a command you get a shell, or for a database its client: psql, mariadb, sqlite3 or redis-cli. Other tools\n" +
+			"find the database, too: pg_dump needs no arguments. No command runs as root, unless the node allows that.\n\n" +
+			"If the service stops, the command is stopped, too.",
 		Example:           "  isonomia exec web\n  isonomia exec db -- pg_dump > db.sql\n  isonomia exec web@n2 -- env\n  isonomia exec db -- cat notes.txt > notes.txt",
 		Args:              between(1, -1),
 		ValidArgsFunction: oneArgument(completeServices(c)),

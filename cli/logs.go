@@ -107,7 +107,7 @@ func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
 
 // missing warns that the output lacks the lines of these nodes. It writes to stderr, also under --json.
 func (c *console) missing(nodes []string) {
-	fmt.Fprintf(c.err, "%s what %s has is missing: down, or no answer\n", painter{c.colorErr}.yellow("warning:"), oneLine(strings.Join(nodes, ", ")))
+	fmt.Fprintf(c.err, "%s lines from %s are missing: down, or no answer\n", painter{c.colorErr}.yellow("warning:"), oneLine(strings.Join(nodes, ", ")))
 }
 
 // endOfStream returns err, or nil after Ctrl-C, which is the normal way to end --follow.

@@ -95,7 +95,7 @@ func newDrainCommand(c *console) *cobra.Command {
 
 func (d *drain) run(ctx context.Context, client *api.Client, node string) error {
 	if !d.yes && !d.undo && (!d.canAsk || d.json) {
-		return usagef("add --yes to go ahead without being asked", "it asks before it moves anything, and there is no terminal to ask on")
+		return usagef("add --yes to go ahead without being asked", "this command asks before it moves anything, and there is no terminal to ask on")
 	}
 	plans, err := client.WhatIf(ctx, api.WhatIfRequest{Nodes: []string{node}, Drained: true})
 	if err != nil {
@@ -177,7 +177,7 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 		}
 		select {
 		case <-ctx.Done():
-			return withHint(err, "it stays drained; isonomia leave goes on from there, and isonomia drain --undo takes it back")
+			return withHint(err, "the node stays drained; run isonomia leave again to continue, or isonomia drain --undo to cancel")
 		case <-time.After(firstPause):
 		}
 	}
@@ -208,7 +208,7 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 		}
 		select {
 		case <-ctx.Done():
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("some services are still on %s: %s", node, told), Hint: "It goes on; see isonomia status and isonomia events."}
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("some services are still on %s: %s", node, told), Hint: "The drain continues; see isonomia status and isonomia events."}
 		case <-time.After(firstPause):
 		}
 	}
@@ -244,7 +244,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 		Long: "Remove a node from the cluster for ever, whether it is up or not. From then on its key is refused, and the keys that it\n" +
 			"knew are replaced. Services whose data were on it continue from the newest snapshot that another node has; you see first\n" +
 			"how old that is. To take a healthy node out with its newest data, use isonomia leave.\n\n" +
-			"The agent there ends its services if it still hears that. Else they run until somebody stops them.",
+			"If the node's agent can still be reached, it stops its services. Otherwise they run until somebody stops them.",
 		Example:           "  isonomia remove n3",
 		Args:              between(1, 1),
 		ValidArgsFunction: completeNodes(c),

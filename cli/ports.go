@@ -32,7 +32,7 @@ func newPortsCommand(c *console) *cobra.Command {
 				return printList(c, ports)
 			}
 			if len(ports) == 0 {
-				c.sayf("No service holds a number.")
+				c.sayf("No ports or ids are reserved.")
 				return nil
 			}
 			render := renderPorts
@@ -43,7 +43,7 @@ func newPortsCommand(c *console) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&traffic, "traffic", false, "show what connections carried that have ended, in bytes as their clients sent and received them")
+	cmd.Flags().BoolVar(&traffic, "traffic", false, "show the number of closed connections of each port, and the bytes received from and sent to clients")
 	return cmd
 }
 

@@ -97,7 +97,7 @@ func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuil
 type recoveryKey struct{ file, text string }
 
 func (k *recoveryKey) flag(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&k.file, "recovery-key-file", "", "`FILE` with the cluster's recovery key, which opens its secrets if no manager is left")
+	cmd.Flags().StringVar(&k.file, "recovery-key-file", "", "`FILE` with the cluster's recovery key, which decrypts its secrets if no manager is left")
 }
 
 func (k *recoveryKey) read() error {
@@ -115,7 +115,7 @@ func (k *recoveryKey) read() error {
 // sayClosed names the secrets that nobody can read any more.
 func sayClosed(w io.Writer, r api.Reconstruction) {
 	if len(r.Closed) > 0 {
-		fmt.Fprintf(w, "No manager is left that can read these secrets: %s. Services that run go on with them. Start again with --recovery-key-file FILE, or set them anew afterwards.\n", oneLine(strings.Join(r.Closed, ", ")))
+		fmt.Fprintf(w, "No manager is left that can read these secrets: %s. Running services keep their values. Run this command with --recovery-key-file FILE, or set the secrets again afterwards.\n", oneLine(strings.Join(r.Closed, ", ")))
 	}
 	if len(r.ClosedStates) > 0 {
 		fmt.Fprintf(w, "Without the recovery key, the present snapshots of %s can be restored only on the nodes that have them.\n", oneLine(strings.Join(r.ClosedStates, ", ")))

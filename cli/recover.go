@@ -23,8 +23,8 @@ func newRecoverCommand(c *console) *cobra.Command {
 			"while any node has a leader, or while a majority of the voters answers.\n\n" +
 			"Do not use it when the network is broken and the other voters are alive: repair the network. Otherwise exclusive\n" +
 			"services run on both sides, and what is deployed on the other side is lost.\n\n" +
-			"If no manager is left, nobody can read the cluster's secrets any more. The recovery key opens them: see docs/SECURITY.md.\n\n" +
-			"A voter that comes back later makes no second cluster: it sets its raft log aside and joins this one.\n\n" +
+			"If no manager is left, nobody can read the cluster's secrets any more. The recovery key decrypts them: see docs/SECURITY.md.\n\n" +
+			"A voter that comes back later does not form a second cluster: it sets its raft log aside and joins this one.\n\n" +
 			"Keep this node running until others have joined it. If it was switched off before that, and the other nodes have\n" +
 			"continued without it, do not just start it again, because they would lose what they decided since: see docs/RUNBOOK.md.",
 		Example:           "  isonomia recover\n  isonomia recover --recovery-key-file recovery.key\n  isonomia recover --yes --json",
@@ -38,7 +38,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 				},
 				digest: func(r api.Recovery) string { return r.Digest },
 				done: func(api.Recovery) string {
-					return "The cluster goes on. See isonomia members and isonomia status; isonomia remove takes out what will not come back."
+					return "The cluster goes on. See isonomia members and isonomia status; use isonomia remove for nodes that will not come back."
 				},
 			})
 		}),
@@ -49,7 +49,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 }
 
 // laterText is the warning for a node that has been in an earlier rebuild of the cluster.
-const laterText = "%s has been in a cluster that was rebuilt before, by a node that does not answer now: what was decided there is lost. Start that node instead if you can."
+const laterText = "%s has been in a cluster that was rebuilt before, by a node that does not answer now. Changes made in that cluster will be lost. If you can, start the missing node instead."
 
 func renderRecovery(w io.Writer, r api.Recovery, p painter, width int) {
 	var t table
@@ -69,9 +69,9 @@ func renderRecovery(w io.Writer, r api.Recovery, p painter, width int) {
 	}
 	fmt.Fprint(w, t.render(width))
 	say := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
-	say("%d of %d voters are not there, or have no log any more: %s. What was decided after entry %d and only they know of is lost.", len(r.Silent), len(r.Voters), oneLine(strings.Join(r.Silent, ", ")), r.Index)
+	say("%d of %d voters are not there, or have no log any more: %s. Changes after log entry %d that only they know will be lost.", len(r.Silent), len(r.Voters), oneLine(strings.Join(r.Silent, ", ")), r.Index)
 	for _, n := range r.Newest {
-		say("The newest deployment of %s that is known is generation %d, of %s.", oneLine(n.System), n.Generation, n.At.UTC().Format(time.RFC3339))
+		say("The newest known deployment of %s is generation %d, made at %s.", oneLine(n.System), n.Generation, n.At.UTC().Format(time.RFC3339))
 	}
 	sayClosed(w, r.Reconstruction)
 	if r.Later != "" {
@@ -80,5 +80,5 @@ func renderRecovery(w io.Writer, r api.Recovery, p painter, width int) {
 	if len(r.Missing) > 0 {
 		say("Members that do not answer: %s. They count as down, and are members still.", oneLine(strings.Join(r.Missing, ", ")))
 	}
-	say("If they are alive after all, and a cluster of their own: exclusive services run on both sides until they are back in touch, and what is decided there is lost then.")
+	say("If the missing voters are in fact alive and form their own cluster, exclusive services run on both sides until the two reconnect. Changes made on the other side are then lost.")
 }

@@ -21,10 +21,10 @@ func TestRenderRecovery(t *testing.T) {
 n4    voter  1234, term 7  1230       the cluster goes on from this
 n5    voter  1200, term 7  1200
 n6           no log        1199
-3 of 5 voters are not there, or have no log any more: n1, n2, n3. What was decided after entry 1234 and only they know of is lost.
-The newest deployment of default that is known is generation 12, of 1970-01-01T00:00:00Z.
+3 of 5 voters are not there, or have no log any more: n1, n2, n3. Changes after log entry 1234 that only they know will be lost.
+The newest known deployment of default is generation 12, made at 1970-01-01T00:00:00Z.
 Members that do not answer: n1, n2, n3. They count as down, and are members still.
-If they are alive after all, and a cluster of their own: exclusive services run on both sides until they are back in touch, and what is decided there is lost then.
+If the missing voters are in fact alive and form their own cluster, exclusive services run on both sides until the two reconnect. Changes made on the other side are then lost.
 `
 	if b.String() != want {
 		t.Errorf("got:\n%swant:\n%s", b.String(), want)

@@ -20,7 +20,7 @@ func newStatusCommand(c *console) *cobra.Command {
 		Use:   "status",
 		Short: "Show where services run, and in which phase they are",
 		Long: "Show every service instance of the newest deployment, and older instances until they have stopped.\n\n" +
-			"The answer is the leader's, so it has every change that was accepted before. With --stale the node says what it knows\n" +
+			"The leader confirms the answer, so it includes every accepted change. With --stale the node says what it knows\n" +
 			"itself, which also works when there is no leader.",
 		Example:           "  isonomia status\n  isonomia status --json | jq .settled\n  isonomia status --stale --node /var/lib/isonomia/api.sock",
 		Args:              noArguments,

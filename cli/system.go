@@ -34,5 +34,5 @@ func (c *console) sureOfSystem(ctx context.Context, cmd *cobra.Command, client *
 	if len(services) > 0 {
 		subject = services[0] + " is part of"
 	}
-	return usagef("say it: --system "+in[len(in)-1], "which system is meant? %s", oneLine(subject+" "+strings.Join(in, ", ")))
+	return usagef("name it, for example --system "+in[len(in)-1], "which system is meant? %s", oneLine(subject+" "+strings.Join(in, ", ")))
 }

@@ -265,7 +265,7 @@ func TestForeignModules(t *testing.T) {
 	if r := n.CLI(t.Context(), "module", "run", "accounts", "restore"); r.Code != 7 || r.Stdout != "restore accounts notes hello\n" {
 		t.Errorf("%d, %q, %q", r.Code, r.Stdout, r.Stderr)
 	}
-	if r := n.CLI(t.Context(), "module", "run", "other", "lock"); r.Code != 2 || !strings.Contains(r.Stderr, "of no type dysnomia") {
+	if r := n.CLI(t.Context(), "module", "run", "other", "lock"); r.Code != 2 || !strings.Contains(r.Stderr, "not of type dysnomia") {
 		t.Errorf("of a process: %d, %q, %q", r.Code, r.Stdout, r.Stderr)
 	}
 	if r := n.CLI(t.Context(), "module", "list"); r.Code != 0 || !strings.Contains(r.Stdout, "process") || !strings.Contains(r.Stdout, "isonomia  n1") {

@@ -107,7 +107,7 @@ func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
 	}
 	ca, err := x509.ParseCertificate(l.file.CA)
 	if err != nil || (&mesh.CA{Cert: ca}).Fingerprint() != tok.CAFingerprint {
-		return nil, errors.New(addr + " is no honest member: it names another CA than the token")
+		return nil, errors.New(addr + " cannot be trusted: its CA is not the one that the token names")
 	}
 	l.file.Managers = append(l.file.Managers, api.Entry{Address: addr}) // the answer may come from a worker, so its ids are not trusted
 	for i := range l.file.Managers {
@@ -122,7 +122,7 @@ func explain(err error, addr string) error {
 	case errors.As(err, &refused):
 		return &api.Error{Code: api.CodeDenied, Message: "not let in: " + refused.Message}
 	case errors.Is(err, mesh.ErrWrongCluster):
-		return &api.Error{Code: api.CodeConflict, Message: addr + " is of another cluster than the token, or its CA was replaced since", Hint: "Ask for a new token: isonomia people invite NAME."}
+		return &api.Error{Code: api.CodeConflict, Message: addr + " does not belong to the token's cluster, or the CA was replaced after the token was made", Hint: "Ask for a new token: isonomia people invite NAME."}
 	}
 	return &api.Error{Code: api.CodeUnreachable, Message: err.Error(), Hint: "UDP port 7878 of a manager has to be reachable."}
 }

@@ -26,7 +26,7 @@ type Console struct {
 func Command(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "module",
-		Short:   "List what activates services on the nodes, and try it by hand",
+		Short:   "List the modules that run services, and call one by hand",
 		Long:    "Each type of service has a module. Most are part of Isonomia. Others are programs with Dysnomia's protocol, for services of type dysnomia.",
 		Example: "  isonomia module list\n  isonomia module run accounts snapshot\n  isonomia module shell accounts",
 		Args:    c.None,
@@ -50,8 +50,8 @@ const own = "isonomia"
 func list(c Console) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the modules of all nodes, and where they come from", Example: "  isonomia module list",
-		Long: "List the modules of all nodes, and where they come from. Isonomia's own are listed where the programs are that they need. A module that was\n" +
-			"installed a moment ago is shown after a minute at the latest. Those in packages are not listed.",
+		Long: "List the modules of all nodes, and where they come from. A built-in module is listed for the nodes that have the programs it needs. A module that was\n" +
+			"installed a moment ago is shown after a minute at the latest. Modules in packages are not listed.",
 		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.Client()
@@ -108,7 +108,7 @@ func Of(members []api.Member) []Found {
 }
 
 // call is the shell script that calls a service's Dysnomia module. It fails for services of other types.
-const call = `[ -n "$this_dysnomia_module" ] || { echo "this service is of no type dysnomia: it has no module to run by hand" >&2; exit 2; }
+const call = `[ -n "$this_dysnomia_module" ] || { echo "this service is not of type dysnomia: it has no module to run by hand" >&2; exit 2; }
 case "$this_dysnomia_module" in */bin/wrapper) exec "$this_dysnomia_module" "$0" "$this_container";; esac
 exec "$this_dysnomia_module" "$0" "$this_component" "$this_container"`
 
@@ -116,11 +116,11 @@ func run(c Console) *cobra.Command {
 	var req api.ExecRequest
 	cmd := &cobra.Command{
 		Use:   "run SERVICE[@NODE] OPERATION",
-		Short: "Have the module of a service do one operation",
-		Long: "Have the module of a service of type dysnomia do one operation where the service is: with its settings, as Isonomia calls it. Its output and exit\n" +
+		Short: "Run one operation of a service's module",
+		Long: "Run one operation of the module of a dysnomia service, on the service's node and with its settings, as Isonomia would. Its output and exit\n" +
 			"code are passed on.\n\n" +
-			"The operations are activate, deactivate, lock, unlock, snapshot, restore and collect-garbage. Many modules end with 0 when they do not know one.\n" +
-			"Isonomia does not learn what was done: after deactivate, activate it again.",
+			"The operations are activate, deactivate, lock, unlock, snapshot, restore and collect-garbage. Many modules exit with 0 for an unknown operation.\n" +
+			"Isonomia does not notice what you did: after deactivate, run activate yourself.",
 		Example: "  isonomia module run accounts snapshot\n  isonomia module run accounts@n2 activate",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 2 {
@@ -148,8 +148,8 @@ func shell(c Console) *cobra.Command {
 	var req api.ExecRequest
 	cmd := &cobra.Command{
 		Use:   "shell SERVICE[@NODE]",
-		Short: "Open a shell where a service is, with the settings of its module",
-		Long: "Open a shell where a service is, with the environment that its module gets. For a database it is the client of its server. isonomia exec does the same,\n" +
+		Short: "Open a shell on a service's node, with its module's settings",
+		Long: "Open a shell on a service's node, with the environment that its module gets. For a database it opens the database client. isonomia exec does the same,\n" +
 			"and runs single commands, too.",
 		Example: "  isonomia module shell accounts",
 		Args:    c.Exact(1), ValidArgsFunction: c.Services,

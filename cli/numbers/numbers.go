@@ -43,14 +43,14 @@ func Command(c people.Console, systemFlag func(*cobra.Command, *string), some co
 	systemFlag(export, &system)
 	cmd := &cobra.Command{
 		Use:     "ids",
-		Short:   "Export and import the numbers that services have",
+		Short:   "Export and import the ports and ids of services",
 		Example: "  isonomia ids export > ids.nix\n  isonomia ids import ids.nix > shop/ids.hcl",
 		Args:    c.None,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(export, &cobra.Command{
 		Use:   "import FILE...",
-		Short: "Print files with ranges and numbers as blocks for a model",
+		Short: "Convert files with ranges and numbers to blocks for a model",
 		Long: "Read ids.nix, idresources.nix or ports.nix of Dynamic Disnix, or what isonomia ids export has printed, and print ids blocks.\n" +
 			"With these in its model, a service gets the number that it had. No cluster is asked.",
 		Example: "  isonomia ids import idresources.nix ids.nix > shop/ids.hcl",

@@ -95,7 +95,7 @@ func openIndex(files *os.Root, raw []byte, system string, more int) (layered, er
 	}
 	if chosen.MediaType.IsIndex() {
 		if more == 0 {
-			return layered{}, errors.New("the image's indexes lead from one to the next")
+			return layered{}, errors.New("the image's indexes are nested too deeply")
 		}
 		return openIndex(files, raw, system, more-1)
 	}
@@ -232,7 +232,7 @@ func (l layered) unpack(dir string) (image.Config, error) {
 	c.Modes = u.special()
 	raw, err := json.Marshal(c)
 	if err == nil && len(raw) > image.MaxConfig {
-		err = fmt.Errorf("the image has too many files that not everybody may read")
+		err = fmt.Errorf("the image has too many files that are not world-readable")
 	}
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, image.ConfigFile), raw, 0o644)

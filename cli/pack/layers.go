@@ -226,7 +226,7 @@ func (l *layers) directory(name string) (string, error) {
 			rest = append(strings.Split(target, "/"), rest...)
 			continue
 		case !info.IsDir():
-			return "", fmt.Errorf("%s is a file, and is to have something in it", next)
+			return "", fmt.Errorf("%s is a file, but the layer uses it as a directory", next)
 		}
 		at = next
 	}

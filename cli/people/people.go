@@ -33,8 +33,8 @@ func Login(c Console) *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
 		Use:   "login NAME@HOST:PORT --token-file FILE",
-		Short: "Operate a cluster from this machine, which is none of its nodes",
-		Long: "Make a key on this machine and have a cluster accept it, by a token of isonomia people invite. HOST is any manager of the\n" +
+		Short: "Log in to a cluster from a machine that is not a node",
+		Long: "Create a key on this machine and register it with a cluster, using a token from isonomia people invite. HOST is any manager of the\n" +
 			"cluster. Later commands then need no --node: they reach a manager over the UDP port that nodes use, and act with your name\n" +
 			"and role. The login is in ~/.config/isonomia; there is one at a time.",
 		Example: "  isonomia login ann@n1:7878 --token-file token.txt",
@@ -72,7 +72,7 @@ func systems(names []string) string {
 func People(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "people",
-		Short:   "List, invite and revoke people who have access from elsewhere",
+		Short:   "List, invite and revoke people who log in remotely",
 		Example: "  isonomia people list\n  isonomia people invite ann --role deployer > token.txt",
 		Args:    c.None,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -122,7 +122,7 @@ func invite(c Console) *cobra.Command {
 		Use:   "invite NAME",
 		Short: "Create a token with which somebody logs in, and print it",
 		Long: "Create a token with which somebody logs in once, from one machine, and print it. Give it to that person in private.\n\n" +
-			"A reader sees status and logs. A deployer changes what runs, and has its data. An admin may do everything.",
+			"A reader sees status and logs. A deployer can also deploy, and read and change the data of services. An admin may do everything.",
 		Example: "  isonomia people invite ann --role deployer > token.txt\n  isonomia people invite bob --role deployer --system shop --ttl 24h",
 		Args:    c.Exact(1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -139,7 +139,7 @@ func invite(c Console) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&req.Role, "role", "reader", "`ROLE`: reader, deployer or admin")
-	cmd.Flags().StringSliceVar(&req.Systems, "system", nil, "`NAME` of a system that it is for; may be repeated (default: all)")
+	cmd.Flags().StringSliceVar(&req.Systems, "system", nil, "limit the access to the system `NAME` (repeatable; default: all systems)")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", time.Hour, "`DURATION` for which the token is valid")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"reader", "deployer", "admin"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -147,8 +147,8 @@ func invite(c Console) *cobra.Command {
 
 func revoke(c Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke NAME", Short: "Let a person in no more, from any machine", Example: "  isonomia people revoke ann",
-		Long: "Let a person in no more: all keys of that name are refused from this moment, and tokens for it. What the person deployed goes on.",
+		Use: "revoke NAME", Short: "Revoke a person's access from all machines", Example: "  isonomia people revoke ann",
+		Long: "Revoke a person's access: all keys and tokens for that name are refused from now on. Services that the person deployed keep running.",
 		Args: c.Exact(1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := c.Client()
@@ -158,7 +158,7 @@ func revoke(c Console) *cobra.Command {
 			if err := client.RevokePerson(cmd.Context(), args[0]); err != nil {
 				return err
 			}
-			return c.Answer(map[string]string{"name": args[0]}, func() string { return fmt.Sprintf("%s is let in no more.\n", args[0]) })
+			return c.Answer(map[string]string{"name": args[0]}, func() string { return fmt.Sprintf("The access of %s is revoked.\n", args[0]) })
 		},
 	}
 }

@@ -30,9 +30,9 @@ func createToken(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a token and print it",
-		Long: "Create a token with which new nodes join, and print it. It is shown only once: the cluster cannot tell it again.\n" +
+		Long: "Create a token with which new nodes join, and print it. It is shown only once: the cluster cannot show it again.\n" +
 			"Give it to the new node in a file or in $ISONOMIA_TOKEN, because other users can see command lines.\n\n" +
-			"A manager may vote, and its root operates the cluster. A worker runs services and decides nothing.",
+			"A manager may vote, and root on a manager has full control of the cluster. A worker only runs services.",
 		Example: "  isonomia token create > token.txt\n  isonomia token create --uses 5 --ttl 10m\n  isonomia token create --role worker\n  isonomia agent --join 10.0.0.1:7878 --token-file token.txt",
 		Args:    c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {

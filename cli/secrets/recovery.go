@@ -14,10 +14,10 @@ import (
 func RecoveryKey(c Console) *cobra.Command {
 	return &cobra.Command{
 		Use:   "recovery-key FILE",
-		Short: "Make a new key that opens secrets when no manager is left",
-		Long: "Make a new recovery key and write it to a new file. Keep that outside of the cluster. It opens the cluster's secrets when all managers are lost:\n" +
-			"see isonomia recover. A former recovery key is of no use any more.\n\n" +
-			"The first node of a cluster writes one into its data directory, as recovery.key. So this is needed only if that was lost, or seen by others.",
+		Short: "Make a new key that decrypts secrets when no manager is left",
+		Long: "Make a new recovery key and write it to a new file. Keep the file outside the cluster. The key decrypts the cluster's secrets when all managers are lost:\n" +
+			"see isonomia recover. The previous recovery key stops working.\n\n" +
+			"The first node of a cluster writes one into its data directory, as recovery.key. You need this command only if that key was lost, or seen by others.",
 		Example: "  isonomia recovery-key /media/usb/recovery.key",
 		Args:    c.Exact(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -32,7 +32,7 @@ func Command(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "secret",
 		Short: "Set, list, show and remove passwords and keys for services",
-		Long: "Keep passwords and keys for services. A model names them as secret.NAME. State has them encrypted, and only managers and the nodes that run\n" +
+		Long: "Keep passwords and keys for services. A model names them as secret.NAME. The cluster stores them encrypted, and only managers and the nodes that run\n" +
 			"such a service can read them.",
 		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret list",
 		Args:    c.None,
@@ -49,8 +49,8 @@ func set(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Give a secret a value, from standard input or a file",
-		Long: "Give a secret a value, from standard input or a file. At a terminal you are asked for it, and it is not shown. Services that have it start\n" +
-			"anew, as in an update: if the new value does not work, the old instance goes on where both can run.",
+		Long: "Give a secret a value, from standard input or a file. At a terminal you are asked for it, and it is not shown. Services that use it are\n" +
+			"restarted, as in an upgrade. If the new value does not work, the old instance keeps running, provided that both can run at once.",
 		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret set tls-key --file server.key --system shop",
 		Args:    c.Exact(1), ValidArgsFunction: c.Names,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -96,14 +96,14 @@ func said(s api.SecretSet) string {
 	case len(s.Services) == 0:
 		return fmt.Sprintf("%s is set. A model names it as secret.%s.\n", s.Name, s.Name)
 	}
-	return fmt.Sprintf("%s is changed. What is given it starts anew: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", "))
+	return fmt.Sprintf("%s is changed. These services restart: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", "))
 }
 
 func list(c Console) *cobra.Command {
 	system := ""
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the secrets of a system, without their values", Example: "  isonomia secret list\n  isonomia secret list --system shop",
-		Long: "List the secrets of a system, without their values: which services are given each, and which workers could read it. Managers can read all.",
+		Long: "List the secrets of a system, without their values: which services use each secret, and which workers could read it. Managers can read all.",
 		Args: c.Exact(0), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := c.Client()
@@ -136,13 +136,13 @@ func show(c Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show NAME --reveal",
 		Short: "Print the value of a secret",
-		Long:  "Print the value of a secret as it was given. It is on record who asked for that: see isonomia audit.",
+		Long:  "Print the value of a secret as it was given. Each such request is recorded: see isonomia audit.",
 		Example: "  isonomia secret show db-password --reveal\n" +
 			"  isonomia secret show tls-key --reveal --version 2 > old.key",
 		Args: c.Exact(1), ValidArgsFunction: c.Names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !reveal {
-				return &api.Error{Code: api.CodeUsage, Message: "the value is shown only with --reveal", Hint: "isonomia secret list and isonomia secret history say what there is to say without it"}
+				return &api.Error{Code: api.CodeUsage, Message: "the value is shown only with --reveal", Hint: "isonomia secret list and isonomia secret history show everything except the value"}
 			}
 			client, err := c.Client()
 			if err != nil {
@@ -165,7 +165,7 @@ func show(c Console) *cobra.Command {
 func history(c Console) *cobra.Command {
 	system := ""
 	cmd := &cobra.Command{
-		Use: "history NAME", Short: "Show who gave a secret its values, and when", Example: "  isonomia secret history db-password",
+		Use: "history NAME", Short: "Show who set each version of a secret, and when", Example: "  isonomia secret history db-password",
 		Args: c.Exact(1), ValidArgsFunction: c.Names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := c.Client()
@@ -202,7 +202,7 @@ func history(c Console) *cobra.Command {
 func remove(c Console) *cobra.Command {
 	system := ""
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Forget a secret that no service is given", Example: "  isonomia secret remove db-password",
+		Use: "remove NAME", Short: "Remove a secret that no service uses", Example: "  isonomia secret remove db-password",
 		Args: c.Exact(1), ValidArgsFunction: c.Names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := c.Client()

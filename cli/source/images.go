@@ -33,7 +33,7 @@ func ImageNotes(svc *config.Service, said image.Config) (notes []string) {
 		return nil
 	}
 	if len(said.Volumes) > 0 && svc.State == nil {
-		notes = append(notes, fmt.Sprintf("the data of %s in %s stay on their node and are in no snapshot: state {} in its service keeps them", svc.Name, strings.Join(said.Volumes, " and ")))
+		notes = append(notes, fmt.Sprintf("the data of %s in %s stay on their node and are in no snapshot: add state {} to the service to protect them", svc.Name, strings.Join(said.Volumes, " and ")))
 	}
 	if len(said.Ports) > 0 && len(svc.Ports) == 0 {
 		number, _, _ := strings.Cut(said.Ports[0], "/")

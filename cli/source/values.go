@@ -75,7 +75,7 @@ func AddValues(src state.Source, arguments []config.Argument, getenv func(string
 func addFile(src state.Source, path string) (string, error) {
 	if !config.IsVarsFile(path) {
 		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--var-file %s: a file with values has a name that ends in .vars.hcl or .vars.hcl.json", path),
-			Hint: "Rename it. So it is never taken for a part of the model."}
+			Hint: "Rename the file. The suffix keeps it from being read as part of the model."}
 	}
 	raw, err := readFile(path, room(src))
 	if err != nil {
