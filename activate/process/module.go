@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
@@ -201,6 +202,9 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	}
 	if err != nil {
 		return err
+	}
+	if in.RunDir != "" { // both are mostly empty, and RemoveAll needs a dozen system calls for that
+		_, _ = syscall.Rmdir(tempDir(in)), syscall.Rmdir(in.RunDir)
 	}
 	if err := errors.Join(os.RemoveAll(in.RunDir), os.RemoveAll(in.SecretsDir)); err != nil {
 		return fmt.Errorf("remove the run directory of %q: %w", in.Service, err)

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -514,7 +513,10 @@ type Proposal struct {
 }
 
 // SystemKey returns the key of a system's generation or intent. The keys sort by number.
-func SystemKey(system string, n uint64) string { return fmt.Sprintf("%s/%020d", system, n) }
+func SystemKey(system string, n uint64) string {
+	digits := strconv.FormatUint(n, 10) // every gate asks for such a key, and Sprintf takes three times as long
+	return system + "/" + "00000000000000000000"[len(digits):] + digits
+}
 
 // InstanceKey joins a node's id and an instance's id, so that all instances of a node lie together.
 func InstanceKey(node, id string) string { return node + "/" + id }

@@ -47,8 +47,11 @@ func (t Table[V]) tree() *tree {
 	case t.frozen != nil:
 		return t.frozen
 	}
-	return btree.NewMap[string, any](tableDegree)
+	return emptyTree
 }
+
+// emptyTree is shared by all empty tables. Like every frozen tree, it is only read and copied.
+var emptyTree = btree.NewMap[string, any](tableDegree)
 
 // writable returns a table with the same content, whose tree no reader has.
 func (t Table[V]) writable() Table[V] {

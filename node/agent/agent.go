@@ -113,7 +113,7 @@ func New(cfg Config) *Agent {
 	all := &instances{cfg: cfg, dir: dir, modules: openModules(dir, cfg.Keeper, cfg.Secrets, cfg.Log), own: newOwn(cfg.Node, cfg.Packages), memory: &disk.Memory{Data: cfg.Dir}, guards: map[string]guarded{}}
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
-		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: newBatcher(cfg.Node, cfg.Replica, all.own.willReport),
+		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: newBatcher(cfg.Node, cfg.Replica, func() bool { return all.own.toReport() > 0 }),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	all.wake = a.wake
 	return a
@@ -306,7 +306,8 @@ func (a *Agent) release(key string) {
 // carries it, or that none is needed.
 func (a *Agent) start(ctx context.Context, s *state.State, st reconcile.Step, claim uint64) {
 	ctx, cancel := context.WithCancel(ctx)
-	bounded, slot := !onlyLives(s, st), func() {}
+	starts := st.Kind == reconcile.StepStart || st.Kind == reconcile.StepRepair
+	bounded, slot := !starts || !onlyLives(s.Instances.At(st.Instance).Spec), func() {}
 	if bounded {
 		slot = sync.OnceFunc(func() { <-a.slots })
 	}
@@ -328,11 +329,10 @@ func (a *Agent) start(ctx context.Context, s *state.State, st reconcile.Step, cl
 	})
 }
 
-// onlyLives reports whether a step starts a process that has no ports and no health check, and so only has to stay alive. Such a step takes
-// no slot; the module limits concurrent launches.
-func onlyLives(s *state.State, st reconcile.Step) bool {
-	spec := s.Instances.At(st.Instance).Spec
-	return (st.Kind == reconcile.StepStart || st.Kind == reconcile.StepRepair) && spec.Type == types.Process && spec.Health == nil && len(spec.Ports) == 0
+// onlyLives reports whether a process has no ports and no health check, and so only has to stay alive. Its start takes no slot;
+// the module limits concurrent launches.
+func onlyLives(spec state.Spec) bool {
+	return spec.Type == types.Process && spec.Health == nil && len(spec.Ports) == 0
 }
 
 // Addresses returns this node's addresses, and how their connections are routed.

@@ -41,6 +41,9 @@ const (
 	entryLinger = 10 * time.Millisecond
 	// crowd is the number of steps under way from which the reports of services that nothing depends on are calm.
 	crowd = 8
+	// slowBeat is the beat of calm reports while more than maxSteps others are still to come. Each batch of new instances
+	// causes three more entries in an upgrade: its proof, and the claim and the report of the stops.
+	slowBeat = 3 * entryBeat
 )
 
 func newBatcher(node string, r Replica, more func() bool) *batcher {

@@ -138,20 +138,20 @@ func (o *own) reports(key string) {
 	}
 }
 
-// willReport reports whether a step is under way that has not reported yet.
-func (o *own) willReport() bool {
+// toReport returns the number of steps under way that will report and have not done so yet.
+func (o *own) toReport() (n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, r := range o.running {
 		switch r.kind {
 		case reconcile.StepFetch, reconcile.StepRepair, reconcile.StepKill, reconcile.StepRestart:
-			continue
-		}
-		if !r.reported {
-			return true
+		default:
+			if !r.reported {
+				n++
+			}
 		}
 	}
-	return false
+	return n
 }
 
 func (o *own) clearRunning(key string) {
@@ -278,9 +278,11 @@ func (o *own) take(s *state.State, looks []look) (deaths []death) {
 func (o *own) notice(s *state.State) {
 	now := time.Now()
 	for inst, p := range o.seen {
-		if r, ok := s.Instances.Get(inst); !ok || r.Phase != state.Active || !p.Running {
+		switch phase := s.Instances.At(inst).Phase; {
+		case p.Running && phase == state.Starting && o.running[inst].kind == reconcile.StepStart: // see beginTrial
+		case !p.Running || phase != state.Active:
 			delete(o.well, inst)
-		} else if o.well[inst].IsZero() {
+		case o.well[inst].IsZero():
 			o.well[inst] = now
 		}
 	}
@@ -289,6 +291,14 @@ func (o *own) notice(s *state.State) {
 			delete(o.well, inst)
 		}
 	}
+}
+
+// beginTrial counts an instance as well from now on, while its report is still on its way. It is for an instance without
+// ports and health check, whose trial does not depend on State.
+func (o *own) beginTrial(inst string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.well[inst] = time.Now()
 }
 
 // startOf returns the keeper's id of an instance's running process, and the ports that it listens on.

@@ -98,6 +98,9 @@ func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instan
 	if !f.Of(r) {
 		f.Attempts = 0
 	}
+	if onlyLives(r.Spec) {
+		a.own.beginTrial(r.Key)
+	}
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Active, Claim: r.Claim, Attempts: f.Attempts + 1})
 }
 
@@ -209,6 +212,9 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
 	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.underWay() >= crowd && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
+	if calm && a.own.toReport() > maxSteps {
+		wait.Until(ctx, time.Now().Truncate(slowBeat).Add(slowBeat-entryLinger))
+	}
 	index, verdict, err := a.batch.report(ctx, rep, calm)
 	if err != nil {
 		if ctx.Err() == nil {

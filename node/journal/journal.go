@@ -21,7 +21,7 @@ import (
 const (
 	quiet = time.Second      // without a change before State is written, so that a deployment is a few writes
 	late  = 10 * time.Second // after which it is written although changes go on
-	share = 50               // writing takes at most 1/share of the time
+	share = 100              // writing takes at most 1/share of the time
 )
 
 // File is the path of a journal: a checkpoint of State as raftfsm writes them, which ends with its checksum.
