@@ -113,7 +113,7 @@ func New(cfg Config) *Agent {
 	all := &instances{cfg: cfg, dir: dir, modules: openModules(dir, cfg.Keeper, cfg.Secrets, cfg.Log), own: newOwn(cfg.Node, cfg.Packages), memory: &disk.Memory{Data: cfg.Dir}, guards: map[string]guarded{}}
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
-		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: newBatcher(cfg.Node, cfg.Replica, func() bool { return all.own.toReport() > 0 }),
+		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: newBatcher(cfg.Node, cfg.Replica, all.own.toReport),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	all.wake = a.wake
 	return a

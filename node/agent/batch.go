@@ -12,7 +12,7 @@ import (
 type batcher struct {
 	node    string
 	replica Replica
-	more    func() bool // whether steps are under way that have not reported yet
+	coming  func() int // how many steps are under way that have not reported yet
 	in      chan pendingReport
 }
 
@@ -46,8 +46,8 @@ const (
 	slowBeat = 3 * entryBeat
 )
 
-func newBatcher(node string, r Replica, more func() bool) *batcher {
-	return &batcher{node: node, replica: r, more: more, in: make(chan pendingReport, maxBatch)}
+func newBatcher(node string, r Replica, coming func() int) *batcher {
+	return &batcher{node: node, replica: r, coming: coming, in: make(chan pendingReport, maxBatch)}
 }
 
 // report sends one report and waits for its verdict. A calm report begins no entry ahead of the beat.
@@ -75,8 +75,11 @@ func (b *batcher) run(ctx context.Context) {
 		case first := <-b.in:
 			now := time.Now()
 			until := now.Add(entryLinger)
-			if first.calm || paid.Sub(now) > entryBurst*entryBeat {
-				until = now.Truncate(entryBeat).Add(entryBeat)
+			switch {
+			case first.calm && b.coming() > maxSteps:
+				until = nextBeat(slowBeat)
+			case first.calm || paid.Sub(now) > entryBurst*entryBeat:
+				until = nextBeat(entryBeat)
 			}
 			batch := b.gather(ctx, first, until)
 			now = time.Now()
@@ -86,24 +89,33 @@ func (b *batcher) run(ctx context.Context) {
 	}
 }
 
-// gather collects reports until the deadline, or until no more can come.
+func nextBeat(beat time.Duration) time.Time { return time.Now().Truncate(beat).Add(beat) }
+
+// gather collects reports until the deadline, or until no more can come. A report that is not calm waits for one entryBeat at most.
 func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Time) []pendingReport {
 	batch := []pendingReport{first}
 	late := time.NewTimer(time.Until(until))
 	defer late.Stop()
+	add := func(p pendingReport) {
+		batch = append(batch, p)
+		if beat := nextBeat(entryBeat); !p.calm && beat.Before(until) {
+			until = beat
+			late.Reset(time.Until(until))
+		}
+	}
 	for len(batch) < maxBatch {
 		select {
 		case p := <-b.in:
-			batch = append(batch, p)
+			add(p)
 			continue
 		default:
 		}
-		if !time.Now().Before(until) || !b.more() {
+		if !time.Now().Before(until) || b.coming() == 0 {
 			break
 		}
 		select {
 		case p := <-b.in:
-			batch = append(batch, p)
+			add(p)
 		case <-late.C:
 		case <-ctx.Done():
 			return batch

@@ -32,7 +32,7 @@ func TestReportsTravelTogether(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var left atomic.Int32 // steps that have not reported yet
 		r := &noted{}
-		b := newBatcher("n1", r, func() bool { return left.Load() > 0 })
+		b := newBatcher("n1", r, func() int { return int(left.Load()) })
 		done := make(chan struct{})
 		go func() { defer close(done); b.run(ctx) }()
 		const reports, every = 100, entryBeat / 10
@@ -66,7 +66,7 @@ func TestCalmReportsWaitForTheBeat(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := &noted{}
-		b := newBatcher("n1", r, func() bool { return true })
+		b := newBatcher("n1", r, func() int { return 1 })
 		go b.run(t.Context())
 		for range 3 {
 			go func() { _, _, _ = b.report(t.Context(), state.Report{}, true) }()
@@ -76,6 +76,29 @@ func TestCalmReportsWaitForTheBeat(t *testing.T) {
 		synctest.Wait()
 		if !slices.Equal(r.entries, []int{3}) {
 			t.Errorf("the entries are %v", r.entries)
+		}
+	})
+}
+
+// In a crowd, calm reports skip beats. Any other report takes them along at the next beat.
+func TestSlowBeat(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := newBatcher("n1", &noted{}, func() int { return maxSteps + 1 })
+		go b.run(t.Context())
+		took := func(calm bool) time.Duration {
+			began := time.Now()
+			_, _, _ = b.report(t.Context(), state.Report{}, calm)
+			return time.Since(began)
+		}
+		time.Sleep(time.Until(nextBeat(slowBeat)))
+		if d := took(true); d != slowBeat {
+			t.Errorf("a calm report waited for %v", d)
+		}
+		go took(true)
+		synctest.Wait()
+		if d := took(false); d != entryBeat {
+			t.Errorf("a report behind a calm one waited for %v", d)
 		}
 	})
 }

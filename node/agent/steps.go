@@ -212,9 +212,6 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
 	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.underWay() >= crowd && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
-	if calm && a.own.toReport() > maxSteps {
-		wait.Until(ctx, time.Now().Truncate(slowBeat).Add(slowBeat-entryLinger))
-	}
 	index, verdict, err := a.batch.report(ctx, rep, calm)
 	if err != nil {
 		if ctx.Err() == nil {
