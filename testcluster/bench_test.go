@@ -247,6 +247,10 @@ func trivial(t testing.TB, n int, version string) string {
 	return dir
 }
 
+// trivialEnv is the part of a service's environment that sleep reads. Loading the locale is a third of its start, so the
+// comparisons need it, too.
+var trivialEnv = []string{"LANG=C.UTF-8", "VERSION=1"}
+
 // medians collects figures of several rounds.
 type medians map[string][]float64
 
@@ -354,7 +358,7 @@ func keepersAlone(t testing.TB, n, keepers int) (deploy, upgrade time.Duration) 
 	id := func(service, version int) string { return fmt.Sprint("process:s", service, "#", version) }
 	start := func(k *keeper.Client, service, version int, lives time.Duration) error {
 		id := id(service, version)
-		st, err := k.Start(t.Context(), keeper.Spec{ID: id, Argv: []string{"/usr/bin/sleep", "1000000"}, Env: []string{"VERSION=1"}, Dir: "/", User: &keeper.User{UID: 30000, GID: 30000},
+		st, err := k.Start(t.Context(), keeper.Spec{ID: id, Argv: []string{"/usr/bin/sleep", "1000000"}, Env: trivialEnv, Dir: "/", User: &keeper.User{UID: 30000, GID: 30000},
 			LogDir: k.Home(), LogName: fmt.Sprint("s", service), Notify: k.NotifyPath(id), Grace: time.Second,
 			Limits: confine.Limits{Tasks: types.Tasks}, Tmp: tmp})
 		time.Sleep(lives - st.Age)
@@ -451,6 +455,7 @@ func plainLoop(t testing.TB, n int) time.Duration {
 	var cmds []*exec.Cmd
 	for range n {
 		cmd := exec.Command("sleep", "1000000")
+		cmd.Env = trivialEnv
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
