@@ -132,11 +132,11 @@ func printList[T any](c *console, list []T) error {
 // printLine writes v as one line of JSON, the format of streams.
 func (c *console) printLine(v any) error { return json.NewEncoder(c.out).Encode(v) }
 
-// ask prints a question on stderr, and reports whether the answer is y or yes. End of input means no. Without a
-// terminal, or under --json, it returns a usage error.
-func (c *console) ask(ctx context.Context, question string) (bool, error) {
+// confirm prints a question on stderr, and returns nil if the answer is y or yes. Any other answer, or the end of input, is
+// an error with api.CodeAborted. Without a terminal, or under --json, it returns a usage error.
+func (c *console) confirm(ctx context.Context, question string) error {
 	if !c.canAsk || c.json {
-		return false, usagef("add --yes to go ahead without being asked", "cannot ask for confirmation: %q needs a terminal", question)
+		return usagef("add --yes to go ahead without being asked", "cannot ask for confirmation: %q needs a terminal", question)
 	}
 	fmt.Fprintf(c.err, "%s [y/N] ", question)
 	answer := make(chan string, 1)
@@ -147,9 +147,12 @@ func (c *console) ask(ctx context.Context, question string) (bool, error) {
 	select {
 	case <-ctx.Done():
 		fmt.Fprintln(c.err)
-		return false, ctx.Err()
+		return ctx.Err()
 	case line := <-answer:
-		return line == "y" || line == "yes", nil
+		if line == "y" || line == "yes" {
+			return nil
+		}
+		return &api.Error{Code: api.CodeAborted, Message: "nothing was changed: not agreed"}
 	}
 }
 

@@ -182,12 +182,10 @@ func (op *operation) execute(ctx context.Context) error {
 	if err := op.findServices(ctx); err != nil {
 		return err
 	}
-	reply, agreed, err := op.propose(ctx)
+	reply, err := op.propose(ctx)
 	switch {
 	case err != nil:
 		return err
-	case !agreed:
-		return &api.Error{Code: api.CodeAborted, Message: "nothing was changed: not agreed"}
 	case reply.Unchanged:
 		return op.unchanged(ctx, reply)
 	}
@@ -285,30 +283,29 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 	}{reply, outcome, why, op.deleted})
 }
 
-// propose plans, asks and sends until the leader accepts a plan that is not stale. agreed is false if the operator said
-// no.
-func (op *operation) propose(ctx context.Context) (reply api.DeployReply, agreed bool, err error) {
+// propose plans, asks and sends until the leader accepts a plan that is not stale.
+func (op *operation) propose(ctx context.Context) (reply api.DeployReply, err error) {
 	for attempt := 0; ; attempt++ {
 		plan, err := op.plan(ctx)
 		if err != nil {
-			return reply, false, err
+			return reply, err
 		}
 		op.changes = len(plan.Changes) > 0
 		if plan.Settled != nil {
 			op.settled = true
-			return *plan.Settled, true, nil
+			return *plan.Settled, nil
 		}
 		if !plan.Empty {
-			if agreed, err := op.consent(ctx, plan); err != nil || !agreed {
-				return reply, false, err
+			if err := op.consent(ctx, plan); err != nil {
+				return reply, err
 			}
 		}
 		reply, err = op.send(ctx, plan)
 		if api.CodeOf(err) != api.CodeStale {
-			return reply, err == nil, err
+			return reply, err
 		}
 		if op.yes && attempt >= staleRetries {
-			return reply, false, withHint(err, "others keep deploying this system; look at isonomia history and try again")
+			return reply, withHint(err, "others keep deploying this system; look at isonomia history and try again")
 		}
 		op.sayf("Somebody else deployed meanwhile. Planning again.")
 	}
@@ -322,10 +319,10 @@ func (op *operation) plan(ctx context.Context) (api.Plan, error) {
 }
 
 // consent shows the plan and asks.
-func (op *operation) consent(ctx context.Context, plan api.Plan) (bool, error) {
+func (op *operation) consent(ctx context.Context, plan api.Plan) error {
 	if op.kind == runKind {
 		op.skipOutput(ctx)
-		return true, nil
+		return nil
 	}
 	fmt.Fprint(op.talk(), renderPlan(plan, op.paint(), op.wrapWidth()))
 	others := op.others(plan)
@@ -335,14 +332,14 @@ func (op *operation) consent(ctx context.Context, plan api.Plan) (bool, error) {
 	switch {
 	case len(plan.Strangers) > 0 && !op.replace && !op.yes:
 		op.replace = true // if the answer is yes
-		return op.ask(ctx, fmt.Sprintf("This model has nothing to do with %s, which it would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))
+		return op.confirm(ctx, fmt.Sprintf("This model has nothing to do with %s, which it would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))
 	case op.yes, op.adjusts() && (len(others) == 0 || op.kind != stopKind):
-		return true, nil
+		return nil
 	case op.adjusts():
-		return op.ask(ctx, fmt.Sprintf("Stop %s, and %s as well?", oneLine(op.req.Services[0]), strings.Join(others, ", ")))
+		return op.confirm(ctx, fmt.Sprintf("Stop %s, and %s as well?", oneLine(op.req.Services[0]), strings.Join(others, ", ")))
 	}
 	question := map[string]string{deployKind: "Deploy?", undeployKind: "Undeploy?", rollbackKind: "Roll back?", restoreKind: "Restore?"}[op.kind]
-	return op.ask(ctx, question)
+	return op.confirm(ctx, question)
 }
 
 // send proposes a plan. If the reply is lost, it resends the proposal with the same id, so the change is applied only once.

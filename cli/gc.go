@@ -72,8 +72,8 @@ func (g *collection) run(ctx context.Context) error {
 	}
 	if !g.yes {
 		renderGC(g.talk(), found)
-		if agreed, err := g.ask(ctx, "Delete?"); err != nil || !agreed {
-			return orError(err, &api.Error{Code: api.CodeAborted, Message: "nothing was deleted: not agreed"})
+		if err := g.confirm(ctx, "Delete?"); err != nil {
+			return err
 		}
 	}
 	deleted, err := client.GC(ctx, g.req)
@@ -81,13 +81,6 @@ func (g *collection) run(ctx context.Context) error {
 		return err
 	}
 	return g.done(deleted, "")
-}
-
-func orError(err, otherwise error) error {
-	if err != nil {
-		return err
-	}
-	return otherwise
 }
 
 // done prints the result. It returns an error if a state could not be deleted.

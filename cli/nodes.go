@@ -108,12 +108,17 @@ func (d *drain) run(ctx context.Context, client *api.Client, node string) error 
 			if d.leave {
 				question = fmt.Sprintf("Drain %s and take it out of the cluster?", oneLine(node))
 			}
-			if agreed, err := d.ask(ctx, question); err != nil || !agreed {
-				return orError(err, &api.Error{Code: api.CodeAborted, Message: "nothing was changed: not agreed"})
+			if err := d.confirm(ctx, question); err != nil {
+				return err
 			}
 		}
 	}
 	done, err := client.Drain(ctx, api.DrainRequest{Node: node, Undo: d.undo})
+	if d.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, d.timeout)
+		defer cancel()
+	}
 	if err == nil && !d.undo && !d.noWait {
 		err = d.await(ctx, client, node, plans)
 	}
@@ -159,11 +164,6 @@ func newLeaveCommand(c *console) *cobra.Command {
 
 // depart takes a drained node out of the cluster, and retries while the cluster still needs the node.
 func (d *drain) depart(ctx context.Context, client *api.Client, node string) error {
-	if d.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d.timeout)
-		defer cancel()
-	}
 	for told := ""; ; {
 		_, err := client.Leave(ctx, node)
 		switch api.CodeOf(err) {
@@ -186,11 +186,6 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 // await waits until the node has no instance of the planned systems. It prints each distinct list of remaining
 // instances once, because retries of a failure repeat them.
 func (d *drain) await(ctx context.Context, client *api.Client, node string, plans []api.Plan) error {
-	if d.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d.timeout)
-		defer cancel()
-	}
 	told, said := "", map[string]bool{}
 	for {
 		left, err := instancesOn(ctx, client, node, plans)
@@ -264,8 +259,8 @@ func newRemoveCommand(c *console) *cobra.Command {
 				if len(look.Secrets) > 0 {
 					fmt.Fprintln(c.talk(), oneLine(exposedSecrets(look)))
 				}
-				if agreed, err := c.ask(ctx, removeQuestion(look)); err != nil || !agreed {
-					return orError(err, &api.Error{Code: api.CodeAborted, Message: "nothing was changed: not agreed"})
+				if err := c.confirm(ctx, removeQuestion(look)); err != nil {
+					return err
 				}
 			}
 			done, err := client.Remove(ctx, api.RemoveRequest{Node: args[0]})

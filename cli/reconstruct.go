@@ -75,8 +75,8 @@ func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuil
 	}
 	b.render(c.talk(), look, c.paint(), c.wrapWidth())
 	if !b.yes {
-		if agreed, err := c.ask(cmd.Context(), b.question); err != nil || !agreed {
-			return orError(err, &api.Error{Code: api.CodeAborted, Message: "nothing was changed: not agreed"})
+		if err := c.confirm(cmd.Context(), b.question); err != nil {
+			return err
 		}
 	}
 	done, err := b.call(b.digest(look))
@@ -115,7 +115,7 @@ func (k *recoveryKey) read() error {
 // sayClosed names the secrets that nobody can read any more.
 func sayClosed(w io.Writer, r api.Reconstruction) {
 	if len(r.Closed) > 0 {
-		fmt.Fprintf(w, "No manager is left that can read these secrets: %s. Running services keep their values. Run this command with --recovery-key-file FILE, or set the secrets again afterwards.\n", oneLine(strings.Join(r.Closed, ", ")))
+		fmt.Fprintf(w, "This node cannot read these secrets: %s. Running services keep their values. Run this command on a voter or a standby, or with --recovery-key-file FILE, or set the secrets again afterwards.\n", oneLine(strings.Join(r.Closed, ", ")))
 	}
 	if len(r.ClosedStates) > 0 {
 		fmt.Fprintf(w, "Without the recovery key, the present snapshots of %s can be restored only on the nodes that have them.\n", oneLine(strings.Join(r.ClosedStates, ", ")))

@@ -23,7 +23,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 			"while any node has a leader, or while a majority of the voters answers.\n\n" +
 			"Do not use it when the network is broken and the other voters are alive: repair the network. Otherwise exclusive\n" +
 			"services run on both sides, and what is deployed on the other side is lost.\n\n" +
-			"If no manager is left, nobody can read the cluster's secrets any more. The recovery key decrypts them: see docs/SECURITY.md.\n\n" +
+			"Run it on a voter or a standby if you can. Any other node needs the recovery key to read the secrets: see docs/SECURITY.md.\n\n" +
 			"A voter that comes back later does not form a second cluster: it sets its raft log aside and joins this one.\n\n" +
 			"Keep this node running until others have joined it. If it was switched off before that, and the other nodes have\n" +
 			"continued without it, do not just start it again, because they would lose what they decided since: see docs/RUNBOOK.md.",

@@ -193,7 +193,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 				if takeOver {
 					question = fmt.Sprintf("Continue %s from a snapshot on another node? What its dead node wrote later stays on that node.", oneLine(wanted[0].Service))
 				}
-				if ok, err := c.ask(cmd.Context(), question); err != nil || !ok {
+				if err := c.confirm(cmd.Context(), question); err != nil {
 					return err
 				}
 			}

@@ -171,3 +171,14 @@ func TestTerminalsGetNoOrders(t *testing.T) {
 		}
 	}
 }
+
+// A script must not take a restore that was declined for one that was done.
+func TestDeclinedRestoreFails(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	code, screen := newPerson(t).run(t, n, "n\n", map[string]string{}, "restore", "staff", "--system", "default")
+	if code != 1 || n.asked("POST /v1/restore") > 0 {
+		t.Errorf("exit code %d, requests %v", code, n.requests)
+	}
+	wantContains(t, screen, "not agreed")
+}
