@@ -45,36 +45,6 @@ func TestUnusedLinkIsClosed(t *testing.T) {
 	}
 }
 
-// A warm link comes back by itself when the peer does.
-func TestWarmLinkReturns(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t)
-	cfg := c.config(t, "b")
-	a, b := c.start(t, "a"), openTest(t, cfg)
-	if err := b.Rejoin(a.Addr()); err != nil {
-		t.Fatal(err)
-	}
-	awaitStatus(t, StatusAlive, a, b)
-	if err := a.Warm(t.Context(), b.ID()); err != nil {
-		t.Fatal(err)
-	}
-	cfg.Bind = b.Addr()
-	_ = b.Close()
-	await(t, "link ends", func() error {
-		if a.links.pick(linkKey{b.ID(), control}) != nil {
-			return errors.New("still there")
-		}
-		return nil
-	})
-	openTest(t, cfg)
-	await(t, "link returns", func() error {
-		if a.links.pick(linkKey{b.ID(), control}) == nil {
-			return errors.New("not there")
-		}
-		return nil
-	})
-}
-
 func TestFullListenerIsBusy(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t)

@@ -223,7 +223,6 @@ func (m *Mesh) maintain(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		m.keepWarm()
 		m.dropUnused()
 		m.noteKeys()
 		m.save()
@@ -249,6 +248,9 @@ func (m *Mesh) followAddress() {
 		return
 	}
 	m.log.Info("own address changed", "from", m.gossip.address(), "to", addr)
+	if err := (twin{m}).noteAddress(addr); err != nil {
+		m.log.Warn("address file not written", "error", err)
+	}
 	if err := m.gossip.setAddr(addr); err != nil {
 		m.log.Debug("address not announced", "error", err)
 	}
@@ -283,7 +285,7 @@ func (m *Mesh) dropMoved(id string) {
 // dropUnused closes unused links that this node dialled.
 func (m *Mesh) dropUnused() {
 	m.drop(connIdle, "unused", func(l *link) bool {
-		return l.dialed && l.streams.Load() == 0 && l.unused() > linkUnused && !l.peer.warm.Load()
+		return l.dialed && l.streams.Load() == 0 && l.unused() > linkUnused
 	})
 }
 

@@ -331,13 +331,6 @@ func TestProbeAndHeard(t *testing.T) {
 	if after := a.Heard(b.ID()); !after.After(before) {
 		t.Errorf("heard %v, then %v", before, after)
 	}
-	if err := a.Warm(t.Context(), b.ID()); err != nil {
-		t.Fatal(err)
-	}
-	if len(a.table.warmPeers()) != 1 {
-		t.Error("not warm")
-	}
-	a.Cool(b.ID())
 	crash(b)
 	if err := a.Probe(t.Context(), b.ID()); err == nil {
 		t.Error("a dead node answered")

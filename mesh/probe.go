@@ -10,8 +10,7 @@ import (
 )
 
 const (
-	warmEvery    = 10 * time.Second // a warm link is used at least that often, so both ends keep it
-	probeTimeout = 2 * time.Second  // of Probe when ctx has no deadline
+	probeTimeout = 2 * time.Second // of Probe when ctx has no deadline
 )
 
 // Probe makes one round trip to the node on its control connection, and dials if necessary. That updates Heard on both
@@ -59,39 +58,6 @@ func serveProbe(c *Conn) {
 	_ = c.SetDeadline(time.Now().Add(firstByteTimeout))
 	if _, err := io.ReadFull(c, b[:]); err == nil {
 		_, _ = c.Write(b[:])
-	}
-}
-
-// Warm opens a control connection to the node and keeps it open, so that later calls need no handshake. An error means
-// only that the first attempt failed: attempts continue until Cool.
-func (m *Mesh) Warm(ctx context.Context, id string) error {
-	if !validID(id) || id == m.id.ID {
-		return fmt.Errorf("warm %q: %w", id, ErrUnknownNode)
-	}
-	m.table.get(id).warm.Store(true)
-	return m.Probe(ctx, id)
-}
-
-// Cool undoes Warm: the connection is closed when it is unused.
-func (m *Mesh) Cool(id string) {
-	if p := m.table.lookup(id); p != nil {
-		p.warm.Store(false)
-	}
-}
-
-// keepWarm probes the warm peers whose link is missing or has been unused.
-func (m *Mesh) keepWarm() {
-	for _, p := range m.table.warmPeers() {
-		l := m.links.pick(linkKey{p.id, control})
-		if l != nil && l.unused() < warmEvery || !p.busy.CompareAndSwap(false, true) {
-			continue
-		}
-		m.spawn(func(ctx context.Context) {
-			defer p.busy.Store(false)
-			if err := m.Probe(ctx, p.id); err != nil {
-				m.log.Debug("warm connection is down", "node", p.id, "error", err)
-			}
-		})
 	}
 }
 

@@ -28,8 +28,6 @@ type peer struct {
 
 	heard  atomic.Int64 // last time anything authentic came from it; 0: never
 	missed atomic.Int64 // last time a gossip probe of ours got no answer
-	warm   atomic.Bool  // keep a control connection
-	busy   atomic.Bool  // a warming probe is under way
 }
 
 // joinAddr is an address that the operator gave. Names are resolved at every
@@ -75,7 +73,7 @@ func (t *table) getLocked(id string) *peer {
 func (t *table) evictLocked() {
 	var old *peer
 	for _, p := range t.peers {
-		if !p.warm.Load() && (old == nil || p.heard.Load() < old.heard.Load()) {
+		if old == nil || p.heard.Load() < old.heard.Load() {
 			old = p
 		}
 	}
@@ -200,19 +198,6 @@ func (t *table) ids() []string {
 	for id := range t.peers {
 		if id != t.self {
 			out = append(out, id)
-		}
-	}
-	return out
-}
-
-// warmPeers lists the peers that want a warm connection.
-func (t *table) warmPeers() []*peer {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	var out []*peer
-	for _, p := range t.peers {
-		if p.warm.Load() {
-			out = append(out, p)
 		}
 	}
 	return out

@@ -52,7 +52,12 @@ func (m twin) unlikeItself(ctx context.Context) error {
 			return &TwinError{here, there}
 		}
 	}
-	return durable.WriteFile(path, []byte(here+"\n"), 0o600)
+	return m.noteAddress(here)
+}
+
+// noteAddress stores the address at which a later copy of this machine will look for it.
+func (m twin) noteAddress(addr string) error {
+	return durable.WriteFile(filepath.Join(m.cfg.Dir, addressFile), []byte(addr+"\n"), 0o600)
 }
 
 // callSelf returns the boot number of the process that answers at an address with this node's key.
