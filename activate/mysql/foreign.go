@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,7 +29,7 @@ func fromElsewhere(p activate.Payload) bool { return p.Facts == nil }
 // asOwner calls work with the component's owner account, which has rights only on the database called name.
 func (s server) asOwner(ctx context.Context, component, name string, work func(own server) error) error {
 	own := s
-	own.as, own.secret = component+ownerEnd, rand.Text()
+	own.as, own.secret = component+ownerEnd, newPassword()
 	who := account(own.as, "localhost")
 	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;", who, literal(own.secret), allOn(name)))
 	if err != nil {

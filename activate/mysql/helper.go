@@ -30,9 +30,12 @@ func componentOf(database string) string {
 	return name
 }
 
+// newPassword returns a random password with all kinds of characters, which a server may demand.
+func newPassword() string { return rand.Text() + "aA1-" }
+
 // helper creates an account with rights, given in GRANT syntax, and returns a server that connects as it.
 func (s server) helper(ctx context.Context, database string, rights ...string) (_ server, drop func(), err error) {
-	s.as, s.secret = componentOf(database)+helperMark+rand.Text()[:8], rand.Text()+"aA1-" // a server may demand all kinds of characters
+	s.as, s.secret = componentOf(database)+helperMark+rand.Text()[:8], newPassword()
 	who := account(s.as, "localhost")
 	statements := fmt.Sprintf("CREATE USER %s IDENTIFIED BY %s;\n", who, literal(s.secret))
 	for _, right := range rights {
