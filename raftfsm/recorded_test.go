@@ -51,7 +51,7 @@ const otherState = `%s: entry %d (%s) makes another State than when the log was 
 
 What changed: something that Apply reaches. That is Apply itself, the gates, a constant or table that they read, a field of State, or its encoding.
 Why it matters: nodes replay old logs, and releases run side by side during an upgrade. Two of them that make different States of one log tear the cluster apart.
-What to do: undo the change, or have it count only in a State of a higher Version: raise model.StateVersion, keep the old behaviour for older States,
+What to do: undo the change, or have it count only in a State of a higher Version: raise state.StateVersion, keep the old behaviour for older States,
   and record a log for the new version with RECORD_LOG=1 go test -run TestRecordedLogs ./raftfsm. Recordings that exist are never made anew.`
 
 // TestRecordedLogs replays the log that was recorded for each version of State. RECORD_LOG=1 records one for a version that has none.
@@ -162,6 +162,7 @@ func recordLog(t *testing.T) recordedLog {
 		s.await(10 * time.Minute)
 	}
 	s.recordAdjustments()
+	s.recordStopRule()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)
@@ -253,6 +254,18 @@ func (s *sim) accept(cmds ...state.Command) {
 		if r.Code != state.OK {
 			s.fatal("%T %+v: %+v", cmds[i], cmds[i], r)
 		}
+	}
+}
+
+// recordStopRule gives a running service a lock.
+func (s *sim) recordStopRule() {
+	for i, update := range []string{"", `lock = ["ask"]`} {
+		src := "service \"web\" {\n type = \"process\"\n run { command = [\"run\"] }\n update { " + update + " }\n}\n"
+		s.deploy(fmt.Sprint("lock", i), state.Source{Files: map[string][]byte{"services.hcl": []byte(src)}})
+		s.await(10 * time.Minute)
+	}
+	if r := s.state.ServiceInstances(simSystem, "web")[0]; len(r.Update.Lock) == 0 {
+		s.fatal("no lock: %+v", r)
 	}
 }
 

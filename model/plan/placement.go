@@ -484,7 +484,7 @@ func (c *composer) refusal(s *config.Service, id string) string {
 	case lacksSystemd(s, n):
 		return "it runs no systemd, or its agent is not root"
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
-		return "it runs no container images, and no programs with the port attribute to: its agent is not root, or may not mount"
+		return `its agent is not root, or may not mount: container images and ports with "to" need that`
 	case !c.declares(n.Name):
 		return "the model has node blocks, and none for it"
 	case !c.in.pinAllows(s.Name, n.Name):

@@ -39,31 +39,32 @@ type Change struct {
 
 // Plan has the changes from the newest generation to a manifest. It is shown, compared by digest, and turned into commands.
 type Plan struct {
-	System   string
-	Base     uint64
-	Digest   string
-	Changes  []Change // in order of service and node
-	Added    []state.InstanceSpec
-	Gone     []string
-	Retry    []string
-	Order    []state.Order
-	Halts    []state.Halt
-	Demands  []state.Demand
-	Reserve  []state.Reservation
-	Release  []state.Reservation
-	Counters map[string]int
-	Policies map[string]state.StatePolicy // that change
-	Returns  []state.Return
-	Moves    int // as in Distribution
-	Warnings []string
-	Moved    map[string]string // as in Manifest
+	System    string
+	Base      uint64
+	Digest    string
+	Changes   []Change // in order of service and node
+	Added     []state.InstanceSpec
+	Gone      []string
+	Retry     []string
+	Order     []state.Order
+	Halts     []state.Halt
+	Demands   []state.Demand
+	StopRules []state.StopRule
+	Reserve   []state.Reservation
+	Release   []state.Reservation
+	Counters  map[string]int
+	Policies  map[string]state.StatePolicy // that change
+	Returns   []state.Return
+	Moves     int // as in Distribution
+	Warnings  []string
+	Moved     map[string]string // as in Manifest
 	// Placements say why services are where they are, if that was asked for.
 	Placements []Placement
 }
 
 // Empty reports whether the plan changes nothing.
 func (p Plan) Empty() bool {
-	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
+	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
 
 // Diff returns the plan from the newest generation of a system to a manifest.
@@ -94,6 +95,9 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 		}
 		if exists && !sameJSON(old.OnDemand, r.OnDemand) {
 			p.demand(r)
+		}
+		if exists && s.Version >= 4 {
+			p.stopRule(old.Update, r)
 		}
 	}
 	for _, k := range state.SortedKeys(now) {
@@ -302,6 +306,14 @@ func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now map[stri
 	if x.User != y.User || x.UID != y.UID || x.Dir != y.Dir || x.Grace != y.Grace || x.StartWait != y.StartWait || x.Launch != y.Launch || a.Managed != b.Managed {
 		add("how it runs changed")
 	}
+	if a.Exclusive != b.Exclusive && a.Managed == b.Managed {
+		add("exclusive changed to %v", b.Exclusive)
+	}
+	for _, k := range changedKeys(x.Scopes, y.Scopes) {
+		if x.Ports[k] == y.Ports[k] {
+			add("port %s is assigned in another way", k)
+		}
+	}
 	if !maps.Equal(a.Needs, b.Needs) {
 		add("its resources changed")
 	}
@@ -314,6 +326,9 @@ func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now map[stri
 	}
 	if out = append(out, dependencyReasons(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
 		out = []string{"it starts anew"}
+	}
+	if len(out) == 0 { // a field without a text of its own
+		add("how it runs changed")
 	}
 	return out
 }
@@ -486,6 +501,10 @@ func (s *splitter) changes(p Plan) {
 	for _, d := range p.Demands {
 		s.room(encodedSize(d))
 		s.cur.Demands = append(s.cur.Demands, d)
+	}
+	for _, r := range p.StopRules {
+		s.room(encodedSize(r))
+		s.cur.StopRules = append(s.cur.StopRules, r)
 	}
 	for _, r := range p.Release {
 		s.room(len(r.Key()) + 4)

@@ -72,6 +72,25 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	r.Update = &u
 }
 
+// stopRule records a change of the lock or of the drain time of an instance that stays.
+func (p *Plan) stopRule(old *state.Update, r state.InstanceSpec) {
+	u := r.Update
+	if old == nil || u == nil {
+		return
+	}
+	var reasons []string
+	if !slices.Equal(old.Lock, u.Lock) || !slices.Equal(old.Unlock, u.Unlock) || old.LockFor != u.LockFor {
+		reasons = append(reasons, "its lock changed")
+	}
+	if old.Drain != u.Drain {
+		reasons = append(reasons, "its drain time changed")
+	}
+	if len(reasons) > 0 {
+		p.StopRules = append(p.StopRules, state.StopRule{Instance: r.Key, Drain: u.Drain, Lock: u.Lock, Unlock: u.Unlock, LockFor: u.LockFor})
+		p.Changes = append(p.Changes, Change{Action: ActChange, Service: r.Service, Node: r.Node, Reasons: reasons})
+	}
+}
+
 // placeOf returns the entry of DependsOn for dependency d. For a process it is the place, because a successor there has the same address.
 func placeOf(d state.InstanceSpec) string {
 	if d.Spec.Type == types.Process {

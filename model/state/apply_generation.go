@@ -161,6 +161,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 		setPolicies(t.s, b.System, part.Policies)
 		t.halt(part.Halts, cmp.Or(b.By, "an operator"))
 		t.demand(part.Demands, b.At)
+		t.setStopRules(part.StopRules)
 		for _, key := range part.Retry {
 			if r, ok := t.s.Instances.Get(key); ok && r.Phase == Failed {
 				t.replan(r, "tried again")

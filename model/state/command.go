@@ -195,11 +195,12 @@ type Part struct {
 	Order    []Order           `cbor:"10,keyasint,omitempty"`
 	Packages map[string]string `cbor:"11,keyasint,omitempty"` // service -> tree id
 	// Policies are the changed policies, by service. One that is not Managed deletes the service's policy.
-	Policies map[string]StatePolicy `cbor:"12,keyasint,omitempty"`
-	Returns  []Return               `cbor:"13,keyasint,omitempty"`
-	Halts    []Halt                 `cbor:"14,keyasint,omitempty"`
-	Demands  []Demand               `cbor:"15,keyasint,omitempty"`
-	Schemas  map[string]Schema      `cbor:"30,keyasint,omitempty"` // see Intent
+	Policies  map[string]StatePolicy `cbor:"12,keyasint,omitempty"`
+	Returns   []Return               `cbor:"13,keyasint,omitempty"`
+	Halts     []Halt                 `cbor:"14,keyasint,omitempty"`
+	Demands   []Demand               `cbor:"15,keyasint,omitempty"`
+	StopRules []StopRule             `cbor:"16,keyasint,omitempty"` // since Version 4
+	Schemas   map[string]Schema      `cbor:"30,keyasint,omitempty"` // see Intent
 }
 
 // Halt stops an instance that stays in the generation, or starts it again, in the name of the generation's author.

@@ -47,11 +47,11 @@ func (t Table[V]) tree() *tree {
 	case t.frozen != nil:
 		return t.frozen
 	}
-	return emptyTree
+	return btree.NewMap[string, any](tableDegree)
 }
 
-// emptyTree is shared by all empty tables. Like every frozen tree, it is only read and copied.
-var emptyTree = btree.NewMap[string, any](tableDegree)
+// bare reports whether the table has no tree yet. Gates look into empty tables all the time, and should not allocate one.
+func (t Table[V]) bare() bool { return t.frozen == nil && (t.draft == nil || t.draft.tree == nil) }
 
 // writable returns a table with the same content, whose tree no reader has.
 func (t Table[V]) writable() Table[V] {
@@ -68,6 +68,9 @@ func (t Table[V]) writable() Table[V] {
 
 // Get finds the value of key.
 func (t Table[V]) Get(key string) (v V, ok bool) {
+	if t.bare() {
+		return v, false
+	}
 	if p, ok := t.tree().Get(key); ok {
 		return *p.(*V), true
 	}
@@ -82,6 +85,9 @@ func (t Table[V]) At(key string) V {
 
 // Has reports whether key is present.
 func (t Table[V]) Has(key string) bool {
+	if t.bare() {
+		return false
+	}
 	_, ok := t.tree().Get(key)
 	return ok
 }
@@ -111,6 +117,9 @@ func (t Table[V]) All() iter.Seq2[string, V] { return t.Prefix("") }
 // Prefix yields the keys that begin with prefix, in order.
 func (t Table[V]) Prefix(prefix string) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
+		if t.bare() {
+			return
+		}
 		if t.draft != nil {
 			t.draft.loops++
 			defer func() { t.draft.loops-- }()

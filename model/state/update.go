@@ -25,6 +25,30 @@ type Update struct {
 	LockFor time.Duration `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 
+// StopRule gives an instance that stays those fields of Update that apply when it is replaced. The others apply only to its
+// start. Since Version 4.
+type StopRule struct {
+	Instance string        `cbor:"1,keyasint"`
+	Drain    time.Duration `cbor:"2,keyasint,omitempty"`
+	Lock     []string      `cbor:"3,keyasint,omitempty"`
+	Unlock   []string      `cbor:"4,keyasint,omitempty"`
+	LockFor  time.Duration `cbor:"5,keyasint,omitempty"`
+}
+
+func (t *tx) setStopRules(rules []StopRule) {
+	for _, rule := range rules {
+		r := t.s.Instances.At(rule.Instance)
+		if r.Update == nil || t.s.Version < 4 {
+			continue
+		}
+		u := *r.Update // older States share the pointer
+		u.Drain, u.Lock, u.Unlock, u.LockFor = rule.Drain, rule.Lock, rule.Unlock, rule.LockFor
+		r.Update = &u
+		putInstance(t.s, r)
+		t.s.Specs = t.s.Specs.Set(r.Key, r.InstanceSpec)
+	}
+}
+
 // DefaultLockFor is the default timeout of Update.Lock.
 const DefaultLockFor = time.Minute
 
