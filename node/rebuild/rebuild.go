@@ -109,7 +109,7 @@ func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey strin
 	}
 	next := *s
 	node := s.Nodes.At(r.cfg.Node)
-	node.Server = true // if it was a worker, no manager is left
+	node.Server = true // the only raft server must be a manager, even if it was a worker
 	next.Nodes = next.Nodes.Set(node.ID, node)
 	cluster, renewed, err := r.cfg.Authority(s.Cluster, recoveryKey)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -76,9 +77,17 @@ func (n *Server) observeAll(ctx context.Context, s *state.State, instances []sta
 		if a.Err != nil {
 			n.cfg.Log.Debug("observing", "node", a.Node, "err", a.Err)
 		}
-		maps.Copy(all, a.Value)
+		maps.Copy(all, ownedBy(a.Node, a.Value))
 	}
 	return all
+}
+
+// ownedBy drops what a node says about the instances of other nodes: a worker is not trusted with those.
+func ownedBy(node string, said map[string]agent.Observation) map[string]agent.Observation {
+	maps.DeleteFunc(said, func(key string, _ agent.Observation) bool {
+		return !strings.HasPrefix(key, state.InstanceKey(node, ""))
+	})
+	return said
 }
 
 func (n *Server) getPorts(r *http.Request) (any, error) {

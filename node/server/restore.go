@@ -152,7 +152,7 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 // beginRestore plans and deploys a restore. It retries if the plan has become stale.
 func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot) (rep api.DeployReply, err error) {
 	req := api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: n.cfg.Name, Snapshot: snap.Generation}
-	for range 3 {
+	for attempt := 1; ; attempt++ {
 		s, err := n.cfg.Replica.Read(ctx)
 		if err != nil {
 			return rep, err
@@ -163,11 +163,10 @@ func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.
 		}
 		rep, err = n.deploys.askLeader(ctx, origin{Origin: n.id.ID, DeployRequest: api.DeployRequest{PlanRequest: req, Proposal: rand.Text(),
 			Base: c.plan.Base, Digest: c.plan.Digest, By: "isonomia restore"}})
-		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale {
+		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == 3 {
 			return rep, err
 		}
 	}
-	return rep, err
 }
 
 // awaitOutcome waits until an intent has ended, and says for how long the service was away.
