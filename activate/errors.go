@@ -65,10 +65,7 @@ func (e *ExitedError) Reason() string {
 
 // String returns a text for people: "exited with status 3 after 0.2 s".
 func (e Exit) String() string {
-	after := fmt.Sprintf("%.1f s", e.After.Seconds())
-	if e.After >= time.Minute {
-		after = e.After.Round(time.Second).String()
-	}
+	after := ShortDuration(e.After)
 	if e.OutOfMemory {
 		return OutOfMemory(e.Memory) + " after " + after
 	}
@@ -76,6 +73,14 @@ func (e Exit) String() string {
 		return fmt.Sprintf("killed by signal %d (%v) after %s", e.Signal, syscall.Signal(e.Signal), after)
 	}
 	return fmt.Sprintf("exited with status %d after %s", e.Code, after)
+}
+
+// ShortDuration rounds for people: 0.2 s, 12.3 s, 5m4s.
+func ShortDuration(d time.Duration) string {
+	if d < time.Minute {
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	}
+	return d.Round(time.Second).String()
 }
 
 // OutOfMemory describes the end of a process that ran out of memory. most is its limit in bytes; 0 means no limit.

@@ -233,23 +233,9 @@ type Exit struct {
 
 func (e Exit) String() string {
 	if e.Unleased {
-		return fmt.Sprintf("ended for lack of a lease after %s", shortDuration(e.After))
+		return fmt.Sprintf("ended for lack of a lease after %s", activate.ShortDuration(e.After))
 	}
-	if e.OutOfMemory {
-		return activate.OutOfMemory(e.Memory) + " after " + shortDuration(e.After)
-	}
-	if e.Signal != 0 {
-		return fmt.Sprintf("killed by signal %d (%v) after %s", int(e.Signal), e.Signal, shortDuration(e.After))
-	}
-	return fmt.Sprintf("exited with status %d after %s", e.Code, shortDuration(e.After))
-}
-
-// shortDuration rounds for people: 0.2 s, 12.3 s, 5m4s.
-func shortDuration(d time.Duration) string {
-	if d < time.Minute {
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	}
-	return d.Round(time.Second).String()
+	return activate.Exit{Code: e.Code, Signal: int(e.Signal), After: e.After, OutOfMemory: e.OutOfMemory, Memory: e.Memory}.String()
 }
 
 type request struct {

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -49,7 +50,7 @@ type Command struct {
 	Timeout time.Duration
 	Stdin   io.Reader
 	Stdout  io.Writer // nil: dropped
-	// Stderr gets a copy of the program's stderr, unless it is nil.
+	// Stderr gets a copy of the program's stderr, unless it is nil. It may be the same pointer as Stdout.
 	Stderr io.Writer
 	// Closed says that the program is a restricted shell: its user can neither run other programs nor read files with it.
 	Closed bool
@@ -261,6 +262,10 @@ func prepare(ctx context.Context, c Command) (*exec.Cmd, *tail, context.CancelFu
 	t := &tail{}
 	cmd.Stderr = t
 	if c.Stderr != nil {
+		if c.Stderr == c.Stdout { // each of the two pipes has a goroutine of its own
+			c.Stderr = &lockedWriter{w: c.Stderr}
+			cmd.Stdout = c.Stderr
+		}
 		cmd.Stderr = io.MultiWriter(t, c.Stderr)
 	}
 	cmd.WaitDelay = waitDelay
@@ -283,6 +288,18 @@ func failure(cmd *exec.Cmd, t *tail, err error) error {
 		err = t.cause
 	}
 	return &Error{Program: filepath.Base(cmd.Args[0]), Stderr: t.String(), Err: err}
+}
+
+// lockedWriter lets one goroutine at a time write to w.
+type lockedWriter struct {
+	mu sync.Mutex
+	w  io.Writer
+}
+
+func (l *lockedWriter) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.w.Write(b)
 }
 
 // tail keeps the end of what is written.

@@ -35,6 +35,16 @@ func TestRun(t *testing.T) {
 }
 
 // TestTimeoutKillsTheGroup ends a program whose child would go on, and hold its output open.
+func TestOneWriterForBothStreams(t *testing.T) {
+	t.Parallel()
+	const each = 4 << 20
+	var both bytes.Buffer
+	script := fmt.Sprintf("head -c %d /dev/zero & head -c %[1]d /dev/zero >&2; wait", each)
+	if err := Run(t.Context(), Command{Program: "sh", Args: []string{"-c", script}, Stdout: &both, Stderr: &both}); err != nil || both.Len() != 2*each {
+		t.Errorf("%d bytes: %v", both.Len(), err)
+	}
+}
+
 func TestTimeoutKillsTheGroup(t *testing.T) {
 	t.Parallel()
 	mark := filepath.Join(t.TempDir(), "mark")
