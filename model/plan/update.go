@@ -51,14 +51,8 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	if s.Update.AtOnce > 1 {
 		u.AtOnce = s.Update.AtOnce
 	}
-	if len(s.Ports) > 0 {
-		u.Drain = DefaultDrain
-	}
 	if len(s.Ports) > 0 || s.Health != nil || s.OnDemand == nil { // otherwise it may exit at once, with its work done
 		u.Steady = DefaultSteady
-	}
-	if d := s.Update.Drain; d != nil {
-		u.Drain = *d
 	}
 	if d := s.Update.Steady; d != nil {
 		u.Steady = *d
@@ -66,10 +60,21 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	if c.in.Restart.of(*r) && c.in.Restart.Useless {
 		u.Steady = 0
 	}
-	if c.in.State.Version >= 3 {
+	r.Update = withStopRule(u, s, c.in.State.Version)
+}
+
+// withStopRule returns u with the service's drain time and lock: the fields of state.StopRule.
+func withStopRule(u state.Update, s *config.Service, version int) *state.Update {
+	u.Drain = 0
+	if d := s.Update.Drain; d != nil {
+		u.Drain = *d
+	} else if len(s.Ports) > 0 {
+		u.Drain = DefaultDrain
+	}
+	if version >= 3 {
 		u.Lock, u.Unlock, u.LockFor = s.Update.Lock, s.Update.Unlock, s.Update.LockFor
 	}
-	r.Update = &u
+	return &u
 }
 
 // stopRule records a change of the lock or of the drain time of an instance that stays.

@@ -41,6 +41,10 @@ func TestLockReachesWhatRuns(t *testing.T) {
 	if p := c.Plan(locked); !p.Empty() {
 		t.Errorf("the same model once more: %+v", p.Changes)
 	}
+	back, diags := plan.ComposeRollback(c.S, "default", 1, nil)
+	if rules := plan.Diff(c.S, "default", back).StopRules; diags.HasErrors() || len(rules) != 1 || rules[0].Lock != nil || rules[0].Drain != plan.DefaultDrain {
+		t.Errorf("a rollback sets %+v: %v", rules, diags)
+	}
 }
 
 func TestExclusiveIsAReason(t *testing.T) {
