@@ -132,6 +132,14 @@ func printList[T any](c *console, list []T) error {
 // printLine writes v as one line of JSON, the format of streams.
 func (c *console) printLine(v any) error { return json.NewEncoder(c.out).Encode(v) }
 
+// needsYes returns a usage error if a command would have to ask and cannot. Commands call it before they begin any work.
+func (c *console) needsYes(yes bool, command string) error {
+	if yes || c.canAsk && !c.json {
+		return nil
+	}
+	return usagef("add --yes to go ahead without being asked", "%s asks before it changes anything, and there is no terminal to ask on", command)
+}
+
 // confirm prints a question on stderr, and returns nil if the answer is y or yes. Any other answer, or the end of input, is
 // an error with api.CodeAborted. Without a terminal, or under --json, it returns a usage error.
 func (c *console) confirm(ctx context.Context, question string) error {

@@ -168,8 +168,8 @@ func (op *operation) connect() (err error) {
 
 // begin is connect for commands that ask for confirmation. Without a terminal it fails early, before packages are sent and built.
 func (op *operation) begin() error {
-	if !op.yes && (!op.canAsk || op.json) {
-		return usagef("add --yes to go ahead without being asked", "%s asks before it changes anything, and there is no terminal to ask on", op.kind)
+	if err := op.needsYes(op.yes, op.kind); err != nil {
+		return err
 	}
 	if op.timeout < 0 {
 		return usagef("for example --timeout 5m", "--timeout must not be negative")

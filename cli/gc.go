@@ -54,8 +54,8 @@ func (g *collection) run(ctx context.Context) error {
 	if g.keep < 0 {
 		return usagef("for example --keep 5", "--keep must not be negative")
 	}
-	if !g.yes && (!g.canAsk || g.json) {
-		return usagef("add --yes to go ahead without being asked", "gc asks before it deletes anything, and there is no terminal to ask on")
+	if err := g.needsYes(g.yes, "gc"); err != nil {
+		return err
 	}
 	client, err := g.client()
 	if err != nil {

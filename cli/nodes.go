@@ -94,8 +94,8 @@ func newDrainCommand(c *console) *cobra.Command {
 }
 
 func (d *drain) run(ctx context.Context, client *api.Client, node string) error {
-	if !d.yes && !d.undo && (!d.canAsk || d.json) {
-		return usagef("add --yes to go ahead without being asked", "this command asks before it moves anything, and there is no terminal to ask on")
+	if err := d.needsYes(d.yes || d.undo, "this command"); err != nil {
+		return err
 	}
 	plans, err := client.WhatIf(ctx, api.WhatIfRequest{Nodes: []string{node}, Drained: true})
 	if err != nil {
@@ -245,8 +245,8 @@ func newRemoveCommand(c *console) *cobra.Command {
 		ValidArgsFunction: completeNodes(c),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			ctx := cmd.Context()
-			if !yes && (!c.canAsk || c.json) {
-				return usagef("add --yes to go ahead without being asked", "remove asks before it changes anything, and there is no terminal to ask on")
+			if err := c.needsYes(yes, "remove"); err != nil {
+				return err
 			}
 			look, err := client.Remove(ctx, api.RemoveRequest{Node: args[0], DryRun: true})
 			if err != nil {

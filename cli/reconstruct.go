@@ -63,8 +63,8 @@ type rebuilding[R any] struct {
 }
 
 func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuilding[R]) error {
-	if !b.yes && (!c.canAsk || c.json) {
-		return usagef("add --yes to go ahead without being asked", "%s asks before it changes anything, and there is no terminal to ask on", cmd.Name())
+	if err := c.needsYes(b.yes, cmd.Name()); err != nil {
+		return err
 	}
 	if err := b.key.read(); err != nil {
 		return err

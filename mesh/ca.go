@@ -2,7 +2,6 @@ package mesh
 
 import (
 	"cmp"
-	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
@@ -12,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"net"
 	"net/url"
 	"slices"
 	"time"
@@ -98,24 +96,6 @@ func (ca *CA) signNode(pub ed25519.PublicKey, now time.Time, life time.Duration,
 	der, err := x509.CreateCertificate(rand.Reader, t, ca.Cert, pub, ca.Key)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate of node %q: %w", id, err)
-	}
-	return der, nil
-}
-
-// SignServer issues a certificate for an HTTPS server on these hosts (names or addresses). It has no node URI, so it is
-// not valid as a member's certificate.
-func (ca *CA) SignServer(pub crypto.PublicKey, hosts []string, now time.Time) (leafDER []byte, err error) {
-	t := leafTemplate("isonomia api", now, 0)
-	for _, h := range hosts {
-		if ip := net.ParseIP(h); ip != nil {
-			t.IPAddresses = append(t.IPAddresses, ip)
-		} else {
-			t.DNSNames = append(t.DNSNames, h)
-		}
-	}
-	der, err := x509.CreateCertificate(rand.Reader, t, ca.Cert, pub, ca.Key)
-	if err != nil {
-		return nil, fmt.Errorf("sign server certificate for %q: %w", hosts, err)
 	}
 	return der, nil
 }

@@ -3,6 +3,7 @@ package mesh
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -25,9 +26,6 @@ func TestToken(t *testing.T) {
 	got, err := ParseToken(" " + text + "\n")
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("%v, %v; want %v", got, err, want)
-	}
-	if len(want.SecretHash()) != 32 || bytes.Contains(want.SecretHash(), want.Secret) {
-		t.Error("hash")
 	}
 	for n := range text {
 		want := ErrTokenDamaged
@@ -237,16 +235,13 @@ func TestCA(t *testing.T) {
 	if _, err := VerifyNode(leaf(ca, pub), cas, time.Time{}); err != nil {
 		t.Errorf("expiry not asked for: %v", err)
 	}
-	der, err := ca.SignServer(pub, []string{"host", "10.0.0.1"}, now)
+	der, err := x509.CreateCertificate(rand.Reader, leafTemplate("no node", now, 0), ca.Cert, pub, ca.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	server, _ := x509.ParseCertificate(der)
-	if err := server.VerifyHostname("host"); err != nil {
-		t.Error(err)
-	}
 	if _, err := VerifyNode(server, cas, now); err == nil {
-		t.Error("a server's certificate was accepted as a member's")
+		t.Error("a certificate without a node's URI was accepted as a member's")
 	}
 }
 

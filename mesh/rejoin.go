@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // memberlist forgets dead nodes after a while and never calls them again. rejoin keeps trying every known node that
@@ -54,20 +56,13 @@ func (r *rejoin) wake() {
 
 func (r *rejoin) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		wait := r.round(ctx)
+		pause := r.round(ctx)
 		select {
 		case <-r.woken:
-			sleep(ctx, 10*time.Millisecond) // merges a burst of wake-ups into one round
-		case <-time.After(wait):
+			wait.For(ctx, 10*time.Millisecond) // merges a burst of wake-ups into one round
+		case <-time.After(pause):
 		case <-ctx.Done():
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }
 

@@ -55,12 +55,6 @@ func (t Token) String() string {
 	return body + "." + checksum(body)
 }
 
-// SecretHash returns the 32 bytes that the cluster stores instead of the secret.
-func (t Token) SecretHash() []byte {
-	sum := sha256.Sum256(append([]byte("isonomia join token\x00"), t.Secret...))
-	return sum[:]
-}
-
 // Key returns the key with which the holder proves possession of the token.
 func (t Token) Key() ed25519.PrivateKey {
 	seed := sha256.Sum256(append([]byte("isonomia token key\x00"), t.Secret...))

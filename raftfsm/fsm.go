@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -91,7 +92,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	if s != first.state || first.from == 0 {
-		m.fromLog.Store(&logState{state: s, base: first.base, from: or(first.from, logs[0].Index)})
+		m.fromLog.Store(&logState{state: s, base: first.base, from: cmp.Or(first.from, logs[0].Index)})
 	}
 	if s != first.state {
 		m.publish(s)

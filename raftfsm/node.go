@@ -111,19 +111,11 @@ func (c *Config) complete() error {
 		c.Timing.RPC = LAN().RPC
 	}
 	d := &c.Checkpoints
-	d.Entries, d.Interval, d.Trailing = or(d.Entries, 8192), or(d.Interval, time.Minute), or(d.Trailing, 4096)
+	d.Entries, d.Interval, d.Trailing = cmp.Or(d.Entries, 8192), cmp.Or(d.Interval, time.Minute), cmp.Or(d.Trailing, 4096)
 	if c.Apply == nil {
 		c.Apply = state.Apply
 	}
 	return nil
-}
-
-func or[V comparable](v, otherwise V) V {
-	var zero V
-	if v == zero {
-		return otherwise
-	}
-	return v
 }
 
 // Node keeps this machine's State up to date, from its own raft server or from the feed of another one. Every node has
