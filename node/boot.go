@@ -216,14 +216,14 @@ func (n *Node) admit(ctx context.Context, key ed25519.PublicKey, request []byte)
 	if err := cbor.Unmarshal(request, &req); err != nil {
 		return nil, &mesh.Refused{Code: "invalid", Message: "the request is malformed"}
 	}
-	if req.Person != "" && n.admits.Load() {
+	if !n.admits.Load() {
+		return nil, &mesh.Refused{Code: "no_quorum", Message: "this node is still starting", Retry: true}
+	}
+	if req.Person != "" {
 		return n.enrol(ctx, key, req)
 	}
 	if !key.Equal(ed25519.PublicKey(req.Node.Key)) {
 		return nil, &mesh.Refused{Code: "invalid", Message: "the request names another key than the connection's"}
-	}
-	if !n.admits.Load() {
-		return nil, &mesh.Refused{Code: "no_quorum", Message: "this node is still starting", Retry: true}
 	}
 	ask := state.Admit{Token: req.Token, Secret: server.HashSecret(req.Secret), Node: req.Node, Now: time.Now().UTC(), Proof: req.Proof}
 	s, err := n.fsm.State(), error(nil)

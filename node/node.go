@@ -73,7 +73,7 @@ type Node struct {
 	restarted bool   // the agent has restarted within this process
 	restart   func() // restarts the agent within this process
 
-	admits atomic.Bool // raft is open, so machines can be admitted; join requests may arrive earlier
+	admits atomic.Bool // raft and the API are open, so machines and people can be admitted; their requests may arrive earlier
 
 	undo []func() // the cleanups, in the order of opening
 }
@@ -262,7 +262,6 @@ func (n *Node) openRaft(context.Context) error {
 	}
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
-	n.admits.Store(true)
 	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, Emit: n.emit, Log: n.log})
 	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
@@ -345,6 +344,7 @@ func (n *Node) openAgent(context.Context) error {
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
 		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Busy: n.gc.busy, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
+	n.admits.Store(true)
 	return nil
 }
 

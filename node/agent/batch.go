@@ -117,6 +117,7 @@ func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Ti
 		case p := <-b.in:
 			add(p)
 		case <-late.C:
+			until = time.Time{} // it has passed, even if the wall clock was set back
 		case <-ctx.Done():
 			return batch
 		}

@@ -134,9 +134,8 @@ func (c *Client) Exec(ctx context.Context, req ExecRequest, s ExecStreams) (code
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	frames := NewFrames(conn)
 	go func() { // a read of a terminal cannot be interrupted; the process ends soon after this
-		if frames.Copy(FrameInput, s.In) != nil {
-			_ = frames.Send(FrameInput, nil)
-		}
+		_ = frames.Copy(FrameInput, s.In)
+		_ = frames.Send(FrameInput, nil) // the end of the input
 	}()
 	go func() {
 		for size := range s.Sizes {

@@ -22,6 +22,8 @@ const (
 	quiet = time.Second      // without a change before State is written, so that a deployment is a few writes
 	late  = 10 * time.Second // after which it is written although changes go on
 	share = 100              // writing takes at most 1/share of the time
+
+	maxPause = 30 * time.Second // between writes, however slow the last one was
 )
 
 // File is the path of a journal: a checkpoint of State as raftfsm writes them, which ends with its checksum.
@@ -73,7 +75,7 @@ func (f File) Follow(ctx context.Context, r Replica, log *slog.Logger) error {
 			wait.For(ctx, late)
 			continue
 		}
-		written, pause = s, max(quiet, share*time.Since(began))
+		written, pause = s, min(max(quiet, share*time.Since(began)), maxPause)
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func (n listeners) servePeople(ctx context.Context, start fresh.Start) error {
 	case <-ctx.Done():
 	}
 	_ = srv.Close()
-	<-done // that it was closed
+	<-done //nolint:errcheck // it says that the server was closed
 	return nil
 }
 

@@ -134,7 +134,7 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		// Several changes become one line; the more a line costs, the fewer there are. The last one comes at once.
-		next := time.Now().Add(max(50*time.Millisecond, watchShare*time.Since(began)))
+		next := time.Now().Add(min(max(50*time.Millisecond, watchShare*time.Since(began)), maxWatchRest))
 		for r.Context().Err() == nil && time.Now().Before(next) && !view.IsOver(n.fsm.State(), system, uint64(number)) {
 			wait.Until(r.Context(), next, changed)
 		}
@@ -146,6 +146,9 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 
 // watchShare says how long to rest after a line of a watch, as a multiple of the time that it took to make.
 const watchShare = 40
+
+// maxWatchRest bounds that rest: a line may have been slow only because a node did not answer.
+const maxWatchRest = 2 * time.Second
 
 func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)
