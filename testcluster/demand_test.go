@@ -585,3 +585,23 @@ func TestStoredWhileAsleep(t *testing.T) {
 		t.Errorf("restore what sleeps in the store: %s", r.Stderr)
 	}
 }
+
+// An operator cannot know when a service wakes or falls asleep, so a snapshot or a restore waits for that.
+func TestRequestsMeetSleepCycles(t *testing.T) {
+	c := real(t, 1)
+	n := c.Node(0)
+	deployed(t, n.Deploy(Model{Services: []Service{{Name: "notes", Exclusive: true, Extra: "  on_demand {\n    idle    = \"100ms\"\n    on_idle = \"snapshot\"\n  }\n"}}}))
+	url := "http://" + net.JoinHostPort(n.Address().String(), strconv.Itoa(asleep(t, c, 1).Instances[0].Ports["http"])) + "/state"
+	for round := range 3 {
+		for _, request := range [][]string{{"snapshot", "notes"}, {"restore", "notes@1", "--yes"}} {
+			Await(t, "a write", smokeTimeout, func() error { return post(t.Context(), n.HTTP(smokeTimeout), url, strconv.Itoa(round)) })
+			Await(t, "the end of its time awake", smokeTimeout, func() error {
+				if s, err := n.Status(); err != nil || s.Instances[0].Phase == phaseActive {
+					return errors.Join(err, errors.New("it is active"))
+				}
+				return nil
+			})
+			deployed(t, cli(t, n, request...))
+		}
+	}
+}

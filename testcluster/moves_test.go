@@ -147,6 +147,7 @@ const postgresServer = `
       PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH
       mkdir -p /tmp/server
       [ -s $STATE_DIRECTORY/data/PG_VERSION ] || initdb --no-sync -U postgres -A trust -D $STATE_DIRECTORY/data
+      [ ! -e $STATE_DIRECTORY/slow ] || sleep 6
       exec postgres -D $STATE_DIRECTORY/data -k /tmp/server -p $PORT -c listen_addresses=$HOST -c max_connections=20 -c shared_buffers=1MB
     EOT
     ]`
@@ -321,6 +322,19 @@ func TestStateMovesThroughDeaths(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A deployment waits for the snapshot of a database whose server is only restarting, and is not rolled back.
+func TestUpgradeOutlastsARestart(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	kind := movables[slices.IndexFunc(movables, func(k movable) bool { return k.name == "postgresql" })]
+	needs(t, kind.needs...)
+	m := readyToMove(t, kind)
+	deployed(t, m.from.Exec(t.Context(), "/bin/sh", "-ec", "touch "+dataDir+"/state/default/server/slow; pkill -QUIT -o -x postgres"))
+	deployed(t, m.leader.DeployDir(m.model(t, m, m.to.Name)))
+	m.arrived(t)
+	m.w.nothingLost(t)
 }
 
 // deathPoint is when who dies of what during a move.

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
@@ -79,7 +82,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		defer cancel()
 		body, err := json.Marshal(of)
 		if err == nil {
-			_, err = a.cfg.Peers.Call(ctx, at, http.MethodPost, "/ahead", body)
+			err = a.cfg.postPatiently(ctx, at, "/ahead", body)
 		}
 		return err
 	case !own:
@@ -91,6 +94,20 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		}
 	}
 	return nil
+}
+
+// restartPatience is how long a preparation waits for a node, or a database server, that may only be restarting. Without
+// it, the three attempts of a preparation would be over in three seconds, and the deployment would be rolled back.
+const restartPatience = 20 * time.Second
+
+// postPatiently sends an idempotent request to a node. It retries while the node neither answers nor is marked down.
+func (c Config) postPatiently(ctx context.Context, node, path string, body []byte) error {
+	for end := time.Now().Add(restartPatience); ; wait.For(ctx, 200*time.Millisecond) {
+		_, err := c.Peers.Call(ctx, node, http.MethodPost, path, body)
+		if !errors.As(err, new(*url.Error)) || ctx.Err() != nil || time.Now().After(end) || c.Replica.State().Nodes.At(node).Down {
+			return err
+		}
+	}
 }
 
 // activeHere finds the active instance of a component on a node.
@@ -142,8 +159,15 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead) error {
 	if !ok {
 		return nil // the service is not active, so no snapshot is taken
 	}
+	for end := time.Now().Add(restartPatience); !a.own.runs(r.Key) && ctx.Err() == nil && time.Now().Before(end); {
+		wait.For(ctx, 50*time.Millisecond) // its repair waits for its server
+	}
 	d, err := a.instances.dump(ctx, s, r, data.Running)
 	if err != nil {
+		if m := a.modules.of(r.Spec.Type); m != nil { // its server may have died since the last poll
+			m.changed()
+			a.wake()
+		}
 		return err
 	}
 	if d.Live {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -95,7 +94,7 @@ type lockRequest struct {
 func (l *UpgradeLocks) lockThere(ctx context.Context, old state.Instance) error {
 	body, err := json.Marshal(lockRequest{old.System, old.Service, old.Key})
 	if err == nil {
-		_, err = l.instances.cfg.Peers.Call(ctx, old.Node, http.MethodPost, "/lock", body)
+		err = l.instances.cfg.postPatiently(ctx, old.Node, "/lock", body)
 	}
 	return err
 }

@@ -22,11 +22,17 @@ import (
 // about to end.
 const holdPatience = 2 * time.Second
 
+// ChangingError refuses a request because its instance is between two phases. Nothing was done, so the request may be repeated.
+type ChangingError struct{ Refusal *api.Error }
+
+func (e ChangingError) Error() string { return e.Refusal.Error() }
+func (e ChangingError) Unwrap() error { return e.Refusal }
+
 // hold reserves an instance for an operator's request, so that the agent loop leaves it alone. The instance must still be active or
 // sleeping under the same claim, with its state here. hold returns a fresh State, which the caller must use.
 func (a *Agent) hold(ctx context.Context, r state.Instance) (s *state.State, done func(), err error) {
-	changed := &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
-		Hint: "Try again in a moment; see isonomia status."}
+	changed := ChangingError{&api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
+		Hint: "Try again in a moment; see isonomia status."}}
 	for give := time.Now().Add(holdPatience); !a.own.reserve(r.Key, reconcile.StepSave); wait.For(ctx, 10*time.Millisecond) {
 		if ctx.Err() != nil || time.Now().After(give) {
 			return nil, nil, changed

@@ -79,6 +79,7 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 	if err := a.runHooks(ctx, a.prepareHooks(), s, r); err == nil {
 		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: a.instances.sharesFiles(r.InstanceSpec)})
 	} else if ctx.Err() == nil {
+		a.cfg.Log.Warn("preparing", "service", r.Service, "reason", a.instances.withoutSecrets(s, r.InstanceSpec, err.Error()))
 		a.strangers.meet(err)
 		f := reconcile.Failure{Claim: r.Claim, Reason: err.Error()}
 		if errors.As(err, &stays{}) {

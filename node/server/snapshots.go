@@ -13,8 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
@@ -83,17 +85,25 @@ func custodian(s *state.State, system, service string) (state.Instance, error) {
 	if why == "" {
 		return state.Instance{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not deployed in system %s", service, system), Hint: "See isonomia status."}
 	}
-	return state.Instance{}, &api.Error{Code: api.CodeConflict, Message: why, Hint: "Wait until it is active; see isonomia status."}
+	return state.Instance{}, agent.ChangingError{Refusal: &api.Error{Code: api.CodeConflict, Message: why, Hint: "Wait until it is active; see isonomia status."}}
 }
 
-// custodianNow is custodian, on a State that is as new as the leader's.
-func (n *Server) custodianNow(ctx context.Context, system, service string) (*state.State, state.Instance, error) {
-	s, err := n.cfg.Replica.Read(ctx)
-	if err != nil {
-		return nil, state.Instance{}, err
+// cyclePatience is how long a request waits for a service on demand that is falling asleep or waking.
+const cyclePatience = 30 * time.Second
+
+// betweenCycles repeats a request while its service falls asleep or wakes. Callers cause that at any time, so the
+// operator cannot choose a better moment.
+func betweenCycles(ctx context.Context, now func() *state.State, system, service string, try func() (any, error)) (any, error) {
+	cycles := func(r state.Instance) bool {
+		return !r.Obsolete && r.OnDemand != nil && !r.IsJob() && r.Phase != state.Failed && r.Phase != state.Lost
 	}
-	r, err := custodian(s, system, service)
-	return s, r, err
+	for end := time.Now().Add(cyclePatience); ; wait.For(ctx, 50*time.Millisecond) {
+		out, err := try()
+		if !errors.As(err, new(agent.ChangingError)) || ctx.Err() != nil || time.Now().After(end) ||
+			!slices.ContainsFunc(now().ServiceInstances(system, service), cycles) {
+			return out, err
+		}
+	}
 }
 
 var errIsDown = errors.New("it is down")
@@ -147,7 +157,15 @@ func (n *Server) postSnapshot(r *http.Request) (any, error) {
 		return nil, err
 	}
 	req.System = systemOf(req.System)
-	s, inst, err := n.custodianNow(r.Context(), req.System, req.Service)
+	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.snapshot(r, req) })
+}
+
+func (n *Server) snapshot(r *http.Request, req api.SnapshotRequest) (any, error) {
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	inst, err := custodian(s, req.System, req.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -170,6 +188,10 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 		return nil, err
 	}
 	req.System = systemOf(req.System)
+	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r, req) })
+}
+
+func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
 		return nil, err
