@@ -24,6 +24,30 @@ func noLeak(t *testing.T) func() {
 // waitsForKeeper is the goroutine that waits for a keeper's end, which the race detector delays.
 var waitsForKeeper = goleak.IgnoreAnyFunction("github.com/isonomia-mesh/isonomia/activate/keeper.spawn.func1")
 
+// A script may connect to a shared port, on any node, as soon as its deployment has ended.
+func TestSharedPortIsOpenWhenTheDeploymentEnds(t *testing.T) {
+	defer noLeak(t)()
+	n1 := startNode(t, "n1", nil)
+	n2, n3 := startNode(t, "n2", n1), startNode(t, "n3", n1)
+	defer func() { n3.stop(); n2.stop(); n1.stop() }()
+	for round := range 3 { // a new name gets a new number
+		port := 3000 + round
+		n1.submit(strings.ReplaceAll(echoModel(t, "n2", "1"), "tcp", "tcp"+strconv.Itoa(round)), nil)
+		for _, err := range n1.Watch(t.Context(), "", 0) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, n := range []*testNode{n3, n1} {
+			conn, err := net.Dial("tcp", net.JoinHostPort(n.fsm.State().Nodes.At(n.id.ID).Host, strconv.Itoa(port)))
+			if err != nil {
+				t.Fatalf("round %d, on %s: %v", round, n.cfg.Name, err)
+			}
+			conn.Close()
+		}
+	}
+}
+
 func TestSharedPort(t *testing.T) {
 	defer noLeak(t)()
 	n1 := startNode(t, "n1", nil)

@@ -53,8 +53,10 @@ type Config struct {
 type Relay struct {
 	cfg Config
 
-	mu    sync.Mutex       // guards ports; held while a socket is opened or closed
-	ports map[string]*port // that this node answers for others, by reservation key
+	mu       sync.Mutex       // guards the fields below; held while a socket is opened or closed
+	ports    map[string]*port // that this node answers for others, by reservation key
+	index    uint64           // of the State that ports matches
+	arranged chan struct{}    // closed and replaced whenever index is set
 
 	limit int64 // of connections at a time
 	conns sync.WaitGroup
@@ -82,7 +84,7 @@ type port struct {
 
 // New returns a Relay that answers nothing before Run.
 func New(cfg Config) *Relay {
-	return &Relay{cfg: cfg, ports: map[string]*port{}, limit: maxConnections}
+	return &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), limit: maxConnections}
 }
 
 // Run keeps this node's ports as State wants them, and serves the streams of other nodes' relays, until ctx ends.
@@ -181,6 +183,8 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 			again = have.retry
 		}
 	}
+	close(r.arranged)
+	r.index, r.arranged = s.Index, make(chan struct{})
 	return again
 }
 
@@ -441,9 +445,16 @@ func ownAddress(s *state.State, self string, req request) (string, error) {
 }
 
 // Unanswered returns the shared ports that this node should answer and cannot, by reservation key, with the reason.
-func (r *Relay) Unanswered() map[string]string {
+// It first waits until the ports match a State of at least that log index, or until ctx ends.
+func (r *Relay) Unanswered(ctx context.Context, index uint64) map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	for r.index < index && ctx.Err() == nil {
+		arranged := r.arranged
+		r.mu.Unlock()
+		wait.Until(ctx, time.Time{}, arranged)
+		r.mu.Lock()
+	}
 	out := map[string]string{}
 	for key, p := range r.ports {
 		if p.problem != "" {
@@ -457,10 +468,10 @@ func isSharedPort(r state.Reservation) bool {
 	return r.Resource == "ports" && r.Scope == state.PortShared
 }
 
-// AnySharedPort reports whether any service has a shared port.
-func AnySharedPort(s *state.State) bool {
+// AnySharedPort reports whether any service of a system has a shared port. The system "" stands for all.
+func AnySharedPort(s *state.State, system string) bool {
 	for _, r := range s.Reservations.All() {
-		if isSharedPort(r) {
+		if isSharedPort(r) && (system == "" || r.System == system) {
 			return true
 		}
 	}

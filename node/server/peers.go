@@ -114,9 +114,7 @@ func (n listeners) peerRoutes() http.Handler {
 	mux.HandleFunc("GET /observed", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
 		return json.Marshal(n.cfg.Agent.Observed())
 	}))
-	mux.HandleFunc("GET /unanswered", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
-		return json.Marshal(n.cfg.Relay.Unanswered())
-	}))
+	mux.HandleFunc("GET /unanswered", n.handleBytes(n.handleUnanswered))
 	mux.HandleFunc("GET /addresses", n.handleBytes(func(ctx context.Context, _ []byte) ([]byte, error) {
 		all, err := n.cfg.Agent.Addresses(ctx)
 		if err != nil {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,14 +14,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/relay"
 )
 
+// unansweredPatience is how long a node may take to say which shared ports it cannot answer.
+const unansweredPatience = 500 * time.Millisecond
+
 // notAnswering asks all live nodes which shared ports they cannot answer, and returns the reasons by reservation key
-// and node name. A node that does not reply within half a second is left out.
-func (n *Server) notAnswering(ctx context.Context, s *state.State) map[string]map[string]string {
+// and node name. Each node first opens the ports that s wants. A node that does not reply in time is left out.
+// No node is asked if the system has no shared port; the system "" stands for all.
+func (n *Server) notAnswering(ctx context.Context, s *state.State, system string) map[string]map[string]string {
 	out := map[string]map[string]string{}
-	if !relay.AnySharedPort(s) {
+	if !relay.AnySharedPort(s, system) {
 		return out
 	}
-	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, unansweredPatience)
 	defer cancel()
 	var up []string
 	for id, node := range s.Nodes.All() {
@@ -30,9 +35,9 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State) map[string]ma
 	}
 	for _, a := range peer.Each(up, func(id string) (map[string]string, error) {
 		if id == n.id.ID {
-			return n.cfg.Relay.Unanswered(), nil
+			return n.cfg.Relay.Unanswered(ctx, s.Index), nil
 		}
-		return peer.Ask[map[string]string](ctx, n.cfg.Peers, id, http.MethodGet, "/unanswered", nil)
+		return peer.Ask[map[string]string](ctx, n.cfg.Peers, id, http.MethodGet, "/unanswered", s.Index)
 	}) {
 		if a.Err != nil {
 			n.cfg.Log.Debug("asking for shared ports", "node", a.Node, "err", a.Err)
@@ -45,6 +50,19 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State) map[string]ma
 		}
 	}
 	return out
+}
+
+// handleUnanswered is the other side of notAnswering. The body is a log index; a node of an earlier release sends none.
+func (n listeners) handleUnanswered(ctx context.Context, body []byte) ([]byte, error) {
+	var index uint64
+	if len(body) > 0 {
+		if err := json.Unmarshal(body, &index); err != nil {
+			return nil, fmt.Errorf("decode the log index: %w", err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, unansweredPatience)
+	defer cancel()
+	return json.Marshal(n.cfg.Relay.Unanswered(ctx, index))
 }
 
 // describeUnanswered returns a line for each shared port that a node does not answer, with the reason.
