@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -83,6 +85,9 @@ func TestAddressChangesWhileRunning(t *testing.T) {
 		}
 		return nil
 	})
+	if noted, err := os.ReadFile(filepath.Join(b.cfg.Dir, addressFile)); err != nil || string(noted) != b.Addr()+"\n" {
+		t.Errorf("a copy of the machine would look for it at %q, not at %s (%v)", noted, b.Addr(), err)
+	}
 	at := time.Now()
 	awaitStatus(t, StatusAlive, a, b, d)
 	t.Logf("followed after %v", time.Since(at))

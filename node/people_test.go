@@ -1,13 +1,18 @@
 package node
 
 import (
+	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/isonomia-mesh/isonomia/cli/login"
+	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -116,4 +121,21 @@ func systemsSeen(t *testing.T, c *api.Client) (seen []string) {
 	}
 	slices.Sort(seen)
 	return slices.Compact(seen)
+}
+
+// A login that arrives before the agent has opened its API is told to try again.
+func TestLoginWhileTheAgentStarts(t *testing.T) {
+	t.Parallel()
+	key, _, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, err := cbor.Marshal(joinRequest{Person: "ann"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = new(Node).admit(t.Context(), key, request)
+	if refused := new(mesh.Refused); !errors.As(err, &refused) || !refused.Retry {
+		t.Fatalf("got %v, want a refusal that asks for another try", err)
+	}
 }

@@ -340,6 +340,30 @@ func awaitTalk(t *testing.T, addr string) net.Conn {
 	return nil
 }
 
+func TestUnansweredWaitsForTheIndex(t *testing.T) {
+	t.Parallel()
+	s := sharedState(inst("b", state.Active, false))
+	s.Index = 7
+	s.Nodes = s.Nodes.Set("a", state.Node{ID: "a", Host: loopback()})
+	stranger, err := net.Listen("tcp", net.JoinHostPort(s.Nodes.At("a").Host, "3000"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stranger.Close()
+	r := New(Config{Node: "a", Replica: replica{s}, Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler)})
+	ended, end := context.WithCancel(t.Context())
+	end()
+	if got := r.Unanswered(ended, 7); len(got) != 0 {
+		t.Fatalf("before any port was tried: %v", got)
+	}
+	var loop sync.WaitGroup
+	defer loop.Wait()
+	loop.Go(func() { r.arrange(t.Context()) })
+	if got := r.Unanswered(t.Context(), 7); len(got) != 1 {
+		t.Fatalf("got %v, want the port that the stranger has", got)
+	}
+}
+
 func TestConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
 	a, _, addr := running(t, 2)
