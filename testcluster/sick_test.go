@@ -98,7 +98,7 @@ func TestFullDisk(t *testing.T) {
 	fill(t, leader, 3<<20)
 	now := ledByAnother(t, c, leader)
 	t.Logf("another leads %v after the disk filled", time.Since(began).Round(time.Millisecond))
-	awaitSick(t, now, leader.Name, "disk full: 3.1 MB free of 101 MB at /run/node/data")
+	awaitSick(t, now, leader.Name, "disk full: ") // the figure that follows is of the moment at which the agent looked, which may be during fill
 	t.Logf("\n%s\n%s", cli(t, now, "members").Stdout, cli(t, now, "status").Stdout)
 	began = time.Now()
 	r := now.Deploy(Model{Services: []Service{stays, {Name: "pinned", Pin: []string{leader.Name}}}})
@@ -132,7 +132,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	deployed(t, leader.Deploy(Model{Services: []Service{stays, {Name: "pinned", Pin: []string{leader.Name}}}}))
 	settledAnswers(t, c, 4, "1")
-	if e := events(t, now); !noted(e, leader.Name, "sick", "disk full: 3.1 MB free") || !noted(e, leader.Name, "well", "the disk is well again") {
+	if e := events(t, now); !noted(e, leader.Name, "sick", " MB free of 101 MB at /run/node/data") || !noted(e, leader.Name, "well", "the disk is well again") {
 		t.Errorf("events: %v", e)
 	}
 }
