@@ -27,7 +27,7 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.ways(r.Context(), s))
 	}
-	st.NotAnswering = describeUnanswered(s, st.System, n.notAnswering(r.Context(), s, st.System))
+	st.NotAnswering = describeUnanswered(s, st.System, n.notAnswering(r.Context(), s, st.System, 0))
 	return st, nil
 }
 
@@ -92,7 +92,7 @@ func ownedBy(node string, said map[string]agent.Observation) map[string]agent.Ob
 
 func (n *Server) getPorts(r *http.Request) (any, error) {
 	s := n.fsm.State()
-	unanswered, ways := n.notAnswering(r.Context(), s, ""), n.ways(r.Context(), s)
+	unanswered, ways := n.notAnswering(r.Context(), s, "", 0), n.ways(r.Context(), s)
 	out := []api.Reservation{}
 	for key, r := range s.Reservations.All() {
 		a := view.Reservation(s, r)
@@ -158,7 +158,7 @@ func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, 
 		ev.Outcome = string(state.Running) // this node has not seen it yet
 	}
 	if ev.Done { // the caller may connect to a shared port at once, on any node
-		ev.Status.NotAnswering = describeUnanswered(s, system, n.notAnswering(ctx, s, system))
+		ev.Status.NotAnswering = describeUnanswered(s, system, n.notAnswering(ctx, s, system, s.Index))
 	}
 	return ev
 }

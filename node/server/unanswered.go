@@ -18,9 +18,9 @@ import (
 const unansweredPatience = 500 * time.Millisecond
 
 // notAnswering asks all live nodes which shared ports they cannot answer, and returns the reasons by reservation key
-// and node name. Each node first opens the ports that s wants. A node that does not reply in time is left out.
-// No node is asked if the system has no shared port; the system "" stands for all.
-func (n *Server) notAnswering(ctx context.Context, s *state.State, system string) map[string]map[string]string {
+// and node name. Each node first opens the ports wanted at that log index; with 0 it replies at once. A node that
+// does not reply in time is left out. No node is asked if the system has no shared port; the system "" stands for all.
+func (n *Server) notAnswering(ctx context.Context, s *state.State, system string, index uint64) map[string]map[string]string {
 	out := map[string]map[string]string{}
 	if !relay.AnySharedPort(s, system) {
 		return out
@@ -35,9 +35,9 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State, system string
 	}
 	for _, a := range peer.Each(up, func(id string) (map[string]string, error) {
 		if id == n.id.ID {
-			return n.cfg.Relay.Unanswered(ctx, s.Index), nil
+			return n.cfg.Relay.Unanswered(ctx, index), nil
 		}
-		return peer.Ask[map[string]string](ctx, n.cfg.Peers, id, http.MethodGet, "/unanswered", s.Index)
+		return peer.Ask[map[string]string](ctx, n.cfg.Peers, id, http.MethodGet, "/unanswered", index)
 	}) {
 		if a.Err != nil {
 			n.cfg.Log.Debug("asking for shared ports", "node", a.Node, "err", a.Err)
