@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -98,8 +99,14 @@ func TestFullDisk(t *testing.T) {
 	fill(t, leader, 3<<20)
 	now := ledByAnother(t, c, leader)
 	t.Logf("another leads %v after the disk filled", time.Since(began).Round(time.Millisecond))
-	awaitSick(t, now, leader.Name, "disk full: ") // the figure that follows is of the moment at which the agent looked, which may be during fill
-	t.Logf("\n%s\n%s", cli(t, now, "members").Stdout, cli(t, now, "status").Stdout)
+	awaitSick(t, now, leader.Name, "disk full: ")
+	members := cli(t, now, "members").Stdout
+	t.Logf("\n%s\n%s", members, cli(t, now, "status").Stdout)
+	// The free space is of the moment at which the agent looked, which may be during fill.
+	said := regexp.MustCompile(`disk full: [\d.]+ MB free of 101 MB at /run/node/data`).FindString(members)
+	if said == "" {
+		t.Fatal("members does not say how full the disk is")
+	}
 	began = time.Now()
 	r := now.Deploy(Model{Services: []Service{stays, {Name: "pinned", Pin: []string{leader.Name}}}})
 	t.Logf("refused after %v: %s", time.Since(began).Round(time.Millisecond), r.Stdout+r.Stderr)
@@ -132,7 +139,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	deployed(t, leader.Deploy(Model{Services: []Service{stays, {Name: "pinned", Pin: []string{leader.Name}}}}))
 	settledAnswers(t, c, 4, "1")
-	if e := events(t, now); !noted(e, leader.Name, "sick", " MB free of 101 MB at /run/node/data") || !noted(e, leader.Name, "well", "the disk is well again") {
+	if e := events(t, now); !noted(e, leader.Name, "sick", said) || !noted(e, leader.Name, "well", "the disk is well again") {
 		t.Errorf("events: %v", e)
 	}
 }
