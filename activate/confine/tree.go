@@ -18,6 +18,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -40,6 +41,7 @@ type Tree struct {
 
 	holds []string          // controllers that groups in Root have
 	old   map[string]string // by controller: the root in its hierarchy of version 1
+	locks []*os.File        // on those roots, see lockOld
 }
 
 // Of returns the cgroup v2 directory of a process, given its pid or "self".
@@ -99,7 +101,9 @@ func member(cgroup, controller string) string {
 // process can be forked into a group. An error says why version 2 cannot be used; the Tree still applies limits of version 1.
 func Open(mark string, try func(group *os.File) error) (*Tree, error) {
 	t := &Tree{old: formerRoots(mark)}
+	t.lockOld()
 	err := t.open(mark, try)
+	t.sweep()
 	return t, err
 }
 
@@ -107,13 +111,14 @@ func Open(mark string, try func(group *os.File) error) (*Tree, error) {
 // another place has, new starts get a new Root there.
 func (t Tree) Inherit(mark string, try func(group *os.File) error) *Tree {
 	t.old, t.holds = formerRoots(mark), given(t.Root)
+	t.lockOld()
 	if t.Root == "" || t.Former != "" || len(t.holds) > 0 {
 		return &t
 	}
 	if home, _ := homeOf(t.Born); home == "" || home == filepath.Dir(t.Root) {
 		return &t
 	}
-	better := &Tree{old: t.old, Former: t.Root}
+	better := &Tree{old: t.old, locks: t.locks, Former: t.Root}
 	if better.open(mark, try) != nil {
 		return &t
 	}
@@ -141,10 +146,8 @@ func (t *Tree) open(mark string, try func(group *os.File) error) error {
 	if err != nil {
 		t.close()
 		t.Root, t.holds = "", nil
-		return err
 	}
-	sweep(home)
-	return nil
+	return err
 }
 
 // join moves this process into its directory, and makes that again if another keeper's sweep was quicker.
@@ -274,7 +277,13 @@ func values(roots map[string]string) (list []string) {
 }
 
 // Close moves this process back to its original cgroup and removes the directories that are empty.
-func (t *Tree) Close() { t.close(); Remove(t.Roots()) }
+func (t *Tree) Close() {
+	t.close()
+	Remove(t.Roots())
+	for _, lock := range t.locks {
+		lock.Close()
+	}
+}
 
 func (t *Tree) close() {
 	if t.Root != "" {
@@ -317,15 +326,60 @@ func Remove(roots []string) {
 	}
 }
 
-// sweep removes the empty directories of dead keepers below home: with its DIR gone or emptied, a keeper has no successor that would do it.
-func sweep(home string) {
-	roots, _ := filepath.Glob(filepath.Join(home, prefix+strings.Repeat("[0-9a-f]", 16)))
-	for _, root := range roots {
-		removeRoot(root)
-		if _, err := os.Stat(root); errors.Is(err, os.ErrNotExist) {
-			Remove(values(formerRoots(strings.TrimPrefix(filepath.Base(root), prefix))))
+// lockOld makes and locks the roots of version 1. The keeper's process is not in them, so only the lock tells a sweep that the keeper is alive.
+func (t *Tree) lockOld() {
+	for _, root := range slices.Compact(slices.Sorted(maps.Values(t.old))) {
+		for wait := time.Millisecond; wait < time.Second; wait *= 2 { // another keeper's sweep can be quicker
+			_ = unix.Mkdir(root, 0o755)
+			if lock := lockDir(root); lock != nil {
+				t.locks = append(t.locks, lock)
+				break
+			}
+			time.Sleep(wait)
 		}
 	}
+}
+
+// lockDir locks a directory until the file is closed. It returns nil if the directory is locked already, or is gone.
+func lockDir(dir string) *os.File {
+	f, err := openPlain(dir)
+	if err != nil {
+		return nil
+	}
+	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil || unix.Faccessat(int(f.Fd()), "cgroup.procs", unix.F_OK, 0) != nil {
+		f.Close()
+		return nil
+	}
+	return f
+}
+
+// sweep removes the empty directories of dead keepers beside those of t. A keeper whose DIR is gone or emptied has no successor that would do it.
+func (t *Tree) sweep() {
+	stays := map[string]bool{} // by name; keepers of earlier releases lock nothing
+	for _, root := range beside(t.Root) {
+		removeRoot(root)
+		stays[filepath.Base(root)] = isGroup(root)
+	}
+	for _, own := range t.old {
+		for _, root := range beside(own) {
+			if stays[filepath.Base(root)] {
+				continue
+			}
+			if lock := lockDir(root); lock != nil {
+				removeRoot(root)
+				lock.Close()
+			}
+		}
+	}
+}
+
+// beside returns the roots of all keepers in the directory that holds root; none if root is "".
+func beside(root string) []string {
+	if root == "" {
+		return nil
+	}
+	roots, _ := filepath.Glob(filepath.Join(filepath.Dir(root), prefix+strings.Repeat("[0-9a-f]", 16)))
+	return roots
 }
 
 // removeRoot removes the empty groups of a keeper, unless the keeper is alive in its cgroup v2.

@@ -2,6 +2,8 @@ package confine
 
 import (
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -79,6 +81,39 @@ func TestNothingIsLeftWhenBirthplaceIsGone(t *testing.T) {
 	defer func() { _ = os.WriteFile(filepath.Join(home, "cgroup.procs"), []byte("0"), 0) }()
 	if _, err := os.Stat(tree.Root); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%s is left: %v", tree.Root, err)
+	}
+}
+
+// TestSweepOfVersion1: the groups of a dead keeper go although it has none of version 2, and the empty ones of a live keeper stay.
+func TestSweepOfVersion1(t *testing.T) {
+	t.Parallel()
+	keeper := func() (*Tree, string) {
+		tree := &Tree{old: formerRoots(fmt.Sprintf("%016x", rand.Uint64()))}
+		if tree.old["pids"] == "" {
+			t.Skip("no control groups of version 1 to be made here")
+		}
+		tree.lockOld()
+		t.Cleanup(tree.Close)
+		g, err := tree.Group("web", Limits{Tasks: 10})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return tree, g.old["pids"]
+	}
+	dead, _ := keeper()
+	_, live := keeper()
+	for _, lock := range dead.locks {
+		lock.Close() // as the kernel does at a kill
+	}
+	next, _ := keeper()
+	next.sweep()
+	for _, root := range dead.Roots() {
+		if isGroup(root) {
+			t.Errorf("%s is left", root)
+		}
+	}
+	if !isGroup(live) {
+		t.Errorf("%s of a live keeper was removed", live)
 	}
 }
 
