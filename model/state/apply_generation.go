@@ -177,8 +177,9 @@ func (t *tx) makeGeneration(p Pending) Result {
 			}
 		}
 	}
-	for _, r := range t.s.SystemInstances(b.System) {
-		if r.Obsolete {
+	for k := range t.s.ByService.Prefix(b.System + "/") {
+		if p := t.s.Instances.Ref(instanceOfServiceKey(k)); p.Obsolete && (p.SaveFailed || p.Phase.Gone()) { // the others would be stored as they are
+			r := *p
 			r.SaveFailed = r.SaveFailed && !MustMove(t.s, r.InstanceSpec) // a save for a move is retried
 			t.setInstance(r)
 		}

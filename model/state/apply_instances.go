@@ -15,11 +15,12 @@ func (t *tx) setInstance(r Instance) {
 	if r.Obsolete && r.Exclusive && r.MayRun && r.Phase.Gone() && r.Phase != Lost {
 		r.Phase, r.Reason, r.Claim, r.Epoch, r.MayRun = Stopping, "it may still run since its node was down", t.index, t.s.Nodes.At(r.Node).Epoch, false
 	}
-	n, member := t.s.Nodes.Get(r.Node)
-	mayRun := r.Exclusive && r.Phase == Lost && member && !n.Fenced
-	if r.Obsolete && r.Phase.Gone() && !mayRun && !(MustSave(t.s, r) && member) {
-		dropInstance(t.s, r)
-		return
+	if r.Obsolete && r.Phase.Gone() {
+		n, member := t.s.Nodes.Get(r.Node)
+		if mayRun := r.Exclusive && r.Phase == Lost && !n.Fenced; !member || !mayRun && !MustSave(t.s, r) {
+			dropInstance(t.s, r)
+			return
+		}
 	}
 	putInstance(t.s, r)
 }
@@ -66,8 +67,8 @@ func onTrial(s *State, spec InstanceSpec) bool {
 	if spec.Update == nil || spec.Update.Steady == 0 {
 		return false
 	}
-	for _, o := range s.ServiceInstances(spec.System, spec.Service) {
-		if o.Serves() {
+	for k := range s.ByService.Prefix(spec.System + "/" + spec.Service + "/") {
+		if s.Instances.Ref(instanceOfServiceKey(k)).Serves() {
 			return true
 		}
 	}
@@ -236,7 +237,7 @@ func (t *tx) use(r Instance) {
 			data = append(data, d)
 		}
 	}
-	if !hasDependents(t.s, r) {
+	if r.Managed && !hasDependents(t.s, r) {
 		data = append(data, r)
 	}
 	for _, d := range data {

@@ -148,8 +148,11 @@ func (s *State) Policy(system, service string) StatePolicy {
 // custody and the newest generation has the service on another node or with other data. It also must if a successor on
 // this node could damage the data. The exception is a type that can be copied while it runs: its copy was made earlier.
 func MustSave(s *State, r Instance) bool {
+	if !r.Managed || !r.Obsolete || r.Phase == Saved {
+		return false
+	}
 	c := s.Custody.At(r.CustodyKey())
-	if !r.Managed || !r.Obsolete || r.Phase == Saved || c.Node != r.Node {
+	if c.Node != r.Node {
 		return false
 	}
 	if MustMove(s, r.InstanceSpec) {
@@ -262,7 +265,10 @@ func savable(s *State, r Instance) string {
 	if why := cmp.Or(placeFree(s, r), successorReady(s, r)); why != "" {
 		return why
 	}
-	return mayEnd(s, r)
+	if why := generationOpened(s, r.System); why != "" {
+		return why
+	}
+	return mayEnd(s, r, s.ServiceInstances(r.System, r.Service))
 }
 
 // successorReady holds when the instance that will get r's state is prepared. So r is not stopped for a node that went down earlier.

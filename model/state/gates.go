@@ -16,9 +16,8 @@ func CanStart(s *State, r Instance) string {
 	case r.Phase != Prepared && r.Phase != Restored && r.Phase != Sleeping:
 		return "it is " + string(r.Phase)
 	}
-	g, ok := s.Generation(r.System, s.Systems.At(r.System).Generation)
-	if (!ok || !g.Opened) && r.Phase != Sleeping { // a sleeping instance is not new, so it need not wait
-		return "the generation is not prepared yet"
+	if why := generationOpened(s, r.System); why != "" && r.Phase != Sleeping { // a sleeping instance is not new, so it need not wait
+		return why
 	}
 	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, custodyHere, itsTurn} {
 		if why := check(s, r); why != "" {
@@ -39,21 +38,30 @@ func CanStop(s *State, r Instance) string {
 	case MustSave(s, r):
 		return "its state must be saved first"
 	}
-	if why := mayEnd(s, r); why != "" || !r.Obsolete {
+	if why := generationOpened(s, r.System); why != "" {
 		return why
 	}
-	if why := jobFirst(s, r); why != "" {
+	all := s.ServiceInstances(r.System, r.Service)
+	if why := mayEnd(s, r, all); why != "" || !r.Obsolete {
 		return why
 	}
-	return keptUp(s, r)
+	if why := jobFirst(s, r, all); why != "" {
+		return why
+	}
+	return keptUp(s, r, all)
 }
 
-// mayEnd holds when the newest generation is prepared and nothing alive needs the obsolete instance r any more.
-func mayEnd(s *State, r Instance) string {
-	if g, ok := s.Generation(r.System, s.Systems.At(r.System).Generation); !ok || !g.Opened {
+// generationOpened holds when the new instances of a system's newest generation are prepared.
+func generationOpened(s *State, system string) string {
+	if g := s.Gens.Ref(SystemKey(system, s.Systems.At(system).Generation)); g == nil || !g.Opened {
 		return "the generation is not prepared yet"
 	}
-	if why := notReplaceable(s, r); why != "" {
+	return ""
+}
+
+// mayEnd holds when nothing alive needs the obsolete instance r any more. all are the instances of its service.
+func mayEnd(s *State, r Instance, all []Instance) string {
+	if why := notReplaceable(s, r, all); why != "" {
 		return why
 	}
 	for k := range s.Dependents.Prefix(r.Key + "|") {
@@ -62,7 +70,7 @@ func mayEnd(s *State, r Instance) string {
 			return fmt.Sprintf("%s depends on it and is %s", d.Service, d.Phase)
 		}
 	}
-	if s.Version >= 2 && replaced(s, r) {
+	if s.Version >= 2 && replaced(r, all) {
 		return ""
 	}
 	place := r.Place() + "|"

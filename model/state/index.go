@@ -61,8 +61,8 @@ func IndexPhase(s *State, r Instance) {
 
 // unindexPhase takes an instance, as it is stored, out of the indexes that follow its phase.
 func unindexPhase(s *State, key string) {
-	r, ok := s.Instances.Get(key)
-	if !ok {
+	r := s.Instances.Ref(key)
+	if r == nil {
 		return
 	}
 	if k := r.UnsettledKey(); k != "" {

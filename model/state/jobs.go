@@ -22,11 +22,11 @@ func pendingJob(s *State, system, service string) string {
 
 // jobFirst describes the job that must finish before obsolete instance r stops, because r's successor waits for it; ""
 // = none. If nothing else can make progress, r stops anyway: it may be blocking the job.
-func jobFirst(s *State, r Instance) string {
+func jobFirst(s *State, r Instance, all []Instance) string {
 	if s.Version < 3 || r.Job {
 		return ""
 	}
-	for _, o := range s.ServiceInstances(r.System, r.Service) {
+	for _, o := range all {
 		if o.Obsolete {
 			continue
 		}

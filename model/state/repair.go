@@ -16,11 +16,10 @@ func opensAtOnce(s *State, g Generation) bool {
 
 // notReplaceable describes an unprepared successor of obsolete instance r, or an unprepared dependency of one; "" =
 // none. Until all are prepared, r keeps running.
-func notReplaceable(s *State, r Instance) string {
+func notReplaceable(s *State, r Instance, all []Instance) string {
 	if s.Version < 3 {
 		return ""
 	}
-	all := s.ServiceInstances(r.System, r.Service)
 	for _, o := range all {
 		if !o.Obsolete && samePlace(o, r) {
 			return unprepared(s, o, map[string]bool{})

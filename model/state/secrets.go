@@ -209,12 +209,12 @@ func SecretUsers(s *State, system, name string) []string {
 
 // UnsealedSecrets returns the seals that nodes need and do not have yet, with Key left empty.
 func UnsealedSecrets(s *State) (missing []SecretSeal) {
-	for _, r := range s.Instances.All() {
+	for _, r := range s.Instances.Refs("") {
 		if r.Obsolete || len(r.Spec.Secrets) == 0 {
 			continue
 		}
 		for _, name := range SortedKeys(r.Spec.Secrets) {
-			for _, node := range readersOf(s, r, name) {
+			for _, node := range readersOf(s, *r, name) {
 				if seal := (SecretSeal{System: r.System, Name: name, Number: r.Spec.Secrets[name], Node: node}); s.IsMember(node) && awaitsSeal(s, seal) {
 					missing = append(missing, seal)
 				}

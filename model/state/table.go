@@ -68,13 +68,20 @@ func (t Table[V]) writable() Table[V] {
 
 // Get finds the value of key.
 func (t Table[V]) Get(key string) (v V, ok bool) {
-	if t.bare() {
-		return v, false
-	}
-	if p, ok := t.tree().Get(key); ok {
-		return *p.(*V), true
+	if p := t.Ref(key); p != nil {
+		return *p, true
 	}
 	return v, false
+}
+
+// Ref is Get without a copy of the value, which the caller must not change. It returns nil where key is absent.
+func (t Table[V]) Ref(key string) *V {
+	if t.bare() {
+		return nil
+	}
+	p, _ := t.tree().Get(key)
+	v, _ := p.(*V)
+	return v
 }
 
 // At is Get without the flag: the zero value where key is absent.
@@ -84,13 +91,7 @@ func (t Table[V]) At(key string) V {
 }
 
 // Has reports whether key is present.
-func (t Table[V]) Has(key string) bool {
-	if t.bare() {
-		return false
-	}
-	_, ok := t.tree().Get(key)
-	return ok
-}
+func (t Table[V]) Has(key string) bool { return t.Ref(key) != nil }
 
 // Set returns a table in which key has value v.
 func (t Table[V]) Set(key string, v V) Table[V] {
@@ -117,6 +118,13 @@ func (t Table[V]) All() iter.Seq2[string, V] { return t.Prefix("") }
 // Prefix yields the keys that begin with prefix, in order.
 func (t Table[V]) Prefix(prefix string) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
+		t.Refs(prefix)(func(key string, v *V) bool { return yield(key, *v) })
+	}
+}
+
+// Refs is Prefix without copies of the values, which the caller must not change. An Instance has about a kilobyte.
+func (t Table[V]) Refs(prefix string) iter.Seq2[string, *V] {
+	return func(yield func(string, *V) bool) {
 		if t.bare() {
 			return
 		}
@@ -124,7 +132,7 @@ func (t Table[V]) Prefix(prefix string) iter.Seq2[string, V] {
 			t.draft.loops++
 			defer func() { t.draft.loops-- }()
 		}
-		t.tree().Ascend(prefix, func(key string, p any) bool { return strings.HasPrefix(key, prefix) && yield(key, *p.(*V)) })
+		t.tree().Ascend(prefix, func(key string, p any) bool { return strings.HasPrefix(key, prefix) && yield(key, p.(*V)) })
 	}
 }
 

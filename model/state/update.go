@@ -82,8 +82,13 @@ func (s *State) Dependency(on string) (Instance, bool) {
 	if !place {
 		return s.Instances.Get(on)
 	}
-	for _, o := range s.ServiceInstances(system, service) {
-		if !o.Obsolete && o.Node == node && o.Container == container && o.Place() == on {
+	return inPlace(s.ServiceInstances(system, service), node, container, on)
+}
+
+// inPlace returns the newest generation's instance in a place, among all instances of a service.
+func inPlace(all []Instance, node, container, place string) (Instance, bool) {
+	for _, o := range all {
+		if !o.Obsolete && o.Node == node && o.Container == container && o.Place() == place {
 			return o, true
 		}
 	}
@@ -145,12 +150,11 @@ func itsTurn(s *State, r Instance) string {
 
 // keptUp returns why obsolete instance r must keep serving; "" if it may stop. It waits for its successor to prove itself, or
 // for other instances to be replaced first. To avoid a deadlock, it gives way when nothing else in the system can make progress.
-func keptUp(s *State, r Instance) string {
+func keptUp(s *State, r Instance, all []Instance) string {
 	if s.Version < 2 || !r.Serves() || yields(s, r) {
 		return ""
 	}
 	why := ""
-	all := s.ServiceInstances(r.System, r.Service)
 	successor, found := Instance{}, false
 	for _, o := range all {
 		if !o.Obsolete && samePlace(o, r) {
@@ -268,8 +272,8 @@ func changes(s *State, system string) bool {
 
 // replaced reports whether the newest generation has another instance in r's place, on the same data. The dependents of
 // the place then keep running.
-func replaced(s *State, r Instance) bool {
-	o, ok := s.Dependency(r.Place())
+func replaced(r Instance, all []Instance) bool {
+	o, ok := inPlace(all, r.Node, r.Container, r.Place())
 	return ok && o.Key != r.Key
 }
 

@@ -141,7 +141,7 @@ func (a *addresses) lead(ctx context.Context, number, to int) (held bool) {
 }
 
 func hasFloating(s *state.State, node string) bool {
-	for _, r := range s.Instances.Prefix(node + "/") {
+	for _, r := range s.Instances.Refs(node + "/") {
 		if r.Spec.Floating {
 			return true
 		}
