@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config/functions"
 	"github.com/isonomia-mesh/isonomia/model/config/kind"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
@@ -103,9 +104,8 @@ func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Repo
 			diags = rep.Result()
 		}
 	}()
-	checkCalls(expr, rep)
-	checkBlind(expr, rep)
-	references := expr.Variables()
+	checkForm(expr, rep)
+	references := syntax.Variables(expr)
 	var mentioned late
 	if len(references) > 0 {
 		scope.names().checkAll(references, rep)
@@ -445,9 +445,15 @@ func rootNames() []string {
 
 // check checks every reference of an expression, and the functions that it calls.
 func (n names) check(expr hcl.Expression, rep *Reporter) {
-	checkCalls(expr, rep)
-	checkBlind(expr, rep)
-	n.checkAll(expr.Variables(), rep)
+	checkForm(expr, rep)
+	n.checkAll(syntax.Variables(expr), rep)
+}
+
+func checkForm(expr hcl.Expression, rep *Reporter) {
+	if !syntax.IsLiteral(expr) {
+		checkCalls(expr, rep)
+		checkBlind(expr, rep)
+	}
 }
 
 func (n names) checkAll(references []hcl.Traversal, rep *Reporter) {
@@ -648,7 +654,7 @@ func LocalOutput(t hcl.Traversal, target func(alias string) *Service) (alias, ou
 // UsesAll reports whether an expression of the service reads dep.ALIAS.all.
 func (s *Service) UsesAll(alias string) bool {
 	for _, e := range s.Expressions() {
-		for _, t := range e.Variables() {
+		for _, t := range syntax.Variables(e) {
 			if t.RootName() != "dep" || len(t) < 3 {
 				continue
 			}

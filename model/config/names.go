@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
@@ -91,9 +92,9 @@ func (r *reader) named(e hclsyntax.Expression) hclsyntax.Expression {
 // needs reports whether there is something to replace in an expression.
 func (n *named) needs(e hclsyntax.Expression) bool {
 	if n.seenFrom != "" {
-		return len(e.Variables()) > 0
+		return len(syntax.Variables(e)) > 0
 	}
-	return slices.ContainsFunc(e.Variables(), func(t hcl.Traversal) bool { return isNamedRoot(t.RootName()) }) || n.read.texts && callsText(e)
+	return slices.ContainsFunc(syntax.Variables(e), func(t hcl.Traversal) bool { return isNamedRoot(t.RootName()) }) || n.read.texts && callsText(e)
 }
 
 // parts counts those of an expression.
@@ -157,7 +158,7 @@ func (n *named) resolve(l *localValue) {
 	n.under = n.under[:len(n.under)-1]
 	l.nodes, n.nodes = n.nodes, outer
 	l.resolving, l.done = false, true
-	if l.bad = l.bad || n.read.rep.count() > before; l.bad || len(l.expr.Variables()) > 0 {
+	if l.bad = l.bad || n.read.rep.count() > before; l.bad || len(syntax.Variables(l.expr)) > 0 {
 		return
 	}
 	l.bad = true

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -43,8 +44,8 @@ func (d *serviceDecl) buildNames(a *attribute, known map[string]cty.Value) map[s
 	}
 	names := map[string]cty.Value{}
 	maps.Copy(names, known)
-	if used := usedIn(a.expr.Variables()); len(used) > 0 {
-		names["package"] = packagesValue(a.expr.Variables())
+	if used := usedIn(syntax.Variables(a.expr)); len(used) > 0 {
+		names["package"] = packagesValue(syntax.Variables(a.expr))
 		d.builtWith = append(d.builtWith, used...)
 	}
 	return names
@@ -63,7 +64,7 @@ func checkPackages(p *parser) {
 		d := p.services[name]
 		var used []step
 		for _, e := range d.exprs {
-			used = append(used, usedIn(e.expr.Variables())...)
+			used = append(used, usedIn(syntax.Variables(e.expr))...)
 		}
 		path := onPath(p.services, d, nil)
 		if used = append(used, path...); d.Run != nil {

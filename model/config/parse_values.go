@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -23,7 +24,7 @@ func (c content) has(name string) *attribute { return c.attrs[name] }
 func (r *reader) constant(e hclsyntax.Expression, variables map[string]cty.Value) (*hcl.EvalContext, bool) {
 	before := r.rep.count()
 	checkCalls(e, r.rep)
-	for _, t := range e.Variables() {
+	for _, t := range syntax.Variables(e) {
 		if v, ok := variables[t.RootName()]; ok && (len(t) == 1) == v.Type().IsPrimitiveType() {
 			continue
 		}
@@ -196,7 +197,7 @@ func (r *reader) itemsOf(a *attribute, variables map[string]cty.Value) []item {
 // object returns an attribute as a map literal. A map that is computed from constants is converted to one.
 func (r *reader) object(a *attribute, hint string) (*hclsyntax.ObjectConsExpr, bool) {
 	e := a.expr
-	if _, written := e.(*hclsyntax.ObjectConsExpr); !written && len(e.Variables()) == 0 {
+	if _, written := e.(*hclsyntax.ObjectConsExpr); !written && len(syntax.Variables(e)) == 0 {
 		ctx, ok := r.constant(e, nil)
 		if !ok {
 			return nil, false

@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config/cycles"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -234,7 +235,7 @@ func (p *parser) checkLocalUses(d *serviceDecl) {
 		return nil
 	}
 	for _, e := range d.exprs {
-		for _, t := range e.expr.Variables() {
+		for _, t := range syntax.Variables(e.expr) {
 			if alias, output, at, ok := LocalOutput(t, target); ok {
 				p.rep.fail(at, fmt.Sprintf("Move %s from connects_to to depends_on.", alias), "dep.%s.%s needs depends_on: it is valid only on the node of service %q", alias, output, d.ConnectsTo[alias])
 			}
@@ -312,7 +313,7 @@ func namesFor(services map[string]*serviceDecl, d *serviceDecl) names {
 		}
 	}
 	for _, e := range d.exprs { // only what is asked for: the model may have thousands
-		for _, t := range e.expr.Variables() {
+		for _, t := range syntax.Variables(e.expr) {
 			if path := stepsOf(t); len(path) > 1 && path[0].name == "dep" && services[path[1].name] != nil {
 				n.others[path[1].name] = true
 			}

@@ -3,6 +3,7 @@ package syntax
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -95,4 +96,34 @@ func inPieces(text []byte, name string, each Each) *hclsyntax.Body {
 		whole.Blocks, whole.SrcRange.End, whole.EndRange = append(whole.Blocks, b.Blocks...), b.SrcRange.End, b.EndRange
 	}
 	return whole
+}
+
+// Variables is e.Variables, but does not walk an expression that IsLiteral. The library's walk allocates for each node.
+func Variables(e hcl.Expression) []hcl.Traversal {
+	if IsLiteral(e) {
+		return nil
+	}
+	return e.Variables()
+}
+
+// IsLiteral reports whether an expression is a value that is written out, or a list or object of such values. It then has no references, calls or loops.
+func IsLiteral(e hcl.Expression) bool {
+	switch e := e.(type) {
+	case *hclsyntax.LiteralValueExpr:
+		return true
+	case *hclsyntax.TemplateExpr:
+		return allLiteral(e.Parts)
+	case *hclsyntax.TupleConsExpr:
+		return allLiteral(e.Exprs)
+	case *hclsyntax.ObjectConsExpr:
+		return !slices.ContainsFunc(e.Items, func(it hclsyntax.ObjectConsItem) bool { return !IsLiteral(it.KeyExpr) || !IsLiteral(it.ValueExpr) })
+	case *hclsyntax.ObjectConsKeyExpr:
+		name, ok := e.Wrapped.(*hclsyntax.ScopeTraversalExpr)
+		return ok && len(name.Traversal) == 1 && !e.ForceNonLiteral || IsLiteral(e.Wrapped)
+	}
+	return false
+}
+
+func allLiteral(list []hclsyntax.Expression) bool {
+	return !slices.ContainsFunc(list, func(e hclsyntax.Expression) bool { return !IsLiteral(e) })
 }

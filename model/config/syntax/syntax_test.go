@@ -44,3 +44,29 @@ func FuzzPieces(f *testing.F) {
 		}
 	})
 }
+
+// FuzzLiteral: an expression that IsLiteral has no references, calls or loops, by the library's own walk.
+func FuzzLiteral(f *testing.F) {
+	for _, text := range []string{`["a", 1, { b = "c" }]`, `"a${b}"`, `[a]`, `{ a = b }`, `{ (a) = 1 }`, `{ a.b = 1 }`, `{ "${a}b" = 1 }`, `[f()]`, `[for a in [1] : 1]`} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if limits.Text([]byte(text), "a.hcl", hcl.InitialPos) != nil {
+			return
+		}
+		e, diags := hclsyntax.ParseExpression([]byte(text), "a.hcl", hcl.InitialPos)
+		if diags.HasErrors() || !IsLiteral(e) {
+			return
+		}
+		if found := e.Variables(); len(found) > 0 {
+			t.Errorf("it refers to %v", found)
+		}
+		_ = hclsyntax.VisitAll(e, func(n hclsyntax.Node) hcl.Diagnostics {
+			switch n.(type) {
+			case *hclsyntax.FunctionCallExpr, *hclsyntax.ForExpr:
+				t.Errorf("it contains %T", n)
+			}
+			return nil
+		})
+	})
+}
