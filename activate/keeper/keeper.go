@@ -169,6 +169,13 @@ func (k *keeper) list(id string) []Status {
 	return list
 }
 
+// launching returns the number of starts that are being launched.
+func (k *keeper) launching() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.starting)
+}
+
 // known returns the ids of all starts, including those being launched, because a stop must find them. Called with mu held.
 func (k *keeper) known() []string {
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(k.instances)), maps.Keys(k.starting))

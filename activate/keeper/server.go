@@ -328,6 +328,12 @@ func sendList(c *net.UnixConn, list []Status, more bool, count uint64) error {
 	return send(c, reply{List: list, More: more, Count: count})
 }
 
+// While feedCrowd starts are being launched, a watcher gets one frame per feedPause. Each frame wakes the agent, and a large deployment makes thousands of changes.
+const (
+	feedCrowd = 4
+	feedPause = 20 * time.Millisecond
+)
+
 // stream sends every change until the client disconnects.
 func (s *server) stream(c *net.UnixConn, id string) error {
 	w := s.k.watch(id)
@@ -342,6 +348,9 @@ func (s *server) stream(c *net.UnixConn, id string) error {
 		case <-gone:
 			return nil
 		case <-w.wake:
+		}
+		if s.k.launching() >= feedCrowd {
+			time.Sleep(feedPause)
 		}
 		if list, count := s.k.news(w); len(list) > 0 {
 			if err := sendList(c, list, true, count); err != nil {
