@@ -47,8 +47,10 @@ func (n *Server) status(ctx context.Context, s *state.State, system string, stal
 		out.Systems = out.Others
 	}
 	seen := n.observeAll(ctx, s, instances)
+	out.Instances = slices.Grow(out.Instances, len(instances))
+	still := s.Still()
 	for _, r := range instances {
-		out.Instances = append(out.Instances, view.Instance(s, r, seen))
+		out.Instances = append(out.Instances, view.Instance(still, r, seen))
 	}
 	out.Settled = view.Settled(s, system)
 	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
