@@ -213,6 +213,7 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 		known.Busy[key] = true
 	}
 	steps, wake := reconcile.Next(s, a.cfg.Node, known, time.Now())
+	a.own.setDue(wake)
 	var claims []reconcile.Step
 	for _, st := range steps {
 		if !a.own.reserve(st.Key(), st.Kind) {

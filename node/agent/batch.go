@@ -12,7 +12,7 @@ import (
 type batcher struct {
 	node    string
 	replica Replica
-	coming  func() int // how many steps are under way that have not reported yet
+	coming  func() int // how many steps have not reported yet: see own.toReport
 	in      chan pendingReport
 }
 

@@ -41,6 +41,7 @@ type own struct {
 	idle     map[string]bool              // instances that nobody uses
 	worn     map[string]string            // by instance that is used: why it should have another process
 	armless  map[string]bool              // instances that cannot be armed
+	due      time.Time                    // when the loop expects its next step, such as the end of a trial; zero: never
 }
 
 // runningStep is a step under way.
@@ -138,10 +139,20 @@ func (o *own) reports(key string) {
 	}
 }
 
-// toReport returns the number of steps under way that will report and have not done so yet.
+func (o *own) setDue(due time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.due = due
+}
+
+// toReport returns the number of steps that will report and have not done so yet. A step that is due within a beat counts, too: else each
+// trial of a large upgrade would end in an entry of its own.
 func (o *own) toReport() (n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if !o.due.IsZero() && time.Until(o.due) < entryBeat {
+		n++
+	}
 	for _, r := range o.running {
 		switch r.kind {
 		case reconcile.StepFetch, reconcile.StepRepair, reconcile.StepKill, reconcile.StepRestart:
@@ -180,7 +191,7 @@ func (o *own) cancelObsolete(s *state.State) {
 		default:
 			continue
 		}
-		if inst, ok := s.Instances.Get(key); !ok || inst.Obsolete || inst.Halted != "" && r.kind != reconcile.StepPrepare && r.kind != reconcile.StepRestore {
+		if inst := s.Instances.Ref(key); inst == nil || inst.Obsolete || inst.Halted != "" && r.kind != reconcile.StepPrepare && r.kind != reconcile.StepRestore {
 			r.cancel()
 		}
 	}
@@ -277,20 +288,17 @@ func (o *own) take(s *state.State, looks []look) (deaths []death) {
 // notice keeps the time since which each active instance runs. o.mu is held.
 func (o *own) notice(s *state.State) {
 	now := time.Now()
-	for inst, p := range o.seen {
-		switch phase := s.Instances.At(inst).Phase; {
-		case p.Running && phase == state.Starting && o.running[inst].kind == reconcile.StepStart: // see beginTrial
-		case !p.Running || phase != state.Active:
-			delete(o.well, inst)
-		case o.well[inst].IsZero():
-			o.well[inst] = now
+	well := make(map[string]time.Time, len(o.well))
+	for inst, r := range s.Instances.Refs(o.node + "/") {
+		switch since, known := o.well[inst]; {
+		case !o.seen[inst].Running:
+		case r.Phase == state.Active && !known:
+			well[inst] = now
+		case r.Phase == state.Active, known && r.Phase == state.Starting && o.running[inst].kind == reconcile.StepStart: // see beginTrial
+			well[inst] = since
 		}
 	}
-	for inst := range o.well {
-		if _, there := o.seen[inst]; !there {
-			delete(o.well, inst)
-		}
-	}
+	o.well = well
 }
 
 // beginTrial counts an instance as well from now on, while its report is still on its way. It is for an instance without

@@ -78,3 +78,14 @@ func TestTroubleEnds(t *testing.T) {
 		}
 	}
 }
+
+// The batcher waits for a step that is about to begin, but not for one that is far off.
+func TestDueStepIsComing(t *testing.T) {
+	t.Parallel()
+	o := newOwn("n1", t.TempDir())
+	for due, want := range map[time.Time]int{{}: 0, time.Now().Add(entryBeat / 2): 1, time.Now().Add(time.Hour): 0} {
+		if o.setDue(due); o.toReport() != want {
+			t.Errorf("due at %v: %d reports are coming, want %d", due, o.toReport(), want)
+		}
+	}
+}
