@@ -282,6 +282,7 @@ func BenchmarkThousandServices(b *testing.B) {
 		m := medians{}
 		c := Start(b, 5, WithoutInvariants())
 		n := c.Node(1)
+		busyBefore, stolenBefore := processorTime()
 		for round := range benchRounds {
 			first, second := trivial(b, services, fmt.Sprint(round, "a")), trivial(b, services, fmt.Sprint(round, "b")) // no node has parsed these
 			m.add("plain-loop/s", float64(services)/plainLoop(b, services).Seconds())
@@ -290,6 +291,7 @@ func BenchmarkThousandServices(b *testing.B) {
 			m.add("keepers-upgrade/s", float64(services)/upgrade.Seconds())
 			run := func(what string, f func() Result) {
 				before := index(b, n)
+				awaitIdleMachine(b)
 				start := time.Now()
 				if err := f().Failure(); err != nil {
 					b.Fatal(err)
@@ -310,6 +312,8 @@ func BenchmarkThousandServices(b *testing.B) {
 				return n.CLI(ctx, "undeploy", "--yes", "--json")
 			})
 		}
+		busy, stolen := processorTime()
+		m.add("stolen-%", 100*float64(stolen-stolenBefore)/float64(busy-busyBefore)) // the figures mean little unless this is near 0
 		for _, what := range []string{"deploy", "upgrade"} {
 			b.ReportMetric(m.of(what+"/s")/m.of("plain-loop/s"), what+"/loop")
 			b.ReportMetric(m.of(what+"/s")/m.of("keepers-"+what+"/s"), what+"/keepers")
@@ -332,6 +336,29 @@ func planUnchanged(t testing.TB, n *Node, dir string) float64 {
 			t.Fatal(err)
 		}
 	})
+}
+
+// awaitIdleMachine waits until the processors are mostly idle. The kernel cleans up after a thousand processes for a while, and
+// the next measurement must not pay for that.
+func awaitIdleMachine(t testing.TB) {
+	const look = 200 * time.Millisecond
+	Await(t, "an idle machine", deployTimeout, func() error {
+		before, _ := processorTime()
+		time.Sleep(look)
+		if after, _ := processorTime(); after-before > look/4 {
+			return fmt.Errorf("its processors worked %v in %v", after-before, look)
+		}
+		return nil
+	})
+}
+
+// processorTime returns how long all processors have worked, and how long the host of this virtual machine has kept them from working.
+func processorTime() (busy, stolen time.Duration) {
+	const tick = 10 * time.Millisecond
+	stat, _ := os.ReadFile("/proc/stat")
+	var user, nice, system, idle, iowait, irq, softirq, steal time.Duration
+	fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal)
+	return (user + nice + system + iowait + irq + softirq) * tick, steal * tick
 }
 
 func milliseconds(f func()) float64 {
@@ -365,6 +392,7 @@ func keepersAlone(t testing.TB, n, keepers int) (deploy, upgrade time.Duration) 
 		return err
 	}
 	forAll := func(do func(k *keeper.Client, service int) error) time.Duration {
+		awaitIdleMachine(t)
 		began := time.Now()
 		var all errgroup.Group
 		for service := range n {
@@ -451,6 +479,7 @@ func index(t testing.TB, n *Node) uint64 {
 
 // plainLoop starts the same processes one after the other and ends them.
 func plainLoop(t testing.TB, n int) time.Duration {
+	awaitIdleMachine(t)
 	start := time.Now()
 	var cmds []*exec.Cmd
 	for range n {
