@@ -13,7 +13,7 @@ import (
 
 const (
 	aliveFor    = time.Second           // a program without ports, health check or notification is ready after this time, or after Steady
-	firstProbe  = 10 * time.Millisecond // pause after the first probe of a start; each pause is twice the one before
+	firstProbe  = 10 * time.Millisecond // pause after the first probe of a start; each is a quarter longer than the last, so readiness is seen soon
 	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
 )
 
@@ -84,7 +84,7 @@ func (r *readiness) why(st keeper.Status) string {
 
 // probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends.
 func (r *readiness) probeUntilWell(ctx context.Context, results chan<- error) {
-	for wait := firstProbe; ; wait = min(2*wait, probeAtMost) {
+	for wait := firstProbe; ; wait = min(wait+wait/4, probeAtMost) {
 		err := r.probeOnce(ctx)
 		if ctx.Err() != nil { // cut short: it says nothing about the instance
 			return
