@@ -166,7 +166,6 @@ type turn struct {
 	now      time.Time
 	steps    []Step
 	leftover leftovers
-	launches *int // nil until launchesCrowd has counted them
 }
 
 // leftovers are running processes that State does not want: the services and ports that they block.
@@ -398,33 +397,10 @@ func (t *turn) onTrial(r state.Instance) bool {
 		t.wakeAt(callersAfter(r, well))
 	case t.now.Before(well.Add(r.Update.Steady)):
 		t.wakeAt(well.Add(r.Update.Steady))
-	case t.now.Before(well.Add(r.Update.Steady+startsFirstFor)) && t.launchesCrowd():
-		t.wakeAt(t.now.Add(startsFirstLook))
 	default:
 		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: fmt.Sprintf("it has been well for %v", r.Update.Steady)})
 	}
 	return true
-}
-
-// A deployment ends one trial after its last start. So while a node has a crowd of processes to launch, its trials last up to startsFirstFor
-// longer. The stops that follow them would take processor time from the launches.
-const (
-	startsFirstCrowd = 8
-	startsFirstFor   = 3 * time.Second
-	startsFirstLook  = 100 * time.Millisecond
-)
-
-// launchesCrowd reports whether many starts are under way that have no process yet.
-func (t *turn) launchesCrowd() bool {
-	if t.launches == nil {
-		t.launches = new(0)
-		for key := range t.own.Busy {
-			if r := t.s.Instances.Ref(key); r != nil && r.Phase == state.Starting && t.own.Processes[key].PID == 0 {
-				*t.launches++
-			}
-		}
-	}
-	return *t.launches >= startsFirstCrowd
 }
 
 // stop claims the end of an obsolete or halted instance once its gate is open.

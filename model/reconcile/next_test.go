@@ -343,37 +343,3 @@ func TestPatience(t *testing.T) {
 		}
 	}
 }
-
-// A trial that is over waits for a crowd of launches, but not for ever, and not for a few.
-func TestLaunchesComeBeforeProofs(t *testing.T) {
-	t.Parallel()
-	c := modeltest.NewCluster(t, 1)
-	c.Run(modeltest.Service("a", ""))
-	r := c.Instance("a")
-	for _, k := range []struct {
-		name             string
-		starts, launched int
-		over             time.Duration // since the end of the trial
-		want             string
-	}{
-		{"a few", 7, 0, 0, "prove"},
-		{"a crowd", 8, 0, 0, ""},
-		{"a crowd that has its processes", 20, 13, 0, "prove"},
-		{"a crowd that hangs", 20, 0, 3 * time.Second, "prove"},
-	} {
-		s := withInstance(c.S, r, func(r *state.Instance) { r.Trial, r.Update = true, &state.Update{Steady: time.Second} })
-		o := own()
-		o.Processes[r.Key], o.Well = reconcile.Process{Running: true, Claim: r.Claim}, map[string]time.Time{r.Key: modeltest.Epoch.Add(-time.Second - k.over)}
-		for i := range k.starts {
-			key := state.InstanceKey(r.Node, fmt.Sprint("other", i))
-			s = withInstance(s, r, func(r *state.Instance) { r.Key, r.Phase = key, state.Starting })
-			if o.Busy[key] = true; i < k.launched {
-				o.Processes[key] = reconcile.Process{Running: true, PID: 100 + i}
-			}
-		}
-		steps, wake := reconcile.Next(s, r.Node, o, modeltest.Epoch)
-		if got := stepsOf(steps); got != k.want || got == "" && wake.IsZero() {
-			t.Errorf("%s: got %q and wake %v, want %q", k.name, got, wake, k.want)
-		}
-	}
-}

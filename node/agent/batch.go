@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -14,6 +15,8 @@ type batcher struct {
 	replica Replica
 	coming  func() int // how many steps have not reported yet: see own.toReport
 	in      chan pendingReport
+
+	launchedAt atomic.Pointer[time.Time] // nil before the first launch
 }
 
 type pendingReport struct {
@@ -41,9 +44,10 @@ const (
 	entryLinger = 10 * time.Millisecond
 	// crowd is the number of steps under way from which the reports of services that nothing depends on are calm.
 	crowd = 8
-	// slowBeat is the beat of calm reports while more than maxSteps others are still to come. Each batch of new instances
-	// causes three more entries in an upgrade: its proof, and the claim and the report of the stops.
-	slowBeat = 3 * entryBeat
+	// A deployment ends one trial after its last launch. So calm reports wait up to launchesFirst while the keeper launches a process
+	// every launchGap or faster. Their entries, and the stops that follow, would take processor time from the launches.
+	launchesFirst = 2 * time.Second
+	launchGap     = 100 * time.Millisecond
 )
 
 func newBatcher(node string, r Replica, coming func() int) *batcher {
@@ -75,11 +79,8 @@ func (b *batcher) run(ctx context.Context) {
 		case first := <-b.in:
 			now := time.Now()
 			until := now.Add(entryLinger)
-			switch {
-			case first.calm && b.coming() > maxSteps:
-				until = nextBeat(slowBeat)
-			case first.calm || paid.Sub(now) > entryBurst*entryBeat:
-				until = nextBeat(entryBeat)
+			if first.calm || paid.Sub(now) > entryBurst*entryBeat {
+				until = nextBeat()
 			}
 			batch := b.gather(ctx, first, until)
 			now = time.Now()
@@ -89,35 +90,39 @@ func (b *batcher) run(ctx context.Context) {
 	}
 }
 
-func nextBeat(beat time.Duration) time.Time { return time.Now().Truncate(beat).Add(beat) }
+func nextBeat() time.Time { return time.Now().Truncate(entryBeat).Add(entryBeat) }
 
-// gather collects reports until the deadline, or until no more can come. A report that is not calm waits for one entryBeat at most.
+// launched notes that the keeper has launched a process.
+func (b *batcher) launched() { b.launchedAt.Store(new(time.Now())) }
+
+func (b *batcher) launching() bool {
+	at := b.launchedAt.Load()
+	return at != nil && time.Since(*at) < launchGap
+}
+
+// gather collects reports until the deadline, or until no more can come. Calm reports skip beats while the keeper is launching.
 func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Time) []pendingReport {
-	batch := []pendingReport{first}
+	batch, calm, began := []pendingReport{first}, first.calm, time.Now()
 	late := time.NewTimer(time.Until(until))
 	defer late.Stop()
-	add := func(p pendingReport) {
-		batch = append(batch, p)
-		if beat := nextBeat(entryBeat); !p.calm && beat.Before(until) {
-			until = beat
-			late.Reset(time.Until(until))
-		}
-	}
-	for len(batch) < maxBatch {
+	add := func(p pendingReport) { batch, calm = append(batch, p), calm && p.calm }
+	for over := false; len(batch) < maxBatch; {
 		select {
 		case p := <-b.in:
 			add(p)
 			continue
 		default:
 		}
-		if !time.Now().Before(until) || b.coming() == 0 {
+		if over || b.coming() == 0 {
 			break
 		}
 		select {
 		case p := <-b.in:
 			add(p)
 		case <-late.C:
-			until = time.Time{} // it has passed, even if the wall clock was set back
+			if over = !calm || !b.launching() || time.Since(began) >= launchesFirst; !over {
+				late.Reset(time.Until(nextBeat()))
+			}
 		case <-ctx.Done():
 			return batch
 		}

@@ -80,25 +80,34 @@ func TestCalmReportsWaitForTheBeat(t *testing.T) {
 	})
 }
 
-// In a crowd, calm reports skip beats. Any other report takes them along at the next beat.
-func TestSlowBeat(t *testing.T) {
+// While the keeper launches, calm reports skip beats, but not for ever. Any other report takes them along at the next beat.
+func TestLaunchesComeFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := newBatcher("n1", &noted{}, func() int { return maxSteps + 1 })
+		b := newBatcher("n1", &noted{}, func() int { return 1 })
 		go b.run(t.Context())
 		took := func(calm bool) time.Duration {
 			began := time.Now()
 			_, _, _ = b.report(t.Context(), state.Report{}, calm)
 			return time.Since(began)
 		}
-		time.Sleep(time.Until(nextBeat(slowBeat)))
-		if d := took(true); d != slowBeat {
+		const launching = launchesFirst + 3*entryBeat - launchGap/2
+		time.Sleep(time.Until(nextBeat()))
+		go func() {
+			for began := time.Now(); time.Since(began) <= launching; time.Sleep(launchGap / 2) {
+				b.launched()
+			}
+		}()
+		if d := took(true); d != launchesFirst {
 			t.Errorf("a calm report waited for %v", d)
 		}
 		go took(true)
 		synctest.Wait()
 		if d := took(false); d != entryBeat {
 			t.Errorf("a report behind a calm one waited for %v", d)
+		}
+		if d := took(true); d != 3*entryBeat {
+			t.Errorf("a calm report waited for %v, but the launches ended within %v", d, 2*entryBeat)
 		}
 	})
 }
