@@ -448,6 +448,17 @@ func brief(c state.Command) string {
 	return fmt.Sprint(c)
 }
 
+// checkShortcut fails if AwaitsTrial keeps an instance that CanStop would let go.
+func (s *sim) checkShortcut(st *state.State, node string) {
+	for _, old := range st.Instances.Refs(node + "/") {
+		for _, next := range st.Instances.Refs(node + "/") {
+			if state.AwaitsTrial(st, old, next) && state.CanStop(st, *old) == "" {
+				s.fatal("%s may stop, but awaits the trial of %s", old.Key, next.Key)
+			}
+		}
+	}
+}
+
 func (s *sim) act(n *simNode) {
 	st := s.log[n.seen]
 	for key := range st.Instances.Prefix(n.id + "/") {
@@ -463,6 +474,7 @@ func (s *sim) act(n *simNode) {
 		own.Busy[k] = true
 	}
 	own.Callers, own.Idle = s.clients(n)
+	s.checkShortcut(st, n.id)
 	steps, _ := reconcile.Next(st, n.id, own, s.now)
 	for _, step := range steps {
 		if _, busy := n.busy[step.Key()]; busy {

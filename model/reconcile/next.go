@@ -139,6 +139,12 @@ func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wa
 		return nil, time.Time{} // claims would be refused; running processes are left alone for now
 	}
 	t.orphans()
+	t.trials = map[[2]string]*state.Instance{}
+	for _, r := range s.Instances.Refs(self + "/") {
+		if r.Trial && !r.Obsolete {
+			t.trials[[2]string{r.System, r.Service}] = r
+		}
+	}
 	for key, r := range s.Instances.Refs(self + "/") {
 		if !own.Busy[key] {
 			t.inst(*r)
@@ -166,6 +172,7 @@ type turn struct {
 	now      time.Time
 	steps    []Step
 	leftover leftovers
+	trials   map[[2]string]*state.Instance // this node's instances on trial, by system and service
 }
 
 // leftovers are running processes that State does not want: the services and ports that they block.
@@ -405,7 +412,10 @@ func (t *turn) onTrial(r state.Instance) bool {
 
 // stop claims the end of an obsolete or halted instance once its gate is open.
 func (t *turn) stop(r state.Instance) bool {
-	if !r.Obsolete && r.Halted == "" || state.CanStop(t.s, r) != "" {
+	if !r.Obsolete && r.Halted == "" {
+		return false
+	}
+	if next := t.trials[[2]string{r.System, r.Service}]; next != nil && state.AwaitsTrial(t.s, &r, next) || state.CanStop(t.s, r) != "" {
 		return false
 	}
 	why := "nothing needs it any more"

@@ -177,8 +177,8 @@ func (t *tx) makeGeneration(p Pending) Result {
 			}
 		}
 	}
-	for k := range t.s.ByService.Prefix(b.System + "/") {
-		if p := t.s.Instances.Ref(instanceOfServiceKey(k)); p.Obsolete && (p.SaveFailed || p.Phase.Gone()) { // the others would be stored as they are
+	for p := range t.s.refsUnder(b.System + "/") {
+		if p.Obsolete && (p.SaveFailed || p.Phase.Gone()) { // the others would be stored as they are
 			r := *p
 			r.SaveFailed = r.SaveFailed && !MustMove(t.s, r.InstanceSpec) // a save for a move is retried
 			t.setInstance(r)

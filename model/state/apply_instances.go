@@ -67,8 +67,8 @@ func onTrial(s *State, spec InstanceSpec) bool {
 	if spec.Update == nil || spec.Update.Steady == 0 {
 		return false
 	}
-	for k := range s.ByService.Prefix(spec.System + "/" + spec.Service + "/") {
-		if s.Instances.Ref(instanceOfServiceKey(k)).Serves() {
+	for o := range s.refsUnder(spec.System + "/" + spec.Service + "/") {
+		if o.Serves() {
 			return true
 		}
 	}

@@ -59,7 +59,8 @@ func generationOpened(s *State, system string) string {
 	return ""
 }
 
-// mayEnd holds when nothing alive needs the obsolete instance r any more. all are the instances of its service.
+// mayEnd holds when nothing alive needs the obsolete instance r any more. all are the instances of its service. The
+// caller checks generationOpened first, because that is cheaper than finding them.
 func mayEnd(s *State, r Instance, all []Instance) string {
 	if why := notReplaceable(s, r, all); why != "" {
 		return why
@@ -126,12 +127,8 @@ func afterActive(s *State, r Instance) string {
 
 // placeFree holds when no other instance of the same service, node and container is alive.
 func placeFree(s *State, r Instance) string {
-	for k := range s.ByService.Prefix(r.System + "/" + r.Service + "/") {
-		key := instanceOfServiceKey(k)
-		if key == r.Key {
-			continue
-		}
-		if o := s.Instances.At(key); o.Node == r.Node && o.Container == r.Container && o.Phase.Alive() && !beside(r, o) {
+	for o := range s.refsUnder(r.System + "/" + r.Service + "/") {
+		if o.Key != r.Key && o.Node == r.Node && o.Container == r.Container && o.Phase.Alive() && !beside(r, *o) {
 			return fmt.Sprintf("the %s it replaces is %s", o.Service, o.Phase)
 		}
 	}

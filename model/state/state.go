@@ -577,15 +577,26 @@ func (s *State) SystemInstances(system string) []Instance { return s.instancesUn
 
 // instancesUnder returns those whose key in ByService has a prefix.
 func (s *State) instancesUnder(prefix string) []Instance {
-	keys := make([]string, 0, 8) // on the stack; an Instance is too large to be copied while a slice grows
-	for k := range s.ByService.Prefix(prefix) {
-		keys = append(keys, k)
+	refs := make([]*Instance, 0, 8) // on the stack; an Instance is too large to be copied while a slice grows
+	for r := range s.refsUnder(prefix) {
+		refs = append(refs, r)
 	}
-	instances := slices.Grow([]Instance(nil), len(keys))
-	for _, k := range keys {
-		instances = append(instances, s.Instances.At(instanceOfServiceKey(k)))
+	instances := slices.Grow([]Instance(nil), len(refs))
+	for _, r := range refs {
+		instances = append(instances, *r)
 	}
 	return instances
+}
+
+// refsUnder is instancesUnder without copies. The caller must not change the instances.
+func (s *State) refsUnder(prefix string) iter.Seq[*Instance] {
+	return func(yield func(*Instance) bool) {
+		for k := range s.ByService.Refs(prefix) {
+			if r := s.Instances.Ref(instanceOfServiceKey(k)); r != nil && !yield(r) {
+				return
+			}
+		}
+	}
 }
 
 // UnsettledKey returns the instance's key in the Unsettled index, by system and phase. It is "" for an instance of the

@@ -136,8 +136,8 @@ func itsTurn(s *State, r Instance) string {
 	if r.Update == nil || !r.Trial {
 		return ""
 	}
-	tried, busy := 0, Instance{}
-	for _, o := range s.ServiceInstances(r.System, r.Service) {
+	tried, busy := 0, (*Instance)(nil)
+	for o := range s.refsUnder(r.System + "/" + r.Service + "/") {
 		if o.Key != r.Key && !o.Obsolete && (o.Phase == Starting || o.Phase == Restoring || o.Phase == Active && o.Trial) {
 			tried, busy = tried+1, o
 		}
@@ -178,6 +178,13 @@ func keptUp(s *State, r Instance, all []Instance) string {
 		return ""
 	}
 	return why
+}
+
+// AwaitsTrial reports whether r must keep serving because successor runs on trial beside it. It is a shortcut: CanStop would
+// refuse too, but has to look up the instances of the service.
+func AwaitsTrial(s *State, r, successor *Instance) bool {
+	runs := successor.Phase == Starting || successor.Phase == Active
+	return s.Version >= 2 && runs && successor.Trial && !successor.Obsolete && successor.Halted == "" && r.Serves() && beside(*successor, *r) && !yields(s, *r)
 }
 
 // inTheWay reports whether another service's new instance needs a port number of r.
