@@ -62,15 +62,23 @@ type Memory struct {
 	Composed map[string]string
 	Flaps    map[string]Flap  // by node id
 	Prints   map[string]Print // by system: see nodesPrint
+
+	inputs      inputs
+	inputsSince time.Time // when Decide first saw inputs
+}
+
+// inputs are the tables whose changes can call for an adaptation.
+type inputs struct {
+	nodes   state.Table[state.Node]
+	custody state.Table[state.Custody]
+	secrets state.Table[state.Secret]
 }
 
 // Print caches a result of nodesPrint, with the parts of State from which it was computed.
 type Print struct {
-	system  state.System
-	nodes   state.Table[state.Node]
-	custody state.Table[state.Custody]
-	secrets state.Table[state.Secret]
-	sum     string
+	system state.System
+	inputs inputs
+	sum    string
 }
 
 // Flap is what the leader remembers of a node that it marked down.
@@ -91,6 +99,9 @@ func (f Flap) steadyFor() time.Duration { return Backoff(f.Downs - 1) }
 func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Command, next Memory, wake time.Time) {
 	d := &decision{s: s, v: v, old: m, now: now, next: Memory{Seen: map[string]time.Time{}, Composed: map[string]string{}, Prints: map[string]Print{}}}
 	d.next.Flaps = maps.Clone(m.Flaps)
+	if d.next.inputs, d.next.inputsSince = (inputs{s.Nodes, s.Custody, s.Secrets}), m.inputsSince; d.next.inputs != m.inputs {
+		d.next.inputsSince = now
+	}
 	if cmds := d.liveness(); len(cmds) > 0 {
 		m.Flaps = d.next.Flaps
 		return cmds, m, time.Time{} // compose only after these commands are applied
@@ -418,6 +429,14 @@ func (d *decision) propose(p plan.Plan, draft plan.Draft) {
 	d.cmds = append(d.cmds, p.Commands(draft)...)
 }
 
+// justComposed reports whether the newest generation is a deploy that this leader composed for the nodes as they still are.
+// The leader takes a deploy's time before it reads State, so nothing has changed if the inputs are older than that.
+func (d *decision) justComposed(sys state.System) bool {
+	g, _ := d.s.Generation(sys.Name, sys.Generation)
+	isNew := d.old.inputs == d.next.inputs && d.old.Prints[sys.Name].system.Generation == g.Base
+	return g.Kind == state.KindDeploy && isNew && g.At.After(d.next.inputsSince) && !g.At.After(d.now)
+}
+
 // adapt composes the newest intent again if the nodes have changed since it was last composed. Instances move from down
 // or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
@@ -425,7 +444,9 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	if d.old.Composed[sys.Name] == print {
 		return false
 	}
-	d.next.Composed[sys.Name] = print
+	if d.next.Composed[sys.Name] = print; d.justComposed(sys) {
+		return false
+	}
 	p, diags := plan.AdaptationBy(d.v.parser(), d.s, in)
 	if diags.HasErrors() {
 		d.stuckRunning(sys, in, "composing for the nodes that are left: "+diags.Error())
@@ -465,7 +486,7 @@ func (d *decision) stuckRunning(sys state.System, in state.Intent, why string) {
 // nodesPrint returns a fingerprint of adapt's inputs: the generation, the versions of secrets, and each node's status,
 // address and attributes.
 func (d *decision) nodesPrint(sys state.System) string {
-	p := Print{system: sys, nodes: d.s.Nodes, custody: d.s.Custody, secrets: d.s.Secrets, sum: d.old.Prints[sys.Name].sum}
+	p := Print{system: sys, inputs: d.next.inputs, sum: d.old.Prints[sys.Name].sum}
 	if p != d.old.Prints[sys.Name] {
 		p.sum = nodesSum(d.s, sys)
 	}

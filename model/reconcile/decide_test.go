@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -269,5 +270,55 @@ func TestReasons(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s", strings.Join(got, "\n"))
+	}
+}
+
+// TestDeployIsComposedOnce has a node fail around the time of a deploy. The leader may trust the deploy's placement only if that is newer.
+func TestDeployIsComposedOnce(t *testing.T) {
+	t.Parallel()
+	text := modeltest.Service("a", "") + modeltest.Service("b", "")
+	for _, k := range []struct {
+		name               string
+		deployed           time.Duration // the deploy's time; the leader looks at 0, 2 and 4 s
+		downEarly, downNow bool          // n2 goes down after the deploy was composed: before the second look, or the third
+		newLeader          bool
+		composes           int
+		want               string
+	}{
+		{name: "nothing changed", deployed: time.Second},
+		{name: "a node failed, and the leader saw that first", deployed: time.Second, downEarly: true, composes: 1, want: "begin adapt"},
+		{name: "a node failed", deployed: 3 * time.Second, downNow: true, composes: 1, want: "begin adapt"},
+		{name: "a new leader", deployed: time.Second, newLeader: true, composes: 1},
+		{name: "another leader's clock was ahead", deployed: time.Hour, downEarly: true, composes: 1, want: "begin adapt"},
+	} {
+		t.Run(k.name, func(t *testing.T) {
+			c, composes := modeltest.NewCluster(t, 2), 0
+			view := reconcile.View{Parse: func(src state.Source) (*config.Model, config.Diagnostics) {
+				composes++
+				return config.ParseKnown(src)
+			}}
+			_, memory, _ := reconcile.Decide(c.S, view, reconcile.Memory{}, modeltest.Epoch)
+			deploy := c.Plan(text).Commands(plan.Draft{ID: "p", Kind: state.KindDeploy, Source: modeltest.Source(text), At: modeltest.Epoch.Add(k.deployed)})
+			if k.downEarly {
+				c.Down("n2")
+			}
+			_, memory, _ = reconcile.Decide(c.S, view, memory, modeltest.Epoch.Add(2*time.Second))
+			if c.Must(deploy...); k.downNow {
+				c.Down("n2")
+			}
+			if k.newLeader {
+				memory = reconcile.Memory{}
+			}
+			cmds, memory, _ := reconcile.Decide(c.S, view, memory, modeltest.Epoch.Add(4*time.Second))
+			if got := kinds(cmds); got != k.want || composes != k.composes {
+				t.Fatalf("%q after %d compositions", got, composes)
+			}
+			if k.want == "" {
+				c.Down("n2")
+				if cmds, _, _ := reconcile.Decide(c.S, view, memory, modeltest.Epoch.Add(5*time.Second)); kinds(cmds) != "begin adapt" {
+					t.Errorf("after a later failure: %q", kinds(cmds))
+				}
+			}
+		})
 	}
 }

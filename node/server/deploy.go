@@ -401,6 +401,7 @@ func (n *deploys) postCompose(r *http.Request) (any, error) {
 // composeHere composes again on the leader's State and stores the generation. It refuses if the result is not the plan
 // that the operator saw.
 func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply, error) {
+	at := time.Now().UTC() // before State is read: reconcile.Decide concludes from it which nodes the generation was composed for
 	s, err := n.fsm.Read(ctx)
 	if err != nil {
 		return api.DeployReply{}, err
@@ -429,7 +430,7 @@ func (n *deploys) composeHere(ctx context.Context, req origin) (api.DeployReply,
 		return api.DeployReply{}, &api.Error{Code: api.CodeStale, Message: "the cluster changed since the plan was made", Hint: "Look at a fresh plan."}
 	}
 	d := u.draft
-	d.ID, d.By, d.Why, d.At, d.Origin = req.Proposal, req.By, cmp.Or(req.Why, d.Why), time.Now().UTC(), cmp.Or(d.Origin, req.Origin)
+	d.ID, d.By, d.Why, d.At, d.Origin = req.Proposal, req.By, cmp.Or(req.Why, d.Why), at, cmp.Or(d.Origin, req.Origin)
 	res, err := n.proposeAll(ctx, u.plan.Commands(d))
 	if err != nil {
 		return api.DeployReply{}, err
