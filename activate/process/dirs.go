@@ -31,13 +31,17 @@ func makeDirs(in activate.Instance, user *keeper.User) error {
 			return fmt.Errorf("empty TMPDIR: %w", err)
 		}
 	}
-	if err := adopt(in.StateDir, user); err != nil {
-		return fmt.Errorf("make directory %q: %w", in.StateDir, err)
-	}
-	for _, d := range []string{in.StateDir, tempDir(in)} {
-		if err := ownDir(d, user); err != nil {
-			return fmt.Errorf("make directory %q: %w", d, err)
+	if !isOwnDir(in.StateDir, user) {
+		err := adopt(in.StateDir, user)
+		if err == nil {
+			err = ownDir(in.StateDir, user)
 		}
+		if err != nil {
+			return fmt.Errorf("make directory %q: %w", in.StateDir, err)
+		}
+	}
+	if err := ownDir(tempDir(in), user); err != nil {
+		return fmt.Errorf("make directory %q: %w", tempDir(in), err)
 	}
 	if len(in.Secrets) > 0 {
 		if err := os.MkdirAll(in.SecretsDir, 0o711); err != nil {
@@ -100,6 +104,12 @@ func adopt(dir string, user *keeper.User) error {
 		return nil
 	}
 	return statedir.Adopt(dir, &statedir.Owner{UID: int(user.UID), GID: int(user.GID)})
+}
+
+// isOwnDir reports whether dir is already as ownDir leaves it, which is so for every start but a service's first.
+func isOwnDir(dir string, user *keeper.User) bool {
+	var st unix.Stat_t
+	return unix.Lstat(dir, &st) == nil && st.Mode == unix.S_IFDIR|0o700 && (user == nil || st.Uid == user.UID && st.Gid == user.GID)
 }
 
 // ownDir makes dir a directory of mode 0700 that belongs to user (nil: the agent's). It refuses a symbolic link, which

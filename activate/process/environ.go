@@ -14,7 +14,9 @@ import (
 
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-func tempDir(in activate.Instance) string { return filepath.Join(in.RunDir, "tmp") }
+const tempName = "tmp" // of TMPDIR in the run directory
+
+func tempDir(in activate.Instance) string { return filepath.Join(in.RunDir, tempName) }
 
 // environ returns the sorted environment of the instance, without the keeper's mark. notify is the path of its notify socket, or "".
 func environ(in activate.Instance, id identity, notify string) ([]string, error) {

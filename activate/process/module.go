@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
@@ -29,6 +28,7 @@ type Module struct {
 	prefix string             // of the keeper's ids that are this module's: process:INSTANCE#ATTEMPT
 	marks  *registry.Registry // nil: the states are another module's
 	forks  chan struct{}      // holds one for each start that is being launched
+	trash  trash
 }
 
 var _ activate.Module = (*Module)(nil)
@@ -42,7 +42,7 @@ func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 
 // NewFor makes a Module that runs programs for another module. Its starts are visible only to that module.
 func NewFor(module string, k *keeper.Client, log *slog.Logger) *Module {
-	return &Module{keeper: k, log: log, prefix: module + ":", forks: make(chan struct{}, maxForks)}
+	return &Module{keeper: k, log: log, prefix: module + ":", forks: make(chan struct{}, maxForks), trash: trash{log: log}}
 }
 
 func (m *Module) keeperID(inst string, attempt int) string {
@@ -203,10 +203,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	if in.RunDir != "" { // both are mostly empty, and RemoveAll needs a dozen system calls for that
-		_, _ = syscall.Rmdir(tempDir(in)), syscall.Rmdir(in.RunDir)
-	}
-	if err := errors.Join(os.RemoveAll(in.RunDir), os.RemoveAll(in.SecretsDir)); err != nil {
+	if err := errors.Join(m.trash.remove(in), os.RemoveAll(in.SecretsDir)); err != nil {
 		return fmt.Errorf("remove the run directory of %q: %w", in.Service, err)
 	}
 	return m.markStopped(in)
