@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -32,9 +33,10 @@ const (
 // operation is one deploy, undeploy or rollback: plan, ask, propose, watch.
 type operation struct {
 	*console
-	kind   string
-	client *api.Client
-	req    api.PlanRequest
+	kind    string
+	client  *api.Client
+	req     api.PlanRequest
+	planner source.Planner // nil means client.Plan
 
 	yes, noWait, rebuild bool
 	inventories          []string
@@ -313,7 +315,10 @@ func (op *operation) propose(ctx context.Context) (reply api.DeployReply, err er
 
 // plan asks the node for the plan.
 func (op *operation) plan(ctx context.Context) (api.Plan, error) {
-	plan, err := op.client.Plan(ctx, op.req)
+	if op.planner == nil {
+		op.planner = op.client.Plan
+	}
+	plan, err := op.planner(ctx, op.req)
 	plan.Warnings = append(plan.Warnings, op.notes...)
 	return plan, err
 }

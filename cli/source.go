@@ -40,6 +40,7 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if err := source.AddValues(src, op.given, op.getenv); err != nil {
 		return err
 	}
+	op.planner = source.PlanEarly(ctx, op.client.Plan, op.req, src.Files)
 	m, err := op.parse(src, source.Known(dir, src))
 	if err != nil {
 		return err

@@ -255,6 +255,19 @@ type PlanRequest struct {
 	Explain []string `json:"explain,omitempty"`
 }
 
+// LargeModel is the size in bytes from which a model takes noticeable time to parse, about 100 services. The leader plans such a
+// model: it has to parse and compose for the deploy in any case, and then does both only once.
+const LargeModel = 16 << 10
+
+// IsLarge reports whether the request's files have LargeModel bytes or more.
+func (req PlanRequest) IsLarge() bool {
+	size := 0
+	for _, text := range req.Files {
+		size += len(text)
+	}
+	return size >= LargeModel
+}
+
 // MaxExplained bounds the services that a plan explains.
 const MaxExplained = 100
 

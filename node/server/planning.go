@@ -14,10 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 )
 
-// largeModel is the size in bytes from which the leader makes the plan, about 100 services. The leader has to parse and
-// compose for the deploy in any case, and then does both only once.
-const largeModel = 16 << 10
-
 // leaderPlanTimeout is how long a node waits for the leader's plan before it makes the plan itself.
 const leaderPlanTimeout = 3 * time.Second
 
@@ -25,14 +21,6 @@ const leaderPlanTimeout = 3 * time.Second
 type planRequest struct {
 	api.PlanRequest
 	Schemas map[string]state.Schema `json:"schemas,omitempty"`
-}
-
-func (req planRequest) isLarge() bool {
-	size := 0
-	for _, text := range req.Files {
-		size += len(text)
-	}
-	return size >= largeModel
 }
 
 func (req planRequest) sum() [sha256.Size]byte { return sha256.Sum256(mustJSON(req)) }
@@ -53,7 +41,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if req.isLarge() && !n.fsm.IsLeader() && s.Nodes.At(n.id.ID).Server {
+	if req.IsLarge() && !n.fsm.IsLeader() && s.Nodes.At(n.id.ID).Server {
 		if out, err := n.leaderPlan(ctx, req); err == nil {
 			return out, nil
 		} // else the model is wrong, or the leader is gone or of an older release: this node finds out which
@@ -104,7 +92,7 @@ func (n *deploys) plan(s *state.State, req planRequest) (api.Plan, error) {
 	if err != nil {
 		return api.Plan{}, err
 	}
-	if req.isLarge() && !u.same && n.fsm.IsLeader() {
+	if req.IsLarge() && !u.same && n.fsm.IsLeader() {
 		n.last.keep(s, req, u)
 	}
 	out := apiPlan(s, u)
