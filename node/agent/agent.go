@@ -84,6 +84,7 @@ type Agent struct {
 	Lacks     *Lacks
 	Logins    *Logins
 	Locks     *UpgradeLocks
+	Crowded   func() bool // reports whether so many steps are under way that their reports may be waiting
 
 	cfg       Config
 	modules   modules
@@ -115,7 +116,7 @@ func New(cfg Config) *Agent {
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: newBatcher(cfg.Node, cfg.Replica, all.own.toReport),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
-	all.wake = a.wake
+	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
 }
 

@@ -111,6 +111,8 @@ func (o *own) underWay() int {
 	return len(o.running)
 }
 
+func (o *own) crowded() bool { return o.underWay() >= crowd }
+
 // reserve marks a key as busy, and reports whether it was free.
 func (o *own) reserve(key string, kind reconcile.StepKind) bool {
 	o.mu.Lock()

@@ -212,7 +212,7 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 // nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
-	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.underWay() >= crowd && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
+	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.crowded() && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
 	index, verdict, err := a.batch.report(ctx, rep, calm)
 	if err != nil {
 		if ctx.Err() == nil {

@@ -54,8 +54,9 @@ type Replica interface {
 	Watch() (changed <-chan struct{}, stop func())
 }
 
-// Follow keeps the journal up to date until ctx ends. It writes the last changes before it returns.
-func (f File) Follow(ctx context.Context, r Replica, log *slog.Logger) error {
+// Follow keeps the journal up to date until ctx ends. It writes the last changes before it returns. While busy reports true,
+// more changes are about to come, and Follow waits as if they had.
+func (f File) Follow(ctx context.Context, r Replica, busy func() bool, log *slog.Logger) error {
 	changed, stop := r.Watch()
 	defer stop()
 	durable.Sweep(string(f))
@@ -68,7 +69,7 @@ func (f File) Follow(ctx context.Context, r Replica, log *slog.Logger) error {
 			wait.Until(ctx, time.Time{}, changed)
 			continue
 		}
-		awaitQuiet(ctx, r, pause)
+		awaitQuiet(ctx, r, busy, pause)
 		began, s := time.Now(), r.State()
 		if err := f.Write(s); err != nil {
 			log.Warn("writing the journal", "err", err)
@@ -81,11 +82,11 @@ func (f File) Follow(ctx context.Context, r Replica, log *slog.Logger) error {
 }
 
 // awaitQuiet waits until State has not changed for a while, or until it has to be written anyway.
-func awaitQuiet(ctx context.Context, r Replica, pause time.Duration) {
+func awaitQuiet(ctx context.Context, r Replica, busy func() bool, pause time.Duration) {
 	end := time.Now().Add(max(late, pause))
 	for ctx.Err() == nil && time.Now().Before(end) {
 		before := r.State().Index
-		if wait.For(ctx, pause); r.State().Index == before {
+		if wait.For(ctx, pause); r.State().Index == before && !busy() {
 			return
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -38,5 +40,23 @@ func TestReadWhatWasWritten(t *testing.T) {
 		if _, err := f.Read(); err == nil || !strings.Contains(err.Error(), string(f)) {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+type stillReplica struct{ s *state.State }
+
+func (r stillReplica) State() *state.State              { return r.s }
+func (r stillReplica) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+
+func TestQuietIsAwaitedWhileBusy(t *testing.T) {
+	t.Parallel()
+	for _, k := range []struct{ busyFor, want time.Duration }{{0, quiet}, {2500 * time.Millisecond, 3 * quiet}, {time.Hour, late}} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			awaitQuiet(t.Context(), stillReplica{&state.State{}}, func() bool { return time.Since(began) < k.busyFor }, quiet)
+			if got := time.Since(began); got != k.want {
+				t.Errorf("busy for %v: waited %v on the test's clock, want %v", k.busyFor, got, k.want)
+			}
+		})
 	}
 }
