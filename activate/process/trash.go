@@ -17,8 +17,8 @@ const (
 	stopGap = 500 * time.Millisecond
 	// fewStops is the number of stops of a series that remove their run directories at once.
 	fewStops = 8
-	// maxTrash bounds the directories that wait for their removal.
-	maxTrash = 4096
+	// maxSeries ends a series although stops go on. It bounds how long a directory waits.
+	maxSeries = 5 * time.Second
 )
 
 // trash removes run directories. Freeing their blocks can cost more than ending a process, and a deployment waits for each stop.
@@ -29,6 +29,7 @@ type trash struct {
 
 	mu    sync.Mutex // guards what follows
 	stops int        // in this series
+	began time.Time
 	dirs  []string
 	over  *time.Timer // calls empty
 }
@@ -52,19 +53,27 @@ func (t *trash) remove(in activate.Instance) error {
 func (t *trash) inSeries() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.over == nil {
-		t.over = time.AfterFunc(stopGap, t.empty)
+	if t.stops++; t.stops == 1 {
+		t.began = time.Now()
 	}
-	t.over.Reset(stopGap)
-	t.stops++
-	return t.stops > fewStops && len(t.dirs) < maxTrash
+	t.extend()
+	return t.stops > fewStops
+}
+
+// extend sets the end of the series. t.mu is held.
+func (t *trash) extend() {
+	left := min(stopGap, maxSeries-time.Since(t.began))
+	if t.over == nil {
+		t.over = time.AfterFunc(left, t.empty)
+	}
+	t.over.Reset(left)
 }
 
 func (t *trash) add(dir string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dirs = append(t.dirs, dir)
-	t.over.Reset(stopGap) // it may have fired during a slow rename
+	t.extend() // the series may have ended during a slow rename
 }
 
 func (t *trash) empty() {
