@@ -303,3 +303,32 @@ func TestLeaseOfNodeThatIsCutOff(t *testing.T) {
 		}
 	}
 }
+
+// TestLostItsPlace: web stops under top, because the exclusive db is about to move. Only the loss of web's node explains that web goes elsewhere.
+func TestLostItsPlace(t *testing.T) {
+	for _, k := range []struct {
+		name       string
+		back       int64 // the second at which the agent of web's node, killed at 10, is back
+		alone      string
+		dependency string
+		excused    bool
+	}{
+		{"its node was given up", 14, "db1", "db", true},
+		{"its node was back at once", 10, "db1", "db", false},
+		{"db is not exclusive", 14, "", "db", false},
+		{"web does not need db", 14, "db1", "cache", false},
+	} {
+		bad := stopOrder(Observation{Holds: []Hold{{Boot: k.alone}}, Events: []Event{
+			{Seq: 1, At: second(1), Kind: EventStart, Service: "web", Node: "n1", Boot: "web1", Epoch: "2", Deps: []Dep{{Service: k.dependency}}},
+			{Seq: 2, At: second(2), Kind: EventStart, Service: "top", Node: "n2", Boot: "top1", Epoch: "3", Deps: []Dep{{Service: "web"}}},
+			{Seq: 3, At: second(10), Kind: EventFault, Node: "n1", Detail: faultAgentKilled},
+			{Seq: 4, At: second(10), Kind: EventStop, Service: "web", Node: "n1", Boot: "web1", Epoch: "2"},
+			{Seq: 5, At: second(10), Kind: EventStop, Service: "db", Node: "n3", Boot: "db1", Epoch: "1"},
+			{Seq: 6, At: second(k.back), Kind: EventFault, Node: "n1", Detail: agentStarted},
+			{Seq: 7, At: second(15), Kind: EventReady, Service: "web", Node: "n2", Boot: "web2", Epoch: "9"},
+		}})
+		if (len(bad) == 0) != k.excused {
+			t.Errorf("%s: %v", k.name, bad)
+		}
+	}
+}

@@ -148,6 +148,9 @@ func stopOrder(o Observation) (bad []string) {
 		if o.Overtaking && alone[stop.Boot] && h.upgraded(stop) {
 			continue // it made room for a new version in its place, which a later deployment moved before it started
 		}
+		if h.lostItsPlace(stop, o.Events, alone) {
+			continue
+		}
 		for _, start := range h.dependents(stop) {
 			if start.Seq < stop.Seq && start.dependsOn(stop) && h.runs(start, stop.Seq) {
 				say(&bad, "%s@%s was stopped on %s (event %d) while %s@%s still ran on %s", stop.Service, stop.Version,
@@ -163,6 +166,21 @@ func stopOrder(o Observation) (bad []string) {
 func (h *history) succeeded(stop Event) bool {
 	return stop.Address != "" && slices.ContainsFunc(h.ready[named{stop.Service, ""}], func(e Event) bool {
 		return e.Address == stop.Address && e.Boot != stop.Boot && !h.ended(e, stop.Seq, EventStop) && !h.ended(e, stop.Seq, EventExit)
+	})
+}
+
+// lostItsPlace reports whether a process had to stop before its successor could start, and its node was then given up. The
+// dependents rightly kept running for a successor in the same place, which went to another node instead. A process stops first
+// if it is exclusive, or if an exclusive dependency is about to stop. alone has the boots of the exclusive processes.
+func (h *history) lostItsPlace(stop Event, events []Event, alone map[string]bool) bool {
+	ready := h.ready[named{stop.Service, ""}]
+	i := slices.IndexFunc(ready, func(e Event) bool { return e.Seq > stop.Seq })
+	if i < 0 || ready[i].Node == stop.Node || !h.silent(stop.Node, stop.Seq, ready[i].Seq) {
+		return false
+	}
+	return alone[stop.Boot] || slices.ContainsFunc(events, func(dep Event) bool {
+		return dep.Kind == EventStop && alone[dep.Boot] && stop.Seq < dep.Seq && dep.Seq < ready[i].Seq &&
+			slices.ContainsFunc(h.dependents(dep), func(start Event) bool { return start.Boot == stop.Boot })
 	})
 }
 
