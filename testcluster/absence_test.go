@@ -47,10 +47,33 @@ func TestPlannedAbsence(t *testing.T) {
 // has waited for a death.
 func TestSwitchedOff(t *testing.T) {
 	c := real(t, 3, WithSystems("once"))
-	holder, other := c.Node(0), c.Node(2)
+	c.AwaitVoters(3)
+	switchOff(t, c, c.Node(0), c.Node(1), c.Node(2))
+}
+
+// TestFollowerSwitchedOff: the leader stays, and must not take the node's last words for its return.
+func TestFollowerSwitchedOff(t *testing.T) {
+	c := real(t, 3, WithSystems("once"))
+	c.AwaitVoters(3)
+	switchOff(t, c, c.Node(1), c.Node(2), c.Node(0))
+}
+
+// TestWorkerSwitchedOff: the leader knows of a worker through gossip, which notices its end late.
+func TestWorkerSwitchedOff(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	c := New(t, 2, WithSystems("once"))
+	manager, worker := c.Node(0), c.Node(1)
+	manager.Start()
+	startWorker(t, worker, manager)
+	c.AwaitMembers(2)
+	switchOff(t, c, worker, manager, manager)
+}
+
+func switchOff(t *testing.T, c *Cluster, holder, heir, other *Node) {
 	w := &visited{t: t, system: "once", from: other}
-	w.deploy(once("n1"), ExitDone)
-	w.deploy(once("n1", "n2"), ExitDone) // both stay where they are
+	w.deploy(once(holder.Name), ExitDone)
+	w.deploy(once(holder.Name, heir.Name), ExitDone) // both stay where they are
 	w.settled()
 	holder.PowerFails()
 	awaitMember(t, other, holder.Name, "off")
@@ -77,8 +100,8 @@ func TestSwitchedOff(t *testing.T) {
 	}
 	for _, n := range c.Up() {
 		for _, e := range events(t, n) {
-			if e.Kind == "down" && strings.Contains(e.Message, holder.Name) {
-				t.Errorf("its end was taken for a death: %s", e.Message)
+			if (e.Kind == "down" || e.Kind == "up") && strings.Contains(e.Message, holder.Name) {
+				t.Errorf("its end was taken for something else: %s", e.Message)
 			}
 		}
 	}

@@ -153,6 +153,7 @@ func (d *decision) liveness() []state.Command {
 			cmds = append(cmds, state.MarkDown{ID: id, Epoch: n.Epoch, Why: fmt.Sprintf("nothing heard for %.1f s", silent.Seconds())})
 		case !n.Down:
 			d.wakeAt(d.now.Add(limit - silent))
+		case n.Off && id != d.v.Self && !d.heardAgain(n, silent):
 		case d.steady(id, silent):
 			cmds = append(cmds, state.MarkUp{ID: id, Epoch: n.Epoch})
 		case !n.Fenced:
@@ -176,6 +177,15 @@ func (d *decision) overdue(n state.Node) bool {
 
 // awayLook is the longest time between two checks of an away node. State may have shown the absence before View.Gone did.
 const awayLook = 5 * time.Second
+
+// LastWords is how long a node may still be heard after it was marked as switched off. Its agent has said so itself, and is ending.
+const LastWords = 3 * time.Second
+
+// heardAgain reports whether a node that was switched off has been heard since its last words.
+func (d *decision) heardAgain(n state.Node, silent time.Duration) bool {
+	ago, known := d.v.goneFor(n)
+	return known && ago-silent >= LastWords
+}
 
 // wentDown remembers that a node was marked down.
 func (d *decision) wentDown(id string) {

@@ -322,3 +322,28 @@ func TestDeployIsComposedOnce(t *testing.T) {
 		})
 	}
 }
+
+// TestLastWords: a node says itself that it is switched off, so the leader has just heard it.
+func TestLastWords(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 3)
+	c.Upgrade()
+	c.Must(state.SwitchOff{ID: "id-n2", Epoch: c.S.Nodes.At("id-n2").Epoch})
+	epoch := c.S.Nodes.At("id-n2").Epoch
+	for _, k := range []struct {
+		gone   reconcile.Gone
+		silent time.Duration
+		want   string
+	}{
+		{reconcile.Gone{}, 0, ""},
+		{reconcile.Gone{Epoch: epoch}, 0, ""},
+		{reconcile.Gone{Epoch: epoch, For: 3 * time.Second}, 500 * time.Millisecond, ""},
+		{reconcile.Gone{Epoch: epoch, For: 4 * time.Second}, 500 * time.Millisecond, "up id-n2"},
+		{reconcile.Gone{Epoch: epoch, For: time.Hour}, time.Minute, ""},
+	} {
+		view := reconcile.View{Self: "id-n1", Silent: map[string]time.Duration{"id-n2": k.silent}, Gone: map[string]reconcile.Gone{"id-n2": k.gone}}
+		if cmds, _, _ := reconcile.Decide(c.S, view, reconcile.Memory{}, modeltest.Epoch); kinds(cmds) != k.want {
+			t.Errorf("off for %v, silent for %v: %q", k.gone.For, k.silent, kinds(cmds))
+		}
+	}
+}

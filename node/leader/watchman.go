@@ -56,9 +56,9 @@ func (w *watchman) run(ctx context.Context) {
 		}
 		w.tick(time.Since(last) - probeEvery)
 		last = time.Now()
-		servers := w.servers()
+		direct := w.watchedDirectly()
 		for id := range w.cfg.Replica.State().Nodes.All() {
-			sure := !servers[id] && w.cfg.Members.Status(id) == mesh.StatusAlive
+			sure := !direct[id] && w.cfg.Members.Status(id) == mesh.StatusAlive
 			if id != w.cfg.Node && !sure && time.Since(w.cfg.Members.Heard(id)) > probeEvery*3/4 && w.begin(id) {
 				probes.Go(func() { w.probe(ctx, id) })
 			}
@@ -66,19 +66,25 @@ func (w *watchman) run(ctx context.Context) {
 	}
 }
 
-// servers returns the ids of the raft servers.
-func (w *watchman) servers() map[string]bool {
-	servers := map[string]bool{}
+// watchedDirectly returns the ids of the nodes for which gossip does not count. These are the raft servers, and the nodes that
+// were switched off: gossip shows those as alive for a while.
+func (w *watchman) watchedDirectly() map[string]bool {
+	direct := map[string]bool{}
 	for _, s := range w.cfg.Replica.Servers() {
-		servers[s.ID] = true
+		direct[s.ID] = true
 	}
-	return servers
+	for id, n := range w.cfg.Replica.State().Nodes.Refs("") {
+		if n.Off {
+			direct[id] = true
+		}
+	}
+	return direct
 }
 
 // heard returns when a node was last there, as far as anybody knows. w.mu is held.
-func (w *watchman) heard(id string, server bool, now time.Time) time.Time {
+func (w *watchman) heard(id string, direct bool, now time.Time) time.Time {
 	heard := w.cfg.Members.Heard(id)
-	if server {
+	if direct {
 		return heard
 	}
 	switch w.cfg.Members.Status(id) {
@@ -143,7 +149,7 @@ func (w *watchman) view() reconcile.View {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	v.Late = w.late
-	now, nodes, servers := time.Now(), w.cfg.Replica.State().Nodes, w.servers()
+	now, nodes, direct := time.Now(), w.cfg.Replica.State().Nodes, w.watchedDirectly()
 	gone := func(id string, _ time.Time) bool { return !nodes.Has(id) }
 	maps.DeleteFunc(w.met, gone)
 	maps.DeleteFunc(w.alive, gone)
@@ -155,7 +161,7 @@ func (w *watchman) view() reconcile.View {
 		if w.met[id].IsZero() {
 			w.met[id] = now
 		}
-		heard := w.heard(id, servers[id], now)
+		heard := w.heard(id, direct[id], now)
 		if met := w.met[id]; heard.Before(met) { // nothing that was heard earlier counts, for or against the node
 			if now.Sub(met) < probeEvery*2 {
 				continue
