@@ -113,6 +113,8 @@ func cgroups(list []Cgroup) error {
 		return fmt.Errorf("unshare cgroups: %w", err)
 	}
 	if list[0].Mount != cgroupRoot {
+		// Each start of a service copies all mounts, and a real machine has no second, covered set. A user namespace may refuse.
+		_ = unix.Unmount(cgroupRoot, unix.MNT_DETACH)
 		if err := unix.Mount("tmpfs", cgroupRoot, "tmpfs", 0, "mode=755"); err != nil {
 			return fmt.Errorf("hide %q: %w", cgroupRoot, err)
 		}
