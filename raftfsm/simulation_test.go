@@ -402,8 +402,9 @@ func (s *sim) lead() {
 		s.note("leader: %T %+v", c, brief(c))
 	}
 	if len(cmds) > 0 {
+		before := s.state
 		results := s.apply(cmds...)
-		s.tookOver(cmds, results)
+		s.tookOver(before, cmds, results)
 		if slices.ContainsFunc(results, func(r state.Result) bool { return r.Code != state.OK }) {
 			return // as node does: look again
 		}
@@ -412,12 +413,19 @@ func (s *sim) lead() {
 }
 
 // tookOver notes what is acknowledged on the timelines that begin with a take-over: what the copy held.
-func (s *sim) tookOver(cmds []state.Command, results []state.Result) {
+func (s *sim) tookOver(before *state.State, cmds []state.Command, results []state.Result) {
 	for i, c := range cmds {
 		if c, ok := c.(state.TakeOver); ok && results[i].Code == state.OK {
 			snap := s.state.Snapshots.At(state.SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
 			s.truth[c.Service+" on timeline "+results[i].Value] = s.value(c.Service, snap.ID)
 			s.taken++
+			// The data were about to return, so they continue on that timeline. An undo finds the old one as of its newest snapshot.
+			key := state.CustodyKey(c.System, c.Service, c.Container)
+			if old := before.Custody.At(key); old.Wanted == snap.ID {
+				if last, ok := before.NewestOwn(key, func(x state.Snapshot) bool { return x.Timeline == old.Timeline }); ok {
+					s.truth[c.Service+" on timeline "+old.Timeline] = s.value(c.Service, last.ID)
+				}
+			}
 		}
 	}
 }

@@ -82,9 +82,12 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 		if !r.Managed || r.Spec.Timeline == c.NextTimeline() || c.Used {
 			continue
 		}
-		back := state.Return{Service: r.Service, Container: r.Container, Timeline: r.Spec.Timeline}
-		if c.Timeline != r.Spec.Timeline {
-			snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Timeline == r.Spec.Timeline })
+		back := state.Return{Service: r.Service, Container: r.Container, Timeline: afterTakeOvers(s, r)}
+		if back.Timeline == c.NextTimeline() {
+			continue
+		}
+		if c.Timeline != back.Timeline {
+			snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Timeline == back.Timeline })
 			if !ok {
 				continue // no snapshot: the instance is composed for the present data
 			}
@@ -93,6 +96,22 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 		returns = append(returns, back)
 	}
 	return returns
+}
+
+// afterTakeOvers returns the timeline that continues an instance's data. A takeover is no part of a deployment, so a rollback
+// must not undo it: that would drop all writes since. Each takeover begins its timeline with a snapshot.
+func afterTakeOvers(s *state.State, r state.InstanceSpec) string {
+	line, onLine := r.Spec.Timeline, false
+	for _, snap := range s.ComponentSnapshots(r.CustodyKey()) {
+		if snap.Stray || snap.Of == 0 {
+			continue
+		}
+		if snap.Timeline == r.Spec.Timeline || onLine && state.WasTakenOver(snap.Timeline) {
+			line = snap.Timeline
+		}
+		onLine = snap.Timeline == line
+	}
+	return line
 }
 
 // timeline returns the timeline for a service's instance in the manifest: that of its Return, or else that of its data.

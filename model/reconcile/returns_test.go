@@ -153,3 +153,24 @@ func TestPolicyKeeps(t *testing.T) {
 		}
 	}
 }
+
+// A node dies during a deployment, and its state is taken over. The rollback must not drop what was written since.
+func TestRollbackKeepsATakeOver(t *testing.T) {
+	t.Parallel()
+	c := copied(t, scheduled)
+	c.Deploy(modeltest.Service("db", "state {\n"+scheduled+"\n}") + modeltest.Service("web", "") + "distribution {\n pin = { db = [\"n1\", \"n2\"] }\n}\n")
+	c.Fenced("n1")
+	cmd, _, why := plan.TakeOverOf(c.S, dbCustody, modeltest.Epoch)
+	if why != "" {
+		t.Fatal(why)
+	}
+	c.Must(cmd)
+	taken := c.S.Custody.At(dbCustody).Timeline
+	c.Must(state.Abort{Proposal: "abort", System: "default", By: "ann"})
+	if got := c.Decide(); !slices.Contains(got, state.KindAuto) {
+		t.Fatalf("the leader decides %q", got)
+	}
+	if custody := c.S.Custody.At(dbCustody); custody.NextTimeline() != taken {
+		t.Errorf("the data leave timeline %q: %+v", taken, custody)
+	}
+}
