@@ -959,7 +959,7 @@ func TestSimulation(t *testing.T) {
 		}
 		t.Logf("%d states moved, %d asked to return, %d taken over; services slept %d times, and %d times their files were given up", moves.Load(), returns.Load(), taken.Load(), slept.Load(), freed.Load())
 	})
-	seeds := []uint64{184} // found a circle that the first hundred do not have
+	seeds := []uint64{184, 338} // found what the first hundred do not have: a circle, and a state stored under a running instance
 	for seed := range uint64(runs) {
 		seeds = append(seeds, seed)
 	}

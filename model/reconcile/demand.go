@@ -104,13 +104,19 @@ func (t *turn) asleep(r state.Instance) {
 		if !t.blockedByLeftover(r) && t.due(t.failure(r)) {
 			t.add(Step{Kind: StepRestore, Instance: r.Key, Claim: state.Restoring, Generation: t.generation(r), Reason: "it was called, and its state is in the store"})
 		}
-	case !called && state.CanStore(t.s, r) == "":
+	case !called && state.CanStore(t.s, r) == "" && !othersAlive(t.s, r):
 		t.add(Step{Kind: StepSave, Instance: r.Key, Claim: state.Saving, Generation: t.generation(r), Reason: "it sleeps"})
 	case !called && !p.Armed && !t.own.Armless[r.Key] && armable(t.s, r):
 		t.add(Step{Kind: StepArm, Instance: r.Key, Reason: "it sleeps"})
 	case called != r.Called:
 		t.add(Step{Kind: StepCall, Instance: r.Key, Reason: "its callers wait: " + state.CanStart(t.s, r)})
 	}
+}
+
+// othersAlive reports whether another instance of r's service may be writing to the state. A successor sleeps from the start,
+// while the instance that it replaces can still be awake.
+func othersAlive(s *state.State, r state.Instance) bool {
+	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o state.Instance) bool { return o.Key != r.Key && o.Phase.Alive() })
 }
 
 // armable reports whether the keeper may start a sleeping instance without a claim. It must be safe to run twice, and

@@ -2,6 +2,7 @@ package reconcile_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -230,5 +231,29 @@ func TestTimetable(t *testing.T) {
 	}
 	if got := next(8*time.Hour, false); !strings.Contains(got, "is due") {
 		t.Errorf("after it has moved: %q", got)
+	}
+}
+
+// The successor of an awake instance sleeps at once. It must not store the state that the old one still writes to.
+func TestNothingIsStoredUnderAnOldInstance(t *testing.T) {
+	t.Parallel()
+	c := newCalled(t, onDemand("a", "state {}"))
+	r := c.Instance("a")
+	s := withInstance(c.S, r, func(r *state.Instance) {
+		r.Phase, r.Slept, r.OnDemand = state.Sleeping, true, &state.OnDemand{Stored: true}
+	})
+	s.Custody = s.Custody.Set(r.CustodyKey(), state.Custody{Node: r.Node})
+	stores := func() bool {
+		steps, _ := reconcile.Next(s, r.Node, own(), modeltest.Epoch)
+		return slices.ContainsFunc(steps, func(st reconcile.Step) bool { return st.Instance == r.Key && st.Claim == state.Saving })
+	}
+	if !stores() {
+		t.Fatal("it does not store its state when it is alone")
+	}
+	old := r
+	old.Key, old.Obsolete, old.Phase = r.Node+"/old", true, state.Active
+	s.Instances, s.ByService = s.Instances.Set(old.Key, old), s.ByService.Set(state.ServiceKey(old.InstanceSpec), struct{}{})
+	if stores() {
+		t.Error("it stores the state under the old instance")
 	}
 }
