@@ -903,6 +903,7 @@ func (s *sim) comeBack(n *simNode) {
 // switchOff stops all processes of a node, which says so.
 func (s *sim) switchOff(n *simNode) {
 	s.crash(n)
+	n.lease = time.Time{} // it ends with the keeper, which is why the node is fenced at once
 	s.note("%s: was switched off: %+v", n.id, s.send(state.SwitchOff{ID: n.id, Epoch: s.log[n.seen].Nodes.At(n.id).Epoch}))
 }
 
