@@ -173,22 +173,30 @@ func (h *history) succeeded(stop Event) bool {
 // dependents rightly kept running for a successor in the same place, which went to another node instead. A process stops first
 // if it is exclusive, or if an exclusive dependency is about to stop. alone has the boots of the exclusive processes.
 func (h *history) lostItsPlace(stop Event, events []Event, alone map[string]bool) bool {
-	ready := h.ready[named{stop.Service, ""}]
-	i := slices.IndexFunc(ready, func(e Event) bool { return e.Seq > stop.Seq })
-	if i < 0 || ready[i].Node == stop.Node || !h.silent(stop.Node, stop.Seq, ready[i].Seq) {
+	next, ok := h.nextReady(stop)
+	if !ok || next.Node == stop.Node || !h.silent(stop.Node, stop.Seq, next.Seq) {
 		return false
 	}
 	return alone[stop.Boot] || slices.ContainsFunc(events, func(dep Event) bool {
-		return dep.Kind == EventStop && alone[dep.Boot] && stop.Seq < dep.Seq && dep.Seq < ready[i].Seq &&
+		return dep.Kind == EventStop && alone[dep.Boot] && stop.Seq < dep.Seq && dep.Seq < next.Seq &&
 			slices.ContainsFunc(h.dependents(dep), func(start Event) bool { return start.Boot == stop.Boot })
 	})
 }
 
 // upgraded reports whether the next process of the stopped one's service has another version.
 func (h *history) upgraded(stop Event) bool {
-	ready := h.ready[named{stop.Service, ""}]
-	next := slices.IndexFunc(ready, func(e Event) bool { return e.Seq > stop.Seq })
-	return next >= 0 && ready[next].Version != stop.Version
+	next, ok := h.nextReady(stop)
+	return ok && next.Version != stop.Version
+}
+
+// nextReady returns the first event after a stop in which a process of the same service became ready.
+func (h *history) nextReady(stop Event) (Event, bool) {
+	for _, e := range h.ready[named{stop.Service, ""}] {
+		if e.Seq > stop.Seq {
+			return e, true
+		}
+	}
+	return Event{}, false
 }
 
 func (e Event) dependsOn(other Event) bool {

@@ -99,7 +99,8 @@ func (f Flap) steadyFor() time.Duration { return Backoff(f.Downs - 1) }
 func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Command, next Memory, wake time.Time) {
 	d := &decision{s: s, v: v, old: m, now: now, next: Memory{Seen: map[string]time.Time{}, Composed: map[string]string{}, Prints: map[string]Print{}}}
 	d.next.Flaps = maps.Clone(m.Flaps)
-	if d.next.inputs, d.next.inputsSince = (inputs{s.Nodes, s.Custody, s.Secrets}), m.inputsSince; d.next.inputs != m.inputs {
+	d.next.inputs, d.next.inputsSince = inputs{s.Nodes, s.Custody, s.Secrets}, m.inputsSince
+	if d.next.inputs != m.inputs {
 		d.next.inputsSince = now
 	}
 	if cmds := d.liveness(); len(cmds) > 0 {
@@ -178,13 +179,13 @@ func (d *decision) overdue(n state.Node) bool {
 // awayLook is the longest time between two checks of an away node. State may have shown the absence before View.Gone did.
 const awayLook = 5 * time.Second
 
-// LastWords is how long a node may still be heard after it was marked as switched off. Its agent has said so itself, and is ending.
-const LastWords = 3 * time.Second
+// lastWords is how long a node may still be heard after it was marked as switched off. Its agent has said so itself, and is ending.
+const lastWords = 3 * time.Second
 
 // heardAgain reports whether a node that was switched off has been heard since its last words.
 func (d *decision) heardAgain(n state.Node, silent time.Duration) bool {
 	ago, known := d.v.goneFor(n)
-	return known && ago-silent >= LastWords
+	return known && ago-silent >= lastWords
 }
 
 // wentDown remembers that a node was marked down.
@@ -454,7 +455,8 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	if d.old.Composed[sys.Name] == print {
 		return false
 	}
-	if d.next.Composed[sys.Name] = print; d.justComposed(sys) {
+	d.next.Composed[sys.Name] = print
+	if d.justComposed(sys) {
 		return false
 	}
 	p, diags := plan.AdaptationBy(d.v.parser(), d.s, in)
