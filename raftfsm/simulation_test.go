@@ -57,6 +57,7 @@ type simNode struct {
 	pkgs     map[string]bool
 	failures map[string]reconcile.Failure
 	busy     map[string]simStep
+	ended    map[string]uint64 // by instance: the claim under which the node last stopped it
 	flaky    float64
 	foreign  int                // a port number that a program of somebody else's has; 0 = none
 	disk     map[string]int     // by service: what its state directory holds
@@ -113,7 +114,7 @@ func newSim(t *testing.T, seed uint64, nodes int) *sim {
 				state.Admit{Token: tok, Node: n, Now: s.now})
 		}
 		s.nodes = append(s.nodes, &simNode{id: id, up: true, since: s.now, procs: map[string]reconcile.Process{}, pkgs: map[string]bool{},
-			failures: map[string]reconcile.Failure{}, busy: map[string]simStep{}, disk: map[string]int{}, well: map[string]time.Time{}, callers: map[int]bool{}})
+			failures: map[string]reconcile.Failure{}, busy: map[string]simStep{}, ended: map[string]uint64{}, disk: map[string]int{}, well: map[string]time.Time{}, callers: map[int]bool{}})
 	}
 	s.apply(state.Upgrade{Version: release})
 	return s
@@ -481,6 +482,11 @@ func (s *sim) act(n *simNode) {
 	for k := range n.busy {
 		own.Busy[k] = true
 	}
+	for key, claim := range n.ended {
+		if st.Index < claim { // as the agent's awaitClaim
+			own.Busy[key] = true
+		}
+	}
 	own.Callers, own.Idle = s.clients(n)
 	s.checkShortcut(st, n.id)
 	steps, _ := reconcile.Next(st, n.id, own, s.now)
@@ -507,7 +513,9 @@ func (s *sim) act(n *simNode) {
 				s.note("   the answer was lost")
 				continue
 			}
-			claim = res.Index
+			if claim = res.Index; step.Claim == state.Stopping || step.Claim == state.Saving {
+				n.ended[step.Instance] = claim
+			}
 		}
 		n.busy[step.Key()] = simStep{step, claim, s.now.Add(time.Duration(s.rng.IntN(400)) * time.Millisecond)}
 	}
@@ -635,8 +643,11 @@ func (s *sim) started(n *simNode, b simStep) {
 		return
 	}
 	r, ok := s.state.Instances.Get(b.step.Instance)
-	if !ok || r.Claim != b.claim && b.claim != 0 {
+	if !ok || r.Claim == 0 || r.Claim != b.claim && b.claim != 0 {
 		return // lost meanwhile
+	}
+	for first := s.log[r.Claim-1].Instances.At(r.Key); first.Phase == state.Starting; first = s.log[r.Claim-1].Instances.At(r.Key) {
+		r.Claim = first.Claim // the gate is not asked again for a claim that is repeated after a lost answer
 	}
 	for _, on := range r.DependsOn {
 		counted, _ := s.log[r.Claim].Dependency(on) // the one that the claim was accepted for
@@ -650,8 +661,8 @@ func (s *sim) started(n *simNode, b simStep) {
 		if _, _, _, _, place := state.SplitPlace(on); place && (d.Obsolete || d.Phase == state.Planned || d.Phase == state.Prepared) {
 			continue // replaced since the claim, and maybe wanted again: whoever calls it waits for the next one in its place
 		}
-		if d.Phase == state.Failed && d.Trial {
-			continue // its first death since the claim ended its trial, and the deployment with it
+		if d.Phase == state.Failed {
+			continue // it has died since the claim, on trial or too often; no gate can prevent that
 		}
 		on, node := d.Key, d.Node
 		for _, m := range s.nodes {
@@ -960,7 +971,7 @@ func TestSimulation(t *testing.T) {
 		}
 		t.Logf("%d states moved, %d asked to return, %d taken over; services slept %d times, and %d times their files were given up", moves.Load(), returns.Load(), taken.Load(), slept.Load(), freed.Load())
 	})
-	seeds := []uint64{184, 338} // found what the first hundred do not have: a circle, and a state stored under a running instance
+	seeds := []uint64{184, 338, 978, 1680, 1805} // found what the first hundred do not have: circles, and a state stored under a running instance
 	for seed := range uint64(runs) {
 		seeds = append(seeds, seed)
 	}

@@ -257,3 +257,62 @@ func TestNothingIsStoredUnderAnOldInstance(t *testing.T) {
 		t.Error("it stores the state under the old instance")
 	}
 }
+
+// The state may be in the store alone when a deployment says that it is no longer to be stored.
+func TestStoredStateWakesAfterTheModelChanged(t *testing.T) {
+	t.Parallel()
+	stored := strings.Replace(onDemand("a", "state {}"), "on_demand {}", `on_demand { on_idle = "snapshot" }`, 1)
+	for name, then := range map[string]string{"kept on the node": onDemand("a", "state {}"), "always awake": strings.Replace(onDemand("a", "state {}"), "on_demand {}", "", 1)} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCalled(t, stored)
+			for _, step := range [][2]state.Phase{{state.Stopping, state.Stopped}, {state.Saving, state.Saved}} {
+				c.Claim(c.Instance("a"), step[0])
+				c.Report(c.Instance("a"), step[1], "data")
+			}
+			c.Must(state.HoldSnapshots{Node: "id-n1", Items: held(c.S, "a")}, state.HoldSnapshots{Node: "id-n2", Items: held(c.S, "a")})
+			c.Report(c.Instance("a"), state.Freed, "")
+			if _, onNode, ok := state.InStore(c.S, c.Instance("a")); !ok || onNode {
+				t.Fatalf("the state is not in the store alone: %+v", c.S.Custody.At(c.Instance("a").CustodyKey()))
+			}
+			c.Deploy(then)
+			if c.Instance("a").OnDemand != nil {
+				c.Claim(c.Instance("a"), state.Restoring)
+				if c.Report(c.Instance("a"), state.Failed, ""); c.Instance("a").Phase != state.Sleeping {
+					t.Fatalf("after a failed restore it is %s, so no call wakes it", c.Instance("a").Phase)
+				}
+			}
+			for _, step := range [][2]state.Phase{{state.Restoring, state.Restored}, {state.Starting, state.Active}} {
+				if v := c.Claim(c.Instance("a"), step[0]); v.Code != state.OK {
+					t.Fatalf("%s: %s", step[0], v.Reason)
+				}
+				c.Report(c.Instance("a"), step[1], "data")
+			}
+			c.Settle()
+		})
+	}
+}
+
+func held(s *state.State, service string) (all []state.HeldSnapshot) {
+	for _, snap := range s.ServiceSnapshots("default", service) {
+		all = append(all, state.HeldSnapshot{Key: snap.Key(), ID: snap.ID})
+	}
+	return all
+}
+
+// A rollback with data needs the snapshot from before the upgrade, also of a service that slept.
+func TestSleepingStateIsSavedBeforeAnUpgrade(t *testing.T) {
+	t.Parallel()
+	model := onDemand("a", "state {}")
+	c := newCalled(t, model)
+	c.live()
+	c.Deploy(strings.Replace(model, `"run",`, `"run2",`, 1))
+	c.Report(c.Instance("a"), state.Prepared, "")
+	if why := state.CanStart(c.S, c.Instance("a")); !strings.Contains(why, "has to be saved first") {
+		t.Fatalf("the new program may touch the data before they are saved: %q", why)
+	}
+	c.Settle()
+	if got := c.SnapshotsOf("a"); !slices.Equal(got, []string{"state of 1"}) {
+		t.Errorf("snapshots: %v", got)
+	}
+}

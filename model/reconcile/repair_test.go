@@ -96,3 +96,33 @@ func TestStrangersNumber(t *testing.T) {
 	taken()
 	c.Unchanged(modeltest.Service("web", modeltest.Port))
 }
+
+// A start that was given up is no progress. If it were, the old dependent would wait for its successor, which waits for that state.
+func TestGivenUpStartKeepsNobodyUp(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 2)
+	c.Upgrade()
+	model := modeltest.Service("db", "state {}") + modeltest.Service("web", `activates_after = ["db"]`) + modeltest.Pin(`db = ["n1"]`)
+	c.Run(model)
+	c.Deploy(strings.Replace(model, `"run"`, `"run1"`, 1))
+	for i := 0; c.Instance("db").Phase != state.Starting; i++ {
+		if i == 20 {
+			t.Fatal("the second db does not start")
+		}
+		for _, r := range c.S.ServiceInstances("default", "db") {
+			c.Advance(c.S.Instances.At(r.Key))
+		}
+	}
+	db := c.Instance("db")
+	c.Deploy(strings.NewReplacer(`"run"`, `"run2"`, `"n1"`, `"n2"`).Replace(model))
+	for range 20 {
+		for _, r := range c.S.SystemInstances("default") {
+			if r = c.S.Instances.At(r.Key); r.Key != db.Key || r.Phase != state.Starting || state.CanSave(c.S, r) == "" {
+				c.Advance(r)
+			}
+		}
+	}
+	if why := state.CanSettle(c.S, "default"); why != "" {
+		t.Errorf("it does not settle: %s", why)
+	}
+}

@@ -294,7 +294,7 @@ func loadable(s *State, r Instance) string {
 	switch c := s.Custody.At(r.CustodyKey()); {
 	case r.Obsolete:
 		return "it is not part of the newest generation"
-	case r.Phase != Prepared && !(r.Phase == Sleeping && r.storedAsleep()):
+	case r.Phase != Prepared && !(r.Phase == Sleeping && wakesFromStore(s, r)):
 		return "it is " + string(r.Phase)
 	case !r.Managed || c.Snapshot == "":
 		return "no state is on its way"
@@ -345,11 +345,14 @@ func custodyHere(s *State, r Instance) string {
 	return "its state is not restored yet"
 }
 
-// savedHere holds unless r's predecessor failed to save the data that r will get.
+// savedHere holds unless r's predecessor has yet to save the data that r will get. A live predecessor is the concern of placeFree.
 func savedHere(s *State, r Instance) string {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
 		if o.SaveFailed && o.Node == r.Node && MustSave(s, o) {
 			return "the state of the one that it replaces could not be saved"
+		}
+		if s.Version >= 5 && o.Phase == Sleeping && o.Node == r.Node && MustSave(s, o) {
+			return "the state of the one that it replaces has to be saved first"
 		}
 	}
 	return ""

@@ -61,6 +61,12 @@ func (r Instance) storedAsleep() bool {
 	return r.OnDemand != nil && r.OnDemand.Stored && r.Managed && r.Slept && !r.Obsolete && r.Halted == ""
 }
 
+// wakesFromStore reports whether a sleeping instance restores its state if that is a snapshot. Since Version 5 it also does
+// if its OnDemand no longer says Stored, because the state may have been stored before that change.
+func wakesFromStore(s *State, r Instance) bool {
+	return r.storedAsleep() || s.Version >= 5 && r.Managed && !r.Obsolete && r.Halted == ""
+}
+
 // CanStore returns "" if the state of a sleeping instance may be saved as a snapshot now, else why not. As long as its
 // node also has the files, the instance starts from those.
 func CanStore(s *State, r Instance) string {
@@ -204,14 +210,16 @@ func (t *tx) demand(all []Demand, at time.Time) {
 	}
 }
 
-// sleeperBefore names a sleeping service that r depends on; "" = none. It wakes before r starts.
-func sleeperBefore(s *State, r Instance) string {
+// awaitsWaking reports whether r depends on a sleeping service, which wakes before r starts. Since Version 5 a service
+// that cannot wake yet does not count.
+func awaitsWaking(s *State, r Instance) bool {
 	for _, on := range r.DependsOn {
-		if d, ok := s.Dependency(on); ok && d.cycles() {
-			return d.Service
+		d, ok := s.Dependency(on)
+		if ok && d.cycles() && (s.Version < 5 || d.Phase.Alive() || canBegin(s, d)) {
+			return true
 		}
 	}
-	return ""
+	return false
 }
 
 // servedInPlace reports whether the place that a sleeping instance depends on has an active instance, even one that is being replaced.

@@ -199,8 +199,14 @@ func inTheWay(s *State, r Instance) bool {
 	return false
 }
 
+// somethingInTheWay reports whether an obsolete instance can free a port number for another service. Since Version 5 one that
+// its dependents keep running does not count: they have to give way first.
 func somethingInTheWay(s *State, system string) bool {
-	return s.HasInstanceIn(system, Active, func(r Instance) bool { return r.Obsolete && inTheWay(s, r) })
+	return s.HasInstanceIn(system, Active, func(r Instance) bool { return r.Obsolete && inTheWay(s, r) && (s.Version < 5 || isUnneeded(s, r)) })
+}
+
+func isUnneeded(s *State, r Instance) bool {
+	return mayEnd(s, r, s.ServiceInstances(r.System, r.Service)) == ""
 }
 
 // othersChange describes another place of the service that has no serving instance, if there are already Update.AtOnce
@@ -260,21 +266,35 @@ func goesOn(s *State, system string) bool {
 
 func changes(s *State, system string) bool {
 	for _, p := range []Phase{Starting, Stopping, Saving, Restoring, Planned, Failed} {
-		if s.HasInstanceIn(system, p, func(r Instance) bool { return !r.Obsolete || p != Failed && (p != Planned || s.Version < 3) }) {
-			return true // an obsolete planned instance does not count: it may be kept only for its state
+		if s.HasInstanceIn(system, p, func(r Instance) bool { return !r.Obsolete || isEnding(s, r) }) {
+			return true
 		}
 	}
 	if s.HasInstanceIn(system, Active, func(r Instance) bool { return !r.Obsolete }) { // on trial
 		return true
 	}
 	for _, p := range []Phase{Prepared, Restored} {
-		if s.HasInstanceIn(system, p, func(r Instance) bool {
-			return CanStart(s, r) == "" || CanRestore(s, r) == "" || !r.Obsolete && r.Halted == "" && sleeperBefore(s, r) != ""
-		}) {
+		if s.HasInstanceIn(system, p, func(r Instance) bool { return canBegin(s, r) }) {
 			return true
 		}
 	}
 	return false
+}
+
+// canBegin reports whether an instance that does not run can start or restore now, or has a dependency that can wake.
+func canBegin(s *State, r Instance) bool {
+	return CanStart(s, r) == "" || CanRestore(s, r) == "" || !r.Obsolete && r.Halted == "" && awaitsWaking(s, r)
+}
+
+// isEnding reports whether obsolete instance r, which is not active, will get further by itself.
+func isEnding(s *State, r Instance) bool {
+	switch r.Phase {
+	case Planned: // it may be kept only for its state
+		return s.Version < 3
+	case Starting: // its node has given up the start, so it may be waiting for the instances that are kept up
+		return s.Version < 5 || r.Job || r.IsJob() || savable(s, r) == "" || !MustSave(s, r) && isUnneeded(s, r)
+	}
+	return r.Phase != Failed
 }
 
 // replaced reports whether the newest generation has another instance in r's place, on the same data. The dependents of
