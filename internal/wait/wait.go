@@ -41,9 +41,9 @@ func Rest(ctx context.Context, began time.Time, signals ...<-chan struct{}) {
 	RestAtLeast(ctx, began, 0, signals...)
 }
 
-// RestAtLeast is Rest with a minimum pause. No pause is longer than 100 ms.
+// RestAtLeast is Rest with a minimum pause.
 func RestAtLeast(ctx context.Context, began time.Time, least time.Duration, signals ...<-chan struct{}) {
-	For(ctx, min(max(least, restShare*time.Since(began)), maxRest), signals...)
+	For(ctx, max(least, min(restShare*time.Since(began), maxRest)), signals...)
 }
 
 func receive[T any](c <-chan T) reflect.SelectCase {

@@ -46,6 +46,10 @@ func awaitIndex(ctx context.Context, r Replica, index uint64) {
 	_, _ = r.Wait(ctx, index)
 }
 
+// awaitClaim waits until the local State shows an accepted claim, however late that is. The instance must stay busy until then.
+// By an older State, Next would repair a process that was just stopped, or repeat a start at once.
+func awaitClaim(ctx context.Context, r Replica, claim uint64) { _, _ = r.Wait(ctx, claim) }
+
 // Config is what an Agent needs.
 type Config struct {
 	Dir      string // the data directory
@@ -106,7 +110,7 @@ type Agent struct {
 const maxSteps = 64
 
 // restPerStep lengthens the loop's rest. Each step under way wakes the loop several times, and each turn looks at all instances.
-const restPerStep = time.Millisecond
+const restPerStep, maxCrowdRest = time.Millisecond, entryBeat
 
 // New returns an Agent that does nothing before Run.
 func New(cfg Config) *Agent {
@@ -170,7 +174,7 @@ func (a *Agent) loop(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		next := a.turn(ctx)
-		wait.RestAtLeast(ctx, began, time.Duration(a.own.underWay())*restPerStep, a.own.stepsOver)
+		wait.RestAtLeast(ctx, began, min(time.Duration(a.own.underWay())*restPerStep, maxCrowdRest), a.own.stepsOver)
 		wait.Until(ctx, next, changed, a.changed)
 	}
 }
@@ -327,7 +331,8 @@ func (a *Agent) start(ctx context.Context, s *state.State, st reconcile.Step, cl
 			}
 		}
 		a.perform(ctx, s, st, claim)
-		awaitIndex(ctx, a.cfg.Replica, claim) // or Next would take the instance for one that was never tried, and try it again at once
+		slot()
+		awaitClaim(ctx, a.cfg.Replica, claim)
 	})
 }
 

@@ -178,6 +178,7 @@ func (a demand) sleep(ctx context.Context, s *state.State, r state.Instance, gen
 	}
 	r.Claim = index
 	a.stop(ctx, s, r)
+	awaitClaim(ctx, a.cfg.Replica, index)
 }
 
 // arm tells the keeper to start an instance at the first connection. If that fails, the agent does the waking.
