@@ -584,6 +584,10 @@ func TestStoredWhileAsleep(t *testing.T) {
 	if r := cli(t, home, "restore", "notes@1", "--yes"); r.Code != 0 {
 		t.Errorf("restore what sleeps in the store: %s", r.Stderr)
 	}
+
+	freed()
+	m.Services[0].Extra = "" // it is to run always, and its state is in the store alone
+	deployed(t, other.Deploy(m))
 }
 
 // An operator cannot know when a service wakes or falls asleep, so a snapshot or a restore waits for that.
