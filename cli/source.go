@@ -40,7 +40,10 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if err := source.AddValues(src, op.given, op.getenv); err != nil {
 		return err
 	}
-	op.planner = source.PlanEarly(ctx, op.client.Plan, op.req, src.Files)
+	planner, checked := source.PlanEarly(ctx, op.client.Plan, op.req, src.Files)
+	if op.planner, op.req.Files = planner, src.Files; checked {
+		return nil
+	}
 	m, err := op.parse(src, source.Known(dir, src))
 	if err != nil {
 		return err
@@ -48,10 +51,6 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if m.System != "" && op.givenSystem != nil && !op.givenSystem() {
 		op.req.System = m.System
 	}
-	packages, err := op.packages(ctx, dir, m)
-	if err != nil {
-		return err
-	}
-	op.req.Files, op.req.Packages = src.Files, packages
-	return nil
+	op.req.Packages, err = op.packages(ctx, dir, m)
+	return err
 }

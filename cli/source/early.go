@@ -1,11 +1,13 @@
 package source
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"reflect"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -13,33 +15,68 @@ import (
 // Planner asks a node for a plan.
 type Planner func(context.Context, api.PlanRequest) (api.Plan, error)
 
-// PlanEarly asks for the plan of a large model in the background, so that the node parses the model while the command does. The
-// returned Planner gives that plan to its first caller, if the request is still the same. Otherwise, as after packages were
-// added, it asks again, and the node has the parsed model at hand.
-func PlanEarly(ctx context.Context, ask Planner, early api.PlanRequest, files map[string][]byte) Planner {
+// earlyPatience is how long the command waits for the node before it parses a model itself, which may have errors to show.
+const earlyPatience = 2 * time.Second
+
+// PlanEarly sends a large model to the node at once, and returns the Planner for the requests that follow.
+//
+// If the model may name local files, the node only parses it, while the command does the same. Otherwise PlanEarly waits for
+// the plan, which the Planner gives to its first caller if the request is still the same. checked reports whether the node
+// found the model self-contained, so that the command need not parse it.
+func PlanEarly(ctx context.Context, ask Planner, early api.PlanRequest, files map[string][]byte) (_ Planner, checked bool) {
 	if early.Files = maps.Clone(files); !early.IsLarge() || mayNameSystem(files) { // the parser adds to files
-		return ask
+		return withoutMark(ask), false
 	}
+	early.ParseOnly = mayNameFiles(files)
 	ctx, cancel := context.WithCancel(ctx)
-	answer := make(chan api.Plan, 1) // closed and empty after an error, which the second request meets again
+	var plan api.Plan
+	var err error // the second request meets it again
+	answered, used := make(chan struct{}), false
 	go func() {
-		defer close(answer)
-		if plan, err := ask(ctx, early); err == nil {
-			answer <- plan
-		}
+		defer close(answered)
+		plan, err = ask(ctx, early)
 	}()
-	return func(ctx context.Context, req api.PlanRequest) (api.Plan, error) {
+	if !early.ParseOnly {
+		select {
+		case <-answered:
+			checked = err == nil && plan.SelfContained
+		case <-time.After(earlyPatience):
+		}
+	}
+	return withoutMark(func(ctx context.Context, req api.PlanRequest) (api.Plan, error) {
 		defer cancel()
 		if len(req.Packages) == 0 {
 			req.Packages = nil
 		}
-		if reflect.DeepEqual(req, early) {
-			if plan, ok := <-answer; ok {
+		if !used && reflect.DeepEqual(req, early) {
+			if <-answered; err == nil {
+				used = true
 				return plan, nil
 			}
 		}
 		return ask(ctx, req)
+	}), checked
+}
+
+// withoutMark clears Plan.SelfContained, which is of no interest to the person.
+func withoutMark(ask Planner) Planner {
+	return func(ctx context.Context, req api.PlanRequest) (api.Plan, error) {
+		plan, err := ask(ctx, req)
+		plan.SelfContained = false
+		return plan, err
 	}
+}
+
+// mayNameFiles reports whether a model has a word with which it could name a package or a file. The command has to send those.
+func mayNameFiles(files map[string][]byte) bool {
+	for _, text := range files {
+		for _, word := range []string{"package", "image", "file(", "template("} {
+			if bytes.Contains(text, []byte(word)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 var systemAttribute = regexp.MustCompile(`system"?\s*[=:]`)

@@ -253,6 +253,8 @@ type PlanRequest struct {
 	// Explain names services whose places a deploy's plan explains, at most MaxExplained. "*" means all that would
 	// start or move, or all if none would.
 	Explain []string `json:"explain,omitempty"`
+	// ParseOnly asks for no plan. The node only parses Files, so that it has the model at hand for the request that follows.
+	ParseOnly bool `json:"parse_only,omitempty"`
 }
 
 // LargeModel is the size in bytes from which a model takes noticeable time to parse, about 100 services. The leader plans such a
@@ -315,6 +317,9 @@ type Plan struct {
 	Fetch     int64         `json:"fetch_bytes,omitempty"`
 	// Placements are the requested explanations.
 	Placements []Placement `json:"placements,omitempty"`
+	// SelfContained says that a large model names no package and no system, and that its parser has no warning. The client
+	// then need not parse it.
+	SelfContained bool `json:"self_contained,omitempty"`
 }
 
 // DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.

@@ -37,6 +37,8 @@ type change struct {
 	same bool
 	// strangers are the services that would stop because the model seems to belong to another system.
 	strangers []string
+	// selfContained is as in api.Plan.
+	selfContained bool
 }
 
 // planChange composes the requested change on a State. schemas are those of the request's packages.
@@ -72,7 +74,9 @@ func planSource(s *state.State, system string, d plan.Draft) (change, error) {
 	if diags.HasErrors() {
 		return change{}, invalid(diags, d.Source)
 	}
-	return planModel(s, system, parsed, d)
+	u, err := planModel(s, system, parsed, d)
+	u.selfContained = len(diags) == 0 && parsed.System == "" && !slices.ContainsFunc(parsed.Services, func(svc *config.Service) bool { return len(svc.Packages) > 0 })
+	return u, err
 }
 
 // planModel composes a parsed model: that of the draft's source, or an empty one.

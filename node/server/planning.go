@@ -88,6 +88,10 @@ func (n *deploys) handlePlan(ctx context.Context, body []byte) ([]byte, error) {
 
 // plan composes the requested change on a State. The leader keeps it for the deploy that may follow.
 func (n *deploys) plan(s *state.State, req planRequest) (api.Plan, error) {
+	if req.ParseOnly {
+		ParseModel(state.Source{Files: req.Files})
+		return api.Plan{}, nil
+	}
 	u, err := planChange(s, req.PlanRequest, req.Schemas)
 	if err != nil {
 		return api.Plan{}, err
@@ -96,6 +100,7 @@ func (n *deploys) plan(s *state.State, req planRequest) (api.Plan, error) {
 		n.last.keep(s, req, u)
 	}
 	out := apiPlan(s, u)
+	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {
 		err = explain(s, req.PlanRequest, u, &out)
 	}
