@@ -72,7 +72,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/address":        {[]string{"model/types", "activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":        {nil, []string{"golang.org/x/sys"}},
 	"activate/keeper/logs":    {nil, nil},
-	"activate/keeper":         {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
+	"activate/keeper":         {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys", "github.com/tidwall/btree"}},
 	"activate/acceptor":       {nil, nil},
 	"activate/process":        {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/tidwall/btree"
 )
 
 // feed is the connection on which the keeper tells a client of every change. All watches of the client share it, so
@@ -20,7 +20,7 @@ type feed struct {
 	err   error
 
 	mu       sync.Mutex                        // guards what follows
-	known    state.Table[told]                 // by the start's id
+	known    btree.Map[string, *told]          // by the start's id
 	count    uint64                            // the number of the keeper's changes that known includes; 0: the first list is incomplete
 	counted  chan struct{}                     // closed and made anew when count grows
 	watchers map[string]map[*watching]struct{} // by the id that they watch; "": all
@@ -160,9 +160,9 @@ func (f *feed) take(r reply) {
 	now := time.Now()
 	for _, s := range r.List {
 		if s.State == Forgotten {
-			f.known = f.known.Delete(s.ID)
+			f.known.Delete(s.ID)
 		} else {
-			f.known = f.known.Set(s.ID, told{s, now})
+			f.known.Set(s.ID, &told{s, now})
 		}
 		for _, id := range []string{"", s.ID} {
 			for w := range f.watchers[id] {
@@ -207,12 +207,14 @@ func (f *feed) reach(ctx context.Context, count uint64) error {
 // list returns the status of all starts whose ids begin with prefix, in the order of their ids.
 func (f *feed) list(prefix string) []Status {
 	f.mu.Lock()
-	known := f.known
-	f.mu.Unlock()
+	defer f.mu.Unlock()
 	var list []Status
-	for _, s := range known.Prefix(prefix) {
-		list = append(list, s.now())
-	}
+	f.known.Ascend(prefix, func(id string, s *told) bool {
+		if strings.HasPrefix(id, prefix) {
+			list = append(list, s.now())
+		}
+		return strings.HasPrefix(id, prefix)
+	})
 	return list
 }
 
@@ -227,7 +229,7 @@ func (f *feed) watch(ctx context.Context, id string, tell func(Status) bool) err
 	if id != "" {
 		w.mark(id)
 	} else {
-		for id := range f.known.All() {
+		for _, id := range f.known.Keys() {
 			w.mark(id)
 		}
 	}

@@ -23,7 +23,8 @@ func makeDirs(in activate.Instance, user *keeper.User) error {
 	if err := os.MkdirAll(in.LogDir, 0o755); err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
-	if os.Mkdir(in.RunDir, 0o755) != nil { // a new one has nothing to remove
+	isNew := os.Mkdir(in.RunDir, 0o755) == nil // a new one has nothing to remove
+	if !isNew {
 		if err := os.MkdirAll(in.RunDir, 0o755); err != nil {
 			return fmt.Errorf("make directory: %w", err)
 		}
@@ -55,7 +56,12 @@ func makeDirs(in activate.Instance, user *keeper.User) error {
 			return err
 		}
 	}
-	return errors.Join(writeFiles(in.Service, in.FilesDir(), in.Spec.Files, user), copyPackage(in, user), furnish(in, user))
+	if !isNew || len(in.Spec.Files) > 0 {
+		if err := writeFiles(in.Service, in.FilesDir(), in.Spec.Files, user); err != nil {
+			return err
+		}
+	}
+	return errors.Join(copyPackage(in, user), furnish(in, user))
 }
 
 // writeFiles writes the files of an instance, for its user alone to read.

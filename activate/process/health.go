@@ -151,8 +151,13 @@ func probeHTTP(ctx context.Context, s activate.Spec, name string) error {
 	req.Header.Set("User-Agent", "isonomia-health")
 	said := *req.URL
 	said.Host = net.JoinHostPort(said.Hostname(), strconv.Itoa(asToldTo(s, name)))
+	c, err := dial(ctx, s, name) // most probes of a start end here, and need no Transport with its goroutines
+	if err != nil {
+		return fmt.Errorf("GET %s: %w", &said, shorten(err))
+	}
+	defer c.Close()
 	t := &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, s, name) }}
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return c, nil }}
 	defer t.CloseIdleConnections()
 	resp, err := t.RoundTrip(req)
 	if err != nil {
