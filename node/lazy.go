@@ -38,7 +38,8 @@ func (c collector) busy() {
 	}
 }
 
-func (c collector) run(ctx context.Context, fsm *raftfsm.Node) {
+// run works until ctx ends. crowded reports whether the agent has many steps under way, whose reports may be waiting.
+func (c collector) run(ctx context.Context, fsm *raftfsm.Node, crowded func() bool) {
 	defer debug.SetGCPercent(debug.SetGCPercent(calmPercent))
 	changed, stop := fsm.Watch()
 	defer stop()
@@ -46,7 +47,7 @@ func (c collector) run(ctx context.Context, fsm *raftfsm.Node) {
 		wait.Until(ctx, time.Time{}, changed, c.work)
 		debug.SetGCPercent(percentOf(liveHeap()))
 		for last := fsm.State(); ctx.Err() == nil; last = fsm.State() {
-			if wait.For(ctx, calmAfter); fsm.State() == last {
+			if wait.For(ctx, calmAfter); fsm.State() == last && !crowded() {
 				break
 			}
 		}

@@ -371,7 +371,7 @@ func (n *Node) serve(told context.Context) error {
 	run(n.disk.Run)
 	run(n.faultLoop)
 	run(n.announceLoop)
-	run(func(ctx context.Context) error { n.gc.run(ctx, n.fsm); return nil })
+	run(func(ctx context.Context) error { n.gc.run(ctx, n.fsm, n.agent.Crowded); return nil })
 	run(func(ctx context.Context) error { n.fsm.ShapeLoop(ctx); return nil })
 	run(func(ctx context.Context) error { n.fsm.Lead(ctx, n.leader.Lead); return nil })
 	err := g.Wait()

@@ -405,8 +405,8 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 
 // sharesFiles reports whether an instance would share files with the one that it replaces. A program with files does not expect a second
 // process to use them.
-func (i *instances) sharesFiles(r state.InstanceSpec) bool {
-	if r.Update == nil || r.Managed {
+func (i *instances) sharesFiles(s *state.State, r state.InstanceSpec) bool {
+	if r.Update == nil || r.Managed || len(s.ServiceInstances(r.System, r.Service)) == 1 {
 		return false
 	}
 	entries, err := os.ReadDir(i.dir.state(r.System, r.Service))

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
+	"strings"
 	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -88,25 +88,37 @@ func versionOf(path string) fileVersion {
 	return fileVersion{st.Ino, st.Size, st.Ctim}
 }
 
-// freeIDs has the ids that were found in neither the present /etc/passwd nor /etc/group. Each look-up reads both files.
-var freeIDs memo.Last[[2]fileVersion, *sync.Map]
+// accounts has the numbers that occur in the present /etc/passwd and /etc/group; nil if one of them cannot be read.
+var accounts memo.Last[[2]fileVersion, map[int]bool]
+
+func readAccounts([2]fileVersion) map[int]bool {
+	numbers := map[int]bool{}
+	for _, path := range []string{"/etc/passwd", "/etc/group"} {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return nil
+		}
+		for field := range strings.SplitSeq(string(text), ":") {
+			if n, err := strconv.Atoi(field); err == nil {
+				numbers[n] = true
+			}
+		}
+	}
+	return numbers
+}
 
 // holderOfID names the group or the user that has an id on this machine; "" if none has.
 func holderOfID(id int) string {
-	known := freeIDs.Get([2]fileVersion{versionOf("/etc/passwd"), versionOf("/etc/group")}, func([2]fileVersion) *sync.Map { return new(sync.Map) })
-	if _, free := known.Load(id); free {
-		return ""
+	if accountsAreFiles { // each look-up would read both files, and most ids are in neither
+		if numbers := accounts.Get([2]fileVersion{versionOf("/etc/passwd"), versionOf("/etc/group")}, readAccounts); numbers != nil && !numbers[id] {
+			return ""
+		}
 	}
-	g, noGroup := user.LookupGroupId(strconv.Itoa(id))
-	if noGroup == nil {
+	if g, err := user.LookupGroupId(strconv.Itoa(id)); err == nil {
 		return "the group " + g.Name
 	}
-	u, noUser := user.LookupId(strconv.Itoa(id))
-	if noUser == nil {
+	if u, err := user.LookupId(strconv.Itoa(id)); err == nil {
 		return "the user " + u.Username
-	}
-	if errors.As(noGroup, new(user.UnknownGroupIdError)) && errors.As(noUser, new(user.UnknownUserIdError)) {
-		known.Store(id, nil)
 	}
 	return ""
 }
