@@ -57,3 +57,23 @@ func TestLeaderPlansLargeModels(t *testing.T) {
 		t.Errorf("a wrong model: %v", err)
 	}
 }
+
+// The command does not parse a model that the node calls self-contained, so the node must not say that of one with a package.
+func TestSelfContainedModels(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "n1", nil)
+	padding := strings.Repeat("# a comment\n", 2000)
+	plan := func(model string, parseOnly bool) (api.Plan, error) {
+		return n.Plan(t.Context(), api.PlanRequest{Kind: "deploy", ParseOnly: parseOnly, Files: map[string][]byte{"services.hcl": []byte(model + "\n" + padding)}})
+	}
+	if p, err := plan(`service "a" { type = "echo" }`, false); err != nil || !p.SelfContained {
+		t.Errorf("a model without packages: %+v, %v", p, err)
+	}
+	packaged := "service \"a\" {\n type = \"process\"\n package = \"./a\"\n run { command = [\"./a\"] }\n}"
+	if p, _ := plan(packaged, false); p.SelfContained {
+		t.Error("a model with a package is self-contained")
+	}
+	if p, err := plan(packaged, true); err != nil || p.SelfContained || p.Digest != "" {
+		t.Errorf("only parsed: %+v, %v", p, err)
+	}
+}

@@ -276,12 +276,6 @@ func TestStoredStateWakesAfterTheModelChanged(t *testing.T) {
 				t.Fatalf("the state is not in the store alone: %+v", c.S.Custody.At(c.Instance("a").CustodyKey()))
 			}
 			c.Deploy(then)
-			if c.Instance("a").OnDemand != nil {
-				c.Claim(c.Instance("a"), state.Restoring)
-				if c.Report(c.Instance("a"), state.Failed, ""); c.Instance("a").Phase != state.Sleeping {
-					t.Fatalf("after a failed restore it is %s, so no call wakes it", c.Instance("a").Phase)
-				}
-			}
 			for _, step := range [][2]state.Phase{{state.Restoring, state.Restored}, {state.Starting, state.Active}} {
 				if v := c.Claim(c.Instance("a"), step[0]); v.Code != state.OK {
 					t.Fatalf("%s: %s", step[0], v.Reason)

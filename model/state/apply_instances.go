@@ -207,8 +207,6 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	case r.Phase == Failed && (was == Saving || was == Restoring) && r.storedAsleep():
 		r = asleep(r, r.Passed)
 		r.SaveFailed = was == Saving // until it has run again
-	case r.Phase == Failed && was == Restoring && r.Slept && r.OnDemand != nil && wakesFromStore(t.s, r):
-		r = asleep(r, r.Passed) // the next call tries again
 	case r.Phase == Failed && was == Saving:
 		r.SaveFailed = true
 	case r.Phase == Failed && r.Halted != "":

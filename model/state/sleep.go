@@ -211,11 +211,14 @@ func (t *tx) demand(all []Demand, at time.Time) {
 }
 
 // awaitsWaking reports whether r depends on a sleeping service, which wakes before r starts. Since Version 5 a service
-// that cannot wake yet does not count.
-func awaitsWaking(s *State, r Instance) bool {
+// that cannot wake yet does not count. seen has the keys already visited.
+func awaitsWaking(s *State, r Instance, seen map[string]bool) bool {
 	for _, on := range r.DependsOn {
 		d, ok := s.Dependency(on)
-		if ok && d.cycles() && (s.Version < 5 || d.Phase.Alive() || canBegin(s, d)) {
+		if !ok || !d.cycles() || seen[d.Key] {
+			continue
+		}
+		if seen[d.Key] = true; s.Version < 5 || d.Phase.Alive() || canBegin(s, d, seen) {
 			return true
 		}
 	}

@@ -274,7 +274,7 @@ func changes(s *State, system string) bool {
 		return true
 	}
 	for _, p := range []Phase{Prepared, Restored} {
-		if s.HasInstanceIn(system, p, func(r Instance) bool { return canBegin(s, r) }) {
+		if s.HasInstanceIn(system, p, func(r Instance) bool { return canBegin(s, r, map[string]bool{}) }) {
 			return true
 		}
 	}
@@ -282,8 +282,8 @@ func changes(s *State, system string) bool {
 }
 
 // canBegin reports whether an instance that does not run can start or restore now, or has a dependency that can wake.
-func canBegin(s *State, r Instance) bool {
-	return CanStart(s, r) == "" || CanRestore(s, r) == "" || !r.Obsolete && r.Halted == "" && awaitsWaking(s, r)
+func canBegin(s *State, r Instance, seen map[string]bool) bool {
+	return CanStart(s, r) == "" || CanRestore(s, r) == "" || !r.Obsolete && r.Halted == "" && awaitsWaking(s, r, seen)
 }
 
 // isEnding reports whether obsolete instance r, which is not active, will get further by itself.
