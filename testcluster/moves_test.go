@@ -337,6 +337,20 @@ func TestUpgradeOutlastsARestart(t *testing.T) {
 	m.w.nothingLost(t)
 }
 
+// The final snapshot of a move waits, too, for a server that dies just when the database's users have stopped.
+func TestMoveOutlastsARestart(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	kind := movables[slices.IndexFunc(movables, func(k movable) bool { return k.name == "postgresql" })]
+	needs(t, kind.needs...)
+	m := readyToMove(t, kind)
+	deployed(t, m.leader.DeployDir(m.model(t, m, m.to.Name), "--no-wait"))
+	deployed(t, m.from.Exec(t.Context(), "/bin/sh", "-ec", "touch "+dataDir+"/state/default/server/slow; server=$(pgrep -o -x postgres); web=$(pgrep -o -x lineservice); "+
+		"while kill -0 $web 2>/dev/null; do sleep 0.01; done; kill -QUIT $server"))
+	m.arrived(t)
+	m.w.nothingLost(t)
+}
+
 // deathPoint is when who dies of what during a move.
 type deathPoint struct {
 	role  moveRole

@@ -6,11 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -105,7 +109,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 // save stops an instance whose state moves and saves it.
 func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	began := time.Now()
-	err := a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
+	err := a.instances.stopPatiently(ctx, s, r)
 	if err == nil {
 		err = a.instances.finishRestore(ctx, s, r)
 	}
@@ -133,6 +137,25 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})
 }
 
+// stopPatiently is stop for a save or a restore, which has only a few attempts. It waits for a database server of this node that
+// may be recovering from a crash, until that server's start deadline.
+func (i *instances) stopPatiently(ctx context.Context, s *state.State, r state.Instance) error {
+	began := time.Now()
+	starts := func(on string) bool {
+		d, ok := s.Dependency(on)
+		p, within := i.own.process(d.Key), plan.StartWithin(d.InstanceSpec)
+		return ok && d.Node == r.Node && time.Since(began) < within && (!p.Running || time.Since(p.Since) < within)
+	}
+	for {
+		err := i.stop(ctx, i.of(s, r.InstanceSpec, r.Claim))
+		if err == nil || ctx.Err() != nil || types.Of(r.Spec.Type).StateDir || !slices.ContainsFunc(r.DependsOn, starts) {
+			return err
+		}
+		i.cfg.Log.Info("waiting for a database server that has just started", "service", r.Service, "err", err)
+		wait.For(ctx, stopRetry)
+	}
+}
+
 // whySaved says for the catalogue why an instance that ends had its state saved.
 func whySaved(s *state.State, r state.Instance) string {
 	switch {
@@ -158,7 +181,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.stateFailed(ctx, r, f, "restoring its state", fmt.Errorf("snapshot %.12q is not in the catalogue", c.Snapshot))
 		return
 	}
-	err := a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
+	err := a.instances.stopPatiently(ctx, s, r)
 	if err == nil {
 		err = a.cfg.States.Fetch(ctx, s, snap)
 		f.Missing = err != nil && !disk.IsFull(err) // a node with the snapshot may come back, but a full disk stays full

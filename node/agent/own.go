@@ -453,11 +453,16 @@ func (ob *Observation) tellFailure(f reconcile.Failure, runs bool) {
 	}
 }
 
-// pid returns the process of an instance; 0: none runs.
-func (o *own) pid(key string) int {
+// process returns what was last seen of an instance.
+func (o *own) process(key string) reconcile.Process {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if p := o.seen[key]; p.Running {
+	return o.seen[key]
+}
+
+// pid returns the process of an instance; 0: none runs.
+func (o *own) pid(key string) int {
+	if p := o.process(key); p.Running {
 		return p.PID
 	}
 	return 0
