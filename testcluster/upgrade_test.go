@@ -68,7 +68,7 @@ func TestNewReleaseRestartsNothing(t *testing.T) {
 		deployed(t, c.Node((i+1)%3).DeployDir(dir))
 	}
 	old := c.WaitLeader()
-	old.KillAgent()
+	old.StopGracefully() // after a kill it would have three seconds to come back, or its services would rightly move
 	now := c.WaitLeader()
 	deployed(t, now.DeployDir(dir))
 	old.Start(WithProgram(later))
