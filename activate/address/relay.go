@@ -40,10 +40,15 @@ func (a *address) relay(c held, to Target) {
 		a.t.traffic.add(a.door.at.Port(), carried)
 	}
 	<-a.t.slots
+	a.t.joined.Add(1)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.relayed--
 }
+
+// Relayed returns how many connections the table has relayed to their end. Go keeps their pipes for later ones, until two
+// garbage collections have passed.
+func (t *Table) Relayed() uint64 { return t.joined.Load() }
 
 // dial connects to the target with an instance port, for a client.
 func (a *address) dial(ctx context.Context, c held, port int) (net.Conn, error) {

@@ -47,6 +47,7 @@ type Table struct {
 	waiting waiting
 	traffic traffic
 	closely atomic.Pointer[address] // the one whose program has its HeadStart; nil: none
+	joined  atomic.Uint64           // see Relayed
 	tried   sync.Once               // the test whether sock_diag works
 
 	mu        sync.Mutex // guards addresses; held while a socket is opened or closed

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -220,7 +221,7 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 	defer look.Stop()
 	save := time.NewTicker(trafficEvery)
 	defer save.Stop()
-	var seen, freed uint64 // the count of changes at the last look, and when memory was given back
+	changes, relayed := burst{many: manyChanges}, burst{many: manyRelayed}
 	for {
 		select {
 		case <-save.C:
@@ -236,11 +237,12 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 				s.k.log.Error("the data directory is gone: stopping all services", "dir", h.dir)
 				return
 			}
-			if now := s.k.count(); now != seen {
-				seen = now
-			} else if now-freed > manyChanges {
+			if relayed.ended(s.k.addresses.Relayed()) {
+				runtime.GC() // only the second collection closes the pipes
+				runtime.GC()
+			}
+			if changes.ended(s.k.count()) {
 				debug.FreeOSMemory()
-				freed = now
 			}
 		}
 	}
@@ -248,6 +250,24 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 
 // manyChanges is the number of changes after which an idle keeper returns memory to the system. The runtime would take minutes.
 const manyChanges = 200
+
+// manyRelayed is the number of relayed connections after which an idle keeper closes their pipes. Each leaves up to four descriptors.
+const manyRelayed = 8
+
+// burst watches a counter for the end of much activity.
+type burst struct {
+	many        uint64
+	seen, since uint64 // the count at the last look, and at the end of the last burst
+}
+
+// ended reports whether the count has not changed since the last look, and has grown by more than many since the last burst.
+func (b *burst) ended(count uint64) bool {
+	over := count == b.seen && count-b.since > b.many
+	if b.seen = count; over {
+		b.since = count
+	}
+	return over
+}
 
 // trafficEvery is how often the traffic counts are saved. A power cut loses the traffic since the last save.
 const trafficEvery = time.Minute
