@@ -52,7 +52,39 @@ func TestServer(t *testing.T) {
 		t.Run("random", func(t *testing.T) { t.Parallel(); atRandom(t, d) })
 		t.Run("patterns", func(t *testing.T) { t.Parallel(); patterns(t, d) })
 	})
+	largeValue(t, d)
 	crash(t, d)
+}
+
+// largeValue has a value that is beyond the server's max_allowed_packet once it is quoted. It needs the server to itself.
+func largeValue(t *testing.T, d *daemon) {
+	s := serverOf(d.instance(t, "large_value").Settings)
+	if _, err := s.ask(t.Context(), "CREATE DATABASE large_value; CREATE TABLE large_value.t (big LONGBLOB) ENGINE=MyISAM; INSERT INTO large_value.t VALUES (REPEAT(x'00', 9000000)); "+
+		"SET GLOBAL max_allowed_packet = 16777216;"); err != nil {
+		t.Fatal(err)
+	}
+	tables, err := s.tables(t.Context(), "large_value")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	unraised := s.batch("--raw", "--skip-column-names")
+	unraised.Stdin, unraised.Stdout = strings.NewReader(script("large_value", tables, true)), &out
+	if err := runner.Run(t.Context(), unraised); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := statements(&out, io.Discard, tables, true); err == nil || !strings.Contains(err.Error(), "max_allowed_packet") {
+		t.Errorf("a dump with NULL in the value's place: %v", err)
+	}
+
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	defer s.packets(cancelled)()
+	out.Reset()
+	const sum = "133922607300571879" // as in snapshots of earlier releases
+	if facts, err := s.say(t.Context(), "large_value", tables, &out); err != nil || out.Len() < 9000000 || facts["data.t"] != sum {
+		t.Errorf("beside a caller that was cancelled, the dump has %d bytes and the facts %v: %v", out.Len(), facts, err)
+	}
 }
 
 func conformance(t *testing.T, d *daemon) {

@@ -85,6 +85,10 @@ func (t *table) add(column, typ string) {
 	}
 }
 
+// tooLarge stands for the hash of a row beyond max_allowed_packet, and makes its table's sum negative. For such a value the
+// server only warns, and prints NULL.
+const tooLarge = "-1000000000000000000000000000000000000"
+
 // script returns statements that print all rows, each on a line that begins with "(". A line that begins with "[" has
 // their number and the sum of their hashes.
 func script(name string, tables []table, rows bool) string {
@@ -106,7 +110,8 @@ func script(name string, tables []table, rows bool) string {
 			}
 			fmt.Fprintf(&b, "SELECT '(', %s, ')' FROM %s%s;\n", strings.Join(t.values, ", ',', "), from, order)
 		}
-		fmt.Fprintf(&b, "SELECT '[', %d, COUNT(*), IFNULL(SUM(CAST(CONV(LEFT(MD5(CONCAT_WS(',', %s)), 15), 16, 10) AS UNSIGNED)), 0) FROM %s;\n", i, strings.Join(t.values, ", "), from)
+		fmt.Fprintf(&b, "SELECT '[', %d, COUNT(*), IFNULL(SUM(IFNULL(CAST(CONV(LEFT(MD5(CONCAT(%s)), 15), 16, 10) AS UNSIGNED), %s)), 0) FROM %s;\n",
+			i, strings.Join(t.values, ", ',', "), tooLarge, from)
 	}
 	b.WriteString("COMMIT;\nSELECT '[end';\n")
 	return b.String()
@@ -167,6 +172,9 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 				return nil, fmt.Errorf("unexpected answer from the server: %.100q", line)
 			}
 			t := tables[at]
+			if !t.sequence && strings.HasPrefix(fields[3], "-") {
+				return nil, fmt.Errorf("a row of table %q is larger than the server's max_allowed_packet allows: raise that setting", t.name)
+			}
 			if t.sequence {
 				fmt.Fprintf(out, "DO SETVAL(%s, %s, 0);\n", identifier(t.name), fields[3])
 			} else if counts[t.name], err = strconv.ParseInt(fields[2], 10, 64); err != nil {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -120,17 +121,18 @@ var raised = struct {
 func (s server) packets(ctx context.Context) (back func()) {
 	raised.Lock()
 	defer raised.Unlock()
-	if raised.users[s.socket]++; raised.users[s.socket] == 1 {
-		if rows, err := s.ask(ctx, "SELECT JSON_ARRAY(@@GLOBAL.max_allowed_packet);"); err == nil && len(rows) == 1 {
-			raised.before[s.socket] = rows[0].Text(0)
-			_, _ = s.ask(ctx, fmt.Sprintf("SET GLOBAL max_allowed_packet = %d;", maxPacket))
-		}
+	raised.users[s.socket]++
+	// Each caller looks, because the first one may have been cancelled, or the server may have restarted since.
+	if rows, err := s.ask(ctx, "SELECT JSON_ARRAY(@@GLOBAL.max_allowed_packet);"); err == nil && len(rows) == 1 && rows[0].Text(0) != strconv.Itoa(maxPacket) {
+		raised.before[s.socket] = rows[0].Text(0)
+		_, _ = s.ask(ctx, fmt.Sprintf("SET GLOBAL max_allowed_packet = %d;", maxPacket))
 	}
 	return func() {
 		raised.Lock()
 		defer raised.Unlock()
 		if raised.users[s.socket]--; raised.users[s.socket] == 0 && raised.before[s.socket] != "" {
 			_, _ = s.ask(context.WithoutCancel(ctx), "SET GLOBAL max_allowed_packet = "+raised.before[s.socket]+";")
+			delete(raised.before, s.socket)
 		}
 	}
 }
