@@ -332,3 +332,22 @@ func TestLostItsPlace(t *testing.T) {
 		}
 	}
 }
+
+// A dependency may be replaced in place while its dependent is starting, if the dependent gets an answer at that address.
+func TestDependencyReplacedDuringAStart(t *testing.T) {
+	const at = "10.20.0.1:8000"
+	for _, c := range []struct {
+		successorAt    string
+		answered, fine bool
+	}{{at, true, true}, {at, false, false}, {"10.20.0.2:8000", true, false}} {
+		bad := startOrder(Observation{Events: []Event{
+			{Seq: 1, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
+			{Seq: 2, Kind: EventStop, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
+			{Seq: 3, Kind: EventReady, Service: "a", Version: "2", Node: "n1", Boot: "a2", Epoch: "9", Address: c.successorAt},
+			{Seq: 4, Kind: EventStart, Service: "b", Version: "1", Node: "n2", Boot: "b1", Epoch: "6", Deps: []Dep{{Service: "a", Version: "1", Address: at, Answered: c.answered}}},
+		}})
+		if (len(bad) == 0) != c.fine {
+			t.Errorf("%+v: %v", c, bad)
+		}
+	}
+}

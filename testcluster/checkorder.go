@@ -108,7 +108,7 @@ func (h *history) missing(start Event, d Dep) string {
 		}
 		ready++
 		if h.ended(e, start.Seq, EventStop) {
-			if !h.restarted(e) {
+			if !h.restarted(e) && !(d.Answered && h.replacedBefore(e, start.Seq)) {
 				stopped++
 			}
 		} else if !h.ended(e, start.Seq, EventExit) {
@@ -124,6 +124,14 @@ func (h *history) missing(start Event, d Dep) string {
 		return "did not answer, though nothing happened to it"
 	}
 	return ""
+}
+
+// replacedBefore reports whether a later process of the service was ready at the same address, and still ran, at an event. A start that
+// was claimed before such a replacement uses the new process, as the running dependents do.
+func (h *history) replacedBefore(ready Event, seq int) bool {
+	return ready.Address != "" && slices.ContainsFunc(h.ready[named{ready.Service, ""}], func(e Event) bool {
+		return e.Address == ready.Address && ready.Seq < e.Seq && e.Seq < seq && !h.ended(e, seq, EventStop) && !h.ended(e, seq, EventExit)
+	})
 }
 
 // is reports whether an event is of the dependency.
