@@ -29,6 +29,17 @@ func Until(ctx context.Context, t time.Time, signals ...<-chan struct{}) {
 	reflect.Select(cases)
 }
 
+// Retry calls done, with a pause between two calls, until it reports true, patience has passed or ctx ends. It calls done at
+// least once, and returns its last answer.
+func Retry(ctx context.Context, patience, pause time.Duration, done func() bool) bool {
+	for end := time.Now().Add(patience); !done(); For(ctx, pause) {
+		if ctx.Err() != nil || time.Now().After(end) {
+			return false
+		}
+	}
+	return true
+}
+
 // After work, a loop rests restShare times as long as the work took, but at most maxRest. So it handles a burst of
 // changes in one pass.
 const (

@@ -30,3 +30,26 @@ func TestUntil(t *testing.T) {
 		})
 	}
 }
+
+func TestRetry(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		patience      time.Duration
+		needed, calls int
+	}{
+		"at once":         {0, 1, 1},
+		"in time":         {10 * time.Second, 3, 3},
+		"out of patience": {2500 * time.Millisecond, 9, 4},
+		"context":         {time.Hour, 99, 22},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 20500*time.Millisecond)
+			defer cancel()
+			calls := 0
+			done := Retry(ctx, test.patience, time.Second, func() bool { calls++; return calls == test.needed })
+			if calls != test.calls || done != (calls == test.needed) {
+				t.Errorf("%s: %t after %d calls, want %d calls", name, done, calls, test.calls)
+			}
+		})
+	}
+}

@@ -101,13 +101,12 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 const restartPatience = 20 * time.Second
 
 // postPatiently sends an idempotent request to a node. It retries while the node neither answers nor is marked down.
-func (c Config) postPatiently(ctx context.Context, node, path string, body []byte) error {
-	for end := time.Now().Add(restartPatience); ; wait.For(ctx, 200*time.Millisecond) {
-		_, err := c.Peers.Call(ctx, node, http.MethodPost, path, body)
-		if !errors.As(err, new(*url.Error)) || ctx.Err() != nil || time.Now().After(end) || c.Replica.State().Nodes.At(node).Down {
-			return err
-		}
-	}
+func (c Config) postPatiently(ctx context.Context, node, path string, body []byte) (err error) {
+	wait.Retry(ctx, restartPatience, 200*time.Millisecond, func() bool {
+		_, err = c.Peers.Call(ctx, node, http.MethodPost, path, body)
+		return !errors.As(err, new(*url.Error)) || c.Replica.State().Nodes.At(node).Down
+	})
+	return err
 }
 
 // activeHere finds the active instance of a component on a node.
@@ -159,9 +158,7 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead) error {
 	if !ok {
 		return nil // the service is not active, so no snapshot is taken
 	}
-	for end := time.Now().Add(restartPatience); !a.own.runs(r.Key) && ctx.Err() == nil && time.Now().Before(end); {
-		wait.For(ctx, 50*time.Millisecond) // its repair waits for its server
-	}
+	wait.Retry(ctx, restartPatience, 50*time.Millisecond, func() bool { return a.own.runs(r.Key) }) // its repair waits for its server
 	d, err := a.instances.dump(ctx, s, r, data.Running)
 	if err != nil {
 		if m := a.modules.of(r.Spec.Type); m != nil { // its server may have died since the last poll

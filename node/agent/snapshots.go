@@ -33,10 +33,8 @@ func (e ChangingError) Unwrap() error { return e.Refusal }
 func (a *Agent) hold(ctx context.Context, r state.Instance) (s *state.State, done func(), err error) {
 	changed := ChangingError{&api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
 		Hint: "Try again in a moment; see isonomia status."}}
-	for give := time.Now().Add(holdPatience); !a.own.reserve(r.Key, reconcile.StepSave); wait.For(ctx, 10*time.Millisecond) {
-		if ctx.Err() != nil || time.Now().After(give) {
-			return nil, nil, changed
-		}
+	if !wait.Retry(ctx, holdPatience, 10*time.Millisecond, func() bool { return a.own.reserve(r.Key, reconcile.StepSave) }) {
+		return nil, nil, changed
 	}
 	done = func() { a.release(r.Key); a.wake() }
 	if s, err = a.cfg.Replica.Read(ctx); err != nil {

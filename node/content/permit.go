@@ -81,15 +81,14 @@ func (c *Store) permit(ctx context.Context, ids []snapshotstore.ID) error {
 		return nil
 	}
 	node := c.cfg.Asker(ctx)
-	for end := time.Now().Add(permitPatience); ; wait.For(ctx, permitLook) {
-		may, err := c.mayHave(ctx, node, ids)
-		if may || err != nil {
-			return err
-		}
-		if time.Now().After(end) || ctx.Err() != nil {
-			return &api.Error{Code: api.CodeDenied, Message: c.cfg.Replica.State().NodeName(node) + " is a worker, and has nothing to do with that package"}
-		}
+	var err error
+	if wait.Retry(ctx, permitPatience, permitLook, func() (may bool) {
+		may, err = c.mayHave(ctx, node, ids)
+		return may || err != nil
+	}) {
+		return err
 	}
+	return &api.Error{Code: api.CodeDenied, Message: c.cfg.Replica.State().NodeName(node) + " is a worker, and has nothing to do with that package"}
 }
 
 func (c *Store) mayHave(ctx context.Context, node string, ids []snapshotstore.ID) (bool, error) {

@@ -93,17 +93,15 @@ const cyclePatience = 30 * time.Second
 
 // betweenCycles repeats a request while its service falls asleep or wakes. Callers cause that at any time, so the
 // operator cannot choose a better moment.
-func betweenCycles(ctx context.Context, now func() *state.State, system, service string, try func() (any, error)) (any, error) {
+func betweenCycles(ctx context.Context, now func() *state.State, system, service string, try func() (any, error)) (out any, err error) {
 	cycles := func(r state.Instance) bool {
 		return !r.Obsolete && r.OnDemand != nil && !r.IsJob() && r.Phase != state.Failed && r.Phase != state.Lost
 	}
-	for end := time.Now().Add(cyclePatience); ; wait.For(ctx, 50*time.Millisecond) {
-		out, err := try()
-		if !errors.As(err, new(agent.ChangingError)) || ctx.Err() != nil || time.Now().After(end) ||
-			!slices.ContainsFunc(now().ServiceInstances(system, service), cycles) {
-			return out, err
-		}
-	}
+	wait.Retry(ctx, cyclePatience, 50*time.Millisecond, func() bool {
+		out, err = try()
+		return !errors.As(err, new(agent.ChangingError)) || !slices.ContainsFunc(now().ServiceInstances(system, service), cycles)
+	})
+	return out, err
 }
 
 var errIsDown = errors.New("it is down")
