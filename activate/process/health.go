@@ -1,6 +1,7 @@
 package process
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -151,24 +152,37 @@ func probeHTTP(ctx context.Context, s activate.Spec, name string) error {
 	req.Header.Set("User-Agent", "isonomia-health")
 	said := *req.URL
 	said.Host = net.JoinHostPort(said.Hostname(), strconv.Itoa(asToldTo(s, name)))
-	c, err := dial(ctx, s, name) // most probes of a start end here, and need no Transport with its goroutines
+	c, err := dial(ctx, s, name)
 	if err != nil {
 		return fmt.Errorf("GET %s: %w", &said, shorten(err))
 	}
 	defer c.Close()
-	t := &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute,
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return c, nil }}
-	defer t.CloseIdleConnections()
-	resp, err := t.RoundTrip(req)
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	resp, err := exchange(c, req) //nolint:bodyclose // closing the body would first read all of it
 	if err != nil {
-		return fmt.Errorf("GET %s: %w", &said, shorten(err))
+		return fmt.Errorf("GET %s: %w", &said, shorten(cmp.Or(context.Cause(ctx), err)))
 	}
-	defer resp.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
 	if resp.StatusCode >= 200 && resp.StatusCode < 400 {
 		return nil
 	}
 	return fmt.Errorf("GET %s: %s%s", &said, resp.Status, lastLine(body))
+}
+
+// exchange sends the only request of a connection, and returns the final response. Closing c releases its body. An http.Transport
+// would start three goroutines for each probe.
+func exchange(c net.Conn, req *http.Request) (*http.Response, error) {
+	req.Close = true
+	if err := req.Write(c); err != nil {
+		return nil, err
+	}
+	answer := bufio.NewReader(io.LimitReader(c, http.DefaultMaxHeaderBytes))
+	for {
+		resp, err := http.ReadResponse(answer, req)
+		if err != nil || resp.StatusCode >= http.StatusOK || resp.StatusCode == http.StatusSwitchingProtocols {
+			return resp, err
+		}
+	}
 }
 
 // probeCommand returns a probe that runs a command with the instance's user, environment and directory. The command is

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
@@ -29,6 +30,8 @@ type Module struct {
 	marks  *registry.Registry // nil: the states are another module's
 	forks  chan struct{}      // holds one for each start that is being launched
 	trash  trash
+
+	probing atomic.Int64 // starts that are being probed
 }
 
 var _ activate.Module = (*Module)(nil)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -15,6 +16,8 @@ const (
 	aliveFor    = time.Second           // a program without ports, health check or notification is ready after this time, or after Steady
 	firstProbe  = 10 * time.Millisecond // pause after the first probe of a start; each is a quarter longer than the last, so readiness is seen soon
 	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
+	// probeGap is the least pause for each start that is being probed. Many starts at once are slow, and need the processors themselves.
+	probeGap = 3 * time.Millisecond
 )
 
 // readiness decides when a start is ready, as the package comment says. It belongs to one await.
@@ -82,8 +85,11 @@ func (r *readiness) why(st keeper.Status) string {
 	}
 }
 
-// probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends.
-func (r *readiness) probeUntilWell(ctx context.Context, results chan<- error) {
+// probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends. probing counts
+// the calls that are under way.
+func (r *readiness) probeUntilWell(ctx context.Context, probing *atomic.Int64, results chan<- error) {
+	probing.Add(1)
+	defer probing.Add(-1)
 	for wait := firstProbe; ; wait = min(wait+wait/4, probeAtMost) {
 		err := r.probeOnce(ctx)
 		if ctx.Err() != nil { // cut short: it says nothing about the instance
@@ -98,7 +104,7 @@ func (r *readiness) probeUntilWell(ctx context.Context, results chan<- error) {
 			return
 		}
 		select {
-		case <-time.After(wait):
+		case <-time.After(max(wait, time.Duration(probing.Load())*probeGap)):
 		case <-ctx.Done():
 			return
 		}

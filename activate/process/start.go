@@ -156,7 +156,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 			if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
 				wait.Until(waiting, began.Add(firstProbe))
 			}
-			ready.probeUntilWell(waiting, probed)
+			ready.probeUntilWell(waiting, &m.probing, probed)
 		})
 	}
 	alive := time.NewTimer(ready.alive - st.Age)

@@ -28,13 +28,13 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 	}
 	all, asked := len(ports) == 0, slices.Collect(maps.Values(ports))
 	held := map[int][]state.Instance{}
-	for _, r := range s.Instances.Prefix(self + "/") {
+	for _, r := range s.Instances.Refs(self + "/") {
 		if !r.Spec.Floating {
 			continue
 		}
 		for _, n := range r.Spec.Ports {
-			if (all || slices.Contains(asked, n)) && keepsAddress(s, r) {
-				held[n] = append(held[n], r)
+			if (all || slices.Contains(asked, n)) && keepsAddress(s, *r) {
+				held[n] = append(held[n], *r)
 			}
 		}
 	}
