@@ -107,27 +107,26 @@ func addGroup(root *cobra.Command, id string, commands ...*cobra.Command) {
 	}
 }
 
-// foldHelp breaks the lines of all help at width.
-func foldHelp(cmd *cobra.Command, width int) {
-	var paragraphs []string
-	for text := range strings.SplitSeq(cmd.Long, "\n\n") {
-		paragraphs = append(paragraphs, strings.Join(fold(oneLine(text), width), "\n"))
-	}
-	cmd.Long = strings.Join(paragraphs, "\n\n")
-	for _, sub := range cmd.Commands() {
-		foldHelp(sub, width)
-	}
-	if plain := cmd.UsageFunc(); !cmd.HasParent() {
-		cmd.SetUsageFunc(func(c *cobra.Command) error { // a template would keep the linker from dropping unused methods
-			out, text := c.OutOrStderr(), &strings.Builder{}
-			c.SetOut(text)
-			defer c.SetOut(out)
-			err := plain(c)
-			own, above := c.LocalFlags(), c.InheritedFlags()
-			fmt.Fprint(out, strings.NewReplacer(own.FlagUsages(), own.FlagUsagesWrapped(width), above.FlagUsages(), above.FlagUsagesWrapped(width)).Replace(text.String()))
-			return err
-		})
-	}
+// foldHelp has all help broken into lines at width. That happens only when help is shown: agent and keeper would keep the garbage.
+func foldHelp(root *cobra.Command, width int) {
+	help, usage := root.HelpFunc(), root.UsageFunc()
+	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+		var paragraphs []string
+		for text := range strings.SplitSeq(c.Long, "\n\n") {
+			paragraphs = append(paragraphs, strings.Join(fold(oneLine(text), width), "\n"))
+		}
+		c.Long = strings.Join(paragraphs, "\n\n")
+		help(c, args)
+	})
+	root.SetUsageFunc(func(c *cobra.Command) error { // a template would keep the linker from dropping unused methods
+		out, text := c.OutOrStderr(), &strings.Builder{}
+		c.SetOut(text)
+		defer c.SetOut(out)
+		err := usage(c)
+		own, above := c.LocalFlags(), c.InheritedFlags()
+		fmt.Fprint(out, strings.NewReplacer(own.FlagUsages(), own.FlagUsagesWrapped(width), above.FlagUsages(), above.FlagUsagesWrapped(width)).Replace(text.String()))
+		return err
+	})
 }
 
 func newHelpCommand() *cobra.Command {

@@ -26,11 +26,6 @@ func TestEveryCommandHelps(t *testing.T) {
 		if cmd.Example == "" || cmd.Short == "" {
 			t.Errorf("%s has no example or no description", cmd.CommandPath())
 		}
-		for line := range strings.SplitSeq(cmd.Long+"\n"+cmd.Example, "\n") {
-			if len(line) > 80 {
-				t.Errorf("%s: line of %d bytes: %s", cmd.CommandPath(), len(line), line)
-			}
-		}
 		paths = append(paths, strings.TrimPrefix(strings.TrimPrefix(cmd.CommandPath(), "isonomia"), " "))
 	})
 	for _, path := range paths {

@@ -167,7 +167,7 @@ func (c Config) complete() (Config, error) {
 		}
 		c.Name, _, _ = strings.Cut(strings.ToLower(host), ".")
 	}
-	if !trust.NodeName.MatchString(c.Name) {
+	if !trust.NodeName().MatchString(c.Name) {
 		return c, fmt.Errorf("node name %q: use lower-case letters, digits and inner hyphens, at most 63 (--name)", c.Name)
 	}
 	if c.Log == nil {

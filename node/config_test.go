@@ -70,7 +70,7 @@ func TestLoadConfigNamesTheMistake(t *testing.T) {
 func TestCompleteConfig(t *testing.T) {
 	t.Parallel()
 	got, err := Config{Dir: "some/where"}.complete()
-	if err != nil || !filepath.IsAbs(got.Dir) || got.Bind != "0.0.0.0:7878" || !trust.NodeName.MatchString(got.Name) || got.Log == nil {
+	if err != nil || !filepath.IsAbs(got.Dir) || got.Bind != "0.0.0.0:7878" || !trust.NodeName().MatchString(got.Name) || got.Log == nil {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for name, tc := range map[string]struct {

@@ -16,8 +16,10 @@ const (
 	busyGarbage = 64 << 20
 	calmAfter   = 2 * time.Second
 	calmPercent = 100 // Go's own
-	// A heap below smallHeap is collected in a millisecond, so a calm agent does that twice as often.
+	// A heap below smallHeap is collected in a millisecond, so a calm agent does that every trimEvery. The garbage of
+	// heartbeats would otherwise double it.
 	smallHeap   = 4 << 20
+	trimEvery   = 5 * time.Second
 	busyPercent = 400 // more saves next to nothing
 
 	// worthReturning is the amount of free memory that is returned to the operating system at once. The runtime would
@@ -44,7 +46,7 @@ func (c collector) run(ctx context.Context, fsm *raftfsm.Node, crowded func() bo
 	changed, stop := fsm.Watch()
 	defer stop()
 	for ctx.Err() == nil {
-		wait.Until(ctx, time.Time{}, changed, c.work)
+		c.awaitWork(ctx, changed)
 		debug.SetGCPercent(percentOf(liveHeap()))
 		for last := fsm.State(); ctx.Err() == nil; last = fsm.State() {
 			if wait.For(ctx, calmAfter); fsm.State() == last && !crowded() {
@@ -52,13 +54,28 @@ func (c collector) run(ctx context.Context, fsm *raftfsm.Node, crowded func() bo
 			}
 		}
 		debug.SetGCPercent(calmPercent)
-		small := liveHeap() < smallHeap
-		if small {
-			debug.SetGCPercent(calmPercent / 2)
-		}
-		if small || garbage() > worthReturning {
+		if liveHeap() < smallHeap || garbage() > worthReturning {
 			debug.FreeOSMemory()
 		}
+	}
+}
+
+// awaitWork waits until State changes or busy is called. Meanwhile it returns the garbage of a small heap to the operating system.
+func (c collector) awaitWork(ctx context.Context, changed <-chan struct{}) {
+	trim := time.NewTicker(trimEvery)
+	defer trim.Stop()
+	for {
+		select {
+		case <-trim.C:
+			if liveHeap() < smallHeap {
+				debug.FreeOSMemory()
+			}
+			continue
+		case <-changed:
+		case <-c.work:
+		case <-ctx.Done():
+		}
+		return
 	}
 }
 

@@ -1,4 +1,5 @@
-// Package memo caches the last result of a function, for loops that repeat a computation after each change of State.
+// Package memo caches results: the last one of a function, for loops that repeat a computation after each change of State, and
+// compiled regular expressions.
 package memo
 
 import "sync/atomic"

@@ -59,7 +59,7 @@ func vetID(id string, key []byte) error {
 
 func vetNewcomer(n state.Node) error {
 	switch {
-	case !trust.NodeName.MatchString(n.Name):
+	case !trust.NodeName().MatchString(n.Name):
 		return fmt.Errorf("%.80q is not a node name", n.Name)
 	case n.Removed || n.Fenced || n.Off || n.Draining || n.Away != 0:
 		return errors.New("the request sets a node status that only the cluster may set")

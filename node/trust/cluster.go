@@ -12,12 +12,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/mesh"
 )
 
@@ -67,7 +67,7 @@ func (t *Cluster) Know(look func(id string) Known) {
 var ErrNone = errors.New("the data directory belongs to no cluster")
 
 // NodeName matches valid node names.
-var NodeName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var NodeName = memo.Regexp(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // Load reads cluster.json; ErrNone when there is none.
 func Load(path string) (*Cluster, error) {
@@ -110,7 +110,7 @@ func read(path string, f File) (*Cluster, error) {
 
 // check refuses a file with which the agent would fail later, when the reason is harder to see.
 func (f File) check() error {
-	if len(f.ID) < 8 || !NodeName.MatchString(f.Name) {
+	if len(f.ID) < 8 || !NodeName().MatchString(f.Name) {
 		return errors.New("it names no cluster or no node")
 	}
 	if len(f.GossipKeys) == 0 || slices.ContainsFunc(f.GossipKeys, func(k []byte) bool { return len(k) != gossipKeySize }) {
