@@ -67,7 +67,7 @@ type Payload struct {
 	// Left lists, for people, the files that the payload omits and that are not recreated automatically: "app.sock (a socket)".
 	Left []string
 
-	// Live says that Dir is the state itself, which may change while it is read. Such a payload is good for a warm
+	// Live says that Dir is the state itself, which may change while it is read. A live payload is good for a warm
 	// copy, never for a snapshot. Dump sets it only if final is false.
 	Live bool
 }

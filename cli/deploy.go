@@ -319,7 +319,7 @@ func (op *operation) plan(ctx context.Context) (api.Plan, error) {
 		op.planner = op.client.Plan
 	}
 	plan, err := op.planner(ctx, op.req)
-	plan.Warnings = append(plan.Warnings, op.notes...)
+	plan.Warnings, plan.SelfContained = append(plan.Warnings, op.notes...), false // the mark is only for PlanEarly
 	return plan, err
 }
 

@@ -241,7 +241,7 @@ func (c checkpoint) Release() {}
 // stampTerm returns the extension of an entry that counts only in the term it was proposed for.
 func stampTerm(term uint64) []byte { return binary.BigEndian.AppendUint64(nil, term) }
 
-// inOtherTerm reports whether an entry was proposed for one term but written in another. Such an entry is ignored.
+// inOtherTerm reports whether an entry was proposed for one term but written in another. The caller then ignores it.
 func inOtherTerm(l *raft.Log) bool {
 	term, stamped := stampedTerm(l.Extensions)
 	return stamped && term != l.Term

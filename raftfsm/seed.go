@@ -75,7 +75,7 @@ func seedInto(dir, id string, s *state.State) error {
 	return errors.Join(err, st.close(), durable.SyncDir(dir))
 }
 
-// Empty reports whether this node has neither a raft log nor a State from one. Such a node is waiting to be added to a
+// Empty reports whether this node has neither a raft log nor a State from one. An empty node is waiting to be added to a
 // cluster, is a follower, or has lost its log.
 func (n *Node) Empty() bool {
 	return n.raft.LastIndex() == 0 && n.machine.fromLog.Load().state.Index == 0 && len(n.configuration()) == 0

@@ -129,8 +129,13 @@ func (h *history) missing(start Event, d Dep) string {
 // replacedBefore reports whether a later process of the service was ready at the same address, and still ran, at an event. A start that
 // was claimed before such a replacement uses the new process, as the running dependents do.
 func (h *history) replacedBefore(ready Event, seq int) bool {
-	return ready.Address != "" && slices.ContainsFunc(h.ready[named{ready.Service, ""}], func(e Event) bool {
-		return e.Address == ready.Address && ready.Seq < e.Seq && e.Seq < seq && !h.ended(e, seq, EventStop) && !h.ended(e, seq, EventExit)
+	return h.hasAddressOf(ready, seq, func(e Event) bool { return ready.Seq < e.Seq && e.Seq < seq })
+}
+
+// hasAddressOf reports whether a matching process was ready with the service and address of an event, and had not ended at seq.
+func (h *history) hasAddressOf(of Event, seq int, matches func(ready Event) bool) bool {
+	return of.Address != "" && slices.ContainsFunc(h.ready[named{of.Service, ""}], func(e Event) bool {
+		return e.Address == of.Address && matches(e) && !h.ended(e, seq, EventStop) && !h.ended(e, seq, EventExit)
 	})
 }
 
@@ -172,9 +177,7 @@ func stopOrder(o Observation) (bad []string) {
 // succeeded reports whether another process of the service has had the address of the stopped one since. Dependents
 // then use that one.
 func (h *history) succeeded(stop Event) bool {
-	return stop.Address != "" && slices.ContainsFunc(h.ready[named{stop.Service, ""}], func(e Event) bool {
-		return e.Address == stop.Address && e.Boot != stop.Boot && !h.ended(e, stop.Seq, EventStop) && !h.ended(e, stop.Seq, EventExit)
-	})
+	return h.hasAddressOf(stop, stop.Seq, func(e Event) bool { return e.Boot != stop.Boot })
 }
 
 // lostItsPlace reports whether a process had to stop before its successor could start, and its node was then given up. The

@@ -235,6 +235,12 @@ func (m *mover) node(role moveRole) *Node {
 	return map[moveRole]*Node{leaderDies: m.leader, oldDies: m.from, newDies: m.to}[role]
 }
 
+func postgresReadyToMove(t *testing.T) *mover {
+	kind := movables[slices.IndexFunc(movables, func(k movable) bool { return k.name == "postgresql" })]
+	needs(t, kind.needs...)
+	return readyToMove(t, kind)
+}
+
 func readyToMove(t *testing.T, kind movable) *mover {
 	c := Start(t, 3, WithSyncCounters())
 	m := &mover{movable: kind, c: c, leader: c.WaitLeader()}
@@ -328,9 +334,7 @@ func TestStateMovesThroughDeaths(t *testing.T) {
 func TestUpgradeOutlastsARestart(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	kind := movables[slices.IndexFunc(movables, func(k movable) bool { return k.name == "postgresql" })]
-	needs(t, kind.needs...)
-	m := readyToMove(t, kind)
+	m := postgresReadyToMove(t)
 	deployed(t, m.from.Exec(t.Context(), "/bin/sh", "-ec", "touch "+dataDir+"/state/default/server/slow; pkill -QUIT -o -x postgres"))
 	deployed(t, m.leader.DeployDir(m.model(t, m, m.to.Name)))
 	m.arrived(t)
@@ -341,9 +345,7 @@ func TestUpgradeOutlastsARestart(t *testing.T) {
 func TestMoveOutlastsARestart(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	kind := movables[slices.IndexFunc(movables, func(k movable) bool { return k.name == "postgresql" })]
-	needs(t, kind.needs...)
-	m := readyToMove(t, kind)
+	m := postgresReadyToMove(t)
 	deployed(t, m.leader.DeployDir(m.model(t, m, m.to.Name), "--no-wait"))
 	deployed(t, m.from.Exec(t.Context(), "/bin/sh", "-ec", "touch "+dataDir+"/state/default/server/slow; server=$(pgrep -o -x postgres); web=$(pgrep -o -x lineservice); "+
 		"while kill -0 $web 2>/dev/null; do sleep 0.01; done; kill -QUIT $server"))

@@ -1,6 +1,6 @@
 // Package dysnomia runs third-party modules: unchanged executables that follow Dysnomia's protocol.
 //
-// Such an executable is called as MODULE OPERATION COMPONENT CONTAINER, with the service's settings in its environment. COMPONENT is a path
+// A module is called as MODULE OPERATION COMPONENT CONTAINER, with the service's settings in its environment. COMPONENT is a path
 // to the package's files, whose last element is the service's name. CONTAINER is the module's name. Most modules exit with 0 for an
 // operation that they do not know. So this package checks the results of snapshot, restore and collect-garbage itself.
 //

@@ -210,10 +210,11 @@ func (f *feed) list(prefix string) []Status {
 	defer f.mu.Unlock()
 	var list []Status
 	f.known.Ascend(prefix, func(id string, s *told) bool {
-		if strings.HasPrefix(id, prefix) {
-			list = append(list, s.now())
+		if !strings.HasPrefix(id, prefix) {
+			return false
 		}
-		return strings.HasPrefix(id, prefix)
+		list = append(list, s.now())
+		return true
 	})
 	return list
 }

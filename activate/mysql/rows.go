@@ -103,15 +103,16 @@ func script(name string, tables []table, rows bool) string {
 		if t.versioned {
 			from += " FOR SYSTEM_TIME ALL"
 		}
+		row := strings.Join(t.values, ", ',', ")
 		if rows {
 			order := ""
 			if len(t.key) > 0 {
 				order = " ORDER BY " + strings.Join(t.key, ", ")
 			}
-			fmt.Fprintf(&b, "SELECT '(', %s, ')' FROM %s%s;\n", strings.Join(t.values, ", ',', "), from, order)
+			fmt.Fprintf(&b, "SELECT '(', %s, ')' FROM %s%s;\n", row, from, order)
 		}
 		fmt.Fprintf(&b, "SELECT '[', %d, COUNT(*), IFNULL(SUM(IFNULL(CAST(CONV(LEFT(MD5(CONCAT(%s)), 15), 16, 10) AS UNSIGNED), %s)), 0) FROM %s;\n",
-			i, strings.Join(t.values, ", ',', "), tooLarge, from)
+			i, row, tooLarge, from)
 	}
 	b.WriteString("COMMIT;\nSELECT '[end';\n")
 	return b.String()

@@ -80,8 +80,8 @@ func (d Directory) Open(in activate.Instance) error {
 	return statedir.Place(in.StateDir).Open()
 }
 
-// Stop makes the state unreachable, and waits for the spec's grace time until no process has files of it open. Such a
-// process could still write. With in.Stays that does no harm, so Stop does not wait.
+// Stop makes the state unreachable, and waits for the spec's grace time until no process has files of it open. Those
+// processes could still write. With in.Stays that does no harm, so Stop does not wait.
 func (d Directory) Stop(ctx context.Context, in activate.Instance) error {
 	if own, err := d.Owns(in); err != nil || !own {
 		return err

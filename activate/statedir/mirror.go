@@ -17,7 +17,7 @@ import (
 // Mirror copies a state in which most files never change. It reaches every file by its name in an open directory,
 // follows no links, and never interprets the contents.
 type Mirror struct {
-	// Never reports whether a file never changes. Such a file gets a hard link instead of a copy.
+	// Never reports whether a file never changes. If so, it gets a hard link instead of a copy.
 	Never func(path string) bool
 	// Leave reports whether to skip a path, such as a temporary file or a cache.
 	Leave func(path string) bool

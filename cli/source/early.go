@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -25,7 +26,7 @@ const earlyPatience = 2 * time.Second
 // found the model self-contained, so that the command need not parse it.
 func PlanEarly(ctx context.Context, ask Planner, early api.PlanRequest, files map[string][]byte) (_ Planner, checked bool) {
 	if early.Files = maps.Clone(files); !early.IsLarge() || mayNameSystem(files) { // the parser adds to files
-		return withoutMark(ask), false
+		return ask, false
 	}
 	early.ParseOnly = mayNameFiles(files)
 	ctx, cancel := context.WithCancel(ctx)
@@ -43,7 +44,7 @@ func PlanEarly(ctx context.Context, ask Planner, early api.PlanRequest, files ma
 		case <-time.After(earlyPatience):
 		}
 	}
-	return withoutMark(func(ctx context.Context, req api.PlanRequest) (api.Plan, error) {
+	return func(ctx context.Context, req api.PlanRequest) (api.Plan, error) {
 		defer cancel()
 		if len(req.Packages) == 0 {
 			req.Packages = nil
@@ -55,28 +56,17 @@ func PlanEarly(ctx context.Context, ask Planner, early api.PlanRequest, files ma
 			}
 		}
 		return ask(ctx, req)
-	}), checked
-}
-
-// withoutMark clears Plan.SelfContained, which is of no interest to the person.
-func withoutMark(ask Planner) Planner {
-	return func(ctx context.Context, req api.PlanRequest) (api.Plan, error) {
-		plan, err := ask(ctx, req)
-		plan.SelfContained = false
-		return plan, err
-	}
+	}, checked
 }
 
 // mayNameFiles reports whether a model has a word with which it could name a package or a file. The command has to send those.
 func mayNameFiles(files map[string][]byte) bool {
 	for _, text := range files {
-		for _, word := range []string{"package", "image", "file(", "template("} {
-			if bytes.Contains(text, []byte(word)) {
-				return true
-			}
+		if bytes.Contains(text, []byte("package")) || bytes.Contains(text, []byte("image")) {
+			return true
 		}
 	}
-	return false
+	return config.UsesTexts(files)
 }
 
 var systemAttribute = regexp.MustCompile(`system"?\s*[=:]`)

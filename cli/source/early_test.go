@@ -61,7 +61,7 @@ func TestPlanEarly(t *testing.T) {
 				c.then(&req)
 			}
 			for _, want := range []uint64{c.want, c.want + 1} { // the second call follows a stale plan
-				if p, err := plan(callers, req); err != nil || p.Base != want || p.SelfContained {
+				if p, err := plan(callers, req); err != nil || p.Base != want {
 					t.Errorf("got the plan of request %d, want %d; error %v", p.Base, want, err)
 				}
 			}

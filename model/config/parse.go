@@ -79,7 +79,7 @@ type parser struct {
 
 func newParser(src state.Source, known Known) *parser {
 	rep := &Reporter{}
-	read := &reader{src: src, rep: rep, text: known.Text, texts: usesTexts(src.Files)}
+	read := &reader{src: src, rep: rep, text: known.Text, texts: UsesTexts(src.Files)}
 	return &parser{
 		src: src, known: known, rep: rep, read: read,
 		model:    &Model{IDs: map[string]IDRanges{}, Inventory: map[string]*NodeDecl{}, Distribution: emptyDistribution()},

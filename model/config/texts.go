@@ -26,8 +26,8 @@ var textFunctions = []string{"file", "template"}
 
 func isTextFunction(name string) bool { return slices.Contains(textFunctions, name) }
 
-// usesTexts reports whether a source may call one of the functions. Most do not, and need no look at every expression.
-func usesTexts(files map[string][]byte) bool {
+// UsesTexts reports whether a model may call file or template. Most do not, and need no look at every expression.
+func UsesTexts(files map[string][]byte) bool {
 	for _, text := range files {
 		if bytes.Contains(text, []byte("file(")) || bytes.Contains(text, []byte("template(")) {
 			return true

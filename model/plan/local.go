@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A group is a set of services that are connected by local outputs. Such an output is valid on its instance's node
+// A group is a set of services that are connected by local outputs. A local output is valid on its instance's node
 // only, so its user must run there. If each member has one instance, the group is placed as a unit. Otherwise each
 // member goes where the services that it uses are.
 type group struct {

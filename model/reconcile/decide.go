@@ -337,7 +337,7 @@ func (d *decision) failed(system string) []state.Instance {
 // SickPatience is how long a deployment waits for a sick node to prepare its instances before it is rolled back.
 const SickPatience = 10 * time.Second
 
-// unprepared rolls a deployment back if a sick node does not prepare its instances. Such a node may be unable to report the failure.
+// unprepared rolls a deployment back if a sick node does not prepare its instances. A sick node may be unable to report the failure.
 func (d *decision) unprepared(sys state.System, in state.Intent) bool {
 	if in.Outcome.Final() || in.Kind == state.KindAuto || sys.Settled == in.Number {
 		return false

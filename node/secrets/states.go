@@ -15,7 +15,7 @@ import (
 )
 
 // Snapshots are encrypted with a key for each component. Managers can read it, and each node that has the state or a copy of it.
-// Such a node asks the leader when it first needs the key.
+// One of those nodes asks the leader when it first needs the key.
 
 func statePurpose(component string, number uint64) string {
 	return fmt.Sprintf("isonomia state %s/%d", component, number)
