@@ -76,7 +76,11 @@ func (n *Node) PowerOff() {
 
 func (n *Node) powerOff() error {
 	n.expectEnd()
-	return n.machine.off()
+	err := n.machine.off()
+	if a := n.lastAgent(); a != nil && err == nil {
+		<-a.exited // the process is gone, but Up would still list the node
+	}
+	return err
 }
 
 // destroy is PowerOff for the end of the test: it does not stop at errors.
