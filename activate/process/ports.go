@@ -9,6 +9,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -79,6 +80,9 @@ func choosePorts(ctx context.Context, s activate.Spec) (map[string]int, error) {
 			if err != nil {
 				if ctx.Err() != nil {
 					return nil, context.Cause(ctx)
+				}
+				if errors.Is(err, syscall.EADDRNOTAVAIL) {
+					return nil, fmt.Errorf("port %s: this node does not have the address %s", name, host)
 				}
 				continue
 			}
