@@ -333,6 +333,25 @@ func TestLostItsPlace(t *testing.T) {
 	}
 }
 
+// A change of address excuses only the stop of a process that listens on the former address.
+func TestLostItsAddress(t *testing.T) {
+	h := newHistory([]Event{{Seq: 10, Kind: EventFault, Node: "n1", Detail: faultAddress + "10.20.0.101"}})
+	for _, c := range []struct {
+		stop Event
+		want bool
+	}{
+		{Event{Seq: 11, Node: "n1", Address: "10.20.0.1:8000"}, true},
+		{Event{Seq: 9, Node: "n1", Address: "10.20.0.1:8000"}, false},
+		{Event{Seq: 11, Node: "n1", Address: "10.20.0.101:8000"}, false},
+		{Event{Seq: 11, Node: "n2", Address: "10.20.0.2:8000"}, false},
+		{Event{Seq: 11, Node: "n1"}, false},
+	} {
+		if got := h.lostItsAddress(c.stop); got != c.want {
+			t.Errorf("%+v: %t", c.stop, got)
+		}
+	}
+}
+
 // A dependency may be replaced in place while its dependent is starting, if the dependent gets an answer at that address.
 func TestDependencyReplacedDuringAStart(t *testing.T) {
 	const at = "10.20.0.1:8000"

@@ -24,6 +24,7 @@ const (
 	faultCutOff       = "cut off from "
 	faultDeaf         = "does not hear "
 	faultHealed       = "healed"
+	faultAddress      = "address is "
 )
 
 // mayBeLost is how long an agent may be silent before its cluster may give up its node's services: three seconds by
@@ -161,7 +162,7 @@ func stopOrder(o Observation) (bad []string) {
 		if o.Overtaking && alone[stop.Boot] && h.upgraded(stop) {
 			continue // it made room for a new version in its place, which a later deployment moved before it started
 		}
-		if h.lostItsPlace(stop, o.Events, alone) {
+		if h.lostItsPlace(stop, o.Events, alone) || h.lostItsAddress(stop) {
 			continue
 		}
 		for _, start := range h.dependents(stop) {
@@ -192,6 +193,18 @@ func (h *history) lostItsPlace(stop Event, events []Event, alone map[string]bool
 		return dep.Kind == EventStop && alone[dep.Boot] && stop.Seq < dep.Seq && dep.Seq < next.Seq &&
 			slices.ContainsFunc(h.dependents(dep), func(start Event) bool { return start.Boot == stop.Boot })
 	})
+}
+
+// lostItsAddress reports whether the process listened on an address that its machine no longer had. No dependent can use it then.
+// If the node was given up meanwhile, its agent ends such processes in no order.
+func (h *history) lostItsAddress(stop Event) (lost bool) {
+	host, _, _ := strings.Cut(stop.Address, ":")
+	for _, f := range h.faults[stop.Node] {
+		if now, changed := strings.CutPrefix(f.Detail, faultAddress); changed && f.Seq < stop.Seq {
+			lost = host != "" && host != now
+		}
+	}
+	return lost
 }
 
 // upgraded reports whether the next process of the stopped one's service has another version.

@@ -136,7 +136,7 @@ func (n *Node) ChangeAddress(address netip.Addr) {
 	if err := n.machine.readdress(address); err != nil {
 		n.c.t.Fatalf("change address of %s: %v", n.Name, err)
 	}
-	n.c.observer.Fault(n.Name, "address is "+address.String())
+	n.c.observer.Fault(n.Name, faultAddress+address.String())
 }
 
 // Unplug takes the cable out: the node loses the carrier.
