@@ -56,7 +56,6 @@ type Config struct {
 const (
 	resetKeyFile = "reset.key"
 	tick         = time.Second
-	readvertise  = 5 * time.Second
 )
 
 // Mesh is this node's endpoint for all traffic between nodes.
@@ -216,7 +215,6 @@ func (m *Mesh) spawn(f func(ctx context.Context)) bool {
 func (m *Mesh) maintain(ctx context.Context) {
 	t := time.NewTicker(tick)
 	defer t.Stop()
-	var looked time.Time
 	for {
 		select {
 		case <-t.C:
@@ -226,8 +224,7 @@ func (m *Mesh) maintain(ctx context.Context) {
 		m.dropUnused()
 		m.noteKeys()
 		m.save()
-		if m.cfg.Advertise == "" && time.Since(looked) > readvertise {
-			looked = time.Now()
+		if m.cfg.Advertise == "" { // at every tick: the leader gives a silent node up after three seconds
 			m.followAddress()
 		}
 	}
