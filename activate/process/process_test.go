@@ -464,13 +464,33 @@ func TestCommandProbeEndsWithItsChildren(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	in := r.sh("a", "")
-	in.Spec.Health = &activate.Health{Command: []string{"/bin/sh", "-c", "sleep 1000 & echo $!; echo stuck; wait"}, Timeout: 50 * time.Millisecond}
+	noted := filepath.Join(in.StateDir, "child")
+	in.Spec.Health = &activate.Health{Command: []string{"/bin/sh", "-c", `echo stuck; sleep 1000 & echo $! >"$0"; wait`, noted}, Timeout: time.Hour}
 	if err := os.MkdirAll(in.StateDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	err := r.Check(t.Context(), in)
-	if err == nil || !strings.Contains(err.Error(), "no answer in time: stuck") {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { ended <- r.Check(ctx, in) }()
+	var child []byte
+	r.await("the probe's child", func() string {
+		if child, _ = os.ReadFile(noted); len(child) == 0 {
+			return "it has not started"
+		}
+		return ""
+	})
+	cancel() // as the probe's timeout would, but surely after its output
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "no answer in time: stuck") {
 		t.Fatalf("got %v", err)
+	}
+	r.await("the end of the child", func() string {
+		argv, _ := os.ReadFile(filepath.Join("/proc", strings.TrimSpace(string(child)), "cmdline")) // empty for a zombie
+		return string(argv)
+	})
+	in.Spec.Health.Timeout = 50 * time.Millisecond
+	if err := r.Check(t.Context(), in); err == nil || !strings.Contains(err.Error(), "no answer in time") {
+		t.Errorf("with a timeout: %v", err)
 	}
 }
 
