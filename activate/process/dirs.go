@@ -34,7 +34,7 @@ func makeDirs(in activate.Instance, user *keeper.User) error {
 	}
 	if !isOwnDir(in.StateDir, user) {
 		err := adopt(in.StateDir, user)
-		if err == nil && !isOwnDir(in.StateDir, user) {
+		if err == nil {
 			err = ownDir(in.StateDir, user)
 		}
 		if err != nil {
