@@ -27,7 +27,7 @@ const (
 const maxLinks = 40 // on the way to a file
 
 // layers applies the layers of an image to a directory, in order. No name or link in a layer can escape the directory.
-// The files belong to the caller, who may read and write them. The field modes records restricted permissions.
+// The caller owns the files and may read and write them. The field modes records restricted permissions.
 type layers struct {
 	root    *os.Root
 	modes   map[string]fs.FileMode // of paths that are not world-readable
