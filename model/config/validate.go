@@ -210,8 +210,10 @@ func (p *parser) checkExprs(d *serviceDecl) {
 	if len(d.exprs) == 0 || p.rep.full() {
 		return
 	}
-	n := namesFor(p.services, d)
-	ctx := n.unknownContext(0)
+	n, ctx := namesFor(p.services, d), newContext(nil)
+	if slices.ContainsFunc(d.exprs, func(e boundExpr) bool { return !syntax.IsLiteral(e.expr) }) {
+		ctx = n.unknownContext(0)
+	}
 	for _, e := range d.exprs {
 		before := p.rep.count()
 		if n.seen = ""; e.name == "command" || e.name == "dir" {

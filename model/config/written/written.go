@@ -3,7 +3,10 @@
 package written
 
 import (
+	"math"
+	"math/big"
 	"slices"
+	"strconv"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -56,6 +59,9 @@ func Number(literal *hclsyntax.LiteralValueExpr, source []byte) {
 
 // plain is the text that the language makes of a number.
 func plain(number cty.Value) string {
+	if n, accuracy := number.AsBigFloat().Int64(); accuracy == big.Exact && n > 0 && n <= math.MaxInt32 {
+		return strconv.FormatInt(n, 10) // the library searches the shortest text of 512 bits, which takes a hundred times as long
+	}
 	text, err := convert.Convert(number, cty.String)
 	if err != nil {
 		return ""
