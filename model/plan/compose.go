@@ -182,12 +182,12 @@ func (c *composer) checkTypes() {
 		return
 	}
 	for _, s := range c.services {
-		if summary, hint := c.in.leavesContainer(s); summary != "" {
-			c.fail(s.Range, summary, hint)
-		}
 		for key := range c.in.State.Custody.Prefix(state.CustodyKey(c.in.System, s.Name, "")) {
 			_, _, was := state.SplitCustodyKey(key)
 			if was == s.Type {
+				if summary, hint := c.in.leavesContainer(s); summary != "" {
+					c.fail(s.Range, summary, hint)
+				}
 				continue
 			}
 			way := fmt.Sprintf("isonomia undeploy %s --delete-state", s.Name)

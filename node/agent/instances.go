@@ -80,7 +80,10 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		Spec: activate.Spec{Command: r.Spec.Command, Env: r.Spec.Env, Files: r.Spec.Files, Dir: r.Spec.Dir, User: r.Spec.User, UID: r.Spec.UID, GID: r.Spec.UID,
 			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
 			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root, LinkDirs: linkDirs(i.cfg.Allowed)},
-		Settings: r.Spec.Settings, Credential: s.Credential(r.System, r.Service)}
+		Settings: r.Spec.Settings}
+	if !types.Runs(r.Spec.Type) { // only the modules of databases read it
+		in.Credential = s.Credential(r.System, r.Service)
+	}
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after
 	}
