@@ -27,3 +27,22 @@ func TestTypeChanged(t *testing.T) {
 		t.Errorf("another type: %v", diags)
 	}
 }
+
+// TestContainerChanged: a database cannot go to another server once it has data, which would stay behind.
+func TestContainerChanged(t *testing.T) {
+	t.Parallel()
+	const provides = "port \"main\" {}\nprovides_container \"postgresql-database\" {\n settings = { postgresqlPort = self.port.main }\n}"
+	in := func(server string) string {
+		return modeltest.Service("a", provides) + modeltest.Service("b", provides) +
+			"service \"db\" {\n type = \"postgresql-database\"\n container = \"" + server + "\"\n}\n"
+	}
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Deploy(in("a"))
+	c.MustCompose(in("b")) // it never ran, and has no data
+	c.Settle()
+	c.MustCompose(in("a"))
+	if _, diags := c.Compose(in("b")); !diags.HasErrors() || !strings.Contains(diags.Error(), `are in service "a", and it is to be in service "b"`) {
+		t.Errorf("another server: %v", diags)
+	}
+}
