@@ -84,8 +84,8 @@ func postgresLines(t *testing.T, m *mover, at string, rows int) string {
 	settings := `postgresqlPort = dep.server.port.sql, postgresqlRuntimeDir = "/tmp/server", postgresqlPrograms = "/tmp/tools"`
 	return writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(linesModel, "postgresql-database", postgresServer, settings, "dep.lines.port", m.from.Name, m.to.Name, at),
 		"lines/1.sql": "CREATE TABLE line (text text);" + fmt.Sprintf(" CREATE TABLE bulk AS SELECT i, repeat(md5(i::text), 3) AS t FROM generate_series(1, %d) i;", rows),
-		"web/add":     `psql -h "$SOCKET" -p "$SQL" -U postgres -d lines -Xqtv ON_ERROR_STOP=1 -c "INSERT INTO line VALUES ('$LINE')"`,
-		"web/list":    `psql -h "$SOCKET" -p "$SQL" -U postgres -d lines -XAtqc "SELECT text FROM line"`},
+		"web/add":     execPsql + ` -h "$SOCKET" -p "$SQL" -U postgres -d lines -Xqtv ON_ERROR_STOP=1 -c "INSERT INTO line VALUES ('$LINE')"`,
+		"web/list":    execPsql + ` -h "$SOCKET" -p "$SQL" -U postgres -d lines -XAtqc "SELECT text FROM line"`},
 		map[string]string{"web/bin/lineservice": LineService(t)})
 }
 
@@ -140,6 +140,9 @@ distribution {
   pin = { server = [%[5]q, %[6]q], lines = [%[7]q] }
 }
 `
+
+// execPsql replaces a shell by psql, so that a cancelled request leaves no orphan. It avoids Debian's wrapper, a Perl program that costs more than psql.
+const execPsql = `for psql in /usr/lib/postgresql/*/bin/psql; do :; done; exec $psql`
 
 const postgresServer = `
     user    = "postgres"
