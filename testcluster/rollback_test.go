@@ -6,9 +6,12 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 const spoiled = "spoiled\n"
@@ -124,7 +127,7 @@ func TestRollbackWithStateThroughDeath(t *testing.T) {
 }
 
 // TestAheadOfAnUpgrade: a database that can be copied while it runs is, before what uses it is replaced, and is not
-// stopped for that.
+// stopped for that. It is also copied if it was stopped by hand.
 func TestAheadOfAnUpgrade(t *testing.T) {
 	c := real(t, 3)
 	model := func(version string) string {
@@ -151,6 +154,37 @@ func TestAheadOfAnUpgrade(t *testing.T) {
 	}
 	deployed(t, cli(t, c.Node(2), "rollback", "--with-state", "--yes"))
 	settledAnswers(t, c, 3, "1")
+	if got := stateOf(t, w); got != before {
+		t.Errorf("the data are %.40q, %d bytes; they were %d bytes", got, len(got), len(before))
+	}
+	w = startWriterAt(t, c, c.Node(0), "web", w)
+	w.moreWrites(t, 10)
+	w.end()
+	deployed(t, cli(t, c.Node(0), "stop", "staff", "--yes"))
+	deployed(t, c.Node(1).DeployDir(model("3")))
+	c.AwaitSettled(smokeTimeout, 5)
+	if list = snapshots(t, c.Node(0), "staff"); !slices.ContainsFunc(list, func(s api.Snapshot) bool { return s.Why == "ahead of generation 5" }) {
+		t.Errorf("the stopped database was not saved: %+v", list)
+	}
+}
+
+// TestUpgradeOfStoppedProgram: the data of a program that was stopped by hand are saved before an upgrade, too.
+func TestUpgradeOfStoppedProgram(t *testing.T) {
+	c, m := real(t, 3), stateful("n2")
+	deployed(t, c.Node(0).Deploy(m))
+	c.AwaitSettled(smokeTimeout, 1)
+	w := startWriter(t, c, c.Node(0), "db")
+	w.moreWrites(t, 10)
+	w.end()
+	before := stateOf(t, w)
+	deployed(t, cli(t, c.Node(0), "stop", "db", "--yes"))
+	deployed(t, c.Node(1).Deploy(m.Change("db", func(s *Service) { s.Version, s.Modes = "2", []string{"spoil"} })))
+	c.AwaitSettled(smokeTimeout, 3)
+	if got := stateOf(t, w); got != spoiled {
+		t.Fatalf("the upgrade did not spoil the data: %q", got)
+	}
+	deployed(t, cli(t, c.Node(2), "rollback", "--with-state", "--yes"))
+	settledAnswers(t, c, 4, "1")
 	if got := stateOf(t, w); got != before {
 		t.Errorf("the data are %.40q, %d bytes; they were %d bytes", got, len(got), len(before))
 	}

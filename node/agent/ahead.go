@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
@@ -17,6 +18,7 @@ import (
 // Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state and the
 // states of its direct dependencies. A state that can be copied while its service runs is saved before anything stops, and a failure ends
 // the deployment. Other states are saved when their service stops; an earlier warm copy keeps that pause short.
+// The state of a service that is stopped or has failed is saved at once.
 
 // saveAhead makes the copies that the preparation of an instance waits for.
 func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance) error {
@@ -70,14 +72,16 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 // saveOneAhead saves the state of r, which is on the node at. own says that r is the instance being prepared. If that instance moves,
 // nothing is saved here, because the move takes a final snapshot.
 func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.InstanceSpec, own bool, at string, generation uint64) error {
+	of, prepared := ahead{r.System, r.Service, r.Container, generation}, ""
+	if own {
+		prepared = r.Key
+	}
 	switch {
 	case own && at != a.cfg.Node:
 		return nil
+	case r.CopiesLive() && at == a.cfg.Node:
+		return a.takeAhead(ctx, of, prepared)
 	case r.CopiesLive():
-		of := ahead{r.System, r.Service, r.Container, generation}
-		if at == a.cfg.Node {
-			return a.takeAhead(ctx, of)
-		}
 		ctx, cancel := context.WithTimeout(ctx, warmPatience)
 		defer cancel()
 		body, err := json.Marshal(of)
@@ -88,12 +92,13 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 	case !own:
 		return nil // it cannot be copied while it runs, and is not stopped
 	}
-	if old, ok := activeHere(s, a.cfg.Node, r.System, r.Service, r.Container); ok {
+	if old, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok {
 		if _, err := a.instances.dump(ctx, s, old, data.Running); err != nil {
 			a.cfg.Log.Info("no copy ahead of an upgrade", "service", r.Service, "err", err) // the pause is longer
 		}
+		return nil
 	}
-	return nil
+	return a.takeAhead(ctx, of, prepared)
 }
 
 // restartPatience is how long a preparation waits for a node, or a database server, that may only be restarting. Without
@@ -107,16 +112,6 @@ func (c Config) postPatiently(ctx context.Context, node, path string, body []byt
 		return !errors.As(err, new(*url.Error)) || c.Replica.State().Nodes.At(node).Down
 	})
 	return err
-}
-
-// activeHere finds the active instance of a component on a node.
-func activeHere(s *state.State, node, system, service, container string) (state.Instance, bool) {
-	for _, r := range s.ServiceInstances(system, service) {
-		if r.Node == node && r.Container == container && r.Phase == state.Active && r.Managed {
-			return r, true
-		}
-	}
-	return state.Instance{}, false
 }
 
 // ahead asks the custodian of a component for a snapshot ahead of a generation.
@@ -140,11 +135,11 @@ func (a *Agent) HandleAhead(ctx context.Context, body []byte) ([]byte, error) {
 	if err := json.Unmarshal(body, &of); err != nil {
 		return nil, fmt.Errorf("decode the request: %w", err)
 	}
-	return nil, a.takeAhead(ctx, of)
+	return nil, a.takeAhead(ctx, of, "")
 }
 
-// takeAhead takes the snapshot, unless another instance has asked for it already.
-func (a *Agent) takeAhead(ctx context.Context, of ahead) error {
+// takeAhead takes the snapshot, unless another instance has asked for it already. prepared is as for reconcile.Unsaved.
+func (a *Agent) takeAhead(ctx context.Context, of ahead, prepared string) error {
 	key := state.CustodyKey(of.System, of.Service, of.Container)
 	defer a.ahead.Lock(key)()
 	s, err := a.cfg.Replica.Read(ctx)
@@ -154,23 +149,43 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead) error {
 	if newest, ok := s.NewestSnapshot(key, nil); ok && newest.Before >= of.Generation {
 		return nil
 	}
-	r, ok := activeHere(s, a.cfg.Node, of.System, of.Service, of.Container)
-	if !ok {
-		return nil // the service is not active, so no snapshot is taken
+	var d data.Dumped
+	if r, ok := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); !ok {
+		d, err = a.instances.dumpUnsaved(ctx, s, of, prepared)
+	} else if r.CopiesLive() {
+		d, err = a.instances.dumpActive(ctx, s, r)
 	}
-	wait.Retry(ctx, restartPatience, 50*time.Millisecond, func() bool { return a.own.runs(r.Key) }) // its repair waits for its server
-	d, err := a.instances.dump(ctx, s, r, data.Running)
-	if err != nil {
-		if m := a.modules.of(r.Spec.Type); m != nil { // its server may have died since the last poll
-			m.changed()
-			a.wake()
-		}
+	if err != nil || d.Snapshot.ID == "" {
 		return err
 	}
-	if d.Live {
-		return errors.New("its state changed while it was copied")
-	}
-	d.Snapshot.Why, d.Snapshot.Before = fmt.Sprintf("ahead of generation %d", of.Generation), of.Generation
-	_, _, err = a.Catalogue.Add(ctx, d.Snapshot, false)
+	d.Snapshot.Why, d.Snapshot.Before = fmt.Sprintf("ahead of generation %d%s", of.Generation, d.Damage), of.Generation
+	_, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
 	return err
+}
+
+// dumpActive puts a consistent copy of a running instance's state into the store.
+func (i *instances) dumpActive(ctx context.Context, s *state.State, r state.Instance) (d data.Dumped, err error) {
+	wait.Retry(ctx, restartPatience, 50*time.Millisecond, func() bool { return i.own.runs(r.Key) }) // its repair waits for its server
+	err = i.patiently(ctx, s, r, func() (err error) { d, err = i.dump(ctx, s, r, data.Running); return err })
+	if m := i.modules.of(r.Spec.Type); err != nil && m != nil { // its server may have died since the last poll
+		m.changed()
+		i.wake()
+	}
+	if err == nil && d.Live {
+		err = errors.New("its state changed while it was copied")
+	}
+	return d, err
+}
+
+// dumpUnsaved puts the state of a stopped or failed service into the store, if reconcile.Unsaved says so. It first waits for a stop to end.
+func (i *instances) dumpUnsaved(ctx context.Context, s *state.State, of ahead, prepared string) (d data.Dumped, err error) {
+	for ; err == nil; s, err = i.cfg.Replica.Wait(ctx, s.Index+1) {
+		switch r, ok := reconcile.Unsaved(s, i.cfg.Node, of.System, of.Service, of.Container, prepared); {
+		case !ok:
+			return d, nil
+		case r.Phase != state.Stopping:
+			return i.dumpReplaced(ctx, s, r)
+		}
+	}
+	return d, err
 }

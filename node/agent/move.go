@@ -95,7 +95,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 		return nil, err
 	}
 	s := a.cfg.Replica.State()
-	r, ok := activeHere(s, a.cfg.Node, of[0], of[1], of[2])
+	r, ok := reconcile.ActiveOn(s, a.cfg.Node, of[0], of[1], of[2])
 	if !ok {
 		return nil, fmt.Errorf("%s is not active here", of[1])
 	}
@@ -129,7 +129,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		snap, _ = s.SnapshotByID(r.CustodyKey(), wanted)
 		snap.Why = "its data were gone; this is the snapshot that it returns to"
 	} else {
-		snap.Why = whySaved(s, r) + d.Damage
+		snap.Why = reconcile.FinalSnapshotReason(s, r) + d.Damage
 		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
 	}
@@ -137,9 +137,13 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})
 }
 
-// stopPatiently is stop for a save or a restore, which has only a few attempts. It waits for a database server of this node that
-// may be recovering from a crash, until that server's start deadline.
+// stopPatiently is stop for a save or a restore, which has only a few attempts.
 func (i *instances) stopPatiently(ctx context.Context, s *state.State, r state.Instance) error {
+	return i.patiently(ctx, s, r, func() error { return i.stop(ctx, i.of(s, r.InstanceSpec, r.Claim)) })
+}
+
+// patiently repeats work on r while r's database server on this node may be recovering from a crash, until that server's start deadline.
+func (i *instances) patiently(ctx context.Context, s *state.State, r state.Instance, work func() error) error {
 	began := time.Now()
 	starts := func(on string) bool {
 		d, ok := s.Dependency(on)
@@ -147,28 +151,13 @@ func (i *instances) stopPatiently(ctx context.Context, s *state.State, r state.I
 		return ok && d.Node == r.Node && time.Since(began) < within && (!p.Running || time.Since(p.Since) < within)
 	}
 	for {
-		err := i.stop(ctx, i.of(s, r.InstanceSpec, r.Claim))
+		err := work()
 		if err == nil || ctx.Err() != nil || types.Of(r.Spec.Type).StateDir || !slices.ContainsFunc(r.DependsOn, starts) {
 			return err
 		}
 		i.cfg.Log.Info("waiting for a database server that has just started", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)
 	}
-}
-
-// whySaved says for the catalogue why an instance that ends had its state saved.
-func whySaved(s *state.State, r state.Instance) string {
-	switch {
-	case s.Custody.At(r.CustodyKey()).Wanted != "":
-		return "before it returns to an earlier snapshot"
-	case s.Custody.At(r.CustodyKey()).Next != "":
-		return "before its schema changes"
-	case state.MustMove(s, r.InstanceSpec):
-		return "moves to another node"
-	case !r.Obsolete && r.OnDemand != nil && r.OnDemand.Stored:
-		return "it sleeps"
-	}
-	return fmt.Sprintf("ahead of generation %d", s.Systems.At(r.System).Generation)
 }
 
 // restore loads a state that is moving to this node. An instance that still runs is from a claim before the node was cut off; its writes

@@ -1,0 +1,68 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ActiveOn finds the active instance of a component on a node.
+func ActiveOn(s *state.State, node, system, service, container string) (state.Instance, bool) {
+	for _, r := range s.ServiceInstances(system, service) {
+		if r.Node == node && r.Container == container && r.Phase == state.Active && r.Managed {
+			return r, true
+		}
+	}
+	return state.Instance{}, false
+}
+
+// Unsaved finds the instance through which a node saves a stopped or failed component ahead of a deployment. No later step would save
+// such data, and nothing starts on them before the generation opens. If the instance is Stopping, the caller must wait and ask again.
+// prepared is the key of the instance that the node is preparing, or "". No other new instance is chosen, because its package may be missing.
+func Unsaved(s *state.State, node, system, service, container, prepared string) (found state.Instance, ok bool) {
+	g, _ := s.Generation(system, s.Systems.At(system).Generation)
+	key := state.CustodyKey(system, service, container)
+	if g.Kind != state.KindDeploy || g.Opened || s.Custody.At(key).Node != node {
+		return found, false
+	}
+	isHere := func(r state.InstanceSpec) bool { return r.Node == node && r.Managed && r.CustodyKey() == key }
+	replaced := slices.ContainsFunc(g.Gone, func(gone string) bool { return isHere(s.Specs.At(gone)) })
+	for _, r := range s.ServiceInstances(system, service) {
+		switch {
+		case !isHere(r.InstanceSpec):
+		case state.MustSave(s, r) || r.MayRun:
+			return r, false
+		case r.Phase == state.Stopping:
+			return r, true
+		case r.Phase.Alive() || r.Phase == state.Sleeping:
+			return r, false
+		case !r.Obsolete && (r.First < g.Number || replaced && r.Key == prepared):
+			found, ok = r, true
+		}
+	}
+	return found, ok && serverIsUp(s, found)
+}
+
+// serverIsUp reports whether the data of r can be read: no other service hosts r, or the services that it needs are active.
+func serverIsUp(s *state.State, r state.Instance) bool {
+	return r.Guest == "" || !slices.ContainsFunc(r.DependsOn, func(on string) bool {
+		d, _ := s.Dependency(on)
+		return d.Phase != state.Active
+	})
+}
+
+// FinalSnapshotReason says for the catalogue why an instance that ends had its state saved.
+func FinalSnapshotReason(s *state.State, r state.Instance) string {
+	switch {
+	case s.Custody.At(r.CustodyKey()).Wanted != "":
+		return "before it returns to an earlier snapshot"
+	case s.Custody.At(r.CustodyKey()).Next != "":
+		return "before its schema changes"
+	case state.MustMove(s, r.InstanceSpec):
+		return "moves to another node"
+	case !r.Obsolete && r.OnDemand != nil && r.OnDemand.Stored:
+		return "it sleeps"
+	}
+	return fmt.Sprintf("ahead of generation %d", s.Systems.At(r.System).Generation)
+}
