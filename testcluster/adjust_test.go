@@ -3,10 +3,13 @@
 package testcluster
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // stoppedBy are the services that somebody stopped.
@@ -68,6 +71,15 @@ func TestExec(t *testing.T) {
 	}
 	if got := eventsOf(t, c, "exec"); len(got) != 2 {
 		t.Errorf("the events are %v", got)
+	}
+	const size = 1 << 20
+	for range 10 { // n1 passes the session on, and the caller still sends when the command ends
+		var out strings.Builder
+		code, err := c.Node(0).API().Exec(t.Context(), api.ExecRequest{Service: "web", Command: []string{"head", "-c", fmt.Sprint(size)}},
+			api.ExecStreams{In: rand.Reader, Out: &out, Errors: &out})
+		if code != 0 || err != nil || out.Len() != size {
+			t.Fatalf("with endless input: exit %d, %d of %d bytes, %v", code, out.Len(), size, err)
+		}
 	}
 }
 

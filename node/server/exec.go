@@ -107,6 +107,10 @@ func preference(r state.Instance, here string) (rank int) {
 	return rank
 }
 
+// execLinger bounds the wait for the caller to close an ended session. If this node closed first, input that is still on its way would
+// be refused. A node that passes the session on would then drop the output that it has not delivered yet.
+const execLinger = time.Minute
+
 // session runs a command on the connection of a request.
 func (n *Server) session(w http.ResponseWriter, req api.ExecRequest, pid int, shell runner.Command) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
@@ -120,9 +124,14 @@ func (n *Server) session(w http.ResponseWriter, req api.ExecRequest, pid int, sh
 		return
 	}
 	frames := api.NewFrames(conn)
-	end := api.ExecEnd{}
-	if end.Code, err = session.Run(buffered, frames, req, pid, shell); err != nil {
+	code, gone, err := session.Run(buffered, frames, req, pid, shell)
+	end := api.ExecEnd{Code: code}
+	if err != nil {
 		end.Error = asError(err)
 	}
 	_ = frames.SendJSON(api.FrameEnd, end)
+	select {
+	case <-gone:
+	case <-time.After(execLinger):
+	}
 }

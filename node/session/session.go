@@ -2,12 +2,14 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/process"
@@ -19,23 +21,44 @@ import (
 // pipes open.
 const lastOutput = 500 * time.Millisecond
 
+// maxUnread is the most that a pipe holds: the default of /proc/sys/fs/pipe-max-size.
+const maxUnread = 1 << 20
+
+// unread reads what a pipe or a terminal holds now. It ignores the file's deadline, and does not wait for more.
+type unread struct{ file *os.File }
+
+func (u unread) Read(p []byte) (n int, err error) {
+	raw, err := u.file.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) { n, _ = syscall.Read(int(fd), p) })
+	}
+	if n <= 0 {
+		return 0, cmp.Or(err, io.EOF)
+	}
+	return n, nil
+}
+
 // Run runs req.Command, or shell if that is empty. It reads input frames from the caller and sends output frames back.
 // If pid is not 0, the command runs beside that process. The command is stopped when the caller disconnects.
-func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell runner.Command) (code int, err error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+// Until then input is read, even after Run has returned. gone is closed at that moment; it is nil if no input is read.
+func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell runner.Command) (code int, gone <-chan struct{}, err error) {
 	s, err := open(req.Terminal)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	defer s.close(s.ours)
+	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
 		s.feed(from)
 	}()
 	var outputs sync.WaitGroup
 	for kind, f := range s.outputs {
-		outputs.Go(func() { _ = to.Copy(kind, f) })
+		outputs.Go(func() {
+			if err := to.Copy(kind, f); errors.Is(err, os.ErrDeadlineExceeded) { // a slow caller may have used up lastOutput
+				_ = to.Copy(kind, io.LimitReader(unread{f}, maxUnread))
+			}
+		})
 	}
 	b := s.command(req)
 	if len(b.Argv) == 0 {
@@ -51,7 +74,7 @@ func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell run
 		_ = f.SetReadDeadline(time.Now().Add(lastOutput))
 	}
 	outputs.Wait()
-	return code, err
+	return code, ctx.Done(), err
 }
 
 // streams has the ends of a command's streams: pipes, or a terminal.

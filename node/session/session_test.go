@@ -1,0 +1,54 @@
+package session
+
+import (
+	"bytes"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// slowCaller takes its first frame only after the command has ended, and lastOutput has passed.
+type slowCaller struct{ frames bytes.Buffer }
+
+func (c *slowCaller) Write(p []byte) (int, error) {
+	if c.frames.Len() == 0 {
+		time.Sleep(3 * lastOutput)
+	}
+	return c.frames.Write(p)
+}
+
+// TestSlowCallerGetsAllOutput: the output fits into a pipe, so the command ends before the caller has read it.
+func TestSlowCallerGetsAllOutput(t *testing.T) {
+	t.Parallel()
+	for _, terminal := range []*api.TerminalSize{nil, {Rows: 24, Columns: 80}} {
+		input, open := io.Pipe()
+		t.Cleanup(func() { open.Close() })
+		var caller slowCaller
+		req := api.ExecRequest{Command: []string{"/bin/sh", "-c", "printf first; sleep 0.1; printf %05000d 0"}, Terminal: terminal}
+		code, _, err := Run(input, api.NewFrames(&caller), req, 0, runner.Command{})
+		got := 0
+		for caller.frames.Len() > 0 {
+			_, p, _ := api.ReadFrame(&caller.frames)
+			got += len(p)
+		}
+		if code != 0 || err != nil || got != 5005 {
+			t.Errorf("terminal %v: exit %d, %d of 5005 bytes, %v", terminal, code, got, err)
+		}
+	}
+}
+
+// TestBackgroundOutputEnds: a process that the command leaves behind cannot hold the session open, whether it writes or not.
+func TestBackgroundOutputEnds(t *testing.T) {
+	t.Parallel()
+	for _, script := range []string{"yes &", "exec 3<&0; cat <&3 &"} {
+		input, open := io.Pipe()
+		t.Cleanup(func() { open.Close() })
+		req := api.ExecRequest{Command: []string{"/bin/sh", "-c", script}}
+		if code, _, err := Run(input, api.NewFrames(io.Discard), req, 0, runner.Command{}); code != 0 || err != nil {
+			t.Errorf("%s: exit %d, %v", script, code, err)
+		}
+	}
+}
