@@ -333,6 +333,33 @@ func TestLostItsPlace(t *testing.T) {
 	}
 }
 
+// TestLeftBehind: web stops under top. That is excused only just after a long absence of its agent, and only if web went elsewhere.
+func TestLeftBehind(t *testing.T) {
+	for _, k := range []struct {
+		name       string
+		back, stop int64 // seconds; the agent of web's node is killed at 10
+		next       string
+		excused    bool
+	}{
+		{"its node was given up", 14, 15, "n3", true},
+		{"its agent was back at once", 11, 15, "n3", false},
+		{"its agent has been back for long", 14, 20, "n3", false},
+		{"it stays on its node", 14, 15, "n1", false},
+	} {
+		bad := stopOrder(Observation{Events: []Event{
+			{Seq: 1, At: second(1), Kind: EventStart, Service: "web", Node: "n1", Boot: "web1", Epoch: "2"},
+			{Seq: 2, At: second(2), Kind: EventStart, Service: "top", Node: "n2", Boot: "top1", Epoch: "3", Deps: []Dep{{Service: "web"}}},
+			{Seq: 3, At: second(10), Kind: EventFault, Node: "n1", Detail: faultAgentKilled},
+			{Seq: 4, At: second(k.back), Kind: EventFault, Node: "n1", Detail: agentStarted},
+			{Seq: 5, At: second(k.stop), Kind: EventStop, Service: "web", Node: "n1", Boot: "web1", Epoch: "2"},
+			{Seq: 6, At: second(30), Kind: EventReady, Service: "web", Node: k.next, Boot: "web2", Epoch: "9"},
+		}})
+		if (len(bad) == 0) != k.excused {
+			t.Errorf("%s: %v", k.name, bad)
+		}
+	}
+}
+
 // A change of address excuses only the stop of a process that listens on the former address.
 func TestLostItsAddress(t *testing.T) {
 	h := newHistory([]Event{{Seq: 10, Kind: EventFault, Node: "n1", Detail: faultAddress + "10.20.0.101"}})

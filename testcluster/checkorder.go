@@ -162,7 +162,7 @@ func stopOrder(o Observation) (bad []string) {
 		if o.Overtaking && alone[stop.Boot] && h.upgraded(stop) {
 			continue // it made room for a new version in its place, which a later deployment moved before it started
 		}
-		if h.lostItsPlace(stop, o.Events, alone) || h.lostItsAddress(stop) {
+		if h.lostItsPlace(stop, o.Events, alone) || h.lostItsAddress(stop) || h.wasLeftBehind(stop) {
 			continue
 		}
 		for _, start := range h.dependents(stop) {
@@ -205,6 +205,16 @@ func (h *history) lostItsAddress(stop Event) (lost bool) {
 		}
 	}
 	return lost
+}
+
+// wasLeftBehind reports whether an agent that has just come back ends a process whose service went to another node. The cluster
+// may have given the node up, and State then has no instance for the process. Such processes end in no order: see Deaths in docs/DESIGN.md.
+func (h *history) wasLeftBehind(stop Event) bool {
+	started := h.lastStart[stop.claim()]
+	return slices.ContainsFunc(h.faults[stop.Node], func(back Event) bool {
+		return (back.Detail == agentStarted || back.Detail == faultThawed) && started < back.Seq && back.Seq < stop.Seq &&
+			stop.At.Sub(back.At) < leaseTime && h.silent(stop.Node, back.Seq-1, back.Seq+1)
+	}) && slices.ContainsFunc(h.ready[named{stop.Service, ""}], func(e Event) bool { return e.Seq > started && e.Node != stop.Node })
 }
 
 // upgraded reports whether the next process of the stopped one's service has another version.
