@@ -144,6 +144,7 @@ distribution {
 // execPsql replaces a shell by psql, so that a cancelled request leaves no orphan. It avoids Debian's wrapper, a Perl program that costs more than psql.
 const execPsql = `for psql in /usr/lib/postgresql/*/bin/psql; do :; done; exec $psql`
 
+// postgresServer does not sync. PowerOff keeps unsynced writes anyway, and on a busy disk the last checkpoint could outlast the grace time.
 const postgresServer = `
     user    = "postgres"
     command = ["sh", "-ec", <<-EOT
@@ -151,7 +152,7 @@ const postgresServer = `
       mkdir -p /tmp/server
       [ -s $STATE_DIRECTORY/data/PG_VERSION ] || initdb --no-sync -U postgres -A trust -D $STATE_DIRECTORY/data
       [ ! -e $STATE_DIRECTORY/slow ] || sleep 6
-      exec postgres -D $STATE_DIRECTORY/data -k /tmp/server -p $PORT -c listen_addresses=$HOST -c max_connections=20 -c shared_buffers=1MB
+      exec postgres -D $STATE_DIRECTORY/data -k /tmp/server -p $PORT -c listen_addresses=$HOST -c max_connections=20 -c shared_buffers=1MB -c fsync=off
     EOT
     ]`
 
