@@ -3,9 +3,12 @@
 package testcluster
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -187,5 +190,32 @@ func TestUpgradeOfStoppedProgram(t *testing.T) {
 	settledAnswers(t, c, 4, "1")
 	if got := stateOf(t, w); got != before {
 		t.Errorf("the data are %.40q, %d bytes; they were %d bytes", got, len(got), len(before))
+	}
+}
+
+// TestUpgradeOfStoppedServers is the last part of TestAheadOfAnUpgrade for the kinds of state that need a server.
+func TestUpgradeOfStoppedServers(t *testing.T) {
+	soakOnly(t)
+	for _, kind := range movables[2:] {
+		t.Run(kind.name, func(t *testing.T) {
+			needs(t, kind.needs...)
+			m := readyToMove(t, kind)
+			m.w.end()
+			deployed(t, cli(t, m.leader, "stop", "lines", "--yes"))
+			dir := m.model(t, m, m.from.Name)
+			text, err := os.ReadFile(filepath.Join(dir, "services.hcl"))
+			if err == nil {
+				err = os.WriteFile(filepath.Join(dir, "services.hcl"), bytes.Replace(text, []byte(`VERSION = "1"`), []byte(`VERSION = "2"`), 1), 0o644)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			deployed(t, m.leader.DeployDir(dir))
+			if list := snapshots(t, m.leader, "lines"); len(list) != 1 || list[0].Why != "ahead of generation 3" {
+				t.Fatalf("the stopped database was not saved: %+v", list)
+			}
+			deployed(t, cli(t, m.leader, "rollback", "--with-state", "--yes"))
+			m.w.nothingLost(t)
+		})
 	}
 }
