@@ -141,7 +141,7 @@ distribution {
 }
 `
 
-// execPsql replaces a shell by psql, so that a cancelled request leaves no orphan. It avoids Debian's wrapper, a Perl program that costs more than psql.
+// execPsql replaces a shell by psql. It avoids Debian's wrapper, a Perl program that costs more than psql.
 const execPsql = `for psql in /usr/lib/postgresql/*/bin/psql; do :; done; exec $psql`
 
 // postgresServer does not sync. PowerOff keeps unsynced writes anyway, and on a busy disk the last checkpoint could outlast the grace time.

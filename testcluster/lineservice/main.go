@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"syscall"
 	"time"
 )
 
@@ -49,6 +50,9 @@ func answer(w http.ResponseWriter, r *http.Request, variable, line string) {
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-ec", os.Getenv(variable))
 	cmd.Env = append(os.Environ(), "LINE="+line)
 	cmd.Stderr = os.Stderr
+	// The shell's children end with it. An orphan would look like a second process of the service.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.Output()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
