@@ -27,7 +27,7 @@ func Unsaved(s *state.State, node, system, service, container, prepared string) 
 		return found, false
 	}
 	isHere := func(r state.InstanceSpec) bool { return r.Node == node && r.Managed && r.CustodyKey() == key }
-	replaced := slices.ContainsFunc(g.Gone, func(gone string) bool { return isHere(s.Specs.At(gone)) })
+	isGoneHere := func(gone string) bool { return isHere(s.Specs.At(gone)) }
 	for _, r := range s.ServiceInstances(system, service) {
 		switch {
 		case !isHere(r.InstanceSpec):
@@ -37,7 +37,7 @@ func Unsaved(s *state.State, node, system, service, container, prepared string) 
 			return r, true
 		case r.Phase.Alive() || r.Phase == state.Sleeping:
 			return r, false
-		case !r.Obsolete && (r.First < g.Number || replaced && r.Key == prepared):
+		case !r.Obsolete && (r.First < g.Number || r.Key == prepared && slices.ContainsFunc(g.Gone, isGoneHere)):
 			found, ok = r, true
 		}
 	}
@@ -52,17 +52,23 @@ func serverIsUp(s *state.State, r state.Instance) bool {
 	})
 }
 
-// FinalSnapshotReason says for the catalogue why an instance that ends had its state saved.
-func FinalSnapshotReason(s *state.State, r state.Instance) string {
-	switch {
-	case s.Custody.At(r.CustodyKey()).Wanted != "":
-		return "before it returns to an earlier snapshot"
-	case s.Custody.At(r.CustodyKey()).Next != "":
-		return "before its schema changes"
+// SaveReason says for people why the state of an instance is saved.
+type SaveReason struct {
+	Step     string // for the step that saves it
+	Snapshot string // for the snapshot in the catalogue
+}
+
+// WhySaved returns the reason to save the state of an instance that ends.
+func WhySaved(s *state.State, r state.Instance) SaveReason {
+	switch custody := s.Custody.At(r.CustodyKey()); {
+	case custody.Wanted != "":
+		return SaveReason{"its data return to a snapshot", "before it returns to an earlier snapshot"}
+	case custody.Next != "":
+		return SaveReason{"its schema changes", "before its schema changes"}
 	case state.MustMove(s, r.InstanceSpec):
-		return "moves to another node"
+		return SaveReason{"its state moves to another node", "moves to another node"}
 	case !r.Obsolete && r.OnDemand != nil && r.OnDemand.Stored:
-		return "it sleeps"
+		return SaveReason{"it falls asleep", "it sleeps"}
 	}
-	return fmt.Sprintf("ahead of generation %d", s.Systems.At(r.System).Generation)
+	return SaveReason{"it is replaced", fmt.Sprintf("ahead of generation %d", s.Systems.At(r.System).Generation)}
 }

@@ -371,21 +371,8 @@ func (t *turn) save(r state.Instance) bool {
 	if t.blockedByLeftover(r) {
 		return true
 	}
-	t.add(Step{Kind: StepSave, Instance: r.Key, Claim: state.Saving, Generation: t.generation(r), Reason: whySaved(t.s, r)})
+	t.add(Step{Kind: StepSave, Instance: r.Key, Claim: state.Saving, Generation: t.generation(r), Reason: WhySaved(t.s, r).Step})
 	return true
-}
-
-// whySaved says for people why r's state is saved.
-func whySaved(s *state.State, r state.Instance) string {
-	switch {
-	case s.Custody.At(r.CustodyKey()).Wanted != "":
-		return "its data return to a snapshot"
-	case s.Custody.At(r.CustodyKey()).Next != "":
-		return "its schema changes"
-	case state.MustMove(s, r.InstanceSpec):
-		return "its state moves to another node"
-	}
-	return "it is replaced"
 }
 
 // onTrial handles an instance that must prove itself as the successor of a serving one. Its first crash fails the

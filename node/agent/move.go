@@ -129,7 +129,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		snap, _ = s.SnapshotByID(r.CustodyKey(), wanted)
 		snap.Why = "its data were gone; this is the snapshot that it returns to"
 	} else {
-		snap.Why = reconcile.FinalSnapshotReason(s, r) + d.Damage
+		snap.Why = reconcile.WhySaved(s, r).Snapshot + d.Damage
 		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
 	}
