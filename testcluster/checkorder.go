@@ -196,7 +196,7 @@ func (h *history) lostItsPlace(stop Event, events []Event, alone map[string]bool
 }
 
 // lostItsAddress reports whether the process listened on an address that its machine no longer had. No dependent can use it then.
-// If the node was given up meanwhile, its agent ends such processes in no order.
+// If the node was given up meanwhile, its agent ends such processes in any order.
 func (h *history) lostItsAddress(stop Event) (lost bool) {
 	host, _, _ := strings.Cut(stop.Address, ":")
 	for _, f := range h.faults[stop.Node] {
@@ -208,7 +208,7 @@ func (h *history) lostItsAddress(stop Event) (lost bool) {
 }
 
 // wasLeftBehind reports whether an agent that has just come back ends a process whose service went to another node. The cluster
-// may have given the node up, and State then has no instance for the process. Such processes end in no order: see Deaths in docs/DESIGN.md.
+// may have given the node up, and State then has no instance for the process. Such processes end in any order: see Deaths in docs/DESIGN.md.
 func (h *history) wasLeftBehind(stop Event) bool {
 	started := h.lastStart[stop.claim()]
 	return slices.ContainsFunc(h.faults[stop.Node], func(back Event) bool {
@@ -263,7 +263,7 @@ func (h *history) spokenByTheDead(e Event) bool {
 }
 
 // leaseOver reports whether the agent of e's node was away or cut off for so long that its lease may be over. The keeper then ends
-// all exclusive services, in no order.
+// all exclusive services, in any order.
 func (h *history) leaseOver(e Event) bool {
 	away, cut := false, false
 	for _, f := range h.faults[e.Node] {
