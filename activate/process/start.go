@@ -122,6 +122,9 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 	return st, nil
 }
 
+// Launching reports whether a start is being launched, or waits for that.
+func (m *Module) Launching() bool { return len(m.forks) > 0 }
+
 // explain adds to an error of exec what it usually means.
 func explain(err error, root *confine.Root) error {
 	var ee *keeper.ExecError

@@ -25,6 +25,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/agent/reports"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -97,7 +98,7 @@ type Agent struct {
 	addresses *addresses
 	lease     lease
 	strangers *strangers
-	batch     *batcher
+	batch     *reports.Batcher
 	ahead     locks.ByName  // components of which a snapshot ahead of an upgrade is taken
 	changed   chan struct{} // capacity 1: own changed
 
@@ -110,7 +111,7 @@ type Agent struct {
 const maxSteps = 64
 
 // restPerStep lengthens the loop's rest. Each step under way wakes the loop several times, and each turn looks at all instances.
-const restPerStep, maxCrowdRest = time.Millisecond, entryBeat
+const restPerStep, maxCrowdRest = time.Millisecond, reports.Beat
 
 // New returns an Agent that does nothing before Run.
 func New(cfg Config) *Agent {
@@ -118,7 +119,7 @@ func New(cfg Config) *Agent {
 	all := &instances{cfg: cfg, dir: dir, modules: openModules(dir, cfg.Keeper, cfg.Secrets, cfg.Log), own: newOwn(cfg.Node, cfg.Packages), memory: &disk.Memory{Data: cfg.Dir}, guards: map[string]guarded{}}
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
-		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: newBatcher(cfg.Node, cfg.Replica, all.own.toReport),
+		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
@@ -127,7 +128,7 @@ func New(cfg Config) *Agent {
 // Run works until ctx ends.
 func (a *Agent) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
-	for _, loop := range []func(context.Context){a.loop, a.batch.run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.keepSnapshots, demand{a}.watchCallers, demand{a}.watchUse,
+	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.keepSnapshots, demand{a}.watchCallers, demand{a}.watchUse,
 		func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}

@@ -222,7 +222,7 @@ func (a demand) freeStored(ctx context.Context, s *state.State) {
 
 func (a demand) free(ctx context.Context, r state.Instance, here bool) error {
 	if here {
-		index, verdict, err := a.batch.report(ctx, state.Report{Instance: r.Key, Phase: state.Freed, Claim: r.Claim}, false)
+		index, verdict, err := a.batch.Send(ctx, state.Report{Instance: r.Key, Phase: state.Freed, Claim: r.Claim}, false)
 		if err != nil || verdict.Code != state.OK { // somebody calls it
 			return err
 		}

@@ -28,9 +28,6 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		life := a.cfg.Keeper.Boot()
 		err := a.cfg.Keeper.Watch(ctx, "", func(st keeper.Status) bool {
 			changed()
-			if st.State == keeper.Running && st.Age < launchGap {
-				a.batch.launched()
-			}
 			switch {
 			case st.Woken && st.State == keeper.Running:
 				a.wakeLater(keeper.HeadStart - st.Age)

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent/reports"
 )
 
 // own is what the agent knows of its own node, from which reconcile.Own is made. Nothing of it is in the log, and all of it can
@@ -111,6 +112,9 @@ func (o *own) underWay() int {
 	return len(o.running)
 }
 
+// crowd is the number of steps under way from which the reports of services that nothing depends on are calm.
+const crowd = 8
+
 func (o *own) crowded() bool { return o.underWay() >= crowd }
 
 // reserve marks a key as busy, and reports whether it was free.
@@ -152,7 +156,7 @@ func (o *own) setDue(due time.Time) {
 func (o *own) toReport() (n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.due.IsZero() && time.Until(o.due) < entryBeat {
+	if !o.due.IsZero() && time.Until(o.due) < reports.Beat {
 		n++
 	}
 	for _, r := range o.running {

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent/reports"
 )
 
 // While packages come and go, what Next is told to be here is here.
@@ -83,7 +84,7 @@ func TestTroubleEnds(t *testing.T) {
 func TestDueStepIsComing(t *testing.T) {
 	t.Parallel()
 	o := newOwn("n1", t.TempDir())
-	for due, want := range map[time.Time]int{{}: 0, time.Now().Add(entryBeat / 2): 1, time.Now().Add(time.Hour): 0} {
+	for due, want := range map[time.Time]int{{}: 0, time.Now().Add(reports.Beat / 2): 1, time.Now().Add(time.Hour): 0} {
 		if o.setDue(due); o.toReport() != want {
 			t.Errorf("due at %v: %d reports are coming, want %d", due, o.toReport(), want)
 		}

@@ -213,7 +213,7 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
 	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.crowded() && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
-	index, verdict, err := a.batch.report(ctx, rep, calm)
+	index, verdict, err := a.batch.Send(ctx, rep, calm)
 	if err != nil {
 		if ctx.Err() == nil {
 			a.cfg.Log.Warn("reporting", "service", r.Service, "phase", rep.Phase, "err", err)

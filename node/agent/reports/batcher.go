@@ -1,31 +1,36 @@
-package agent
+// Package reports writes the reports of a node's steps to the log, many in one entry.
+package reports
 
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// batcher gathers a node's reports. Reports that arrive while one log entry is being proposed go into the next entry.
-type batcher struct {
-	node    string
-	replica Replica
-	coming  func() int // how many steps have not reported yet: see own.toReport
-	in      chan pendingReport
-
-	launchedAt atomic.Pointer[time.Time] // nil before the first launch
+// Replica is this node's copy of State, and the way to change it.
+type Replica interface {
+	State() *state.State
+	Propose(context.Context, ...state.Command) ([]state.Result, error)
 }
 
-type pendingReport struct {
+// Batcher gathers a node's reports. Reports that arrive while one log entry is being proposed go into the next entry.
+type Batcher struct {
+	node      string
+	replica   Replica
+	coming    func() int
+	launching func() bool
+	in        chan pending
+}
+
+type pending struct {
 	rep   state.Report
 	calm  bool // it can wait for the beat
-	reply chan reportReply
+	reply chan reply
 }
 
-type reportReply struct {
+type reply struct {
 	index   uint64
 	verdict state.Verdict
 	err     error
@@ -38,25 +43,24 @@ const maxBatch = 200
 // beat only while a running step could still report. Beats follow the wall clock, so the entries of all nodes reach the leader together and
 // are handled together.
 const (
-	entryBeat  = 200 * time.Millisecond
+	Beat       = 200 * time.Millisecond
 	entryBurst = 3
 	// entryLinger is how long an entry of the burst waits for other steps: those that began together end together.
 	entryLinger = 10 * time.Millisecond
-	// crowd is the number of steps under way from which the reports of services that nothing depends on are calm.
-	crowd = 8
-	// A deployment ends one trial after its last launch. So calm reports wait up to launchesFirst while the keeper launches a process
-	// every launchGap or faster. Their entries, and the stops that follow, would take processor time from the launches.
-	launchesFirst = 2 * time.Second
-	launchGap     = 100 * time.Millisecond
+	// A deployment ends one trial after its last launch. So calm reports wait up to launchesFirst while processes wait for their launch.
+	// Their entries, and the stops that follow, would take processor time from the launches.
+	launchesFirst = 5 * time.Second
 )
 
-func newBatcher(node string, r Replica, coming func() int) *batcher {
-	return &batcher{node: node, replica: r, coming: coming, in: make(chan pendingReport, maxBatch)}
+// NewBatcher returns a Batcher that writes nothing before Run. coming returns the number of steps that have not reported yet.
+// launching reports whether a process waits for its launch.
+func NewBatcher(node string, r Replica, coming func() int, launching func() bool) *Batcher {
+	return &Batcher{node: node, replica: r, coming: coming, launching: launching, in: make(chan pending, maxBatch)}
 }
 
-// report sends one report and waits for its verdict. A calm report begins no entry ahead of the beat.
-func (b *batcher) report(ctx context.Context, rep state.Report, calm bool) (uint64, state.Verdict, error) {
-	p := pendingReport{rep, calm, make(chan reportReply, 1)}
+// Send writes one report, and returns the log index of its entry and its verdict. A calm report begins no entry ahead of the beat.
+func (b *Batcher) Send(ctx context.Context, rep state.Report, calm bool) (uint64, state.Verdict, error) {
+	p := pending{rep, calm, make(chan reply, 1)}
 	select {
 	case b.in <- p:
 	case <-ctx.Done():
@@ -70,7 +74,8 @@ func (b *batcher) report(ctx context.Context, rep state.Report, calm bool) (uint
 	}
 }
 
-func (b *batcher) run(ctx context.Context) {
+// Run writes entries until ctx ends.
+func (b *Batcher) Run(ctx context.Context) {
 	var paid time.Time // the time at which the entries so far would be done, at one per beat
 	for {
 		select {
@@ -79,33 +84,25 @@ func (b *batcher) run(ctx context.Context) {
 		case first := <-b.in:
 			now := time.Now()
 			until := now.Add(entryLinger)
-			if first.calm || paid.Sub(now) > entryBurst*entryBeat {
+			if first.calm || paid.Sub(now) > entryBurst*Beat {
 				until = nextBeat()
 			}
 			batch := b.gather(ctx, first, until)
 			now = time.Now()
-			paid = now.Add(min(max(paid.Sub(now), 0), entryBurst*entryBeat) + entryBeat)
+			paid = now.Add(min(max(paid.Sub(now), 0), entryBurst*Beat) + Beat)
 			b.flush(ctx, batch)
 		}
 	}
 }
 
-func nextBeat() time.Time { return time.Now().Truncate(entryBeat).Add(entryBeat) }
-
-// launched notes that the keeper has launched a process.
-func (b *batcher) launched() { b.launchedAt.Store(new(time.Now())) }
-
-func (b *batcher) launching() bool {
-	at := b.launchedAt.Load()
-	return at != nil && time.Since(*at) < launchGap
-}
+func nextBeat() time.Time { return time.Now().Truncate(Beat).Add(Beat) }
 
 // gather collects reports until the deadline, or until no more can come. Calm reports skip beats while the keeper is launching.
-func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Time) []pendingReport {
-	batch, calm, began := []pendingReport{first}, first.calm, time.Now()
+func (b *Batcher) gather(ctx context.Context, first pending, until time.Time) []pending {
+	batch, calm, began := []pending{first}, first.calm, time.Now()
 	late := time.NewTimer(time.Until(until))
 	defer late.Stop()
-	add := func(p pendingReport) { batch, calm = append(batch, p), calm && p.calm }
+	add := func(p pending) { batch, calm = append(batch, p), calm && p.calm }
 	for over := false; len(batch) < maxBatch; {
 		select {
 		case p := <-b.in:
@@ -131,7 +128,7 @@ func (b *batcher) gather(ctx context.Context, first pendingReport, until time.Ti
 }
 
 // flush proposes a batch and answers each report. If the proposal fails, the steps are repeated, which is safe because they are idempotent.
-func (b *batcher) flush(ctx context.Context, batch []pendingReport) {
+func (b *Batcher) flush(ctx context.Context, batch []pending) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	s := b.replica.State()
@@ -144,7 +141,7 @@ func (b *batcher) flush(ctx context.Context, batch []pendingReport) {
 		err = fmt.Errorf("%d verdicts for %d reports", len(res[0].Verdicts), len(batch))
 	}
 	for i, p := range batch {
-		r := reportReply{err: err}
+		r := reply{err: err}
 		if err == nil {
 			r.index, r.verdict = res[0].Index, state.Verdict{Code: res[0].Code, Reason: res[0].Message}
 			if res[0].Code == state.OK {

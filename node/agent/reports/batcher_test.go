@@ -1,4 +1,4 @@
-package agent
+package reports
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 
 // noted is a replica that notes how many reports each entry has, and takes them all.
 type noted struct {
-	Replica
 	entries []int
 }
 
@@ -25,6 +24,8 @@ func (n *noted) Propose(_ context.Context, cmds ...state.Command) ([]state.Resul
 	return []state.Result{{Code: state.OK, Verdicts: make([]state.Verdict, len(c.Items))}}, nil
 }
 
+func never() bool { return false }
+
 // A few reports are told at once. Of many, those between two beats are told together, and the last of all at once.
 func TestReportsTravelTogether(t *testing.T) {
 	t.Parallel()
@@ -32,16 +33,16 @@ func TestReportsTravelTogether(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var left atomic.Int32 // steps that have not reported yet
 		r := &noted{}
-		b := newBatcher("n1", r, func() int { return int(left.Load()) })
+		b := NewBatcher("n1", r, func() int { return int(left.Load()) }, never)
 		done := make(chan struct{})
-		go func() { defer close(done); b.run(ctx) }()
-		const reports, every = 100, entryBeat / 10
+		go func() { defer close(done); b.Run(ctx) }()
+		const reports, every = 100, Beat / 10
 		left.Store(reports)
 		began := time.Now()
 		for range reports {
 			time.Sleep(every)
 			left.Add(-1)
-			go func() { _, _, _ = b.report(ctx, state.Report{}, false) }()
+			go func() { _, _, _ = b.Send(ctx, state.Report{}, false) }()
 		}
 		synctest.Wait()
 		if took := time.Since(began); took != reports*every {
@@ -53,7 +54,7 @@ func TestReportsTravelTogether(t *testing.T) {
 		for _, n := range r.entries {
 			total += n
 		}
-		if beats := int(reports * every / entryBeat); total != reports || len(r.entries) > entryBurst+beats+2 {
+		if beats := int(reports * every / Beat); total != reports || len(r.entries) > entryBurst+beats+2 {
 			t.Errorf("%d reports in %d entries: %v", total, len(r.entries), r.entries)
 		}
 		if !slices.Equal(r.entries[:entryBurst], []int{1, 1, 1}) {
@@ -66,13 +67,13 @@ func TestCalmReportsWaitForTheBeat(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := &noted{}
-		b := newBatcher("n1", r, func() int { return 1 })
-		go b.run(t.Context())
+		b := NewBatcher("n1", r, func() int { return 1 }, never)
+		go b.Run(t.Context())
 		for range 3 {
-			go func() { _, _, _ = b.report(t.Context(), state.Report{}, true) }()
+			go func() { _, _, _ = b.Send(t.Context(), state.Report{}, true) }()
 			time.Sleep(2 * entryLinger)
 		}
-		time.Sleep(entryBeat)
+		time.Sleep(Beat)
 		synctest.Wait()
 		if !slices.Equal(r.entries, []int{3}) {
 			t.Errorf("the entries are %v", r.entries)
@@ -84,30 +85,25 @@ func TestCalmReportsWaitForTheBeat(t *testing.T) {
 func TestLaunchesComeFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := newBatcher("n1", &noted{}, func() int { return 1 })
-		go b.run(t.Context())
+		time.Sleep(time.Until(nextBeat()))
+		end := time.Now().Add(launchesFirst + 3*Beat + Beat/2)
+		b := NewBatcher("n1", &noted{}, func() int { return 1 }, func() bool { return time.Now().Before(end) })
+		go b.Run(t.Context())
 		took := func(calm bool) time.Duration {
 			began := time.Now()
-			_, _, _ = b.report(t.Context(), state.Report{}, calm)
+			_, _, _ = b.Send(t.Context(), state.Report{}, calm)
 			return time.Since(began)
 		}
-		const launching = launchesFirst + 3*entryBeat - launchGap/2
-		time.Sleep(time.Until(nextBeat()))
-		go func() {
-			for began := time.Now(); time.Since(began) <= launching; time.Sleep(launchGap / 2) {
-				b.launched()
-			}
-		}()
 		if d := took(true); d != launchesFirst {
 			t.Errorf("a calm report waited for %v", d)
 		}
 		go took(true)
 		synctest.Wait()
-		if d := took(false); d != entryBeat {
+		if d := took(false); d != Beat {
 			t.Errorf("a report behind a calm one waited for %v", d)
 		}
-		if d := took(true); d != 3*entryBeat {
-			t.Errorf("a calm report waited for %v, but the launches ended within %v", d, 2*entryBeat)
+		if d := took(true); d != 3*Beat {
+			t.Errorf("a calm report waited for %v, but the launches ended within %v", d, 3*Beat)
 		}
 	})
 }
