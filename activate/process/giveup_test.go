@@ -90,3 +90,28 @@ func (r *rig) slowProgram() *os.File {
 	}
 	return f
 }
+
+// The agent delays reports while Launching is true, so it must be false again when a launch is over.
+func TestLaunchingLastsAsLongAsTheLaunch(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	if r.Launching() {
+		t.Fatal("it is launching before the first start")
+	}
+	program := r.slowProgram()
+	started := make(chan error, 1)
+	go func() { started <- r.Start(t.Context(), r.instance("a", program.Name(), "1000")) }()
+	r.await("a launch", func() string {
+		if !r.Launching() {
+			return "none is under way"
+		}
+		return ""
+	})
+	program.Close()
+	if err := <-started; err != nil {
+		t.Fatal(err)
+	}
+	if r.Launching() {
+		t.Error("it is launching after the start")
+	}
+}
