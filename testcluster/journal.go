@@ -39,6 +39,7 @@ type Event struct {
 	Boot    string    `json:"boot"`              // one run of one process
 	Epoch   string    `json:"epoch"`             // ISONOMIA_EPOCH: the claim that it runs under
 	PID     int       `json:"pid"`
+	Report  int64     `json:"report,omitempty"` // numbers the reports of one Boot from 1; 0: none
 	Deps    []Dep     `json:"deps,omitempty"`
 	Detail  string    `json:"detail,omitempty"`
 }
@@ -75,11 +76,18 @@ type Hold struct {
 //	POST /hold    the same: this process acts for the service right now
 type Observer struct {
 	mu     sync.Mutex
-	seq    int     // guarded by mu, as all below
-	events []Event // bounded by eventLimit
-	holds  []Hold  // in order of From
-	over   int     // events that were dropped
+	seq    int             // guarded by mu, as all below
+	events []Event         // bounded by eventLimit
+	known  map[report]bool // of events
+	holds  []Hold          // in order of From
+	over   int             // events that were dropped
 	server *http.Server
+}
+
+// report identifies an event of a test service.
+type report struct {
+	boot   string
+	number int64
 }
 
 // eventLimit bounds the journal; a test that writes more gets an error.
@@ -87,7 +95,7 @@ const eventLimit = 1_000_000
 
 // NewObserver serves on l until Close.
 func NewObserver(l net.Listener) *Observer {
-	o := &Observer{}
+	o := &Observer{known: map[report]bool{}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /event", o.receive)
 	mux.HandleFunc("POST /hold", o.receive)
@@ -113,17 +121,21 @@ func (o *Observer) receive(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// Record gives e its place in the order of events.
+// Record gives e its place in the order of events. A report is recorded once: a service sends it again if the answer is late.
 func (o *Observer) Record(e Event) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	id := report{e.Boot, e.Report}
+	if e.Report != 0 && o.known[id] {
+		return
+	}
 	o.seq++
 	e.Seq, e.At = o.seq, time.Now()
 	if len(o.events) >= eventLimit {
 		o.over++
 		return
 	}
-	o.events = append(o.events, e)
+	o.events, o.known[id] = append(o.events, e), true
 }
 
 // Fault records what the test did to a node.

@@ -3,10 +3,12 @@
 package testcluster
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"strings"
@@ -181,6 +183,24 @@ func TestServiceIsSmall(t *testing.T) {
 		if strings.HasPrefix(line, "VmRSS") || strings.HasPrefix(line, "RssAnon") {
 			t.Log(strings.TrimSpace(line))
 		}
+	}
+}
+
+// A service sends a report again if the answer is late. Here each report arrives twice, and the journal has it once.
+func TestResentReportCountsOnce(t *testing.T) {
+	t.Parallel()
+	o := &Observer{known: map[report]bool{}}
+	twice := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body) // the observer refuses half a report
+		o.receive(httptest.NewRecorder(), httptest.NewRequest(r.Method, r.URL.Path, bytes.NewReader(body)))
+		o.receive(w, httptest.NewRequest(r.Method, r.URL.Path, bytes.NewReader(body)))
+	}))
+	defer twice.Close()
+	cmd := exec.Command(TestService(t))
+	cmd.Env = []string{"JOURNAL=" + twice.URL, "MODES=fail"}
+	_ = cmd.Run() // it is told to fail
+	if e := o.Events(); len(e) != 2 || e[0].Kind != EventStart || e[1].Kind != EventExit {
+		t.Errorf("the journal has %v", e)
 	}
 }
 

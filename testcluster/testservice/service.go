@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,6 +35,7 @@ type service struct {
 	born       time.Time
 	readyOnce  sync.Once
 	visits     visits
+	reports    atomic.Int64 // sent so far
 }
 
 // event is a report to the observer, which reads it as testcluster.Event.
@@ -46,6 +48,7 @@ type event struct {
 	Boot    string `json:"boot"`
 	Epoch   string `json:"epoch"`
 	PID     int    `json:"pid"`
+	Report  int64  `json:"report,omitempty"`
 	Deps    []dep  `json:"deps,omitempty"`
 	Detail  string `json:"detail,omitempty"`
 }
@@ -117,7 +120,7 @@ func (s *service) report(kind, detail string) {
 		return
 	}
 	e := s.event
-	e.Kind, e.Detail = kind, detail
+	e.Kind, e.Detail, e.Report = kind, detail, s.reports.Add(1)
 	if kind != "start" {
 		e.Deps = nil
 	}
