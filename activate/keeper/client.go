@@ -346,12 +346,12 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 		return reply{}, re.err
 	}
 	if err != nil {
-		c.done.begin("", 0) // the request may have taken effect: do not answer from the feed until the next connection
+		c.done.lose() // List must not answer from the feed until the next connection
 		_ = c.Close()
 		return reply{}, fmt.Errorf("ask keeper to %s: %w", req.Op, n.why(ctx, err))
 	}
 	if all.Count > 0 {
-		c.done.note(req.about(), all.Count)
+		c.done.note(n.boot, req.about(), all.Count)
 	}
 	return all, nil
 }
@@ -401,7 +401,10 @@ type remoteError struct{ err error }
 func (e *remoteError) Error() string { return e.err.Error() }
 
 // conn is one connection that has said hello.
-type conn struct{ *net.UnixConn }
+type conn struct {
+	*net.UnixConn
+	boot string // of the keeper
+}
 
 // dial connects to the keeper of dir and agrees on a version.
 func dial(ctx context.Context, dir string) (*conn, hello, error) {
@@ -417,12 +420,13 @@ func dial(ctx context.Context, dir string) (*conn, hello, error) {
 	if err != nil {
 		return nil, hello{}, fmt.Errorf("connect to keeper: %w", err)
 	}
-	n := &conn{nc.(*net.UnixConn)}
+	n := &conn{UnixConn: nc.(*net.UnixConn)}
 	h, err := n.greet(ctx)
 	if err != nil {
 		n.Close()
 		return nil, hello{}, err
 	}
+	n.boot = h.boot
 	return n, h, nil
 }
 

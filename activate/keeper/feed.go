@@ -45,32 +45,50 @@ type watching struct {
 
 // doings records the change count that the feed must reach to include this client's own requests. It is per start, so a
 // caller that asks about one start does not wait for changes of others.
+//
+// Answers arrive on several connections, in any order. So within one boot no count is ever lowered.
 type doings struct {
 	mu    sync.Mutex // guards what follows
-	boot  string     // of the keeper; "" = an answer was lost, and no other keeper or connection has been found yet
-	first uint64     // when the connection began
+	boot  string     // of the keeper
+	lost  bool       // an answer was lost, and no connection has begun since
+	first uint64     // when the newest connection began
 	last  map[string]uint64
+}
+
+// follow starts over if an answer comes from another keeper. d.mu is held.
+func (d *doings) follow(boot string, count uint64) {
+	if d.boot != boot {
+		d.boot, d.first, d.last = boot, count, map[string]uint64{}
+	}
 }
 
 func (d *doings) begin(boot string, count uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.boot, d.first, d.last = boot, count, map[string]uint64{}
+	d.follow(boot, count)
+	d.first, d.lost = max(d.first, count), false
 }
 
-func (d *doings) note(id string, count uint64) {
+func (d *doings) note(boot, id string, count uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.last != nil {
-		d.last[id] = count
-	}
+	d.follow(boot, count)
+	d.last[id] = max(d.last[id], count)
 }
 
-// count returns the count to wait for, for the starts whose ids begin with prefix. known is false for another keeper.
+// lose records that a request may have taken effect without an answer.
+func (d *doings) lose() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lost = true
+}
+
+// count returns the count to wait for, for the starts whose ids begin with prefix. It covers every request that was answered.
+// known is false for another keeper, and after a lost answer.
 func (d *doings) count(boot, prefix string) (count uint64, known bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.boot != boot || boot == "" {
+	if d.boot != boot {
 		return 0, false
 	}
 	count = d.first
@@ -79,7 +97,7 @@ func (d *doings) count(boot, prefix string) (count uint64, known bool) {
 			count = max(count, c)
 		}
 	}
-	return count, true
+	return count, !d.lost
 }
 
 // forget drops the entries that the feed has reached.

@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"syscall"
 	"testing"
+	"time"
 )
 
 // watched makes c watch everything, as an agent does, until the test ends.
@@ -48,6 +50,54 @@ func TestListSeesWhatWasDone(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestWatchWaitsForALateFeed starts an armed start while the feed lags. No watch may show it as armed afterwards, whatever
+// happens on the client's other connections.
+func TestWatchWaitsForALateFeed(t *testing.T) {
+	t.Parallel()
+	for name, mishap := range map[string]func(*bench, hello){
+		"a new connection greets with an older count": func(b *bench, h hello) { b.done.begin(h.boot, h.count) },
+		"another call loses its answer": func(b *bench, h hello) {
+			_ = syscall.Kill(h.pid, syscall.SIGSTOP)
+			defer func() { _ = syscall.Kill(h.pid, syscall.SIGCONT) }()
+			b.await("a lost answer", func() string {
+				ctx, cancel := context.WithTimeout(b.Context(), 50*time.Millisecond)
+				defer cancel()
+				_, _ = b.Memory(ctx, "a")
+				if _, known := b.done.count(h.boot, "a"); known {
+					return "none was lost"
+				}
+				return ""
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBench(t, "keeper")
+			spec := b.sh("a", "exec sleep 1000")
+			if err := b.Arm(t.Context(), spec); err != nil {
+				t.Fatal(err)
+			}
+			n, h, err := dial(t.Context(), b.dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer n.Close()
+			late := &feed{boot: h.boot, ended: make(chan struct{}), counted: make(chan struct{}), watchers: map[string]map[*watching]struct{}{}}
+			late.take(reply{List: []Status{{ID: "a", State: Armed}}, Count: h.count})
+			b.feed, b.feeders = late, 1
+			defer func() { b.feed, b.feeders = nil, 0 }()
+			b.start(spec)
+			mishap(b, h)
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond) // too short would only make the test weaker
+			defer cancel()
+			_ = b.Watch(ctx, "a", func(st Status) bool {
+				t.Errorf("after its start it is shown as %s", st.State)
+				return false
+			})
+		})
+	}
 }
 
 // TestKeeperThatDoesNotCount watches and lists through a keeper from before changes were counted: an agent that is upgraded

@@ -165,7 +165,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	alive := time.NewTimer(ready.alive - st.Age)
 	defer alive.Stop()
 	for {
-		if st.State != keeper.Running {
+		if st.State != keeper.Running && st.State != keeper.Armed { // Armed is older than the launch, and ended has no deadline
 			return m.ended(ctx, in, st.ID)
 		}
 		if ready.is(st, time.Since(began)) {
