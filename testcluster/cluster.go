@@ -418,7 +418,12 @@ func (c *Cluster) WaitLeader() (leader *Node) {
 // AwaitMembers waits until every running node sees exactly n members alive.
 func (c *Cluster) AwaitMembers(n int) {
 	c.t.Helper()
-	Await(c.t, fmt.Sprintf("%d members", n), ReadyTimeout, func() error {
+	c.awaitMembers(n, ReadyTimeout)
+}
+
+func (c *Cluster) awaitMembers(n int, timeout time.Duration) {
+	c.t.Helper()
+	Await(c.t, fmt.Sprintf("%d members", n), timeout, func() error {
 		return c.each(c.Up(), func(node *Node) error {
 			members, err := node.Members()
 			if err != nil {

@@ -125,7 +125,8 @@ func TestGarbageOfANodeThatDies(t *testing.T) {
 		}
 		holder.Syncs().Disarm()
 		holder.Revive()
-		c.AwaitMembers(3)
+		// On a slow machine each death marks the holder down. The leader then waits up to a minute before it marks the holder up.
+		c.awaitMembers(3, smokeTimeout)
 		t.Logf("sync %d: killed %t; generation %d; %s", nth, fired, s.Generation, strings.TrimSpace(gc.Stdout))
 		Await(t, "the deletion", smokeTimeout, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
