@@ -386,14 +386,17 @@ func TestDependencyReplacedDuringAStart(t *testing.T) {
 		successorAt    string
 		answered, fine bool
 	}{{at, true, true}, {at, false, false}, {"10.20.0.2:8000", true, false}} {
-		bad := startOrder(Observation{Events: []Event{
-			{Seq: 1, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
-			{Seq: 2, Kind: EventStop, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
-			{Seq: 3, Kind: EventReady, Service: "a", Version: "2", Node: "n1", Boot: "a2", Epoch: "9", Address: c.successorAt},
-			{Seq: 4, Kind: EventStart, Service: "b", Version: "1", Node: "n2", Boot: "b1", Epoch: "6", Deps: []Dep{{Service: "a", Version: "1", Address: at, Answered: c.answered}}},
-		}})
-		if (len(bad) == 0) != c.fine {
-			t.Errorf("%+v: %v", c, bad)
+		ready := Event{Kind: EventReady, Service: "a", Version: "2", Node: "n1", Boot: "a2", Epoch: "9", Address: c.successorAt}
+		start := Event{Kind: EventStart, Service: "b", Version: "1", Node: "n2", Boot: "b1", Epoch: "6", Deps: []Dep{{Service: "a", Version: "1", Address: at, Answered: c.answered}}}
+		for _, last := range [][]Event{{ready, start}, {start, ready}} {
+			last[0].Seq, last[1].Seq = 3, 4
+			bad := startOrder(Observation{Events: append([]Event{
+				{Seq: 1, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
+				{Seq: 2, Kind: EventStop, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
+			}, last...)})
+			if (len(bad) == 0) != c.fine {
+				t.Errorf("%+v, %s first: %v", c, last[0].Kind, bad)
+			}
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (h *history) missing(start Event, d Dep) string {
 		}
 		ready++
 		if h.ended(e, start.Seq, EventStop) {
-			if !h.restarted(e) && !(d.Answered && h.replacedBefore(e, start.Seq)) {
+			if !h.restarted(e) && !(d.Answered && h.replacedInPlace(e, start.Seq)) {
 				stopped++
 			}
 		} else if !h.ended(e, start.Seq, EventExit) {
@@ -127,10 +127,11 @@ func (h *history) missing(start Event, d Dep) string {
 	return ""
 }
 
-// replacedBefore reports whether a later process of the service was ready at the same address, and still ran, at an event. A start that
-// was claimed before such a replacement uses the new process, as the running dependents do.
-func (h *history) replacedBefore(ready Event, seq int) bool {
-	return h.hasAddressOf(ready, seq, func(e Event) bool { return ready.Seq < e.Seq && e.Seq < seq })
+// replacedInPlace reports whether a later process of the service has the same address, and had not ended at an event. A start that
+// was claimed before such a replacement uses the new process, as the running dependents do. The new process may become ready after
+// the event: a start asks its dependencies before it reports, so the old process can answer and then stop first.
+func (h *history) replacedInPlace(ready Event, seq int) bool {
+	return h.hasAddressOf(ready, seq, func(e Event) bool { return ready.Seq < e.Seq })
 }
 
 // hasAddressOf reports whether a matching process was ready with the service and address of an event, and had not ended at seq.
