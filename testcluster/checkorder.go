@@ -129,7 +129,7 @@ func (h *history) missing(start Event, d Dep) string {
 
 // replacedInPlace reports whether a later process of the service has the same address, and had not ended at an event. A start that
 // was claimed before such a replacement uses the new process, as the running dependents do. The new process may become ready after
-// the event: a start asks its dependencies before it reports, so the old process can answer and then stop first.
+// the event. A start asks its dependencies before it reports, so the old process can answer and then stop first.
 func (h *history) replacedInPlace(ready Event, seq int) bool {
 	return h.hasAddressOf(ready, seq, func(e Event) bool { return ready.Seq < e.Seq })
 }
