@@ -52,8 +52,31 @@ func TestServer(t *testing.T) {
 		t.Run("random", func(t *testing.T) { t.Parallel(); atRandom(t, d) })
 		t.Run("patterns", func(t *testing.T) { t.Parallel(); patterns(t, d) })
 	})
+	twoAgents(t, d)
 	largeValue(t, d)
 	crash(t, d)
+}
+
+// twoAgents has one agent end its load while the load of another one is about to connect. It needs the server to itself.
+func twoAgents(t *testing.T, d *daemon) {
+	one := serverOf(d.settings())
+	other := one
+	other.socket = d.dir + "/./s" // counted apart, as in another process
+	limitIs := func(when, want string) {
+		t.Helper()
+		if got, err := one.texts(t.Context(), "SELECT @@GLOBAL.max_allowed_packet"); err != nil || got[0] != want {
+			t.Errorf("%s, the limit is %v, not %s: %v", when, got, want, err)
+		}
+	}
+	if _, err := one.ask(t.Context(), "SET GLOBAL max_allowed_packet = 16777216;"); err != nil {
+		t.Fatal(err)
+	}
+	first, second := one.packets(t.Context()), other.packets(t.Context())
+	first()
+	limitIs("during the other agent's load", strconv.Itoa(maxPacket))
+	second()
+	one.packets(t.Context())()
+	limitIs("after a load alone", "16777216")
 }
 
 // largeValue has a value that is beyond the server's max_allowed_packet once it is quoted. It needs the server to itself.

@@ -8,15 +8,18 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -107,7 +110,10 @@ func (s server) run(ctx context.Context, database string, r io.Reader) error {
 	return runner.Run(ctx, c)
 }
 
-const maxPacket = 1 << 30
+const (
+	maxPacket     = 1 << 30
+	sharePatience = 10 * time.Second // for another process to set the limit back
+)
 
 // raised has, by socket, the number of callers that need large packets and the server's previous limit.
 var raised = struct {
@@ -119,6 +125,7 @@ var raised = struct {
 // packets raises max_allowed_packet for new sessions until back is called, because a value is larger in a dump than in
 // its table. If the account may not change the limit, it stays as it is.
 func (s server) packets(ctx context.Context) (back func()) {
+	alone, release := share(ctx, filepath.Dir(s.socket))
 	raised.Lock()
 	defer raised.Unlock()
 	raised.users[s.socket]++
@@ -130,10 +137,29 @@ func (s server) packets(ctx context.Context) (back func()) {
 	return func() {
 		raised.Lock()
 		defer raised.Unlock()
-		if raised.users[s.socket]--; raised.users[s.socket] == 0 && raised.before[s.socket] != "" {
+		defer release()
+		if raised.users[s.socket]--; raised.users[s.socket] == 0 && raised.before[s.socket] != "" && alone() {
 			_, _ = s.ask(context.WithoutCancel(ctx), "SET GLOBAL max_allowed_packet = "+raised.before[s.socket]+";")
 			delete(raised.before, s.socket)
 		}
+	}
+}
+
+// share takes a shared lock on the directory of a server's socket, because several agents of a machine may use one server.
+// alone makes the lock exclusive, and reports false if another process has it too. The limit then stays raised until this
+// process has used it again. If the lock is not to be had, the caller goes on as if it were alone.
+func share(ctx context.Context, dir string) (alone func() bool, release func()) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return func() bool { return true }, func() {}
+	}
+	lock := func(how int) bool {
+		return !errors.Is(syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+	}
+	shared := wait.Retry(ctx, sharePatience, 10*time.Millisecond, func() bool { return lock(syscall.LOCK_SH) })
+	return func() bool { return !shared || lock(syscall.LOCK_EX) }, func() {
+		lock(syscall.LOCK_UN) // a child between fork and exec would keep the lock beyond Close
+		f.Close()
 	}
 }
 
@@ -209,7 +235,7 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 	end := time.Now().Add(patience)
 	var seen []dbserver.Row
 	killed := false
-	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		rows, err := s.ask(ctx, query)
 		if err != nil || len(rows) == 0 {
 			return err
@@ -229,7 +255,7 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 		}
 		seen = rows
 		select {
-		case <-time.After(wait):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
