@@ -160,10 +160,10 @@ func newCheckCommand(c *console) *cobra.Command {
 				return err
 			}
 			slices.SortFunc(nodes, func(a, b api.NodeCheck) int { return strings.Compare(a.Node, b.Node) })
-			bad, healed, lost := 0, 0, 0
+			bad, lost := 0, 0
 			var unread []string
 			for _, n := range nodes {
-				bad, healed, lost = bad+len(n.Problems)+len(n.Lost), healed+n.Healed, lost+len(n.Lost)
+				bad, lost = bad+len(n.Problems)+len(n.Lost), lost+len(n.Lost)
 				if n.Error != "" {
 					unread = append(unread, n.Node)
 				}
@@ -181,7 +181,7 @@ func newCheckCommand(c *console) *cobra.Command {
 				if lost > 0 {
 					hint = "No node has a good copy of the lost objects. Services keep running; take new snapshots: isonomia snapshot SERVICE."
 				}
-				return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s found, %s healed, %d lost", count(bad, "problem"), count(healed, "tree"), lost), Hint: hint}
+				return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s found, %d lost", count(bad, "problem"), lost), Hint: hint}
 			}
 			if len(unread) > 0 {
 				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but some nodes were not checked: " + strings.Join(unread, ", "), Hint: "See isonomia members, and check again when they are up."}

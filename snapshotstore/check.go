@@ -16,6 +16,7 @@ type Problem struct {
 	Where string // a file, relative to the store
 	ID    ID     // the object, zero if it concerns the whole file
 	What  string
+	Aside bool // the object was moved aside, so the store lacks it until it is stored again
 }
 
 func (p Problem) String() string {
@@ -114,7 +115,7 @@ func (ps *packs) checkObject(f *os.File, where string, e packEntry) (Problem, bo
 		num, _, _ := parsePackName(filepath.Base(where))
 		_ = ps.setAside(e.id, loc{pack: num, offset: e.offset, length: e.length}, stored, err)
 	}
-	return Problem{where, e.id, err.Error()}, true
+	return Problem{where, e.id, err.Error(), isDamage(err)}, true
 }
 
 // checkRest checks the format file and the objects that were moved aside. It skips objects that were already reported.
@@ -135,7 +136,7 @@ func (s *Store) checkRest(reported map[ID]bool) ([]Problem, error) {
 		if _, id, ok := parseAside(f.Name()); ok && !reported[id] {
 			if _, here := s.packs.index.lookup(id); !here {
 				where := filepath.Join("aside", f.Name())
-				problems = append(problems, Problem{where, id, "damaged earlier, and not fetched again yet"})
+				problems = append(problems, Problem{where, id, "damaged earlier", true})
 			}
 		}
 	}

@@ -17,9 +17,6 @@ func (c *Store) Check(ctx context.Context) (api.NodeCheck, error) {
 	s := c.cfg.Replica.State()
 	out := api.NodeCheck{Node: s.NodeName(c.cfg.Node), Problems: []string{}, Lost: []string{}}
 	problems, err := c.cfg.Objects.Check(ctx)
-	for _, p := range problems {
-		out.Problems = append(out.Problems, p.String())
-	}
 	if err == nil {
 		names := c.belongsHere(s)
 		var broken []snapshotstore.BrokenTree
@@ -29,9 +26,20 @@ func (c *Store) Check(ctx context.Context) (api.NodeCheck, error) {
 		}
 		slices.Sort(out.Lost)
 	}
+	for _, p := range problems {
+		out.Problems = append(out.Problems, describe(c.cfg.Objects, p))
+	}
 	st := c.cfg.Objects.Stats()
 	out.Objects, out.Bytes = int64(st.Objects), st.Stored
 	return out, err
+}
+
+// describe returns a problem, and says if its object is whole again. Another fetch of the node may have come before the check's own.
+func describe(objects *snapshotstore.Store, p snapshotstore.Problem) string {
+	if p.Aside && len(objects.Absent([]snapshotstore.ID{p.ID})) == 0 {
+		return p.String() + "; healed from other nodes"
+	}
+	return p.String()
 }
 
 // belongsHere returns the trees that should be in this node's store: the snapshots that it holds, and the packages of its
