@@ -19,6 +19,8 @@ import (
 const (
 	outputLines = 20 // of last output in an error
 	maxForks    = 8  // launched at once: the keeper forks one after the other
+
+	endPatience = time.Minute // beyond the grace time, for a process that is ending
 )
 
 // Start starts the instance, unless this attempt is known already, and waits until it is ready. It first stops the
@@ -165,7 +167,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	alive := time.NewTimer(ready.alive - st.Age)
 	defer alive.Stop()
 	for {
-		if st.State != keeper.Running && st.State != keeper.Armed { // Armed is older than the launch, and ended has no deadline
+		if st.State != keeper.Running && st.State != keeper.Armed { // Armed is older than the launch
 			return m.ended(ctx, in, st.ID)
 		}
 		if ready.is(st, time.Since(began)) {
@@ -208,7 +210,9 @@ func (m *Module) follow(ctx context.Context, id string, news chan<- keeper.Statu
 // ended returns the error for a start that ended unexpectedly. The keeper keeps the exit status until the next start or
 // stop, so a retry gets the same error.
 func (m *Module) ended(ctx context.Context, in activate.Instance, id string) error {
-	st, err := m.keeper.Await(ctx, id)
+	ending, cancel := context.WithTimeout(ctx, in.Spec.StopGrace()+endPatience)
+	defer cancel()
+	st, err := m.keeper.Await(ending, id)
 	if err != nil {
 		return fmt.Errorf("wait for the end of pid %d: %w", st.PID, err)
 	}
