@@ -399,4 +399,13 @@ func TestDependencyReplacedDuringAStart(t *testing.T) {
 			}
 		}
 	}
+	if bad := startOrder(Observation{Events: []Event{
+		{Seq: 1, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
+		{Seq: 2, Kind: EventStop, Service: "a", Version: "1", Node: "n1", Boot: "a1", Epoch: "5", Address: at},
+		{Seq: 3, Kind: EventStart, Service: "b", Version: "1", Node: "n2", Boot: "b1", Epoch: "6", Deps: []Dep{{Service: "a", Version: "1", Address: at, Answered: true}}},
+		{Seq: 4, Kind: EventReady, Service: "a", Version: "2", Node: "n2", Boot: "a2", Epoch: "9", Address: "10.20.0.2:8000"},
+		{Seq: 5, Kind: EventReady, Service: "a", Version: "3", Node: "n1", Boot: "a3", Epoch: "12", Address: at},
+	}}); len(bad) == 0 {
+		t.Error("a dependency that moved away is excused because it came back later")
+	}
 }

@@ -128,10 +128,11 @@ func (h *history) missing(start Event, d Dep) string {
 }
 
 // replacedInPlace reports whether a later process of the service has the same address, and had not ended at an event. A start that
-// was claimed before such a replacement uses the new process, as the running dependents do. The new process may become ready after
-// the event. A start asks its dependencies before it reports, so the old process can answer and then stop first.
+// was claimed before such a replacement uses the new process, as the running dependents do. The service's next process may become ready
+// after the event. A start asks its dependencies before it reports, so the old process can answer and then stop first.
 func (h *history) replacedInPlace(ready Event, seq int) bool {
-	return h.hasAddressOf(ready, seq, func(e Event) bool { return ready.Seq < e.Seq })
+	next, _ := h.nextReady(Event{Service: ready.Service, Seq: seq})
+	return h.hasAddressOf(ready, seq, func(e Event) bool { return ready.Seq < e.Seq && e.Seq < seq || e.Seq == next.Seq })
 }
 
 // hasAddressOf reports whether a matching process was ready with the service and address of an event, and had not ended at seq.

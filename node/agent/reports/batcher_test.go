@@ -103,7 +103,7 @@ func TestLaunchesComeFirst(t *testing.T) {
 			t.Errorf("a report behind a calm one waited for %v", d)
 		}
 		if d := took(true); d != 3*Beat {
-			t.Errorf("a calm report waited for %v, but the launches ended within %v", d, 3*Beat)
+			t.Errorf("a calm report waited for %v, not until the first beat after the launches", d)
 		}
 	})
 }
