@@ -1,6 +1,8 @@
 package config
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
@@ -29,10 +31,8 @@ type Model struct {
 
 // Service finds a service by name; nil if the model has none of that name.
 func (m *Model) Service(name string) *Service {
-	for _, s := range m.Services {
-		if s.Name == name {
-			return s
-		}
+	if i, ok := slices.BinarySearchFunc(m.Services, name, func(s *Service, name string) int { return strings.Compare(s.Name, name) }); ok {
+		return m.Services[i]
 	}
 	return nil
 }

@@ -141,3 +141,58 @@ func BenchmarkAdapt(b *testing.B) {
 		})
 	}
 }
+
+// sleepers is a model of so many services that only sleep.
+func sleepers(services int, prefix, seconds string) string {
+	var b strings.Builder
+	for i := range services {
+		fmt.Fprintf(&b, "service \"%s%05d\" {\n type = \"process\"\n run {\n command = [\"sleep\", %q]\n env = { LANG = \"C\" }\n }\n}\n", prefix, i, seconds)
+	}
+	return b.String()
+}
+
+// BenchmarkPlan makes the plans and commands for changes of a system on 5 nodes. The time for each service must not grow with their number.
+func BenchmarkPlan(b *testing.B) {
+	for _, services := range []int{1000, 8000} {
+		c := modeltest.NewCluster(b, 5)
+		c.Upgrade()
+		empty := c.S
+		c.Run(sleepers(services, "s", "1"))
+		c.Run(sleepers(services, "s", "2"))
+		c.Drain("n5", true)
+		drained := c.S
+		c.Drain("n5", false)
+		deploy := func(s *state.State, text string) func() (*state.State, plan.Manifest, config.Diagnostics) {
+			model := modeltest.Parse(b, text)
+			return func() (*state.State, plan.Manifest, config.Diagnostics) {
+				m, diags := plan.Compose{State: s, System: "default", Model: model}.Deployment()
+				return s, m, diags
+			}
+		}
+		for _, k := range []struct {
+			name    string
+			compose func() (*state.State, plan.Manifest, config.Diagnostics)
+		}{
+			{"new", deploy(empty, sleepers(services, "s", "1"))},
+			{"unchanged", deploy(c.S, sleepers(services, "s", "2"))},
+			{"upgrade", deploy(c.S, sleepers(services, "s", "3"))},
+			{"others", deploy(c.S, sleepers(services, "t", "3"))},
+			{"rollback", func() (*state.State, plan.Manifest, config.Diagnostics) {
+				m, diags := plan.ComposeRollback(drained, "default", 1, nil)
+				return drained, m, diags
+			}},
+		} {
+			b.Run(fmt.Sprint(k.name, "-", services), func(b *testing.B) {
+				for b.Loop() {
+					s, m, diags := k.compose()
+					if diags.HasErrors() {
+						b.Fatal(diags)
+					}
+					plan.Strangers(s, "default", m)
+					plan.Diff(s, "default", m).Commands(plan.Draft{ID: "p", Kind: state.KindDeploy, At: modeltest.Epoch})
+				}
+				b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*services), "µs/service")
+			})
+		}
+	}
+}

@@ -82,19 +82,24 @@ type composer struct {
 	bound     map[string]*group // by service: what must be on one node
 	numbers   *allotter
 	reserved  map[string]state.Reservation
-	instances map[string]map[string]state.InstanceSpec // service -> node -> instance
-	settled   map[string]map[string]string             // service/node -> settings; nil while they are evaluated
-	existing  map[string]map[string][]state.Instance   // service -> node -> instances in State; filled on demand
+	instances map[string]map[string]*state.InstanceSpec // service -> node -> instance
+	settled   map[string]map[string]string              // service/node -> settings; nil while they are evaluated
+	existing  map[serviceOn][]*state.Instance           // in State, without savers
+	restarts  map[serviceOn]uint64                      // Spec.Restarted of the instances in Compose.Prefer
 	secrets   config.Secrets
 	warnings  []string
 	diags     config.Diagnostics
 }
 
+// serviceOn names a service on a node.
+type serviceOn struct{ service, node string }
+
 // Run composes the manifest. If the diagnostics contain errors, the manifest is not valid.
 func (in Compose) Run() (Manifest, config.Diagnostics) {
 	in.Model = scaled(in.Model, in.Scaled)
-	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: map[string]state.Reservation{}, instances: map[string]map[string]state.InstanceSpec{}, settled: map[string]map[string]string{},
-		existing: map[string]map[string][]state.Instance{}, secrets: secretsOf(in.State, in.System, in.Adapt)}
+	n := len(in.Model.Services)
+	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[string]*state.InstanceSpec, n),
+		settled: make(map[string]map[string]string, n), secrets: secretsOf(in.State, in.System, in.Adapt)}
 	c.choose()
 	c.checkNodes()
 	c.checkTypes()
@@ -209,20 +214,26 @@ func nodeHint(name string, members []string) string {
 
 // recall finds where the services are now, or were in the instances that a rollback prefers.
 func (c *composer) recall() {
-	instances := c.in.Prefer
-	if instances == nil {
-		for _, r := range c.in.State.SystemInstances(c.in.System) {
-			if !r.Obsolete {
-				instances = append(instances, r.InstanceSpec)
-			}
-		}
-	}
-	c.previous, c.preferred = map[string][]string{}, map[string]state.Reservation{}
-	for _, r := range instances {
+	n := len(c.services)
+	c.previous, c.preferred = make(map[string][]string, n), make(map[string]state.Reservation, n)
+	c.existing, c.restarts = make(map[serviceOn][]*state.Instance, n), map[serviceOn]uint64{}
+	prefer := func(r state.InstanceSpec) {
 		c.previous[r.Service] = append(c.previous[r.Service], r.Node)
 		for _, res := range instanceReservations(r) {
 			c.preferred[res.Key()] = res
 		}
+	}
+	for r := range c.in.State.SystemRefs(c.in.System) {
+		if on := (serviceOn{r.Service, r.Node}); !r.IsSaver() {
+			c.existing[on] = append(c.existing[on], r)
+		}
+		if c.in.Prefer == nil && !r.Obsolete {
+			prefer(r.InstanceSpec)
+		}
+	}
+	for _, r := range c.in.Prefer {
+		prefer(r)
+		c.restarts[serviceOn{r.Service, r.Node}] = r.Spec.Restarted
 	}
 }
 
@@ -267,7 +278,7 @@ func dependenciesFirst(services []*config.Service) []*config.Service {
 }
 
 func (c *composer) resolve(s *config.Service) {
-	c.instances[s.Name] = map[string]state.InstanceSpec{}
+	c.instances[s.Name] = map[string]*state.InstanceSpec{}
 	if c.settleJob(s) {
 		return
 	}
@@ -299,7 +310,7 @@ func (c *composer) resolve(s *config.Service) {
 			r.Key = c.key(r)
 		}
 		r.Halted = c.halted(r)
-		c.instances[s.Name][node] = r
+		c.instances[s.Name][node] = &r
 	}
 }
 
@@ -318,7 +329,7 @@ func (c *composer) key(r state.InstanceSpec) string {
 	if c.in.State.Instances.Has(key) {
 		return key
 	}
-	for _, old := range c.inPlace(r) {
+	for _, old := range c.existing[serviceOn{r.Service, r.Node}] {
 		if instanceID(old.InstanceSpec) == id {
 			key = old.Key
 			if !old.Obsolete {
@@ -327,19 +338,6 @@ func (c *composer) key(r state.InstanceSpec) string {
 		}
 	}
 	return key
-}
-
-// inPlace returns the instances that State has of r's service on r's node.
-func (c *composer) inPlace(r state.InstanceSpec) []state.Instance {
-	if c.existing[r.Service] == nil {
-		c.existing[r.Service] = map[string][]state.Instance{}
-		for _, old := range c.in.State.ServiceInstances(r.System, r.Service) {
-			if !old.IsSaver() {
-				c.existing[r.Service][old.Node] = append(c.existing[r.Service][old.Node], old)
-			}
-		}
-	}
-	return c.existing[r.Service][r.Node]
 }
 
 // dependencies returns the instances that must be active before the instance starts. Of each dependency that is the preferred
@@ -353,10 +351,18 @@ func (c *composer) dependencies(s *config.Service, node string) []state.Instance
 			nodes = nodes[:1]
 		}
 		for _, n := range nodes {
-			out = append(out, c.instances[target][n])
+			out = append(out, c.instance(target, n))
 		}
 	}
 	return out
+}
+
+// instance returns the resolved instance of a service on a node, or the zero value.
+func (c *composer) instance(service, node string) state.InstanceSpec {
+	if r := c.instances[service][node]; r != nil {
+		return *r
+	}
+	return state.InstanceSpec{}
 }
 
 // namesOf returns the sorted names of the dependencies, for InstanceSpec.DependsOn.
@@ -575,12 +581,15 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 
 func (c *composer) manifest() Manifest {
 	m := Manifest{Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Moved: c.moved, Placements: c.explained}
+	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
-		for _, r := range byNode {
-			m.Instances = append(m.Instances, r)
-		}
+		all = slices.AppendSeq(all, maps.Values(byNode))
 	}
-	slices.SortFunc(m.Instances, func(a, b state.InstanceSpec) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(all, func(a, b *state.InstanceSpec) int { return strings.Compare(a.Key, b.Key) })
+	m.Instances = slices.Grow(m.Instances, len(all))
+	for _, r := range all {
+		m.Instances = append(m.Instances, *r)
+	}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(m.Instances, SortedValues(c.reserved))
 	return m
@@ -616,5 +625,5 @@ func (c *composer) exclusive(s *config.Service, node string) bool {
 	if s.State != nil && s.State.Managed {
 		return true
 	}
-	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool { return c.instances[u.target.Name][node].Exclusive })
+	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool { return c.instance(u.target.Name, node).Exclusive })
 }

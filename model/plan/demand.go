@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -41,8 +40,11 @@ func (p *Plan) demand(r state.InstanceSpec) {
 }
 
 // tellStored returns a warning for each new or changed instance with on_idle = "snapshot": its clients must wait for a restore.
-func (p *Plan) tellStored(s *state.State, wanted map[string]state.InstanceSpec) (lines []string) {
-	changed := slices.Clone(p.Added)
+func (p *Plan) tellStored(s *state.State, wanted specs) (lines []string) {
+	var changed []*state.InstanceSpec
+	for i := range p.Added {
+		changed = append(changed, &p.Added[i])
+	}
 	for _, d := range p.Demands {
 		changed = append(changed, wanted[d.Instance])
 	}

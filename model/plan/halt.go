@@ -20,7 +20,7 @@ func (c *composer) halted(r state.InstanceSpec) string {
 		}
 		return ""
 	}
-	if old, exists := c.in.State.Instances.Get(r.Key); exists && !old.Obsolete {
+	if old := c.in.State.Instances.Ref(r.Key); old != nil && !old.Obsolete {
 		return old.Halted
 	}
 	if c.in.Adapt {
@@ -44,11 +44,8 @@ func (c *composer) wake(services []*config.Service) {
 			continue
 		}
 		for _, target := range s.DependsOn {
-			for node, r := range c.instances[target] {
-				if r.Halted != "" {
-					r.Halted = ""
-					c.instances[target][node] = r
-				}
+			for _, r := range c.instances[target] {
+				r.Halted = ""
 			}
 		}
 	}

@@ -67,42 +67,43 @@ func (p Plan) Empty() bool {
 	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
 
+// specs has the instances of a generation by their keys. Its values must not be changed.
+type specs map[string]*state.InstanceSpec
+
+// services returns the set of services that have an instance.
+func (all specs) services() map[string]bool {
+	names := make(map[string]bool, len(all))
+	for _, r := range all {
+		names[r.Service] = true
+	}
+	return names
+}
+
 // Diff returns the plan from the newest generation of a system to a manifest.
 func Diff(s *state.State, system string, m Manifest) Plan {
 	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Moved: m.Moved, Placements: m.Placements}
-	now := map[string]state.Instance{}
-	for _, r := range s.SystemInstances(system) {
-		if !r.Obsolete {
-			now[r.Key] = r
+	now, wanted := make(specs, len(m.Instances)), make(specs, len(m.Instances))
+	for i := range m.Instances {
+		wanted[m.Instances[i].Key] = &m.Instances[i]
+	}
+	kept := 0
+	for r := range s.SystemRefs(system) {
+		if r.Obsolete {
+			continue
+		}
+		if now[r.Key] = &r.InstanceSpec; wanted[r.Key] == nil {
+			p.Gone = append(p.Gone, r.Key)
+		} else {
+			kept++
 		}
 	}
-	wanted := map[string]state.InstanceSpec{}
+	slices.Sort(p.Gone)
+	p.Added = slices.Grow(p.Added, len(m.Instances)-kept)
 	for _, r := range m.Instances {
-		wanted[r.Key] = r
-		old, exists := now[r.Key]
-		switch {
-		case !exists:
+		if now[r.Key] == nil {
 			p.Added = append(p.Added, r)
-		case old.Phase == state.Failed:
-			p.Retry = append(p.Retry, r.Key)
-			p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Reasons: []string{"it failed: " + old.Reason}})
-		}
-		if exists && !slices.Equal(old.After, r.After) {
-			p.Order = append(p.Order, state.Order{Instance: r.Key, After: r.After})
-		}
-		if exists && (old.Halted != "") != (r.Halted != "") {
-			p.halt(r)
-		}
-		if exists && !sameJSON(old.OnDemand, r.OnDemand) {
-			p.demand(r)
-		}
-		if exists && s.Version >= 4 {
-			p.stopRule(old.Update, r)
-		}
-	}
-	for _, k := range state.SortedKeys(now) {
-		if _, stays := wanted[k]; !stays {
-			p.Gone = append(p.Gone, k)
+		} else {
+			p.keep(s, s.Instances.Ref(r.Key), r)
 		}
 	}
 	for _, k := range m.Release {
@@ -117,12 +118,34 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	return p
 }
 
+// keep records what changes for an instance that is in both generations.
+func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
+	if old.Phase == state.Failed {
+		p.Retry = append(p.Retry, r.Key)
+		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Reasons: []string{"it failed: " + old.Reason}})
+	}
+	if !slices.Equal(old.After, r.After) {
+		p.Order = append(p.Order, state.Order{Instance: r.Key, After: r.After})
+	}
+	if (old.Halted != "") != (r.Halted != "") {
+		p.halt(r)
+	}
+	if !sameJSON(old.OnDemand, r.OnDemand) {
+		p.demand(r)
+	}
+	if s.Version >= 4 {
+		p.stopRule(old.Update, r)
+	}
+}
+
 // tellMoves returns a warning if more states move than the budget of moves allows at once.
-func (p *Plan) tellMoves(wanted map[string]state.InstanceSpec) []string {
+func (p *Plan) tellMoves(wanted specs) []string {
 	moves, to := 0, map[string]int{}
 	stateful := map[string]bool{}
 	for _, r := range wanted {
-		stateful[r.Service] = stateful[r.Service] || r.Managed
+		if r.Managed {
+			stateful[r.Service] = true
+		}
 	}
 	most := 0
 	for _, c := range p.Changes {
@@ -156,8 +179,9 @@ func changedPolicies(s *state.State, system string, wanted map[string]state.Stat
 }
 
 // explain fills p.Changes. It pairs removed with added instances of the same service, and gives the reason for each change.
-func (p *Plan) explain(s *state.State, now map[string]state.Instance, wanted map[string]state.InstanceSpec) {
-	gone := map[string][]state.Instance{}
+func (p *Plan) explain(s *state.State, now, wanted specs) {
+	had, has := now.services(), wanted.services()
+	gone := map[string][]*state.InstanceSpec{}
 	for _, k := range p.Gone {
 		gone[now[k].Service] = append(gone[now[k].Service], now[k])
 	}
@@ -169,11 +193,11 @@ func (p *Plan) explain(s *state.State, now map[string]state.Instance, wanted map
 			c.Action, c.Reasons = ActStart, []string{"it is new", describeDemand(r.OnDemand)}
 		case !paired:
 			c.Action, c.Reasons = ActStart, []string{"it is new"}
-			if hasService(r.Service, now) {
+			if had[r.Service] {
 				c.Reasons = []string{"one more instance"}
 			}
 		case old.Node == r.Node:
-			c.Action, c.Reasons, c.Pause = ActRestart, p.differences(s, old.InstanceSpec, r, now, wanted), state.WhyAlone(r, old.InstanceSpec)
+			c.Action, c.Reasons, c.Pause = ActRestart, p.differences(s, *old, r, now, wanted), state.WhyAlone(r, *old)
 		default:
 			c.Action, c.From, c.Reasons = ActMove, old.Node, []string{p.whyLeft(s, old.Service, old.Node)}
 			if s.Custody.At(r.CustodyKey()).Node == old.Node && r.Managed {
@@ -191,36 +215,34 @@ func (p *Plan) explain(s *state.State, now map[string]state.Instance, wanted map
 		p.Changes = append(p.Changes, c)
 	}
 	for _, service := range state.SortedKeys(gone) {
+		why := notInModel
+		if has[service] {
+			why = "one instance less"
+		}
 		for _, r := range gone[service] {
-			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Reasons: []string{whyStopped(r, wanted)}})
+			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Reasons: []string{why}})
 		}
 	}
 	slices.SortStableFunc(p.Changes, func(a, b Change) int {
-		return cmp.Or(strings.Compare(a.Service, b.Service), strings.Compare(s.NodeName(a.Node), s.NodeName(b.Node)))
+		if a.Service != b.Service {
+			return strings.Compare(a.Service, b.Service)
+		}
+		return strings.Compare(s.NodeName(a.Node), s.NodeName(b.Node))
 	})
 }
 
-func hasService(service string, now map[string]state.Instance) bool {
-	for _, r := range now {
-		if r.Service == service {
-			return true
-		}
-	}
-	return false
-}
-
 // takePair takes the old instance that r replaces: the one on the same node, else any of the service.
-func takePair(gone map[string][]state.Instance, r state.InstanceSpec) (state.Instance, bool) {
+func takePair(gone map[string][]*state.InstanceSpec, r state.InstanceSpec) (*state.InstanceSpec, bool) {
 	instances := gone[r.Service]
-	i := slices.IndexFunc(instances, func(o state.Instance) bool { return o.Node == r.Node })
+	i := slices.IndexFunc(instances, func(o *state.InstanceSpec) bool { return o.Node == r.Node })
 	if i < 0 {
 		i = len(instances) - 1
 	}
 	if i < 0 {
-		return state.Instance{}, false
+		return nil, false
 	}
 	old := instances[i]
-	gone[r.Service] = slices.Delete(slices.Clone(instances), i, i+1)
+	gone[r.Service] = slices.Delete(instances, i, i+1)
 	return old, true
 }
 
@@ -244,15 +266,6 @@ func (p *Plan) whyLeft(s *state.State, service, node string) string {
 // notInModel is the default reason for stopping all instances of a service: see StopsBecause.
 const notInModel = "it is not in the model any more"
 
-func whyStopped(r state.Instance, wanted map[string]state.InstanceSpec) string {
-	for _, w := range wanted {
-		if w.Service == r.Service {
-			return "one instance less"
-		}
-	}
-	return notInModel
-}
-
 // StopsBecause replaces the reason of each change that stops a service completely.
 func (p *Plan) StopsBecause(why func(Change) string) {
 	for i, c := range p.Changes {
@@ -263,7 +276,7 @@ func (p *Plan) StopsBecause(why func(Change) string) {
 }
 
 // differences describes how instance b differs from instance a.
-func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now map[string]state.Instance, wanted map[string]state.InstanceSpec) []string {
+func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	x, y := a.Spec, b.Spec
@@ -343,9 +356,9 @@ func fromTo(a, b int) string {
 	return fmt.Sprintf("%d instead of %d", b, a)
 }
 
-func dependencyReasons(a, b state.InstanceSpec, now map[string]state.Instance, wanted map[string]state.InstanceSpec) []string {
-	was := func(on string) string { return dependedOn(on, now[on].Service) }
-	is := func(on string) string { return dependedOn(on, wanted[on].Service) }
+func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
+	was := func(on string) string { return dependedOn(on, now[on]) }
+	is := func(on string) string { return dependedOn(on, wanted[on]) }
 	var out []string
 	had := map[string]bool{}
 	for _, on := range a.DependsOn {
@@ -371,12 +384,12 @@ func dependencyReasons(a, b state.InstanceSpec, now map[string]state.Instance, w
 	return out
 }
 
-// dependedOn returns the service that an entry of DependsOn refers to. If the entry is an instance key, that is byKey.
-func dependedOn(on, byKey string) string {
-	if _, service, _, _, ok := state.SplitPlace(on); ok {
+// dependedOn returns the service that an entry of DependsOn refers to. If the entry is an instance key, byKey is that instance, or nil.
+func dependedOn(on string, byKey *state.InstanceSpec) string {
+	if _, service, _, _, ok := state.SplitPlace(on); ok || byKey == nil {
 		return service
 	}
-	return byKey
+	return byKey.Service
 }
 
 func changedKeys[V comparable](a, b map[string]V) []string {
@@ -395,7 +408,10 @@ func changedKeys[V comparable](a, b map[string]V) []string {
 	return out
 }
 
-func sameJSON(a, b any) bool {
+func sameJSON[T any](a, b *T) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
 	x, _ := json.Marshal(a) // plain data: it always encodes
 	y, _ := json.Marshal(b)
 	return string(x) == string(y)

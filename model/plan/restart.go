@@ -46,12 +46,11 @@ func (c *composer) restarted(r state.InstanceSpec) uint64 {
 	if c.in.Restart.of(r) {
 		return c.in.State.Systems.At(r.System).Generation + 1
 	}
-	for _, old := range c.in.Prefer {
-		if old.Service == r.Service && old.Node == r.Node {
-			return old.Spec.Restarted
-		}
+	on := serviceOn{r.Service, r.Node}
+	if generation, preferred := c.restarts[on]; preferred {
+		return generation
 	}
-	for _, old := range c.inPlace(r) {
+	for _, old := range c.existing[on] {
 		if !old.Obsolete {
 			return old.Spec.Restarted
 		}

@@ -60,7 +60,7 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 			}
 			touched[r.Service] = true
 			for _, on := range r.DependsOn {
-				touched[dependedOn(on, s.Specs.At(on).Service)] = true
+				touched[dependedOn(on, s.Specs.Ref(on))] = true
 			}
 		}
 	}

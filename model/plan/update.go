@@ -28,7 +28,7 @@ func (c *composer) updates(s *config.Service) bool {
 // upgrade of the cluster restarts nothing.
 func (c *composer) asBefore(r *state.InstanceSpec) bool {
 	id := ""
-	for _, old := range c.inPlace(*r) {
+	for _, old := range c.existing[serviceOn{r.Service, r.Node}] {
 		if old.Update != nil {
 			continue
 		}

@@ -69,7 +69,7 @@ func IsMadeSecret(name string) bool {
 // newest version among its live instances counts.
 func LoginsTo(s *State, system, database string) map[string]uint64 {
 	used, alive := map[string]uint64{}, map[string]bool{}
-	for _, r := range s.SystemInstances(system) {
+	for r := range s.SystemRefs(system) {
 		for name, version := range r.Spec.Secrets {
 			to, _, login := LoginOf(name)
 			if !login || to != database || r.Obsolete && r.Phase.Gone() || alive[name] && r.Phase.Gone() {
@@ -151,7 +151,7 @@ func (t *tx) setSecret(c SetSecret) Result {
 		return refuse(ErrLimit, "there are %d secrets, the most there may be: remove some", MaxSecrets)
 	}
 	used := map[uint64]bool{}
-	for _, r := range t.s.SystemInstances(c.System) {
+	for r := range t.s.SystemRefs(c.System) {
 		used[r.Spec.Secrets[c.Name]] = true
 	}
 	versions := []SecretVersion{}
@@ -199,7 +199,7 @@ func (t *tx) sealSecrets(c SealSecrets) Result {
 // SecretUsers returns the sorted names of a system's services that use a secret.
 func SecretUsers(s *State, system, name string) []string {
 	users := map[string]bool{}
-	for _, r := range s.SystemInstances(system) {
+	for r := range s.SystemRefs(system) {
 		if _, uses := r.Spec.Secrets[name]; uses && !r.Obsolete {
 			users[r.Service] = true
 		}

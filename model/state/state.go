@@ -552,7 +552,7 @@ func (s *State) InstanceGeneration(r Instance) uint64 {
 // Manifest returns the keys of the instances of a generation that is still kept, sorted.
 func (s *State) Manifest(system string, generation uint64) ([]string, bool) {
 	in := map[string]bool{}
-	for _, r := range s.SystemInstances(system) {
+	for r := range s.SystemRefs(system) {
 		if !r.Obsolete {
 			in[r.Key] = true
 		}
@@ -574,6 +574,9 @@ func (s *State) Manifest(system string, generation uint64) ([]string, bool) {
 
 // SystemInstances returns every instance of a system, newest generation and obsolete, in key order of (service, instance).
 func (s *State) SystemInstances(system string) []Instance { return s.instancesUnder(system + "/") }
+
+// SystemRefs is SystemInstances without copies. The caller must not change the instances.
+func (s *State) SystemRefs(system string) iter.Seq[*Instance] { return s.refsUnder(system + "/") }
 
 // instancesUnder returns those whose key in ByService has a prefix.
 func (s *State) instancesUnder(prefix string) []Instance {
