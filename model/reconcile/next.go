@@ -138,13 +138,14 @@ func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wa
 	if !member || n.Down {
 		return nil, time.Time{} // claims would be refused; running processes are left alone for now
 	}
-	t.orphans()
 	t.trials = map[[2]string]*state.Instance{}
-	for _, r := range s.Instances.Refs(self + "/") {
-		if r.Trial && !r.Obsolete {
+	here := make(map[string]bool, len(own.Processes))
+	for key, r := range s.Instances.Refs(self + "/") {
+		if here[key] = true; r.Trial && !r.Obsolete {
 			t.trials[[2]string{r.System, r.Service}] = r
 		}
 	}
+	t.orphans(func(key string) bool { return here[key] || s.Instances.Has(key) }) // a search in the table takes ten times as long
 	for key, r := range s.Instances.Refs(self + "/") {
 		if !own.Busy[key] {
 			t.inst(*r)
@@ -483,10 +484,10 @@ func Deployed(s *state.State, r state.Instance) bool {
 
 // orphans kills processes whose instance is no longer in State, for example because it became obsolete while the node
 // was down. A process whose claim is newer than this State is left alone.
-func (t *turn) orphans() {
+func (t *turn) orphans(inState func(key string) bool) {
 	var kill []string
 	for key, p := range t.own.Processes {
-		if !p.Running && !p.Armed || p.Claim > t.s.Index || t.s.Instances.Has(key) {
+		if !p.Running && !p.Armed || p.Claim > t.s.Index || inState(key) {
 			continue
 		}
 		t.leftover.add(t.s, key)
@@ -499,7 +500,7 @@ func (t *turn) orphans() {
 		t.add(Step{Kind: StepKill, Instance: key, Reason: "its instance is no more"})
 	}
 	for key := range t.own.Busy { // a start under way may still leave a process
-		if !t.s.Instances.Has(key) && !strings.HasPrefix(key, packagePrefix) {
+		if !inState(key) && !strings.HasPrefix(key, packagePrefix) {
 			t.leftover.add(t.s, key)
 		}
 	}
