@@ -74,9 +74,11 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 			continue
 		}
 		asked[r.Key] = now
+		key := r.Key // a closure over r would copy each active instance to the heap
 		probes.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
+			r := s.Instances.At(key)
 			in, began := i.of(s, r.InstanceSpec, r.Claim), time.Now()
 			i.setHealth(r.Key, check.Check(ctx, in), began)
 			if after, ever := plan.RestartAfter(r.InstanceSpec); ever && !r.Obsolete && i.own.doubt(r.Key) {

@@ -46,7 +46,7 @@ type traits struct{ exclusive, onDemand bool }
 
 func (i *instances) traits(s *state.State) traits {
 	return i.lastTraits.Get(s.Specs, func(specs state.Table[state.InstanceSpec]) (t traits) {
-		for _, r := range specs.Prefix(i.cfg.Node + "/") {
+		for _, r := range specs.Refs(i.cfg.Node + "/") {
 			t = traits{t.exclusive || r.Exclusive, t.onDemand || r.OnDemand != nil}
 		}
 		return t
@@ -56,7 +56,7 @@ func (i *instances) traits(s *state.State) traits {
 // active yields this node's active instances. Loops that look every few seconds use it, so that sleeping services cost them nothing.
 func (i *instances) active(s *state.State) iter.Seq[state.Instance] {
 	keys := i.lastActive.Get(s.Instances, func(all state.Table[state.Instance]) (keys []string) {
-		for key, r := range all.Prefix(i.cfg.Node + "/") {
+		for key, r := range all.Refs(i.cfg.Node + "/") {
 			if r.Phase == state.Active {
 				keys = append(keys, key)
 			}

@@ -430,7 +430,7 @@ func (o *own) observed(s *state.State, lacking string) map[string]Observation {
 		}
 		out[key] = ob
 	}
-	for _, r := range s.Instances.Prefix(o.node + "/") {
+	for _, r := range s.Instances.Refs(o.node + "/") {
 		if ob := out[r.Key]; lacking != "" && r.Exclusive && !r.Obsolete && !ob.Running {
 			ob.Trouble = lacking
 			out[r.Key] = ob

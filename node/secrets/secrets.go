@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -43,6 +44,8 @@ type Config struct {
 // Vault decrypts the secrets that this node may read. On the leader it also changes secrets.
 type Vault struct {
 	cfg Config
+
+	needed memo.Last[state.Table[state.InstanceSpec], bool] // of needSecrets
 
 	granting sync.Mutex // held while the leader lets a node read snapshots
 
@@ -197,12 +200,25 @@ func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKe
 	return api.RecoveryKey{Text: string(text), Index: res[0].Index}, res[0].Err()
 }
 
+// needSecrets reports whether any spec uses a secret. Specs change only with a generation, so the answer saves a scan after each log entry.
+func needSecrets(specs state.Table[state.InstanceSpec]) bool {
+	for _, r := range specs.Refs("") {
+		if len(r.Spec.Secrets) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // maxSeals bounds one entry of the log.
 const maxSeals = 1000
 
 // Seals returns the commands that give nodes access to their services' secrets, and that create missing passwords. It
 // works only on the leader.
 func (v *Vault) Seals(s *state.State) (cmds []state.Command, err error) {
+	if !v.needed.Get(s.Specs, needSecrets) {
+		return nil, nil
+	}
 	missing, out, made := state.UnsealedSecrets(s), state.SealSecrets{}, map[string]bool{}
 	for _, seal := range missing[:min(len(missing), maxSeals)] {
 		if key := state.SecretKey(seal.System, seal.Name); !s.Secrets.Has(key) {

@@ -45,6 +45,7 @@ func TestWhoReadsSecrets(t *testing.T) {
 	}
 	spec := state.InstanceSpec{Key: user.cfg.Identity.ID + "/a", System: "shop", Service: "web", Node: user.cfg.Identity.ID, Spec: state.Spec{Secrets: map[string]uint64{"db": 1}}}
 	r.s.Instances = r.s.Instances.Set(spec.Key, state.Instance{InstanceSpec: spec, Phase: state.Planned})
+	r.s.Specs = r.s.Specs.Set(spec.Key, spec)
 	state.Reindex(r.s)
 	if _, err := user.Open(r.s, spec); err == nil || !strings.Contains(err.Error(), "secret db cannot be read here yet") {
 		t.Errorf("before it was sealed: %v", err)
@@ -96,6 +97,7 @@ func TestPasswordsAreMade(t *testing.T) {
 	for _, service := range []string{"cache", "web"} {
 		spec := state.InstanceSpec{Key: id.ID + "/" + service, System: "shop", Service: service, Node: id.ID, Spec: state.Spec{Secrets: map[string]uint64{"cache.password": 1}}}
 		r.s.Instances = r.s.Instances.Set(spec.Key, state.Instance{InstanceSpec: spec, Phase: state.Planned})
+		r.s.Specs = r.s.Specs.Set(spec.Key, spec)
 		specs = append(specs, spec)
 	}
 	state.Reindex(r.s)
