@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -18,6 +17,8 @@ const (
 	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
 	// probeGap is the least pause for each start that is being probed. Many starts at once are slow, and need the processors themselves.
 	probeGap = 3 * time.Millisecond
+	// launchGap is the least pause while other starts wait for their launch, for the same reason.
+	launchGap = 50 * time.Millisecond
 )
 
 // readiness decides when a start is ready, as the package comment says. It belongs to one await.
@@ -85,11 +86,17 @@ func (r *readiness) why(st keeper.Status) string {
 	}
 }
 
-// probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends. probing counts
-// the calls that are under way.
-func (r *readiness) probeUntilWell(ctx context.Context, probing *atomic.Int64, results chan<- error) {
-	probing.Add(1)
-	defer probing.Add(-1)
+// leastPause returns the least pause before a probe of a start.
+func (m *Module) leastPause() time.Duration {
+	pause := time.Duration(m.probing.Load()) * probeGap
+	if len(m.forks) > 1 {
+		pause = max(pause, launchGap)
+	}
+	return pause
+}
+
+// probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends. No pause is shorter than least returns.
+func (r *readiness) probeUntilWell(ctx context.Context, least func() time.Duration, results chan<- error) {
 	for wait := firstProbe; ; wait = min(wait+wait/4, probeAtMost) {
 		err := r.probeOnce(ctx)
 		if ctx.Err() != nil { // cut short: it says nothing about the instance
@@ -104,7 +111,7 @@ func (r *readiness) probeUntilWell(ctx context.Context, probing *atomic.Int64, r
 			return
 		}
 		select {
-		case <-time.After(max(wait, time.Duration(probing.Load())*probeGap)):
+		case <-time.After(max(wait, least())):
 		case <-ctx.Done():
 			return
 		}

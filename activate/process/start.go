@@ -158,10 +158,12 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	probed := make(chan error)
 	if ready.probe != nil {
 		helpers.Go(func() {
+			m.probing.Add(1)
+			defer m.probing.Add(-1)
 			if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
-				wait.Until(waiting, began.Add(firstProbe))
+				wait.Until(waiting, began.Add(max(firstProbe, m.leastPause())))
 			}
-			ready.probeUntilWell(waiting, &m.probing, probed)
+			ready.probeUntilWell(waiting, m.leastPause, probed)
 		})
 	}
 	alive := time.NewTimer(ready.alive - st.Age)
