@@ -235,13 +235,16 @@ func (k *keeper) owner(pid int) (string, error) {
 	return "", fmt.Errorf("%w: pid %d", ErrUnknownID, pid)
 }
 
-// stopAll refuses new starts and stops the running ones. It returns when all have ended, or after grace plus patience.
-func (k *keeper) stopAll(grace, patience time.Duration) {
+// stopAll refuses new starts and stops the running ones. grace returns the grace time of each.
+// It returns when all have ended, or killPatience after the longest grace time.
+func (k *keeper) stopAll(grace func(Spec) time.Duration) {
+	patience := killPatience
 	k.mu.Lock()
 	k.closing = true
 	clear(k.armed)
 	for _, in := range k.instances {
-		in.stop(grace)
+		patience = max(patience, grace(in.spec)+killPatience)
+		in.stop(grace(in.spec))
 	}
 	launching := slices.Collect(maps.Values(k.starting))
 	k.mu.Unlock()
@@ -252,8 +255,8 @@ func (k *keeper) stopAll(grace, patience time.Duration) {
 	go func() { k.minders.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-time.After(grace + patience):
-		k.log.Error("processes left at the end", "after", grace+patience)
+	case <-time.After(patience):
+		k.log.Error("processes left at the end", "after", patience)
 	}
 }
 

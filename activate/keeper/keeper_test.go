@@ -466,7 +466,10 @@ func TestShutdownEndsEverything(t *testing.T) {
 func TestKeeperToldToEndLetsServicesFinish(t *testing.T) {
 	inEachMode(t, func(b *bench) {
 		b.start(b.sh("a", `trap 'echo bye; exit 0' TERM; echo up > up; while :; do sleep 0.01; done`))
-		b.await("up", func() string { return missing(b.dir, "up") })
+		hasty := b.sh("hasty", `trap 'sleep 5; echo bye; exit 0' TERM; echo up > up2; while :; do sleep 0.01; done`)
+		hasty.Grace = 100 * time.Millisecond
+		b.start(hasty)
+		b.await("up", func() string { return missing(b.dir, "up") + missing(b.dir, "up2") })
 		pid := b.PID()
 		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 			b.Fatal(err)
@@ -474,6 +477,9 @@ func TestKeeperToldToEndLetsServicesFinish(t *testing.T) {
 		b.await("keeper gone", func() string { return alive(pid) })
 		if got := b.said("a", 'o'); !slices.Equal(got, []string{"bye"}) {
 			b.Errorf("said %q", got)
+		}
+		if got := b.said("hasty", 'o'); len(got) > 0 {
+			b.Errorf("it outlived its own grace time, and said %q", got)
 		}
 	})
 }

@@ -26,7 +26,6 @@ import (
 const (
 	lockPatience  = 10 * time.Second // for an earlier keeper to end
 	clearPatience = 10 * time.Second // for the processes of a dead keeper to end
-	termGrace     = 10 * time.Second // the services' grace time when the keeper gets TERM or INT
 	homeEvery     = 5 * time.Second  // how often the keeper checks that DIR still exists
 )
 
@@ -204,7 +203,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	go k.watchLease() // until run closes the timer
 	debug.FreeOSMemory()
 	waitForEnd(h, s, ends)
-	k.stopAll(0, killPatience)
+	k.stopAll(func(Spec) time.Duration { return 0 })
 	if !h.replaced() {
 		_ = os.Remove(socketPath(h.dir))
 	}
@@ -230,7 +229,7 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 			return
 		case sig := <-ends:
 			s.k.log.Info("stopping all services", "signal", sig)
-			s.k.stopAll(termGrace, killPatience)
+			s.k.stopAll(func(s Spec) time.Duration { return s.Grace })
 			return
 		case <-look.C:
 			if h.replaced() {
