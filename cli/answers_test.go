@@ -53,6 +53,18 @@ func TestCheckOfANodeThatIsDown(t *testing.T) {
 	}
 }
 
+func TestCheckDoesNotCallAFailedRestoreRepaired(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	n.answer("POST /v1/check", []api.NodeCheck{{Node: "n1", Problems: []string{"snapshot 3 of db cannot be restored: it is no database"}, Unusable: 1}})
+	got := invoke(t, n, []string{"check", "--restore"})
+	got.want(t, 1)
+	wantContains(t, got.err, "is no backup", "isonomia snapshot SERVICE")
+	if strings.Contains(got.err, "repaired") {
+		t.Errorf("the operator is reassured: %s", got.err)
+	}
+}
+
 func TestWhatIfShowsWhatWouldChange(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -160,10 +160,10 @@ func newCheckCommand(c *console) *cobra.Command {
 				return err
 			}
 			slices.SortFunc(nodes, func(a, b api.NodeCheck) int { return strings.Compare(a.Node, b.Node) })
-			bad, lost := 0, 0
+			bad, lost, unusable := 0, 0, 0
 			var unread []string
 			for _, n := range nodes {
-				bad, lost = bad+len(n.Problems)+len(n.Lost), lost+len(n.Lost)
+				bad, lost, unusable = bad+len(n.Problems)+len(n.Lost), lost+len(n.Lost), unusable+n.Unusable
 				if n.Error != "" {
 					unread = append(unread, n.Node)
 				}
@@ -177,9 +177,11 @@ func newCheckCommand(c *console) *cobra.Command {
 				}
 			}
 			if bad > 0 {
-				hint := "Everything damaged was repaired. Check the disk that damaged it."
+				hint := "What was damaged is repaired, or is not needed any more. Check the disk that damaged it."
 				if lost > 0 {
 					hint = "No node has a good copy of the lost objects. Services keep running; take new snapshots: isonomia snapshot SERVICE."
+				} else if unusable > 0 {
+					hint = "A snapshot that cannot be restored is no backup. Remove the cause, then take a new one: isonomia snapshot SERVICE."
 				}
 				return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s found, %d lost", count(bad, "problem"), lost), Hint: hint}
 			}

@@ -38,6 +38,7 @@ type NodeCheck struct {
 	Lost     []string      `json:"lost"`               // those that no node has completely, with their missing parts
 	Error    string        `json:"error,omitempty"`    // why the check could not run
 	Restored []string      `json:"restored,omitempty"` // which snapshots were restored as a proof, and which could not be tried
+	Unusable int           `json:"unusable,omitempty"` // how many of Problems are snapshots whose test restore failed
 	Objects  int64         `json:"objects"`
 	Bytes    int64         `json:"bytes"`
 	Took     time.Duration `json:"took"` // nanoseconds

@@ -160,7 +160,7 @@ func (n *Server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeC
 	}
 	if req.Restore {
 		done, failed := n.cfg.Agent.Prove(ctx)
-		out.Restored, out.Problems = done, append(out.Problems, failed...)
+		out.Restored, out.Problems, out.Unusable = done, append(out.Problems, failed...), len(failed)
 	}
 	out.Took = time.Since(began)
 	return out
