@@ -332,7 +332,7 @@ func (n *Node) openAgent(context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchWith, Send: n.sendObjects, Log: n.log})
+	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, Log: n.log})
 	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Replica: replica, Keeper: n.keeper, States: n.states, Peers: n.peers, Log: n.log,

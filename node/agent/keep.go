@@ -17,6 +17,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 	verified := false    // VerifyHeld has succeeded
 	settled := uint64(0) // index of the last State in which no copy was missing
 	again := map[string]time.Time{}
+	warned := "" // the last error that was logged: a node that is down gives the same one for hours
 	for {
 		select {
 		case <-ctx.Done():
@@ -39,8 +40,9 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 		held, err := a.Catalogue.holdCopies(ctx, s)
 		switch {
 		case err == nil && held == 0:
-			settled = s.Index
-		case err != nil && ctx.Err() == nil:
+			settled, warned = s.Index, ""
+		case err != nil && ctx.Err() == nil && err.Error() != warned:
+			warned = err.Error()
 			a.cfg.Log.Warn("holding copies of snapshots", "err", err)
 		}
 	}

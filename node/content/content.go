@@ -77,18 +77,19 @@ func (c *Store) Run(ctx context.Context) error {
 
 // Fetch copies a tree into this node's store from any nodes that have it. It is cheap if the tree is already here.
 func (c *Store) Fetch(ctx context.Context, tree string) error {
-	return c.FetchWith(ctx, tree, snapshotstore.FetchOptions{})
+	return c.fetch(ctx, "package", tree, c.sources(""), snapshotstore.FetchOptions{})
 }
 
-// FetchWith is Fetch for a tree that resembles others.
-func (c *Store) FetchWith(ctx context.Context, tree string, opts snapshotstore.FetchOptions) error {
-	return c.fetch(ctx, tree, c.sources(""), opts)
+// FetchSnapshot is Fetch for a tree of a snapshot, which may resemble others.
+func (c *Store) FetchSnapshot(ctx context.Context, tree string, opts snapshotstore.FetchOptions) error {
+	return c.fetch(ctx, "snapshot", tree, c.sources(""), opts)
 }
 
-func (c *Store) fetch(ctx context.Context, tree string, from []snapshotstore.Source, opts snapshotstore.FetchOptions) error {
+// fetch names the tree as kind in its errors.
+func (c *Store) fetch(ctx context.Context, kind, tree string, from []snapshotstore.Source, opts snapshotstore.FetchOptions) error {
 	id, err := snapshotstore.ParseID(tree)
 	if err != nil {
-		return fmt.Errorf("package %q: %w", tree, err)
+		return fmt.Errorf("%s %q: %w", kind, tree, err)
 	}
 	if whole, err := c.cfg.Objects.HasTree(ctx, id); err == nil && whole {
 		return nil
@@ -97,7 +98,7 @@ func (c *Store) fetch(ctx context.Context, tree string, from []snapshotstore.Sou
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	if err := c.cfg.Objects.Fetch(ctx, id, from, opts); err != nil {
-		return fmt.Errorf("fetch package %.12s: %w", tree, err)
+		return fmt.Errorf("fetch %s %.12s: %w", kind, tree, err)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (c *Store) Hold(ctx context.Context, ids []byte) ([]byte, error) {
 		asker = c.cfg.Asker(ctx)
 	}
 	for _, tree := range strings.Fields(string(ids)) {
-		if err := c.fetch(ctx, tree, c.sources(asker), snapshotstore.FetchOptions{}); err != nil {
+		if err := c.fetch(ctx, "tree", tree, c.sources(asker), snapshotstore.FetchOptions{}); err != nil {
 			return nil, err
 		}
 	}
