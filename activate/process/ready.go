@@ -86,13 +86,17 @@ func (r *readiness) why(st keeper.Status) string {
 	}
 }
 
-// leastPause returns the least pause before a probe of a start.
-func (m *Module) leastPause() time.Duration {
-	pause := time.Duration(m.probing.Load()) * probeGap
+// launchPause returns launchGap while starts wait for their launch, else 0.
+func (m *Module) launchPause() time.Duration {
 	if len(m.forks) > 1 {
-		pause = max(pause, launchGap)
+		return launchGap
 	}
-	return pause
+	return 0
+}
+
+// leastPause returns the least pause between two probes of a start.
+func (m *Module) leastPause() time.Duration {
+	return max(m.launchPause(), time.Duration(m.probing.Load())*probeGap)
 }
 
 // probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends. No pause is shorter than least returns.

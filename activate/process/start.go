@@ -158,11 +158,11 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	probed := make(chan error)
 	if ready.probe != nil {
 		helpers.Go(func() {
+			if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
+				wait.Until(waiting, began.Add(max(firstProbe, m.launchPause())))
+			}
 			m.probing.Add(1)
 			defer m.probing.Add(-1)
-			if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
-				wait.Until(waiting, began.Add(max(firstProbe, m.leastPause())))
-			}
 			ready.probeUntilWell(waiting, m.leastPause, probed)
 		})
 	}
