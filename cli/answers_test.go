@@ -53,15 +53,22 @@ func TestCheckOfANodeThatIsDown(t *testing.T) {
 	}
 }
 
-func TestCheckDoesNotCallAFailedRestoreRepaired(t *testing.T) {
+func TestCheckSaysRepairedOnlyIfItIs(t *testing.T) {
 	t.Parallel()
-	n := newFakeNode(t)
-	n.answer("POST /v1/check", []api.NodeCheck{{Node: "n1", Problems: []string{"snapshot 3 of db cannot be restored: it is no database"}, Unusable: 1}})
-	got := invoke(t, n, []string{"check", "--restore"})
-	got.want(t, 1)
-	wantContains(t, got.err, "is no backup", "isonomia snapshot SERVICE")
-	if strings.Contains(got.err, "repaired") {
-		t.Errorf("the operator is reassured: %s", got.err)
+	for want, check := range map[string]api.NodeCheck{
+		"is repaired":          {Problems: []string{"object 12ab is damaged; healed from other nodes"}},
+		"is no backup":         {Problems: []string{"snapshot 3 of db cannot be restored: it is no database"}, Unusable: 1},
+		"did not finish on n1": {Problems: []string{"object 12ab is damaged"}, Error: "no space left on device"},
+	} {
+		n := newFakeNode(t)
+		check.Node = "n1"
+		n.answer("POST /v1/check", []api.NodeCheck{check})
+		got := invoke(t, n, []string{"check", "--restore"})
+		got.want(t, 1)
+		wantContains(t, got.err, want)
+		if !strings.Contains(want, "repaired") && strings.Contains(got.err, "repaired") {
+			t.Errorf("the operator is reassured: %s", got.err)
+		}
 	}
 }
 

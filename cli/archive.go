@@ -182,6 +182,8 @@ func newCheckCommand(c *console) *cobra.Command {
 					hint = "No node has a good copy of the lost objects. Services keep running; take new snapshots: isonomia snapshot SERVICE."
 				} else if unusable > 0 {
 					hint = "A snapshot that cannot be restored is no backup. Remove the cause, then take a new one: isonomia snapshot SERVICE."
+				} else if len(unread) > 0 {
+					hint = "The check did not finish on " + strings.Join(unread, ", ") + ", so damage may remain. Run it again."
 				}
 				return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s found, %d lost", count(bad, "problem"), lost), Hint: hint}
 			}
