@@ -86,18 +86,16 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	for i := range m.Instances {
 		wanted[m.Instances[i].Key] = &m.Instances[i]
 	}
-	kept := 0
 	for r := range s.SystemRefs(system) {
 		if r.Obsolete {
 			continue
 		}
 		if now[r.Key] = &r.InstanceSpec; wanted[r.Key] == nil {
 			p.Gone = append(p.Gone, r.Key)
-		} else {
-			kept++
 		}
 	}
 	slices.Sort(p.Gone)
+	kept := len(now) - len(p.Gone)
 	p.Added = slices.Grow(p.Added, len(m.Instances)-kept)
 	for _, r := range m.Instances {
 		if now[r.Key] == nil {
