@@ -145,7 +145,7 @@ func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wa
 			t.trials[[2]string{r.System, r.Service}] = r
 		}
 	}
-	t.orphans(func(key string) bool { return here[key] || s.Instances.Has(key) }) // a search in the table takes ten times as long
+	t.orphans(func(key string) bool { return here[key] || s.Instances.Has(key) }) // the set saves most searches in the table
 	for key, r := range s.Instances.Refs(self + "/") {
 		if !own.Busy[key] {
 			t.inst(*r)
