@@ -466,7 +466,7 @@ func TestShutdownEndsEverything(t *testing.T) {
 func TestKeeperToldToEndLetsServicesFinish(t *testing.T) {
 	inEachMode(t, func(b *bench) {
 		b.start(b.sh("a", `trap 'echo bye; exit 0' TERM; echo up > up; while :; do sleep 0.01; done`))
-		hasty := b.sh("hasty", `trap 'sleep 5; echo bye; exit 0' TERM; echo up > up2; while :; do sleep 0.01; done`)
+		hasty := b.sh("hasty", `trap 'sleep 5 && echo bye; exit 0' TERM; echo up > up2; while :; do sleep 0.01; done`) // the sleep gets TERM before the shell gets KILL
 		hasty.Grace = 100 * time.Millisecond
 		b.start(hasty)
 		b.await("up", func() string { return missing(b.dir, "up") + missing(b.dir, "up2") })
