@@ -85,9 +85,6 @@ var errRestart = errors.New("start anew")
 // for a processor would lose its lease of 250 ms. Services, builds and tools keep the normal priority.
 const agentNice = -10
 
-// agentSlack is how late the agent's timers may fire. None of them is shorter than a few milliseconds.
-const agentSlack = time.Millisecond
-
 // Run runs an agent. It returns after an orderly stop when ctx ends, or when the agent cannot go on.
 func Run(ctx context.Context, cfg Config) error {
 	cfg, err := cfg.complete()
@@ -97,7 +94,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := keeper.Renice(agentNice); err != nil {
 		cfg.Log.Debug("the agent has no priority over others", "err", err)
 	}
-	if err := keeper.Slacken(agentSlack); err != nil {
+	if err := keeper.Slacken(); err != nil {
 		cfg.Log.Debug("the agent's timers are as exact as any", "err", err)
 	}
 	for restarted := false; ; restarted = true {

@@ -93,7 +93,8 @@ func init() {
 // forkLoop forks from the thread that it is called on, which lives as long as the keeper.
 func (c *children) forkLoop() {
 	runtime.LockOSThread()
-	unix.Umask(0o022) // children inherit it
+	unix.Umask(0o022) // children inherit it, and the timer slack of this thread
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(defaultSlack), 0, 0, 0)
 	// Set-uid programs and file capabilities have no effect for children: one service cannot become another user.
 	_ = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	c.ownMask = unix.Unshare(unix.CLONE_FS) == nil

@@ -47,7 +47,7 @@ func run(dir string, withCgroups bool) error {
 	if err := Renice(0); err != nil { // the agent's may be another, and services inherit the keeper's
 		log.Info("niceness is that of the agent", "reason", err)
 	}
-	if err := Slacken(DefaultSlack); err != nil {
+	if err := Slacken(); err != nil {
 		log.Info("timer slack is that of the agent", "reason", err)
 	}
 	if dir, err = filepath.Abs(dir); err != nil {

@@ -109,14 +109,15 @@ func cutText(s string) string {
 
 // listenNotify makes the datagram socket at path, for user alone to write to. A stale one is removed.
 func listenNotify(path string, user *User) (*net.UnixConn, error) {
-	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
-		return nil, fmt.Errorf("remove old notify socket: %w", err)
-	}
 	var conn *net.UnixConn
-	err := underDir(filepath.Dir(path), filepath.Base(path), func(p string) (err error) {
+	bind := func(p string) (err error) {
 		conn, err = net.ListenUnixgram("unixgram", &net.UnixAddr{Name: p, Net: "unixgram"})
 		return err
-	})
+	}
+	err := underDir(filepath.Dir(path), filepath.Base(path), bind)
+	if errors.Is(err, syscall.EADDRINUSE) && os.Remove(path) == nil {
+		err = underDir(filepath.Dir(path), filepath.Base(path), bind)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("listen on notify socket: %w", err)
 	}

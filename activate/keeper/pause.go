@@ -19,11 +19,12 @@ func (c *Client) Pause(ctx context.Context, id string, most time.Duration) error
 func (in *instance) pause(most time.Duration) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.thaw != nil {
+	paused := in.thaw != nil
+	if paused {
 		in.thaw.Stop()
 		in.thaw = nil
 	}
-	if in.state == Exited {
+	if in.state == Exited || most == 0 && !paused {
 		return nil
 	}
 	if most == 0 {

@@ -26,12 +26,14 @@ func Renice(nice int) error {
 	return nil
 }
 
-// DefaultSlack is the kernel's default timer slack.
-const DefaultSlack = 50 * time.Microsecond
+const (
+	slack        = time.Millisecond      // how late timers of the agent and the keeper may fire; few of them are as short
+	defaultSlack = 50 * time.Microsecond // the kernel's, which services get
+)
 
 // Slacken sets the timer slack of this process, so that the kernel wakes it less often. Go's runtime monitor wakes every 20 microseconds
 // while anything runs, which is a quarter of an idle agent's CPU time. Later threads and processes inherit the slack.
-func Slacken(slack time.Duration) error {
+func Slacken() error {
 	return eachThread(func(id int) error {
 		err := os.WriteFile(procPath(id, "timerslack_ns"), []byte(strconv.FormatInt(slack.Nanoseconds(), 10)), 0)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
