@@ -51,7 +51,17 @@ func (n *Node) ensureKeeper(ctx context.Context) (*keeper.Client, error) {
 	return keeper.Ensure(ctx, n.cfg.Dir, exe, []string{"keeper", n.cfg.Dir})
 }
 
-// stopServices ends every service of this node, and the keeper.
+// retirePatience is how long the agent of a former member waits for its services to end. The keeper goes on without it.
+const retirePatience = 5 * time.Minute
+
+// retire ends every service of this node within its own grace time, and then the keeper.
+func (n *Node) retire() error {
+	ctx, cancel := context.WithTimeout(context.Background(), retirePatience)
+	defer cancel()
+	return n.keeper.Retire(ctx)
+}
+
+// stopServices is like retire, but for a machine that is being switched off and cannot wait.
 func (n *Node) stopServices() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

@@ -379,7 +379,7 @@ func (n *Node) serve(told context.Context) error {
 		err = nil
 	}
 	if errors.Is(err, errLeft) || errors.Is(err, errRemoved) {
-		n.logClose("services", n.stopServices())
+		n.logClose("services", n.retire())
 		return nil
 	}
 	n.end(told)

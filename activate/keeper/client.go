@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 const (
@@ -248,7 +249,17 @@ func (c *Client) Callers(ctx context.Context, tell func(ports []int)) error {
 func (c *Client) Shutdown(ctx context.Context, grace time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, grace+2*killPatience)
 	defer cancel()
-	if _, err := c.call(ctx, request{Op: opShutdown, Grace: grace}); err != nil {
+	return c.shutdown(ctx, request{Op: opShutdown, Grace: grace})
+}
+
+// Retire is like Shutdown, but gives each service the grace time of its spec. An older keeper gives all the default.
+// If ctx ends first, the keeper still finishes.
+func (c *Client) Retire(ctx context.Context) error {
+	return c.shutdown(ctx, request{Op: opShutdown, Grace: types.Grace, OwnGrace: true})
+}
+
+func (c *Client) shutdown(ctx context.Context, req request) error {
+	if _, err := c.call(ctx, req); err != nil {
 		return err
 	}
 	c.mu.Lock()

@@ -38,7 +38,7 @@
 //	{"op":"tail","id":I,"lines":N}        -> {"lines":[...]}    last output of this start
 //	{"op":"owner","pid":P}                -> {"id":I}           the start that P belongs to
 //	{"op":"forget","id":I}                -> {}                 drops the exit status
-//	{"op":"shutdown","grace_ns":N}        -> {}                 stops everything, then ends the keeper
+//	{"op":"shutdown","grace_ns":N}        -> {}                 stops everything, then ends the keeper; "own_grace":true ignores N
 //	{"op":"lease","lease":{...}}          -> {}                 leased starts are dead by until_ns of CLOCK_BOOTTIME
 //	{"op":"cut_lease","lease":{...}}      -> {}                 the same, but only shortens the lease
 //	{"op":"replace","program":PATH}       -> the connection ends; the keeper executes the program, and the services keep running

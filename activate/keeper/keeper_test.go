@@ -464,6 +464,15 @@ func TestShutdownEndsEverything(t *testing.T) {
 }
 
 func TestKeeperToldToEndLetsServicesFinish(t *testing.T) {
+	letsServicesFinish(t, func(b *bench) error { return syscall.Kill(b.PID(), syscall.SIGTERM) })
+}
+
+func TestRetiredKeeperLetsServicesFinish(t *testing.T) {
+	letsServicesFinish(t, func(b *bench) error { return b.Retire(b.Context()) })
+}
+
+// letsServicesFinish checks that each service has its own grace time when end ends the keeper.
+func letsServicesFinish(t *testing.T, end func(*bench) error) {
 	inEachMode(t, func(b *bench) {
 		b.start(b.sh("a", `trap 'echo bye; exit 0' TERM; echo up > up; while :; do sleep 0.01; done`))
 		hasty := b.sh("hasty", `trap 'sleep 5 && echo bye; exit 0' TERM; echo up > up2; while :; do sleep 0.01; done`) // the sleep gets TERM before the shell gets KILL
@@ -471,7 +480,7 @@ func TestKeeperToldToEndLetsServicesFinish(t *testing.T) {
 		b.start(hasty)
 		b.await("up", func() string { return missing(b.dir, "up") + missing(b.dir, "up2") })
 		pid := b.PID()
-		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
+		if err := end(b); err != nil {
 			b.Fatal(err)
 		}
 		b.await("keeper gone", func() string { return alive(pid) })
@@ -503,6 +512,31 @@ func TestWhatAChildInherits(t *testing.T) {
 			b.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	})
+}
+
+// The keeper's own timers are lazy, but those of a service are as exact as the kernel's default.
+func TestChildHasDefaultTimerSlack(t *testing.T) {
+	inEachMode(t, func(b *bench) {
+		b.start(b.sh("a", `cat /proc/self/timerslack_ns`))
+		b.exited("a")
+		if got := b.said("a", 'o'); !slices.Equal(got, []string{"50000"}) {
+			b.Errorf("its timer slack is %q ns", got)
+		}
+	})
+}
+
+func TestStaleNotifySocketIsReplaced(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "notify")
+	for range 2 {
+		conn, err := listenNotify(path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Close()
+		if _, err := os.Lstat(path); err != nil {
+			t.Fatalf("no stale socket is left for the test: %v", err)
+		}
+	}
 }
 
 func TestUserIsDropped(t *testing.T) {

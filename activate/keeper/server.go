@@ -236,7 +236,7 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 	case opReplace:
 		return s.replace(req.Program)
 	case opShutdown:
-		s.k.stopAll(func(Spec) time.Duration { return req.Grace })
+		s.k.stopAll(req.graceOf)
 		defer s.once.Do(func() { close(s.quit) })
 	default:
 		return fmt.Errorf("%w: %s", ErrBadRequest, req.Op)

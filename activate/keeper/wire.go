@@ -248,6 +248,8 @@ type request struct {
 	Lines int           `json:"lines,omitempty"`
 	PID   int           `json:"pid,omitempty"`
 	Lease *Lease        `json:"lease,omitempty"`
+	// OwnGrace has a shutdown give each start the grace time of its spec, instead of Grace.
+	OwnGrace bool `json:"own_grace,omitempty"`
 	// Program is the path of the program for replace.
 	Program string `json:"program,omitempty"`
 	// Address is the address to set. Other operations use only its host and port.
@@ -260,6 +262,14 @@ func (r request) about() string {
 		return r.Spec.ID
 	}
 	return r.ID
+}
+
+// graceOf returns the grace time that a shutdown gives to a start.
+func (r request) graceOf(s Spec) time.Duration {
+	if r.OwnGrace {
+		return s.Grace
+	}
+	return r.Grace
 }
 
 type reply struct {
