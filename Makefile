@@ -5,6 +5,8 @@ SHELL := /bin/bash
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo 0.1.0-dev)
 export CGO_ENABLED ?= 0
+# All targets compile with the same flags. Otherwise a fresh machine compiles every library twice, which takes minutes.
+export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
 BIN := bin/isonomia
 
 # Programs that tests use on real machines: network namespaces, packet filter, system call faults, and the servers and
@@ -21,7 +23,7 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/isonomia
-	go build -trimpath -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION)" -o $(BIN) .
+	go build -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION)" -o $(BIN) .
 
 deps: ## install by apt what the tests need and this machine lacks
 	@missing=(); dirs=$$(echo /usr/lib/postgresql/*/bin | tr ' ' :); for p in $(TOOLS); do \
@@ -30,16 +32,16 @@ deps: ## install by apt what the tests need and this machine lacks
 	  if [ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then \
 	    echo "missing: $${missing[*]} (install them, or run as root on Debian); tests that need them are skipped, but on CI"; \
 	  else echo "installing by apt: $${missing[*]}"; apt-get -q update >/dev/null && \
-	    DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 install $${missing[*]} >/dev/null && \
-	    go clean -testcache; fi; fi # go would repeat that tests were skipped for want of these
+	    DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 install $${missing[*]} >/dev/null; fi; fi
 
 # The compiler and the simulations spend a fifth of their time on garbage otherwise.
 test: export GOGC ?= 300
 test: deps check ## all tests that CI runs: vet, unit, property and cluster tests of all modules
 	@# Clusters wait more than they compute, so their tests run beside the others, and say what they have to say at the end.
+	@# -count 1: go's cache of results knows nothing of the installed servers, and listing the files that tests opened is slow.
 	@packages=$$(go list ./... | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
-	go test -timeout 25m -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
-	go test -timeout 20m $$packages || failed=1; \
+	go test -count 1 -timeout 25m -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
+	go test -count 1 -timeout 20m $$packages || failed=1; \
 	wait $$clusters || failed=1; cat $$log; exit $$failed
 	for m in $$(find examples -name go.mod -exec dirname {} \; | sort); do (cd $$m && go vet ./... && go test -timeout 10m ./...); done
 
