@@ -300,7 +300,7 @@ func (o *own) notice(s *state.State) {
 		case !o.seen[inst].Running:
 		case r.Phase == state.Active && !known:
 			well[inst] = now
-		case r.Phase == state.Active, known && r.Phase == state.Starting && o.running[inst].kind == reconcile.StepStart: // see beginTrial
+		case r.Phase == state.Active, known && r.Phase == state.Starting: // see beginTrial; s may be older than the end of the step
 			well[inst] = since
 		}
 	}
