@@ -328,7 +328,8 @@ func sendList(c *net.UnixConn, list []Status, more bool, count uint64) error {
 	return send(c, reply{List: list, More: more, Count: count})
 }
 
-// While feedCrowd starts are being launched, a watcher gets one frame per feedPause. Each frame wakes the agent, and a large deployment makes thousands of changes.
+// While feedCrowd starts are being launched, or change at once, a watcher gets one frame per feedPause. Each frame wakes the agent, and a large
+// deployment makes thousands of changes.
 const (
 	feedCrowd = 4
 	feedPause = 20 * time.Millisecond
@@ -343,6 +344,7 @@ func (s *server) stream(c *net.UnixConn, id string) error {
 	if err := sendList(c, list, true, count); err != nil {
 		return err
 	}
+	var calm time.Time // no frame is sent before this
 	for {
 		select {
 		case <-gone:
@@ -350,9 +352,13 @@ func (s *server) stream(c *net.UnixConn, id string) error {
 		case <-w.wake:
 		}
 		if s.k.launching() >= feedCrowd {
-			time.Sleep(feedPause)
+			calm = time.Now().Add(feedPause)
 		}
-		if list, count := s.k.news(w); len(list) > 0 {
+		time.Sleep(time.Until(calm))
+		if list, count = s.k.news(w); len(list) >= feedCrowd {
+			calm = time.Now().Add(feedPause)
+		}
+		if len(list) > 0 {
 			if err := sendList(c, list, true, count); err != nil {
 				return err
 			}
