@@ -134,7 +134,7 @@ service "server" {
       [ -s $STATE_DIRECTORY/data/PG_VERSION ] || initdb --no-sync -U postgres -A trust -D $STATE_DIRECTORY/data
       exec postgres -D $STATE_DIRECTORY/data -k $SOCKET -p $PORT -c listen_addresses=$HOST -c max_connections=20 -c shared_buffers=1MB
     EOT
-    ]
+    ]` + firstStart + `
     env = {
       HOST   = self.host
       PORT   = self.port.sql

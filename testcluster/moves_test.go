@@ -154,7 +154,7 @@ const postgresServer = `
       [ ! -e $STATE_DIRECTORY/slow ] || sleep 6
       exec postgres -D $STATE_DIRECTORY/data -k /tmp/server -p $PORT -c listen_addresses=$HOST -c max_connections=20 -c shared_buffers=1MB -c fsync=off
     EOT
-    ]`
+    ]` + firstStart
 
 // Not the user mysql: only the package of the whole server makes one.
 const mysqlServer = `
@@ -164,7 +164,11 @@ const mysqlServer = `
       [ -d $STATE_DIRECTORY/data/mysql ] || mariadb-install-db --no-defaults --datadir=$STATE_DIRECTORY/data --auth-root-authentication-method=normal --skip-test-db
       exec mariadbd --no-defaults --datadir=$STATE_DIRECTORY/data --socket=/tmp/server/s --bind-address=$HOST --port=$PORT --pid-file=/tmp/server/pid --tmpdir=/tmp/server --innodb-buffer-pool-size=8M
     EOT
-    ]`
+    ]` + firstStart
+
+// firstStart gives a database server the time to make its data directory. On an overloaded machine that takes more than the default 30 s.
+const firstStart = `
+    start_deadline = "90s"`
 
 const redisModel = `
 service "lines" {
