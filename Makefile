@@ -6,7 +6,8 @@ SHELL := /bin/bash
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo 0.1.0-dev)
 export CGO_ENABLED ?= 0
 # All targets compile with the same flags. Otherwise a fresh machine compiles every library twice, which takes minutes.
-export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
+# -count=1: go's cache of test results knows nothing of the installed servers, and listing the files that tests opened is slow.
+export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath -count=1
 BIN := bin/isonomia
 
 # Programs that tests use on real machines: network namespaces, packet filter, system call faults, and the servers and
@@ -38,17 +39,16 @@ deps: ## install by apt what the tests need and this machine lacks
 test: export GOGC ?= 300
 test: deps check ## all tests that CI runs: vet, unit, property and cluster tests of all modules
 	@# Clusters wait more than they compute, so their tests run beside the others, and say what they have to say at the end.
-	@# -count 1: go's cache of results knows nothing of the installed servers, and listing the files that tests opened is slow.
 	@packages=$$(go list ./... | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
-	go test -count 1 -timeout 25m -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
-	go test -count 1 -timeout 20m $$packages || failed=1; \
+	go test -timeout 25m -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
+	go test -timeout 20m $$packages || failed=1; \
 	wait $$clusters || failed=1; cat $$log; exit $$failed
 	for m in $$(find examples -name go.mod -exec dirname {} \; | sort); do (cd $$m && go vet ./... && go test -timeout 10m ./...); done
 
 check: ## formatting, vet, the architecture
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt -w needed: $$out"; exit 1; fi
 	go vet ./...
-	go test -count 1 .
+	go test .
 
 lint: ## what golangci-lint finds beyond vet (.golangci.yml says which linters and why)
 	@command -v golangci-lint >/dev/null || { echo "golangci-lint is missing: go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0"; exit 1; }
