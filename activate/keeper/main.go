@@ -48,7 +48,7 @@ func run(dir string, withCgroups bool) error {
 		log.Info("niceness is that of the agent", "reason", err)
 	}
 	if err := Slacken(); err != nil {
-		log.Info("timer slack is that of the agent", "reason", err)
+		log.Info("timer slack stays as it was inherited", "reason", err)
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return err
@@ -229,7 +229,7 @@ func waitForEnd(h *home, s *server, ends <-chan os.Signal) {
 			return
 		case sig := <-ends:
 			s.k.log.Info("stopping all services", "signal", sig)
-			s.k.stopAll(func(s Spec) time.Duration { return s.Grace })
+			s.k.stopAll(request{OwnGrace: true}.graceOf)
 			return
 		case <-look.C:
 			if h.replaced() {

@@ -115,7 +115,10 @@ func listenNotify(path string, user *User) (*net.UnixConn, error) {
 		return err
 	}
 	err := underDir(filepath.Dir(path), filepath.Base(path), bind)
-	if errors.Is(err, syscall.EADDRINUSE) && os.Remove(path) == nil {
+	if errors.Is(err, syscall.EADDRINUSE) {
+		if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
+			return nil, fmt.Errorf("remove old notify socket: %w", err)
+		}
 		err = underDir(filepath.Dir(path), filepath.Base(path), bind)
 	}
 	if err != nil {
