@@ -97,6 +97,9 @@ func TestHostileWorker(t *testing.T) {
 	}
 	if after := decided(n1); after != before {
 		t.Errorf("State was\n%s\nand is\n%s", before, after)
+		for e, err := range n1.Client.Events(ctx, api.EventQuery{Tail: -1}) {
+			t.Log(e.At.Format(time.StampMilli), e.Node, e.Message, err)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -149,4 +150,29 @@ func pidOn(t *testing.T, n *Node, service string) int {
 		t.Fatalf("%s on %s: %v, %v", service, n.Name, w.Service(service), err)
 	}
 	return w.Service(service)[0].PID
+}
+
+// TestPausedHost: two nodes are paused together, like the virtual machines of one host, and the leader resumes first.
+// It marks nobody down for that. The test is part of the soak, because an overloaded machine would stretch the second's delay.
+func TestPausedHost(t *testing.T) {
+	soakOnly(t)
+	c := real(t, 2)
+	leader := c.WaitLeader()
+	other := c.Node(1 - leader.index)
+	deployed(t, leader.Deploy(Model{Services: []Service{{Name: "web", Pin: []string{other.Name}}}}))
+	for _, pause := range []time.Duration{3 * time.Second, 4 * time.Second, 8 * time.Second, 20 * time.Second} {
+		c.AwaitSettled(smokeTimeout, 1)
+		leader.Freeze()
+		other.Freeze()
+		time.Sleep(pause) // the length of the fault, not a condition
+		leader.Thaw()
+		time.Sleep(time.Second)
+		other.Thaw()
+		c.AwaitMembers(2)
+		for e, err := range leader.API().Events(t.Context(), api.EventQuery{Tail: -1}) {
+			if err != nil || e.Kind == "down" {
+				t.Fatalf("after a pause of %v: %s (%v)", pause, e.Message, err)
+			}
+		}
+	}
 }

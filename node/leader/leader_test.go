@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
@@ -109,6 +110,66 @@ func TestSilence(t *testing.T) {
 	if w.look(); len(w.changed) != 1 {
 		t.Error("the leader is not told that nodes are silent")
 	}
+}
+
+// A leader that was stalled has not listened, so that time is not held against any node. A dead node is still marked down.
+func TestOwnStallIsNoSilence(t *testing.T) {
+	t.Parallel()
+	for _, stall := range []time.Duration{3 * time.Second, 10 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			m := members{map[string]time.Time{}, map[string]bool{}}
+			s := withNodes(state.Node{ID: "a"}, state.Node{ID: "server"}, state.Node{ID: "follower"}, state.Node{ID: "down", Down: true, Fenced: true})
+			m.gone["down"] = true
+			w := newWatchman(New(Config{Node: "a", Members: m, Replica: &replica{s: s, servers: []string{"a", "server"}}}))
+			decide := func() []state.Command {
+				cmds, _, _ := reconcile.Decide(s, w.view(), reconcile.Memory{}, time.Now())
+				return cmds
+			}
+			for range 10 {
+				time.Sleep(probeEvery) // the bubble's clock
+				m.heard["server"] = time.Now()
+				w.tick()
+			}
+			time.Sleep(time.Millisecond)
+			m.heard["server"] = time.Now() // raft's heartbeats come between the ticks
+			time.Sleep(stall)
+			if cmds := decide(); len(cmds) > 0 {
+				t.Errorf("after a stall of %v, before the next tick: %+v", stall, cmds)
+			}
+			m.gone["follower"] = true
+			w.tick()
+			for awake := probeEvery; awake < reconcile.DownAfter-gossipSilence; awake += probeEvery {
+				time.Sleep(probeEvery)
+				w.tick()
+				if cmds := decide(); len(cmds) > 0 {
+					t.Errorf("%v after a stall of %v: %+v", awake, stall, cmds)
+				}
+			}
+			for range 20 {
+				time.Sleep(probeEvery)
+				w.tick()
+			}
+			if cmds := decide(); len(cmds) != 2 {
+				t.Errorf("two nodes have stayed silent after a stall of %v: %+v", stall, cmds)
+			}
+		})
+	}
+}
+
+// A leader that is stalled again and again still finds a dead node.
+func TestStallsHideNoDeath(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := withNodes(state.Node{ID: "a"}, state.Node{ID: "dead"})
+		w := newWatchman(New(Config{Node: "a", Members: members{}, Replica: &replica{s: s, servers: []string{"a", "dead"}}}))
+		for range 20 {
+			time.Sleep(4 * probeEvery)
+			w.tick()
+		}
+		if cmds, _, _ := reconcile.Decide(s, w.view(), reconcile.Memory{}, time.Now()); len(cmds) != 1 {
+			t.Errorf("%+v with %+v", cmds, w.view())
+		}
+	})
 }
 
 // A node that the log has down by the time at which the leader has proved that it leads gets no lease.

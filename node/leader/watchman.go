@@ -20,7 +20,7 @@ const (
 )
 
 // watchman is the leader's failure detector: it measures how long each node has been silent. Silence counts on the
-// leader's clock, at the earliest from when it first saw the node in State in this term.
+// leader's clock, at the earliest from when it first saw the node in State in this term. The leader's own stalls do not count.
 //
 // The leader hears from raft servers constantly. Followers may be many, so gossip watches them, at a cost independent
 // of their number. The leader probes only the followers that gossip suspects.
@@ -29,33 +29,30 @@ type watchman struct {
 	changed chan struct{} // a node fell silent or was heard again
 
 	mu      sync.Mutex           // guards what follows
+	ran     time.Time            // when the watchman last looked at the nodes, which it does at each tick
 	late    time.Duration        // by how much this process was late lately
 	probing map[string]bool      // nodes
-	met     map[string]time.Time // when this leader first saw a node
+	met     map[string]time.Time // the earliest time from which a node's silence counts
 	alive   map[string]time.Time // followers: when gossip last said that they are
 }
 
 func newWatchman(l *Leader) *watchman {
-	return &watchman{Leader: l, changed: make(chan struct{}, 1), probing: map[string]bool{}, met: map[string]time.Time{}, alive: map[string]time.Time{}}
+	return &watchman{Leader: l, changed: make(chan struct{}, 1), ran: time.Now(), probing: map[string]bool{}, met: map[string]time.Time{}, alive: map[string]time.Time{}}
 }
 
-// run probes, twice a second, every raft server that was not heard lately and every follower that gossip suspects. It
-// also tracks how late its own ticker fires, halving that value at each tick. A delayed leader waits longer before it
-// marks nodes down.
+// run probes, twice a second, every raft server that was not heard lately and every follower that gossip suspects.
 func (w *watchman) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	t := time.NewTicker(probeEvery)
 	defer t.Stop()
-	last := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
 		}
-		w.tick(time.Since(last) - probeEvery)
-		last = time.Now()
+		w.tick()
 		direct := w.watchedDirectly()
 		for id := range w.cfg.Replica.State().Nodes.All() {
 			sure := !direct[id] && w.cfg.Members.Status(id) == mesh.StatusAlive
@@ -98,11 +95,26 @@ func (w *watchman) heard(id string, direct bool, now time.Time) time.Time {
 	return heard
 }
 
-func (w *watchman) tick(late time.Duration) {
+// tick halves the patience that a delay of the leader has added, and looks at the nodes.
+func (w *watchman) tick() {
 	w.mu.Lock()
-	w.late = max(late, w.late/2, 0)
+	w.late /= 2
 	w.mu.Unlock()
 	w.look()
+}
+
+// excuse takes a stall of this process off each node's silence, because a stalled leader neither probes nor listens.
+// view calls it, not the ticker: after a stall, the leader may decide before the ticker runs. w.mu is held.
+func (w *watchman) excuse(now time.Time, direct map[string]bool) {
+	stall := now.Sub(w.ran) - probeEvery
+	w.ran, w.late = now, max(w.late, stall)
+	if stall < probeEvery {
+		return
+	}
+	for id, since := range w.met {
+		silent := min(now.Sub(since), now.Sub(w.heard(id, direct[id], now)))
+		w.met[id] = now.Add(-max(silent-stall, 0))
+	}
 }
 
 // begin returns false if a probe of the node is under way.
@@ -148,8 +160,9 @@ func (w *watchman) view() reconcile.View {
 	v := reconcile.View{Self: w.cfg.Node, Silent: map[string]time.Duration{}, Parse: w.cfg.Parse}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	v.Late = w.late
 	now, nodes, direct := time.Now(), w.cfg.Replica.State().Nodes, w.watchedDirectly()
+	w.excuse(now, direct)
+	v.Late = w.late
 	gone := func(id string, _ time.Time) bool { return !nodes.Has(id) }
 	maps.DeleteFunc(w.met, gone)
 	maps.DeleteFunc(w.alive, gone)
