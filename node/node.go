@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/priority"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -91,10 +92,10 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: err.Error()}
 	}
-	if err := keeper.Renice(agentNice); err != nil {
+	if err := priority.Renice(agentNice); err != nil {
 		cfg.Log.Debug("the agent has no priority over others", "err", err)
 	}
-	if err := keeper.Slacken(); err != nil {
+	if err := priority.Slacken(); err != nil {
 		cfg.Log.Debug("the agent's timers are as exact as any", "err", err)
 	}
 	for restarted := false; ; restarted = true {

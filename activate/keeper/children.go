@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/priority"
 )
 
 // children forks and reaps. It reaps every child, including orphans that the keeper got as subreaper. So no other code
@@ -94,7 +95,7 @@ func init() {
 func (c *children) forkLoop() {
 	runtime.LockOSThread()
 	unix.Umask(0o022) // children inherit it, and the timer slack of this thread
-	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(defaultSlack), 0, 0, 0)
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(priority.DefaultSlack), 0, 0, 0)
 	// Set-uid programs and file capabilities have no effect for children: one service cannot become another user.
 	_ = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	c.ownMask = unix.Unshare(unix.CLONE_FS) == nil

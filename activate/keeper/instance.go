@@ -39,6 +39,7 @@ type instance struct {
 	exit     *Exit
 	heir     int // the process that counts as the main one, once the first has ended; 0: none
 	notices  notices
+	silent   int           // steps of the watchdog since the last WATCHDOG=1
 	unleased bool          // stopped because the lease expired
 	bounded  bool          // it has a hard deadline: EXTEND_TIMEOUT_USEC is ignored
 	final    uint64        // the count of dropped lines, fixed at Exited
@@ -219,7 +220,6 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 		_ = os.Remove(in.spec.Notify)
 	}
 	notices.Wait()
-	in.muzzle()
 	in.group.Close()
 	in.out.say("ended %s: %v", in.spec.ID, *in.exit)
 	in.out.finish(drainPatience)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/priority"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -44,10 +45,10 @@ func run(dir string, withCgroups bool) error {
 	debug.SetMemoryLimit(128 << 20)
 	closeInherited()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	if err := Renice(0); err != nil { // the agent's may be another, and services inherit the keeper's
+	if err := priority.Renice(0); err != nil { // the agent's may be another, and services inherit the keeper's
 		log.Info("niceness is that of the agent", "reason", err)
 	}
-	if err := Slacken(); err != nil {
+	if err := priority.Slacken(); err != nil {
 		log.Info("timer slack stays as it was inherited", "reason", err)
 	}
 	if dir, err = filepath.Abs(dir); err != nil {

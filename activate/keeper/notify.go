@@ -156,15 +156,6 @@ type notices struct {
 	seen                                  chan struct{}
 }
 
-// muzzle stops the watchdog timer.
-func (in *instance) muzzle() {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.notices.dog != nil {
-		in.notices.dog.Stop()
-	}
-}
-
 // noticed handles a notify message of in.
 func (k *keeper) noticed(in *instance, n notice) {
 	in.mu.Lock()
@@ -204,20 +195,42 @@ func (k *keeper) noticed(in *instance, n notice) {
 	}
 }
 
+// watchdogSteps is the number of timers, one after the other, that make up Spec.Watchdog. A stall of the machine then counts as one
+// step at most, and the program has time to speak afterwards. A step that ends during a Pause does not count.
+const watchdogSteps = 10
+
 // watchdog waits for the next WATCHDOG=1 from now on. Called with in.mu held.
 func (k *keeper) watchdog(in *instance) {
-	switch {
-	case in.spec.Watchdog <= 0:
+	step := in.spec.Watchdog / watchdogSteps
+	switch in.silent = 0; {
+	case step <= 0:
 	case in.notices.dog != nil:
-		in.notices.dog.Reset(in.spec.Watchdog)
+		in.notices.dog.Reset(step)
 	default:
-		in.notices.dog = time.AfterFunc(in.spec.Watchdog, func() {
-			in.mu.Lock()
-			in.notices.hung = true
-			in.mu.Unlock()
-			k.changed(in.spec.ID)
+		in.notices.dog = time.AfterFunc(step, func() {
+			if in.staysSilent(step) {
+				k.changed(in.spec.ID)
+			}
 		})
 	}
+}
+
+// staysSilent counts a step of the watchdog, and begins the next. It reports whether that was the last, so that the start is hung.
+func (in *instance) staysSilent(step time.Duration) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.state == Exited {
+		return false
+	}
+	if in.thaw == nil {
+		in.silent++
+	}
+	if in.silent < watchdogSteps {
+		in.notices.dog.Reset(step)
+		return false
+	}
+	in.notices.hung = true
+	return true
 }
 
 // asked returns whether a start has sent STOPPING=1, and the deadline that it asked for with EXTEND_TIMEOUT_USEC.

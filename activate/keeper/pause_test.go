@@ -1,9 +1,12 @@
 package keeper
 
 import (
+	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -55,4 +58,49 @@ func TestPause(t *testing.T) {
 			b.Error(err)
 		}
 	})
+}
+
+// TestWatchdogSparesTheStopped: time in which the keeper holds a program still, or does not run itself, is not the program's silence.
+func TestWatchdogSparesTheStopped(t *testing.T) {
+	const limit = 500 * time.Millisecond
+	faults := map[string]func(b *bench, on bool) error{
+		"paused": func(b *bench, on bool) error {
+			return b.Pause(b.Context(), "dog", map[bool]time.Duration{true: time.Minute}[on])
+		},
+		"stalled": func(b *bench, on bool) error {
+			return syscall.Kill(b.PID(), map[bool]syscall.Signal{true: syscall.SIGSTOP, false: syscall.SIGCONT}[on])
+		},
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			inEachMode(t, func(b *bench) {
+				must := func(err error) {
+					if b.Helper(); err != nil {
+						b.Fatal(err)
+					}
+				}
+				dog := b.sh("dog", "exec sleep 100")
+				dog.Notify, dog.Watchdog = b.NotifyPath("dog"), limit
+				b.start(dog)
+				c, err := net.Dial("unixgram", dog.Notify)
+				must(err)
+				defer c.Close()
+				ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
+				defer cancel()
+				began := time.Now()
+				_, err = c.Write([]byte("WATCHDOG=1"))
+				must(err)
+				must(b.Watch(ctx, "dog", func(s Status) bool { return !s.Notified }))
+				must(fault(b, true))
+				from := time.Now()
+				time.Sleep(2 * limit) // the length of the fault
+				excused := time.Since(from)
+				must(fault(b, false))
+				must(b.Watch(ctx, "dog", func(s Status) bool { return !s.Hung }))
+				if silent := time.Since(began) - excused; silent < limit/2 { // a slow machine only makes it longer
+					b.Errorf("it counts as hung after %v of %v", silent, limit)
+				}
+			})
+		})
+	}
 }

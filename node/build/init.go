@@ -16,13 +16,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/priority"
 )
 
 // RunSandbox is the first process of a build's sandbox, its init. It makes the build's view of the machine, gives up
 // every privilege, runs the command and reports how it ended. Only the agent starts it, see initSpec.
 func RunSandbox() error {
-	_ = keeper.Renice(5)   // a build can wait, services cannot
+	_ = priority.Renice(5) // a build can wait, services cannot
 	runtime.LockOSThread() // privileges are a thread's: the one that gives them up is the one that forks
 	status := os.NewFile(3, "status")
 	if st, err := status.Stat(); err != nil || st.Mode()&fs.ModeNamedPipe == 0 {

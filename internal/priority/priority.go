@@ -1,4 +1,5 @@
-package keeper
+// Package priority sets how the kernel schedules this process: its niceness and its timer slack.
+package priority
 
 import (
 	"errors"
@@ -26,16 +27,17 @@ func Renice(nice int) error {
 	return nil
 }
 
-const (
-	slack        = time.Millisecond      // how late timers of the agent and the keeper may fire; few of them are as short
-	defaultSlack = 50 * time.Microsecond // the kernel's, which services get
-)
+// slack is how late timers of the agent and the keeper may fire; few of them are as short.
+const slack = time.Millisecond
+
+// DefaultSlack is the kernel's timer slack, which services get.
+const DefaultSlack = 50 * time.Microsecond
 
 // Slacken sets the timer slack of this process, so that the kernel wakes it less often. Go's runtime monitor wakes every 20 microseconds
 // while anything runs, which is a quarter of an idle agent's CPU time. Later threads and processes inherit the slack.
 func Slacken() error {
 	return eachThread(func(id int) error {
-		err := os.WriteFile(procPath(id, "timerslack_ns"), []byte(strconv.FormatInt(slack.Nanoseconds(), 10)), 0)
+		err := os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", id), []byte(strconv.FormatInt(slack.Nanoseconds(), 10)), 0)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("set timer slack: %w", err)
 		}
