@@ -144,7 +144,8 @@ distribution { pin = { report = [%q] } }`, version, node)}, nil)
 		status("its present run has to end first")
 		cli(t, n, "exec", "report", "--", "sh", "-c", "touch $STATE_DIRECTORY/go") // it may end together with the job
 		deployed(t, <-changed)
-		status(`"sleeping"`, `"active"`, `"stopping"`) // secret set does not wait for the end of the former instance
+		c.AwaitSettled(smokeTimeout, 1) // secret set does not wait until the former instance has ended and is saved
+		status(`"sleeping"`, `"active"`, `"stopping"`)
 	}
 	says(t, cli(t, n, "run", "report", "--", "show"), 0, "began 1\nended\nbegan 2\nended\nbegan 2\nended\n")
 	says(t, cli(t, n, "check", "--restore"), 0, "of report can be restored")

@@ -48,14 +48,14 @@ func (s Start) Hold(h http.Handler) http.Handler {
 }
 
 // Read returns State as new as the leader's. It waits briefly while State marks a reachable node as away, because that
-// node's agent has just started.
+// node's agent has just started. It also waits while the leader is about to raise the version of State, as in a new cluster.
 func Read(ctx context.Context, r Replica, there func(node string) bool) (*state.State, error) {
 	changed, stop := r.Watch()
 	defer stop()
 	end := time.Now().Add(patience)
 	for {
 		s, err := r.Read(ctx)
-		if err != nil || !returns(s, there) || time.Now().After(end) || ctx.Err() != nil {
+		if err != nil || !returns(s, there) && !rises(s) || time.Now().After(end) || ctx.Err() != nil {
 			return s, err
 		}
 		wait.For(ctx, look, changed)
@@ -69,4 +69,9 @@ func returns(s *state.State, there func(node string) bool) bool {
 		}
 	}
 	return false
+}
+
+// rises reports whether all nodes know a higher version than State has. Until then a request could be refused for an old release.
+func rises(s *state.State) bool {
+	return s.Version < state.StateVersion && state.CanUpgrade(s, state.StateVersion) == ""
 }

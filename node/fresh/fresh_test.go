@@ -59,3 +59,32 @@ func TestStart(t *testing.T) {
 		})
 	}
 }
+
+// rising is a replica of a new cluster, whose leader raises the version of State at a time. Its node knows versions up to most.
+type rising struct {
+	slow
+	at   time.Time
+	most int
+}
+
+func (r rising) Read(context.Context) (*state.State, error) {
+	s := &state.State{Version: 1}
+	if time.Now().After(r.at) {
+		s.Version = r.most
+	}
+	s.Nodes = s.Nodes.Set("n1", state.Node{ID: "n1", StateMax: r.most})
+	return s, nil
+}
+
+// A new cluster answers once it has all features. A cluster with an older release keeps its version, so nothing waits for that.
+func TestReadAwaitsTheVersion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for most, want := range map[int]int{state.StateVersion: state.StateVersion, state.StateVersion - 1: 1} {
+			s, err := Read(t.Context(), rising{at: time.Now().Add(time.Second), most: most}, func(string) bool { return true })
+			if err != nil || s.Version != want {
+				t.Errorf("with a node that knows version %d, State has version %d, not %d: %v", most, s.Version, want, err)
+			}
+		}
+	})
+}
