@@ -111,7 +111,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/leader":        {[]string{"mesh", "model/config", "model/plan", "model/reconcile", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/peer"}, nil},
 	"node/rebuild":       {[]string{"mesh", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/journal", "node/peer"}, nil},
 	"node/access":        {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
-	"node/fresh":         {[]string{"model/state"}, nil},
+	"node/fresh":         {[]string{"model/reconcile", "model/state"}, nil},
 	"node/trust":         {[]string{"mesh", "model/state", "node/peer"}, []string{"github.com/fxamacker/cbor", "filippo.io/age"}},
 	"node/secrets":       {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/agent/data":    {[]string{"activate", "model/state", "model/types", "snapshotstore", "node/disk"}, nil},

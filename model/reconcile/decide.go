@@ -107,7 +107,7 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 		m.Flaps = d.next.Flaps
 		return cmds, m, time.Time{} // compose only after these commands are applied
 	}
-	if s.Version < state.StateVersion && s.Cluster.ID != "" && state.CanUpgrade(s, state.StateVersion) == "" {
+	if s.Cluster.ID != "" && UpgradeDue(s) {
 		return []state.Command{state.Upgrade{Version: state.StateVersion}}, d.next, time.Time{}
 	}
 	d.takeOvers()
@@ -118,6 +118,11 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 		d.system(name)
 	}
 	return d.cmds, d.next, d.wake
+}
+
+// UpgradeDue reports whether all members know this binary's version of State, and State does not have it yet.
+func UpgradeDue(s *state.State) bool {
+	return s.Version < state.StateVersion && state.CanUpgrade(s, state.StateVersion) == ""
 }
 
 type decision struct {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -49,13 +50,14 @@ func (s Start) Hold(h http.Handler) http.Handler {
 
 // Read returns State as new as the leader's. It waits briefly while State marks a reachable node as away, because that
 // node's agent has just started. It also waits while the leader is about to raise the version of State, as in a new cluster.
+// Until then a request could be refused as if a node had an old release.
 func Read(ctx context.Context, r Replica, there func(node string) bool) (*state.State, error) {
 	changed, stop := r.Watch()
 	defer stop()
 	end := time.Now().Add(patience)
 	for {
 		s, err := r.Read(ctx)
-		if err != nil || !returns(s, there) && !rises(s) || time.Now().After(end) || ctx.Err() != nil {
+		if err != nil || !returns(s, there) && !reconcile.UpgradeDue(s) || time.Now().After(end) || ctx.Err() != nil {
 			return s, err
 		}
 		wait.For(ctx, look, changed)
@@ -69,9 +71,4 @@ func returns(s *state.State, there func(node string) bool) bool {
 		}
 	}
 	return false
-}
-
-// rises reports whether all nodes know a higher version than State has. Until then a request could be refused for an old release.
-func rises(s *state.State) bool {
-	return s.Version < state.StateVersion && state.CanUpgrade(s, state.StateVersion) == ""
 }
