@@ -113,13 +113,8 @@ func planRun(s *state.State, system string, req api.PlanRequest) (change, error)
 		return change{}, err
 	}
 	for _, r := range s.ServiceInstances(system, name) {
-		switch {
-		case !r.Job && !r.IsJob():
-			return change{}, &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is no job", Hint: "isonomia restart " + name + " starts it anew."}
-		case r.Halted != "":
-			return change{}, halted(name, r.Halted)
-		case r.Phase.Alive() || r.Run.Open():
-			return change{}, &api.Error{Code: api.CodeConflict, Where: name, Message: name + " runs already", Hint: "Wait for its end: isonomia logs --follow " + name}
+		if err := checkRun(r); err != nil {
+			return change{}, err
 		}
 	}
 	u, err := restart(s, in, plan.Restart{Services: req.Services, Args: req.Args})
@@ -133,6 +128,22 @@ func planRun(s *state.State, system string, req api.PlanRequest) (change, error)
 	}
 	u.draft.Kind, u.draft.Why = state.KindRun, "run "+name
 	return u, err
+}
+
+// checkRun returns an error if an instance stands in the way of a run by hand.
+func checkRun(r state.Instance) error {
+	name := r.Service
+	switch {
+	case !r.Job && !r.IsJob():
+		return &api.Error{Code: api.CodeUsage, Where: name, Message: name + " is no job", Hint: "isonomia restart " + name + " starts it anew."}
+	case r.Halted != "":
+		return halted(name, r.Halted)
+	case r.Moving() && !r.Run.Open(): // its log has nothing to follow
+		return &api.Error{Code: api.CodeConflict, Where: name, Message: fmt.Sprintf("%s is %s its state", name, r.Phase), Hint: "Try again when that has ended; see isonomia status."}
+	case r.Phase.Alive() || r.Run.Open():
+		return &api.Error{Code: api.CodeConflict, Where: name, Message: name + " runs already", Hint: "Wait for its end: isonomia logs --follow " + name}
+	}
+	return nil
 }
 
 func halted(service, by string) error {
