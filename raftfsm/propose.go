@@ -16,6 +16,7 @@ const (
 	tryTime     = 250 * time.Millisecond // timeout of one forwarded try, or of one request for a read index
 	retryPause  = 20 * time.Millisecond  // between tries, unless the role changes first
 	proposeTime = 30 * time.Second       // timeout if the caller's context has no deadline
+	proveTime   = 5 * time.Second        // timeout of the Barrier of Prove, which waits for the disks of a majority
 	enqueueTime = time.Second            // to get into raft's queue
 )
 

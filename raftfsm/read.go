@@ -120,7 +120,7 @@ func (n *Node) provenState() (*state.State, error) {
 // context's.
 func (n *Node) Prove(ctx context.Context, window time.Duration) error {
 	_, err := n.proofs.join(ctx, func() (none struct{}, err error) {
-		ctx, cancel := context.WithTimeout(context.Background(), window+tryTime)
+		ctx, cancel := context.WithTimeout(context.Background(), window+proveTime)
 		defer cancel()
 		idle(ctx, n.dead, nil, time.After(window))
 		r, _ := n.roles.look()

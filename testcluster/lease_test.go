@@ -66,6 +66,31 @@ func copied(t *testing.T, c *Cluster, from *Node) (w *writer, state string) {
 	return w, state
 }
 
+// A lease needs a commit. An exclusive service starts, and keeps its process, though each commit takes 0.4 s or more.
+func TestLeaseOnSlowDisks(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	c := Start(t, 3, WithSyncCounters())
+	c.AwaitVoters(3)
+	leader := c.WaitLeader()
+	for _, n := range c.Up() {
+		n.Syncs().Delay(100 * time.Millisecond) // a commit is two syncs on the leader, and then two on a follower
+		defer n.Syncs().Delay(0)
+	}
+	deployed(t, leader.Deploy(stateful(c.Node((leader.index+1)%3).Name), "--no-wait"))
+	before := c.AwaitSettled(smokeTimeout, 1)
+	began, syncs := time.Now(), leader.Syncs().Count()
+	Await(t, "renewals for longer than one lease lasts", smokeTimeout, func() error {
+		if n := leader.Syncs().Count() - syncs; n < 8 || time.Since(began) < leaseTime {
+			return fmt.Errorf("%d syncs in %v", n, time.Since(began))
+		}
+		return nil
+	})
+	if got := stays(before, c.AwaitSettled(smokeTimeout, 1)); !slices.Equal(got, []string{"db", "web"}) {
+		t.Errorf("only %v kept their processes", got)
+	}
+}
+
 // TestTakeOver: the node that has a state dies. The state goes on from the newest copy elsewhere, what is lost is said, and
 // the node comes back to what is true then.
 func TestTakeOver(t *testing.T) {

@@ -27,6 +27,7 @@ type Syncs struct {
 	fate  Fate          // what happens
 	fired chan struct{} // closed when it has
 	fails syscall.Errno // what every sync fails with; 0: none does
+	delay time.Duration // added to every sync
 	holds bool          // every sync waits for Release
 	held  []uint64      // the notifications that wait
 	fd    int           // of the listener
@@ -104,6 +105,20 @@ func (s *Syncs) Fail(errno syscall.Errno) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fails = errno
+}
+
+// Delay lets every sync take that much longer from now on, as on a busy disk.
+func (s *Syncs) Delay(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.delay = d
+}
+
+// delayed returns the time that Delay has set.
+func (s *Syncs) delayed() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.delay
 }
 
 // Hold lets every sync wait from now on, as on a disk that stalls.
@@ -202,6 +217,7 @@ func (s *Syncs) answer(listener int) {
 		if s.hold(n.id, listener) {
 			return
 		}
+		time.Sleep(s.delayed())
 		switch fate, after := s.next(); {
 		case fate == nil:
 			if errno := s.failing(); errno != 0 {

@@ -17,8 +17,13 @@ import (
 // keeper. The keeper stops processes at the deadline, with or without an agent. The agent stops exclusive instances that have no process,
 // such as a database in a server. Limitation: if the agent is dead, those stay reachable on a partitioned node.
 
-// leaseTry is the timeout of one lease request. A renewal has time for more than three.
-const leaseTry = time.Second
+const (
+	// leaseTry is the timeout of one lease request. The answer waits for up to two commits, so a short timeout would fail on slow disks.
+	// A change of the leader ends the request at once.
+	leaseTry = 2 * time.Second
+	// leasePause is the time between a failed request and the next one.
+	leasePause = 250 * time.Millisecond
+)
 
 // lease is this node's lease.
 type lease struct {
@@ -108,12 +113,12 @@ func (a *Agent) holdLease(ctx context.Context) {
 			wait.Until(ctx, time.Time{}, changed)
 			continue
 		}
-		held := a.lease.held()
+		held, asked := a.lease.held(), time.Now()
 		if err := a.lease.renew(ctx, a.cfg); err == nil {
 			if !held {
 				a.wake()
 			}
-			wait.For(ctx, reconcile.LeaseEvery)
+			wait.Until(ctx, asked.Add(reconcile.LeaseEvery)) // the lease, too, counts from the request
 			continue
 		} else if a.lease.failed(err) {
 			a.cfg.Log.Info("renewing the lease", "err", err)
@@ -121,7 +126,7 @@ func (a *Agent) holdLease(ctx context.Context) {
 		if a.lease.lapsed() {
 			a.stopUnleased(ctx)
 		}
-		wait.For(ctx, a.lease.atMost(leaseTry/4))
+		wait.For(ctx, a.lease.atMost(leasePause))
 	}
 }
 
