@@ -216,6 +216,7 @@ func open(cfg Config, hlog hclog.Logger) (*Node, error) {
 		return nil, errors.Join(fmt.Errorf("open raft in %s: %w", cfg.Dir, err), n.stores.close())
 	}
 	n.running.Store(n.raft)
+	n.disk.Pace(n.raft)
 	n.stores.stable.On.Store(true)
 	n.stopRaft = sync.OnceValue(n.raft.Shutdown)
 	n.roles = newRoles(cfg.ID, n.raft)

@@ -91,6 +91,20 @@ func TestLeaseOnSlowDisks(t *testing.T) {
 	}
 }
 
+// A vote is twelve syncs on two servers. They elect a leader though those take longer than the usual election timeout.
+func TestElectionOnSlowDisks(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	c := Start(t, 3, WithSyncCounters())
+	c.AwaitVoters(3)
+	for _, n := range c.Up() {
+		n.Syncs().Delay(60 * time.Millisecond)
+		defer n.Syncs().Delay(0)
+	}
+	c.WaitLeader().PowerOff()
+	deployed(t, c.WaitLeader().Deploy(Model{Services: []Service{{Name: "web"}}}))
+}
+
 // TestTakeOver: the node that has a state dies. The state goes on from the newest copy elsewhere, what is lost is said, and
 // the node comes back to what is true then.
 func TestTakeOver(t *testing.T) {

@@ -3,6 +3,7 @@ package diskwatch
 import (
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,15 +21,18 @@ type Disk struct {
 	probation time.Duration // how long after a stall or an error the disk counts as sick
 	through   func(write func() error) error
 	log       *slog.Logger
+	election  time.Duration // the election timeout on a fast disk
 
-	mu    sync.Mutex
-	next  uint64
-	began map[uint64]time.Time // writes under way; raft has one or two at a time
-	sick  time.Time            // counts as sick until then
-	last  time.Duration
-	err   error // of the last write that failed
-	erred time.Time
-	told  bool // the present stall has been logged
+	mu     sync.Mutex
+	next   uint64
+	began  map[uint64]time.Time // writes under way; raft has one or two at a time
+	sick   time.Time            // counts as sick until then
+	last   time.Duration
+	err    error // of the last write that failed
+	erred  time.Time
+	recent [voteWrites]time.Duration // of the last writes
+	paced  *raft.Raft                // nil until Pace
+	told   bool                      // the present stall has been logged
 }
 
 // stallAfter is the number of election timeouts after which a write counts as stalled: 2 s on a LAN. Healthy but loaded
@@ -41,7 +45,7 @@ func New(election time.Duration, through func(write func() error) error, log *sl
 	if through == nil {
 		through = func(write func() error) error { return write() }
 	}
-	return &Disk{slow: slow, probation: slow, through: through, log: log, began: map[uint64]time.Time{}}
+	return &Disk{election: election, slow: slow, probation: slow, through: through, log: log, began: map[uint64]time.Time{}}
 }
 
 func (d *Disk) Do(write func() error) error {
@@ -52,6 +56,8 @@ func (d *Disk) Do(write func() error) error {
 	now := time.Now()
 	d.last = now.Sub(d.began[id])
 	delete(d.began, id)
+	d.recent[id%voteWrites] = d.last
+	d.pace()
 	if err != nil {
 		d.err, d.erred = err, now
 	}
@@ -63,6 +69,32 @@ func (d *Disk) Do(write func() error) error {
 		d.log.Warn("the stalled write to disk ended", "took", d.last, "error", err)
 	}
 	return err
+}
+
+// voteWrites is how often raft writes for one vote: the term, the term of the vote, and the candidate.
+const voteWrites = 3
+
+// Pace has the election timeout of r follow the speed of the disk. The candidate stores its vote, and then a voter stores
+// its own, all within one timeout. With a fixed timeout, servers on slow disks begin term after term and elect nobody.
+func (d *Disk) Pace(r *raft.Raft) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.paced = r
+}
+
+// pace gives an election the time for three votes, at most that of a stall. The fastest recent write counts, so that one slow
+// write does not delay an election. The caller holds mu.
+func (d *Disk) pace() {
+	if d.paced == nil {
+		return
+	}
+	c := d.paced.ReloadableConfig()
+	if timeout := min(max(3*voteWrites*slices.Min(d.recent[:]), d.election), d.slow); timeout != c.ElectionTimeout {
+		c.ElectionTimeout = timeout
+		if err := d.paced.ReloadConfig(c); err != nil {
+			d.log.Warn("the election timeout cannot be changed", "to", timeout, "error", err)
+		}
+	}
 }
 
 func (d *Disk) begin() uint64 {
