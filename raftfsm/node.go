@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/diskwatch"
 	"github.com/isonomia-mesh/isonomia/raftfsm/logbridge"
@@ -144,6 +145,7 @@ type Node struct {
 	inFlight   inFlight
 	begun      atomic.Uint64 // the last term in which this leader committed a Barrier
 	calls      calls
+	timeouts   struct{ forward, read, verify wait.Timeout }
 	readRounds coalesced[leaderAnswer] // shares one request to the leader among this node's readers
 	askRounds  coalesced[*state.State] // on the leader: shares one proof of leadership among all readers
 	proofs     coalesced[struct{}]     // shares one Barrier among callers of Prove

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	tryTime     = 250 * time.Millisecond // timeout of one forwarded try, or of one request for a read index
+	shortestTry = 250 * time.Millisecond // timeout of one forwarded try, or of one request for a read index
+	longestTry  = 2 * time.Second        // that timeout after tries that were slow
 	retryPause  = 20 * time.Millisecond  // between tries, unless the role changes first
 	proposeTime = 30 * time.Second       // timeout if the caller's context has no deadline
 	proveTime   = 5 * time.Second        // timeout of the Barrier of Prove, which waits for the disks of a majority
@@ -133,8 +134,8 @@ func (p proposal) try(ctx context.Context, r role) ([]state.Result, error) {
 	if r.Leading {
 		return p.n.submit(ctx, p.id, p.entry)
 	}
-	ctx, cancel := context.WithTimeout(ctx, tryTime)
-	defer cancel()
+	ctx, end := p.n.timeouts.forward.Begin(ctx, shortestTry, longestTry)
+	defer end()
 	answer, err := p.n.cfg.Forward(ctx, r.Leader, encodeRequest(p.id, p.entry))
 	if err != nil {
 		p.n.follow.suspect()

@@ -51,8 +51,8 @@ func (n *Node) Read(ctx context.Context) (*state.State, error) {
 
 // askLeader asks the leader for the read index, once for all waiting readers of this node.
 func (n *Node) askLeader() (leaderAnswer, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), tryTime)
-	defer cancel()
+	ctx, end := n.timeouts.read.Begin(context.Background(), shortestTry, longestTry)
+	defer end()
 	r, _ := n.roles.look()
 	switch {
 	case r.Leading:
@@ -91,8 +91,8 @@ func (n *Node) HandleReadIndex(ctx context.Context) (uint64, error) {
 // delayed transfer request from an earlier leader gets a voter elected at once. The first read of a term commits a
 // Barrier, because State may lack entries that an earlier leader committed.
 func (n *Node) provenState() (*state.State, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), tryTime)
-	defer cancel()
+	ctx, end := n.timeouts.verify.Begin(context.Background(), shortestTry, longestTry)
+	defer end()
 	r, _ := n.roles.look()
 	if !r.Leading || n.Err() != nil {
 		return nil, &NotLeaderError{Leader: r.Leader}
