@@ -19,12 +19,23 @@ import (
 	"syscall"
 )
 
+// TryPort listens on host:port for TCP, and releases the port at once.
+func TryPort(ctx context.Context, host string, port int) error {
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // Go's default makes a second socket in the kernel
+	l, err := plain.Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	if err != nil {
+		return err
+	}
+	return l.Close()
+}
+
 // CheckPort tries to bind host:port. If the port is in use, mine reports whether the process that holds it will release
 // it. The pid is 0 if that process cannot be found. If mine returns false, the error is a *PortTakenError.
 func CheckPort(ctx context.Context, name, host string, port int, mine func(pid int) bool) error {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	err := TryPort(ctx, host, port)
 	if err == nil {
-		return l.Close()
+		return nil
 	}
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("bind port %d (%s): %w", port, name, err)

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
@@ -30,6 +31,7 @@ type Module struct {
 	marks  *registry.Registry // nil: the states are another module's
 	forks  chan struct{}      // holds one for each start that is being launched
 	trash  trash
+	ports  portPool
 
 	probing atomic.Int64 // starts that are being probed
 }
@@ -45,7 +47,8 @@ func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 
 // NewFor makes a Module that runs programs for another module. Its starts are visible only to that module.
 func NewFor(module string, k *keeper.Client, log *slog.Logger) *Module {
-	return &Module{keeper: k, log: log, prefix: module + ":", forks: make(chan struct{}, maxForks), trash: trash{log: log}}
+	return &Module{keeper: k, log: log, prefix: module + ":", forks: make(chan struct{}, maxForks), trash: trash{log: log},
+		ports: portPool{taken: map[int]time.Time{}}}
 }
 
 func (m *Module) keeperID(inst string, attempt int) string {

@@ -4,23 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
-	"net"
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Instance ports are chosen from this range, and below the kernel's ephemeral ports.
+// Instance ports are chosen from this range, if possible below the kernel's ephemeral ports.
 const (
 	firstInstancePort = 10000
 	lastInstancePort  = 32767
 	portTries         = 100
+
+	// portKept is how long a port stays taken although the keeper has no start with it. Its start may wait for the launch.
+	portKept = time.Minute
+	// portsRefresh is how often the keeper's starts are listed, at most. A list for each start would cost the square of their number.
+	portsRefresh = time.Second
 )
 
 // onItsPorts returns a floating instance with the instance ports of this attempt filled in. Other instances stay as they are.
@@ -38,7 +45,10 @@ func (m *Module) onItsPorts(ctx context.Context, in activate.Instance) (activate
 			return fill(in, st.Ports), nil
 		}
 	}
-	ports, err := choosePorts(ctx, in.Spec)
+	if err := m.ports.refresh(ctx, m.keeper); err != nil {
+		return in, err
+	}
+	ports, err := m.ports.choose(ctx, in.Spec)
 	if err != nil {
 		return in, err
 	}
@@ -60,37 +70,76 @@ func fill(in activate.Instance, ports map[string]int) activate.Instance {
 	return in
 }
 
-// choosePorts finds free ports. Another process may take one first: then the start fails, and the next attempt chooses again.
-func choosePorts(ctx context.Context, s activate.Spec) (map[string]int, error) {
+// portPool gives each instance port to one start only. A trial bind is not enough: a program binds its port some time after its
+// launch, and an armed one only when a client wakes it.
+type portPool struct {
+	mu        sync.Mutex        // guards what follows
+	taken     map[int]time.Time // by port: when it was chosen, or last seen in a start of the keeper
+	outgoing  int               // the kernel's first ephemeral port
+	refreshed time.Time
+}
+
+// refresh marks the ports of the keeper's starts as taken, which an earlier agent may have chosen. It frees those that are long unused.
+func (p *portPool) refresh(ctx context.Context, k *keeper.Client) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if now.Sub(p.refreshed) < portsRefresh {
+		return nil
+	}
+	starts, err := k.List(ctx)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(p.taken, func(_ int, at time.Time) bool { return now.Sub(at) > portKept })
+	for _, st := range starts {
+		for _, n := range st.Ports {
+			p.taken[n] = now
+		}
+	}
+	p.outgoing, p.refreshed = firstOutgoingPort(), now
+	return nil
+}
+
+// choose takes a free number for each port of s. A stranger may bind one first: then the start fails, and the next attempt chooses again.
+func (p *portPool) choose(ctx context.Context, s activate.Spec) (_ map[string]int, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ports := map[string]int{}
+	for _, name := range sortedPorts(s) {
+		if ports[name], err = p.find(ctx, s); err != nil {
+			return nil, fmt.Errorf("port %s: %w", name, err)
+		}
+		p.taken[ports[name]] = time.Now()
+	}
+	return ports, nil
+}
+
+// find returns a number that is neither taken, reserved nor bound. p.mu is held.
+func (p *portPool) find(ctx context.Context, s activate.Spec) (int, error) {
 	host := s.Host
 	if s.Launch.Own != "" { // such a program mostly listens on all addresses
 		host = ""
 	}
-	last, ports, chosen := min(lastInstancePort, firstOutgoingPort()-1), map[string]int{}, map[int]bool{}
-	for _, name := range sortedPorts(s) {
-		for try := 0; ports[name] == 0; try++ {
-			if try == portTries {
-				return nil, fmt.Errorf("port %s: no free number between %d and %d after %d tries", name, firstInstancePort, last, portTries)
-			}
-			n := firstInstancePort + rand.IntN(max(1, last-firstInstancePort+1))
-			if chosen[n] || s.Reserved != nil && s.Reserved(n) {
-				continue
-			}
-			l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(n)))
-			if err != nil {
-				if ctx.Err() != nil {
-					return nil, context.Cause(ctx)
-				}
-				if errors.Is(err, syscall.EADDRNOTAVAIL) {
-					return nil, fmt.Errorf("port %s: this node does not have the address %s", name, host)
-				}
-				continue
-			}
-			_ = l.Close()
-			ports[name], chosen[n] = n, true
+	for try := range portTries {
+		end := lastInstancePort + 1
+		if try < portTries/2 { // a tuned kernel may leave few numbers below its ephemeral ports
+			end = min(end, p.outgoing)
+		}
+		n := firstInstancePort + rand.IntN(end-firstInstancePort)
+		if _, taken := p.taken[n]; taken || s.Reserved != nil && s.Reserved(n) {
+			continue
+		}
+		switch err := activate.TryPort(ctx, host, n); {
+		case err == nil:
+			return n, nil
+		case ctx.Err() != nil:
+			return 0, context.Cause(ctx)
+		case errors.Is(err, syscall.EADDRNOTAVAIL):
+			return 0, fmt.Errorf("this node does not have the address %s", host)
 		}
 	}
-	return ports, nil
+	return 0, fmt.Errorf("no free number between %d and %d after %d tries", firstInstancePort, lastInstancePort, portTries)
 }
 
 // firstOutgoingPort returns the start of the kernel's ephemeral port range.
