@@ -22,35 +22,35 @@ type Address struct {
 // all. An address without instances holds its connections until there is one. ill has the keys of instances whose
 // health check fails; they are tried last. well says since when the other instances have been healthy.
 func Addresses(s *state.State, self string, ports map[string]int, ill map[string]string, well map[string]time.Time, now time.Time) []Address {
-	last := func(r state.Instance) bool {
+	last := func(r *state.Instance) bool {
 		since, seen := well[r.Key]
-		return ill[r.Key] != "" || r.Trial && (!seen || now.Before(callersAfter(r, since)))
+		return ill[r.Key] != "" || r.Trial && (!seen || now.Before(callersAfter(*r, since)))
 	}
 	all, asked := len(ports) == 0, slices.Collect(maps.Values(ports))
-	held := map[int][]state.Instance{}
+	held := map[int][]*state.Instance{}
 	for _, r := range s.Instances.Refs(self + "/") {
 		if !r.Spec.Floating {
 			continue
 		}
 		for _, n := range r.Spec.Ports {
 			if (all || slices.Contains(asked, n)) && keepsAddress(s, *r) {
-				held[n] = append(held[n], *r)
+				held[n] = append(held[n], r)
 			}
 		}
 	}
-	var out []Address
+	out := slices.Grow([]Address(nil), len(held))
 	for _, port := range slices.Sorted(maps.Keys(held)) {
 		if boundByItself(s, self, port) {
 			continue
 		}
 		at := held[port]
-		slices.SortStableFunc(at, func(a, b state.Instance) int {
+		slices.SortStableFunc(at, func(a, b *state.Instance) int {
 			return cmp.Or(rank(a, last)-rank(b, last), cmp.Compare(b.Claim, a.Claim))
 		})
-		a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(at[0], port)}
+		a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(*at[0], port)}
 		a.Path = at[0].Spec.Sockets[a.Name]
 		for _, r := range at {
-			if r.Phase == state.Active || r.Phase == state.Lost || wakes(r) { // the process of a lost instance may still run
+			if r.Phase == state.Active || r.Phase == state.Lost || wakes(*r) { // the process of a lost instance may still run
 				a.Instances = append(a.Instances, r.Key)
 			}
 		}
@@ -70,7 +70,7 @@ func wakes(r state.Instance) bool {
 func callersAfter(r state.Instance, well time.Time) time.Time { return well.Add(r.Update.Steady / 2) }
 
 // rank orders instances by preference: the newest generation first, then obsolete instances, then those for which last is true.
-func rank(r state.Instance, last func(state.Instance) bool) int {
+func rank(r *state.Instance, last func(*state.Instance) bool) int {
 	n := 0
 	if r.Obsolete {
 		n++

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -51,7 +52,8 @@ type Config struct {
 
 // Relay serves this node's side of all shared ports.
 type Relay struct {
-	cfg Config
+	cfg    Config
+	shared memo.Last[state.Table[state.Reservation], []state.Reservation] // few log entries change reservations
 
 	mu       sync.Mutex       // guards the fields below; held while a socket is opened or closed
 	ports    map[string]*port // that this node answers for others, by reservation key
@@ -112,15 +114,24 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 // wantedPorts returns the shared ports that a node should answer for others, by reservation key: those of services that
 // are active elsewhere and not here. An instance that is planned here counts as here, so that the port is free before
 // it starts.
-func wantedPorts(s *state.State, self string) map[string]state.Reservation {
+func wantedPorts(s *state.State, self string, shared []state.Reservation) map[string]state.Reservation {
 	wanted := map[string]state.Reservation{}
-	for _, key := range s.Numbers.Prefix("ports/") {
-		r := s.Reservations.At(key)
-		if isSharedPort(r) && len(targets(s, self, r)) > 0 {
-			wanted[key] = r
+	for _, r := range shared {
+		if len(targets(s, self, r)) > 0 {
+			wanted[r.Key()] = r
 		}
 	}
 	return wanted
+}
+
+// sharedPorts returns the reservations of shared ports.
+func sharedPorts(all state.Table[state.Reservation]) (shared []state.Reservation) {
+	for _, r := range all.All() {
+		if isSharedPort(r) {
+			shared = append(shared, r)
+		}
+	}
+	return shared
 }
 
 // targets are the instances elsewhere that answer at the port, those that sleep too, those of this node's zone first. There are
@@ -164,7 +175,7 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.cfg.Replica.State() // under the lock: never older than the State that Release was called for
-	wanted, host := wantedPorts(s, r.cfg.Node), s.Nodes.At(r.cfg.Node).Host
+	wanted, host := wantedPorts(s, r.cfg.Node, r.shared.Get(s.Reservations, sharedPorts)), s.Nodes.At(r.cfg.Node).Host
 	for key, have := range r.ports {
 		if want, ok := wanted[key]; !ok || want != have.r || host != have.host {
 			r.drop(key)

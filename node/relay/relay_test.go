@@ -68,7 +68,7 @@ func TestWhoRelaysASharedPort(t *testing.T) {
 		s := sharedState(tc.instances...)
 		var got []string
 		for _, self := range []string{"a", "b", "c"} {
-			if w := wantedPorts(s, self); len(w) == 1 {
+			if w := wantedPorts(s, self, sharedPorts(s.Reservations)); len(w) == 1 {
 				got = append(got, self)
 			} else if len(w) > 1 {
 				t.Errorf("%s: %s relays %v", name, self, w)
@@ -83,7 +83,7 @@ func TestWhoRelaysASharedPort(t *testing.T) {
 func TestRelayPrefersItsZone(t *testing.T) {
 	t.Parallel()
 	s := sharedState(inst("b", state.Active, false), inst("c", state.Active, false))
-	for _, r := range wantedPorts(s, "a") {
+	for _, r := range wantedPorts(s, "a", sharedPorts(s.Reservations)) {
 		if instances := targets(s, "a", r); len(instances) != 2 || instances[0].Node != "c" {
 			t.Errorf("got %v", instances)
 		}
