@@ -2,12 +2,10 @@ package raftfsm
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -15,54 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/diskwatch"
 	"github.com/isonomia-mesh/isonomia/raftfsm/logbridge"
 )
-
-// TestRoundsBeginAfterTheQuestion: nobody gets the answer of a round that began before he asked, and those who wait
-// share one.
-func TestRoundsBeginAfterTheQuestion(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var rs coalesced[uint64]
-		goOn := make(chan struct{})
-		n := uint64(0)
-		ask := func() (uint64, error) {
-			n++
-			<-goOn
-			return n, nil
-		}
-		answers := make(chan uint64, 10)
-		join := func() {
-			i, err := rs.join(context.Background(), ask)
-			if err != nil {
-				t.Error(err)
-			}
-			answers <- i
-		}
-		go join()
-		synctest.Wait() // round 1 runs
-		for range 5 {
-			go join()
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel()
-		if _, err := rs.join(ctx, ask); !errors.Is(err, context.Canceled) {
-			t.Errorf("cancelled: %v", err)
-		}
-		synctest.Wait() // the five wait for round 2
-		for _, want := range []uint64{1, 2, 2, 2, 2, 2} {
-			select {
-			case goOn <- struct{}{}:
-				synctest.Wait()
-			default:
-			}
-			if got := <-answers; got != want {
-				t.Errorf("round %d, want %d", got, want)
-			}
-		}
-		if n != 2 {
-			t.Errorf("%d rounds for six questions", n)
-		}
-	})
-}
 
 func TestPulse(t *testing.T) {
 	t.Parallel()

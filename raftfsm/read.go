@@ -26,7 +26,7 @@ func (n *Node) Read(ctx context.Context) (*state.State, error) {
 	for {
 		var a leaderAnswer
 		err := n.retry(ctx, func(ctx context.Context, _ role) (err error) {
-			a, err = n.readRounds.join(ctx, n.askLeader)
+			a, err = n.readRounds.Join(ctx, n.askLeader)
 			return err
 		})
 		switch {
@@ -56,7 +56,7 @@ func (n *Node) askLeader() (leaderAnswer, error) {
 	r, _ := n.roles.look()
 	switch {
 	case r.Leading:
-		s, err := n.askRounds.join(ctx, n.provenState)
+		s, err := n.askRounds.Join(ctx, n.provenState)
 		return leaderAnswer{state: s}, err
 	case r.Leader == "":
 		return leaderAnswer{}, errNoLeader
@@ -76,7 +76,7 @@ func (n *Node) askLeader() (leaderAnswer, error) {
 // HandleReadIndex is the leader's side of Config.LeaderIndex. It returns the index of its State once it has proved that
 // it still leads. Errors: ErrNotLeader.
 func (n *Node) HandleReadIndex(ctx context.Context) (uint64, error) {
-	s, err := n.askRounds.join(ctx, n.provenState)
+	s, err := n.askRounds.Join(ctx, n.provenState)
 	if err != nil {
 		return 0, err
 	}
@@ -119,7 +119,7 @@ func (n *Node) provenState() (*state.State, error) {
 // was in the log when the call began. Calls within the window share one Barrier. Errors: ErrNotLeader, or the
 // context's.
 func (n *Node) Prove(ctx context.Context, window time.Duration) error {
-	_, err := n.proofs.join(ctx, func() (none struct{}, err error) {
+	_, err := n.proofs.Join(ctx, func() (none struct{}, err error) {
 		ctx, cancel := context.WithTimeout(context.Background(), window+proveTime)
 		defer cancel()
 		idle(ctx, n.dead, nil, time.After(window))

@@ -1,4 +1,5 @@
-// Package wait waits for a deadline, a channel or the end of a context, whichever comes first.
+// Package wait waits for a deadline, a channel or the end of a context, whichever comes first. It also times retried
+// requests, and lets concurrent callers share one.
 package wait
 
 import (

@@ -1,13 +1,13 @@
-package raftfsm
+package wait
 
 import (
 	"context"
 	"sync"
 )
 
-// coalesced lets concurrent callers share one request, called a round. A caller that arrives during a round waits for
-// the next one, so that its answer is never older than its call.
-type coalesced[T any] struct {
+// Coalesced lets concurrent callers share one request, called a round. A caller that arrives during a round waits for
+// the next one, so that its answer is never older than its call. The zero value is ready.
+type Coalesced[T any] struct {
 	mu      sync.Mutex
 	running bool
 	next    *round[T] // nil when no caller waits for the next round
@@ -19,8 +19,8 @@ type round[T any] struct {
 	err    error
 }
 
-// join returns the result of a round that starts after this call. ask must have its own timeout.
-func (rs *coalesced[T]) join(ctx context.Context, ask func() (T, error)) (answer T, err error) {
+// Join returns the result of a round that starts after this call. ask must have its own timeout.
+func (rs *Coalesced[T]) Join(ctx context.Context, ask func() (T, error)) (answer T, err error) {
 	rs.mu.Lock()
 	if rs.next == nil {
 		rs.next = &round[T]{done: make(chan struct{})}
@@ -39,7 +39,7 @@ func (rs *coalesced[T]) join(ctx context.Context, ask func() (T, error)) (answer
 	}
 }
 
-func (rs *coalesced[T]) run(ask func() (T, error)) {
+func (rs *Coalesced[T]) run(ask func() (T, error)) {
 	for {
 		rs.mu.Lock()
 		now := rs.next
