@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -35,6 +36,8 @@ type instances struct {
 	lastActive memo.Last[state.Table[state.Instance], []string]
 	lastTraits memo.Last[state.Table[state.InstanceSpec], traits]
 	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one
+
+	owners wait.Coalesced[map[int][]stateName] // shares one scan of the state directories among concurrent preparations
 
 	memory   *disk.Memory
 	guarding sync.Mutex // held while the list of a package's readers is written; guards what follows

@@ -143,24 +143,46 @@ var parked = statedir.Owner{UID: math.MaxInt32, GID: math.MaxInt32}
 
 // parkFormer handles a reused user id: it gives the files of other systems' undeployed services with that id to parked. Those services get
 // their files back at their next start.
-func (i *instances) parkFormer(_ context.Context, s *state.State, r state.Instance) error {
+func (i *instances) parkFormer(ctx context.Context, s *state.State, r state.Instance) error {
 	systems, _ := os.ReadDir(i.dir.state("", ""))
-	for _, system := range systems {
-		if system.Name() == r.System || r.Spec.UID == 0 {
+	if r.Spec.UID == 0 || !slices.ContainsFunc(systems, func(e os.DirEntry) bool { return e.Name() != r.System }) {
+		return nil
+	}
+	owned, err := i.owners.Join(ctx, func() (map[int][]stateName, error) { return statesByOwner(i.dir), nil })
+	if err != nil {
+		return err
+	}
+	here := func(o state.Instance) bool {
+		return o.Node == r.Node && (o.Spec.UID == r.Spec.UID || o.Spec.User != "" && o.Phase.Alive())
+	}
+	for _, name := range owned[r.Spec.UID] {
+		if name.system == r.System || slices.ContainsFunc(s.ServiceInstances(name.system, name.service), here) {
 			continue
 		}
-		services, _ := os.ReadDir(i.dir.state(system.Name(), ""))
-		for _, service := range services {
-			dir := i.dir.state(system.Name(), service.Name())
-			here := func(o state.Instance) bool {
-				return o.Node == r.Node && (o.Spec.UID == r.Spec.UID || o.Spec.User != "" && o.Phase.Alive())
-			}
-			if o, _ := statedir.OwnerAt(dir); o != nil && o.UID == r.Spec.UID && !slices.ContainsFunc(s.ServiceInstances(system.Name(), service.Name()), here) {
-				if err := statedir.Adopt(dir, &parked); err != nil {
-					return err
-				}
+		dir := i.dir.state(name.system, name.service)
+		if o, _ := statedir.OwnerAt(dir); o != nil && o.UID == r.Spec.UID { // its service may have started since the scan
+			if err := statedir.Adopt(dir, &parked); err != nil {
+				return err
 			}
 		}
 	}
 	return nil
+}
+
+// stateName names the state directory of a service.
+type stateName struct{ system, service string }
+
+// statesByOwner returns the state directories of this node, by user id.
+func statesByOwner(dir paths) map[int][]stateName {
+	owned := map[int][]stateName{}
+	systems, _ := os.ReadDir(dir.state("", ""))
+	for _, system := range systems {
+		services, _ := os.ReadDir(dir.state(system.Name(), ""))
+		for _, service := range services {
+			if o, _ := statedir.OwnerAt(dir.state(system.Name(), service.Name())); o != nil {
+				owned[o.UID] = append(owned[o.UID], stateName{system.Name(), service.Name()})
+			}
+		}
+	}
+	return owned
 }
