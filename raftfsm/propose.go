@@ -90,7 +90,7 @@ func final(err error) bool {
 	return errors.Is(err, errRefused) || errors.Is(err, ErrClosed) || errors.As(err, &must)
 }
 
-// cut runs f with a context that ends as soon as a leader other than that of r is known.
+// cut runs f with a context that ends as soon as a leader other than that of r is known, or the node is closed.
 func (n *Node) cut(ctx context.Context, r role, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -105,6 +105,9 @@ func (n *Node) cut(ctx context.Context, r role, f func(context.Context) error) e
 			}
 			select {
 			case <-changed:
+			case <-n.dead:
+				cancel(ErrClosed)
+				return
 			case <-done:
 				return
 			}
