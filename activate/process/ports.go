@@ -70,7 +70,7 @@ func fill(in activate.Instance, ports map[string]int) activate.Instance {
 	return in
 }
 
-// portPool gives each instance port to one start only. A trial bind is not enough: a program binds its port some time after its
+// portPool gives each instance port to one start only. A trial bind is not enough. A program binds its port some time after its
 // launch, and an armed one only when a client wakes it.
 type portPool struct {
 	mu        sync.Mutex        // guards what follows
