@@ -248,7 +248,7 @@ func (m *machine) run(ctx context.Context, spaces []space, program string, args,
 	}
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(agentEnv(), env...)
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = 20 * time.Second // a concurrent fork of this process holds the pipes until its exec, which is late on a busy machine
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var stdout, stderr boundedBuffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
