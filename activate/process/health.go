@@ -250,7 +250,7 @@ func runProbe(ctx context.Context, cmd *exec.Cmd, pid int) error {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what it left in the background
 	}
 	switch {
-	case err == nil:
+	case err == nil, errors.Is(err, exec.ErrWaitDelay): // the exit status decides, even if the output is still open
 		return nil
 	case ctx.Err() != nil:
 		return fmt.Errorf("health command %q: no answer in time%s", cmd.Args[0], lastLine(out.b))

@@ -460,6 +460,16 @@ func TestAConnectionToItselfIsSeen(t *testing.T) {
 	}
 }
 
+func TestCommandProbePassesWhileItsOutputIsOpen(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	in := r.sh("a", "")
+	in.Spec.Health = &activate.Health{Command: []string{"/bin/sh", "-c", "sleep 1000 & exit 0"}, Timeout: time.Hour}
+	if err := r.Check(t.Context(), in); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestCommandProbeEndsWithItsChildren(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
