@@ -167,6 +167,9 @@ func (c *composer) reserve() {
 		if scope == state.PortShared && len(c.in.Model.IDs) > 0 {
 			takeAssigned(c)
 		}
+		if scope == state.PortPrivate {
+			takeServed(c)
+		}
 		for _, s := range c.services {
 			for _, r := range c.wanted(s) {
 				if _, have := c.reserved[r.Key()]; !have && r.Scope == scope {
@@ -196,6 +199,42 @@ func takeAssigned(c *composer) {
 			}
 		}
 	}
+}
+
+// takeServed gives each service without a private port the one at which it still serves on that node, if it is free and in range.
+// A move releases the port when it is planned. If a later generation takes the move back, the dependents still use that port.
+func takeServed(c *composer) {
+	for _, s := range c.services {
+		if len(s.Ports) == 0 {
+			continue
+		}
+		served := servedPorts(c.in.State, c.in.System, s.Name)
+		for _, r := range c.wanted(s) {
+			r.Number = served[r.Key()]
+			if _, have := c.reserved[r.Key()]; have || r.Number == 0 || r.Scope != state.PortPrivate || !c.in.rangeOf(r).Contains(r.Number) {
+				continue
+			}
+			if _, taken := c.numbers.takenFor(r, r.Number); !taken && !c.numbers.strangerHas(r, r.Number, slices.Values(c.where[s.Name])) {
+				c.take(r)
+			}
+		}
+	}
+}
+
+// servedPorts returns the private ports of a service's obsolete instances that are still active or sleeping, by reservation key.
+func servedPorts(s *state.State, system, service string) map[string]int {
+	ports := map[string]int{}
+	for _, in := range s.ServiceInstances(system, service) {
+		if !in.Obsolete || in.Phase != state.Active && in.Phase != state.Sleeping {
+			continue
+		}
+		for name, n := range in.Spec.Ports {
+			if in.Spec.Scopes[name] == state.PortPrivate {
+				ports[state.Reservation{System: system, Service: service, Name: name, Resource: "ports", Node: in.Node}.Key()] = n
+			}
+		}
+	}
+	return ports
 }
 
 // idOf returns the reservation, without its number, that a service needs of a resource on a node. A resource with a shared range has one for all nodes.

@@ -113,6 +113,24 @@ func TestRollbackGetsItsNumbersBack(t *testing.T) {
 	}
 }
 
+// TestOvertakenMoveKeepsItsPort deploys a move, and takes it back by another deploy before anything has stopped.
+func TestOvertakenMoveKeepsItsPort(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 2)
+	a := modeltest.Service("a", modeltest.Port)
+	here, there := a+modeltest.Pin(`a = ["n1"]`), a+modeltest.Pin(`a = ["n2"]`)
+	c.Run(here)
+	ports, was := c.Ports(), c.Instance("a")
+	c.Deploy(there)
+	c.Run(here)
+	if got := c.Ports(); got != ports {
+		t.Errorf("got %s, had %s", got, ports)
+	}
+	if got := c.Instance("a"); got.Key != was.Key || got.Claim != was.Claim {
+		t.Error("the service was restarted")
+	}
+}
+
 // TestSystemsRace: two systems planned on one State; the second to commit is stale if it wants a number of the first.
 func TestSystemsRace(t *testing.T) {
 	t.Parallel()
