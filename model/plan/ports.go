@@ -209,12 +209,12 @@ func takeServed(c *composer) {
 			continue
 		}
 		served := servedPorts(c.in.State, c.in.System, s.Name)
+		if len(served) == 0 {
+			continue
+		}
 		for _, r := range c.wanted(s) {
 			r.Number = served[r.Key()]
-			if _, have := c.reserved[r.Key()]; have || r.Number == 0 || r.Scope != state.PortPrivate || !c.in.rangeOf(r).Contains(r.Number) {
-				continue
-			}
-			if _, taken := c.numbers.takenFor(r, r.Number); !taken && !c.numbers.strangerHas(r, r.Number, slices.Values(c.where[s.Name])) {
+			if _, have := c.reserved[r.Key()]; !have && r.Number != 0 && r.Scope == state.PortPrivate && mayKeep(c, r, r.Number) {
 				c.take(r)
 			}
 		}
@@ -339,16 +339,19 @@ func (c *composer) keepNumbers(s *config.Service) {
 		if preferred, set := c.preferred[w.Key()]; set {
 			have, ok = preferred, true
 		}
-		if !ok || have.Scope != w.Scope {
-			continue
-		}
-		if w.Scope == state.PortFixed && have.Number != w.Number || w.Scope != state.PortFixed && !c.in.rangeOf(w).Contains(have.Number) {
-			continue
-		}
-		if _, taken := c.numbers.takenFor(w, have.Number); !taken && !c.numbers.strangerHas(w, have.Number, slices.Values(c.where[s.Name])) { // else it gets a new one
+		if ok && have.Scope == w.Scope && mayKeep(c, w, have.Number) { // else it gets a new one
 			c.take(have)
 		}
 	}
+}
+
+// mayKeep reports whether the wanted reservation w can have its former number n: the model allows it, and it is free.
+func mayKeep(c *composer, w state.Reservation, n int) bool {
+	if w.Scope == state.PortFixed && n != w.Number || w.Scope != state.PortFixed && !c.in.rangeOf(w).Contains(n) {
+		return false
+	}
+	_, taken := c.numbers.takenFor(w, n)
+	return !taken && !c.numbers.strangerHas(w, n, slices.Values(c.where[w.Service]))
 }
 
 func (in Compose) rangeOf(r state.Reservation) ids.Range {
