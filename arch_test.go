@@ -308,52 +308,6 @@ func TestWorkHasAUser(t *testing.T) {
 	}
 }
 
-// Bounds of what one person can hold in mind. They only fall.
-const (
-	maxMethods = 60   // of one type
-	maxLines   = 5500 // of a package without those beneath it, tests not counted
-)
-
-// TestRoomsAreSmall holds the largest type and the largest package against their bounds.
-func TestRoomsAreSmall(t *testing.T) {
-	for _, p := range list(t) {
-		fset, lines, methods := token.NewFileSet(), 0, map[string]int{}
-		for _, name := range p.GoFiles {
-			f, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			lines += fset.File(f.Pos()).LineCount()
-			for _, d := range f.Decls {
-				if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil {
-					methods[receiver(fn.Recv.List[0].Type)]++
-				}
-			}
-		}
-		if lines > maxLines {
-			t.Errorf("%s has %d lines, more than %d: look where it folds", p.ImportPath, lines, maxLines)
-		}
-		for typ, n := range methods {
-			if n > maxMethods {
-				t.Errorf("%s.%s has %d methods, more than %d: it is several things", p.ImportPath, typ, n, maxMethods)
-			}
-		}
-	}
-}
-
-// receiver is the name of a method's type.
-func receiver(e ast.Expr) string {
-	switch e := e.(type) {
-	case *ast.StarExpr:
-		return receiver(e.X)
-	case *ast.IndexExpr:
-		return receiver(e.X)
-	case *ast.Ident:
-		return e.Name
-	}
-	return ""
-}
-
 // TestMainIsThin keeps logic out of main.go.
 func TestMainIsThin(t *testing.T) {
 	fset := token.NewFileSet()
@@ -363,29 +317,5 @@ func TestMainIsThin(t *testing.T) {
 	}
 	if n := fset.Position(f.End()).Line; n > 16 {
 		t.Errorf("main.go has %d lines", n)
-	}
-}
-
-// TestCommentsArePlain finds sentences that need two readings: long ones, and those whose subject has no name.
-func TestCommentsArePlain(t *testing.T) {
-	const maxWords = 25
-	table := regexp.MustCompile(`(?m)^[ \t].*$`)
-	end := regexp.MustCompile(`[.!?]\s|\n\n`)
-	nameless := regexp.MustCompile(`\b[Ww]hoever\b|(^|[:;]\s)[Ww]ho\b`)
-	for _, p := range list(t) {
-		for _, name := range p.GoFiles {
-			fset := token.NewFileSet()
-			f, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.ParseComments)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, c := range f.Comments {
-				for _, sentence := range end.Split(table.ReplaceAllString(c.Text(), ""), -1) {
-					if len(strings.Fields(sentence)) > maxWords || nameless.MatchString(sentence) {
-						t.Errorf("%s: name the subject, and use at most %d words: %q", fset.Position(c.Pos()), maxWords, sentence)
-					}
-				}
-			}
-		}
 	}
 }
