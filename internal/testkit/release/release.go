@@ -1,0 +1,99 @@
+// Package release gives tests the source tree and the program of each release. Both come from the git history of this
+// checkout, and are cached in $ISONOMIA_RELEASES, or else in the temporary directory.
+package release
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+// A Release is named by its commit.
+type Release string
+
+// The releases.
+const (
+	First  Release = "1ccab31"
+	Second Release = "85000fe"
+	Latest         = Second
+)
+
+// All returns the releases, oldest first.
+func All() []Release { return []Release{First, Second} }
+
+// Source returns the directory of the release's source tree. Tests share it, and must not change it.
+func (r Release) Source(t testing.TB) string {
+	t.Helper()
+	return r.cached(t, "src", func(path string) {
+		root, err := run("", "git", "rev-parse", "--show-toplevel")
+		if err == nil {
+			_, err = run(root, "git", "archive", "--prefix=src/", "-o", path+".tar", string(r))
+		}
+		if err != nil {
+			testkit.Missing(t, "release %s needs git and the whole history of this repository: %v", r, err)
+		}
+		if _, err := run(filepath.Dir(path), "tar", "-xf", path+".tar"); err != nil {
+			t.Fatalf("unpack release %s: %v", r, err)
+		}
+	})
+}
+
+// Program returns the path of the release's program.
+func (r Release) Program(t testing.TB) string {
+	t.Helper()
+	source := r.Source(t)
+	return r.cached(t, "isonomia", func(path string) {
+		if _, err := run(source, "go", "build", "-trimpath", "-buildvcs=false", "-o", path, "."); err != nil {
+			t.Fatalf("build release %s: %v", r, err)
+		}
+	})
+}
+
+// cached returns the path of an entry of the cache. If it is missing, one test process calls create with a path of the
+// same name in a scratch directory, and the others wait.
+func (r Release) cached(t testing.TB, name string, create func(path string)) string {
+	t.Helper()
+	check := func(err error) {
+		if err != nil {
+			t.Fatalf("cache release %s: %v", r, err)
+		}
+	}
+	cache, err := filepath.Abs(cmp.Or(os.Getenv("ISONOMIA_RELEASES"), filepath.Join(os.TempDir(), "isonomia-releases")))
+	check(err)
+	dir := filepath.Join(cache, string(r))
+	check(os.MkdirAll(dir, 0o755))
+	lock, err := os.Open(dir)
+	check(err)
+	defer lock.Close()
+	check(unix.Flock(int(lock.Fd()), unix.LOCK_EX))
+
+	path := filepath.Join(dir, name)
+	if _, err := os.Stat(path); err == nil {
+		return path
+	}
+	scratch, err := os.MkdirTemp(dir, "part")
+	check(err)
+	defer os.RemoveAll(scratch)
+	create(filepath.Join(scratch, name))
+	check(os.Rename(filepath.Join(scratch, name), path))
+	return path
+}
+
+func run(dir string, command ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0"), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", strings.Join(command, " "), err, &stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
