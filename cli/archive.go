@@ -147,10 +147,11 @@ func newCheckCommand(c *console) *cobra.Command {
 		Short: "Check stored packages and snapshots, and repair damaged ones",
 		Long: "Every node reads all packages and snapshots in its store and compares them with their checksums. Damaged ones are\n" +
 			"set aside and fetched again from other nodes.\n\n" +
-			"With --restore the newest snapshot of each service is also restored, into a temporary directory. That\n" +
-			"proves that it can be used. Databases on servers are only read.\n\n" +
+			"With --restore the newest snapshot of each service is also restored into a temporary directory, if its data are files.\n" +
+			"Snapshots of PostgreSQL, MariaDB, Dysnomia modules and undeployed services are only read: for those, exit code 0\n" +
+			"does not show that they can be restored.\n\n" +
 			"The exit code is 1 if anything was damaged, even if it was repaired: replace a disk that damages files. It is also 1\n" +
-			"if a node could not be asked.",
+			"if a node could not be asked, or a test restore failed.",
 		Example:           "  isonomia check\n  isonomia check --restore\n  isonomia check --json | jq '.[].problems'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -193,7 +194,7 @@ func newCheckCommand(c *console) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also restore the newest snapshot of each service into a temporary directory, as a test")
+	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also test-restore the newest snapshot of each service whose data are files (not PostgreSQL or MariaDB)")
 	return cmd
 }
 
