@@ -173,24 +173,35 @@ func (m *Module) ensure(in activate.Instance, dirs []string) error {
 		return err
 	}
 	defer root.Close()
+	owner, err := statedir.OwnerOf(in.Spec)
+	if err != nil {
+		return err
+	}
 	for _, d := range dirs {
-		if _, err := root.Stat(d); err == nil {
-			continue
-		}
-		if err := root.MkdirAll(d, 0o770); err != nil {
+		if err := makeShared(root, d, owner); err != nil {
 			return fmt.Errorf("make state directory %q: %w", d, err)
-		}
-		owner, err := statedir.OwnerOf(in.Spec)
-		if err != nil {
-			return err
-		}
-		if owner != nil {
-			if err := root.Lchown(d, owner.UID, owner.GID); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
+}
+
+// makeShared creates dir and its parents where they are missing, writable for the owner's group whatever the umask.
+func makeShared(root *os.Root, dir string, owner *statedir.Owner) error {
+	if _, err := root.Stat(dir); !errors.Is(err, fs.ErrNotExist) || dir == "." {
+		return err
+	}
+	if err := makeShared(root, filepath.Dir(dir), owner); err != nil {
+		return err
+	}
+	if err := root.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	if owner != nil {
+		if err := root.Lchown(dir, owner.UID, owner.GID); err != nil {
+			return err
+		}
+	}
+	return root.Chmod(dir, 0o770|fs.ModeSetgid)
 }
 
 // show makes the view anew and the target a link to it.
@@ -291,7 +302,7 @@ func (m *Module) Dump(_ context.Context, in activate.Instance, _ string, final b
 	return activate.Payload{Dir: dir, Facts: facts, Left: left, Ownership: true, Live: live}, err
 }
 
-// Load puts the payload's directory in the place of the state, with the owners and modes that it has.
+// Load puts the payload's directory in the place of the state, with the owners and modes that it has, if they are this fileset's.
 func (m *Module) Load(_ context.Context, in activate.Instance, p activate.Payload) error {
 	owner, err := statedir.OwnerOf(in.Spec)
 	if err != nil {
@@ -303,6 +314,9 @@ func (m *Module) Load(_ context.Context, in activate.Instance, p activate.Payloa
 	}
 	return m.Directory.Load(in, counted(p), false, func(dir string) error {
 		if err := statedir.Take(p.Dir, dir); err != nil {
+			return err
+		}
+		if err := statedir.GiveIfForeign(dir, owner); err != nil {
 			return err
 		}
 		for _, d := range dirs {

@@ -179,7 +179,23 @@ func Share(dir string, owner *Owner) error {
 
 // Give gives everything in dir to owner, readable and writable for its group. Directories get the setgid bit. Symbolic
 // links are not followed. If owner is nil, only the modes are changed.
-func Give(dir string, owner *Owner) error {
+func Give(dir string, owner *Owner) error { return give(dir, owner, 0) }
+
+// GiveIfForeign is Give for a directory that owner does not own: it comes from an archive, or from a time when the services had
+// other ids. Nothing says then which dependent wrote a file, so all get access through the group. The permissions of others stay.
+func GiveIfForeign(dir string, owner *Owner) error {
+	if owner == nil {
+		return nil
+	}
+	top, err := os.Lstat(dir)
+	if err != nil || ownerOf(top).UID == owner.UID {
+		return err
+	}
+	return give(dir, owner, unix.S_IRWXO)
+}
+
+// give is Give, but leaves the permission bits in keep as they are.
+func give(dir string, owner *Owner, keep uint32) error {
 	err := Walk(dir, func(e *Entry) error {
 		mode := e.Mode & 0o700
 		switch e.Mode & unix.S_IFMT {
@@ -201,10 +217,14 @@ func Give(dir string, owner *Owner) error {
 		if owner != nil {
 			err = f.Chown(owner.UID, owner.GID)
 		}
-		return errors.Join(err, unix.Fchmod(int(f.Fd()), mode))
+		return errors.Join(err, unix.Fchmod(int(f.Fd()), mode|e.Mode&keep))
 	})
 	if err != nil {
 		return err
 	}
-	return errors.Join(owner.own(dir), os.Chmod(dir, 0o770|fs.ModeSetgid))
+	top, err := os.Lstat(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(owner.own(dir), os.Chmod(dir, 0o770|fs.ModeSetgid|top.Mode()&fs.FileMode(keep)))
 }
