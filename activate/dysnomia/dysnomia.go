@@ -9,6 +9,7 @@
 //
 //	component/ID/SERVICE    a link to a package: the COMPONENT
 //	dysnomia                $DYSNOMIA_STATEDIR: the modules' own marks and snapshots
+//	restored                digests of the snapshot that was last restored, and of the result
 package dysnomia
 
 import (
@@ -506,10 +507,10 @@ func (w *work) replace(ctx context.Context, p activate.Payload, unused bool) err
 	}
 	defer os.RemoveAll(private)
 	kept := filepath.Join(private, "snapshot")
-	before, err := w.snapshot(ctx)
+	before, err := w.current(ctx)
 	if err == nil {
 		dir, _ := w.snapshots()
-		err = statedir.Take(filepath.Join(dir, before), kept)
+		err = statedir.Take(filepath.Join(dir, before.name), kept)
 	}
 	if err != nil && !unused {
 		return fmt.Errorf("keep the state of before: %w", err)
@@ -518,15 +519,15 @@ func (w *work) replace(ctx context.Context, p activate.Payload, unused bool) err
 	if id == "" || id != filepath.Base(id) {
 		id = "imported"
 	}
-	now := ""
-	if err = w.restore(ctx, p.Dir, id); err == nil {
-		now, err = w.snapshot(ctx)
+	wanted, err := identify(p.Dir, id)
+	if err != nil {
+		return err
 	}
-	if err == nil && now != id && now == before {
-		err = fmt.Errorf("module %s has restored nothing: its state is what it was", name(w.in))
+	if err = w.restore(ctx, p.Dir, id); err == nil {
+		err = w.checkRestored(ctx, before, wanted)
 	}
 	if err != nil && !unused {
-		err = errors.Join(err, w.restore(ctx, kept, before))
+		err = errors.Join(err, w.restore(ctx, kept, before.name))
 	}
 	return err
 }

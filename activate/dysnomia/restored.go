@@ -1,0 +1,86 @@
+package dysnomia
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+)
+
+// minHashDigits is the length of an MD5 sum, the shortest hash that modules name snapshots by.
+const minHashDigits = 32
+
+// identity tells snapshots apart. The name alone does not: it may be a revision or a time, which can recur with other data.
+type identity struct{ name, digest string }
+
+// same reports whether two snapshots are known to hold the same data. A module's own hash counts too: it may leave out a dump's date.
+func (a identity) same(b identity) bool {
+	isHash := len(a.name) >= minHashDigits && strings.Trim(a.name, "0123456789abcdef") == ""
+	return a.digest == b.digest || isHash && a.name == b.name
+}
+
+// identify hashes the paths, contents and link targets of the snapshot in dir.
+func identify(dir, name string) (identity, error) {
+	sum := sha256.New()
+	err := statedir.Walk(dir, func(e *statedir.Entry) error {
+		fmt.Fprintf(sum, "%q", e.Path)
+		switch {
+		case e.Is(syscall.S_IFLNK):
+			to, err := os.Readlink(filepath.Join(dir, e.Path))
+			fmt.Fprintf(sum, "->%q", to)
+			return err
+		case e.Is(syscall.S_IFREG):
+			f, err := e.Open()
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			fmt.Fprintf(sum, "%d:", e.Size)
+			_, err = io.Copy(sum, f)
+			return err
+		}
+		return nil
+	})
+	return identity{name, hex.EncodeToString(sum.Sum(nil))}, err
+}
+
+// current has the module take a snapshot, and identifies it.
+func (w *work) current(ctx context.Context) (identity, error) {
+	name, err := w.snapshot(ctx)
+	if err != nil {
+		return identity{}, err
+	}
+	dir, _ := w.snapshots()
+	return identify(filepath.Join(dir, name), name)
+}
+
+// checkRestored returns an error if a restore left the state as it was, although it should have changed it.
+// A restored state need not dump to the same bytes again, so the result is recorded: the same restore may be repeated.
+func (w *work) checkRestored(ctx context.Context, before, wanted identity) error {
+	now, err := w.current(ctx)
+	if err != nil {
+		return err
+	}
+	record, result := filepath.Join(w.in.StateDir, "restored"), wanted.digest+" "+now.digest
+	last, _ := os.ReadFile(record) // there is none before the first restore
+	if now.same(before) && !now.same(wanted) && string(last) != result {
+		wait.For(ctx, time.Second) // dumps that contain the time are equal only within a second, which proves nothing
+		if now, err = w.current(ctx); err != nil {
+			return err
+		}
+		if now.same(before) {
+			return fmt.Errorf("module %s has restored nothing: its state is what it was", name(w.in))
+		}
+	}
+	return durable.WriteFile(record, []byte(result), 0o600)
+}
