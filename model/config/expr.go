@@ -37,6 +37,7 @@ type Scope struct {
 	// PortTexts, unless nil, are the values of self.port.NAME instead of Ports: the numbers are known only when the
 	// instance starts.
 	PortTexts map[string]string
+	Edition   Edition // of the model
 }
 
 // DepScope is one instance of a dependency.
@@ -110,6 +111,7 @@ func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Repo
 	if len(references) > 0 {
 		scope.names().checkAll(references, rep)
 		mentioned = mentions(expr)
+		mentioned.urls = mentioned.urls || scope.Edition == FirstEdition // a Subversion repository had one from the start
 	}
 	if !rep.Result().HasErrors() {
 		run(scope.context(references, mentioned), rep)

@@ -27,6 +27,7 @@ type Model struct {
 	Inventory    map[string]*NodeDecl // by node name: from inventories; Nodes overrides it
 	IDs          map[string]IDRanges  // by resource: "ports", "uids"; absent means the defaults
 	Distribution Distribution
+	Edition      Edition
 }
 
 // Service finds a service by name; nil if the model has none of that name.

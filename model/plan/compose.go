@@ -300,7 +300,9 @@ func (c *composer) resolve(s *config.Service) {
 		if r.Spec.Restarted = c.restarted(r); c.in.Restart.of(r) {
 			r.Args = c.in.Restart.Args
 		}
-		if r.OnDemand = onDemand(c.in.State, s); c.updates(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
+		if r.OnDemand = onDemand(c.in.State, s); c.firstEdition() && r.OnDemand == nil {
+			c.asFirstEdition(s, &r)
+		} else if c.updates(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
 			c.forUpdates(s, &r, deps)
 		}
 		c.checkOnDemand(s, r)
@@ -410,7 +412,7 @@ func (c *composer) scope(s *config.Service, node string) config.Scope {
 	n := c.in.State.Nodes.At(node)
 	ports, _ := c.portNumbers(s, node)
 	sc := config.Scope{Host: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
-		Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Credentials: s.Run != nil && len(s.Run.Secrets) > 0}
+		Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
 	for _, links := range []map[string]string{s.ConnectsTo, s.DependsOn} {
 		for alias, target := range links {
 			sc.Deps[alias] = c.depScopes(s.Name, target, node)
@@ -452,7 +454,9 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 		}
 	}
 	all := typ.Values(t.Name, stateDir, settings)
-	if c.in.State.Version >= 3 && typ.HasLogin() {
+	if c.firstEdition() {
+		delete(all, "password") // like logins, this output came later
+	} else if c.in.State.Version >= 3 && typ.HasLogin() {
 		all[types.LoginURL] = typ.URL(t.Name, user, c.in.State.Nodes.At(id).Host, state.SecretPlaceholder(state.LoginSecret(t.Name, user)), settings)
 	}
 	for _, o := range typ.Outputs {
@@ -522,7 +526,7 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 		sp.Settings = settings
 	}
 	var diags config.Diagnostics
-	if sp.Secrets, diags = given(s, sp, c.secrets, c.in.State.Version >= 3); len(sp.Secrets) > 0 && c.in.State.Version < 3 {
+	if sp.Secrets, diags = given(s, sp, c.secrets, c.in.State.Version >= 3 && !c.firstEdition()); len(sp.Secrets) > 0 && c.in.State.Version < 3 {
 		c.fail(s.Range, fmt.Sprintf("service %q cannot be given secrets yet", s.Name), upgradeHint)
 	}
 	c.diags = append(c.diags, diags...)

@@ -81,7 +81,7 @@ func dependents(m *config.Model, services []string) []string {
 // Halting returns the plan that stops services of the newest intent together with their dependents, or starts some
 // together with their dependencies.
 func Halting(parse config.Parser, s *state.State, in state.Intent, services []string, on bool) (Plan, config.Diagnostics) {
-	m, diags := parseIntent(parse, in)
+	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return Plan{}, diags
 	}
@@ -102,7 +102,7 @@ func Halting(parse config.Parser, s *state.State, in state.Intent, services []st
 
 // Scaling returns the plan that gives a service of the newest intent another number of instances.
 func Scaling(parse config.Parser, s *state.State, in state.Intent, service string, n int) (Plan, config.Diagnostics) {
-	m, diags := parseIntent(parse, in)
+	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return Plan{}, diags
 	}

@@ -483,6 +483,8 @@ func (c *composer) refusal(s *config.Service, id string) string {
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
 		return "it runs no systemd, or its agent is not root"
+	case n.HasOldKeeper() && needsCurrentKeeper(s) && !(c.in.Adapt && c.in.isThere(s, id)):
+		return oldKeeper(n.Name)
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return `its agent is not root, or may not mount: container images and ports with "to" need that`
 	case !c.declares(n.Name):
@@ -601,6 +603,10 @@ func (c *composer) askedOf(s *config.Service) string {
 	present := c.sick
 	if asked, some := asks(s); some {
 		fmt.Fprintf(&b, " rights %s %v", s.Type, asked)
+		present = c.nodes
+	}
+	if needsCurrentKeeper(s) && slices.ContainsFunc(c.nodes, func(id string) bool { return c.in.State.Nodes.At(id).HasOldKeeper() }) {
+		b.WriteString(" keeper")
 		present = c.nodes
 	}
 	if needsRootAgent(s) {

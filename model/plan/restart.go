@@ -28,7 +28,7 @@ func (r *Restart) names(service string) bool { return r != nil && slices.Contain
 
 // Restarting returns the plan that starts instances of the newest intent anew.
 func Restarting(parse config.Parser, s *state.State, in state.Intent, what Restart) (Plan, config.Diagnostics) {
-	m, diags := parseIntent(parse, in)
+	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return Plan{}, diags
 	}

@@ -89,7 +89,11 @@ func (p *Plan) tellUnheld(s *state.State) []string {
 	}
 	var out []string
 	for _, node := range state.SortedKeys(free) {
-		out = append(out, fmt.Sprintf("%s cannot limit the %s of services: its agent cannot create the control groups", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and ")))
+		why := "its agent cannot create the control groups"
+		if n, _ := s.NodeByName(node); n.HasOldKeeper() {
+			why = oldKeeper(node)
+		}
+		out = append(out, fmt.Sprintf("%s cannot limit the %s of services: %s", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and "), why))
 	}
 	return out
 }

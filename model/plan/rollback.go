@@ -33,7 +33,7 @@ func adjustment(s *state.State, in state.Intent, m Manifest) Plan {
 
 // ComposeIntent composes an intent's source again on the nodes that are left.
 func ComposeIntent(parse config.Parser, s *state.State, in state.Intent) (Manifest, config.Diagnostics) {
-	m, diags := parseIntent(parse, in)
+	m, diags := StoredModel(parse, s, in)
 	if diags.HasErrors() {
 		return Manifest{}, diags
 	}
@@ -43,14 +43,6 @@ func ComposeIntent(parse config.Parser, s *state.State, in state.Intent) (Manife
 // composeParsed returns the Compose that adapts an intent to the present nodes.
 func composeParsed(s *state.State, in state.Intent, m *config.Model) Compose {
 	return Compose{State: s, System: in.System, Model: m, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled, Adapt: true}
-}
-
-// parseIntent parses an intent's source. A rollback to an empty system has no source, and gives an empty model.
-func parseIntent(parse config.Parser, in state.Intent) (*config.Model, config.Diagnostics) {
-	if len(in.Source.Files) == 0 {
-		return &config.Model{}, nil
-	}
-	return parse(in.Source)
 }
 
 // ComposeRollback returns the manifest of a settled intent. It has exactly the old instances if all their nodes are up,
@@ -66,7 +58,7 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	}
 	specs, complete := IntentInstances(s, in)
 	specs = withoutJobs(specs)
-	m, diags := parseIntent(config.ParseKnown, in)
+	m, diags := StoredModel(config.ParseKnown, s, in)
 	if diags.HasErrors() {
 		return Manifest{}, diags
 	}

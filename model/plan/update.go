@@ -107,7 +107,7 @@ func placeOf(d state.InstanceSpec) string {
 // float lets a process listen on ports that its node chooses at each start. The program must get all its port numbers
 // from the model, unmodified. Otherwise it binds the reserved numbers itself.
 func (c *composer) float(s *config.Service, r *state.InstanceSpec) {
-	if len(s.Ports) == 0 || s.Run == nil || slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Bound }) {
+	if len(s.Ports) == 0 || s.Run == nil || slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Bound }) || c.bindsItself(*r) {
 		return
 	}
 	sc := c.scope(s, r.Node)

@@ -19,7 +19,15 @@ const (
 	AttrAllows   = "allows"    // capabilities and paths that services may have there, with commas between; or None
 	AttrImages   = "images"    // "yes" if it can run container images and programs with Launch.Own, else "no"
 	AttrLacks    = "lacks"     // programs that services required and that are missing, separated by commas
+	AttrKeeper   = "keeper"    // OldKeeper, or absent
 )
+
+// OldKeeper is the value of AttrKeeper while a node has the keeper of the first release. That keeper starts and stops
+// processes, but holds no addresses, enforces no limits and cannot be replaced in place.
+const OldKeeper = "old"
+
+// HasOldKeeper reports whether the node announces OldKeeper.
+func (n Node) HasOldKeeper() bool { return n.Attributes[AttrKeeper] == OldKeeper }
 
 // None is the value of AttrLimits, AttrDysnomia, AttrServers and AttrAllows for an empty list.
 const None = "none"

@@ -84,7 +84,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
 			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root, LinkDirs: linkDirs(i.cfg.Allowed)},
 		Settings: r.Spec.Settings}
-	if !types.Runs(r.Spec.Type) { // only the modules of databases read it
+	if !types.Runs(r.Spec.Type) && !plan.IsFirstEdition(r) { // only databases read it; clients in the first edition were told none
 		in.Credential = s.Credential(r.System, r.Service)
 	}
 	if after, ever := plan.RestartAfter(r); ever {

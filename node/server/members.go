@@ -54,7 +54,7 @@ func (n *members) getInfrastructure(r *http.Request) (any, error) {
 	system := systemOf(r.URL.Query().Get("system"))
 	var m *config.Model
 	if in, ok := s.Intent(system, s.Systems.At(system).Intent); ok && len(in.Source.Files) > 0 {
-		parsed, diags := ParseModel(in.Source)
+		parsed, diags := plan.StoredModel(ParseModel, s, in)
 		if diags.HasErrors() {
 			return nil, invalid(diags, in.Source)
 		}

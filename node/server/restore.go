@@ -41,7 +41,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 		return change{}, err
 	}
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
-	parsed, diags := ParseModel(in.Source)
+	parsed, diags := plan.StoredModel(ParseModel, s, in)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, in.Source)
 	}

@@ -1,0 +1,162 @@
+package plan
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// No release wrote the edition into its intents, but their instances show it: the first edition has keys of its own.
+// It is still composed with those keys, so the evidence survives a failover, and members with the first release compute
+// the same plans.
+
+// NewEdition returns the edition of a model that is deployed now. Any member may have to compose it again.
+func NewEdition(s *state.State) config.Edition {
+	for _, n := range s.Nodes.All() {
+		if n.StateMax == 1 && !n.Left && !n.Removed {
+			return config.FirstEdition
+		}
+	}
+	return config.CurrentEdition
+}
+
+// StoredModel parses an intent's source by the rules that it was deployed with. An intent that undeploys everything has
+// no source, and gives an empty model.
+func StoredModel(parse config.Parser, s *state.State, in state.Intent) (*config.Model, config.Diagnostics) {
+	if len(in.Source.Files) == 0 {
+		return &config.Model{}, nil
+	}
+	current, diags := parse(in.Source)
+	had := firstEditionInstances(s, in)
+	if len(had) == 0 {
+		return current, diags
+	}
+	// A later deployment that changed no instance has the old keys, too. Its text may need the later rules.
+	first, firstDiags := config.FirstEdition.Parse(parse, in.Source)
+	if first == nil || current != nil && reproduced(s, in, current, had) > reproduced(s, in, first, had) {
+		return current, diags
+	}
+	return first, firstDiags
+}
+
+// firstEditionInstances returns the newest instances that each service of an intent has had; a service may be waiting for
+// a node now. It returns nil if one of them is of a later edition.
+func firstEditionInstances(s *state.State, in state.Intent) (had []state.InstanceSpec) {
+	keys, _ := s.Manifest(in.System, in.Last)
+	newest := map[string]uint64{} // generation, by service
+	for n := in.Last; ; n-- {
+		for _, key := range keys {
+			r, kept := s.Specs.Get(key)
+			switch {
+			case !kept || newest[r.Service] > n:
+			case !IsFirstEdition(r):
+				return nil
+			default:
+				had, newest[r.Service] = append(had, r), n
+			}
+		}
+		if before, kept := s.Generation(in.System, n-1); !kept || before.Intent != in.Number {
+			return had
+		}
+		g, _ := s.Generation(in.System, n)
+		keys = g.Gone
+	}
+}
+
+// reproduced counts how many of these instances of the first edition a model gives if all nodes are up.
+func reproduced(s *state.State, in state.Intent, m *config.Model, instances []state.InstanceSpec) (count int) {
+	then := *s
+	then.Version = 1
+	for id, n := range s.Nodes.All() {
+		n.Down, n.Draining, n.Left = false, false, false
+		then.Nodes = then.Nodes.Set(id, n)
+	}
+	again := composeParsed(&then, in, m)
+	again.Prefer = instances
+	manifest, diags := again.Run()
+	if diags.HasErrors() {
+		return 0
+	}
+	values := func(r state.InstanceSpec) string {
+		r.DependsOn = nil // keys, which differ between editions
+		return instanceID(r)
+	}
+	given := map[string]bool{}
+	for _, r := range manifest.Instances {
+		given[values(r)] = true
+	}
+	for _, r := range instances {
+		if given[values(r)] {
+			count++
+		}
+	}
+	return count
+}
+
+// IsFirstEdition reports whether an instance was composed by the rules of the first edition.
+func IsFirstEdition(r state.InstanceSpec) bool { return r.Key == firstKey(r) }
+
+func (c *composer) firstEdition() bool { return c.in.Model.Edition == config.FirstEdition }
+
+// firstTypes are the types of the first edition.
+var firstTypes = []string{types.Process, types.SQLite, types.Fileset, types.PostgreSQL, types.MySQL, types.Git, types.Subversion, types.Redis}
+
+// asFirstEdition completes an instance of the first edition. It refuses what the first release could not read from the log.
+func (c *composer) asFirstEdition(s *config.Service, r *state.InstanceSpec) {
+	r.Key, r.Copies, r.Guest = firstKey(*r), "", ""
+	var known state.InstanceSpec
+	if json.Unmarshal(firstEncoding(*r), &known) != nil || instanceID(known) != instanceID(*r) || !slices.Contains(firstTypes, s.Type) {
+		c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
+	}
+}
+
+func firstKey(r state.InstanceSpec) string {
+	sum := sha256.Sum256(firstEncoding(r))
+	return state.InstanceKey(r.Node, hex.EncodeToString(sum[:12]))
+}
+
+// firstEncoding returns the bytes that the first release hashed for a key. Never change it.
+func firstEncoding(r state.InstanceSpec) []byte {
+	type health struct {
+		HTTP              string
+		TCP               bool
+		Command           []string
+		Port              string
+		Interval, Timeout time.Duration
+	}
+	type spec struct {
+		Type, Package    string
+		Command          []string
+		Env              map[string]string
+		Dir, User, Host  string
+		Ports            map[string]int
+		Health           *health
+		Grace, StartWait time.Duration
+		Settings         map[string]string
+		UID              int
+		Scopes           map[string]state.PortAssign
+		Timeline         string `json:",omitempty"`
+		Restarted        uint64 `json:",omitempty"` // set by later releases only
+	}
+	type instance struct {
+		Key, System, Service, Node, Container string
+		Spec                                  spec
+		DependsOn, After                      []string
+		Exclusive, Managed                    bool
+		Needs                                 map[string]int64 `json:",omitempty"`
+	}
+	p := r.Spec
+	old := spec{p.Type, p.Package, p.Command, p.Env, p.Dir, p.User, p.Host, p.Ports, nil, p.Grace, p.StartWait, p.Settings, p.UID, p.Scopes, p.Timeline, p.Restarted}
+	if h := p.Health; h != nil {
+		old.Health = &health{h.HTTP, h.TCP, h.Command, h.Port, h.Interval, h.Timeout}
+	}
+	b, _ := json.Marshal(instance{"", r.System, r.Service, r.Node, r.Container, old, r.DependsOn, nil, r.Exclusive, r.Managed, r.Needs}) // plain data always encode
+	return b
+}
