@@ -63,6 +63,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"raftfsm/diskwatch":        {nil, []string{"github.com/hashicorp/raft"}},
 	"internal/durable":         {nil, nil},
 	"internal/memo":            {nil, nil},
+	"internal/textfile":        {nil, []string{"golang.org/x/text"}},
 	"internal/wait":            {nil, nil},
 	"internal/unixnet":         {nil, []string{"golang.org/x/sys"}},
 	"internal/priority":        {nil, []string{"golang.org/x/sys"}},
@@ -122,7 +123,8 @@ var allowed = map[string]struct{ ours, others []string }{
 	// hcl: the agent's configuration file has the model's syntax.
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
 		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor", "github.com/hashicorp/hcl"}},
-	"cli/source":                {[]string{"cli/pack", "cli/words", "model/config", "model/image", "model/types", "model/suggest", "model/state", "node/api"}, nil},
+	"cli/source":                {[]string{"cli/internal/ignore", "cli/pack", "cli/words", "model/config", "model/image", "model/types", "model/suggest", "model/state", "node/api"}, nil},
+	"cli/internal/ignore":       {nil, []string{"github.com/bmatcuk/doublestar"}},
 	"cli/child":                 {[]string{"node/api"}, nil},
 	"cli/login":                 {[]string{"mesh", "model/state", "node/api"}, []string{"github.com/fxamacker/cbor"}},
 	"cli/people":                {[]string{"cli/login", "node/api"}, []string{"github.com/spf13/cobra"}},

@@ -1,0 +1,30 @@
+package testkit
+
+import (
+	"encoding/binary"
+	"strings"
+	"unicode/utf16"
+)
+
+// AsSaved returns a text with LF line ends in the other forms in which editors and shells save it, by name.
+func AsSaved(text string) map[string][]byte {
+	const mark = "\ufeff"
+	crlf := strings.ReplaceAll(text, "\n", "\r\n")
+	encode := func(order binary.ByteOrder, units any) []byte {
+		raw, _ := binary.Append(nil, order, units) // slices of numbers always encode
+		return raw
+	}
+	return map[string][]byte{
+		"mark":             []byte(mark + text),
+		"two marks":        []byte(mark + mark + crlf),
+		"CRLF":             []byte(crlf),
+		"CR CRLF":          []byte(strings.ReplaceAll(text, "\n", "\r\r\n")),
+		"CR":               []byte(strings.ReplaceAll(text, "\n", "\r")),
+		"UTF-16":           encode(binary.LittleEndian, utf16.Encode([]rune(mark+crlf))),
+		"UTF-16BE":         encode(binary.BigEndian, utf16.Encode([]rune(mark+text))),
+		"UTF-16 no mark":   encode(binary.LittleEndian, utf16.Encode([]rune(crlf))),
+		"UTF-16BE no mark": encode(binary.BigEndian, utf16.Encode([]rune(text))),
+		"UTF-32":           encode(binary.LittleEndian, []rune(mark+crlf)),
+		"UTF-32BE":         encode(binary.BigEndian, []rune(mark+text)),
+	}
+}

@@ -1,0 +1,172 @@
+// Package textfile reads text as editors and shells save it: with a byte order mark, as UTF-16 or UTF-32, with any line ends.
+//
+// Decode text where it enters the program. What is stored already must keep its meaning, so parsers do not decode.
+package textfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
+)
+
+// MaxSetting is the limit for files of a few lines, in bytes: tokens, keys, the agent's configuration.
+const MaxSetting = 1 << 20
+
+// ErrTooLarge means that the decoded text exceeds the caller's limit.
+var ErrTooLarge = errors.New("the text is too large")
+
+const (
+	mark = "\ufeff"
+	// maxShrink is how many bytes of a file may become one of text: CRLF in UTF-32.
+	maxShrink = 8
+)
+
+// wide is an encoding in which ASCII takes more than one byte.
+type wide struct {
+	name, mark string
+	encoding.Encoding
+}
+
+var (
+	utf16LE = wide{"UTF-16", "\xff\xfe", unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)}
+	utf16BE = wide{"UTF-16", "\xfe\xff", unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)}
+	utf32LE = wide{"UTF-32", "\xff\xfe\x00\x00", utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)}
+	utf32BE = wide{"UTF-32", "\x00\x00\xfe\xff", utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)}
+)
+
+// detect recognizes an encoding by its mark, and UTF-16 also by two ASCII characters at the start.
+func detect(raw []byte) (wide, bool) {
+	for _, w := range []wide{utf32LE, utf32BE, utf16LE, utf16BE} { // one mark of UTF-32 begins with one of UTF-16
+		if bytes.HasPrefix(raw, []byte(w.mark)) {
+			return w, true
+		}
+	}
+	ascii := func(high, low byte) bool { return high == 0 && low >= '\t' && low < utf8.RuneSelf }
+	switch {
+	case len(raw) < 4:
+	case ascii(raw[1], raw[0]) && ascii(raw[3], raw[2]):
+		return utf16LE, true
+	case ascii(raw[0], raw[1]) && ascii(raw[2], raw[3]):
+		return utf16BE, true
+	}
+	return wide{}, false
+}
+
+func (w wide) decode(raw []byte) ([]byte, error) {
+	text, err := w.NewDecoder().Bytes(raw)
+	if err == nil && bytes.IndexByte(text, 0) < 0 {
+		// The decoder replaces what is invalid without an error; encoding again shows that.
+		if again, err := w.NewEncoder().Bytes(text); err == nil && bytes.Equal(again, raw) {
+			return text, nil
+		}
+	}
+	return nil, fmt.Errorf("it begins as %s, but is damaged or goes on in another encoding: save it as UTF-8", w.name)
+}
+
+// Decode returns raw as UTF-8 without a byte order mark, and with LF as line end. It does not guess at 8-bit encodings:
+// their bytes stay. See CheckUTF8.
+func Decode(raw []byte) ([]byte, error) {
+	text := bytes.TrimLeft(raw, mark)
+	if w, ok := detect(text); ok {
+		decoded, err := w.decode(text)
+		if err != nil {
+			return nil, err
+		}
+		text = bytes.TrimLeft(decoded, mark)
+	}
+	return unixLines(text), nil
+}
+
+// unixLines drops every CR before an LF. A lone CR ends a line only in a text that has no LF.
+func unixLines(text []byte) []byte {
+	switch {
+	case bytes.IndexByte(text, '\r') < 0:
+		return text
+	case bytes.IndexByte(text, '\n') < 0:
+		return bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
+	}
+	out := make([]byte, 0, len(text))
+	for line := range bytes.Lines(text) {
+		out = append(out, bytes.TrimRight(line, "\r\n")...)
+		if line[len(line)-1] == '\n' {
+			out = append(out, '\n')
+		}
+	}
+	return out
+}
+
+// CheckUTF8 returns an error that names the first line that is not UTF-8. Parsers of JSON would silently replace its bytes.
+func CheckUTF8(text []byte) error {
+	number := 0
+	for line := range bytes.Lines(text) {
+		if number++; !utf8.Valid(line) {
+			return fmt.Errorf("line %d is not UTF-8, but perhaps Windows-1252 or Latin-1: save the file as UTF-8", number)
+		}
+	}
+	return nil
+}
+
+// IsWide reports whether raw is a text in UTF-16 or UTF-32.
+func IsWide(raw []byte) bool {
+	w, ok := detect(raw)
+	if !ok {
+		return false
+	}
+	_, err := w.decode(raw)
+	return err == nil
+}
+
+// Describe names what an editor does not show of a text, to follow its name: "has CRLF line ends". It returns "" for
+// clean text and for binary data.
+func Describe(raw []byte) string {
+	w, _ := detect(raw)
+	switch isWide := IsWide(raw); {
+	case isWide && bytes.HasPrefix(raw, []byte(w.mark)):
+		return "is " + w.name + " with a byte order mark"
+	case isWide:
+		return "is " + w.name
+	case bytes.HasPrefix(raw, []byte(mark)):
+		return "begins with a byte order mark"
+	case utf8.Valid(raw) && bytes.Contains(raw, []byte("\r\n")):
+		return "has CRLF line ends"
+	}
+	return ""
+}
+
+// MaxRaw returns how many bytes to read for a text of at most limit bytes.
+func MaxRaw(limit int64) int64 { return (limit + 1) * maxShrink }
+
+// Read reads and decodes a text. The limit applies after decoding, so it is the same in every encoding.
+func Read(r io.Reader, limit int64) ([]byte, error) {
+	raw, err := io.ReadAll(io.LimitReader(r, MaxRaw(limit)))
+	if err != nil {
+		return nil, err
+	}
+	if int64(len(raw)) < MaxRaw(limit) {
+		if text, err := Decode(raw); err != nil || int64(len(text)) <= limit {
+			return text, err
+		}
+	}
+	return nil, fmt.Errorf("%w: the limit is %d KiB", ErrTooLarge, limit>>10)
+}
+
+// ReadFile is Read for a file, which may be a pipe such as /dev/stdin. Its errors name the file.
+func ReadFile(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := Read(f, limit)
+	if named := new(os.PathError); err != nil && !errors.As(err, &named) {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return text, err
+}
