@@ -38,8 +38,19 @@ func newConfigCheckCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			_, warnings, err := ignoreRules(directory(args), m)
+			if err != nil {
+				return err
+			}
 			if c.json {
-				return c.printJSON(map[string]any{"system": m.System, "services": len(m.Services)})
+				answer := map[string]any{"system": m.System, "services": len(m.Services)}
+				if len(warnings) > 0 {
+					answer["warnings"] = warnings
+				}
+				return c.printJSON(answer)
+			}
+			for _, w := range warnings {
+				c.warn(w)
 			}
 			c.sayf("The model is correct: it has %s.", count(len(m.Services), "service"))
 			return nil

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/cli/progress"
 	"github.com/isonomia-mesh/isonomia/cli/source"
@@ -21,10 +22,20 @@ import (
 // packages uploads the packages of all services to the node's store, and has the node run their builds. It returns the
 // tree of each package, by config.PackageKey.
 func (op *operation) packages(ctx context.Context, dir string, m *config.Model) (map[string]string, error) {
+	ignored, warnings, err := ignoreRules(dir, m)
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range warnings {
+		op.warn(w) // before anything is sent
+	}
 	show := op.display()
 	defer show.Close()
 	s := &shipment{remote: pack.RemoteStore(op.client), show: show, trees: map[string]string{}, cache: pack.CacheDir(op.getenv),
-		client: op.client, system: op.req.System, images: map[string]pack.Known{}}
+		client: op.client, system: op.req.System, images: map[string]pack.Known{}, ignored: ignored}
+	if op.json {
+		s.notes = warnings
+	}
 	trees := map[string]string{}
 	services, _ := m.BuildOrder()
 	for _, svc := range services {
@@ -65,8 +76,9 @@ type shipment struct {
 	remote  *pack.Remote
 	show    progress.Display
 	cache   string
-	trees   map[string]string // by location: services with the same package share one scan
-	objects int               // sent so far
+	trees   map[string]string       // by location: services with the same package share one scan
+	objects int                     // sent so far
+	ignored map[string]ignore.Rules // by directory
 
 	client  *api.Client
 	system  string                // that is deployed
@@ -132,7 +144,7 @@ func (s *shipment) send(ctx context.Context, svc *config.Service, path string) (
 	m := s.show.Meter("sending " + svc.Name)
 	defer m.End()
 	var last int
-	info, err := snapshotstore.Upload(ctx, path, s.remote, func(sent, total int) {
+	info, err := snapshotstore.UploadExcept(ctx, path, s.ignored[path].Skips, s.remote, func(sent, total int) {
 		last = sent
 		m.Set(int64(sent), int64(total), "")
 	})

@@ -15,7 +15,7 @@ func (s *Store) PutTree(ctx context.Context, dir string) (TreeInfo, error) {
 	if err != nil {
 		return TreeInfo{}, err
 	}
-	info, err := scanPackage(ctx, dir, s.opts.Limits, s.opts.workers, func(plain []byte) (ID, error) {
+	info, err := scanPackage(ctx, dir, directory.ScanOptions{Limits: s.opts.Limits}, s.opts.workers, func(plain []byte) (ID, error) {
 		id := tree.PlainName(plain)
 		_, err := s.packs.put(id, plain, PlainNaming)
 		return id, err
@@ -26,8 +26,9 @@ func (s *Store) PutTree(ctx context.Context, dir string) (TreeInfo, error) {
 	return info, nil
 }
 
-func scanPackage(ctx context.Context, dir string, limits Limits, workers int, emit tree.Emit) (TreeInfo, error) {
-	found, err := directory.Scan(ctx, dir, tree.NewPackage(workers, emit), directory.ScanOptions{Limits: limits, Now: time.Now()})
+func scanPackage(ctx context.Context, dir string, opts directory.ScanOptions, workers int, emit tree.Emit) (TreeInfo, error) {
+	opts.Now = time.Now()
+	found, err := directory.Scan(ctx, dir, tree.NewPackage(workers, emit), opts)
 	if err != nil {
 		return TreeInfo{}, fmt.Errorf("scan %q: %w", dir, err)
 	}

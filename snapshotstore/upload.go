@@ -29,9 +29,17 @@ type Remote interface {
 //
 // progress is called with the number of objects sent so far and the total to send. It may be nil.
 func Upload(ctx context.Context, dir string, remote Remote, progress func(sent, total int)) (TreeInfo, error) {
+	return UploadExcept(ctx, dir, nil, remote, progress)
+}
+
+// UploadExcept is Upload without the entries for which skip is true: see directory.ScanOptions.Skip.
+func UploadExcept(ctx context.Context, dir string, skip func(rel string, isDir bool) bool, remote Remote, progress func(sent, total int)) (TreeInfo, error) {
+	scan := func(ctx context.Context, emit tree.Emit) (TreeInfo, error) {
+		return scanPackage(ctx, dir, directory.ScanOptions{Limits: tree.PackageLimits, Skip: skip}, runtime.GOMAXPROCS(0), emit)
+	}
 	var mu sync.Mutex
 	ids := map[ID]struct{}{}
-	info, err := scanDir(ctx, dir, func(plain []byte) (ID, error) {
+	info, err := scan(ctx, func(plain []byte) (ID, error) {
 		id := tree.PlainName(plain)
 		mu.Lock()
 		defer mu.Unlock()
@@ -52,7 +60,7 @@ func Upload(ctx context.Context, dir string, remote Remote, progress func(sent, 
 	if len(lacks) == 0 {
 		return info, nil
 	}
-	again, err := sendTree(ctx, dir, remote, lacks, progress)
+	again, err := sendTree(ctx, scan, remote, lacks, progress)
 	if err == nil && again.Root != info.Root {
 		err = &EntryError{Path: ".", Err: directory.ErrChanged}
 	}
@@ -60,11 +68,6 @@ func Upload(ctx context.Context, dir string, remote Remote, progress func(sent, 
 		return TreeInfo{}, fmt.Errorf("upload %q: %w", dir, err)
 	}
 	return info, nil
-}
-
-// scanDir converts a directory to the objects of a package, with the default limits.
-func scanDir(ctx context.Context, dir string, emit tree.Emit) (TreeInfo, error) {
-	return scanPackage(ctx, dir, tree.PackageLimits, runtime.GOMAXPROCS(0), emit)
 }
 
 func askAbsent(ctx context.Context, remote Remote, ids map[ID]struct{}) (map[ID]struct{}, error) {
@@ -84,7 +87,7 @@ func askAbsent(ctx context.Context, remote Remote, ids map[ID]struct{}) (map[ID]
 
 // sendTree scans the directory again and streams the objects that the remote lacks.
 func sendTree(
-	ctx context.Context, dir string, remote Remote, lacks map[ID]struct{}, progress func(int, int),
+	ctx context.Context, scan func(context.Context, tree.Emit) (TreeInfo, error), remote Remote, lacks map[ID]struct{}, progress func(int, int),
 ) (info TreeInfo, err error) {
 	codec, err := newCodec(runtime.GOMAXPROCS(0))
 	if err != nil {
@@ -93,7 +96,7 @@ func sendTree(
 	u := &upload{codec: codec, lacks: lacks, total: len(lacks), progress: progress}
 	err = streamFrames(ctx, func(frames io.Reader) error { return remote.Send(ctx, frames) }, func(ctx context.Context, send func(Frame) error) (err error) {
 		u.send = send
-		info, err = scanDir(ctx, dir, u.emit)
+		info, err = scan(ctx, u.emit)
 		return err
 	})
 	return info, err

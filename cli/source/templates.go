@@ -6,7 +6,10 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
+	"strings"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -16,22 +19,60 @@ import (
 
 // Known returns the config.Known with which the parser reads files and templates of the model in dir.
 func Known(dir string, src state.Source) config.Known {
-	t := templates{dir, src, map[string]error{}}
+	t := templates{dir, src, map[string]error{}, map[string]ignore.Rules{}}
 	return config.Known{Modules: config.Types(), Text: t.text, Templates: t.list, Each: wait.Each}
 }
 
 // templates finds the template files in the local packages of a model.
 type templates struct {
-	dir    string
-	src    state.Source
-	unread map[string]error // by name: why a template in an archive could not be added to src
+	dir     string
+	src     state.Source
+	unread  map[string]error        // by name: why a template in an archive could not be added to src
+	ignored map[string]ignore.Rules // by package directory
 }
 
 func (t templates) text(name string) ([]byte, error) {
 	if err := t.unread[name]; err != nil {
 		return nil, err
 	}
+	t.adding(name)
 	return Texts(t.dir, t.src)(name)
+}
+
+// adding is called for each file that is added to src.
+func (t templates) adding(name string) {
+	for pkg := range t.ignored {
+		t.markIgnored(pkg, name)
+	}
+}
+
+// omits reports whether a file of the model lies in a package that leaves it out.
+func (t templates) omits(pkg, name string) bool {
+	rel, below := strings.CutPrefix(name, pkg+"/")
+	return (below || pkg == ".") && t.ignored[pkg].Omits(rel)
+}
+
+// markIgnored tells the nodes if a template that goes with the model for another reason is not one of this package's.
+func (t templates) markIgnored(pkg, name string) {
+	if path.Ext(name) == state.TemplateSuffix && t.omits(pkg, name) {
+		list := path.Join(pkg, config.IgnoredTemplatesFile)
+		t.src.Files[list] = append(t.src.Files[list], name+"\n"...)
+	}
+}
+
+// inDirectory returns the templates of a package that is a directory, without those that it leaves out.
+func (t templates) inDirectory(pkg string) []string {
+	rules, err := ignore.Load(filepath.Join(t.dir, pkg))
+	if err != nil {
+		return nil // sending the package reports it
+	}
+	if rules != nil {
+		t.ignored[pkg] = rules
+		for _, name := range state.SortedKeys(t.src.Files) {
+			t.markIgnored(pkg, name)
+		}
+	}
+	return slices.DeleteFunc(templatesBelow(t.dir, pkg), func(name string) bool { return t.omits(pkg, name) })
 }
 
 // list returns the names of a package's templates. Templates in an archive are named as if it were a directory, and are
@@ -39,7 +80,7 @@ func (t templates) text(name string) ([]byte, error) {
 func (t templates) list(pkg string) (names []string) {
 	file := filepath.Join(t.dir, pkg)
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
-		return templatesBelow(t.dir, pkg)
+		return t.inDirectory(pkg)
 	}
 	work, err := os.MkdirTemp("", "isonomia-templates-")
 	if err == nil {
@@ -57,6 +98,7 @@ func (t templates) list(pkg string) (names []string) {
 		if text, err := Texts(work, t.src)(inner); err != nil {
 			t.unread[name] = err
 		} else {
+			t.adding(name)
 			t.src.Files[name] = text
 		}
 	}

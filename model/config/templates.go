@@ -11,6 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
+// IgnoredTemplatesFile, in a Source below a package's directory, lists the *.tmpl files of the Source that this package
+// leaves out, one on a line. They are there for another package, or for a call of template.
+const IgnoredTemplatesFile = ".isonomiaignore.templates"
+
 // templates are the files *.tmpl in the packages of a model.
 type templates struct {
 	read  *reader
@@ -58,11 +62,15 @@ func (t templates) in(dir string) []string {
 	if files = state.SortedKeys(t.read.src.Files); t.list != nil {
 		files = slices.Sorted(slices.Values(t.list(dir)))
 	}
+	ignored := map[string]bool{}
+	for file := range strings.SplitSeq(string(t.read.src.Files[path.Join(dir, IgnoredTemplatesFile)]), "\n") {
+		ignored[file] = true
+	}
 	t.found[dir] = slices.DeleteFunc(files, func(file string) bool {
 		rest, below := strings.CutPrefix(file, dir+"/")
 		inner, name := path.Split(rest)
 		return !below && dir != "." || path.Ext(name) != state.TemplateSuffix || name == state.TemplateSuffix || strings.Contains(rest, "\n") ||
-			slices.ContainsFunc(strings.Split(inner, "/"), HasNoTemplates)
+			slices.ContainsFunc(strings.Split(inner, "/"), HasNoTemplates) || ignored[file]
 	})
 	return t.found[dir]
 }

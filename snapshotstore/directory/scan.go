@@ -48,6 +48,8 @@ type ScanOptions struct {
 	// later writes through memory maps update file times.
 	Quiet bool
 	Log   *slog.Logger
+	// Skip reports whether to leave out an entry, with all below it. rel is its path from the top. It may be nil.
+	Skip func(rel string, isDir bool) bool
 }
 
 // Scanned is the result of a scan.
@@ -257,6 +259,9 @@ func (d *scanDir) look(x *item) error {
 	}
 	if x.stat, err = statAt(d.f, x.Name); err == nil {
 		x.Kind = x.stat.kind
+		if x.gone = d.opts.Skip != nil && d.opts.Skip(rel, x.Kind == tree.Dir); x.gone {
+			return nil
+		}
 		err = d.lookKind(rel, x)
 	}
 	if isGone(err) { // removed or replaced since the directory was listed
