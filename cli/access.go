@@ -33,7 +33,7 @@ func (c *console) access() people.Console {
 
 // forSecrets returns the console functions that package secrets needs.
 func (c *console) forSecrets() secrets.Console {
-	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Value: func(_ context.Context, question string) (io.Reader, error) {
+	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Warn: c.warn, Value: func(_ context.Context, question string) (io.Reader, error) {
 		if !c.canAsk || !term.IsTerminal(int(os.Stdin.Fd())) {
 			return c.in, nil
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"
@@ -185,9 +186,9 @@ func readToken(flag, file string, getenv func(string) string) (string, error) {
 	case flag != "" && file != "":
 		return "", usagef("", "--token and --token-file cannot be used together")
 	case flag != "":
-		return flag, nil
+		return decodeToken(flag)
 	case file != "":
-		raw, err := os.ReadFile(file)
+		raw, err := textfile.ReadFile(file, textfile.MaxSetting)
 		if err != nil {
 			return "", usagef("write it with: isonomia token create > FILE", "read token: %v", err)
 		}
@@ -196,7 +197,13 @@ func readToken(flag, file string, getenv func(string) string) (string, error) {
 		}
 		return "", usagef("write it with: isonomia token create > FILE", "token file %q is empty", file)
 	}
-	return strings.TrimSpace(getenv("ISONOMIA_TOKEN")), nil
+	return decodeToken(getenv("ISONOMIA_TOKEN"))
+}
+
+// decodeToken cleans a token that came from $(cat FILE). A shell drops zero bytes, which leaves of UTF-16 the ASCII and an invalid mark.
+func decodeToken(value string) (string, error) {
+	text, err := textfile.Decode([]byte(strings.ToValidUTF8(value, "")))
+	return strings.TrimSpace(string(text)), err
 }
 
 func newKeeperCommand() *cobra.Command {

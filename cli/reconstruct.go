@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -104,7 +104,7 @@ func (k *recoveryKey) read() error {
 	if k.file == "" {
 		return nil
 	}
-	text, err := os.ReadFile(k.file)
+	text, err := textfile.ReadFile(k.file, textfile.MaxSetting)
 	if err != nil {
 		return usagef("", "read the recovery key: %v", err)
 	}

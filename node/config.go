@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclsimple"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/journal"
@@ -43,6 +44,8 @@ type Config struct {
 	BackWithin time.Duration
 	Log        *slog.Logger  // default: to standard error
 	Timing     time.Duration // raft's heartbeat timeout; default 250 ms
+
+	namedAfterHost bool // Name was not given
 }
 
 // DefaultDir returns where an agent keeps its data by default: /var/lib/isonomia for root, else below the user's state
@@ -79,7 +82,10 @@ type configFile struct {
 // LoadConfig reads an agent's configuration file (HCL).
 func LoadConfig(path string) (Config, error) {
 	var f configFile
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadFile(path, textfile.MaxSetting)
+	if err == nil && filepath.Ext(path) == ".json" {
+		err = textfile.CheckUTF8(text)
+	}
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
@@ -93,7 +99,7 @@ func LoadConfig(path string) (Config, error) {
 	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,
 		Allowed: rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths}}
 	if f.TokenFile != "" {
-		b, err := os.ReadFile(f.TokenFile)
+		b, err := textfile.ReadFile(f.TokenFile, textfile.MaxSetting)
 		if err != nil {
 			return Config{}, fmt.Errorf("read token: %w", err)
 		}
@@ -166,6 +172,7 @@ func (c Config) complete() (Config, error) {
 			return c, fmt.Errorf("look up the host name: %w", err)
 		}
 		c.Name, _, _ = strings.Cut(strings.ToLower(host), ".")
+		c.namedAfterHost = true
 	}
 	if !trust.NodeName().MatchString(c.Name) {
 		return c, fmt.Errorf("node name %q: use lower-case letters, digits and inner hyphens, at most 63 (--name)", c.Name)

@@ -22,6 +22,7 @@ type Console struct {
 	Value func(ctx context.Context, question string) (io.Reader, error) // returns standard input; on a terminal it prompts, without echo
 	Flag  func(cmd *cobra.Command, system *string)
 	Names cobra.CompletionFunc
+	Warn  func(text string) // may be nil
 }
 
 // maxInput limits how many bytes of a value are read. The node has a lower limit, and reports it.
@@ -65,6 +66,9 @@ func set(c Console) *cobra.Command {
 			done, err := client.SetSecret(cmd.Context(), req)
 			if err != nil {
 				return err
+			}
+			if c.Warn != nil {
+				c.Warn(done.Warning)
 			}
 			return c.Answer(done, func() string { return said(done) })
 		},

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -22,7 +23,11 @@ func Format(dir string, check bool) (changed []string, err error) {
 		if err != nil || !info.Mode().IsRegular() || strings.HasPrefix(filepath.Base(path), ".") {
 			continue
 		}
-		text, err := os.ReadFile(path)
+		raw, err := os.ReadFile(path)
+		var text []byte
+		if err == nil {
+			text, err = textfile.Decode(raw)
+		}
 		if err != nil {
 			return changed, Invalid(path, "read %q: %v", path, err)
 		}
@@ -32,6 +37,9 @@ func Format(dir string, check bool) (changed []string, err error) {
 		aligned := config.Format(text)
 		if bytes.Equal(aligned, text) {
 			continue
+		}
+		if bytes.Contains(raw, []byte("\r\n")) { // or every line would show as changed
+			aligned = bytes.ReplaceAll(aligned, []byte("\n"), []byte("\r\n"))
 		}
 		if !check {
 			if err := durable.WriteFile(path, aligned, info.Mode().Perm()); err != nil {

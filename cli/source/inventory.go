@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -86,7 +87,14 @@ func runGenerator(ctx context.Context, path string, deadline time.Duration) ([]b
 	case err != nil:
 		return nil, Invalid(path, "the inventory generator failed: %v", err)
 	}
-	return out.kept.Bytes(), nil
+	text, err := textfile.Decode(out.kept.Bytes())
+	if err == nil {
+		err = textfile.CheckUTF8(text)
+	}
+	if err != nil {
+		return nil, Invalid(path, "the output of the inventory generator: %v", err)
+	}
+	return text, nil
 }
 
 // limited is a buffer with a size limit. It records whether it dropped anything.

@@ -4,12 +4,12 @@ package source
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -57,7 +57,7 @@ func CheckPackage(dir string, svc *config.Service, pkg config.Package) error {
 	return nil
 }
 
-// readFile reads one regular file of at most room bytes.
+// readFile reads and decodes one regular file of at most room bytes.
 func readFile(path string, room int64) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err == nil && !info.Mode().IsRegular() {
@@ -71,14 +71,17 @@ func readFile(path string, room int64) ([]byte, error) {
 		return nil, Invalid(path, "read %q: %v", path, err)
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, room+1))
-	if err != nil {
+	text, err := textfile.Read(f, room)
+	if err == nil && !strings.HasSuffix(path, ".hcl") { // HCL reports that itself, and allows any bytes in comments
+		err = textfile.CheckUTF8(text)
+	}
+	switch {
+	case errors.Is(err, textfile.ErrTooLarge):
+		return nil, Invalid(path, "the model is larger than %s", mebibytes(config.MaxSourceBytes))
+	case err != nil:
 		return nil, Invalid(path, "read %q: %v", path, err)
 	}
-	if int64(len(raw)) > room {
-		return nil, Invalid(path, "the model is larger than %s", mebibytes(config.MaxSourceBytes))
-	}
-	return raw, nil
+	return text, nil
 }
 
 // Invalid returns an error in the model, at the position where.

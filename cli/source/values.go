@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
@@ -108,7 +109,11 @@ func Texts(dir string, src state.Source) func(string) ([]byte, error) {
 		case info.Size() > room(src):
 			return nil, fmt.Errorf("with %q the model is larger than %s", name, mebibytes(config.MaxSourceBytes))
 		}
-		return root.ReadFile(name)
+		raw, err := root.ReadFile(name)
+		if err != nil || !textfile.IsWide(raw) {
+			return raw, err // file() passes UTF-8 on byte for byte
+		}
+		return textfile.Decode(raw)
 	}
 }
 

@@ -42,6 +42,7 @@ type SecretSet struct {
 	Unchanged bool     `json:"unchanged"` // it had that value
 	Services  []string `json:"services"`  // that start anew with it
 	Index     uint64   `json:"index"`
+	Warning   string   `json:"warning,omitempty"` // about bytes of the value that an editor does not show
 }
 
 // SecretValue is the answer to POST /v1/secrets/reveal.

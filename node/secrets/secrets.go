@@ -10,10 +10,12 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/memo"
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -72,7 +74,7 @@ func (v *Vault) Set(ctx context.Context, req api.SecretRequest) (out api.SecretS
 	}
 	for range setTries {
 		s := v.cfg.Replica.State()
-		out = api.SecretSet{System: req.System, Name: req.Name, Services: state.SecretUsers(s, req.System, req.Name)}
+		out = api.SecretSet{System: req.System, Name: req.Name, Services: state.SecretUsers(s, req.System, req.Name), Warning: hiddenBytes(req)}
 		newest := s.Secrets.At(state.SecretKey(req.System, req.Name)).Newest()
 		if out.Version = newest.Number; newest.Box != nil {
 			if have, err := v.reveal(s, req.System, req.Name, newest); err == nil && bytes.Equal(have, req.Value) {
@@ -100,6 +102,16 @@ func (v *Vault) Set(ctx context.Context, req api.SecretRequest) (out api.SecretS
 	return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("others set secret %s at the same time", req.Name), Hint: "Try again."}
 }
 
+// hiddenBytes warns of a value that is not what an editor shows. The value stays as it is: any byte may be part of a key.
+func hiddenBytes(req api.SecretRequest) string {
+	what := textfile.Describe(req.Value)
+	if what == "" {
+		return ""
+	}
+	return fmt.Sprintf("the value of %s %s, and a secret keeps its bytes. If that is not meant, save it as UTF-8 without a mark and with LF line ends, "+
+		"as dos2unix FILE does, and set it again", req.Name, what)
+}
+
 var plainText = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
 func check(s *state.State, req api.SecretRequest) error {
@@ -111,7 +123,8 @@ func check(s *state.State, req api.SecretRequest) error {
 	case len(req.Value) == 0:
 		return &api.Error{Code: api.CodeUsage, Message: "the value is empty", Hint: "Give it on standard input, or with --file FILE."}
 	case state.IsLogin(req.Name) && !plainText.Match(bytes.TrimRight(req.Value, "\r\n")):
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("secret %s is part of a URL", req.Name), Hint: "Use letters, digits, hyphens and underscores only."}
+		return &api.Error{Code: api.CodeUsage, Message: strings.TrimSuffix(fmt.Sprintf("secret %s is part of a URL; %s", req.Name, hiddenBytes(req)), "; "),
+			Hint: "Use letters, digits, hyphens and underscores only."}
 	case len(req.Value) > state.MaxSecret:
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a secret has at most %d KB, and this has %d", state.MaxSecret>>10, len(req.Value)>>10)}
 	}

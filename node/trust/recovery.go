@@ -11,6 +11,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -61,12 +62,25 @@ func sealToRecovery(ca *mesh.CA, recipient string) ([]byte, error) {
 	return out.Bytes(), err
 }
 
+// parseRecoveryKey reads the file of a recovery key, which may have been pasted from a password manager or a mail.
+func parseRecoveryKey(file string) ([]age.Identity, error) {
+	text, err := textfile.Decode([]byte(file))
+	if err != nil {
+		return nil, err
+	}
+	var trimmed strings.Builder
+	for line := range strings.Lines(string(text)) {
+		trimmed.WriteString(strings.TrimSpace(line) + "\n")
+	}
+	return age.ParseIdentities(strings.NewReader(trimmed.String()))
+}
+
 // recoveredCA opens the CA's key with a recovery key: text is its file.
 func recoveredCA(c state.Cluster, text string) (*mesh.CA, error) {
 	if c.Recovery.Recipient == "" {
 		return nil, errors.New("this cluster had no recovery key")
 	}
-	keys, err := age.ParseIdentities(strings.NewReader(text))
+	keys, err := parseRecoveryKey(text)
 	if err != nil {
 		return nil, fmt.Errorf("that is no recovery key: %w", err)
 	}
