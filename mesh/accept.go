@@ -30,7 +30,7 @@ func (m *Mesh) serveConn(ctx context.Context, qc *quic.Conn) {
 		return
 	}
 	if alpn == alpnSelf {
-		twin{m}.serveSelf(ctx, qc)
+		m.serveSelf(ctx, qc)
 		return
 	}
 	c, ok := classOf(alpn)

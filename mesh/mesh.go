@@ -115,7 +115,7 @@ func open(ctx context.Context, cfg Config, listen func(string) (net.PacketConn, 
 		return nil, fmt.Errorf("open mesh: %w", err)
 	}
 	undo = append(undo, func() { _ = m.tr.Close() })
-	if err = errors.Join(twin{m}.unlikeItself(ctx), ctx.Err()); err != nil {
+	if err = errors.Join(m.unlikeItself(ctx), ctx.Err()); err != nil {
 		return nil, fmt.Errorf("open mesh: %w", err)
 	}
 	if err = m.start(); err != nil {
@@ -245,7 +245,7 @@ func (m *Mesh) followAddress() {
 		return
 	}
 	m.log.Info("own address changed", "from", m.gossip.address(), "to", addr)
-	if err := (twin{m}).noteAddress(addr); err != nil {
+	if err := m.noteAddress(addr); err != nil {
 		m.log.Warn("address file not written", "error", err)
 	}
 	if err := m.gossip.setAddr(addr); err != nil {

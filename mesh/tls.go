@@ -98,7 +98,7 @@ func (m *Mesh) serverTLS() *tls.Config {
 	join.NextProtos = []string{alpnJoin}
 	join.VerifyConnection = func(cs tls.ConnectionState) error { _, err := peerKey(cs.PeerCertificates); return err }
 	self := members.Clone()
-	self.NextProtos, self.VerifyConnection = []string{alpnSelf}, twin{m}.isSelf
+	self.NextProtos, self.VerifyConnection = []string{alpnSelf}, m.isSelf
 	people := m.personTLS(members)
 	base := members.Clone()
 	base.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {

@@ -25,9 +25,6 @@ const (
 	twinTimeout = time.Second // for an answer from the old address; delays the start of a moved machine
 )
 
-// twin groups the methods that detect a clone of this node.
-type twin struct{ *Mesh }
-
 // TwinError means that another process answers with this node's key.
 type TwinError struct{ Here, There string } // addresses
 
@@ -36,7 +33,7 @@ func (e *TwinError) Error() string {
 }
 
 // unlikeItself returns a *TwinError if this node still answers at the address that it had at its last start.
-func (m twin) unlikeItself(ctx context.Context) error {
+func (m *Mesh) unlikeItself(ctx context.Context) error {
 	here, err := advertised(m.cfg.Advertise, m.udp.LocalAddr())
 	if err != nil {
 		return err
@@ -56,12 +53,12 @@ func (m twin) unlikeItself(ctx context.Context) error {
 }
 
 // noteAddress stores the address at which a later copy of this machine will look for it.
-func (m twin) noteAddress(addr string) error {
+func (m *Mesh) noteAddress(addr string) error {
 	return durable.WriteFile(filepath.Join(m.cfg.Dir, addressFile), []byte(addr+"\n"), 0o600)
 }
 
 // callSelf returns the boot number of the process that answers at an address with this node's key.
-func (m twin) callSelf(ctx context.Context, addr string) (boot, error) {
+func (m *Mesh) callSelf(ctx context.Context, addr string) (boot, error) {
 	ctx, cancel := context.WithTimeout(ctx, twinTimeout)
 	defer cancel()
 	ips, err := resolve(ctx, addr)
@@ -74,7 +71,7 @@ func (m twin) callSelf(ctx context.Context, addr string) (boot, error) {
 	return boot{}, err
 }
 
-func (m twin) callSelfAt(ctx context.Context, to netip.AddrPort) (number boot, err error) {
+func (m *Mesh) callSelfAt(ctx context.Context, to netip.AddrPort) (number boot, err error) {
 	v, err := m.dialSelf(ctx, to)
 	if err != nil {
 		return number, err
@@ -93,7 +90,7 @@ func (m twin) callSelfAt(ctx context.Context, to netip.AddrPort) (number boot, e
 	return parseHello(data)
 }
 
-func (m twin) dialSelf(ctx context.Context, to netip.AddrPort) (*quic.Conn, error) {
+func (m *Mesh) dialSelf(ctx context.Context, to netip.AddrPort) (*quic.Conn, error) {
 	return m.tr.Dial(ctx, net.UDPAddrFromAddrPort(to), &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{alpnSelf}, ServerName: "node.isonomia",
 		InsecureSkipVerify:   true, // isSelf decides
@@ -103,7 +100,7 @@ func (m twin) dialSelf(ctx context.Context, to netip.AddrPort) (*quic.Conn, erro
 }
 
 // isSelf accepts this node's own key only.
-func (m twin) isSelf(cs tls.ConnectionState) error {
+func (m *Mesh) isSelf(cs tls.ConnectionState) error {
 	pub, err := peerKey(cs.PeerCertificates)
 	if err == nil && NodeID(pub) != m.id.ID {
 		err = errors.New("that is another node")
@@ -112,7 +109,7 @@ func (m twin) isSelf(cs tls.ConnectionState) error {
 }
 
 // serveSelf answers a copy of this node.
-func (m twin) serveSelf(ctx context.Context, qc *quic.Conn) {
+func (m *Mesh) serveSelf(ctx context.Context, qc *quic.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, twinTimeout)
 	defer cancel()
 	m.log.Warn("a copy of this node was started, and is refused: its machine has this node's key", "address", qc.RemoteAddr())

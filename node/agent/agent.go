@@ -128,7 +128,7 @@ func New(cfg Config) *Agent {
 // Run works until ctx ends.
 func (a *Agent) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
-	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.keepSnapshots, demand{a}.watchCallers, demand{a}.watchUse,
+	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.keepSnapshots, a.watchCallers, a.watchUse,
 		func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}

@@ -26,11 +26,8 @@ const (
 // release.
 const callersRetry = 500 * time.Millisecond
 
-// demand puts idle services to sleep, and wakes them when a client connects.
-type demand struct{ *Agent }
-
 // watchCallers tracks the ports at which clients wait for an instance, until ctx ends.
-func (a demand) watchCallers(ctx context.Context) {
+func (a *Agent) watchCallers(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := a.cfg.Keeper.Callers(ctx, func(ports []int) {
 			a.own.setCallers(ports)
@@ -54,7 +51,7 @@ type use struct {
 }
 
 // watchUse finds idle instances, until ctx ends. The result is only a hint: sleep checks again.
-func (a demand) watchUse(ctx context.Context) {
+func (a *Agent) watchUse(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
 	uses := map[string]use{}
@@ -67,7 +64,7 @@ func (a demand) watchUse(ctx context.Context) {
 }
 
 // lookAtUses brings uses up to date, and returns when to do that again.
-func (a demand) lookAtUses(ctx context.Context, uses map[string]use) (next time.Time) {
+func (a *Agent) lookAtUses(ctx context.Context, uses map[string]use) (next time.Time) {
 	s, may := a.cfg.Replica.State(), map[string]bool{}
 	if len(uses) == 0 && !a.instances.traits(s).onDemand {
 		return next
@@ -111,7 +108,7 @@ func lookEvery(r state.Instance) time.Duration {
 	return min(max(r.OnDemand.Idle/4, fastestLook), slowestLook)
 }
 
-func (a demand) lookAtUse(ctx context.Context, s *state.State, r state.Instance, u use) use {
+func (a *Agent) lookAtUse(ctx context.Context, s *state.State, r state.Instance, u use) use {
 	now := time.Now()
 	quiet, used := a.usedBy(ctx, s, r)
 	if u.quiet = latest(u.quiet, quiet); used {
@@ -131,7 +128,7 @@ func (a demand) lookAtUse(ctx context.Context, s *state.State, r state.Instance,
 }
 
 // wornBy returns why an instance's process should be replaced, or "" if it is within its limits of age and memory.
-func (a demand) wornBy(ctx context.Context, r state.Instance) string {
+func (a *Agent) wornBy(ctx context.Context, r state.Instance) string {
 	start, age := a.own.ageOf(r.Key)
 	if most := r.OnDemand.MaxAge; most > 0 && age > most {
 		return fmt.Sprintf("it has run for %v, longer than %v", age.Round(time.Second), most)
@@ -145,7 +142,7 @@ func (a demand) wornBy(ctx context.Context, r state.Instance) string {
 }
 
 // usedBy reports whether an instance has clients or an awake dependent. If not, it also returns since when it has been idle.
-func (a demand) usedBy(ctx context.Context, s *state.State, r state.Instance) (quiet time.Time, used bool) {
+func (a *Agent) usedBy(ctx context.Context, s *state.State, r state.Instance) (quiet time.Time, used bool) {
 	if state.NeededBy(s, r.InstanceSpec) != "" {
 		return time.Time{}, true
 	}
@@ -163,7 +160,7 @@ func (a demand) usedBy(ctx context.Context, s *state.State, r state.Instance) (q
 }
 
 // sleep stops an idle instance. It first holds back new connections: an earlier client is still served, and a later one wakes the instance.
-func (a demand) sleep(ctx context.Context, s *state.State, r state.Instance, generation uint64) {
+func (a *Agent) sleep(ctx context.Context, s *state.State, r state.Instance, generation uint64) {
 	a.addresses.holdBack(ctx, a.cfg.Replica.State(), r)
 	defer a.addresses.stopped(r.Key)
 	if _, used := a.usedBy(ctx, a.cfg.Replica.State(), r); used {
@@ -182,7 +179,7 @@ func (a demand) sleep(ctx context.Context, s *state.State, r state.Instance, gen
 }
 
 // arm tells the keeper to start an instance at the first connection. If that fails, the agent does the waking.
-func (a demand) arm(ctx context.Context, s *state.State, r state.Instance) {
+func (a *Agent) arm(ctx context.Context, s *state.State, r state.Instance) {
 	m, err := a.modules.get(r.Spec.Type)
 	armer, ok := m.Module.(interface {
 		Arm(context.Context, activate.Instance) error
@@ -201,7 +198,7 @@ func (a demand) arm(ctx context.Context, s *state.State, r state.Instance) {
 
 // freeStored deletes the files of sleeping services whose state is a snapshot, once another node has that snapshot too. It records this in
 // State first, so that nothing starts here without a restore.
-func (a demand) freeStored(ctx context.Context, s *state.State) {
+func (a *Agent) freeStored(ctx context.Context, s *state.State) {
 	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
 		snap, here, ok := state.InStore(s, r)
 		if !ok || !state.HeldByOther(s, snap, a.cfg.Node) {
@@ -220,7 +217,7 @@ func (a demand) freeStored(ctx context.Context, s *state.State) {
 	}
 }
 
-func (a demand) free(ctx context.Context, r state.Instance, here bool) error {
+func (a *Agent) free(ctx context.Context, r state.Instance, here bool) error {
 	if here {
 		index, verdict, err := a.batch.Send(ctx, state.Report{Instance: r.Key, Phase: state.Freed, Claim: r.Claim}, false)
 		if err != nil || verdict.Code != state.OK { // somebody calls it
@@ -246,7 +243,7 @@ func (a demand) free(ctx context.Context, r state.Instance, here bool) error {
 }
 
 // tellCall records in State that a client waits for a sleeping instance, or that none waits any more.
-func (a demand) tellCall(ctx context.Context, r state.Instance) {
+func (a *Agent) tellCall(ctx context.Context, r state.Instance) {
 	phase := state.Called
 	if r.Called {
 		phase = state.Sleeping

@@ -33,7 +33,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 			continue
 		}
 		a.takeDue(ctx, s, again)
-		demand{a}.freeStored(ctx, s)
+		a.freeStored(ctx, s)
 		if s.Index == settled {
 			continue
 		}

@@ -43,11 +43,11 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 	case reconcile.StepStop:
 		a.stop(ctx, s, r)
 	case reconcile.StepSleep:
-		demand{a}.sleep(ctx, s, r, st.Generation)
+		a.sleep(ctx, s, r, st.Generation)
 	case reconcile.StepCall:
-		demand{a}.tellCall(ctx, r)
+		a.tellCall(ctx, r)
 	case reconcile.StepArm:
-		demand{a}.arm(ctx, s, r)
+		a.arm(ctx, s, r)
 	case reconcile.StepGiveUp:
 		a.giveUp(ctx, s, r, st.Reason)
 	case reconcile.StepKill:

@@ -190,7 +190,7 @@ func decode[T any](r *http.Request) (T, error) {
 
 // serveSocket serves the API on the local socket, which belongs to the agent's user and group. Package access decides
 // the rights of its callers.
-func (n listeners) serveSocket(ctx context.Context, l net.Listener, start fresh.Start) error {
+func (n *Server) serveSocket(ctx context.Context, l net.Listener, start fresh.Start) error {
 	srv := &http.Server{Handler: start.Hold(n.handler()), ReadHeaderTimeout: 10 * time.Second, ErrorLog: quietLog(n.cfg.Log),
 		ConnContext: access.OnSocket(n.cfg.Keeper), BaseContext: func(net.Listener) context.Context { return ctx }}
 	done := make(chan error, 1)

@@ -54,7 +54,7 @@ import (
 //	POST /state          take the state of a service that is to come here  (from the node that has it)
 
 // servePeers answers RPC and blob streams until ctx ends.
-func (n listeners) servePeers(ctx context.Context) error {
+func (n *Server) servePeers(ctx context.Context) error {
 	rpc := n.peerServer(n.peerRoutes())
 	blob := n.peerServer(n.blobRoutes())
 	errs := make(chan error, 2)
@@ -75,14 +75,14 @@ func (n listeners) servePeers(ctx context.Context) error {
 	return err
 }
 
-func (n listeners) peerServer(h http.Handler) *http.Server {
+func (n *Server) peerServer(h http.Handler) *http.Server {
 	return &http.Server{Handler: n.refuseBarred(h), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
 		ErrorLog:    quietLog(n.cfg.Log),
 		ConnContext: access.OfNode}
 }
 
 // refuseBarred answers nodes that were removed and whose connections have not ended yet.
-func (n listeners) refuseBarred(h http.Handler) http.Handler {
+func (n *Server) refuseBarred(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := n.cfg.Barred(access.Node(r.Context())); err != nil {
 			writeError(w, &api.Error{Code: api.CodeDenied, Message: err.Error()})
@@ -92,7 +92,7 @@ func (n listeners) refuseBarred(h http.Handler) http.Handler {
 	})
 }
 
-func (n listeners) peerRoutes() http.Handler {
+func (n *Server) peerRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /raft/forward", n.handleBytes(func(ctx context.Context, b []byte) ([]byte, error) {
 		return n.fsm.HandleForward(ctx, access.Node(ctx), b)
@@ -136,7 +136,7 @@ func (n listeners) peerRoutes() http.Handler {
 }
 
 // handleBytes adapts a function of bytes to a handler, with a bounded body.
-func (n listeners) handleBytes(f func(ctx context.Context, body []byte) ([]byte, error)) http.HandlerFunc {
+func (n *Server) handleBytes(f func(ctx context.Context, body []byte) ([]byte, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, peer.MaxBody))
 		var out []byte
@@ -151,7 +151,7 @@ func (n listeners) handleBytes(f func(ctx context.Context, body []byte) ([]byte,
 	}
 }
 
-func (n listeners) blobRoutes() http.Handler {
+func (n *Server) blobRoutes() http.Handler {
 	mux := http.NewServeMux()
 	n.cfg.Content.HandleBlobs(mux)
 	mux.HandleFunc("GET /journal", n.sendState(n.cfg.Rebuild.HandleJournal))
@@ -161,7 +161,7 @@ func (n listeners) blobRoutes() http.Handler {
 }
 
 // takeObjects puts objects into the store that the node with custody of a state sends, if that is to come here.
-func (n listeners) takeObjects(w http.ResponseWriter, r *http.Request) {
+func (n *Server) takeObjects(w http.ResponseWriter, r *http.Request) {
 	s, component := n.fsm.State(), r.URL.Query().Get("of")
 	err := error(&api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the state of %s does not come here from %s", component, s.NodeName(access.Node(r.Context())))})
 	for _, inst := range s.Instances.Prefix(n.id.ID + "/") {
@@ -177,7 +177,7 @@ func (n listeners) takeObjects(w http.ResponseWriter, r *http.Request) {
 
 // sendState answers with a State. If that fails midway the connection is cut, and the reader notices that the checksum
 // is missing.
-func (n listeners) sendState(get func(http.Header, url.Values) (*state.State, error)) http.HandlerFunc {
+func (n *Server) sendState(get func(http.Header, url.Values) (*state.State, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s, err := get(w.Header(), r.URL.Query())
 		if err != nil {
@@ -192,7 +192,7 @@ func (n listeners) sendState(get func(http.Header, url.Values) (*state.State, er
 }
 
 // ofManager refuses requests of workers.
-func (n listeners) ofManager(answer func(context.Context, []byte) ([]byte, error)) func(context.Context, []byte) ([]byte, error) {
+func (n *Server) ofManager(answer func(context.Context, []byte) ([]byte, error)) func(context.Context, []byte) ([]byte, error) {
 	return func(ctx context.Context, body []byte) ([]byte, error) {
 		if err := access.OfManager(ctx, n.fsm.State()); err != nil {
 			return nil, err
@@ -202,7 +202,7 @@ func (n listeners) ofManager(answer func(context.Context, []byte) ([]byte, error
 }
 
 // only returns a handler for requests about a service's state, which serves only the callers that may accepts.
-func (n listeners) only(may func(ctx context.Context, s *state.State, system, service string) error, of func(body []byte) (system, service string, err error), answer func(context.Context, []byte) ([]byte, error)) http.HandlerFunc {
+func (n *Server) only(may func(ctx context.Context, s *state.State, system, service string) error, of func(body []byte) (system, service string, err error), answer func(context.Context, []byte) ([]byte, error)) http.HandlerFunc {
 	return n.handleBytes(func(ctx context.Context, body []byte) ([]byte, error) {
 		system, service, err := of(body)
 		if err == nil {
@@ -215,7 +215,7 @@ func (n listeners) only(may func(ctx context.Context, s *state.State, system, se
 	})
 }
 
-func (n listeners) handleLease(ctx context.Context, body []byte) ([]byte, error) {
+func (n *Server) handleLease(ctx context.Context, body []byte) ([]byte, error) {
 	var epoch uint64
 	if err := json.Unmarshal(body, &epoch); err != nil {
 		return nil, fmt.Errorf("that is no epoch: %w", err)
@@ -224,7 +224,7 @@ func (n listeners) handleLease(ctx context.Context, body []byte) ([]byte, error)
 }
 
 // handleAnnounce proposes the announcement of another node.
-func (n listeners) handleAnnounce(ctx context.Context, body []byte) ([]byte, error) {
+func (n *Server) handleAnnounce(ctx context.Context, body []byte) ([]byte, error) {
 	var what state.UpdateNode
 	if err := cbor.Unmarshal(body, &what); err != nil {
 		return nil, fmt.Errorf("that is no announcement: %w", err)

@@ -23,7 +23,7 @@ import (
 // checks State at each request, so a revocation takes effect at once.
 
 // servePeople answers people until ctx ends.
-func (n listeners) servePeople(ctx context.Context, start fresh.Start) error {
+func (n *Server) servePeople(ctx context.Context, start fresh.Start) error {
 	srv := &http.Server{Handler: start.Hold(n.handler()), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, ErrorLog: quietLog(n.cfg.Log),
 		ConnContext: access.OfPerson(func(key string) string { return n.fsm.State().People.At(key).Name })}
 	done := make(chan error, 1)

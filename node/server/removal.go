@@ -105,11 +105,11 @@ func (n *Server) otherLeads(ctx context.Context, id string) bool {
 	return false
 }
 
-func (n listeners) handleHandover(ctx context.Context, _ []byte) ([]byte, error) {
+func (n *Server) handleHandover(ctx context.Context, _ []byte) ([]byte, error) {
 	return nil, n.fsm.TransferLeadership(ctx)
 }
 
-func (n listeners) handleShun(ctx context.Context, id []byte) ([]byte, error) {
+func (n *Server) handleShun(ctx context.Context, id []byte) ([]byte, error) {
 	n.cfg.Log.Warn("a node that leads is about to be removed: this one ends its connections with it", "node", string(id), "by", access.Node(ctx))
 	n.cfg.Upkeep.Shun(string(id), shunFor)
 	return nil, nil

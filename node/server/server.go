@@ -84,15 +84,11 @@ func New(cfg Config) *Server {
 // Run answers on the socket and on the mesh until ctx ends or a listener fails. People's requests wait for start.
 func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start) error {
 	g, ctx := errgroup.WithContext(ctx)
-	l := listeners{n}
-	g.Go(func() error { return l.servePeers(ctx) })
-	g.Go(func() error { return l.servePeople(ctx, start) })
-	g.Go(func() error { return l.serveSocket(ctx, socket, start) })
+	g.Go(func() error { return n.servePeers(ctx) })
+	g.Go(func() error { return n.servePeople(ctx, start) })
+	g.Go(func() error { return n.serveSocket(ctx, socket, start) })
 	return g.Wait()
 }
-
-// listeners accepts requests from the socket and the mesh, and has the handlers of the routes between nodes.
-type listeners struct{ *Server }
 
 // Replace asks the leader to restart a local instance that runs but does not work.
 func (n *Server) Replace(ctx context.Context, r state.Instance, why string) error {

@@ -53,7 +53,7 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State, system string
 }
 
 // handleUnanswered is the other side of notAnswering. The body is a log index; a node of an earlier release sends none.
-func (n listeners) handleUnanswered(ctx context.Context, body []byte) ([]byte, error) {
+func (n *Server) handleUnanswered(ctx context.Context, body []byte) ([]byte, error) {
 	var index uint64
 	if len(body) > 0 {
 		if err := json.Unmarshal(body, &index); err != nil {
