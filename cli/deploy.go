@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -33,10 +32,9 @@ const (
 // operation is one deploy, undeploy or rollback: plan, ask, propose, watch.
 type operation struct {
 	*console
-	kind    string
-	client  *api.Client
-	req     api.PlanRequest
-	planner source.Planner // nil means client.Plan
+	kind   string
+	client *api.Client
+	req    api.PlanRequest
 
 	yes, noWait, rebuild bool
 	inventories          []string
@@ -315,11 +313,8 @@ func (op *operation) propose(ctx context.Context) (reply api.DeployReply, err er
 
 // plan asks the node for the plan.
 func (op *operation) plan(ctx context.Context) (api.Plan, error) {
-	if op.planner == nil {
-		op.planner = op.client.Plan
-	}
-	plan, err := op.planner(ctx, op.req)
-	plan.Warnings, plan.SelfContained = append(plan.Warnings, op.notes...), false // the mark is only for PlanEarly
+	plan, err := op.client.Plan(ctx, op.req)
+	plan.Warnings, plan.SelfContained = append(plan.Warnings, op.notes...), false // the mark is no part of --json
 	return plan, err
 }
 

@@ -40,10 +40,7 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if err := source.AddValues(src, op.given, op.getenv); err != nil {
 		return err
 	}
-	planner, checked := source.PlanEarly(ctx, op.client.Plan, op.req, src.Files)
-	if op.planner, op.req.Files = planner, src.Files; checked {
-		return nil
-	}
+	op.req.Files = src.Files
 	m, err := op.parse(src, source.Known(dir, src))
 	if err != nil {
 		return err

@@ -2,23 +2,19 @@ package node
 
 import (
 	"crypto/rand"
-	"encoding/json"
-	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// The leader makes the plan of a large model and keeps it. Only the same request on the same State may use what was kept.
-func TestLeaderPlansLargeModels(t *testing.T) {
+// A plan can be deployed after other plans were made, but not after State has overtaken it.
+func TestPlanHoldsUntilOvertaken(t *testing.T) {
 	t.Parallel()
 	leader := startNode(t, "n1", nil)
 	other := startNode(t, "n2", leader)
 	request := func(model string) api.PlanRequest {
-		padding := strings.Repeat("# a comment\n", 2000)
-		return api.PlanRequest{Kind: "deploy", Files: map[string][]byte{"services.hcl": []byte(model + "\n" + padding)}}
+		return api.PlanRequest{Kind: "deploy", Files: map[string][]byte{"services.hcl": []byte(model)}}
 	}
 	plan := func(req api.PlanRequest) api.DeployRequest {
 		p, err := other.Plan(t.Context(), req)
@@ -31,10 +27,6 @@ func TestLeaderPlansLargeModels(t *testing.T) {
 	other.deploy(first, nil)
 
 	wanted := plan(request(first + `service "b" { type = "echo" }`))
-	body, _ := json.Marshal(wanted.PlanRequest)
-	if p, err := peer.Ask[api.Plan](t.Context(), other.peers, leader.id.ID, http.MethodPost, "/plan", json.RawMessage(body)); err != nil || p.Digest != wanted.Digest {
-		t.Fatalf("the leader's plan: %+v, %v", p, err)
-	}
 	plan(request(first + `service "c" { type = "echo" }`))
 	if _, err := other.Deploy(t.Context(), wanted); err != nil {
 		t.Fatalf("after another person's plan: %v", err)
@@ -58,7 +50,7 @@ func TestLeaderPlansLargeModels(t *testing.T) {
 	}
 }
 
-// The command does not parse a model that the node calls self-contained, so the node must not say that of one with a package.
+// The command of 85000fe does not parse a model that the node calls self-contained, so the node must not say that of one with a package.
 func TestSelfContainedModels(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "n1", nil)

@@ -257,8 +257,7 @@ type PlanRequest struct {
 	ParseOnly bool `json:"parse_only,omitempty"`
 }
 
-// LargeModel is the size in bytes from which a model takes noticeable time to parse, about 100 services. The leader plans such a
-// model: it has to parse and compose for the deploy in any case, and then does both only once.
+// LargeModel is the size in bytes from which a plan says whether its model is self-contained.
 const LargeModel = 16 << 10
 
 // IsLarge reports whether the request's files have LargeModel bytes or more.

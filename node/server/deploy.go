@@ -210,8 +210,6 @@ type deploys struct {
 	peers   *peer.Client
 	content *content.Store
 	emit    func(api.Event)
-	busy    func()
-	last    lastChange
 }
 
 // explain composes the change again, and adds to its plan why services are where they are.
@@ -343,13 +341,10 @@ type origin struct {
 	Useless string `json:"useless,omitempty"`
 }
 
-// change composes the request on a State, unless its plan has done that on the same State.
+// change composes the request on a State.
 func (n *deploys) change(s *state.State, o origin) (change, error) {
 	if o.Useless != "" {
 		return planReplacement(s, o.Useless)
-	}
-	if u, ok := n.last.take(s, planRequest{o.PlanRequest, o.Schemas}); ok {
-		return u, nil
 	}
 	return planChange(s, o.PlanRequest, o.Schemas)
 }

@@ -109,7 +109,6 @@ func (n *Server) peerRoutes() http.Handler {
 	}))
 	mux.HandleFunc("GET /gossip", n.handleBytes(n.cfg.Upkeep.HandleKeys))
 	mux.HandleFunc("POST /handover", n.handleBytes(n.ofManager(n.handleHandover)))
-	mux.HandleFunc("POST /plan", n.handleBytes(n.ofManager(n.deploys.handlePlan)))
 	mux.HandleFunc("POST /shun", n.handleBytes(n.ofManager(n.handleShun)))
 	mux.HandleFunc("GET /observed", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
 		return json.Marshal(n.cfg.Agent.Observed())

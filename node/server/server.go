@@ -75,7 +75,7 @@ func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
 	n := &Server{cfg: cfg, id: id, fsm: fsm,
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
-		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, busy: cfg.Busy},
+		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, fsm: fsm, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
 	return n
