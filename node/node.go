@@ -69,7 +69,6 @@ type Node struct {
 	disk    *disk.Watch
 	journal journal.File
 	rebuild *rebuild.Rebuilder
-	gc      collector
 
 	restarted bool   // the agent has restarted within this process
 	restart   func() // restarts the agent within this process
@@ -338,10 +337,9 @@ func (n *Node) openAgent(context.Context) error {
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.api.Replace(ctx, r, why)
 		}})
-	n.gc = newCollector()
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
-		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Busy: n.gc.busy, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
+		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
 	n.admits.Store(true)
 	return nil
 }
@@ -369,7 +367,6 @@ func (n *Node) serve(told context.Context) error {
 	run(n.disk.Run)
 	run(n.faultLoop)
 	run(n.announceLoop)
-	run(func(ctx context.Context) error { n.gc.run(ctx, n.fsm, n.agent.Crowded); return nil })
 	run(func(ctx context.Context) error { n.fsm.ShapeLoop(ctx); return nil })
 	run(func(ctx context.Context) error { n.fsm.Lead(ctx, n.leader.Lead); return nil })
 	err := g.Wait()

@@ -52,11 +52,13 @@ type Config struct {
 	Events, Audit *events.Log
 
 	Emit, Record func(api.Event)                               // add to Events and to Audit
-	Busy         func()                                        // announces work that makes much garbage
 	Barred       func(node string) error                       // returns an error for a node that was removed
 	FaultOf      func(state.Node, mesh.Member) string          // returns a member's fault in words; "" if it has none
 	Announce     func(context.Context, state.UpdateNode) error // proposes a node's facts
 	GrantLease   func(ctx context.Context, node string, epoch uint64) error
+
+	// Deprecated: Busy is never called.
+	Busy func()
 }
 
 // Server answers the API, for people and for other nodes.
