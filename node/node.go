@@ -357,7 +357,7 @@ func (n *Node) serve(told context.Context) error {
 	run(n.agent.Run)
 	run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })
 	run(n.content.Run)
-	run(func(ctx context.Context) error { return n.journal.Follow(ctx, n.fsm, n.agent.Crowded, n.log) })
+	run(func(ctx context.Context) error { return n.journal.Keep(ctx, n.fsm, n.log) })
 	run(n.leaveLoop)
 	run(n.rebuild.Run)
 	run(n.leader.Run)

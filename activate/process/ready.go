@@ -17,8 +17,6 @@ const (
 	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
 	// probeGap is the least pause for each start that is being probed. Many starts at once are slow, and need the processors themselves.
 	probeGap = 3 * time.Millisecond
-	// launchGap is the least pause while other starts wait for their launch, for the same reason.
-	launchGap = 50 * time.Millisecond
 )
 
 // readiness decides when a start is ready, as the package comment says. It belongs to one await.
@@ -86,17 +84,9 @@ func (r *readiness) why(st keeper.Status) string {
 	}
 }
 
-// launchPause returns launchGap while starts wait for their launch, else 0.
-func (m *Module) launchPause() time.Duration {
-	if len(m.forks) > 1 {
-		return launchGap
-	}
-	return 0
-}
-
 // leastPause returns the least pause between two probes of a start.
 func (m *Module) leastPause() time.Duration {
-	return max(m.launchPause(), time.Duration(m.probing.Load())*probeGap)
+	return time.Duration(m.probing.Load()) * probeGap
 }
 
 // probeUntilWell probes, quickly at first and then every probeAtMost, until a probe succeeds or ctx ends. No pause is shorter than least returns.

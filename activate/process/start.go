@@ -159,7 +159,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 	if ready.probe != nil {
 		helpers.Go(func() {
 			if in.Spec.Launch.Sockets == "" { // no program listens at its first instruction
-				wait.Until(waiting, began.Add(max(firstProbe, m.launchPause())))
+				wait.Until(waiting, began.Add(firstProbe))
 			}
 			m.probing.Add(1)
 			defer m.probing.Add(-1)

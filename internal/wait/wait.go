@@ -50,12 +50,7 @@ const (
 
 // Rest pauses a loop in proportion to the time since began. Any of the signals ends the pause early.
 func Rest(ctx context.Context, began time.Time, signals ...<-chan struct{}) {
-	RestAtLeast(ctx, began, 0, signals...)
-}
-
-// RestAtLeast is Rest with a minimum pause.
-func RestAtLeast(ctx context.Context, began time.Time, least time.Duration, signals ...<-chan struct{}) {
-	For(ctx, max(least, min(restShare*time.Since(began), maxRest)), signals...)
+	For(ctx, min(restShare*time.Since(began), maxRest), signals...)
 }
 
 func receive[T any](c <-chan T) reflect.SelectCase {

@@ -89,7 +89,8 @@ type Agent struct {
 	Lacks     *Lacks
 	Logins    *Logins
 	Locks     *UpgradeLocks
-	Crowded   func() bool // reports whether so many steps are under way that their reports may be waiting
+	// Deprecated: Crowded reports false; no report waits for other work.
+	Crowded func() bool
 
 	cfg       Config
 	modules   modules
@@ -110,18 +111,15 @@ type Agent struct {
 // maxSteps bounds the steps under way on a node. Starting a process is mostly waiting for it.
 const maxSteps = 64
 
-// restPerStep lengthens the loop's rest. Each step under way wakes the loop several times, and each turn looks at all instances.
-const restPerStep, maxCrowdRest = time.Millisecond, reports.Beat
-
 // New returns an Agent that does nothing before Run.
 func New(cfg Config) *Agent {
 	dir := paths(cfg.Dir)
 	all := &instances{cfg: cfg, dir: dir, modules: openModules(dir, cfg.Keeper, cfg.Secrets, cfg.Log), own: newOwn(cfg.Node, cfg.Packages), memory: &disk.Memory{Data: cfg.Dir}, guards: map[string]guarded{}}
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
-		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
+		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.New(cfg.Node, cfg.Replica, all.own.toReport),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
-	all.wake, a.Crowded = a.wake, all.own.crowded
+	all.wake, a.Crowded = a.wake, func() bool { return false }
 	return a
 }
 
@@ -175,7 +173,7 @@ func (a *Agent) loop(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		next := a.turn(ctx)
-		wait.RestAtLeast(ctx, began, min(time.Duration(a.own.underWay())*restPerStep, maxCrowdRest), a.own.stepsOver)
+		wait.Rest(ctx, began, a.own.stepsOver)
 		wait.Until(ctx, next, changed, a.changed)
 	}
 }
@@ -313,34 +311,22 @@ func (a *Agent) release(key string) {
 // carries it, or that none is needed.
 func (a *Agent) start(ctx context.Context, s *state.State, st reconcile.Step, claim uint64) {
 	ctx, cancel := context.WithCancel(ctx)
-	starts := st.Kind == reconcile.StepStart || st.Kind == reconcile.StepRepair
-	bounded, slot := !starts || !onlyLives(s.Instances.At(st.Instance).Spec), func() {}
-	if bounded {
-		slot = sync.OnceFunc(func() { <-a.slots })
-	}
+	slot := sync.OnceFunc(func() { <-a.slots })
 	a.own.setRunning(st.Key(), runningStep{kind: st.Kind, cancel: cancel, slot: slot})
 	a.steps.Go(func() {
 		defer a.wake()
 		defer a.release(st.Key())
 		defer cancel()
-		if bounded {
-			select {
-			case a.slots <- struct{}{}:
-				defer slot()
-			case <-ctx.Done():
-				return
-			}
+		select {
+		case a.slots <- struct{}{}:
+			defer slot()
+		case <-ctx.Done():
+			return
 		}
 		a.perform(ctx, s, st, claim)
 		slot()
 		awaitClaim(ctx, a.cfg.Replica, claim)
 	})
-}
-
-// onlyLives reports whether a process has no ports and no health check, and so only has to stay alive. Its start takes no slot;
-// the module limits concurrent launches.
-func onlyLives(spec state.Spec) bool {
-	return spec.Type == types.Process && spec.Health == nil && len(spec.Ports) == 0
 }
 
 // Addresses returns this node's addresses, and how their connections are routed.

@@ -21,21 +21,16 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		}
 	}
 	go a.renewKeeper(ctx)
-	var look time.Time // when the loop is woken for the starts of a crowd
 	for ctx.Err() == nil {
 		changed()
 		a.wake()
 		life := a.cfg.Keeper.Boot()
 		err := a.cfg.Keeper.Watch(ctx, "", func(st keeper.Status) bool {
 			changed()
-			switch {
-			case st.Woken && st.State == keeper.Running:
+			if st.Woken && st.State == keeper.Running {
 				a.wakeLater(keeper.HeadStart - st.Age)
-			case st.State != keeper.Running || a.own.underWay() < maxSteps:
+			} else {
 				a.wake()
-			case time.Now().After(look):
-				look = time.Now().Add(crowdLook)
-				a.wakeLater(crowdLook)
 			}
 			return true
 		})
@@ -54,10 +49,6 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		}
 	}
 }
-
-// crowdLook is how late the loop may hear of a running process while many steps are under way. Each start has a step that
-// watches it, and a turn for each would look at all instances for nothing.
-const crowdLook = 500 * time.Millisecond
 
 // renewEvery is the longest pause before a keeper is asked again that was busy.
 const renewEvery = time.Minute

@@ -273,13 +273,3 @@ func (m *module) forgotten(inst string) activate.Instance {
 	}
 	return in
 }
-
-// launching reports whether a process waits for its launch.
-func (all modules) launching() bool {
-	for _, m := range all {
-		if l, ok := m.Module.(interface{ Launching() bool }); ok && l.Launching() {
-			return true
-		}
-	}
-	return false
-}

@@ -105,18 +105,6 @@ func (o *own) busyKeys() []string {
 	return slices.Collect(maps.Keys(o.running))
 }
 
-// underWay returns the number of steps under way.
-func (o *own) underWay() int {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return len(o.running)
-}
-
-// crowd is the number of steps under way from which the reports of services that nothing depends on are calm.
-const crowd = 8
-
-func (o *own) crowded() bool { return o.underWay() >= crowd }
-
 // reserve marks a key as busy, and reports whether it was free.
 func (o *own) reserve(key string, kind reconcile.StepKind) bool {
 	o.mu.Lock()
@@ -300,19 +288,11 @@ func (o *own) notice(s *state.State) {
 		case !o.seen[inst].Running:
 		case r.Phase == state.Active && !known:
 			well[inst] = now
-		case r.Phase == state.Active, known && r.Phase == state.Starting: // see beginTrial; s may be older than the end of the step
+		case r.Phase == state.Active:
 			well[inst] = since
 		}
 	}
 	o.well = well
-}
-
-// beginTrial counts an instance as well from now on, while its report is still on its way. It is for an instance without
-// ports and health check, whose trial does not depend on State.
-func (o *own) beginTrial(inst string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.well[inst] = time.Now()
 }
 
 // startOf returns the keeper's id of an instance's running process, and the ports that it listens on.

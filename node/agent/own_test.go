@@ -80,28 +80,6 @@ func TestTroubleEnds(t *testing.T) {
 	}
 }
 
-// A turn may look at a State from before the report, although the step that reported has ended. Only a death begins the trial anew.
-func TestTrialOutlastsItsStart(t *testing.T) {
-	t.Parallel()
-	in := func(phase state.Phase) *state.State {
-		s := &state.State{}
-		s.Instances = s.Instances.Set("n1/web", state.Instance{Phase: phase, InstanceSpec: state.InstanceSpec{Key: "n1/web", Node: "n1"}})
-		return s
-	}
-	o, runs := newOwn("n1", ""), []look{{running: []activate.Running{{ID: "n1/web"}}}}
-	o.beginTrial("n1/web")
-	began := o.well["n1/web"]
-	for _, phase := range []state.Phase{state.Starting, state.Active} {
-		if o.take(in(phase), runs); !o.well["n1/web"].Equal(began) {
-			t.Fatalf("%s: the trial counts from %v, not from %v", phase, o.well["n1/web"], began)
-		}
-	}
-	o.take(in(state.Starting), nil)
-	if o.take(in(state.Starting), runs); !o.well["n1/web"].IsZero() {
-		t.Error("the next process has the time of the dead one")
-	}
-}
-
 // The batcher waits for a step that is about to begin, but not for one that is far off.
 func TestDueStepIsComing(t *testing.T) {
 	t.Parallel()

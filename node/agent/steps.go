@@ -99,9 +99,6 @@ func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instan
 	if !f.Of(r) {
 		f.Attempts = 0
 	}
-	if onlyLives(r.Spec) {
-		a.own.beginTrial(r.Key)
-	}
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Active, Claim: r.Claim, Attempts: f.Attempts + 1})
 }
 
@@ -212,8 +209,7 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 // nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
-	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.crowded() && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
-	index, verdict, err := a.batch.Send(ctx, rep, calm)
+	index, verdict, err := a.batch.Report(ctx, rep)
 	if err != nil {
 		if ctx.Err() == nil {
 			a.cfg.Log.Warn("reporting", "service", r.Service, "phase", rep.Phase, "err", err)

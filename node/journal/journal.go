@@ -54,9 +54,15 @@ type Replica interface {
 	Watch() (changed <-chan struct{}, stop func())
 }
 
-// Follow keeps the journal up to date until ctx ends. It writes the last changes before it returns. While busy reports true,
-// more changes are about to come, and Follow waits as if they had.
-func (f File) Follow(ctx context.Context, r Replica, busy func() bool, log *slog.Logger) error {
+// Follow is Keep.
+//
+// Deprecated: Use Keep.
+func (f File) Follow(ctx context.Context, r Replica, _ func() bool, log *slog.Logger) error {
+	return f.Keep(ctx, r, log)
+}
+
+// Keep keeps the journal up to date until ctx ends. It writes the last changes before it returns.
+func (f File) Keep(ctx context.Context, r Replica, log *slog.Logger) error {
 	changed, stop := r.Watch()
 	defer stop()
 	durable.Sweep(string(f))
@@ -69,7 +75,7 @@ func (f File) Follow(ctx context.Context, r Replica, busy func() bool, log *slog
 			wait.Until(ctx, time.Time{}, changed)
 			continue
 		}
-		awaitQuiet(ctx, r, busy, pause)
+		awaitQuiet(ctx, r, pause)
 		began, s := time.Now(), r.State()
 		if err := f.Write(s); err != nil {
 			log.Warn("writing the journal", "err", err)
@@ -82,11 +88,11 @@ func (f File) Follow(ctx context.Context, r Replica, busy func() bool, log *slog
 }
 
 // awaitQuiet waits until State has not changed for a while, or until it has to be written anyway.
-func awaitQuiet(ctx context.Context, r Replica, busy func() bool, pause time.Duration) {
+func awaitQuiet(ctx context.Context, r Replica, pause time.Duration) {
 	end := time.Now().Add(max(late, pause))
 	for ctx.Err() == nil && time.Now().Before(end) {
 		before := r.State().Index
-		if wait.For(ctx, pause); r.State().Index == before && !busy() {
+		if wait.For(ctx, pause); r.State().Index == before {
 			return
 		}
 	}

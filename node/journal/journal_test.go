@@ -43,19 +43,29 @@ func TestReadWhatWasWritten(t *testing.T) {
 	}
 }
 
-type stillReplica struct{ s *state.State }
+// changingReplica has a new State at each look, until a time.
+type changingReplica struct {
+	until time.Time
+	index uint64
+}
 
-func (r stillReplica) State() *state.State              { return r.s }
-func (r stillReplica) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+func (r *changingReplica) State() *state.State {
+	if time.Now().Before(r.until) {
+		r.index++
+	}
+	return &state.State{Index: r.index}
+}
 
-func TestQuietIsAwaitedWhileBusy(t *testing.T) {
+func (r *changingReplica) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+
+func TestQuietIsAwaitedWhileStateChanges(t *testing.T) {
 	t.Parallel()
-	for _, k := range []struct{ busyFor, want time.Duration }{{0, quiet}, {2500 * time.Millisecond, 3 * quiet}, {time.Hour, late}} {
+	for _, k := range []struct{ changesFor, want time.Duration }{{0, quiet}, {2500 * time.Millisecond, 3 * quiet}, {time.Hour, late}} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			awaitQuiet(t.Context(), stillReplica{&state.State{}}, func() bool { return time.Since(began) < k.busyFor }, quiet)
+			awaitQuiet(t.Context(), &changingReplica{until: began.Add(k.changesFor)}, quiet)
 			if got := time.Since(began); got != k.want {
-				t.Errorf("busy for %v: waited %v on the test's clock, want %v", k.busyFor, got, k.want)
+				t.Errorf("changes for %v: waited %v on the test's clock, want %v", k.changesFor, got, k.want)
 			}
 		})
 	}
