@@ -30,7 +30,6 @@ type Module struct {
 	prefix string             // of the keeper's ids that are this module's: process:INSTANCE#ATTEMPT
 	marks  *registry.Registry // nil: the states are another module's
 	forks  chan struct{}      // holds one for each start that is being launched
-	trash  trash
 	ports  portPool
 
 	probing atomic.Int64 // starts that are being probed
@@ -47,7 +46,7 @@ func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 
 // NewFor makes a Module that runs programs for another module. Its starts are visible only to that module.
 func NewFor(module string, k *keeper.Client, log *slog.Logger) *Module {
-	return &Module{keeper: k, log: log, prefix: module + ":", forks: make(chan struct{}, maxForks), trash: trash{log: log},
+	return &Module{keeper: k, log: log, prefix: module + ":", forks: make(chan struct{}, maxForks),
 		ports: portPool{taken: map[int]time.Time{}}}
 }
 
@@ -209,7 +208,7 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(m.trash.remove(in), os.RemoveAll(in.SecretsDir)); err != nil {
+	if err := errors.Join(os.RemoveAll(in.RunDir), os.RemoveAll(in.SecretsDir)); err != nil {
 		return fmt.Errorf("remove the run directory of %q: %w", in.Service, err)
 	}
 	return m.markStopped(in)
