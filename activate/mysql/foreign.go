@@ -11,11 +11,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/memo"
 )
 
 // An imported dump, from a file or from another cluster, must bring no rights. A dump is a program, and its triggers, views and events run
@@ -104,7 +104,7 @@ func (s server) runForeign(ctx context.Context, database string, dump io.Reader)
 }
 
 // definer matches a DEFINER clause as mariadb-dump and mysqldump write it.
-var definer = memo.Regexp("(?i)\\bDEFINER\\s*=\\s*`(?:[^`]|``)*`@`(?:[^`]|``)*`")
+var definer = regexp.MustCompile("(?i)\\bDEFINER\\s*=\\s*`(?:[^`]|``)*`@`(?:[^`]|``)*`")
 
 // withoutDefiners copies a dump. Only lines that define something are looked at: rows stay as they are.
 func withoutDefiners(w io.Writer, r io.Reader) error {
@@ -115,7 +115,7 @@ func withoutDefiners(w io.Writer, r io.Reader) error {
 			return err
 		}
 		if start && (bytes.HasPrefix(line, []byte("/*!5")) || bytes.HasPrefix(line, []byte("CREATE "))) {
-			line = definer().ReplaceAll(line, nil)
+			line = definer.ReplaceAll(line, nil)
 		}
 		if _, err := out.Write(line); err != nil {
 			return err

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/internal/memo"
 )
 
 // view is the definition of a view. Its query does not name the view's own database.
@@ -33,11 +33,11 @@ func (s server) views(ctx context.Context, name string) ([]view, error) {
 }
 
 // quoted matches the string literals and the dotted names in a query, as the server writes them.
-var quoted = memo.Regexp(`(?s)'(?:[^'\\]|\\.)*'|` + "(?:`[^`]*`\\.?)+")
+var quoted = regexp.MustCompile(`(?s)'(?:[^'\\]|\\.)*'|` + "(?:`[^`]*`\\.?)+")
 
 // unqualified removes the database from the start of the names in a query. Removing it elsewhere could turn a string into code.
 func unqualified(query, database string) string {
-	return quoted().ReplaceAllStringFunc(query, func(s string) string { return strings.TrimPrefix(s, identifier(database)+".") })
+	return quoted.ReplaceAllStringFunc(query, func(s string) string { return strings.TrimPrefix(s, identifier(database)+".") })
 }
 
 func (v view) create() string {
@@ -114,11 +114,11 @@ type standIns struct {
 
 // The server's messages about something that a view lacks.
 var (
-	lacksTable    = memo.Regexp(`ERROR 1146 .*Table '(?:[^']*?\.)?([^'.]*)' doesn't exist`)
-	lacksColumn   = memo.Regexp(`ERROR 1054 .*Unknown column '(?:[^']*\.)?([^'.]*)' in`)
-	lacksFunction = memo.Regexp(`ERROR 1305 .*FUNCTION (?:.*\.)?(\S+) does not exist`)
-	lacksRight    = memo.Regexp(`ERROR (1044|1142|1143|1356|1370) `)
-	lacksArgument = memo.Regexp(`ERROR 1318 .*FUNCTION (?:.*\.)?(\S+); expected \d+, got (\d+)`)
+	lacksTable    = regexp.MustCompile(`ERROR 1146 .*Table '(?:[^']*?\.)?([^'.]*)' doesn't exist`)
+	lacksColumn   = regexp.MustCompile(`ERROR 1054 .*Unknown column '(?:[^']*\.)?([^'.]*)' in`)
+	lacksFunction = regexp.MustCompile(`ERROR 1305 .*FUNCTION (?:.*\.)?(\S+) does not exist`)
+	lacksRight    = regexp.MustCompile(`ERROR (1044|1142|1143|1356|1370) `)
+	lacksArgument = regexp.MustCompile(`ERROR 1318 .*FUNCTION (?:.*\.)?(\S+); expected \d+, got (\d+)`)
 )
 
 // mayReachOut reports whether the administrator may create a view that needs rights on other databases. A function can fake that
@@ -147,23 +147,23 @@ func (l standIns) provide(ctx context.Context, s server, name string, views []vi
 	var last error
 	for _, v := range views {
 		last = s.run(ctx, name, strings.NewReader(v.create()))
-		if last != nil && lacksRight().MatchString(last.Error()) && s.mayReachOut(ctx, name, v) {
+		if last != nil && lacksRight.MatchString(last.Error()) && s.mayReachOut(ctx, name, v) {
 			last = s.administrator().run(ctx, name, strings.NewReader(v.create()))
 		}
 		if last == nil {
 			return nil
 		}
 		said := last.Error()
-		if m := lacksTable().FindStringSubmatch(said); m != nil {
+		if m := lacksTable.FindStringSubmatch(said); m != nil {
 			if isView[m[1]] {
 				continue // its turn comes
 			}
 			l.tables[m[1]] = true
-		} else if m := lacksColumn().FindStringSubmatch(said); m != nil && !l.columns[m[1]] {
+		} else if m := lacksColumn.FindStringSubmatch(said); m != nil && !l.columns[m[1]] {
 			l.columns[m[1]] = true
-		} else if m := lacksFunction().FindStringSubmatch(said); m != nil {
+		} else if m := lacksFunction.FindStringSubmatch(said); m != nil {
 			l.functions[strings.Trim(m[1], "`")] = 0
-		} else if m := lacksArgument().FindStringSubmatch(said); m != nil {
+		} else if m := lacksArgument.FindStringSubmatch(said); m != nil {
 			l.functions[strings.Trim(m[1], "`")], _ = strconv.Atoi(m[2])
 		} else {
 			return fmt.Errorf("make view %q: %w", v.Name, last)

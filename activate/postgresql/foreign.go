@@ -10,11 +10,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/internal/memo"
 )
 
 // An imported dump, from a file or from another cluster, must bring no rights. A dump is a program, and its functions and views
@@ -111,9 +111,9 @@ func made(role string) string {
 }
 
 // claims matches the lines of a dump that only administrators may run, and \restrict and \unrestrict.
-var claims = memo.Regexp(`^(ALTER .* OWNER TO .*;|ALTER DEFAULT PRIVILEGES FOR ROLE .*;|COMMENT ON EXTENSION .*;|\\(un)?restrict .*)\r?\n?$`)
+var claims = regexp.MustCompile(`^(ALTER .* OWNER TO .*;|ALTER DEFAULT PRIVILEGES FOR ROLE .*;|COMMENT ON EXTENSION .*;|\\(un)?restrict .*)\r?\n?$`)
 
-var quoteTag = memo.Regexp(`\$[A-Za-z_]*\$`)
+var quoteTag = regexp.MustCompile(`\$[A-Za-z_]*\$`)
 
 // withoutRights copies a dump without the lines that claims matches. Rows and dollar-quoted function bodies stay as they are.
 func withoutRights(w io.Writer, r io.Reader) error {
@@ -128,12 +128,12 @@ func withoutRights(w io.Writer, r io.Reader) error {
 		switch {
 		case copying:
 			copying = !start || string(bytes.TrimRight(line, "\r\n")) != `\.`
-		case start && body == "" && claims().Match(line):
+		case start && body == "" && claims.Match(line):
 			drops = true
 		case start && body == "" && bytes.HasPrefix(line, []byte("COPY ")) && bytes.HasSuffix(bytes.TrimRight(line, "\r\n"), []byte(" FROM stdin;")):
 			copying = true
 		default:
-			for _, tag := range quoteTag().FindAll(line, -1) {
+			for _, tag := range quoteTag.FindAll(line, -1) {
 				if body == "" {
 					body = string(tag)
 				} else if body == string(tag) {

@@ -4,10 +4,10 @@ import (
 	"bufio"
 	"errors"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -35,14 +35,14 @@ var (
 	// attached kinds are inert too. They stay in their owner's session, which saves two sessions for each table.
 	attached = []string{"COMMENT", "SEQUENCE", "SEQUENCE OWNED BY", "ROW SECURITY"}
 
-	heading = memo.Regexp(`^-- (?:Data for )?Name: .*; Type: (.*); Schema: .*; Owner: (.*)\n$`)
-	opening = memo.Regexp(`['"]|--|\$[A-Za-z_]*\$`)
+	heading = regexp.MustCompile(`^-- (?:Data for )?Name: .*; Type: (.*); Schema: .*; Owner: (.*)\n$`)
+	opening = regexp.MustCompile(`['"]|--|\$[A-Za-z_]*\$`)
 
 	// These are matched with the bare text of an entry.
-	privileged = memo.Regexp(`\n    LANGUAGE ((c|internal|pl\w+u)\b|.* LEAKPROOF)`) // only a superuser has made such a function
-	referenced = memo.Regexp(`\) REFERENCES ([^(]+)\(`)
-	served     = memo.Regexp(`\nSERVER ([^;\n]+)`)
-	defaults   = memo.Regexp(`(?m)^SET default_.*;\n`)
+	privileged = regexp.MustCompile(`\n    LANGUAGE ((c|internal|pl\w+u)\b|.* LEAKPROOF)`) // only a superuser has made such a function
+	referenced = regexp.MustCompile(`\) REFERENCES ([^(]+)\(`)
+	served     = regexp.MustCompile(`\nSERVER ([^;\n]+)`)
+	defaults   = regexp.MustCompile(`(?m)^SET default_.*;\n`)
 )
 
 // entry is the part of a dump for one object, without rows.
@@ -55,7 +55,7 @@ type entry struct {
 // loadedBy returns the guest that loads an entry; "" for the administrator. last loaded the previous entry.
 func (e entry) loadedBy(last string) string {
 	if !isGuest(e.owner) || slices.Contains(inert, e.kind) || slices.Contains(attached, e.kind) && last != e.owner ||
-		privileged().Match(e.bare) || e.kind == "PUBLICATION TABLE" && !strings.Contains(string(e.bare), " WHERE ") {
+		privileged.Match(e.bare) || e.kind == "PUBLICATION TABLE" && !strings.Contains(string(e.bare), " WHERE ") {
 		return ""
 	}
 	return e.owner
@@ -69,16 +69,16 @@ func split(r io.Reader) ([]part, error) {
 			parts = append(parts, part{from: e.from, head: head, guest: e.loadedBy(last)})
 		}
 		p := &parts[len(parts)-1]
-		if at := referenced().FindSubmatchIndex(e.bare); at != nil {
+		if at := referenced.FindSubmatchIndex(e.bare); at != nil {
 			p.needs = append(p.needs, "SELECT, REFERENCES ON "+string(e.text[at[2]:at[3]]))
 		}
-		if at := served().FindSubmatchIndex(e.bare); at != nil {
+		if at := served.FindSubmatchIndex(e.bare); at != nil {
 			p.needs = append(p.needs, "USAGE ON FOREIGN SERVER "+string(e.text[at[2]:at[3]]))
 		}
 		if e.from == 0 {
 			head = string(e.text)
 		}
-		for _, at := range defaults().FindAllIndex(e.bare, -1) {
+		for _, at := range defaults.FindAllIndex(e.bare, -1) {
 			head += string(e.text[at[0]:at[1]])
 		}
 	})
@@ -95,7 +95,7 @@ func entries(r io.Reader, each func(entry)) (size int64, err error) {
 	for err == nil {
 		var line string
 		line, err = in.ReadString('\n')
-		if m := heading().FindStringSubmatch(line); m != nil && quote == "" {
+		if m := heading.FindStringSubmatch(line); m != nil && quote == "" {
 			each(e)
 			e, data = entry{from: size, owner: m[2]}, strings.HasPrefix(line, "-- Data")
 			if strings.Count(line, "; Type: ") == 1 { // else a name pretends to be the kind
@@ -127,7 +127,7 @@ func blank(line, quote string) (bare, open string) {
 	var b strings.Builder
 	for {
 		if quote == "" {
-			at := opening().FindStringIndex(line)
+			at := opening.FindStringIndex(line)
 			if at == nil {
 				return b.String() + line, ""
 			}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -17,7 +18,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
-	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -146,10 +146,10 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 var first = []string{"db/current", "db/min-unpacked-rev"}
 
 // passing matches files that are not worth keeping: unfinished commits, caches, and the templates of hooks.
-var passing = memo.Regexp(`^(db/(transactions|txn-protorevs)/|db/rep-cache\.db|db/.*\.tmp$|hooks/.*\.tmpl$)`)
+var passing = regexp.MustCompile(`^(db/(transactions|txn-protorevs)/|db/rep-cache\.db|db/.*\.tmp$|hooks/.*\.tmpl$)`)
 
 // lasting are the revisions. Their properties are replaced as whole files.
-var lasting = memo.Regexp(`^db/(revs|revprops)/`)
+var lasting = regexp.MustCompile(`^db/(revs|revprops)/`)
 
 func dump(ctx context.Context, in activate.Instance, from, dir string, all bool) (facts map[string]string, left []string, err error) {
 	old, err := on(in, from)
@@ -160,7 +160,7 @@ func dump(ctx context.Context, in activate.Instance, from, dir string, all bool)
 	if err != nil {
 		return nil, nil, err
 	}
-	m := statedir.Mirror{Owner: old.owner, Never: lasting().MatchString, Leave: passing().MatchString}
+	m := statedir.Mirror{Owner: old.owner, Never: lasting.MatchString, Leave: passing.MatchString}
 	if left, err = m.CopyAfter(from, dir, first...); err != nil {
 		return nil, nil, err
 	}

@@ -12,12 +12,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/mesh"
 )
 
@@ -67,7 +67,7 @@ func (t *Cluster) Know(look func(id string) Known) {
 var ErrNone = errors.New("the data directory belongs to no cluster")
 
 // NodeName matches valid node names.
-var NodeName = memo.Regexp(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var NodeName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`) })
 
 // Load reads cluster.json; ErrNone when there is none.
 func Load(path string) (*Cluster, error) {
