@@ -21,7 +21,7 @@ import (
 
 const (
 	callTimeout = 15 * time.Second // for calls whose context has no deadline
-	maxCalls    = 8                // concurrent calls, each on its own connection
+	maxCalls    = 48               // concurrent calls, each on its own connection: more than launches that hang can take
 )
 
 // Client speaks to the keeper of one DIR. It reconnects by itself, even to a keeper that replaced a dead one. So one
@@ -33,18 +33,11 @@ type Client struct {
 	mu   sync.Mutex // guards what follows
 	idle []*conn
 	last hello // of the last connection
-
-	done doings
-
-	feeding sync.Mutex // guards what follows
-	feed    *feed      // nil: no watch is open
-	feeders int        // the number of open watches
 }
 
 type hello struct {
 	version, pid int
 	boot         string
-	count        uint64 // 0: an older keeper, which does not say
 }
 
 // Connect connects to the keeper of dir. It returns ErrNotRunning if none answers, and ErrVersion if the keeper is too old or too new.
@@ -136,18 +129,10 @@ func (c *Client) CutLease(ctx context.Context, l Lease) error {
 // List returns every start that is kept, in the order of ids.
 func (c *Client) List(ctx context.Context) ([]Status, error) { return c.ListBelow(ctx, "") }
 
-// ListBelow returns the starts whose ids begin with prefix. While a watch is open, it answers from the feed without
-// asking the keeper. The result always includes this client's own changes.
+// ListBelow returns the starts whose ids begin with prefix.
 func (c *Client) ListBelow(ctx context.Context, prefix string) ([]Status, error) {
-	c.feeding.Lock()
-	f := c.feed
-	c.feeding.Unlock()
-	if f != nil {
-		if count, known := c.done.count(f.boot, prefix); known && f.reach(ctx, count) == nil {
-			return f.list(prefix), nil
-		}
-	}
-	r, err := c.call(ctx, request{Op: opList})
+	r, err := c.call(ctx, request{Op: opList, Prefix: prefix})
+	// An older keeper ignores the prefix.
 	return slices.DeleteFunc(r.List, func(s Status) bool { return !strings.HasPrefix(s.ID, prefix) }), err
 }
 
@@ -277,23 +262,6 @@ func (c *Client) shutdown(ctx context.Context, req request) error {
 // only. It returns when f returns false (nil), when ctx ends or when the keeper ends. An unknown id is Forgotten.
 // Changes in quick succession may be seen as one.
 func (c *Client) Watch(ctx context.Context, id string, f func(Status) bool) error {
-	feed, release, err := c.share(ctx)
-	if err != nil {
-		return err
-	}
-	if feed == nil {
-		return c.watchAlone(ctx, id, f)
-	}
-	defer release()
-	count, _ := c.done.count(feed.boot, id)
-	if err := feed.reach(ctx, count); err != nil {
-		return err
-	}
-	return feed.watch(ctx, id, f)
-}
-
-// watchAlone is Watch with a connection of its own, for a keeper that does not count its changes.
-func (c *Client) watchAlone(ctx context.Context, id string, f func(Status) bool) error {
 	n, _, err := dial(ctx, c.dir)
 	if err != nil {
 		return err
@@ -357,12 +325,8 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 		return reply{}, re.err
 	}
 	if err != nil {
-		c.done.lose() // List must not answer from the feed until the next connection
 		_ = c.Close()
 		return reply{}, fmt.Errorf("ask keeper to %s: %w", req.Op, n.why(ctx, err))
-	}
-	if all.Count > 0 {
-		c.done.note(n.boot, req.about(), all.Count)
 	}
 	return all, nil
 }
@@ -387,9 +351,6 @@ func (c *Client) connect(ctx context.Context) (*conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last = h
-	if h.count > 0 {
-		c.done.begin(h.boot, h.count)
-	}
 	return n, nil
 }
 
@@ -414,7 +375,6 @@ func (e *remoteError) Error() string { return e.err.Error() }
 // conn is one connection that has said hello.
 type conn struct {
 	*net.UnixConn
-	boot string // of the keeper
 }
 
 // dial connects to the keeper of dir and agrees on a version.
@@ -437,7 +397,6 @@ func dial(ctx context.Context, dir string) (*conn, hello, error) {
 		n.Close()
 		return nil, hello{}, err
 	}
-	n.boot = h.boot
 	return n, h, nil
 }
 
@@ -456,7 +415,7 @@ func (n *conn) greet(ctx context.Context) (hello, error) {
 		return hello{}, fmt.Errorf("greet keeper: %w", n.why(ctx, err))
 	}
 	_ = n.SetDeadline(time.Time{})
-	return hello{version: r.Version, pid: r.PID, boot: r.Boot, count: r.Count}, nil
+	return hello{version: r.Version, pid: r.PID, boot: r.Boot}, nil
 }
 
 // exchange sends req and joins the frames of its reply.

@@ -33,7 +33,7 @@
 //	{"op":"arm_in","spec":{...}}
 //	{"op":"stop","id":I,"grace_ns":N}     -> {}                 the stop signal to the main process, after N KILL to all
 //	{"op":"pause","id":I,"grace_ns":N}    -> {}                 freezes the start for at most N; 0 resumes it
-//	{"op":"list"}                         -> {"list":[...]}
+//	{"op":"list","prefix":P}              -> {"list":[...]}     the starts whose ids begin with P
 //	{"op":"watch","id":I}                 -> {"list":[...]} ... the current status, then every change (I empty: all starts)
 //	{"op":"tail","id":I,"lines":N}        -> {"lines":[...]}    last output of this start
 //	{"op":"owner","pid":P}                -> {"id":I}           the start that P belongs to
@@ -50,8 +50,7 @@
 //	{"op":"memory","id":I}                -> {"memory":N}       anonymous memory of its processes, in bytes
 //	{"op":"callers"}                      -> {"callers":[P...]} ... ports at which a client waits for an instance, then every change
 //
-// "count" in a reply is the number of changes so far, including those of this request. It begins at 1 when the keeper starts.
-// In a watch, it is in the last frame of each batch of changes.
+// "count" in a reply is reserved: a client of 85000fe that sees it answers lists from its watch.
 //
 // The op "listen" is reserved for a socket passed by SCM_RIGHTS with the first byte of its frame; it gets "unknown_op".
 // Errors are {"error":{"code":C,"message":M,"errno":E}}. The codes are the constants in wire.go and are never reused.

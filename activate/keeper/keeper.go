@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,7 +36,7 @@ type keeper struct {
 	armed     map[string]Spec          // by id; those being launched too
 	logs      map[string]*sharedLog    // by path
 	watchers  map[*watcher]struct{}
-	changes   uint64 // the number of changes so far, plus one
+	changes   uint64 // the number of changes so far
 }
 
 type sharedLog struct {
@@ -47,7 +48,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	k := &keeper{
 		home: h, children: c, groups: g, views: confine.CanView(), lease: l, log: log,
 		instances: map[string]*instance{}, starting: map[string]chan struct{}{}, armed: map[string]Spec{},
-		logs: map[string]*sharedLog{}, watchers: map[*watcher]struct{}{}, changes: 1,
+		logs: map[string]*sharedLog{}, watchers: map[*watcher]struct{}{},
 	}
 	k.addresses = address.New(behind{k})
 	k.addresses.Count(g.Root)
@@ -156,24 +157,17 @@ func (k *keeper) find(id string) (*instance, error) {
 	return in, nil
 }
 
-// list returns the status of id, or of all starts in the order of their ids.
-func (k *keeper) list(id string) []Status {
+// list returns the status of the starts whose ids begin with prefix, in the order of their ids.
+func (k *keeper) list(prefix string) []Status {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var list []Status
 	for _, known := range slices.Sorted(slices.Values(k.known())) {
-		if id == "" || known == id {
+		if strings.HasPrefix(known, prefix) {
 			list = append(list, k.status(known))
 		}
 	}
 	return list
-}
-
-// launching returns the number of starts that are being launched.
-func (k *keeper) launching() int {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return len(k.starting)
 }
 
 // known returns the ids of all starts, including those being launched, because a stop must find them. Called with mu held.
@@ -322,17 +316,16 @@ func (k *keeper) count() uint64 {
 	return k.changes
 }
 
-// news returns the present status of everything that has changed since the last call, and the count of changes up to then.
-func (k *keeper) news(w *watcher) ([]Status, uint64) {
+// news returns the present status of everything that has changed since the last call.
+func (k *keeper) news(w *watcher) []Status {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	count := k.changes
 	list := make([]Status, 0, len(w.dirty))
 	for _, id := range slices.Sorted(maps.Keys(w.dirty)) {
 		list = append(list, k.status(id))
 	}
 	clear(w.dirty)
-	return list, count
+	return list
 }
 
 // releaseLog gives back the log of a start that has ended.

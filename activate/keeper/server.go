@@ -174,13 +174,7 @@ func (s *server) hello(c *net.UnixConn) error {
 	if err != nil {
 		return errors.Join(err, send(c, reply{Error: toWire(err)}))
 	}
-	return send(c, reply{Version: version, PID: os.Getpid(), Boot: s.boot, Count: s.k.count()})
-}
-
-// done sends the reply to a request that changed something, with the new count of changes.
-func (s *server) done(c *net.UnixConn, r reply) error {
-	r.Count = s.k.count()
-	return send(c, r)
+	return send(c, reply{Version: version, PID: os.Getpid(), Boot: s.boot})
 }
 
 func send(c *net.UnixConn, r reply) error {
@@ -196,15 +190,15 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		if err != nil {
 			return err
 		}
-		return s.done(c, reply{Status: &st})
+		return send(c, reply{Status: &st})
 	case opArm, opArmIn:
 		st, err := s.k.arm(*req.Spec)
 		if err != nil {
 			return err
 		}
-		return s.done(c, reply{Status: &st})
+		return send(c, reply{Status: &st})
 	case opList:
-		return sendList(c, s.k.list(req.ID), false, 0)
+		return sendList(c, s.k.list(req.Prefix), false)
 	case opStop, opTail, opPause, opMemory:
 		return s.answerOne(c, req)
 	case opSetAddress, opDropAddress, opAddresses, opConnections, opUsage:
@@ -241,13 +235,13 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 	default:
 		return fmt.Errorf("%w: %s", ErrBadRequest, req.Op)
 	}
-	return s.done(c, reply{})
+	return send(c, reply{})
 }
 
 // answerOne handles a request about one known start.
 func (s *server) answerOne(c *net.UnixConn, req request) error {
 	if req.Op == opStop && s.k.disarm(req.ID) {
-		return s.done(c, reply{})
+		return send(c, reply{})
 	}
 	in, err := s.k.find(req.ID)
 	if err != nil {
@@ -267,7 +261,7 @@ func (s *server) answerOne(c *net.UnixConn, req request) error {
 	}
 	_ = in.pause(0) // a paused process cannot handle its stop signal
 	in.stop(req.Grace)
-	return s.done(c, reply{})
+	return send(c, reply{})
 }
 
 // answerAddress handles a request about addresses.
@@ -317,51 +311,30 @@ func (s *server) answerAddress(c *net.UnixConn, req request) error {
 	return send(c, reply{})
 }
 
-// sendList sends list in as many frames as it takes, the last with count. more says that further replies follow.
-func sendList(c *net.UnixConn, list []Status, more bool, count uint64) error {
+// sendList sends list in as many frames as it takes. more says that further replies follow.
+func sendList(c *net.UnixConn, list []Status, more bool) error {
 	for len(list) > listChunk {
 		if err := send(c, reply{List: list[:listChunk], More: true}); err != nil {
 			return err
 		}
 		list = list[listChunk:]
 	}
-	return send(c, reply{List: list, More: more, Count: count})
+	return send(c, reply{List: list, More: more})
 }
-
-// While feedCrowd starts are being launched, or change at once, a watcher gets one frame per feedPause. Each frame wakes the agent, and a large
-// deployment makes thousands of changes.
-const (
-	feedCrowd = 4
-	feedPause = 20 * time.Millisecond
-)
 
 // stream sends every change until the client disconnects.
 func (s *server) stream(c *net.UnixConn, id string) error {
 	w := s.k.watch(id)
 	defer s.k.unwatch(w)
 	gone := s.gone(c)
-	list, count := s.k.news(w)
-	if err := sendList(c, list, true, count); err != nil {
-		return err
-	}
-	var calm time.Time // no frame is sent before this
 	for {
+		if err := sendList(c, s.k.news(w), true); err != nil {
+			return err
+		}
 		select {
 		case <-gone:
 			return nil
 		case <-w.wake:
-		}
-		if s.k.launching() >= feedCrowd {
-			calm = time.Now().Add(feedPause)
-		}
-		time.Sleep(time.Until(calm))
-		if list, count = s.k.news(w); len(list) >= feedCrowd {
-			calm = time.Now().Add(feedPause)
-		}
-		if len(list) > 0 {
-			if err := sendList(c, list, true, count); err != nil {
-				return err
-			}
 		}
 	}
 }

@@ -43,7 +43,6 @@ var ErrBusy = errors.New("the keeper is busy")
 type will struct {
 	Version   int          `json:"version"`
 	Boot      string       `json:"boot"`
-	Changes   uint64       `json:"changes"`
 	Lock      int          `json:"lock"`   // descriptor, as all ints that follow
 	Socket    int          `json:"socket"` // that clients connect to
 	Base      string       `json:"base,omitempty"`
@@ -213,7 +212,7 @@ func (i *inheritance) close() {
 // write builds the will. Called with all locks of tryReplace held.
 func (s *server) write(open *inheritance) (w will, err error) {
 	k := s.k
-	w = will{Version: willVersion, Boot: s.boot, Changes: k.changes, Starts: []bequest{}}
+	w = will{Version: willVersion, Boot: s.boot, Starts: []bequest{}}
 	if w.Lock, err = open.of(k.home.lock); err != nil {
 		return w, err
 	}
@@ -334,7 +333,6 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if !ok {
 		return nil, "", errors.New("take over the socket: it is another one")
 	}
-	k.changes = w.Changes
 	if w.Lease.Until > 0 {
 		if err := k.lease.renew(w.Lease); err != nil {
 			k.log.Error("taking over the lease", "error", err)

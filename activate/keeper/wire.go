@@ -250,18 +250,12 @@ type request struct {
 	Lease *Lease        `json:"lease,omitempty"`
 	// OwnGrace has a shutdown give each start the grace time of its spec, instead of Grace.
 	OwnGrace bool `json:"own_grace,omitempty"`
+	// Prefix limits a list to the ids that begin with it.
+	Prefix string `json:"prefix,omitempty"`
 	// Program is the path of the program for replace.
 	Program string `json:"program,omitempty"`
 	// Address is the address to set. Other operations use only its host and port.
 	Address *Address `json:"address,omitempty"`
-}
-
-// about returns the id of the start that a request is about.
-func (r request) about() string {
-	if r.Spec != nil {
-		return r.Spec.ID
-	}
-	return r.ID
 }
 
 // graceOf returns the grace time that a shutdown gives to a start.
@@ -288,7 +282,6 @@ type reply struct {
 	Usage       *AddressUsage   `json:"usage,omitempty"`
 	Callers     []int           `json:"callers,omitempty"`
 	Memory      int64           `json:"memory,omitempty"`
-	Count       uint64          `json:"count,omitempty"` // of changes that the keeper has told its watchers of, or is about to
 }
 
 type wireError struct {
