@@ -19,8 +19,10 @@ const (
 	AttrAllows   = "allows"    // capabilities and paths that services may have there, with commas between; or None
 	AttrImages   = "images"    // "yes" if it can run container images and programs with Launch.Own, else "no"
 	AttrLacks    = "lacks"     // programs that services required and that are missing, separated by commas
-	AttrKeeper   = "keeper"    // OldKeeper, or absent
 )
+
+// AttrKeeper is OldKeeper, or absent. The prefix keeps it apart from attributes that operators have chosen.
+const AttrKeeper = "isonomia_keeper"
 
 // OldKeeper is the value of AttrKeeper while a node has the keeper of the first release. That keeper starts and stops
 // processes, but holds no addresses, enforces no limits and cannot be replaced in place.
