@@ -71,11 +71,11 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/testkit/release": {nil, []string{"golang.org/x/sys"}},
 	"raftfsm":                  {[]string{"model/state", "raftfsm/logbridge", "raftfsm/codec", "raftfsm/diskwatch", "raftfsm/voting"}, []string{"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/hashicorp/go-hclog", "github.com/hashicorp/go-metrics", "github.com/fxamacker/cbor"}},
 	"mesh":                     {nil, []string{"github.com/quic-go/quic-go", "github.com/hashicorp/serf", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-hclog", "github.com/fxamacker/cbor"}},
-	"activate":                 {[]string{"model/state", "model/types"}, []string{"golang.org/x/sys"}},
+	"activate":                 {[]string{"activate/runner", "model/state", "model/types"}, []string{"golang.org/x/sys"}},
 	"activate/address":         {[]string{"model/types", "activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":         {nil, []string{"golang.org/x/sys"}},
 	"activate/keeper/logs":     {nil, nil},
-	"activate/keeper":          {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys", "github.com/tidwall/btree"}},
+	"activate/keeper":          {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
 	"activate/acceptor":        {nil, nil},
 	"activate/process":         {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.

@@ -52,7 +52,13 @@ var usualDirs = []string{"/etc/isonomia/modules", "/usr/local/libexec/dysnomia",
 // Module runs third-party modules.
 type Module struct{ *registry.Registry }
 
-var _ activate.Stateful = (*Module)(nil)
+var _ interface {
+	activate.Stateful
+	activate.Lister
+	activate.Locker
+	activate.SettingsFiller
+	activate.ShellProvider
+} = (*Module)(nil)
 
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{registry.Open(dir)} }

@@ -34,7 +34,12 @@ const maxStateDirs = 1000
 // Module keeps filesets.
 type Module struct{ registry.Directory }
 
-var _ activate.Stateful = (*Module)(nil)
+var _ interface {
+	activate.Stateful
+	activate.FileState
+	activate.Lister
+	activate.SettingsFiller
+} = (*Module)(nil)
 
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{registry.Directory{Registry: registry.Open(dir)}} }

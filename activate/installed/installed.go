@@ -30,7 +30,10 @@ type Module struct {
 	links string
 }
 
-var _ activate.Module = (*Module)(nil)
+var _ interface {
+	activate.Module
+	activate.Lister
+} = (*Module)(nil)
 
 // New makes the module. Its records are in dir, and the links in links.
 func New(dir, links string) *Module { return &Module{registry.Open(dir), links} }
@@ -158,6 +161,9 @@ func (m *Module) Observe(context.Context) ([]activate.Running, error) {
 
 // Active returns the marks of the active instances.
 func (m *Module) Active() ([]registry.Entry, error) { return m.marks.Active() }
+
+// Activated implements activate.Lister.
+func (m *Module) Activated() ([]activate.Instance, error) { return m.marks.Activated() }
 
 // Watch calls changed whenever an instance of this module starts or stops.
 func (m *Module) Watch(ctx context.Context, changed func()) error { return m.marks.Watch(ctx, changed) }

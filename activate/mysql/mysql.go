@@ -47,7 +47,15 @@ type Module struct {
 	busy locks.ByName // held while a database starts, stops or gets logins
 }
 
-var _ activate.Stateful = (*Module)(nil)
+var _ interface {
+	activate.Stateful
+	activate.Adopter
+	activate.DataLocator
+	activate.LoginSetter
+	activate.SettingsFiller
+	activate.ShellProvider
+	activate.Tidier
+} = (*Module)(nil)
 
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{Registry: registry.Open(dir), dir: dir} }

@@ -26,7 +26,10 @@ type Job struct {
 	dir      string
 }
 
-var _ activate.Module = (*Job)(nil)
+var _ interface {
+	activate.Module
+	activate.OutputReader
+} = (*Job)(nil)
 
 // NewJob makes the module. Its notes are in dir.
 func NewJob(dir string, k *keeper.Client, log *slog.Logger) *Job {

@@ -35,7 +35,13 @@ type Module struct {
 	probing atomic.Int64 // starts that are being probed
 }
 
-var _ activate.Module = (*Module)(nil)
+var _ interface {
+	activate.Module
+	activate.Armer
+	activate.HealthChecker
+	activate.Lister
+	activate.OutputReader
+} = (*Module)(nil)
 
 // New makes the module. Its marks are in dir. The client k stays valid when the keeper restarts.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {

@@ -41,6 +41,9 @@ func (m *Module) markStopped(in activate.Instance) error {
 // Active returns the managed states that were started and not stopped, whether or not their programs run.
 func (m *Module) Active() ([]registry.Entry, error) { return m.marks.Active() }
 
+// Activated implements activate.Lister.
+func (m *Module) Activated() ([]activate.Instance, error) { return m.marks.Activated() }
+
 // Garbage returns the states that were stopped, created or loaded, and not started since. It also returns active states
 // whose program no longer runs, as after a power cut. The caller calls Stop before Delete.
 func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {

@@ -50,7 +50,13 @@ type Module struct {
 	run *process.Module
 }
 
-var _ activate.Stateful = (*Module)(nil)
+var _ interface {
+	activate.Stateful
+	activate.FileState
+	activate.Lister
+	activate.SettingsFiller
+	activate.ShellProvider
+} = (*Module)(nil)
 
 // New makes the module. Its records are in dir; servers run under k.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {

@@ -128,6 +128,16 @@ func (l *Registry) Deleted(in activate.Instance) error { return l.remove(l.garba
 // Active returns the active components, in the order of instance ids. A malformed file is an error.
 func (l *Registry) Active() ([]Entry, error) { return l.entries("activated") }
 
+// Activated implements activate.Lister.
+func (l *Registry) Activated() ([]activate.Instance, error) {
+	list, err := l.Active()
+	var all []activate.Instance
+	for _, e := range list {
+		all = append(all, e.Instance())
+	}
+	return all, err
+}
+
 // Garbage returns what is marked as garbage, and not active, in the order of instance ids.
 func (l *Registry) Garbage(context.Context) ([]activate.Instance, error) {
 	list, err := l.entries("garbage")

@@ -34,7 +34,13 @@ const (
 // Module keeps databases. A database is in in.StateDir/live while it is started.
 type Module struct{ registry.Directory }
 
-var _ activate.Stateful = (*Module)(nil)
+var _ interface {
+	activate.Stateful
+	activate.FileState
+	activate.Lister
+	activate.SettingsFiller
+	activate.ShellProvider
+} = (*Module)(nil)
 
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{registry.Directory{Registry: registry.Open(dir)}} }

@@ -1,7 +1,6 @@
 package statetest
 
 import (
-	"context"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -13,9 +12,7 @@ func Adopted(t *testing.T, m activate.Stateful, in activate.Instance, marked fun
 	t.Helper()
 	adopts := func(want string) {
 		t.Helper()
-		what, err := m.(interface {
-			Adopts(context.Context, activate.Instance) (string, error)
-		}).Adopts(t.Context(), in)
+		what, err := m.(activate.Adopter).Adopts(t.Context(), in)
 		if err != nil || what != want {
 			t.Errorf("it takes over %q, not %q: %v", what, want, err)
 		}

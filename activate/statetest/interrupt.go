@@ -201,9 +201,7 @@ func (i *interrupted) stop(ctx context.Context) []string {
 
 // tidy forgets what was replaced, as gc does: else a server has it still, and nothing is loaded.
 func (i *interrupted) tidy(ctx context.Context) {
-	if m, ok := i.s.New(i.marks).(interface {
-		Tidy(context.Context, activate.Instance) error
-	}); ok {
+	if m, ok := i.s.New(i.marks).(activate.Tidier); ok {
 		i.must("tidy", m.Tidy(ctx, i.s.In))
 	}
 }

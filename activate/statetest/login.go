@@ -1,7 +1,6 @@
 package statetest
 
 import (
-	"context"
 	"errors"
 	"testing"
 
@@ -36,9 +35,7 @@ func Logins(t *testing.T, m activate.Stateful, in activate.Instance, ask func(us
 	change := func(logins map[string]string) {
 		t.Helper()
 		set(logins)
-		must(m.(interface {
-			SetLogins(context.Context, activate.Instance) error
-		}).SetLogins(t.Context(), in))
+		must(m.(activate.LoginSetter).SetLogins(t.Context(), in))
 	}
 	as := func(service, password, statements string) error {
 		return ask(types.Login(in.Service, service), password, statements)

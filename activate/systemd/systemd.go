@@ -44,7 +44,11 @@ var kinds = []string{".socket", ".timer", ".path", ".service", ".target"}
 // Module looks after units.
 type Module struct{ *registry.Registry }
 
-var _ activate.Module = (*Module)(nil)
+var _ interface {
+	activate.Module
+	activate.Lister
+	activate.SettingsFiller
+} = (*Module)(nil)
 
 // New makes the module. Its records are in dir.
 func New(dir string) *Module { return &Module{registry.Open(dir)} }

@@ -11,12 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// adopter is a module whose services can take over existing data.
-type adopter interface {
-	// Adopts names what an instance is about to take over; "": nothing.
-	Adopts(ctx context.Context, in activate.Instance) (string, error)
-}
-
 // adoption saves existing data before a service takes them over.
 type adoption struct {
 	*instances
@@ -32,7 +26,7 @@ func (a adoption) save(ctx context.Context, s *state.State, r state.Instance) er
 	if err != nil {
 		return err
 	}
-	from, ok := m.Module.(adopter)
+	from, ok := m.Module.(activate.Adopter)
 	if !ok {
 		return nil
 	}

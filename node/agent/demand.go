@@ -181,9 +181,7 @@ func (a *Agent) sleep(ctx context.Context, s *state.State, r state.Instance, gen
 // arm tells the keeper to start an instance at the first connection. If that fails, the agent does the waking.
 func (a *Agent) arm(ctx context.Context, s *state.State, r state.Instance) {
 	m, err := a.modules.get(r.Spec.Type)
-	armer, ok := m.Module.(interface {
-		Arm(context.Context, activate.Instance) error
-	})
+	armer, ok := m.Module.(activate.Armer)
 	if err == nil {
 		err = a.instances.checkRights(ctx, s, r)
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -69,23 +68,15 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 	return slices.Concat(out, g.leftovers(req), g.replaced(ctx, req)), nil
 }
 
-// keepsReplaced is a module that keeps the data that a restore replaced on a server, in case they are needed again.
-type keepsReplaced interface {
-	Active() ([]registry.Entry, error)
-	Replaced(ctx context.Context, in activate.Instance) (string, error)
-	Tidy(ctx context.Context, in activate.Instance) error
-}
-
 // replaced deletes the data that such modules kept for active services.
 func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.CollectedState) {
 	for _, m := range g.instances.modules {
-		mod, ok := m.Module.(keepsReplaced)
+		mod, ok := m.Module.(activate.Tidier)
 		if !ok {
 			continue
 		}
-		entries, _ := mod.Active() // what cannot be read is told by Observe
-		for _, e := range entries {
-			in := e.Instance()
+		active, _ := mod.Activated() // what cannot be read is told by Observe
+		for _, in := range active {
 			r, ok := g.ownerOf(in)
 			if !ok || r.System != req.System || len(req.Services) > 0 && !slices.Contains(req.Services, r.Service) {
 				continue

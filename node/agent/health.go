@@ -21,11 +21,6 @@ const maxProbes = 16
 // ailsAfter is how many health probes must fail in a row for an instance on trial to be given up.
 const ailsAfter = 2
 
-// checker is a module that can ask an instance whether it is well.
-type checker interface {
-	Check(ctx context.Context, in activate.Instance) error
-}
-
 // illness is an unbroken series of failed health probes of one instance.
 type illness struct {
 	why    string
@@ -65,7 +60,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 		if m == nil {
 			continue
 		}
-		check, ok := m.Module.(checker)
+		check, ok := m.Module.(activate.HealthChecker)
 		if !ok {
 			continue
 		}
@@ -97,7 +92,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 
 // askPatiently probes a failing instance once more, with the whole restart delay as the timeout. An instance that answers is slow, not
 // hung, and a restart would only add load. The result is ignored if the agent itself was delayed.
-func (i *instances) askPatiently(ctx context.Context, check checker, in activate.Instance, after time.Duration) {
+func (i *instances) askPatiently(ctx context.Context, check activate.HealthChecker, in activate.Instance, after time.Duration) {
 	health := *in.Spec.Health
 	health.Timeout, in.Spec.Health = after, &health
 	began := time.Now()

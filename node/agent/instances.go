@@ -149,7 +149,7 @@ func (i *instances) check(ctx context.Context, s *state.State, r state.Instance)
 	if err != nil {
 		return err
 	}
-	if _, files := m.Module.(stateFiles); files && !types.Runs(r.Spec.Type) {
+	if _, files := m.Module.(activate.FileState); files && !types.Runs(r.Spec.Type) {
 		if _, err := statedir.Place(i.dir.state(r.System, r.Service)).LeftByProcess(); err != nil {
 			return err
 		}
@@ -172,7 +172,7 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 	if err != nil {
 		return err
 	}
-	if files, ok := m.Module.(stateFiles); ok {
+	if files, ok := m.Module.(activate.FileState); ok {
 		missing, err := files.Missing(i.of(s, r.InstanceSpec, r.Claim))
 		if err == nil && missing != "" {
 			err = fmt.Errorf("its data are gone: there is no %s; isonomia restore %s brings the newest snapshot back", missing, r.Service)
@@ -208,7 +208,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if r.Phase != state.Active && !r.Trial && r.Update != nil && reconcile.Deployed(s, r) && len(s.UsersOf(r.InstanceSpec)) == 0 {
 		in.Spec.Steady = r.Update.Steady
 	}
-	if _, ok := m.Module.(loginKeeper); ok {
+	if _, ok := m.Module.(activate.LoginSetter); ok {
 		in.Logins, _ = i.loginsTo(s, r.InstanceSpec) // on an error the existing logins stay unchanged
 	}
 	return m.Start(ctx, in)
@@ -326,7 +326,7 @@ func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.In
 		return data.Dumped{}, nil
 	}
 	t, noModule := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
-	files, ok := t.Module.(stateFiles)
+	files, ok := t.Module.(activate.FileState)
 	if err == nil || noModule != nil || !ok {
 		return d, err
 	}
@@ -348,9 +348,7 @@ func (i *instances) roomOnServer(ctx context.Context, s *state.State, r state.In
 	if err != nil {
 		return err
 	}
-	server, ok := m.Module.(interface {
-		DataDir(context.Context, activate.Instance) (string, error)
-	})
+	server, ok := m.Module.(activate.DataLocator)
 	if !ok {
 		return nil
 	}
@@ -362,14 +360,6 @@ func (i *instances) roomOnServer(ctx context.Context, s *state.State, r state.In
 		return fmt.Errorf("%s, where the server has its data: %w", dir, err)
 	}
 	return nil
-}
-
-// stateFiles is a module whose states are plain files, which can be checked for and copied whatever they contain.
-type stateFiles interface {
-	// Missing names what should be there and is not; "" if all is.
-	Missing(in activate.Instance) (string, error)
-	// Raw dumps a stopped state without validating it.
-	Raw(in activate.Instance) (activate.Payload, error)
 }
 
 // load makes a snapshot that is in the store the state of an instance that is stopped.
@@ -431,9 +421,7 @@ func (i *instances) lastWords(ctx context.Context, in activate.Instance) string 
 	if err != nil {
 		return ""
 	}
-	teller, ok := m.Module.(interface {
-		Output(context.Context, activate.Instance) ([]string, error)
-	})
+	teller, ok := m.Module.(activate.OutputReader)
 	if !ok {
 		return ""
 	}

@@ -34,12 +34,6 @@ type UpgradeLocks struct {
 
 const lockedFile = "locked" // in an instance's RunDir
 
-// locker is a module that locks its components itself.
-type locker interface {
-	Lock(ctx context.Context, in activate.Instance) error
-	Unlock(ctx context.Context, in activate.Instance) error
-}
-
 // restore finds what was locked before the agent started.
 func (l *UpgradeLocks) restore() {
 	l.mu.Lock()
@@ -169,7 +163,7 @@ func (l *UpgradeLocks) canLock(r state.Instance) bool {
 	if err != nil {
 		return false
 	}
-	_, own := m.Module.(locker)
+	_, own := m.Module.(activate.Locker)
 	return own || r.Update != nil && len(r.Update.Lock) > 0
 }
 
@@ -178,7 +172,7 @@ func (l *UpgradeLocks) ask(ctx context.Context, s *state.State, old state.Instan
 	if err != nil {
 		return err
 	}
-	if own, ok := m.Module.(locker); ok {
+	if own, ok := m.Module.(activate.Locker); ok {
 		return own.Lock(ctx, l.instances.of(s, old.InstanceSpec, old.Claim))
 	}
 	return l.command(ctx, old, old.Update.Lock, cmp.Or(old.Update.LockFor, state.DefaultLockFor))
@@ -259,7 +253,7 @@ func (l *UpgradeLocks) unlock(ctx context.Context, s *state.State, key string, r
 		return
 	}
 	go func() {
-		if own, ok := m.Module.(locker); ok {
+		if own, ok := m.Module.(activate.Locker); ok {
 			err = own.Unlock(ctx, l.instances.of(s, r.InstanceSpec, r.Claim))
 		} else if r.Key == key && r.Update != nil && len(r.Update.Unlock) > 0 {
 			err = l.command(ctx, r, r.Update.Unlock, state.DefaultLockFor)

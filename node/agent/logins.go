@@ -27,12 +27,6 @@ const loginPatience = 20 * time.Second
 // readPatience is how long a node tries to learn of the newest users of its databases.
 const readPatience = 2 * time.Second
 
-// loginKeeper is a module whose instances have logins.
-type loginKeeper interface {
-	// SetLogins makes the logins of a running instance those of in.Logins.
-	SetLogins(ctx context.Context, in activate.Instance) error
-}
-
 // Logins manages the logins of the databases on this node.
 type Logins struct {
 	*instances
@@ -79,7 +73,7 @@ func (l *Logins) set(ctx context.Context, s *state.State, r state.Instance) erro
 	if m == nil || r.Phase != state.Active {
 		return nil
 	}
-	keeper, ok := m.Module.(loginKeeper)
+	keeper, ok := m.Module.(activate.LoginSetter)
 	if !ok {
 		return nil
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/postgresql"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/redis"
-	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/sqlite"
 	"github.com/isonomia-mesh/isonomia/activate/subversion"
 	"github.com/isonomia-mesh/isonomia/activate/systemd"
@@ -93,9 +92,7 @@ func openModules(dir paths, k *keeper.Client, secrets Secrets, log *slog.Logger)
 	var all modules
 	for _, m := range moduleTypes {
 		opened := m.open(dir.module(m.typ), k, log)
-		if remembers, ok := opened.(interface {
-			FillSettings(func(system string, settings map[string]string) map[string]string)
-		}); ok && secrets != nil {
+		if remembers, ok := opened.(activate.SettingsFiller); ok && secrets != nil {
 			remembers.FillSettings(secrets.Fill)
 		}
 		all = append(all, &module{typ: m.typ, Module: opened, underKeeper: m.underKeeper, polled: m.polled})
@@ -258,16 +255,14 @@ func (all modules) watch(ctx context.Context, log *slog.Logger, wake func()) {
 // forgotten returns an instance of which State knows nothing any more, as far as its module remembers it.
 func (m *module) forgotten(inst string) activate.Instance {
 	in := activate.Instance{ID: inst, Type: m.typ}
-	l, ok := m.Module.(interface {
-		Active() ([]registry.Entry, error)
-	})
+	l, ok := m.Module.(activate.Lister)
 	if !ok {
 		return in
 	}
-	entries, _ := l.Active() // what cannot be read is told by Observe
-	for _, e := range entries {
-		if e.ID == inst {
-			in = e.Instance()
+	active, _ := l.Activated() // what cannot be read is told by Observe
+	for _, known := range active {
+		if known.ID == inst {
+			in = known
 			in.Type = m.typ
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -56,7 +57,7 @@ func (i *instances) prove(ctx context.Context, s *state.State, snap state.Snapsh
 	if of < 0 || m == nil {
 		return errNoProof
 	}
-	if _, files := m.Module.(stateFiles); !files && snap.Type != types.Process {
+	if _, files := m.Module.(activate.FileState); !files && snap.Type != types.Process {
 		return errNoProof
 	}
 	r := s.ServiceInstances(snap.System, snap.Service)[of].InstanceSpec

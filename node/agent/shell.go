@@ -24,9 +24,7 @@ func shellOf(a *Agent, r state.Instance) (runner.Command, error) {
 	if err != nil {
 		return runner.Command{}, err
 	}
-	if own, ok := m.Module.(interface {
-		Shell(in activate.Instance) (runner.Command, error)
-	}); ok {
+	if own, ok := m.Module.(activate.ShellProvider); ok {
 		return own.Shell(in)
 	}
 	c := runner.Command{Program: "sh"}

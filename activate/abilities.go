@@ -1,0 +1,86 @@
+package activate
+
+import (
+	"context"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+)
+
+// The optional abilities of a Module, beside Stateful. The agent finds them by type assertion, so a changed signature
+// would switch one off in silence. Each module therefore asserts those that it has.
+
+// Adopter is a module whose services can take over existing data.
+type Adopter interface {
+	// Adopts names what an instance is about to take over; "": nothing.
+	Adopts(ctx context.Context, in Instance) (string, error)
+}
+
+// Armer is a module whose instances can start without the agent.
+type Armer interface {
+	// Arm has the keeper start the instance as soon as a client connects.
+	Arm(ctx context.Context, in Instance) error
+}
+
+// DataLocator is a module whose states lie in a server's directory.
+type DataLocator interface {
+	// DataDir returns that directory, so that its free space can be checked.
+	DataDir(ctx context.Context, in Instance) (string, error)
+}
+
+// FileState is a module whose states are plain files, which can be checked for and copied whatever they contain.
+type FileState interface {
+	// Missing names what should be there and is not; "" if all is.
+	Missing(in Instance) (string, error)
+	// Raw dumps a stopped state without validating it.
+	Raw(in Instance) (Payload, error)
+}
+
+// HealthChecker is a module that can ask a running instance whether it is well.
+type HealthChecker interface {
+	// Check probes once.
+	Check(ctx context.Context, in Instance) error
+}
+
+// Lister is a module that remembers its instances, also those that State has forgotten.
+type Lister interface {
+	// Activated returns the instances that were started and not stopped, with enough to stop them.
+	Activated() ([]Instance, error)
+}
+
+// Locker is a module that locks its components itself during an upgrade.
+type Locker interface {
+	Lock(ctx context.Context, in Instance) error
+	Unlock(ctx context.Context, in Instance) error
+}
+
+// LoginSetter is a module whose instances have logins.
+type LoginSetter interface {
+	// SetLogins makes the logins of a running instance those of in.Logins.
+	SetLogins(ctx context.Context, in Instance) error
+}
+
+// OutputReader is a module that knows what its instances have printed.
+type OutputReader interface {
+	// Output returns the last lines.
+	Output(ctx context.Context, in Instance) ([]string, error)
+}
+
+// SettingsFiller is a module that stores settings, with placeholders for their secrets.
+type SettingsFiller interface {
+	// FillSettings gives the module the function that replaces the placeholders.
+	FillSettings(fill func(system string, settings map[string]string) map[string]string)
+}
+
+// ShellProvider is a module with an interactive client for its instances, such as psql.
+type ShellProvider interface {
+	Shell(in Instance) (runner.Command, error)
+}
+
+// Tidier is a module that keeps the data that a restore replaced on a server, in case they are needed again.
+type Tidier interface {
+	Lister
+	// Replaced names those data; "": there are none.
+	Replaced(ctx context.Context, in Instance) (string, error)
+	// Tidy deletes them.
+	Tidy(ctx context.Context, in Instance) error
+}
