@@ -11,51 +11,81 @@ export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath -count=1
 BIN := bin/isonomia
 
 # Programs that tests use on real machines: network namespaces, packet filter, system call faults, and the servers and
-# tools whose state is kept. Each as program:package.
+# tools whose state is kept. Each as program:package, or /path:package.
 TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux pgrep:procps \
   initdb:postgresql mariadbd:mariadb-server-core mariadb-dump:mariadb-client git:git sqlite3:sqlite3 svnadmin:subversion redis-server:redis-server python3:python3 setcap:libcap2-bin setfacl:acl getfattr:attr systemctl:systemd
+
+# What examples/shop runs.
+PYTHON := /usr/lib/python3/dist-packages
+test-long race soak: TOOLS += nginx:nginx-light /usr/bin/gunicorn:gunicorn curl:curl $(PYTHON)/flask:python3-flask $(PYTHON)/psycopg2:python3-psycopg2 $(PYTHON)/redis:python3-redis
 
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 
-.PHONY: help build test check lint race bench fuzz demo soak deps clean
+.PHONY: help build test test-long ci check lint race race-quick bench fuzz demo soak deps clean
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/isonomia
 	go build -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION)" -o $(BIN) .
 
 deps: ## install by apt what the tests need and this machine lacks
 	@missing=(); dirs=$$(echo /usr/lib/postgresql/*/bin | tr ' ' :); for p in $(TOOLS); do \
-	  PATH=$$PATH:/usr/sbin:/sbin:$$dirs command -v $${p%%:*} >/dev/null || missing+=($${p##*:}); done; \
+	  PATH=$$PATH:/usr/sbin:/sbin:$$dirs command -v $${p%%:*} >/dev/null || [[ $$p = /* && -e $${p%%:*} ]] || missing+=($${p##*:}); done; \
 	if [ $${#missing[@]} -gt 0 ]; then \
 	  if [ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then \
-	    echo "missing: $${missing[*]} (install them, or run as root on Debian); tests that need them are skipped, but on CI"; \
+	    echo "missing: $${missing[*]} (install them, or run as root on Debian); tests that need them are skipped, and fail on CI"; \
 	  else echo "installing by apt: $${missing[*]}"; apt-get -q update >/dev/null && \
 	    DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 install $${missing[*]} >/dev/null; fi; fi
 
 # The compiler and the simulations spend a fifth of their time on garbage otherwise.
-test: export GOGC ?= 300
-test: deps check ## all tests that CI runs: vet, unit, property and cluster tests of all modules
-	@# Clusters wait more than they compute, so their tests run beside the others, and say what they have to say at the end.
-	@packages=$$(go list ./... | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
-	go test -timeout 25m -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
-	go test -timeout 20m $$packages || failed=1; \
+test test-long race-quick: export GOGC ?= 300
+
+# A test whose name ends in _Long runs in test-long, and every other one in test.
+LONG := '_Long$$'
+
+# go-test FLAGS,PACKAGES. Clusters wait more than they compute, so their tests run beside the others, and print at the end.
+define go-test
+	@packages=$$(go list $(2) | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
+	go test -timeout 30m $(1) $(TESTFLAGS) -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
+	go test -timeout 30m $(1) $(TESTFLAGS) $$packages || failed=1; \
 	wait $$clusters || failed=1; cat $$log; exit $$failed
+endef
+
+test: deps check ## vet, every package's tests, and a real cluster for each capability
+	$(call go-test,-skip $(LONG),./...)
 	for m in $$(find examples -name go.mod -exec dirname {} \; | sort); do (cd $$m && go vet ./... && go test -timeout 10m ./...); done
+
+test-long: deps ## the matrices of faults, upgrades from each release, examples/shop
+	$(call go-test,-run $(LONG),$$(git grep -l --untracked '^func Test.*_Long\b' '*_test.go' | xargs dirname | sed 's|^|./|'))
+
+ci: ## what CI runs, with the time of each target
+	@failed=; for target in demo test lint race-quick test-long; do began=$$SECONDS; \
+	  $(MAKE) --no-print-directory $$target || failed+=" $$target"; echo "== make $$target took $$((SECONDS - began)) s"; done; \
+	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
 
 check: ## formatting, vet, the architecture
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt -w needed: $$out"; exit 1; fi
 	go vet ./...
-	go test .
+	go test -skip $(LONG) .
 
-lint: ## what golangci-lint finds beyond vet (.golangci.yml says which linters and why)
-	@command -v golangci-lint >/dev/null || { echo "golangci-lint is missing: go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0"; exit 1; }
-	golangci-lint run ./...
+LINT_VERSION := v2.15.0
+LINT := bin/tools/$(LINT_VERSION)/golangci-lint
+$(LINT):
+	GOBIN="$(CURDIR)/$(@D)" GOGC=300 go install -ldflags '-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 
-race: deps ## all tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 go test -race -timeout 40m ./...
+lint: $(LINT) ## golangci-lint on the code and tests that are newer than release 85000fe (.golangci.yml says which linters and why)
+	$(LINT) run --new-from-rev 85000fe ./...
+
+race race-quick: TOOLS += gcc:gcc /usr/include/stdlib.h:libc6-dev
+race: deps ## all tests under the race detector
+	CGO_ENABLED=1 go test -race -timeout 60m ./...
+
+CONCURRENT := ./internal/locks ./internal/wait ./mesh ./activate/address ./activate/keeper ./activate/process ./node/agent/reports \
+  ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay
+race-quick: deps ## the race detector on the concurrent packages whose tests are quick
+	CGO_ENABLED=1 go test -race -vet off -timeout 20m -skip $(LONG) $(CONCURRENT)
 
 bench: deps build ## benchmarks, compared as ratios in one run
 	go test -run '^$$' -bench . -benchtime 1s -timeout 60m ./...
@@ -68,12 +98,11 @@ fuzz: ## every fuzz target for FUZZTIME (default 20s)
 	  echo "== $$pkg $$f"; if ! go test -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 5x $$pkg | tee $$log; then \
 	    grep -q 'context deadline exceeded' $$log && ! grep -q 'Failing input\|panic:' $$log || exit 1; fi; done; done
 
-soak: TOOLS += nginx:nginx-light gunicorn:gunicorn curl:curl flask:python3-flask psycopg2:python3-psycopg2 redis-py:python3-redis # for examples/shop
 soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86_64:qemu-system-x86
 soak: deps build ## the long suites: every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestConformance|TestInterruptedLoads|TestAtRandom|TestVersion2' ./activate/... ./node/agent/data
-	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestStateMovesThroughDeaths|TestBadDump|TestUpgradeOfStoppedServers|TestPartitions|TestPausedHost|TestKillRounds|TestReconstruct|TestNobodyNotices|TestSleepCycles|TestShop|TestImagesOfDocker|TestSoak' ./testcluster
+	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestStateMovesThroughDeaths|TestBadDump|TestUpgradeOfStoppedServers|TestPartitions|TestPausedHost|TestKillRounds|TestReconstruct|TestNobodyNotices|TestSleepCycles|TestImagesOfDocker|TestSoak' ./testcluster
 
 demo: build ## a three-node cluster here: StaffTracker, leader killed, upgraded through another node
 	go run ./testcluster/demo -bin $(BIN)

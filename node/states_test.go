@@ -37,9 +37,9 @@ service "user" {
 }
 `
 
-// TestStatesInUse: a snapshot does not disturb who writes, and a restore of what is in use works. Data that are gone or damaged are said to be, and
+// TestStatesInUse_Long: a snapshot does not disturb who writes, and a restore of what is in use works. Data that are gone or damaged are said to be, and
 // can be had again.
-func TestStatesInUse(t *testing.T) {
+func TestStatesInUse_Long(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "n1", nil)
 	n.deploy(usedModel, nil)
@@ -106,8 +106,8 @@ func TestStatesInUse(t *testing.T) {
 	}
 }
 
-// TestLostDirectories: whose directory is gone is said to be ill before anybody restarts it, never begins anew, and gets its data back.
-func TestLostDirectories(t *testing.T) {
+// TestLostDirectories_Long: whose directory is gone is said to be ill before anybody restarts it, never begins anew, and gets its data back.
+func TestLostDirectories_Long(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "n1", nil)
 	n.deploy(`
@@ -175,8 +175,8 @@ service "notes" {
 	health("healthy", "")
 }
 
-// TestStrangerInAState: somebody's shell in the files of a service does not keep it down.
-func TestStrangerInAState(t *testing.T) {
+// TestStrangerInAState_Long: somebody's shell in the files of a service does not keep it down.
+func TestStrangerInAState_Long(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "n1", nil)
 	n.deploy(usedModel, nil)

@@ -957,22 +957,29 @@ func (s *sim) parse(src state.Source) (m *config.Model, diags config.Diagnostics
 
 // TestSimulation runs random systems through deploys, crashes, cuts and returns, and waits for each to settle.
 func TestSimulation(t *testing.T) {
-	runs := 100
-	switch {
-	case os.Getenv("ISONOMIA_SOAK") == "1":
-		runs = 2000
-	case testing.Short():
-		runs = 16
+	simulateSeeds(t, 0, quickSeeds, 184, 338, 978, 1680, 1805) // these found circles, and a state stored under a running instance
+}
+
+const quickSeeds = 16
+
+func TestSimulation_Long(t *testing.T) {
+	end := uint64(100)
+	if os.Getenv("ISONOMIA_SOAK") == "1" {
+		end = 2000
 	}
+	simulateSeeds(t, quickSeeds, end)
+}
+
+// simulateSeeds runs the given seeds, and those from first up to end.
+func simulateSeeds(t *testing.T, first, end uint64, seeds ...uint64) {
 	var moves, returns, taken, slept, freed atomic.Int64
 	t.Cleanup(func() {
-		if !t.Failed() && (moves.Load() == 0 || returns.Load() == 0 || slept.Load() == 0 || freed.Load() == 0 || taken.Load() == 0 && !testing.Short()) {
+		if !t.Failed() && (moves.Load() == 0 || returns.Load() == 0 || slept.Load() == 0 || freed.Load() == 0 || taken.Load() == 0 && end > quickSeeds) {
 			t.Error("no state was moved, or none returned, or none taken over, or nothing slept: the simulation shows nothing of it")
 		}
 		t.Logf("%d states moved, %d asked to return, %d taken over; services slept %d times, and %d times their files were given up", moves.Load(), returns.Load(), taken.Load(), slept.Load(), freed.Load())
 	})
-	seeds := []uint64{184, 338, 978, 1680, 1805} // found what the first hundred do not have: circles, and a state stored under a running instance
-	for seed := range uint64(runs) {
+	for seed := first; seed < end; seed++ {
 		seeds = append(seeds, seed)
 	}
 	for _, seed := range seeds {

@@ -107,7 +107,7 @@ func killed(t *testing.T, env, dir, point string) {
 }
 
 // Whenever a restore is killed, dest is what it was or what it is to be, and nothing of the old copy is lost.
-func TestKilledRestore(t *testing.T) {
+func TestKilledRestore_Long(t *testing.T) {
 	t.Parallel()
 	before, after := stateSample(t), stateSample(t)
 	for i := range 60 {

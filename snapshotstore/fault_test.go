@@ -386,7 +386,7 @@ func everyPoint(t *testing.T, f func(at int) (reached bool)) {
 }
 
 // Death of the process, and of the machine, at every operation on the disk.
-func TestDeathAtEveryOperation(t *testing.T) {
+func TestDeathAtEveryOperation_Long(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -419,7 +419,7 @@ func TestDeathAtEveryOperation(t *testing.T) {
 }
 
 // One operation fails, with a full or a broken disk; the process goes on.
-func TestFailureOfEveryOperation(t *testing.T) {
+func TestFailureOfEveryOperation_Long(t *testing.T) {
 	t.Parallel()
 	model := newWorkload(t)
 	for _, fail := range []error{syscall.ENOSPC, syscall.EIO} {

@@ -40,7 +40,7 @@ func (h *healing) sources() []Source { return []Source{&storeSource{name: "peer"
 
 // A bit flipped in any byte of any file of a store is found, or changes nothing; what is lost by it comes from a peer,
 // and then all is as before.
-func TestEveryFlippedBitIsHealed(t *testing.T) {
+func TestEveryFlippedBitIsHealed_Long(t *testing.T) {
 	t.Parallel()
 	h := newHealing(t)
 	step := 5

@@ -51,15 +51,15 @@ func TestSwitchedOff(t *testing.T) {
 	switchOff(t, c, c.Node(0), c.Node(1), c.Node(2))
 }
 
-// TestFollowerSwitchedOff: the leader stays, and must not take the node's last words for its return.
-func TestFollowerSwitchedOff(t *testing.T) {
+// TestFollowerSwitchedOff_Long: the leader stays, and must not take the node's last words for its return.
+func TestFollowerSwitchedOff_Long(t *testing.T) {
 	c := real(t, 3, WithSystems("once"))
 	c.AwaitVoters(3)
 	switchOff(t, c, c.Node(1), c.Node(2), c.Node(0))
 }
 
-// TestWorkerSwitchedOff: the leader knows of a worker through gossip, which notices its end late.
-func TestWorkerSwitchedOff(t *testing.T) {
+// TestWorkerSwitchedOff_Long: the leader knows of a worker through gossip, which notices its end late.
+func TestWorkerSwitchedOff_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := New(t, 2, WithSystems("once"))

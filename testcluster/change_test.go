@@ -47,7 +47,7 @@ func TestOneServiceChanges(t *testing.T) {
 }
 
 // Rolling back twice goes back two generations, not forward again.
-func TestRollbackTwice(t *testing.T) {
+func TestRollbackTwice_Long(t *testing.T) {
 	c := real(t, 3)
 	m := Chain(3)
 	for i, version := range []string{"1", "2", "3"} {
@@ -67,7 +67,7 @@ func TestRollbackTwice(t *testing.T) {
 }
 
 // A machine goes, an upgrade goes on without it, and nothing obsolete runs on it when it comes back (an invariant).
-func TestUpgradeWithoutAMachine(t *testing.T) {
+func TestUpgradeWithoutAMachine_Long(t *testing.T) {
 	c := real(t, 3)
 	m := Independent(6)
 	deployed(t, c.Node(0).Deploy(m))

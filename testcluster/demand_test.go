@@ -190,9 +190,9 @@ func TestOnDemand(t *testing.T) {
 	wake("after a drain")
 }
 
-// TestSleepCycles: services fall asleep and are woken over and over, while agents die, the leader changes and a keeper is upgraded. Every call is answered, and nothing is
+// TestSleepCycles_Long: services fall asleep and are woken over and over, while agents die, the leader changes and a keeper is upgraded. Every call is answered, and nothing is
 // left over. With ISONOMIA_SOAK there are 10,000 cycles, or as many as fit into ISONOMIA_SOAK_FOR.
-func TestSleepCycles(t *testing.T) {
+func TestSleepCycles_Long(t *testing.T) {
 	cycles, services, until := 200, 24, time.Time{}
 	if os.Getenv("ISONOMIA_SOAK") != "" {
 		cycles, services = 10_000, 40
@@ -591,7 +591,7 @@ func TestStoredWhileAsleep(t *testing.T) {
 }
 
 // An operator cannot know when a service wakes or falls asleep, so a snapshot or a restore waits for that.
-func TestRequestsMeetSleepCycles(t *testing.T) {
+func TestRequestsMeetSleepCycles_Long(t *testing.T) {
 	c := real(t, 1)
 	n := c.Node(0)
 	deployed(t, n.Deploy(Model{Services: []Service{{Name: "notes", Exclusive: true, Extra: "  on_demand {\n    idle    = \"100ms\"\n    on_idle = \"snapshot\"\n  }\n"}}}))

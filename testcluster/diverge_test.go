@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestBeginsAnew: a raft server whose State was found to differ is started again. It waits for a leader, sets its raft
+// TestBeginsAnew_Long: a raft server whose State was found to differ is started again. It waits for a leader, sets its raft
 // directory aside and gets what the others have; its services do not notice.
-func TestBeginsAnew(t *testing.T) {
+func TestBeginsAnew_Long(t *testing.T) {
 	c := real(t, 3)
 	m := Chain(3)
 	c.Node(0).await(t, m, "1")

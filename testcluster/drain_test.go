@@ -135,8 +135,8 @@ func TestLeave(t *testing.T) {
 	w.nothingLost(t)
 }
 
-// TestSharedPortOfADrainedNode: who uses a shared port on a node that is emptied is led to where its service goes, and notices nothing.
-func TestSharedPortOfADrainedNode(t *testing.T) {
+// TestSharedPortOfADrainedNode_Long: who uses a shared port on a node that is emptied is led to where its service goes, and notices nothing.
+func TestSharedPortOfADrainedNode_Long(t *testing.T) {
 	c := real(t, 3, WithSystems("web"))
 	on := func(nodes ...string) Model {
 		return Model{Services: []Service{{Name: "web", Port: "shared", Pin: nodes, Extra: quick}}}

@@ -26,9 +26,9 @@ esac
 exec $real "$@"
 `
 
-// TestBadDumpIsNoGeneration: a database that did not change is no new generation of it (pg_dump's own output differs each
+// TestBadDumpIsNoGeneration_Long: a database that did not change is no new generation of it (pg_dump's own output differs each
 // time), and what a dump that failed said is none, nor what a service would be moved with.
-func TestBadDumpIsNoGeneration(t *testing.T) {
+func TestBadDumpIsNoGeneration_Long(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb")
 	rows, timeout := bulkRows, smokeTimeout
 	if os.Getenv("ISONOMIA_SOAK") != "" {

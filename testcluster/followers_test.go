@@ -57,8 +57,8 @@ func serverOf(t *testing.T, c *Cluster, n *Node) *Node {
 	return nil
 }
 
-// TestFollowers: nodes beyond the raft servers do all that others do, whoever dies: deploy, run services, die, come back.
-func TestFollowers(t *testing.T) {
+// TestFollowers_Long: nodes beyond the raft servers do all that others do, whoever dies: deploy, run services, die, come back.
+func TestFollowers_Long(t *testing.T) {
 	c := real(t, 11)
 	roles := awaitRoles(t, c, 5, 4, 2)
 	f, g := roles["follower"][0], roles["follower"][1]

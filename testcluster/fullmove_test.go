@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// TestMoveOffFullDisk: a state leaves a node whose disk has no room for a snapshot of it, and State knows where that is.
-func TestMoveOffFullDisk(t *testing.T) {
+// TestMoveOffFullDisk_Long: a state leaves a node whose disk has no room for a snapshot of it, and State knows where that is.
+func TestMoveOffFullDisk_Long(t *testing.T) {
 	c := real(t, 3, WithDisk(160<<20))
 	deployed(t, c.Node(0).Deploy(stateful("n2").Change("db", func(s *Service) { s.Pin = []string{"n2", "n3"} })))
 	c.AwaitSettled(smokeTimeout, 1)

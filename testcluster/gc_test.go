@@ -91,9 +91,9 @@ func TestGarbage(t *testing.T) {
 	}
 }
 
-// TestGarbageOfANodeThatDies: the node that deletes dies in the middle; either it was deleted or it can be again, and a
+// TestGarbageOfANodeThatDies_Long: the node that deletes dies in the middle; either it was deleted or it can be again, and a
 // service that is deployed meanwhile has its state or begins without.
-func TestGarbageOfANodeThatDies(t *testing.T) {
+func TestGarbageOfANodeThatDies_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := Start(t, 3, WithSyncCounters())

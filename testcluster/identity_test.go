@@ -63,9 +63,9 @@ func awaitRenewed(t *testing.T, nodes ...*Node) {
 	})
 }
 
-// TestBackAfterItsCertificateExpired: two machines are away for longer than certificates live, and meanwhile another one,
+// TestBackAfterItsCertificateExpired_Long: two machines are away for longer than certificates live, and meanwhile another one,
 // which they do not know, becomes a member. One of them has its log, the other has lost it. Both rejoin unaided.
-func TestBackAfterItsCertificateExpired(t *testing.T) {
+func TestBackAfterItsCertificateExpired_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := New(t, 5, WithFirstArgs("--cert-life", shortLife.String()))
@@ -104,9 +104,9 @@ func (n *Node) await(t *testing.T, m Model, version string) {
 	settledAnswers(t, n.c, 1, version)
 }
 
-// TestAllCertificatesExpired: the whole site is off for longer than certificates live. Nobody has one that is accepted, and
+// TestAllCertificatesExpired_Long: the whole site is off for longer than certificates live. Nobody has one that is accepted, and
 // nobody can renew before there is a leader: the nodes know each other by their keys.
-func TestAllCertificatesExpired(t *testing.T) {
+func TestAllCertificatesExpired_Long(t *testing.T) {
 	c := real(t, 3, WithFirstArgs("--cert-life", shortLife.String()))
 	m := Chain(3)
 	c.Node(0).await(t, m, "1")
@@ -123,10 +123,10 @@ func TestAllCertificatesExpired(t *testing.T) {
 	c.Node(2).await(t, m.WithVersion("2"), "2")
 }
 
-// TestAllAddressesChange: every node has a new address at once, so that none is where another one looks for it. The
+// TestAllAddressesChange_Long: every node has a new address at once, so that none is where another one looks for it. The
 // cluster re-forms if the name by which nodes joined resolves anew, or if all but one are told of one address; nodes that
 // listen on all addresses and keep running need no more than one node that the others find.
-func TestAllAddressesChange(t *testing.T) {
+func TestAllAddressesChange_Long(t *testing.T) {
 	const seed = "seed.example"
 	named := net.JoinHostPort(seed, strconv.Itoa(meshPort))
 	for name, tc := range map[string]struct {

@@ -106,8 +106,8 @@ service "base" {
 	says(t, cli(t, n, "plan", writeModel(t, files, nil)), ExitFailed, "app/page.tmpl:2", "templates = false")
 }
 
-// TestRunComesToItsEnd: no snapshot, restore, deployment, new secret or move cuts the run of a timed job short, or begins it again.
-func TestRunComesToItsEnd(t *testing.T) {
+// TestRunComesToItsEnd_Long: no snapshot, restore, deployment, new secret or move cuts the run of a timed job short, or begins it again.
+func TestRunComesToItsEnd_Long(t *testing.T) {
 	c := real(t, 2)
 	n := c.Node(0)
 	model := func(version, node string) string {

@@ -30,12 +30,12 @@ var deaths = []struct {
 	{"power", (*Node).PowerOff},
 }
 
-// TestKillRounds kills one or two of five nodes at a random moment, now and then again while they come back, under continuous
+// TestKillRounds_Long kills one or two of five nodes at a random moment, now and then again while they come back, under continuous
 // deployments, moves of states and writes. In every round: deployments are acknowledged while the dead are dead, what was
 // acknowledged is in the history of every node and never older again, no acknowledged write is lost but those that a
 // take-over states, all settles, and the invariants hold. It prints how long that took. With ISONOMIA_SOAK it does so 200
 // times.
-func TestKillRounds(t *testing.T) {
+func TestKillRounds_Long(t *testing.T) {
 	rounds := 2
 	if os.Getenv("ISONOMIA_SOAK") != "" {
 		rounds = 200

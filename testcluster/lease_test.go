@@ -67,7 +67,7 @@ func copied(t *testing.T, c *Cluster, from *Node) (w *writer, state string) {
 }
 
 // A lease needs a commit. An exclusive service starts, and keeps its process, though each commit takes 0.4 s or more.
-func TestLeaseOnSlowDisks(t *testing.T) {
+func TestLeaseOnSlowDisks_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := Start(t, 3, WithSyncCounters())
@@ -92,7 +92,7 @@ func TestLeaseOnSlowDisks(t *testing.T) {
 }
 
 // A vote is twelve syncs on two servers. They elect a leader though those take longer than the usual election timeout.
-func TestElectionOnSlowDisks(t *testing.T) {
+func TestElectionOnSlowDisks_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := Start(t, 3, WithSyncCounters())

@@ -100,8 +100,8 @@ func TestDatabaseMoves(t *testing.T) {
 	}
 }
 
-// TestDatabaseOutlivesAgents: what is activated is found again by the next agent, and after a power cut.
-func TestDatabaseOutlivesAgents(t *testing.T) {
+// TestDatabaseOutlivesAgents_Long: what is activated is found again by the next agent, and after a power cut.
+func TestDatabaseOutlivesAgents_Long(t *testing.T) {
 	c := real(t, 3)
 	deployed(t, c.Node(0).DeployDir(writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(sqliteModel, "n2"), "staff/1.sql": "CREATE TABLE line (text TEXT);"},
 		map[string]string{"web/bin/sqliteservice": SQLiteService(t)})))

@@ -303,10 +303,10 @@ func (m *mover) arrived(t *testing.T) {
 	})
 }
 
-// TestStateMovesThroughDeaths kills the leader, the old or the new node at a sync of a move or a moment later, with either
+// TestStateMovesThroughDeaths_Long kills the leader, the old or the new node at a sync of a move or a moment later, with either
 // death: of a process's state one point each and of the other kinds one, or with ISONOMIA_SOAK every one of each. Nothing
 // that was acknowledged may be lost.
-func TestStateMovesThroughDeaths(t *testing.T) {
+func TestStateMovesThroughDeaths_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
@@ -339,7 +339,7 @@ func TestStateMovesThroughDeaths(t *testing.T) {
 }
 
 // A deployment waits for the snapshot of a database whose server is only restarting, and is not rolled back.
-func TestUpgradeOutlastsARestart(t *testing.T) {
+func TestUpgradeOutlastsARestart_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	m := postgresReadyToMove(t)
@@ -350,7 +350,7 @@ func TestUpgradeOutlastsARestart(t *testing.T) {
 }
 
 // The final snapshot of a move waits, too, for a server that dies just when the database's users have stopped.
-func TestMoveOutlastsARestart(t *testing.T) {
+func TestMoveOutlastsARestart_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	m := postgresReadyToMove(t)

@@ -57,10 +57,10 @@ var cuts = []cut{
 	}},
 }
 
-// TestPartitions cuts the network in random ways, for longer than leases last, and heals it: nothing exclusive has two
+// TestPartitions_Long cuts the network in random ways, for longer than leases last, and heals it: nothing exclusive has two
 // holders at any time, which the invariants ask the lock server, and all see the same again within convergence. With
 // ISONOMIA_SOAK it does so 50 times, for 30 s to 5 min.
-func TestPartitions(t *testing.T) {
+func TestPartitions_Long(t *testing.T) {
 	rounds, shortest, longest := 2, 9*time.Second, 14*time.Second
 	if os.Getenv("ISONOMIA_SOAK") != "" {
 		rounds, shortest, longest = 50, 30*time.Second, 5*time.Minute

@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// TestRecover: the machines of three of five voters, the leader's too, are gone. The others go on by one command, with the
+// TestRecover_Long: the machines of three of five voters, the leader's too, are gone. The others go on by one command, with the
 // states of which they have copies. Then the three come back with their disks, which are a majority of what was: they enter
 // what is.
-func TestRecover(t *testing.T) {
+func TestRecover_Long(t *testing.T) {
 	c := real(t, 5)
 	from := c.Node(0)
 	m := guarded("n1", "n2", "n3", "n4", "n5").Change("db", func(s *Service) { s.Copies = 5 }).Change("free", func(s *Service) { s.Pin = nil })

@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// TestBackAfterReplacement: an agent dies, and what ran on its node is placed elsewhere while its keeper goes on. When the
+// TestBackAfterReplacement_Long: an agent dies, and what ran on its node is placed elsewhere while its keeper goes on. When the
 // agent is back, what is obsolete there ends and nothing runs twice; what it wrote that no snapshot has is offered as one, and
 // older ones can still be used.
-func TestBackAfterReplacement(t *testing.T) {
+func TestBackAfterReplacement_Long(t *testing.T) {
 	c := real(t, 3)
 	from := c.Node(0)
 	policy := "    every = \"1h\"\n    take_over = \"1s\"\n"
@@ -99,9 +99,9 @@ func TestBackAfterReplacement(t *testing.T) {
 	}
 }
 
-// TestSnapshotOfANodeThatIsAway: a snapshot that only one node has cannot be restored while that is off, and can once it is
+// TestSnapshotOfANodeThatIsAway_Long: a snapshot that only one node has cannot be restored while that is off, and can once it is
 // back.
-func TestSnapshotOfANodeThatIsAway(t *testing.T) {
+func TestSnapshotOfANodeThatIsAway_Long(t *testing.T) {
 	c := real(t, 3)
 	from := c.Node(0)
 	deployed(t, from.Deploy(stateful("n2")))

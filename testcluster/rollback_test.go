@@ -82,8 +82,8 @@ func TestRollbackWithState(t *testing.T) {
 	}
 }
 
-// TestRollbackKeepsState: without being asked, going back leaves the data as they are, after a rollback with them, too.
-func TestRollbackKeepsState(t *testing.T) {
+// TestRollbackKeepsState_Long: without being asked, going back leaves the data as they are, after a rollback with them, too.
+func TestRollbackKeepsState_Long(t *testing.T) {
 	c, w, before := upgraded(t, true)
 	deployed(t, cli(t, c.Node(2), "rollback", "--yes"))
 	settledAnswers(t, c, 3, "1")
@@ -108,9 +108,9 @@ func TestRollbackKeepsState(t *testing.T) {
 	}
 }
 
-// TestRollbackWithStateThroughDeath: the leader, the node with the data, or the one that they go to dies at a moment of the
+// TestRollbackWithStateThroughDeath_Long: the leader, the node with the data, or the one that they go to dies at a moment of the
 // way back.
-func TestRollbackWithStateThroughDeath(t *testing.T) {
+func TestRollbackWithStateThroughDeath_Long(t *testing.T) {
 	c, w, before := upgraded(t, true) // from n3 back to n2
 	deployed(t, cli(t, c.Node(0), "rollback", "--with-state", "--yes", "--no-wait"))
 	after := rand.N(900 * time.Millisecond)
@@ -171,8 +171,8 @@ func TestAheadOfAnUpgrade(t *testing.T) {
 	}
 }
 
-// TestUpgradeOfStoppedProgram: the data of a program that was stopped by hand are saved before an upgrade, too.
-func TestUpgradeOfStoppedProgram(t *testing.T) {
+// TestUpgradeOfStoppedProgram_Long: the data of a program that was stopped by hand are saved before an upgrade, too.
+func TestUpgradeOfStoppedProgram_Long(t *testing.T) {
 	c, m := real(t, 3), stateful("n2")
 	deployed(t, c.Node(0).Deploy(m))
 	c.AwaitSettled(smokeTimeout, 1)

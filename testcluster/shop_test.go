@@ -2,16 +2,12 @@ package testcluster
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 )
 
-// TestShop deploys examples/shop, orders something, and takes a snapshot. It needs much software, and runs in make soak.
-func TestShop(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("make soak runs it")
-	}
+// TestShop_Long deploys examples/shop, orders something, and takes a snapshot.
+func TestShop_Long(t *testing.T) {
 	needs(t, "/usr/sbin/nginx", "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask", "/usr/lib/python3/dist-packages/psycopg2", "/usr/lib/python3/dist-packages/redis")
 	const ask = "for ip in 1 2 3; do curl -sm 5 http://10.20.0.$ip:8080$0 $1 && exit; done; exit 1"
 	c := real(t, 3, WithoutInvariants()) // they look at system default

@@ -144,9 +144,9 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestBrokenDisk: a leader whose disk takes no more writes, because it was made read-only or broke, or because it stalls, is
+// TestBrokenDisk_Long: a leader whose disk takes no more writes, because it was made read-only or broke, or because it stalls, is
 // replaced, says so, and does not lead again before it is well.
-func TestBrokenDisk(t *testing.T) {
+func TestBrokenDisk_Long(t *testing.T) {
 	for name, k := range map[string]struct {
 		breaks, mends func(*Syncs)
 		says          string
@@ -245,9 +245,9 @@ func busy(t *testing.T, n *Node) (end func()) {
 	}
 }
 
-// TestBusyNodeEvictsNobody: a machine without CPU time to spare, leading or not, has nobody marked down, and is not itself;
+// TestBusyNodeEvictsNobody_Long: a machine without CPU time to spare, leading or not, has nobody marked down, and is not itself;
 // deployments work.
-func TestBusyNodeEvictsNobody(t *testing.T) {
+func TestBusyNodeEvictsNobody_Long(t *testing.T) {
 	for name, which := range map[string]int{"leader": 0, "follower": 1} {
 		t.Run(name, func(t *testing.T) {
 			c := real(t, 3)

@@ -230,7 +230,7 @@ func TestAddressMayChange(t *testing.T) {
 
 // The leader dies at a sync of a deployment: three of them with either death, or
 // with ISONOMIA_SOAK every one.
-func TestCrashPoints(t *testing.T) {
+func TestCrashPoints_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	m := Random(20, 2, 3)

@@ -340,7 +340,7 @@ func TestMissingStateIsNotReplacedByNothing(t *testing.T) {
 }
 
 // Two services with state change places.
-func TestStatesSwap(t *testing.T) {
+func TestStatesSwap_Long(t *testing.T) {
 	c := real(t, 3)
 	model := func(a, b string) Model {
 		return Model{Services: []Service{{Name: "a", Exclusive: true, Pin: []string{a}}, {Name: "b", Exclusive: true, Pin: []string{b}}, {Name: "web", DependsOn: []string{"a", "b"}}}}
@@ -362,7 +362,7 @@ func TestStatesSwap(t *testing.T) {
 }
 
 // A state that has no room on its new node stays where it is, and is not stopped for that.
-func TestNoRoomForAState(t *testing.T) {
+func TestNoRoomForAState_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := Start(t, 3, WithDisk(128<<20))

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -142,8 +143,8 @@ func soakOnly(t *testing.T) {
 }
 
 // TestNobodyNoticesADeploy: who uses a service sees no request fail, whatever is deployed. Each change is one of a system of its own.
+// It tries a good version, a bad one and a service with state; with ISONOMIA_SOAK every change.
 func TestNobodyNoticesADeploy(t *testing.T) {
-	soakOnly(t)
 	on := func(s Service, nodes ...string) Model {
 		s.Pin, s.Extra, s.Run = nodes, s.Extra+quick, "    start_deadline = \"3s\"\n"
 		return Model{Services: []Service{s}}
@@ -190,7 +191,10 @@ func TestNobodyNoticesADeploy(t *testing.T) {
 	t.Run("change", func(t *testing.T) {
 		for i, ch := range changes {
 			t.Run(names[i], func(t *testing.T) {
-				t.Parallel()
+				if !slices.Contains([]string{"good", "ends", "keeps"}, names[i]) {
+					soakOnly(t)
+					t.Parallel()
+				}
 				v := visit(t, c.Node(0), ch.first)
 				ch.change(v)
 				v.undisturbed()

@@ -23,25 +23,17 @@ import (
 
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
 
-// TestServer runs everything that needs a server on one.
+// TestServer tries each ability of the module on one server.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	d := start(t)
 	t.Run("group", func(t *testing.T) {
 		t.Run("conformance", func(t *testing.T) { t.Parallel(); conformance(t, d) })
 		t.Run("stop", func(t *testing.T) { t.Parallel(); stopEndsSessions(t, d) })
-		t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, d) })
-		t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, d) })
-		t.Run("full", func(t *testing.T) { t.Parallel(); diskFull(t, d) })
-		t.Run("halves", func(t *testing.T) { t.Parallel(); halves(t, d) })
-		t.Run("remnant", func(t *testing.T) { t.Parallel(); remnant(t, d) })
-		t.Run("imperfect", func(t *testing.T) { t.Parallel(); imperfect(t, d) })
 		t.Run("adopted", func(t *testing.T) { t.Parallel(); adopted(t, d) })
 		t.Run("others", func(t *testing.T) { t.Parallel(); others(t, d) })
 		t.Run("foreign", func(t *testing.T) { t.Parallel(); foreign(t, d) })
 		t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, d) })
-		t.Run("hostile", func(t *testing.T) { t.Parallel(); hostile(t, d); feigned(t, d) })
-		t.Run("deletion", func(t *testing.T) { t.Parallel(); deletionCutOff(t, d) })
 		t.Run("migrations", func(t *testing.T) {
 			t.Parallel()
 			in := d.instance(t, "migrated")
@@ -49,12 +41,26 @@ func TestServer(t *testing.T) {
 		})
 		t.Run("login", func(t *testing.T) { t.Parallel(); login(t, d) })
 		t.Run("shell", func(t *testing.T) { t.Parallel(); closedShell(t, d) })
-		t.Run("random", func(t *testing.T) { t.Parallel(); atRandom(t, d) })
 		t.Run("patterns", func(t *testing.T) { t.Parallel(); patterns(t, d) })
 	})
 	twoAgents(t, d)
 	largeValue(t, d)
 	crash(t, d)
+}
+
+// TestServer_Long runs the matrices of faults and of bad data on one server.
+func TestServer_Long(t *testing.T) {
+	t.Parallel()
+	d := start(t)
+	t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, d) })
+	t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, d) })
+	t.Run("full", func(t *testing.T) { t.Parallel(); diskFull(t, d) })
+	t.Run("halves", func(t *testing.T) { t.Parallel(); halves(t, d) })
+	t.Run("remnant", func(t *testing.T) { t.Parallel(); remnant(t, d) })
+	t.Run("imperfect", func(t *testing.T) { t.Parallel(); imperfect(t, d) })
+	t.Run("hostile", func(t *testing.T) { t.Parallel(); hostile(t, d); feigned(t, d) })
+	t.Run("deletion", func(t *testing.T) { t.Parallel(); deletionCutOff(t, d) })
+	t.Run("random", func(t *testing.T) { t.Parallel(); atRandom(t, d) })
 }
 
 // twoAgents has one agent end its load while the load of another one is about to connect. It needs the server to itself.

@@ -22,7 +22,7 @@ import (
 
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
 
-// TestServer runs everything that needs a server on one.
+// TestServer tries each ability of the module on one server.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	c := start(t)
@@ -30,30 +30,36 @@ func TestServer(t *testing.T) {
 		t.Run("conformance", func(t *testing.T) { t.Parallel(); conformance(t, c) })
 		t.Run("stop", func(t *testing.T) { t.Parallel(); stopEndsSessions(t, c) })
 		t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, c) })
-		t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, c) })
-		t.Run("full", func(t *testing.T) { t.Parallel(); diskFull(t, c) })
-		t.Run("load", func(t *testing.T) { t.Parallel(); hostileDump(t, c) })
-		t.Run("imperfect", func(t *testing.T) { t.Parallel(); imperfect(t, c) })
 		t.Run("adopted", func(t *testing.T) { t.Parallel(); adopted(t, c) })
 		t.Run("others", func(t *testing.T) { t.Parallel(); others(t, c) })
 		t.Run("lost", func(t *testing.T) { t.Parallel(); lost(t, c) })
 		t.Run("foreign", func(t *testing.T) { t.Parallel(); foreign(t, c) })
 		t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, c) })
-		t.Run("deletion", func(t *testing.T) { t.Parallel(); deletionCutOff(t, c) })
 		t.Run("migrations", func(t *testing.T) {
 			t.Parallel()
 			in := c.instance(t, `mi"grated`)
 			statetest.Migrate(t, statetest.Migrated{Module: New(t.TempDir()), In: in, Ask: func(ctx context.Context, statement string) (string, error) { return c.sql(ctx, in, statement) }})
 		})
 		t.Run("login", func(t *testing.T) { t.Parallel(); login(t, c) })
-		t.Run("planted", func(t *testing.T) { t.Parallel(); planted(t, c) })
-		t.Run("planted by an archive", func(t *testing.T) { t.Parallel(); plantedByArchive(t, c) })
-		t.Run("planted migrations", func(t *testing.T) { t.Parallel(); plantedMigrations(t, c) })
 		t.Run("socket", func(t *testing.T) { t.Parallel(); onlyTheSocket(t, c) })
-		t.Run("random", func(t *testing.T) { t.Parallel(); atRandom(t, c) })
 		t.Run("creation", func(t *testing.T) { t.Parallel(); creationDeleted(t, c) })
 	})
 	crash(t, c)
+}
+
+// TestServer_Long runs the matrices of faults and of bad data on one server.
+func TestServer_Long(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, c) })
+	t.Run("full", func(t *testing.T) { t.Parallel(); diskFull(t, c) })
+	t.Run("load", func(t *testing.T) { t.Parallel(); hostileDump(t, c) })
+	t.Run("imperfect", func(t *testing.T) { t.Parallel(); imperfect(t, c) })
+	t.Run("deletion", func(t *testing.T) { t.Parallel(); deletionCutOff(t, c) })
+	t.Run("planted", func(t *testing.T) { t.Parallel(); planted(t, c) })
+	t.Run("planted by an archive", func(t *testing.T) { t.Parallel(); plantedByArchive(t, c) })
+	t.Run("planted migrations", func(t *testing.T) { t.Parallel(); plantedMigrations(t, c) })
+	t.Run("random", func(t *testing.T) { t.Parallel(); atRandom(t, c) })
 }
 
 func conformance(t *testing.T, c *cluster) {

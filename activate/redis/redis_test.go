@@ -227,8 +227,8 @@ func TestPrepareWithoutPassword(t *testing.T) {
 	}
 }
 
-// TestDumpFailures has a dataset that cannot be saved, and a server that dies.
-func TestDumpFailures(t *testing.T) {
+// TestDumpFailures_Long has a dataset that cannot be saved, and a server that dies.
+func TestDumpFailures_Long(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	disk := statetest.SmallDisk(t, "1m")

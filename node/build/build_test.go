@@ -471,7 +471,7 @@ func TestBuildSeesOnlyTheStatedEnvironment(t *testing.T) {
 
 // The same source gives the same tree on two nodes whose data directories differ, and so do compilers that write down
 // paths.
-func TestBuildIsTheSameEverywhere(t *testing.T) {
+func TestBuildIsTheSameEverywhere_Long(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("go"); err != nil || testing.Short() {
 		t.Skip("needs Go, and time")
