@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -69,10 +70,7 @@ func TestModulesMove(t *testing.T) {
 	t.Parallel()
 	for _, program := range []string{"git", "svn", "svnadmin", "redis-server"} {
 		if _, err := exec.LookPath(program); err != nil {
-			if os.Getenv("CI") == "true" {
-				t.Fatal(err)
-			}
-			t.Skip(err)
+			testkit.Missing(t, "%v", err)
 		}
 	}
 	n1 := startNode(t, "n1", nil)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 const (
@@ -89,10 +91,10 @@ func killed(t *testing.T, env, dir, point string) {
 	t.Helper()
 	strace, err := exec.LookPath("strace")
 	if err != nil {
-		t.Skip("strace is not installed")
+		testkit.Missing(t, "strace is not installed")
 	}
 	if err := exec.Command(strace, "-qq", "-o", os.DevNull, "true").Run(); err != nil {
-		t.Skipf("strace can not trace here: %v", err)
+		testkit.Missing(t, "strace can not trace here: %v", err)
 	}
 	call, when, _ := strings.Cut(point, ":")
 	cmd := exec.Command(strace, "-f", "-qq", "-o", os.DevNull, "-e", "trace="+call,
@@ -213,7 +215,7 @@ func TestFullDiskOfState(t *testing.T) {
 	t.Parallel()
 	mnt := t.TempDir()
 	if err := unix.Mount("none", mnt, "tmpfs", 0, "size=6m,nr_inodes=300"); err != nil {
-		t.Skipf("cannot mount a small tmpfs: %v", err)
+		testkit.Missing(t, "cannot mount a small tmpfs: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
 	big := files(t, map[string]string{"a": noise(1, 5<<20), "b": noise(2, 5<<20)})
@@ -254,7 +256,7 @@ func TestFullDiskAtEveryWriteOfRestore(t *testing.T) {
 		for _, limit := range []string{"size=%d", "nr_inodes=%d"} {
 			mnt := t.TempDir()
 			if err := unix.Mount("none", mnt, "tmpfs", 0, "size=1m,nr_inodes=300"); err != nil {
-				t.Skipf("cannot mount a small tmpfs: %v", err)
+				testkit.Missing(t, "cannot mount a small tmpfs: %v", err)
 			}
 			t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
 			dest := filepath.Join(mnt, "out")
@@ -322,7 +324,7 @@ func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	mnt := t.TempDir()
 	if err := unix.Mount("none", mnt, "tmpfs", 0, "size=6m,nr_inodes=300"); err != nil {
-		t.Skipf("cannot mount a small tmpfs: %v", err)
+		testkit.Missing(t, "cannot mount a small tmpfs: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
 	big := files(t, map[string]string{"a": noise(1, 5<<20), "b": noise(2, 5<<20)})

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -204,7 +205,7 @@ func TestGoldenSnapshot(t *testing.T) {
 		t.Errorf("root %s, want %s; content %s, want %s", info.Root, goldenSnapshot, info.Content, goldenContent)
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give files away")
+		testkit.Missing(t, "only root can give files away")
 	}
 	dir := goldenDirectory(t)
 	for _, opts := range []StateOptions{{NoCache: true}, {}, {}} { // read, read again, known to the cache

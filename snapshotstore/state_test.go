@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -207,7 +208,7 @@ func TestStateXattrs(t *testing.T) {
 	set := func(path, name, value string) {
 		t.Helper()
 		if err := unix.Setxattr(filepath.Join(dir, path), name, []byte(value), 0); errors.Is(err, unix.ENOTSUP) {
-			t.Skipf("no extended attributes here: %v", err)
+			testkit.Missing(t, "no extended attributes here: %v", err)
 		} else {
 			check(t, err)
 		}

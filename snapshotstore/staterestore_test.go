@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -122,7 +123,7 @@ func TestRestoreOverWarmCopyWritesTheDifference(t *testing.T) {
 func TestRestoreOwner(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give files away")
+		testkit.Missing(t, "only root can give files away")
 	}
 	s := stateStore(t, Options{})
 	dir := stateSample(t)
@@ -162,7 +163,7 @@ func TestRestoreInheritsNothing(t *testing.T) {
 	acl := "\x02\x00\x00\x00" + "\x01\x00\x07\x00\xff\xff\xff\xff" + "\x02\x00\x04\x00\xd2\x04\x00\x00" +
 		"\x04\x00\x04\x00\xff\xff\xff\xff" + "\x10\x00\x04\x00\xff\xff\xff\xff" + "\x20\x00\x00\x00\xff\xff\xff\xff"
 	if err := unix.Setxattr(parent, "system.posix_acl_default", []byte(acl), 0); err != nil {
-		t.Skipf("no access control lists here: %v", err)
+		testkit.Missing(t, "no access control lists here: %v", err)
 	}
 	info := putState(t, s, dir, StateOptions{})
 	dest := filepath.Join(parent, "out")

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -45,7 +46,7 @@ func TestTarRoundTrip(t *testing.T) {
 
 	bin, err := exec.LookPath("tar")
 	if err != nil {
-		t.Skip("tar is not installed")
+		testkit.Missing(t, "tar is not installed")
 	}
 	dest := filepath.Join(outDir(t), "out")
 	check(t, os.Mkdir(dest, 0o755))

@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // stub is built instead of the product.
@@ -257,7 +259,7 @@ func TestSmallDiskIsFullAndSurvivesPowerOff(t *testing.T) {
 func TestNodesHaveTheirOwnCgroups(t *testing.T) {
 	c := bare(t, 2)
 	if len(c.groups) == 0 {
-		t.Skip("no cgroup hierarchy to be written here")
+		testkit.Missing(t, "no cgroup hierarchy to be written here")
 	}
 	for _, n := range c.Nodes() {
 		r := n.Exec(context.Background(), "/bin/sh", "-c", `cat /proc/1/cgroup; find /sys/fs/cgroup -name "cluster-*"`)

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // movable is a kind of state that goes from one node to another.
@@ -212,10 +214,7 @@ func needs(t *testing.T, patterns ...string) {
 		if found, _ := filepath.Glob(p); len(found) > 0 {
 			continue
 		}
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("no %s (make deps)", p)
-		}
-		t.Skipf("no %s (make deps)", p)
+		testkit.Missing(t, "no %s (make deps)", p)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // Packages are the Debian packages that clusters need beyond the base system.
@@ -18,13 +20,8 @@ var Packages = []string{"iproute2", "nftables"}
 // missing. With CI=true it fails instead, so that a run that tested nothing is not green.
 func Require(t testing.TB) {
 	t.Helper()
-	reason := missing()
-	switch {
-	case reason == "":
-	case os.Getenv("CI") == "true":
-		t.Fatalf("no test cluster here: %s", reason)
-	default:
-		t.Skipf("no test cluster here: %s", reason)
+	if reason := missing(); reason != "" {
+		testkit.Missing(t, "no test cluster here: %s", reason)
 	}
 }
 

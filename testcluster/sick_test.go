@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -208,12 +209,12 @@ func busy(t *testing.T, n *Node) (end func()) {
 	t.Helper()
 	i := slices.IndexFunc(n.c.groups, func(h hierarchy) bool { return slices.Contains(strings.Split(h.Options, ","), "cpu") })
 	if i < 0 {
-		t.Skip("no cgroup in which CPU time can be limited")
+		testkit.Missing(t, "no cgroup in which CPU time can be limited")
 	}
 	group := filepath.Join(n.c.groups[i].own, n.machine.host.group.name)
 	quota := filepath.Join(group, "cpu.cfs_quota_us")
 	if err := os.WriteFile(quota, []byte("50000"), 0); err != nil {
-		t.Skip("CPU time cannot be limited:", err)
+		testkit.Missing(t, "CPU time cannot be limited: %v", err)
 	}
 	var tasks []*Task
 	for range 4 {

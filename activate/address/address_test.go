@@ -154,7 +154,7 @@ func inEachWay(t *testing.T, f func(b *bench, way Way)) {
 		err := b.kernel.open()
 		b.kernel.mu.Unlock()
 		if err != nil {
-			t.Skip(err)
+			testkit.Missing(t, "%v", err)
 		}
 		f(b, Kernel)
 	})
@@ -523,7 +523,7 @@ func TestHalfOpenConnectionsAreCounted(t *testing.T) {
 	b.set(0, v1)
 	b.expect("v1")
 	if s := b.List()[0]; s.Way != Kernel {
-		t.Skip(s.Why)
+		testkit.Missing(t, "%v", s.Why)
 	}
 	c := b.dial()
 	b.set(0, v2)
@@ -649,7 +649,7 @@ func ownNamespace(t *testing.T) (inside bool) {
 		return true
 	}
 	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and iproute2")
+		testkit.Missing(t, "needs root and iproute2")
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.v", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), "OWN_NAMESPACE=yes")
@@ -910,7 +910,7 @@ func TestTraffic(t *testing.T) {
 func TestListenerOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		testkit.Missing(t, "needs root")
 	}
 	b := newBench(t)
 	b.user = &syscall.Credential{Uid: 54321, Gid: 54321}

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/cilium/ebpf/asm"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // TestOwnOnOlderKernels: before Linux 6.4 the verifier refuses a program that stores a constant in what it was given.
@@ -12,7 +14,7 @@ func TestOwnOnOlderKernels(t *testing.T) {
 	g := giver{}
 	defer g.close()
 	if err := g.makeMaps(); err != nil {
-		t.Skip("no BPF here: ", err)
+		testkit.Missing(t, "no BPF here: %v", err)
 	}
 	for _, i := range g.exchange(nil, []Own{{Says: 80, Gets: 8080}}, true) {
 		if i.OpCode.Class() == asm.StClass && i.Dst == asm.R6 {

@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestReaders(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root to read as others do")
+		testkit.Missing(t, "needs root to read as others do")
 	}
 	dir := t.TempDir()
 	inside := filepath.Join(dir, "package")

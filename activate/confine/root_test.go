@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // A root directory has the image's files and what is given to it, and wherever links of the image lead, it is no place outside. This is also how it is where
@@ -15,7 +17,7 @@ import (
 func TestRoot(t *testing.T) {
 	t.Parallel()
 	if !CanView() {
-		t.Skip("needs root that may mount")
+		testkit.Missing(t, "needs root that may mount")
 	}
 	dir := t.TempDir()
 	outside := filepath.Join(dir, "outside")

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestDirectory(t *testing.T) {
@@ -70,11 +72,11 @@ func TestWithinReach(t *testing.T) {
 func TestNothingIsLeftWhenBirthplaceIsGone(t *testing.T) {
 	home, err := Of("self")
 	if err != nil || unix.Access(home, unix.W_OK) != nil {
-		t.Skip("no control groups of version 2 to be made here: ", err)
+		testkit.Missing(t, "no control groups of version 2 to be made here: %v", err)
 	}
 	tree := &Tree{Root: filepath.Join(home, prefix+"test"), Born: filepath.Join(home, "gone", "service")}
 	if err := tree.join(); err != nil {
-		t.Skip(err)
+		testkit.Missing(t, "%v", err)
 	}
 	tree.close()
 	defer removeRoot(tree.Root)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
@@ -287,7 +288,7 @@ func TestKindsOfRepositories(t *testing.T) {
 func TestHostile(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("an agent that is not root reads what the owner may")
+		testkit.Missing(t, "an agent that is not root reads what the owner may")
 	}
 	secret := t.TempDir()
 	if err := errors.Join(os.Mkdir(filepath.Join(secret, "pack"), 0o755), os.WriteFile(filepath.Join(secret, "b"), []byte("CANARY"), 0o600), os.Chmod(secret, 0o700)); err != nil {

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestStartAndExit(t *testing.T) {
@@ -308,7 +310,7 @@ func TestAnotherDirectorysProcessesAreLeftAlone(t *testing.T) {
 func TestCgroupsOfADeadKeeperAreSwept(t *testing.T) {
 	t.Parallel()
 	if !ownCgroupWritable() {
-		t.Skip("no cgroup v2 hierarchy to be written here")
+		testkit.Missing(t, "no cgroup v2 hierarchy to be written here")
 	}
 	b := newBench(t, "keeper")
 	b.start(b.sh("a", "exec sleep 1000"))
@@ -541,7 +543,7 @@ func TestStaleNotifySocketIsReplaced(t *testing.T) {
 
 func TestUserIsDropped(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("needs root")
+		testkit.Missing(t, "needs root")
 	}
 	inEachMode(t, func(b *bench) {
 		spec := b.sh("a", `id -u; id -g; id -G; echo by-name > /dev/stdout; touch /proc/self/oom_score_adj`)

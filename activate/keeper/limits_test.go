@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // takesMemory takes 100 MB: tail keeps a line that does not end, however long it is.
@@ -17,7 +18,7 @@ const takesMemory = "head -c 100000000 /dev/zero | tail -n 1 | wc -c"
 func TestOutOfMemory(t *testing.T) {
 	t.Parallel()
 	if !slices.Contains(confine.Held(), "memory") {
-		t.Skip("no control groups for memory to be made here")
+		testkit.Missing(t, "no control groups for memory to be made here")
 	}
 	b := newBench(t, "keeper")
 	s := b.sh("a", "sleep 1000 & "+takesMemory+"; exec sleep 1000")
@@ -76,7 +77,7 @@ func TestViewOfAService(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, "keeper")
 	if !confine.CanView() {
-		t.Skip("needs root that may mount")
+		testkit.Missing(t, "needs root that may mount")
 	}
 	if err := os.Chmod(filepath.Dir(b.dir), 0o755); err != nil {
 		t.Fatal(err)

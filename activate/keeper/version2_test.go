@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // guest is the first program of the virtual machine. It does what systemd does before the agent runs: controllers are given to slices, and the
@@ -45,7 +47,7 @@ func TestVersion2(t *testing.T) {
 		kernel = found[0]
 	}
 	if err != nil {
-		t.Skip("needs qemu-system-x86: ", err)
+		testkit.Missing(t, "needs qemu-system-x86: %v", err)
 	}
 	if kernel == "" {
 		kernel = debianKernel(t)
@@ -140,7 +142,7 @@ func debianKernel(t *testing.T) string {
 dpkg-deb --fsys-tarfile *.deb | tar -xO --wildcards './boot/vmlinuz-*' > kernel`)
 	get.Dir = t.TempDir()
 	if out, err := get.CombinedOutput(); err != nil {
-		t.Skipf("no kernel by apt, so set ISONOMIA_KERNEL: %v: %s", err, out)
+		testkit.Missing(t, "no kernel by apt, so set ISONOMIA_KERNEL: %v: %s", err, out)
 	}
 	return filepath.Join(get.Dir, "kernel")
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -149,7 +150,7 @@ func plantedMigrations(t *testing.T, c *cluster) {
 // onlyTheSocket has settings name a directory that is closed to others: psql gets to see none of its files.
 func onlyTheSocket(t *testing.T, c *cluster) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: only its programs have views")
+		testkit.Missing(t, "needs root: only its programs have views")
 	}
 	closed, programs := c.programs(t), c.programs(t)
 	bin := filepath.Join(programs, "bin")

@@ -119,7 +119,7 @@ func (r *rig) inImage(service string) activate.Instance {
 func TestImage(t *testing.T) {
 	t.Parallel()
 	if !confine.CanView() {
-		t.Skip("needs root that may mount")
+		testkit.Missing(t, "needs root that may mount")
 	}
 	r := newRig(t)
 	for _, service := range []string{"a", "b"} {

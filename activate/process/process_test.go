@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func (r *rig) mustStart(in activate.Instance) {
@@ -286,7 +287,7 @@ func TestEnvironmentIsExactlyTheStatedOne(t *testing.T) {
 func TestUserOfItsOwn(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		testkit.Missing(t, "needs root")
 	}
 	r := newRig(t)
 	in := r.sh("a", `id -u; id -g; id -G; umask; touch $STATE_DIRECTORY/f $TMPDIR/f && echo wrote; touch here 2>/dev/null || echo read-only; touch $TMPDIR/done; exec sleep 1000`)
@@ -537,7 +538,7 @@ func TestUmask(t *testing.T) {
 func TestProbeHasOnlyTheServicesRights(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		testkit.Missing(t, "needs root")
 	}
 	r := newRig(t)
 	in := r.sh("a", "cat /proc/self/cgroup > $TMPDIR/groups; exec sleep 1000")

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func init() {
@@ -27,7 +29,7 @@ var nobody = &User{UID: 65534, GID: 65534}
 func state(t *testing.T) (dir, secret string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can run programs as others")
+		testkit.Missing(t, "only root can run programs as others")
 	}
 	top := t.TempDir()
 	dir, secret = filepath.Join(top, "a", "state"), filepath.Join(top, "a", "secret")
@@ -102,7 +104,7 @@ func TestSelf(t *testing.T) {
 func TestWithoutMounts(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("setpriv"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and setpriv")
+		testkit.Missing(t, "needs root and setpriv")
 	}
 	exe, err := os.Executable()
 	if err != nil {

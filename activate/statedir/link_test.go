@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestLinkStaysWithin(t *testing.T) {
@@ -33,7 +35,7 @@ func TestLinkStaysWithin(t *testing.T) {
 func TestPlaceOfAProcess(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("only root has services with users of their own")
+		testkit.Missing(t, "only root has services with users of their own")
 	}
 	p, fill := Place(t.TempDir()), func(dir string) error { return os.Mkdir(dir, 0o700) }
 	if err := errors.Join(os.Chown(string(p), 54321, 54321), os.Symlink(t.TempDir(), p.keep())); err != nil {

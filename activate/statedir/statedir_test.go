@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func fill(text string) func(string) error {
@@ -107,7 +109,7 @@ func TestGiveFollowsNoLinks(t *testing.T) {
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("only root gives files away")
+		testkit.Missing(t, "only root gives files away")
 	}
 	outside := filepath.Join(t.TempDir(), "outside")
 	dir := filepath.Join(t.TempDir(), "state")
@@ -156,7 +158,7 @@ func TestLeftovers(t *testing.T) {
 	}
 	log := filepath.Join(p.kept(), "f")
 	if out, err := exec.Command("chattr", "+a", log).CombinedOutput(); err != nil {
-		t.Skipf("chattr: %v: %s", err, out)
+		testkit.Missing(t, "chattr: %v: %s", err, out)
 	}
 	for range 2 {
 		if err := p.Make(fill("two")); err != nil {
@@ -182,14 +184,14 @@ func TestRights(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	if os.Geteuid() != 0 {
-		t.Skip("only root gives files away")
+		testkit.Missing(t, "only root gives files away")
 	}
 	script := `mkdir state; cd state; for f in helper server log; do echo x > $f; done; chmod 4755 helper; chmod 755 server; setcap cap_net_bind_service=ep server
 		chown -R 50001:50001 .; chmod 4755 helper; setcap cap_net_bind_service=ep server; chattr +a log`
 	sh := exec.Command("sh", "-ec", script)
 	sh.Dir, sh.Env = filepath.Dir(dir), append(os.Environ(), "PATH=/usr/sbin:/sbin:/usr/bin:/bin")
 	if out, err := sh.CombinedOutput(); err != nil {
-		t.Skipf("%v: %s", err, out)
+		testkit.Missing(t, "%v: %s", err, out)
 	}
 	t.Cleanup(func() { _ = Remove(dir) })
 	facts := map[string]string{}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -319,10 +320,7 @@ func Need(t *testing.T, program string, dirs ...string) string {
 			}
 		}
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("%s is not installed (make deps)", program)
-	}
-	t.Skipf("%s is not installed (make deps)", program)
+	testkit.Missing(t, "%s is not installed (make deps)", program)
 	return ""
 }
 
@@ -346,11 +344,11 @@ func Await(t *testing.T, what string, ok func() error) {
 func SmallDisk(t *testing.T, bytes string) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small file system")
+		testkit.Missing(t, "only root can mount a small file system")
 	}
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size="+bytes, "tmpfs", dir).CombinedOutput(); err != nil {
-		t.Skipf("mount: %v: %s", err, strings.TrimSpace(string(out)))
+		testkit.Missing(t, "mount: %v: %s", err, strings.TrimSpace(string(out)))
 	}
 	t.Cleanup(func() {
 		if out, err := exec.Command("umount", dir).CombinedOutput(); err != nil {

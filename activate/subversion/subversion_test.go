@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
@@ -209,7 +210,7 @@ func FuzzScan(f *testing.F) {
 func TestHostile(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("an agent that is not root reads what the owner may")
+		testkit.Missing(t, "an agent that is not root reads what the owner may")
 	}
 	secret := filepath.Join(t.TempDir(), "secret")
 	if _, err := svn(t.Context(), t.TempDir(), "svnadmin", "create", secret); err != nil {

@@ -14,7 +14,7 @@ import (
 func Docker(t testing.TB) (docker func(args ...string)) {
 	t.Helper()
 	if _, err := exec.LookPath("dockerd"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and dockerd (docker.io)")
+		Missing(t, "needs root and dockerd (docker.io)")
 	}
 	dir := OpenDir(t)
 	log, err := os.Create(filepath.Join(dir, "log"))

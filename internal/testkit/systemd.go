@@ -40,7 +40,7 @@ exec /lib/systemd/systemd --system --unit=default.target --show-status=no`
 func Systemd(t testing.TB, script string) (said string, err error) {
 	t.Helper()
 	if _, err := os.Stat("/lib/systemd/systemd"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and systemd")
+		Missing(t, "needs root and systemd")
 	}
 	dir, home := t.TempDir(), Cgroup(t) // systemd removes every empty control group that it sees, also those of other tests
 	if err := os.WriteFile(filepath.Join(dir, "command"), []byte(script), 0o644); err != nil {
@@ -59,7 +59,7 @@ func Cgroup(t testing.TB) *os.File {
 	t.Helper()
 	mount, err := exec.Command("findmnt", "--first-only", "--noheadings", "--types", "cgroup2", "--output", "TARGET").Output()
 	if err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and control groups of version 2")
+		Missing(t, "needs root and control groups of version 2")
 	}
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {

@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 func TestIDsOfTheMachine(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root gives ids to services")
+		testkit.Missing(t, "only root gives ids to services")
 	}
 	const shadow, nobody = 42, 65534
 	for id, free := range map[int]bool{shadow: false, 777: false, nobody: false, 70000: true} {
@@ -27,7 +28,7 @@ func TestIDsOfTheMachine(t *testing.T) {
 
 func TestFormerOwnerOfAnID(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root gives ids to services")
+		testkit.Missing(t, "only root gives ids to services")
 	}
 	i := &instances{dir: paths(t.TempDir())}
 	want := map[string]int{i.dir.state("former", "web"): parked.UID, i.dir.state("own", "web"): 70000}

@@ -181,11 +181,11 @@ func TestBuildThatFillsTheDisk(t *testing.T) {
 func TestBuildOnASmallDisk(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("only root mounts")
+		testkit.Missing(t, "only root mounts")
 	}
 	dir := testkit.OpenDir(t)
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=24m,mode=0755"); err != nil {
-		t.Skip(err)
+		testkit.Missing(t, "%v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 	b := newBuilder(t, dir)
@@ -201,7 +201,7 @@ func TestBuildOnASmallDisk(t *testing.T) {
 // TestPythonVenv: what a venv has written down of its place works in another one, also through links, and with an argument of the interpreter.
 func TestPythonVenv(t *testing.T) {
 	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("needs python3")
+		testkit.Missing(t, "needs python3")
 	}
 	inEachIsolation(t, func(t *testing.T, b *Builder) {
 		src := treetest.Put(t, b.cfg.Store, map[string]string{"f": ""})
@@ -338,7 +338,7 @@ func TestSystemsShareNoCache(t *testing.T) {
 func TestBuildHasNoNetwork(t *testing.T) {
 	inEachIsolation(t, func(t *testing.T, b *Builder) {
 		if _, err := exec.LookPath("python3"); err != nil {
-			t.Skip(err)
+			testkit.Missing(t, "%v", err)
 		}
 		l, err := net.Listen("tcp4", "127.0.0.1:0")
 		if err != nil {

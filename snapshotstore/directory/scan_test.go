@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -130,7 +131,7 @@ func TestSpecialFiles(t *testing.T) {
 	refused(t, short, tree.Limits{}, "s", ErrSpecialFile)
 
 	if err := unix.Mknod(filepath.Join(dir, "d/null"), unix.S_IFCHR|0o600, int(unix.Mkdev(1, 3))); err != nil {
-		t.Skipf("cannot make a device node: %v", err)
+		testkit.Missing(t, "cannot make a device node: %v", err)
 	}
 	refused(t, dir, tree.Limits{}, "d/null", ErrSpecialFile)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/git"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
 	"github.com/isonomia-mesh/isonomia/activate/subversion"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -188,7 +189,7 @@ func (a anything) saidOfRevisions(repository string) string {
 // TestAtRandom has states made at random saved, and restored elsewhere and in their place. Other people's programs then say the same of them.
 func TestAtRandom(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can make files of others")
+		testkit.Missing(t, "only root can make files of others")
 	}
 	for _, program := range []string{"git", "svnmucc", "setfacl", "getfattr", "setcap"} {
 		statetest.Need(t, program)
