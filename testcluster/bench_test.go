@@ -24,6 +24,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -380,7 +381,6 @@ func keepersAlone(t testing.TB, n, keepers int) (deploy, upgrade time.Duration) 
 			t.Fatal(err)
 		}
 		clients = append(clients, k)
-		go func() { _ = k.Watch(t.Context(), "", func(keeper.Status) bool { return true }) }() // else each Await would have all starts listed anew
 	}
 	id := func(service, version int) string { return fmt.Sprint("process:s", service, "#", version) }
 	start := func(k *keeper.Client, service, version int, lives time.Duration) error {
@@ -420,23 +420,36 @@ func keepersAlone(t testing.TB, n, keepers int) (deploy, upgrade time.Duration) 
 	return deploy, upgrade
 }
 
-// BenchmarkHealthyServices deploys 100 services with a health check on 5 nodes, next to the time that a plain loop takes to
-// start the same programs and to see each answer.
+// BenchmarkHealthyServices deploys, upgrades and undeploys 100 services with a package, a port and a health check. A cluster of
+// this build and one of the latest release take turns. The loop starts the same programs without Isonomia, and sees each answer.
 func BenchmarkHealthyServices(b *testing.B) {
-	const services = 100
-	for range b.N {
-		m := medians{}
-		c := Start(b, 5, WithoutInvariants())
-		n := c.Node(1)
-		model := Model{}
-		for i := range services {
-			model.Services = append(model.Services, Service{Name: fmt.Sprintf("s%03d", i), Env: map[string]string{"JOURNAL": ""}}) // as in the loop, they tell the test nothing
-		}
-		for range benchRounds {
-			m.add("loop-s", healthyLoop(b, services).Seconds())
-			m.add("deploy-s", deployOnce(b, n, model.Write(b))/1000)
-		}
-		m.report(b)
+	const services, rounds = 100, 5
+	model := Model{}
+	for i := range services {
+		model.Services = append(model.Services, Service{Name: fmt.Sprintf("s%03d", i), Env: map[string]string{"JOURNAL": ""}}) // as in the loop, they tell the test nothing
+	}
+	for _, nodes := range []int{1, 5} {
+		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {
+			m, names := medians{}, [2]string{"release", "now"}
+			clusters := [2]*Cluster{Start(b, nodes, WithoutInvariants(), WithAgent(release.Latest.Program(b))), Start(b, nodes, WithoutInvariants())}
+			for i := range 2 * rounds {
+				which := (i + 1) / 2 % 2
+				timed := func(what string, args ...string) {
+					awaitIdleMachine(b)
+					m.add(what+"-"+names[which]+"-ms", milliseconds(func() {
+						if err := clusters[which].Node(nodes-1).CLI(b.Context(), append(args, "--yes", "--json")...).Failure(); err != nil {
+							b.Fatal(err)
+						}
+					}))
+				}
+				timed("deploy", "deploy", model.WithVersion(fmt.Sprint(i, "a")).Write(b))
+				timed("upgrade", "deploy", model.WithVersion(fmt.Sprint(i, "b")).Write(b))
+				timed("undeploy", "undeploy")
+				awaitIdleMachine(b)
+				m.add("loop-ms", healthyLoop(b, services).Seconds()*1000)
+			}
+			m.report(b)
+		})
 	}
 }
 
