@@ -88,7 +88,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 		if len(s.Systems) > 0 {
 			b.WriteString("Deployed are: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system).\n")
 		}
-		return b.String()
+		return b.String() + renderOldKeepers(s.OldKeepers, p, width)
 	}
 	var t table
 	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
@@ -110,7 +110,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(in.Service), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
 		}
 	}
-	return b.String()
+	return b.String() + renderOldKeepers(s.OldKeepers, p, width)
 }
 
 // statusLine returns the summary that precedes the table of instances.

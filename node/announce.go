@@ -40,9 +40,9 @@ func (n *Node) announceLoop(ctx context.Context) error {
 			n.log.Debug("announcing", "err", err)
 			wait.For(ctx, time.Second)
 		case told:
-			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found())
+			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted)
 		default:
-			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found())
+			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted)
 		}
 	}
 	return nil
@@ -51,6 +51,9 @@ func (n *Node) announceLoop(ctx context.Context) error {
 // announce updates this node's record in State if it is out of date, or if force is set.
 func (n *Node) announce(ctx context.Context, have state.Node, sick string, force bool) (done bool, err error) {
 	now := selfNode(n.cfg, n.id, have.Attributes)
+	if n.oldKeeper.Load() {
+		maps.Copy(now.Attributes, map[string]string{state.AttrKeeper: state.OldKeeper, state.AttrLimits: state.None, state.AttrImages: "no"})
+	}
 	if n.fsm.State().Version >= 3 {
 		now.Taken = n.agent.PortsTaken(ctx, have)
 	}

@@ -29,18 +29,39 @@ func (n *Node) openKeeper(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.keeper = k
+	n.keeper, n.keeperStarted = k, make(chan struct{}, 1)
 	n.onClose(func() { n.logClose("keeper", k.Close()) })
-	return nil
+	old, err := k.Old(ctx)
+	if !old {
+		return err
+	}
+	n.oldKeeper.Store(true)
+	if starts, err := k.List(ctx); err != nil || len(starts) > 0 {
+		return err
+	}
+	if err := k.Retire(ctx); err != nil { // it has no processes, so nothing restarts
+		return fmt.Errorf("stop the old keeper: %w", err)
+	}
+	return n.startKeeper(ctx)
 }
 
 // startKeeper starts a keeper in the place of a dead one. The existing client connects to it.
 func (n *Node) startKeeper(ctx context.Context) error {
 	k, err := n.ensureKeeper(ctx)
-	if err == nil {
-		n.logClose("second keeper client", k.Close())
+	if err != nil {
+		return err
 	}
-	return err
+	defer func() { n.logClose("second keeper client", k.Close()) }()
+	old, err := k.Old(ctx)
+	if err != nil {
+		return err
+	}
+	n.oldKeeper.Store(old)
+	select {
+	case n.keeperStarted <- struct{}{}:
+	default:
+	}
+	return nil
 }
 
 func (n *Node) ensureKeeper(ctx context.Context) (*keeper.Client, error) {

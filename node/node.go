@@ -70,6 +70,9 @@ type Node struct {
 	journal journal.File
 	rebuild *rebuild.Rebuilder
 
+	oldKeeper     atomic.Bool   // see state.OldKeeper
+	keeperStarted chan struct{} // capacity 1: oldKeeper may have changed
+
 	restarted bool   // the agent has restarted within this process
 	restart   func() // restarts the agent within this process
 

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -102,6 +103,8 @@ type Agent struct {
 	batch     *reports.Batcher
 	ahead     locks.ByName  // components of which a snapshot ahead of an upgrade is taken
 	changed   chan struct{} // capacity 1: own changed
+
+	replacingKeeper atomic.Bool // ReplaceOldKeeper is at work
 
 	steps sync.WaitGroup
 	slots chan struct{} // bounds the steps under way

@@ -40,9 +40,11 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 		if same, _ := a.cfg.Keeper.Lives(ctx, life); same {
 			continue // it runs another program now, or its connection broke
 		}
-		a.cfg.Log.Warn("the keeper is gone; starting another", "err", err)
 		a.lease.set(0) // the next one knows of none
-		a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died, and its services with it; starting them again"})
+		if !a.replacingKeeper.Load() {
+			a.cfg.Log.Warn("the keeper is gone; starting another", "err", err)
+			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper died, and its services with it; starting them again"})
+		}
 		if err := a.cfg.StartKeeper(ctx); err != nil {
 			a.cfg.Log.Error("starting a keeper", "err", err)
 			wait.For(ctx, time.Second)
@@ -63,7 +65,7 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper runs this release now; its services went on"})
 			return
 		case errors.Is(err, keeper.ErrUnknownOp):
-			a.cfg.Log.Info("the keeper is of a release that cannot be replaced in place; it goes on as it is")
+			a.cfg.Log.Warn("the keeper is of a release that cannot be replaced in place: run isonomia upgrade-keeper")
 			return
 		case ctx.Err() == nil:
 			a.cfg.Log.Info("the keeper stays as it is for now", "reason", err)

@@ -119,6 +119,8 @@ type Status struct {
 	NotAnswering []string `json:"not_answering,omitempty"`
 	// Sick lists the nodes that take no new instances, by name.
 	Sick []SickNode `json:"sick,omitempty"`
+	// OldKeepers names the nodes whose keeper an upgrade could not replace in place: see Client.UpgradeKeeper.
+	OldKeepers []string `json:"old_keepers,omitempty"`
 }
 
 // SickNode is a node that takes no new instances; those that it has stay.

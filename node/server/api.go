@@ -86,6 +86,7 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"POST /v1/drain":           handle(n.postDrain),
 			"POST /v1/leave":           handle(n.postLeave),
 			"POST /v1/remove":          handle(n.postRemove),
+			"POST /v1/upgrade-keeper":  handle(asked(n.upgradeKeeper)),
 			"POST /v1/recover":         handle(asked(n.cfg.Rebuild.Recover)),
 			"POST /v1/reconstruct":     handle(asked(n.cfg.Rebuild.Reconstruct)),
 			"POST /v1/gc":              handle(n.postGC),

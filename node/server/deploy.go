@@ -66,11 +66,7 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 
 func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
 	d := plan.Draft{Kind: state.KindDeploy, Source: state.Source{Files: req.Files}, Packages: req.Packages, Schemas: schemas}
-	return planSource(s, system, d)
-}
-
-func planSource(s *state.State, system string, d plan.Draft) (change, error) {
-	parsed, diags := ParseModel(d.Source)
+	parsed, diags := plan.NewEdition(s).Parse(ParseModel, d.Source)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, d.Source)
 	}
@@ -138,7 +134,11 @@ func planUndeploy(s *state.State, system string, services []string) (change, err
 	}
 	d.Source, d.Packages, d.Schemas, d.Scaled = in.Source, in.Packages, in.Schemas, in.Scaled
 	d.Excluded = slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(in.Excluded), services...))))
-	return planSource(s, system, d)
+	parsed, diags := plan.StoredModel(ParseModel, s, in)
+	if diags.HasErrors() {
+		return change{}, invalid(diags, in.Source)
+	}
+	return planModel(s, system, parsed, d)
 }
 
 // planRollback goes back to the intent of a generation. Without one it goes back to the intent that the newest settled
@@ -217,7 +217,7 @@ func explain(s *state.State, req api.PlanRequest, u change, out *api.Plan) error
 	if req.Kind != state.KindDeploy && req.Kind != "" {
 		return &api.Error{Code: api.CodeUsage, Message: "only the plan of a deploy can be explained"}
 	}
-	m, diags := ParseModel(u.draft.Source)
+	m, diags := plan.NewEdition(s).Parse(ParseModel, u.draft.Source)
 	if diags.HasErrors() {
 		return invalid(diags, u.draft.Source)
 	}

@@ -37,7 +37,7 @@ func (n *Server) status(ctx context.Context, s *state.State, system string, stal
 	sys := s.Systems.At(system)
 	in, _ := s.Intent(system, sys.Intent)
 	out := api.Status{Cluster: s.Cluster.ID, System: system, Generation: sys.Generation, Index: s.Index, Stale: stale,
-		Outcome: string(in.Outcome), Why: in.Reason, Instances: []api.Instance{}, Warning: cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s)), Sick: n.members.sickNodes(s)}
+		Outcome: string(in.Outcome), Why: in.Reason, Instances: []api.Instance{}, Warning: cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s)), Sick: n.members.sickNodes(s), OldKeepers: oldKeepers(s)}
 	if l := n.fsm.Leader(); l != "" {
 		out.Leader = s.NodeName(l)
 	}

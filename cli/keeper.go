@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newUpgradeKeeperCommand(c *console) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "upgrade-keeper [NODE...]",
+		Short: "Replace keepers that an upgrade could not replace in place",
+		Long: "Replace the keepers that isonomia status names as too old, or those of the given nodes. The keeper is the parent of a\n" +
+			"node's service processes, so they restart: they stop, dependents first, and start again on the same node.\n\n" +
+			"The command goes to the next node when they run again. It leaves a node alone whose keeper is new enough.",
+		Example:           "  isonomia upgrade-keeper\n  isonomia upgrade-keeper n2 --yes",
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: completeNodes(c),
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, nodes []string) error {
+			return upgradeKeepers(cmd.Context(), c, client, nodes, yes)
+		}),
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	return cmd
+}
+
+func upgradeKeepers(ctx context.Context, c *console, client *api.Client, nodes []string, yes bool) error {
+	if len(nodes) == 0 {
+		status, err := client.Status(ctx, api.DefaultSystem, true)
+		if err != nil {
+			return err
+		}
+		nodes = status.OldKeepers
+	}
+	if len(nodes) == 0 {
+		c.sayf("No node reports an old keeper.")
+	} else if !yes {
+		if err := c.confirm(ctx, fmt.Sprintf("Restart the processes on %s?", oneLine(strings.Join(nodes, ", ")))); err != nil {
+			return err
+		}
+	}
+	var done []api.KeeperUpgrade
+	for _, node := range nodes {
+		result, err := client.UpgradeKeeper(ctx, api.UpgradeKeeperRequest{Node: node})
+		if err != nil {
+			return err
+		}
+		if done = append(done, result); result.Replaced {
+			c.sayf("%s has a new keeper, and its services run again.", oneLine(node))
+		} else {
+			c.sayf("%s needs no new keeper.", oneLine(node))
+		}
+	}
+	if c.json {
+		return printList(c, done)
+	}
+	return nil
+}
+
+// renderOldKeepers returns the paragraph of status about nodes with an old keeper; "" if there are none.
+func renderOldKeepers(nodes []string, p painter, width int) string {
+	if len(nodes) == 0 {
+		return ""
+	}
+	text := "The keeper on " + oneLine(strings.Join(nodes, ", ")) + " is too old to be replaced in place. It enforces no limits, and updates there " +
+		"interrupt clients. This replaces it, and restarts its processes:"
+	return "\n" + p.yellow(strings.Join(fold(text, width), "\n")) + "\n  isonomia upgrade-keeper\n"
+}

@@ -1,0 +1,49 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+// oldKeepers returns the sorted names of the nodes that are up and have state.OldKeeper.
+func oldKeepers(s *state.State) (names []string) {
+	for _, n := range s.Nodes.All() {
+		if n.HasOldKeeper() && !n.Down && !n.Left && !n.Removed {
+			names = append(names, n.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// How long, and how often, upgradeKeeper looks for the announcement of the new keeper, on which the next plan depends.
+const announcePatience, announcePoll = 10 * time.Second, 20 * time.Millisecond
+
+// upgradeKeeper has a node replace its old keeper.
+func (n *Server) upgradeKeeper(ctx context.Context, req api.UpgradeKeeperRequest) (out api.KeeperUpgrade, err error) {
+	_, node, err := n.memberNow(ctx, req.Node)
+	switch {
+	case err != nil:
+		return out, err
+	case node.Down || node.Left:
+		return out, &api.Error{Code: api.CodeConflict, Message: "node " + node.Name + " is not up", Hint: "See isonomia members."}
+	case node.ID != n.id.ID:
+		out, err = peer.Ask[api.KeeperUpgrade](ctx, n.cfg.Peers, node.ID, http.MethodPost, "/v1/upgrade-keeper", req)
+		if api.CodeOf(err) == api.CodeNotFound {
+			err = &api.Error{Code: api.CodeConflict, Message: "the agent of " + node.Name + " runs an earlier release", Hint: "Upgrade its program first."}
+		}
+		return out, err
+	}
+	replaced, err := n.cfg.Agent.ReplaceOldKeeper(context.WithoutCancel(ctx))
+	if replaced {
+		wait.Retry(ctx, announcePatience, announcePoll, func() bool { return !n.fsm.State().Nodes.At(node.ID).HasOldKeeper() })
+	}
+	return api.KeeperUpgrade{Node: node.Name, Replaced: replaced}, err
+}
