@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,15 +15,11 @@ var (
 	notWord = regexp.MustCompile("[^a-z0-9 _-]")
 )
 
-// TestLinks follows every link of the documentation to a file of this repository, and to the heading that it names.
+// TestLinks follows every link of every Markdown file to a file of this repository, and to the heading that it names.
 func TestLinks(t *testing.T) {
 	t.Parallel()
 	const root = "../.."
-	names, err := Names(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range names {
+	for _, name := range markdownFiles(t, root) {
 		text, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
 			t.Fatal(err)
@@ -43,6 +40,27 @@ func TestLinks(t *testing.T) {
 			}
 		}
 	}
+}
+
+// markdownFiles skips hidden directories: CI keeps a whole Debian system in one.
+func markdownFiles(t *testing.T, root string) []string {
+	t.Helper()
+	var names []string
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && name != "." && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata"):
+			return fs.SkipDir
+		case filepath.Ext(name) == ".md":
+			names = append(names, name)
+		}
+		return nil
+	})
+	if err != nil || len(names) == 0 {
+		t.Fatalf("%d Markdown files in %s: %v", len(names), root, err)
+	}
+	return names
 }
 
 func hasHeading(t *testing.T, file, anchor string) bool {
