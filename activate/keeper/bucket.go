@@ -2,12 +2,6 @@ package keeper
 
 import "time"
 
-// The default rate limit of one start's output.
-const (
-	linesPerSecond = 10_000
-	linesBurst     = 20_000
-)
-
 // bucket is a token bucket. Its owner serialises calls.
 type bucket struct {
 	rate, burst float64 // tokens a second, most tokens
@@ -17,6 +11,11 @@ type bucket struct {
 
 func newBucket(rate, burst float64, now time.Time) bucket {
 	return bucket{rate: rate, burst: burst, tokens: burst, last: now}
+}
+
+// resize changes the limits. The tokens that were taken stay taken.
+func (b *bucket) resize(rate, burst float64) {
+	b.rate, b.burst, b.tokens = rate, burst, max(0, b.tokens+(burst-b.burst))
 }
 
 // take removes one token at time now, or reports that there is none.

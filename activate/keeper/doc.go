@@ -57,7 +57,7 @@
 //
 // # Log files
 //
-// A log is NAME.log, NAME.log.1 and NAME.log.2, the newest first. Each line is one record, whose text is any bytes but a newline:
+// A log is NAME.log and NAME.log.1 to NAME.log.7, the newest first. Each line is one record, whose text is any bytes but a newline:
 //
 //	2006-01-02T15:04:05.000Z o text    a line of stdout ('e': of stderr)
 //	2006-01-02T15:04:05.000Z o+ text   a piece of a longer line; the next record of this stream continues it

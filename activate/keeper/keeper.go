@@ -35,6 +35,7 @@ type keeper struct {
 	starting  map[string]chan struct{} // ids being launched; closed when done
 	armed     map[string]Spec          // by id; those being launched too
 	logs      map[string]*sharedLog    // by path
+	allowance logs.Allowance           // of each of them
 	watchers  map[*watcher]struct{}
 	changes   uint64 // the number of changes so far
 }
@@ -52,6 +53,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	}
 	k.addresses = address.New(behind{k})
 	k.addresses.Count(g.Root)
+	k.loadAllowance()
 	return k
 }
 
@@ -129,6 +131,7 @@ func (k *keeper) useLog(path string) *logFile {
 	l, ok := k.logs[path]
 	if !ok {
 		l = &sharedLog{logFile: newLogFile(path)}
+		l.allow(k.allowance)
 		k.logs[path] = l
 	}
 	l.users++

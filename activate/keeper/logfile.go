@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,25 +15,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 )
 
-// Default sizes of a log.
 const (
-	logFileSize   = 10 << 20  // bytes of one file before it is rotated
-	logFiles      = 3         // files kept, the current one included
-	logBufferSize = 256 << 10 // bytes of one stream waiting for the disk before lines are dropped
+	logFiles      = 8       // files kept, the current one included; the readers of every release look for as many
+	logBufferSize = 1 << 20 // bytes of one stream waiting for the disk
 )
 
 // logFile is one rotated log. Appending never waits for the disk: a goroutine writes in the background, and ends when the buffer is empty.
 type logFile struct {
 	path  string // of the newest file
-	size  int64  // limits, fixed
-	files int
+	files int    // limits, fixed
 	room  int
 	write func(*os.File, []byte) (int, error)
+
+	allowance atomic.Pointer[logs.Allowance] // with its defaults
 
 	mu      sync.Mutex // guards what follows
 	buf     []byte
 	held    map[byte]int  // bytes of each stream in buf: none takes the room of another
 	idle    chan struct{} // closed when the writer ends; nil when none runs
+	emptied chan struct{} // closed when the writer takes buf; nil when nobody waits for that
 	lost    uint64        // lines that the disk refused, not yet noted
 	lostAll uint64
 
@@ -42,7 +43,29 @@ type logFile struct {
 }
 
 func newLogFile(path string) *logFile {
-	return &logFile{path: path, size: logFileSize, files: logFiles, room: logBufferSize, write: (*os.File).Write, held: map[byte]int{}}
+	l := &logFile{path: path, files: logFiles, room: logBufferSize, write: (*os.File).Write, held: map[byte]int{}}
+	l.allow(logs.Allowance{})
+	return l
+}
+
+func (l *logFile) allow(a logs.Allowance) { l.allowance.Store(new(a.WithDefaults())) }
+
+// awaitRoom waits until the writer has taken what a stream has in the buffer, at most patience.
+func (l *logFile) awaitRoom(stream byte, patience time.Duration) {
+	l.mu.Lock()
+	if l.held[stream] == 0 {
+		l.mu.Unlock()
+		return
+	}
+	if l.emptied == nil {
+		l.emptied = make(chan struct{})
+	}
+	emptied := l.emptied
+	l.mu.Unlock()
+	select {
+	case <-emptied:
+	case <-time.After(patience):
+	}
 }
 
 // append adds a record to what is to be written, or returns false if the disk is too far behind.
@@ -81,6 +104,10 @@ func (l *logFile) run(done chan struct{}) {
 		batch, lost := l.buf, l.lost
 		l.buf, l.lost = spare[:0], 0
 		clear(l.held)
+		if l.emptied != nil {
+			close(l.emptied)
+			l.emptied = nil
+		}
 		l.mu.Unlock()
 		if lost > 0 && l.put(lostNote(lost)) == 0 {
 			lost = 0
@@ -115,7 +142,7 @@ func (l *logFile) putPart(batch []byte) (int, error) {
 	if err := l.open(); err != nil {
 		return len(batch), err
 	}
-	n := fitting(batch, l.size-l.used)
+	n := fitting(batch, l.allowance.Load().Size/int64(l.files)-l.used)
 	if n == 0 && l.used > 0 {
 		if err := l.rotate(); err != nil {
 			return len(batch), err

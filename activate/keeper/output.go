@@ -20,6 +20,9 @@ const (
 	dropNotes = time.Second // how soon a note about dropped lines is written when nothing else is
 	// lineWithin is how long the keeper waits for a newline before it writes a partial line.
 	lineWithin = time.Second
+	// A stream waits for the disk at most diskPatience in each diskPeriod: a burst stays whole, and a disk that hangs stops no service.
+	diskPatience = 2 * time.Second
+	diskPeriod   = 30 * time.Second
 )
 
 // readBuffers are shared: a service that says nothing holds none.
@@ -41,8 +44,12 @@ type output struct {
 
 // stream is stdout or stderr. Each has its own rate limit, so a flood on one drops no lines of the other.
 type stream struct {
-	bucket  bucket
 	pending uint64 // dropped and not yet noted in the log
+
+	// Owned by the reader of its pipe.
+	bucket   bucket
+	period   time.Time     // when the current diskPeriod began
+	patience time.Duration // what is left in it
 }
 
 // streamNames are those of the streams, as in the log and for people.
@@ -52,9 +59,9 @@ var streamNames = [2]struct {
 }{{'o', "stdout"}, {'e', "stderr"}}
 
 func newOutput(log *logFile) *output {
-	o := &output{log: log}
+	o, a := &output{log: log}, log.allowance.Load()
 	for i := range o.streams {
-		o.streams[i].bucket = newBucket(linesPerSecond, linesBurst, time.Now())
+		o.streams[i].bucket = newBucket(float64(a.Rate), float64(a.Burst), time.Now())
 	}
 	return o
 }
@@ -82,7 +89,7 @@ func (o *output) pump() {
 	}
 }
 
-// read reads the pipe of stream i until EOF. It never waits for the disk: it counts the lines that the log cannot take.
+// read reads the pipe of stream i until EOF. It counts the lines that the log cannot take.
 // Text without a newline for a while, such as a prompt or a progress bar, is written as a piece of its line.
 func (o *output) read(i int) {
 	s := &o.cut[i]
@@ -157,16 +164,34 @@ func readSome(f syscall.Conn, take func([]byte)) error {
 
 // line writes one record of stream i, or counts it and returns false.
 func (o *output) line(now time.Time, i int, cut bool, text []byte) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.streams[i].bucket.take(now) && o.log.append(now, streamNames[i].letter, cut, text) {
-		return true
+	s, a := &o.streams[i], o.log.allowance.Load()
+	s.bucket.resize(float64(a.Rate), float64(a.Burst))
+	if s.bucket.take(now) {
+		for again := true; again; again = o.awaitDisk(i) {
+			if o.log.append(now, streamNames[i].letter, cut, text) {
+				return true
+			}
+		}
 	}
-	o.drop(i, 1)
+	o.skip(i, 1)
 	return false
 }
 
-// skip counts n lines that were not even looked at.
+// awaitDisk waits for room in the log, or returns false if stream i has waited enough of late.
+func (o *output) awaitDisk(i int) bool {
+	s, began := &o.streams[i], time.Now()
+	if began.Sub(s.period) >= diskPeriod {
+		s.period, s.patience = began, diskPatience
+	}
+	if s.patience <= 0 {
+		return false
+	}
+	o.log.awaitRoom(streamNames[i].letter, s.patience)
+	s.patience -= time.Since(began)
+	return true
+}
+
+// skip counts n lines that are not written.
 func (o *output) skip(i, n int) {
 	if n > 0 {
 		o.mu.Lock()
@@ -191,7 +216,9 @@ func (o *output) flushNote(now time.Time, i int) bool {
 	if s.pending == 0 {
 		return true
 	}
-	text := fmt.Appendf(nil, "dropped %d lines of %s: more than %d a second, or the disk is too slow", s.pending, streamNames[i].name, linesPerSecond)
+	a := o.log.allowance.Load()
+	text := fmt.Appendf(nil, "dropped %d lines of %s: more than %d a second after a burst of %d (isonomia agent --service-log-rate, --service-log-burst), or the disk is too slow",
+		s.pending, streamNames[i].name, a.Rate, a.Burst)
 	if !o.log.appendTo(streamNames[i].letter, now, 'k', false, text) {
 		return false
 	}

@@ -111,7 +111,8 @@ func TestBucket(t *testing.T) {
 // smallLog is a log with small files.
 func smallLog(t testing.TB, size int64, files int) *logFile {
 	l := newLogFile(logs.Path(t.TempDir(), "a"))
-	l.size, l.files = size, files
+	l.files = files
+	l.allow(logs.Allowance{Size: size * int64(files)})
 	t.Cleanup(l.close)
 	return l
 }
@@ -253,7 +254,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// Lines that a slow disk cannot take are dropped and counted, and memory stays bounded; nobody waits.
+// Lines that a slow disk cannot take are dropped and counted, and memory stays bounded.
 func TestSlowDiskDropsAndCounts(t *testing.T) {
 	t.Parallel()
 	l := smallLog(t, 1<<30, 3)
@@ -263,7 +264,6 @@ func TestSlowDiskDropsAndCounts(t *testing.T) {
 		return f.Write(b)
 	}
 	o := newOutput(l)
-	o.streams[0].bucket = newBucket(1e9, 1e9, time.Now())
 	const n = 20_000
 	text := bytes.Repeat([]byte("z"), 100)
 	for range n {
@@ -324,11 +324,10 @@ func TestDropNoteComesByItself(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l := newLogFile(logs.Path(dir, "a"))
+		const linesBurst = 1000
+		l.allow(logs.Allowance{Burst: linesBurst})
 		o := newOutput(l)
 		for range linesBurst + 5 {
-			for !o.log.hasRoom() {
-				synctest.Wait()
-			}
 			o.line(time.Now(), 0, false, []byte("x"))
 		}
 		time.Sleep(2 * dropNotes) // virtual
@@ -341,15 +340,10 @@ func TestDropNoteComesByItself(t *testing.T) {
 	})
 }
 
-func (l *logFile) hasRoom() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.buf) < l.room-1000
-}
-
 func TestRateLimitCountsExactlyThroughTheKeeper(t *testing.T) {
 	inEachMode(t, func(b *bench) {
 		const n = 200_000
+		b.allow(logs.Allowance{Burst: 20_000})
 		b.start(b.sh("a", fmt.Sprintf("exec seq 1 %d", n)))
 		st := b.exited("a")
 		l := newLogFile(logs.Path(b.dir, "a"))

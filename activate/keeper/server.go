@@ -174,6 +174,7 @@ func (s *server) hello(c *net.UnixConn) error {
 	if err != nil {
 		return errors.Join(err, send(c, reply{Error: toWire(err)}))
 	}
+	s.k.loadAllowance()
 	return send(c, reply{Version: version, PID: os.Getpid(), Boot: s.boot})
 }
 

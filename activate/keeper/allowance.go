@@ -1,0 +1,61 @@
+package keeper
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+)
+
+// allowanceFile in DIR has the logs.Allowance as JSON, unless that is the default. It is a file and no request, so that it
+// outlives a keeper, and so that an older keeper is asked nothing that it does not know.
+const allowanceFile = "keeper.allowance"
+
+// SetAllowance sets the allowance of all logs of the keeper in dir, those of running starts too. The keeper reads it when
+// it starts, and when a client connects.
+func SetAllowance(dir string, a logs.Allowance) error {
+	if have, err := readAllowance(dir); err == nil && have == a {
+		return nil
+	}
+	path := filepath.Join(dir, allowanceFile)
+	if a == (logs.Allowance{}) {
+		return os.Remove(path)
+	}
+	text, err := json.Marshal(a)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(path, text, 0o600)
+}
+
+func readAllowance(dir string) (a logs.Allowance, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, allowanceFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return a, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &a)
+	}
+	return a, errors.Join(err, a.Check())
+}
+
+// loadAllowance applies what SetAllowance has written.
+func (k *keeper) loadAllowance() {
+	a, err := readAllowance(k.home.dir)
+	if err != nil {
+		k.log.Warn("the allowance of logs stays as it is", "err", err)
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if a != k.allowance {
+		k.allowance = a
+		for _, l := range k.logs {
+			l.allow(a)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package keeper
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+)
+
+// allow does what an agent does that starts with this allowance.
+func (b *bench) allow(a logs.Allowance) {
+	b.Helper()
+	if err := SetAllowance(b.dir, a); err != nil {
+		b.Fatal(err)
+	}
+	b.ensure().Close()
+}
+
+func TestABurstStaysWholeOnASlowerDisk(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		const lines, width = 100_000, 1 << 10
+		l := newLogFile(logs.Path(dir, "a"))
+		defer l.close()
+		l.write = func(f *os.File, b []byte) (int, error) {
+			time.Sleep(10 * time.Millisecond) // virtual
+			return f.Write(b)
+		}
+		o := newOutput(l)
+		for i := range lines {
+			o.line(time.Now(), 0, false, fmt.Appendf(nil, "%*d", width, i))
+		}
+		o.finish(time.Minute)
+		read := 0
+		for line, err := range logs.Read(t.Context(), dir, "a", logs.Options{}) {
+			if err != nil || line.Text != fmt.Sprintf("%*d", width, read) {
+				t.Fatalf("line %d: %v, %v", read, line, err)
+			}
+			read++
+		}
+		if read != lines {
+			t.Errorf("%d of %d lines", read, lines)
+		}
+	})
+}
+
+func TestAllowanceReachesAServiceThatRuns(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, "keeper")
+	b.allow(logs.Allowance{Rate: 1, Burst: 10})
+	b.start(b.sh("limited", "seq 1000"))
+	if st := b.exited("limited"); st.Dropped < 900 {
+		t.Errorf("only %d lines dropped", st.Dropped)
+	}
+	b.start(b.sh("running", "while [ ! -e go ]; do sleep 0.01; done; seq 1000"))
+	b.allow(logs.Allowance{})
+	os.WriteFile(filepath.Join(b.dir, "go"), nil, 0o600)
+	b.exited("running")
+	if got := len(b.said("running", 'o')); got != 1000 {
+		t.Errorf("%d of 1000 lines", got)
+	}
+}

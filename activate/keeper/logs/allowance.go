@@ -1,0 +1,40 @@
+package logs
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// Allowance is how much output a node keeps of each service. The zero value of a field means its default.
+type Allowance struct {
+	Rate  int   `json:"rate,omitempty"`  // lines a second of one stream, in the long run
+	Burst int   `json:"burst,omitempty"` // lines of one stream at once
+	Size  int64 `json:"size,omitempty"`  // bytes of all files of a log
+}
+
+// The defaults keep 100,000 lines of 1 KiB, even right after other output and a rotation.
+const (
+	defaultRate  = 10_000
+	defaultBurst = 200_000
+	defaultSize  = 128 << 20
+
+	minSize = 1 << 20 // each file must hold several of the longest records
+)
+
+// WithDefaults fills in the fields that are not set.
+func (a Allowance) WithDefaults() Allowance {
+	return Allowance{Rate: cmp.Or(a.Rate, defaultRate), Burst: cmp.Or(a.Burst, defaultBurst), Size: cmp.Or(a.Size, defaultSize)}
+}
+
+// Check returns an error that names the agent's flag if a value cannot work.
+func (a Allowance) Check() error {
+	switch a = a.WithDefaults(); {
+	case a.Rate < 0:
+		return fmt.Errorf("a service must be allowed at least 1 line a second, not %d (--service-log-rate)", a.Rate)
+	case a.Burst < 0:
+		return fmt.Errorf("a service must be allowed at least 1 line at once, not %d (--service-log-burst)", a.Burst)
+	case a.Size < minSize:
+		return fmt.Errorf("the log of a service needs at least %dMiB, not %d bytes (--service-log-size)", minSize>>20, a.Size)
+	}
+	return nil
+}
