@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/events"
@@ -70,7 +71,7 @@ func sendEvents(out *lines, events []api.Event) {
 
 func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path string, log *events.Log, own []api.Event, newest time.Time, tail int, follow bool) {
 	all := slices.Clone(own)
-	for node, events := range n.gather(w, r, fmt.Sprintf("%s?tail=%d", path, tail), "") {
+	for node, events := range n.gather(w, r, fmt.Sprintf("%s?tail=%d", path, tail)) {
 		for _, line := range events {
 			var e api.Event
 			if json.Unmarshal([]byte(line), &e) == nil {
@@ -120,22 +121,16 @@ func sendOrDone[T any](ctx context.Context, c chan<- T, v T) error {
 // maxGathered bounds what one node adds to the lines of several, in bytes.
 const maxGathered = 64 << 20
 
-// gather asks every other live node for lines, for at most two seconds. If only is not empty, it asks just that node. A
+// gather asks every other live node for lines, for at most two seconds. A
 // header of the answer names the nodes that did not respond. The result is keyed by node name, because the name within
 // a line could be forged.
-func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only string) map[string][]string {
+func (n *streams) gather(w http.ResponseWriter, r *http.Request, path string) map[string][]string {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	s := n.fsm.State()
-	var others []string
-	for id, node := range s.Nodes.All() {
-		if id != n.id.ID && (only == "" || only == node.Name) {
-			others = append(others, id)
-		}
-	}
 	out := map[string][]string{}
 	var silent []string
-	for _, a := range peer.Each(others, func(id string) ([]byte, error) {
+	for _, a := range peer.Each(n.others(s, ""), func(id string) ([]byte, error) {
 		if s.Nodes.At(id).Down {
 			return nil, errIsDown
 		}
@@ -156,6 +151,16 @@ func (n *streams) gather(w http.ResponseWriter, r *http.Request, path, only stri
 		w.Header().Set(api.UnansweredHeader, strings.Join(silent, ","))
 	}
 	return out
+}
+
+// others returns the ids of the other nodes, or of the one with the name only.
+func (n *streams) others(s *state.State, only string) (ids []string) {
+	for id, node := range s.Nodes.All() {
+		if id != n.id.ID && (only == "" || only == node.Name) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // followPeers passes on the lines of every other node until ctx ends. It asks again after a broken connection.

@@ -1,13 +1,13 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
@@ -74,28 +74,30 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	all := n.ownLines(r.Context(), q)
-	once := q
-	once.follow = false
-	for node, lines := range n.gather(w, r, once.encode(), q.node) {
-		for _, line := range lines {
-			var l api.LogLine
-			if json.Unmarshal([]byte(line), &l) == nil {
-				l.Node = node
-				all = append(all, l)
-			}
-		}
+	n.sendMergedLogs(r.Context(), w, q)
+}
+
+func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q logQuery) {
+	var missing []string
+	sources := n.peerLogs(ctx, q, func(node string) { missing = append(missing, node) })
+	if q.node == "" || q.node == n.name {
+		sources = append(sources, n.ownLines(ctx, q))
 	}
-	all = slices.DeleteFunc(all, func(l api.LogLine) bool { return q.node != "" && l.Node != q.node })
-	slices.SortStableFunc(all, func(a, b api.LogLine) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
+	all := mergeLogs(sources)
+	if q.tail < allLines {
+		all = slices.Values(lastLines(all, q.tail))
+	}
+	if slices.Sort(missing); len(missing) > 0 {
+		w.Header().Set(api.UnansweredHeader, strings.Join(missing, ","))
+		missing = nil
+	}
 	out := newLines(w)
-	for _, l := range all[max(0, len(all)-q.tail):] {
-		if out.send(l) != nil {
-			return
-		}
-	}
-	if q.follow {
-		n.followLogs(r.Context(), out, q)
+	switch err := out.sendAll(all); {
+	case err != nil: // the client has gone
+	case len(missing) > 0: // too late for the header
+		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the lines from " + strings.Join(missing, ", ") + " broke off", Hint: "Try again."}})
+	case q.follow:
+		n.followLogs(ctx, out, q)
 	}
 }
 
@@ -123,18 +125,26 @@ func serviceNames(s *state.State, system string) []string {
 
 // ownLines returns the newest lines of this node. A long line takes several records, so more of them are read until
 // there are enough lines.
-func (n *streams) ownLines(ctx context.Context, q logQuery) []api.LogLine {
-	tail := max(q.tail, 1)
-	for records := tail + 1; ; records *= 8 {
-		lines, read := n.readLines(ctx, q, records)
-		if len(lines) > tail || read < records {
-			return lines[max(0, len(lines)-q.tail):]
+func (n *streams) ownLines(ctx context.Context, q logQuery) logLines {
+	return func(yield func(api.LogLine) bool) {
+		if q.tail >= allLines {
+			n.readLines(ctx, q, 0, yield)
+			return
+		}
+		tail := max(q.tail, 1)
+		for records := tail + 1; ; records *= 8 {
+			var lines []api.LogLine
+			read := n.readLines(ctx, q, records, func(l api.LogLine) bool { lines = append(lines, l); return true })
+			if len(lines) > tail || read < records {
+				slices.Values(lines[max(0, len(lines)-q.tail):])(yield)
+				return
+			}
 		}
 	}
 }
 
-// readLines returns the lines of the newest records, and how many records there were.
-func (n *streams) readLines(ctx context.Context, q logQuery, records int) (out []api.LogLine, read int) {
+// readLines passes on the lines of the newest records, or of all if records is 0. It returns how many records there were.
+func (n *streams) readLines(ctx context.Context, q logQuery, records int, take func(api.LogLine) bool) (read int) {
 	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: records})
 	counted := func(yield func(logs.Line, error) bool) {
 		for line, err := range log {
@@ -149,9 +159,11 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int) (out [
 			n.log.Warn("reading a log", "service", q.service, "err", err)
 			break
 		}
-		out = append(out, n.apiLine(q, line))
+		if !take(n.apiLine(q, line)) {
+			break
+		}
 	}
-	return out, read
+	return read
 }
 
 func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
@@ -162,11 +174,7 @@ func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
 func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery) {
 	out := newLines(w)
 	if !q.follow {
-		for _, l := range n.ownLines(r.Context(), q) {
-			if out.send(l) != nil {
-				return
-			}
-		}
+		_ = out.sendAll(n.ownLines(r.Context(), q)) // the asking node notices a broken answer
 		return
 	}
 	n.followOwn(r.Context(), q, func(l api.LogLine) error { return out.send(l) })
@@ -174,7 +182,8 @@ func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery
 
 // followOwn passes on the lines that are written from now on.
 func (n *streams) followOwn(ctx context.Context, q logQuery, send func(api.LogLine) error) {
-	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Since: time.Now(), Follow: true})
+	const lookBack = 10_000 // records that may be written while the end of the log is sought
+	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: lookBack, Since: time.Now(), Follow: true})
 	for line, err := range logs.Whole(log, true) {
 		if err != nil || send(n.apiLine(q, line)) != nil {
 			return

@@ -1,0 +1,142 @@
+package server
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"iter"
+	"math"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+const (
+	// allLines is the tail with which clients ask for a whole log. Such an answer is passed on line by line, so it may have any size.
+	allLines = math.MaxInt32
+	// maxTailBytes bounds what one node adds to any other tail, which is put together in memory.
+	maxTailBytes = 256 << 20
+	// maxLogLine bounds one line as JSON, in which a byte may take six.
+	maxLogLine = 8 * logs.MaxWhole
+
+	logAnswerWithin = 2 * time.Second  // until a node begins its answer
+	logLineWithin   = 10 * time.Second // until its next line
+)
+
+type logLines = iter.Seq[api.LogLine]
+
+// peerLogs asks the other nodes for their lines. It calls missing with the name of each node that does not answer, or
+// later stops halfway. The requests end with ctx.
+func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
+	s := n.fsm.State()
+	q.follow = false
+	for _, a := range peer.Each(n.others(s, q.node), func(id string) (logLines, error) {
+		if s.Nodes.At(id).Down {
+			return nil, errIsDown
+		}
+		return n.peerLog(ctx, id, s.NodeName(id), q, missing)
+	}) {
+		if a.Err != nil {
+			n.log.Debug("asking for a log", "node", s.NodeName(a.Node), "err", a.Err)
+			missing(s.NodeName(a.Node))
+			continue
+		}
+		all = append(all, a.Value)
+	}
+	return all
+}
+
+func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, missing func(node string)) (logLines, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	silence := time.AfterFunc(logAnswerWithin, cancel)
+	defer silence.Stop()
+	resp, err := n.peers.Stream(ctx, id, http.MethodGet, q.encode(), nil)
+	if err != nil {
+		return nil, err
+	}
+	return func(yield func(api.LogLine) bool) {
+		defer resp.Body.Close()
+		body := &io.LimitedReader{R: resp.Body, N: math.MaxInt64}
+		if q.tail < allLines {
+			body.N = maxTailBytes
+		}
+		in := bufio.NewScanner(body)
+		in.Buffer(nil, maxLogLine)
+		scan := func() bool { // the time that a slow client takes is not the node's
+			silence.Reset(logLineWithin)
+			defer silence.Stop()
+			return in.Scan()
+		}
+		for left := q.tail; scan() && left > 0; left-- {
+			var l api.LogLine
+			if json.Unmarshal(in.Bytes(), &l) != nil {
+				continue
+			}
+			if l.Node = name; !yield(l) { // the name within a line could be forged
+				return
+			}
+		}
+		if in.Err() != nil || body.N == 0 {
+			missing(name)
+		}
+	}, nil
+}
+
+// mergeLogs joins the logs of several nodes in order of time. The lines of each keep their order.
+func mergeLogs(all []logLines) logLines {
+	switch len(all) {
+	case 0:
+		return slices.Values([]api.LogLine{})
+	case 1:
+		return all[0]
+	}
+	return func(yield func(api.LogLine) bool) {
+		next, stop := iter.Pull(mergeLogs(all[len(all)/2:]))
+		defer stop()
+		b, ok := next()
+		for a := range mergeLogs(all[:len(all)/2]) {
+			for ; ok && cmp.Or(b.At.Compare(a.At), cmp.Compare(b.Node, a.Node)) < 0; b, ok = next() {
+				if !yield(b) {
+					return
+				}
+			}
+			if !yield(a) {
+				return
+			}
+		}
+		for ok && yield(b) {
+			b, ok = next()
+		}
+	}
+}
+
+// lastLines returns the last n lines.
+func lastLines(all logLines, n int) (last []api.LogLine) {
+	for l := range all {
+		if last = append(last, l); len(last) > n {
+			last = last[1:]
+		}
+	}
+	return last
+}
+
+// sendAll sends lines that are at hand, without a flush for each. The header goes first: reading them may take a while.
+func (l *lines) sendAll(all logLines) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.rc.Flush(); err != nil {
+		return err
+	}
+	for line := range all {
+		if err := l.enc.Encode(line); err != nil {
+			return err
+		}
+	}
+	return l.rc.Flush()
+}
