@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -184,6 +186,10 @@ func decode[T any](r *http.Request) (T, error) {
 		return v, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the request is larger than %d MiB", api.MaxRequest>>20)}
 	}
 	if err := json.Unmarshal(b, &v); err != nil {
+		// The body is not decoded: package access has judged these very bytes.
+		if textfile.IsWide(b) || bytes.HasPrefix(b, []byte("\ufeff")) {
+			err = fmt.Errorf("it %s; send UTF-8 without a mark", textfile.Describe(b))
+		}
 		return v, &api.Error{Code: api.CodeUsage, Message: "the request is not the JSON expected: " + err.Error()}
 	}
 	return v, nil

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -113,7 +112,7 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 		u.plan.StopsBecause(func(plan.Change) string { return "it is undeployed" })
 	}
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
-	sameText := maps.EqualFunc(in.Source.Files, d.Source.Files, bytes.Equal) && maps.Equal(in.Packages, d.Packages) &&
+	sameText := maps.EqualFunc(in.Source.Files, d.Source.Files, sameFile) && maps.Equal(in.Packages, d.Packages) &&
 		slices.Equal(in.Excluded, d.Excluded)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""
 	return u
@@ -302,6 +301,9 @@ func apiPlan(s *state.State, u change) api.Plan {
 // generation.
 func (n *deploys) postDeploy(r *http.Request) (any, error) {
 	req, err := decode[api.DeployRequest](r)
+	if err == nil {
+		err = decodeFiles(req.Files)
+	}
 	if err != nil {
 		return nil, err
 	}

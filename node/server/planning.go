@@ -14,6 +14,9 @@ import (
 // postPlan composes the requested change on the newest State.
 func (n *deploys) postPlan(r *http.Request) (any, error) {
 	req, err := decode[api.PlanRequest](r)
+	if err == nil {
+		err = decodeFiles(req.Files)
+	}
 	if err != nil {
 		return nil, err
 	}

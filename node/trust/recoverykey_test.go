@@ -1,0 +1,22 @@
+package trust
+
+import (
+	"fmt"
+	"testing"
+
+	"filippo.io/age"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+func TestRecoveryKeyAsSaved(t *testing.T) {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for form, raw := range testkit.AsSaved("# a comment\n  " + key.String() + " \n") {
+		if got, err := parseRecoveryKey(string(raw)); err != nil || fmt.Sprint(got[0]) != key.String() {
+			t.Errorf("%s: %v", form, err)
+		}
+	}
+}
