@@ -120,7 +120,7 @@ func run(ctx context.Context, cfg Config, restarted bool) error {
 		}
 		return err
 	}
-	n.log.Info("agent started", "node", cfg.Name, "id", n.id.ID, "address", n.mesh.Addr(), "data", cfg.Dir, "version", Version)
+	n.log.Info("agent started", "node", n.cfg.Name, "id", n.id.ID, "address", n.mesh.Addr(), "data", cfg.Dir, "version", Version)
 	return n.serve(ctx)
 }
 
@@ -177,7 +177,7 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	if n.trust, err = enter(ctx, n.cfg, n.id); err != nil {
 		return err
 	}
-	n.cfg.Name = n.trust.Get().Name                             // as admitted; another --name later changes nothing
+	n.keepName()
 	if n.socket, err = listenUnix(n.dir.socket()); err != nil { // an early caller is answered once all is open
 		return err
 	}
