@@ -33,7 +33,8 @@ func lineOf(name string) string {
 // the table of docs/DESIGN.md. "a/..." is a and all below it. Everybody may use the small packages of internal, but model
 // (see TestModelIsPure, which also restricts the standard library there).
 var allowed = map[string]struct{ ours, others []string }{
-	"model":                    {nil, nil},
+	"model":                    {[]string{"model/..."}, nil},
+	"model/placement":          {[]string{"model/plan/placement"}, nil},
 	"model/state":              {nil, []string{"github.com/tidwall/btree"}},
 	"model/types":              {nil, nil},
 	"model/schedule":           {nil, nil},
@@ -62,6 +63,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"raftfsm/voting":           {nil, nil},
 	"raftfsm/diskwatch":        {nil, []string{"github.com/hashicorp/raft"}},
 	"internal/durable":         {nil, nil},
+	"internal/compat":          {nil, nil},
 	"internal/memo":            {nil, nil},
 	"internal/textfile":        {nil, []string{"golang.org/x/text"}},
 	"internal/wait":            {nil, nil},
@@ -108,7 +110,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/peer":          {[]string{"mesh", "node/api"}, nil},
 	"node/relay":         {[]string{"model/state", "activate", "node/api"}, nil},
 	"node/build":         {[]string{"model/state", "snapshotstore", "node/api", "node/disk", "node/peer"}, []string{"golang.org/x/sys"}},
-	"node/content":       {[]string{"model/migration", "model/state", "raftfsm", "snapshotstore", "node/api", "node/peer"}, nil},
+	"node/content":       {[]string{"model/migration", "model/state", "model/types", "raftfsm", "snapshotstore", "node/api", "node/peer"}, nil},
 	"node/view":          {[]string{"activate/address", "activate/keeper", "model/plan", "model/reconcile", "model/state", "node/agent", "node/api"}, nil},
 	"node/leader":        {[]string{"mesh", "model/config", "model/plan", "model/reconcile", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/peer"}, nil},
 	"node/rebuild":       {[]string{"mesh", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/journal", "node/peer"}, nil},

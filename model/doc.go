@@ -1,4 +1,4 @@
-// Package model is the pure core of Isonomia. It has no code of its own. Its sub-packages make decisions, and have no side effects.
+// Package model is the pure core of Isonomia. It has only the deprecated names of release 1ccab31. Its sub-packages make decisions, and have no side effects.
 //
 //	model/config     what an operator wrote: files --Parse--> Model, with a diagnostic for each mistake
 //	model/state      what all nodes agree on: State, the commands, and Apply, the only way from one State to the next
