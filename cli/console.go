@@ -39,6 +39,8 @@ type console struct {
 	node string // --node
 	json bool   // --json
 
+	clients []*api.Client // all that client has returned
+
 	impatience time.Duration // in tests: upper limit for every retry timeout; 0 means none
 }
 
@@ -167,13 +169,25 @@ func (c *console) confirm(ctx context.Context, question string) error {
 // client makes the client for the node that --node, $ISONOMIA_NODE or the default names.
 func (c *console) client() (*api.Client, error) {
 	if l := c.login(); l != nil {
-		return l.Client(), nil
+		return c.track(l.Client()), nil
 	}
 	socket, err := c.socket()
 	if err != nil {
 		return nil, err
 	}
-	return api.NewClient(socket), nil
+	return c.track(api.NewClient(socket)), nil
+}
+
+func (c *console) track(client *api.Client) *api.Client {
+	c.clients = append(c.clients, client)
+	return client
+}
+
+// endUploads lets gc have what the command sent and did not deploy, also after Ctrl-C.
+func (c *console) endUploads(ctx context.Context) {
+	for _, client := range c.clients {
+		_ = client.EndUpload(context.WithoutCancel(ctx)) // otherwise the node ends it after a time
+	}
 }
 
 // login returns the login in the directory that --node or $ISONOMIA_NODE names, or nil. If neither is set it returns

@@ -236,6 +236,7 @@ func (d *devCluster) deploy(ctx context.Context, system, dir string) error {
 	op := &operation{console: d.console, kind: deployKind, client: d.nodes[0].Client, yes: true, why: "isonomia dev",
 		given: d.given, givenSystem: d.givenSystem}
 	op.req = api.PlanRequest{System: system, Kind: deployKind}
+	defer func() { _ = op.client.EndUpload(ctx) }() // otherwise the node ends it after a time
 	err := op.readModel(ctx, dir)
 	if err == nil {
 		err = op.execute(ctx)

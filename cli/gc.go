@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,7 +33,8 @@ func newGCCommand(c *console) *cobra.Command {
 			"service is never deleted. --keep 0 deletes all snapshots of services that are not deployed any more.\n\n" +
 			"If an old copy has data that are in no snapshot, they are first saved as a stray snapshot. --strays deletes stray\n" +
 			"snapshots.\n\n" +
-			"The disk space of deleted snapshots and packages becomes free within some hours.",
+			"Without --service, unused packages and build outputs of all systems are deleted, too, and their space is free at once.\n" +
+			"What a rollback or a deployment under way needs is kept. The space of deleted snapshots becomes free within some hours.",
 		Example:           "  isonomia gc\n  isonomia gc --service staff --keep 0 --yes",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -61,13 +64,15 @@ func (g *collection) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	g.req.Packages = len(g.req.Services) == 0
 	look := g.req
 	look.DryRun = true
 	found, err := client.GC(ctx, look)
 	if err != nil {
 		return err
 	}
-	if len(found.States)+len(found.Snapshots) == 0 {
+	hasUnused := func(n api.CollectedPackages) bool { return len(n.Unused) > 0 }
+	if len(found.States)+len(found.Snapshots) == 0 && !slices.ContainsFunc(found.Packages, hasUnused) {
 		return g.done(found, "There is nothing to delete.")
 	}
 	if !g.yes {
@@ -95,14 +100,47 @@ func (g *collection) done(gc api.GC, nothing string) error {
 	return notDeleted(gc)
 }
 
-// notDeleted returns the failure of the first state that could not be deleted.
+// notDeleted returns the failure of the first state or package that could not be deleted.
 func notDeleted(gc api.GC) error {
 	for _, s := range gc.States {
 		if s.Error != "" {
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the state of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "isonomia gc tries again."}
 		}
 	}
+	for _, n := range gc.Packages {
+		if n.Error != "" {
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the unused packages on %s were not deleted: %s", n.Node, n.Error), Hint: "isonomia gc tries again."}
+		}
+	}
 	return nil
+}
+
+var packageKinds = map[api.PackageKind]string{api.PackageBuilt: "build output", api.PackageUnpacked: "unpacked copy", api.PackageFragments: "fragments of packages"}
+
+func renderPackages(w io.Writer, nodes []api.CollectedPackages) {
+	var freed int64
+	for _, n := range nodes {
+		for _, p := range n.Unused {
+			line := strings.TrimSpace(fmt.Sprintf("%s %.12s", cmp.Or(packageKinds[p.Kind], "package"), p.ID))
+			if p.Service != "" {
+				line += " of " + p.Service
+			}
+			if len(p.Files) > 0 {
+				line += " (" + strings.Join(p.Files, ", ") + ")"
+			}
+			line += fmt.Sprintf(" on %s: %s, unused", n.Node, byteSize(p.Size))
+			if p.Deleted {
+				line, freed = line+"; deleted", freed+p.Size
+			}
+			fmt.Fprintln(w, oneLine(line))
+		}
+		if n.Uploading {
+			fmt.Fprintln(w, oneLine("recent packages on "+n.Node+" are kept: a deployment may be about to use them"))
+		}
+	}
+	if freed > 0 {
+		fmt.Fprintf(w, "Freed %s of packages.\n", byteSize(freed))
+	}
 }
 
 func renderGC(w io.Writer, gc api.GC) {
@@ -127,6 +165,7 @@ func renderGC(w io.Writer, gc api.GC) {
 	for _, s := range services {
 		fmt.Fprintln(w, oneLine(fmt.Sprintf("snapshots of %s: %s", s, strings.Join(dropped[s], ", "))))
 	}
+	renderPackages(w, gc.Packages)
 	for _, u := range gc.Unreached {
 		fmt.Fprintln(w, oneLine("not asked: "+u))
 	}

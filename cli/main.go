@@ -38,6 +38,7 @@ func run(ctx context.Context, args []string, c *console) int {
 	root.SetOut(c.out)
 	root.SetErr(c.err)
 	err := root.ExecuteContext(ctx)
+	c.endUploads(ctx)
 	var status exitStatus
 	switch {
 	case err == nil:

@@ -98,7 +98,8 @@ type collect struct {
 	packs   *packs
 	ctx     context.Context
 	live    map[ID]struct{}
-	cut     uint32 // objects that were touched at this tick or later stay
+	cut     uint32     // objects that were touched at this tick or later stay
+	only    map[ID]loc // if not nil, no other objects are removed, and no pack is spared for having few of these
 	removed int
 	emptied []uint32  // packs to remove once the index points to the copies of their objects
 	out     *openPack // the copies, under a temporary name
@@ -147,17 +148,19 @@ func (c *collect) plan() []uint32 {
 	ps := c.packs
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
-	used := map[uint32]int64{}
+	used, forced := map[uint32]int64{}, map[uint32]bool{}
 	for id, l := range ps.index.each {
 		if c.keeps(id, l) {
 			used[l.pack] += int64(l.length) + recordHeader + indexEntry
+		} else if c.only != nil {
+			forced[l.pack] = true
 		}
 	}
 	var plan, small []uint32
 	for num, p := range ps.files {
 		dead := p.size - used[num] - packHeader - packTrailer
 		switch {
-		case p.suspect, used[num] == 0, dead > 0 && dead >= p.size/collectSlack:
+		case p.suspect, forced[num], used[num] == 0, dead > 0 && dead >= p.size/collectSlack:
 			plan = append(plan, num)
 		case p.size < ps.packTarget/4:
 			small = append(small, num)
@@ -171,6 +174,9 @@ func (c *collect) plan() []uint32 {
 }
 
 func (c *collect) keeps(id ID, l loc) bool {
+	if _, chosen := c.only[id]; c.only != nil && !chosen {
+		return true
+	}
 	_, ok := c.live[id]
 	return ok || l.touched >= c.cut
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -37,6 +39,9 @@ type Client struct {
 	http   *http.Client
 	quiet  time.Duration // silence on a stream after which the node is asked whether it lives
 	probe  time.Duration // how long it has to answer then
+
+	name      string       // for UploadHeader
+	uploading *atomic.Bool // the node keeps packages for this client
 }
 
 // NewClient returns a client for the node that listens on socket. It connects with the first request.
@@ -53,7 +58,7 @@ func NewClientOver(socket string, dial func(context.Context) (net.Conn, error)) 
 		IdleConnTimeout:     30 * time.Second,
 		DisableCompression:  true, // of little use: packages are compressed already
 	}
-	return &Client{socket: socket, http: &http.Client{Transport: transport}, quiet: quietTime, probe: probeTimeout}
+	return &Client{socket: socket, http: &http.Client{Transport: transport}, quiet: quietTime, probe: probeTimeout, name: rand.Text(), uploading: new(atomic.Bool)}
 }
 
 // Socket is the path that the client was made with.
@@ -134,6 +139,7 @@ func (c *Client) RevokeToken(ctx context.Context, id string) error {
 
 // Missing returns the ids of the objects that the node's store lacks, in their given order. It asks in batches.
 func (c *Client) Missing(ctx context.Context, ids []string) ([]string, error) {
+	c.uploading.Store(true)
 	var missing []string
 	for len(ids) > 0 {
 		n := min(len(ids), maxMissing)
@@ -149,6 +155,7 @@ func (c *Client) Missing(ctx context.Context, ids []string) ([]string, error) {
 // PutObjects sends a stream of snapshotstore frames. The upload may be large and has no deadline; a watchdog detects a
 // node that stops reading.
 func (c *Client) PutObjects(ctx context.Context, frames io.Reader) error {
+	c.uploading.Store(true)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	w := newWatchdog(ctx, c, cancel)
@@ -224,6 +231,7 @@ func (c *Client) do(ctx context.Context, method, path, contentType string, body 
 	if contentType != "" {
 		req.Header.Set("Content-Type", contentType)
 	}
+	req.Header.Set(UploadHeader, c.name)
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, c.translate(ctx, err)

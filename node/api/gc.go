@@ -16,6 +16,7 @@ type GCRequest struct {
 	Strays     bool `json:"strays,omitempty"`     // drop the snapshots of stale copies
 	DryRun     bool `json:"dry_run,omitempty"`    // only say what would go
 	Undeployed bool `json:"undeployed,omitempty"` // Services were just undeployed: that nothing is left of one is no error
+	Packages   bool `json:"packages,omitempty"`   // also delete unused packages and build outputs, of all systems
 }
 
 // GC is the answer of POST /v1/gc.
@@ -23,6 +24,37 @@ type GC struct {
 	States    []CollectedState  `json:"states"`
 	Snapshots []DroppedSnapshot `json:"snapshots"`
 	Unreached []string          `json:"unreached"` // nodes that did nothing, each with the reason
+
+	Packages []CollectedPackages `json:"packages"` // by node
+}
+
+// CollectedPackages are the unused packages of one node.
+type CollectedPackages struct {
+	Node      string          `json:"node"` // name
+	Unused    []UnusedPackage `json:"unused"`
+	Uploading bool            `json:"uploading,omitempty"` // recent packages were spared: a deployment may be about to use them
+	Error     string          `json:"error,omitempty"`
+}
+
+// PackageKind says where an unused package comes from.
+type PackageKind string
+
+// The kinds of unused packages.
+const (
+	PackageUploaded  PackageKind = "package" // a package, an image or the source of a build
+	PackageBuilt     PackageKind = "build-output"
+	PackageUnpacked  PackageKind = "unpacked"  // the directory of a package; a rollback unpacks it again
+	PackageFragments PackageKind = "fragments" // pieces of files, as an interrupted upload leaves them
+)
+
+// UnusedPackage is a package, or a copy of one, that no service, rollback or deployment needs.
+type UnusedPackage struct {
+	ID      string      `json:"id,omitempty"`
+	Kind    PackageKind `json:"kind"`
+	Service string      `json:"service,omitempty"` // one that used it, if the history still says so
+	Files   []string    `json:"files,omitempty"`   // the first names in its top directory
+	Size    int64       `json:"size"`              // bytes that its deletion frees
+	Deleted bool        `json:"deleted"`
 }
 
 // CollectedState is an unwanted state that was on a node.
@@ -44,7 +76,7 @@ type DroppedSnapshot struct {
 	Size       int64     `json:"size"` // bytes
 }
 
-// GC deletes unwanted states, and snapshots beyond the number to keep.
+// GC deletes unwanted states, unused packages, and snapshots beyond the number to keep.
 func (c *Client) GC(ctx context.Context, req GCRequest) (GC, error) {
 	return call[GC](ctx, c, stateTimeout, http.MethodPost, "/v1/gc", req)
 }

@@ -54,6 +54,7 @@ const UnansweredHeader = "Isonomia-Unanswered"
 // Build runs a build and streams its log. The last event carries Output; an event with Error ends the stream with that
 // error. Only the build's own deadline bounds it.
 func (c *Client) Build(ctx context.Context, req BuildRequest) iter.Seq2[BuildEvent, error] {
+	c.uploading.Store(true)
 	return stream(ctx, c, http.MethodPost, "/v1/builds", req, func(ev BuildEvent) bool { return ev.Output != "" }, nil)
 }
 

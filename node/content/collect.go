@@ -56,13 +56,21 @@ func (c *Store) collect(ctx context.Context) {
 	}
 }
 
-// round removes what nothing has referred to for the grace time.
-func (c *collector) round(ctx context.Context) error {
+func (c *Store) newestState(ctx context.Context) (*state.State, error) {
 	reading, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	s, err := c.cfg.Replica.Read(reading)
 	if err != nil {
-		return fmt.Errorf("what is referred to is not certain: %w", err)
+		return nil, fmt.Errorf("what is referred to is not certain: %w", err)
+	}
+	return s, nil
+}
+
+// round removes what nothing has referred to for the grace time.
+func (c *collector) round(ctx context.Context) error {
+	s, err := c.newestState(ctx)
+	if err != nil {
+		return err
 	}
 	if err := c.collectDirs(s); err != nil {
 		return err
@@ -70,9 +78,24 @@ func (c *collector) round(ctx context.Context) error {
 	return c.collectObjects(ctx, s)
 }
 
-// referred returns the trees that State refers to: snapshots, outputs of builds, and packages. Packages count if they
-// are of a kept generation, of an intent that a rollback can compose again, or of a deployment under way.
+// referred returns the trees that State refers to.
 func referred(s *state.State) map[string]bool {
+	trees := needed(s)
+	maps.Copy(trees, buildOutputs(s))
+	return trees
+}
+
+func buildOutputs(s *state.State) map[string]bool {
+	trees := map[string]bool{}
+	for _, b := range s.Builds.All() {
+		trees[b.Output] = true
+	}
+	return trees
+}
+
+// needed returns the trees that must be kept: snapshots and packages. Packages count if they
+// are of a kept generation, of an intent that a rollback can compose again, or of a deployment under way.
+func needed(s *state.State) map[string]bool {
 	trees := map[string]bool{}
 	for _, inst := range s.Specs.All() {
 		addPackages(trees, inst.Spec)
@@ -95,9 +118,6 @@ func referred(s *state.State) map[string]bool {
 				addPackages(trees, inst.Spec)
 			}
 		}
-	}
-	for _, b := range s.Builds.All() {
-		trees[b.Output] = true
 	}
 	for _, snap := range s.Snapshots.All() {
 		trees[snap.ID], trees[snap.Facts] = true, true
@@ -155,7 +175,7 @@ func (c *collector) collectDirs(s *state.State) error {
 	}
 	for _, pkg := range refresh(c.dirs, referredOn(s, c.cfg.Node), c.now(), c.grace) {
 		delete(c.dirs, pkg)
-		if err := c.remove(pkg); err != nil {
+		if _, err := c.removeUnless(pkg, referredOn); err != nil {
 			return fmt.Errorf("remove package %.12s: %w", pkg, err)
 		}
 	}
@@ -177,20 +197,20 @@ func (c *Store) laidOut() ([]string, error) {
 	return pkgs, nil
 }
 
-// remove takes the directory of a package away unless State refers to the package by now. It vanishes by rename, so that nothing
+// removeUnless takes the directory of a package away unless it is among the wanted ones by now. It vanishes by rename, so that nothing
 // ever runs from a part of it.
-func (c *Store) remove(pkg string) error {
+func (c *Store) removeUnless(pkg string, wanted func(s *state.State, node string) map[string]bool) (gone bool, err error) {
 	defer c.dirLocks.Lock(pkg)()
 	aside := filepath.Join(c.cfg.Dir, asidePrefix+pkg)
 	if err := durable.RemoveAll(aside); err != nil {
-		return err
+		return false, err
 	}
-	needed := func() bool { return referredOn(c.cfg.Replica.State(), c.cfg.Node)[pkg] }
-	if gone, err := c.cfg.Move(pkg, aside, needed); err != nil || !gone {
-		return err
+	inUse := func() bool { return wanted(c.cfg.Replica.State(), c.cfg.Node)[pkg] }
+	if gone, err := c.cfg.Move(pkg, aside, inUse); err != nil || !gone {
+		return false, err
 	}
 	c.cfg.Log.Info("removing a package that nothing refers to", "package", pkg)
-	return cmp.Or(durable.RemoveAll(aside), c.cfg.Objects.RemoveTree(c.path(pkg))) // only the package's marker file is left
+	return true, cmp.Or(durable.RemoveAll(aside), c.cfg.Objects.RemoveTree(c.path(pkg))) // only the package's marker file is left
 }
 
 // sweep removes half-made and half-removed packages from a directory.
@@ -227,6 +247,15 @@ func sweepMarkers(dir string) error {
 	return nil
 }
 
+func parseIDs(trees []string) (ids []snapshotstore.ID) {
+	for _, tree := range trees {
+		if id, err := snapshotstore.ParseID(tree); err == nil { // what is no id names nothing in the store
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // collectObjects removes the objects of trees that nothing has referred to for the grace time. The store itself spares what was
 // put or asked for in that time. Looking at all objects is not free, so it is done when the references changed, and once an hour.
 func (c *collector) collectObjects(ctx context.Context, s *state.State) error {
@@ -237,13 +266,7 @@ func (c *collector) collectObjects(ctx context.Context, s *state.State) error {
 	if slices.Equal(keep, c.kept) && c.now().Sub(c.last) < collectLate {
 		return nil
 	}
-	ids := make([]snapshotstore.ID, 0, len(keep))
-	for _, tree := range keep {
-		if id, err := snapshotstore.ParseID(tree); err == nil { // what is no id names nothing in the store
-			ids = append(ids, id)
-		}
-	}
-	removed, bytes, err := c.cfg.Objects.Collect(ctx, ids)
+	removed, bytes, err := c.cfg.Objects.Collect(ctx, parseIDs(keep))
 	if err != nil {
 		return err
 	}

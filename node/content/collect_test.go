@@ -97,7 +97,7 @@ func TestDirectoriesAreCollected(t *testing.T) {
 		t.Errorf("left %q", left)
 	}
 	// It was chosen for removal before State referred to it.
-	if err := c.remove(first); err != nil || !exists(c.path(first)) {
+	if _, err := c.removeUnless(first, referredOn); err != nil || !exists(c.path(first)) {
 		t.Errorf("%v, there: %v", err, exists(c.path(first)))
 	}
 }

@@ -56,6 +56,7 @@ type Store struct {
 	treeLocks locks.ByName // held while a tree is fetched
 	dirLocks  locks.ByName // held while the directory of a package is made or removed
 	permits   *permits
+	uploads   *uploads
 }
 
 // Open returns a Store, and removes the unfinished work of a killed agent. No package may be in use yet.
@@ -63,7 +64,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := sweep(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("sweep packages: %w", err)
 	}
-	return &Store{cfg: cfg, permits: newPermits()}, nil
+	return &Store{cfg: cfg, permits: newPermits(), uploads: newUploads()}, nil
 }
 
 // Run collects unreferenced data and, on a voter, fetches all deployed packages, until ctx ends.

@@ -37,6 +37,7 @@ func (c *Store) Replicate(ctx context.Context, pkgs []string) error {
 	if len(pkgs) == 0 {
 		return nil
 	}
+	c.uploads.pin(pkgs, time.Now())
 	return c.copyToOthers(ctx, pkgs, copies-1)
 }
 
@@ -124,6 +125,7 @@ func (c *Store) holdDeployed(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait.For(ctx, holdEvery)
 		s := c.cfg.Replica.State()
+		c.uploads.unpin(s)
 		if ctx.Err() != nil || s.Index == settled || !c.votes() {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -61,7 +62,9 @@ func (c *Store) Hold(ctx context.Context, ids []byte) ([]byte, error) {
 	if c.cfg.Asker != nil {
 		asker = c.cfg.Asker(ctx)
 	}
-	for _, tree := range strings.Fields(string(ids)) {
+	trees := strings.Fields(string(ids))
+	c.uploads.pin(trees, time.Now())
+	for _, tree := range trees {
 		if err := c.fetch(ctx, "tree", tree, c.sources(asker), snapshotstore.FetchOptions{}); err != nil {
 			return nil, err
 		}

@@ -67,6 +67,7 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 		access.Deploy: {
 			"POST /v1/objects/missing":  handle(n.postMissing),
 			"PUT /v1/objects":           handle(n.putObjects),
+			"POST /v1/objects/done":     handle(n.postUploadDone),
 			"POST /v1/builds":           n.postBuild,
 			"POST /v1/deploy":           handle(n.deploys.postDeploy),
 			"POST /v1/abort":            handle(n.deploys.postAbort),

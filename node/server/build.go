@@ -17,6 +17,7 @@ func (n *Server) postBuild(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	out := newLines(w)
 	ev, err := n.cfg.Builds.Build(r.Context(), req, func(line string) error { return out.send(api.BuildEvent{Log: line}) })
 	if err != nil {

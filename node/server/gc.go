@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// postGC makes every live node delete its unwanted states, or list them, and drops snapshots.
+// postGC makes every live node delete its unwanted states and packages, or list them, and drops snapshots.
 func (n *Server) postGC(r *http.Request) (any, error) {
 	req, err := decode[api.GCRequest](r)
 	if err != nil {
@@ -24,8 +24,7 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "a number of snapshots to keep cannot be negative"}
 	}
 	if access.Node(r.Context()) != "" {
-		states, err := n.cfg.Agent.Garbage.Collect(r.Context(), req)
-		return api.GC{States: states}, err
+		return n.collectHere(r.Context(), req)
 	}
 	out := n.askAllForGarbage(r, req)
 	if err := unknownService(n.fsm.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
@@ -33,6 +32,15 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 	}
 	dropped, err := n.dropBeyond(r.Context(), req)
 	out.Snapshots = dropped
+	return out, err
+}
+
+// collectHere does this node's part of gc.
+func (n *Server) collectHere(ctx context.Context, req api.GCRequest) (out api.GC, err error) {
+	out.States, err = n.cfg.Agent.Garbage.Collect(ctx, req)
+	if err == nil && req.Packages {
+		out.Packages = []api.CollectedPackages{n.cfg.Content.CollectNow(ctx, req.DryRun)}
+	}
 	return out, err
 }
 
@@ -53,11 +61,11 @@ func unknownService(s *state.State, req api.GCRequest, found []api.CollectedStat
 }
 
 func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
-	out := api.GC{States: []api.CollectedState{}, Unreached: []string{}}
+	out := api.GC{States: []api.CollectedState{}, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	for _, a := range everyNode(n, r, "/v1/gc", req, func() (api.GC, error) {
-		states, err := n.cfg.Agent.Garbage.Collect(r.Context(), req)
-		return api.GC{States: states}, err
+		return n.collectHere(r.Context(), req)
 	}) {
+		out.Packages = append(out.Packages, a.Value.Packages...)
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {
 			out.Unreached = append(out.Unreached, fmt.Sprintf("%s: %v", n.fsm.State().NodeName(a.Node), a.Err))
 		}

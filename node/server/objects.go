@@ -24,11 +24,18 @@ func (n *Server) postMissing(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	out := api.MissingReply{IDs: []string{}}
 	for _, id := range n.cfg.Store.Absent(ids) {
 		out.IDs = append(out.IDs, id.String())
 	}
 	return out, nil
+}
+
+// postUploadDone lets gc have the packages that a client sent and did not deploy.
+func (n *Server) postUploadDone(r *http.Request) (any, error) {
+	n.cfg.Content.EndUpload(r.Header.Get(api.UploadHeader))
+	return struct{}{}, nil
 }
 
 func parseIDs(hex []string) ([]snapshotstore.ID, error) {
@@ -44,6 +51,7 @@ func parseIDs(hex []string) ([]snapshotstore.ID, error) {
 
 // putObjects takes a stream of objects into the store; each is verified before it counts.
 func (n *Server) putObjects(r *http.Request) (any, error) {
+	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	if _, err := n.cfg.Store.ReceiveObjects(r.Context(), r.Body); err != nil {
 		return nil, fmt.Errorf("take in objects: %w", err)
 	}

@@ -1,0 +1,110 @@
+package snapshotstore
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// A Moment orders the uses of a store's objects. A later one is greater.
+type Moment uint32
+
+// Now returns a moment that is not after any future use of an object.
+func (s *Store) Now() Moment { return Moment(s.packs.clock.tick()) }
+
+// Fence is like Now, but the moment is also after every past use. Each call advances the store's clock by a second.
+func (s *Store) Fence() Moment { return Moment(s.packs.clock.fence(0)) }
+
+// UnusedPackage is a package that CollectPackages found.
+type UnusedPackage struct {
+	Root  ID       // zero for the objects that belong to no directory, as after an interrupted upload
+	Names []string // in its top directory; none if that is very large
+	Bytes int64    // stored; an object that several of them share counts for the first
+}
+
+// CollectPackages removes the packages that are not reachable from keep and were last used before since, and returns
+// them. Unlike Collect, it does not wait for the grace time, leaves snapshots alone, and frees all the space at once.
+// With dryRun it removes nothing.
+func (s *Store) CollectPackages(ctx context.Context, keep []ID, since Moment, dryRun bool) ([]UnusedPackage, error) {
+	s.collecting.Lock()
+	defer s.collecting.Unlock()
+	live, err := s.mark(ctx, keep)
+	if err != nil {
+		return nil, fmt.Errorf("collect packages: %w", err)
+	}
+	s.packs.mu.Lock()
+	cut := max(uint32(since), s.packs.clock.fence(s.opts.Grace)) // nothing is spared beyond the grace time
+	c := &collect{packs: s.packs, ctx: ctx, live: live, cut: min(cut, s.packs.clock.fence(0))}
+	dead := map[ID]loc{}
+	for id, l := range s.packs.index.each {
+		if !c.keeps(id, l) {
+			dead[id] = l
+		}
+	}
+	s.packs.mu.Unlock()
+	maps.DeleteFunc(dead, func(id ID, _ loc) bool { return !s.OfPackage(id) })
+	unused, err := s.packagesAmong(ctx, maps.Clone(dead))
+	if err != nil || dryRun || len(dead) == 0 {
+		return unused, err
+	}
+	if err := s.packs.writable(); err != nil {
+		return unused, err
+	}
+	c.only = dead
+	return unused, c.run()
+}
+
+// packagesAmong groups objects by package, and consumes the map. The store keeps no list of roots: a root is a
+// directory that no other of the objects refers to.
+func (s *Store) packagesAmong(ctx context.Context, objects map[ID]loc) ([]UnusedPackage, error) {
+	children, roots := map[ID][]tree.Child{}, map[ID][]string{}
+	for id := range objects {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		plain, err := s.Get(id)
+		if err != nil {
+			continue // a damaged object goes without a name
+		}
+		o, err := tree.Decode(plain)
+		if err != nil {
+			continue // a chunk
+		}
+		children[id] = o.Children()
+		if o.Kind == tree.Directory {
+			roots[id] = make([]string, len(o.Entries))
+			for i, e := range o.Entries {
+				roots[id][i] = e.Name
+			}
+		}
+	}
+	for _, all := range children {
+		for _, child := range all {
+			delete(roots, child.ID)
+		}
+	}
+	var found []UnusedPackage
+	for _, root := range slices.SortedFunc(maps.Keys(roots), func(a, b ID) int { return bytes.Compare(a[:], b[:]) }) {
+		p := UnusedPackage{Root: root, Names: roots[root]}
+		for queue := []tree.Child{tree.PackageRoot(root)}; len(queue) > 0; queue = queue[1:] {
+			id := queue[0].ID
+			if l, ok := objects[id]; ok {
+				delete(objects, id)
+				p.Bytes, queue = p.Bytes+int64(l.length), append(queue, children[id]...)
+			}
+		}
+		found = append(found, p)
+	}
+	var rest UnusedPackage
+	for _, l := range objects {
+		rest.Bytes += int64(l.length)
+	}
+	if rest.Bytes > 0 {
+		found = append(found, rest)
+	}
+	return found, nil
+}
