@@ -45,12 +45,12 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/ids":                {nil, nil},
 	"model/config/kind":        {nil, []string{"github.com/zclconf/go-cty"}},
 	"model/config/cycles":      {nil, nil},
-	"model/config/functions":   {[]string{"model/config/written", "model/state"}, []string{"github.com/zclconf/go-cty"}},
+	"model/config/functions":   {[]string{"model/config/internal/eval", "model/config/written", "model/state"}, []string{"github.com/zclconf/go-cty"}},
 	"model/image":              {nil, nil},
 	"model/config/language":    {nil, nil},
 	"model/config/diagnostic":  {[]string{"model/screen", "model/state"}, nil},
 	"model/config/limits":      {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
-	"model/config/syntax":      {[]string{"model/config/limits", "model/config/written"}, []string{"github.com/hashicorp/hcl"}},
+	"model/config/syntax":      {[]string{"model/config/internal/eval", "model/config/limits", "model/config/written"}, []string{"github.com/hashicorp/hcl"}},
 	"model/config/written":     {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/config":             {[]string{"model/rights", "model/config/...", "model/ids", "model/state", "model/types", "model/schedule", "model/suggest", "model/screen", "model/quantity", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/migration":          {[]string{"model/state"}, nil},
@@ -80,6 +80,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/keeper":          {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
 	"activate/acceptor":        {nil, nil},
 	"activate/process":         {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
+
+	"model/config/internal/eval": {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
+
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.
 	"activate/runner":    {nil, []string{"golang.org/x/sys"}},
 	"activate/statedir":  {[]string{"activate", "activate/runner"}, []string{"golang.org/x/sys"}},
@@ -122,9 +125,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/agent/reports": {[]string{"model/state"}, nil},
 	"node/agent":         {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/api", "node/disk", "node/peer"}, nil},
 	"node/server":        {[]string{"activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor"}},
-	// hcl: the agent's configuration file has the model's syntax.
+
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
-		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor", "github.com/hashicorp/hcl"}},
+		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor"}},
 	"cli/source":                {[]string{"cli/internal/ignore", "cli/pack", "cli/words", "model/config", "model/image", "model/types", "model/suggest", "model/state", "node/api"}, nil},
 	"cli/internal/ignore":       {nil, []string{"github.com/bmatcuk/doublestar"}},
 	"cli/child":                 {[]string{"node/api"}, nil},

@@ -10,9 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/hcl/v2/hclsimple"
-
 	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/journal"
@@ -89,11 +88,7 @@ func LoadConfig(path string) (Config, error) {
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
-	name := path
-	if ext := filepath.Ext(path); ext != ".hcl" && ext != ".json" {
-		name += ".hcl" // the decoder chooses the syntax by the extension
-	}
-	if err := hclsimple.Decode(name, text, nil, &f); err != nil {
+	if err := syntax.Decode(text, path, &f); err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
 	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,

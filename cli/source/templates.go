@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -20,7 +19,7 @@ import (
 // Known returns the config.Known with which the parser reads files and templates of the model in dir.
 func Known(dir string, src state.Source) config.Known {
 	t := templates{dir, src, map[string]error{}, map[string]ignore.Rules{}}
-	return config.Known{Modules: config.Types(), Text: t.text, Templates: t.list, Each: wait.Each}
+	return config.Known{Modules: config.Types(), Text: t.text, Templates: t.list}
 }
 
 // templates finds the template files in the local packages of a model.

@@ -85,7 +85,7 @@ func enter(rep *Reporter, d, host *serviceDecl, at hcl.Range) {
 		if d.Settings[name] != nil {
 			continue
 		}
-		e := (&named{seenFrom: containerAlias}).in(host.provided[i].settings[name])
+		e := (&named{read: &reader{rep: rep}, seenFrom: containerAlias}).in(host.provided[i].settings[name])
 		if d.Settings == nil {
 			d.Settings = map[string]hcl.Expression{}
 		}

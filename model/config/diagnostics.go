@@ -36,6 +36,8 @@ type Reporter struct {
 	dropped int
 	told    int      // follow-up errors of problems that were already reported
 	hidden  []string // texts that no message may show
+	budget  *Budget  // see steps
+	guarded bool     // see guard
 }
 
 // count returns how many problems were met. It grows with each, whether or not it is listed.
@@ -61,17 +63,26 @@ func (r *Reporter) hide(v cty.Value) {
 	}
 }
 
-// shown returns a message without what is hidden.
-func (r *Reporter) shown(text string) string {
-	for _, secret := range r.hidden {
-		text = strings.ReplaceAll(text, secret, "(sensitive)")
+// redact takes what is hidden out of messages.
+func (r *Reporter) redact(list Diagnostics) {
+	if len(r.hidden) == 0 {
+		return
 	}
-	return text
+	slices.SortFunc(r.hidden, func(a, b string) int { return len(b) - len(a) }) // one may begin with another
+	var pairs []string
+	for _, secret := range r.hidden {
+		pairs = append(pairs, secret, "(sensitive)")
+	}
+	shown := strings.NewReplacer(pairs...).Replace
+	for i, d := range list {
+		list[i].Summary, list[i].Detail, list[i].Hint = shown(d.Summary), shown(d.Detail), shown(d.Hint)
+	}
 }
 
 func (r *Reporter) add(d Diagnostic) {
 	if r.full() {
 		r.dropped++
+		r.giveUp()
 		return
 	}
 	if d.Severity == "" {
@@ -110,11 +121,9 @@ func (r *Reporter) Result() Diagnostics {
 			cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Summary, b.Summary))
 	})
 	out := slices.CompactFunc(r.list, func(a, b Diagnostic) bool { return a.Subject == b.Subject && a.Summary == b.Summary })
-	for i, d := range out {
-		out[i].Summary, out[i].Detail, out[i].Hint = r.shown(d.Summary), r.shown(d.Detail), r.shown(d.Hint)
-	}
+	r.redact(out)
 	if r.dropped > 0 {
-		out = append(out, Diagnostic{Severity: SeverityError, Summary: fmt.Sprintf("there are %d more problems", r.dropped),
+		out = append(out, Diagnostic{Severity: SeverityError, Summary: "there are more problems",
 			Hint: "Correct those above first; many of the others may come from them."})
 	}
 	return out

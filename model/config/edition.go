@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -70,7 +70,7 @@ func respell(text []byte, numbers []numberSpan) []byte {
 		if err != nil {
 			continue
 		}
-		if decimal := v.AsBigFloat().Append(nil, 'f', -1); limits.Text(decimal, "", hcl.InitialPos) == nil {
+		if decimal := v.AsBigFloat().Append(nil, 'f', -1); limits.JSON(decimal, "") == nil {
 			out, done = append(append(out, text[done:at.start]...), decimal...), at.end
 		}
 	}
@@ -79,11 +79,7 @@ func respell(text []byte, numbers []numberSpan) []byte {
 
 // nativeNumbers returns the numbers of a text; none if it is beyond the limits.
 func nativeNumbers(text []byte) (numbers []numberSpan) {
-	if limits.Text(text, "", hcl.InitialPos) != nil {
-		return nil
-	}
-	tokens, _ := hclsyntax.LexConfig(text, "", hcl.InitialPos) // the parser reports errors
-	for _, t := range tokens {
+	for _, t := range syntax.Tokens(text) {
 		if t.Type == hclsyntax.TokenNumberLit {
 			numbers = append(numbers, numberSpan{t.Range.Start.Byte, t.Range.End.Byte})
 		}

@@ -38,6 +38,7 @@ type Scope struct {
 	// instance starts.
 	PortTexts map[string]string
 	Edition   Edition // of the model
+	Budget    *Budget // shared by the expressions of a plan; nil: each has its own
 }
 
 // DepScope is one instance of a dependency.
@@ -98,13 +99,18 @@ func EvalString(expr hcl.Expression, scope Scope) (string, Diagnostics) {
 
 // Evaluate checks what the expression refers to, then runs it in the scope.
 func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Reporter)) (diags Diagnostics) {
-	rep := &Reporter{}
+	rep := &Reporter{budget: scope.Budget}
 	defer func() {
 		if cause := recover(); cause != nil { // a panic in HCL must not crash one leader after another
 			rep.fail(expr.Range(), "Write the expression more simply, and report this.", "the expression cannot be evaluated: %v", cause)
 			diags = rep.Result()
 		}
 	}()
+	rep.guard(func() { checkAndRun(expr, scope, run, rep) })
+	return rep.Result()
+}
+
+func checkAndRun(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Reporter), rep *Reporter) {
 	checkForm(expr, rep)
 	references := syntax.Variables(expr)
 	var mentioned late
@@ -113,10 +119,9 @@ func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Repo
 		mentioned = mentions(expr)
 		mentioned.urls = mentioned.urls || scope.Edition == FirstEdition // a Subversion repository had one from the start
 	}
-	if !rep.Result().HasErrors() {
+	if !rep.list.HasErrors() {
 		run(scope.context(references, mentioned), rep)
 	}
-	return rep.Result()
 }
 
 // names returns everything that an expression may refer to.
@@ -304,7 +309,7 @@ func ValueOf(expr hcl.Expression, ctx *hcl.EvalContext, rep *Reporter) (cty.Valu
 
 // evaluated is ValueOf for callers that make a text of the value or of its elements: see package written.
 func evaluated(expr hcl.Expression, ctx *hcl.EvalContext, rep *Reporter) (cty.Value, bool) {
-	v, diags := expr.Value(ctx)
+	v, diags := rep.evaluate(expr, ctx)
 	rep.addHCL(diags)
 	if diags.HasErrors() {
 		return cty.DynamicVal, false
@@ -361,10 +366,8 @@ func elements(v cty.Value, at hcl.Range) []item {
 	if !v.IsKnown() {
 		return nil
 	}
-	v, marks := v.Unmark()
-	for it := v.ElementIterator(); it.Next(); {
-		k, e := it.Element()
-		x := item{value: written.Text(e.WithMarks(marks)), at: at, keyAt: at}
+	for k, e := range written.Elements(v) {
+		x := item{value: written.Text(e), at: at, keyAt: at}
 		if k.Type() == cty.String {
 			x.key = k.AsString()
 		}
@@ -655,6 +658,14 @@ func LocalOutput(t hcl.Traversal, target func(alias string) *Service) (alias, ou
 
 // UsesAll reports whether an expression of the service reads dep.ALIAS.all.
 func (s *Service) UsesAll(alias string) bool {
+	if s.readsAll != nil {
+		return s.readsAll[alias]
+	}
+	return s.aliasesWithAll()[alias]
+}
+
+func (s *Service) aliasesWithAll() map[string]bool {
+	aliases := map[string]bool{}
 	for _, e := range s.Expressions() {
 		for _, t := range syntax.Variables(e) {
 			if t.RootName() != "dep" || len(t) < 3 {
@@ -662,12 +673,12 @@ func (s *Service) UsesAll(alias string) bool {
 			}
 			dep, ok1 := t[1].(hcl.TraverseAttr)
 			all, ok2 := t[2].(hcl.TraverseAttr)
-			if ok1 && ok2 && dep.Name == alias && all.Name == "all" {
-				return true
+			if ok1 && ok2 && all.Name == "all" {
+				aliases[dep.Name] = true
 			}
 		}
 	}
-	return false
+	return aliases
 }
 
 func (s *Service) Expressions() []hcl.Expression {

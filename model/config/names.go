@@ -22,6 +22,9 @@ const (
 	maxLocals     = 5000
 	maxNamedValue = 64 << 10 // bytes of one value
 	maxNamedNodes = 20_000   // parts of a local that is evaluated later, with the locals in it
+	maxNamedDepth = 50_000   // parts inside each other, through all locals that refer to each other
+
+	spreadSteps = 8 // of the budget, for the memory of one element that spread writes out
 )
 
 // named has the variables and locals of a model. An expression gets their values in place of var.NAME and local.NAME when
@@ -30,10 +33,13 @@ type named struct {
 	read      *reader
 	variables map[string]*variable
 	locals    map[string]*localValue
-	under     []string // locals that are being resolved, the outermost first
-	filling   []string // templates that are being filled, the outermost first
-	nodes     int      // parts of the expression that is being put together
-	seenFrom  string   // if set, only self is replaced, by dep.ALIAS with this alias
+	under     []string                  // locals that are being resolved, the outermost first
+	filling   []string                  // templates that are being filled, the outermost first
+	nodes     int                       // parts of the expression that is being put together
+	seenFrom  string                    // if set, only self is replaced, by dep.ALIAS with this alias
+	depth     int                       // of the calls of in
+	filled    int                       // bytes of the templates in the outermost one
+	parsed    map[string]parsedTemplate // by file
 }
 
 // localValue is an entry of a locals block.
@@ -50,7 +56,7 @@ type localValue struct {
 
 // namedValues reads all variables and locals.
 func (p *parser) namedValues(blocks []block) {
-	n := &named{read: p.read, variables: p.variables(blocks), locals: map[string]*localValue{}}
+	n := &named{read: p.read, variables: p.variables(blocks), locals: map[string]*localValue{}, parsed: map[string]parsedTemplate{}}
 	for _, b := range blocks {
 		if b.kind == "locals" {
 			p.localsOf(b, n.locals)
@@ -86,7 +92,7 @@ func (r *reader) named(e hclsyntax.Expression) hclsyntax.Expression {
 		return e
 	}
 	r.names.nodes = 0
-	return spread(r.names.in(e))
+	return spread(r.names.in(e), r.rep)
 }
 
 // needs reports whether there is something to replace in an expression.
@@ -106,7 +112,7 @@ func parts(e hclsyntax.Expression) (n int) {
 func isNamedRoot(name string) bool { return name == "var" || name == "local" }
 
 // spread rewrites a constant list or map as [...] or {...}, the form that some attributes require. Its elements then have positions.
-func spread(e hclsyntax.Expression) hclsyntax.Expression {
+func spread(e hclsyntax.Expression, rep *Reporter) hclsyntax.Expression {
 	inner := e
 	for {
 		p, ok := inner.(*hclsyntax.ParenthesesExpr)
@@ -119,7 +125,7 @@ func spread(e hclsyntax.Expression) hclsyntax.Expression {
 	if !ok {
 		return e
 	}
-	v, marks := literal.Val.Unmark()
+	v, _ := literal.Val.Unmark()
 	if v.IsNull() || !v.IsKnown() || !kind.IsList(v) && !v.Type().IsObjectType() && !v.Type().IsMapType() {
 		return e
 	}
@@ -128,9 +134,8 @@ func spread(e hclsyntax.Expression) hclsyntax.Expression {
 	}
 	list := &hclsyntax.TupleConsExpr{SrcRange: literal.SrcRange, OpenRange: literal.SrcRange}
 	object := &hclsyntax.ObjectConsExpr{SrcRange: literal.SrcRange, OpenRange: literal.SrcRange}
-	for it := v.ElementIterator(); it.Next(); {
-		k, x := it.Element()
-		x = x.WithMarks(marks)
+	rep.spend(e.Range(), spreadSteps*v.LengthInt())
+	for k, x := range written.Elements(literal.Val) {
 		list.Exprs = append(list.Exprs, part(x))
 		object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: part(k), ValueExpr: part(x)})
 	}
@@ -216,9 +221,10 @@ func (n *named) reference(e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression 
 		return n.within(l.constValue, e)
 	}
 	if n.nodes += l.nodes; n.nodes > maxNamedNodes {
-		rep.fail(e.SrcRange, "Use fewer locals in each other.", "the expression becomes too long here")
+		rep.fail(e.SrcRange, "Use fewer locals in each other.", "the expression becomes too long here: more than %d parts", maxNamedNodes)
 		return e
 	}
+	rep.spend(e.SrcRange, l.nodes)
 	whole := &hclsyntax.ParenthesesExpr{Expression: l.expr, SrcRange: e.SrcRange}
 	if len(e.Traversal) == 2 {
 		return whole
@@ -246,7 +252,7 @@ func (n *named) hint(name, kind string) string {
 
 // within applies the steps of a reference after var.NAME or local.NAME to the constant v.
 func (n *named) within(v cty.Value, e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression {
-	v, failed := e.Traversal[2:].TraverseRel(v)
+	v, failed := n.read.rep.evaluate(&hclsyntax.RelativeTraversalExpr{Source: &hclsyntax.LiteralValueExpr{Val: v}, Traversal: e.Traversal[2:], SrcRange: e.SrcRange}, nil)
 	n.read.rep.addHCL(failed)
 	if failed.HasErrors() {
 		return e
@@ -254,16 +260,28 @@ func (n *named) within(v cty.Value, e *hclsyntax.ScopeTraversalExpr) hclsyntax.E
 	return &hclsyntax.LiteralValueExpr{Val: v, SrcRange: e.SrcRange}
 }
 
+// literal returns an expression for one more use of a value.
+func (n *named) literal(v cty.Value, at hcl.Range) hclsyntax.Expression {
+	n.read.rep.exceeded(at, n.read.rep.steps().SpendOn(v))
+	return &hclsyntax.LiteralValueExpr{Val: v, SrcRange: at}
+}
+
 // in returns a copy of the expression in which variables and locals are replaced; parts without any stay as they are.
 func (n *named) in(e hclsyntax.Expression) hclsyntax.Expression {
 	if e == nil {
 		return e
 	}
+	size := parts(e)
+	n.read.rep.spend(e.Range(), size)
 	if !n.needs(e) {
-		n.nodes += parts(e)
+		n.nodes += size
 		return e
 	}
 	n.nodes++
+	if n.depth++; n.depth > maxNamedDepth {
+		n.read.rep.exceeded(e.Range(), fmt.Errorf("locals refer to each other too deeply: more than %d parts inside each other", maxNamedDepth))
+	}
+	defer func() { n.depth-- }()
 	switch e := e.(type) {
 	case *hclsyntax.ScopeTraversalExpr:
 		return n.reference(e)

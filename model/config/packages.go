@@ -66,11 +66,14 @@ func checkPackages(p *parser) {
 		for _, e := range d.exprs {
 			used = append(used, usedIn(syntax.Variables(e.expr))...)
 		}
-		path := onPath(p.services, d, nil)
+		path := onPath(p.services, d, nil, map[string]bool{})
+		p.rep.spend(d.Range, spreadSteps*len(path))
 		if used = append(used, path...); d.Run != nil {
+			names := strings.Fields(d.Run.Launch.Path)
 			for _, s := range path {
-				d.Run.Launch.Path = strings.TrimSpace(d.Run.Launch.Path + " " + s.name)
+				names = append(names, s.name)
 			}
+			d.Run.Launch.Path = strings.Join(names, " ")
 		}
 		if d.Uses = checkUsed(p, used, all); d.Build != nil {
 			d.Build.Uses = checkUsed(p, d.builtWith, all)
@@ -93,13 +96,14 @@ func checkPackages(p *parser) {
 }
 
 // onPath adds to found the packages that a service names in uses, each followed by those that it names itself.
-func onPath(services map[string]*serviceDecl, d *serviceDecl, found []step) []step {
+func onPath(services map[string]*serviceDecl, d *serviceDecl, found []step, seen map[string]bool) []step {
 	for _, s := range d.uses {
-		if slices.ContainsFunc(found, func(o step) bool { return o.name == s.name }) {
+		if seen[s.name] {
 			continue
 		}
+		seen[s.name] = true
 		if found = append(found, s); services[s.name] != nil {
-			found = onPath(services, services[s.name], found)
+			found = onPath(services, services[s.name], found, seen)
 		}
 	}
 	return found
@@ -108,9 +112,9 @@ func onPath(services map[string]*serviceDecl, d *serviceDecl, found []step) []st
 func checkUsed(p *parser, used []step, packages []string) []string {
 	var names []string
 	for _, s := range used {
-		if !slices.Contains(packages, s.name) {
+		if d := p.services[s.name]; d == nil || d.Type != types.Package {
 			hint := suggest.WayOut(s.name, packages, fmt.Sprintf(`Add service %q { type = "package" }.`, s.name))
-			if d := p.services[s.name]; d != nil && !d.badType {
+			if d != nil && !d.badType {
 				hint = fmt.Sprintf(`Service %q has another type. Put the files that both need into a service of type = "package".`, s.name)
 			}
 			p.rep.fail(s.at, hint, "there is no package %q", s.name)

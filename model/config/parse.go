@@ -7,10 +7,7 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/hashicorp/hcl/v2/hclwrite"
-	"github.com/hashicorp/hcl/v2/json"
 
-	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -23,7 +20,10 @@ type Known struct {
 	Text func(name string) ([]byte, error)
 	// Templates returns the files *.tmpl below a directory, with names as Text takes them; nil as for Text.
 	Templates func(dir string) []string
-	Each      syntax.Each // parses the pieces of a long file
+	// Deprecated: Each is never called.
+	Each syntax.Each //nolint:staticcheck // releases had it
+	// Deployed lifts the limit on the steps of all expressions together, which earlier releases did not have.
+	Deployed bool
 }
 
 // Parse reads and validates a model: the *.hcl and *.hcl.json files of a Source, as a whole. The order of files and
@@ -49,11 +49,13 @@ func ParseKnown(src state.Source) (*Model, Diagnostics) {
 
 func parseSource(src state.Source, known Known) (*Model, Diagnostics) {
 	p := newParser(src, known)
-	if files := readFiles(src, p.rep, known.Each); !p.failed() {
-		p.readInventories()
-		p.decode(files)
-		p.validate()
-	}
+	p.rep.guard(func() {
+		if files := readFiles(src, p.rep); !p.failed() {
+			p.readInventories()
+			p.decode(files)
+			p.validate()
+		}
+	})
 	if p.failed() {
 		return nil, p.templates.hint(p.rep.Result())
 	}
@@ -78,7 +80,7 @@ type parser struct {
 }
 
 func newParser(src state.Source, known Known) *parser {
-	rep := &Reporter{}
+	rep := &Reporter{budget: &Budget{Unlimited: known.Deployed}}
 	read := &reader{src: src, rep: rep, text: known.Text, texts: UsesTexts(src.Files)}
 	return &parser{
 		src: src, known: known, rep: rep, read: read,
@@ -90,7 +92,7 @@ func newParser(src state.Source, known Known) *parser {
 func (p *parser) failed() bool { return p.rep.dropped+p.rep.told > 0 || p.rep.list.HasErrors() }
 
 // readFiles parses the syntax of all files. Their meaning is checked only if all are well-formed.
-func readFiles(src state.Source, rep *Reporter, each syntax.Each) []*hcl.File {
+func readFiles(src state.Source, rep *Reporter) []*hcl.File {
 	total := 0
 	for _, text := range src.Files {
 		total += len(text)
@@ -102,7 +104,7 @@ func readFiles(src state.Source, rep *Reporter, each syntax.Each) []*hcl.File {
 	var files []*hcl.File
 	for _, name := range state.SortedKeys(src.Files) {
 		if IsModelFile(name) {
-			files = append(files, readFile(src, rep, name, each))
+			files = append(files, readFile(src, rep, name))
 		}
 	}
 	if len(files) == 0 {
@@ -117,18 +119,18 @@ func IsModelFile(name string) bool {
 }
 
 // readFile parses the syntax of one file. It returns nil if the file is refused.
-func readFile(src state.Source, rep *Reporter, name string, each syntax.Each) *hcl.File {
+func readFile(src state.Source, rep *Reporter, name string) *hcl.File {
 	if strings.HasSuffix(name, ".json") {
 		return readJSON(src, rep, name)
 	}
-	return readNative(src, rep, name, each)
+	return readNative(src, rep, name)
 }
 
 // unixLines converts CRLF to LF, so that multi-line strings are right even if the model was saved on Windows.
 func unixLines(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) }
 
-func readNative(src state.Source, rep *Reporter, name string, each syntax.Each) *hcl.File {
-	f, diags, too := syntax.Parse(unixLines(src.Files[name]), name, each)
+func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
+	f, diags, too := syntax.Parse(unixLines(src.Files[name]), name, nil)
 	if rep.within(too) {
 		rep.addHCL(firstSyntaxError(diags))
 	}
@@ -136,12 +138,10 @@ func readNative(src state.Source, rep *Reporter, name string, each syntax.Each) 
 }
 
 func readJSON(src state.Source, rep *Reporter, name string) *hcl.File {
-	text := src.Files[name]
-	if !rep.within(limits.JSON(text, name)) {
-		return nil
+	f, diags, too := syntax.JSON(src.Files[name], name)
+	if rep.within(too) {
+		rep.addHCL(firstSyntaxError(diags))
 	}
-	f, diags := json.Parse(text, name)
-	rep.addHCL(firstSyntaxError(diags))
 	return f
 }
 
@@ -280,9 +280,9 @@ func nearestName(s string) string {
 // CheckSyntax returns the syntax errors of one file of a source.
 func CheckSyntax(src state.Source, name string) Diagnostics {
 	rep := &Reporter{}
-	readFile(src, rep, name, nil)
+	readFile(src, rep, name)
 	return rep.Result()
 }
 
 // Format returns the text of a file in the usual layout: two blanks for each level, equal signs below each other.
-func Format(text []byte) []byte { return hclwrite.Format(text) }
+func Format(text []byte) []byte { return syntax.Format(text) }

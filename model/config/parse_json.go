@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
-	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 )
 
@@ -32,7 +32,7 @@ func (r *reader) nativeExpr(e hcl.Expression) hclsyntax.Expression {
 		}
 		return out
 	}
-	v, _ := e.Value(nil)
+	v, _ := r.rep.evaluate(e, nil)
 	if v.Type() == cty.String && v.IsKnown() && !v.IsNull() {
 		return template(v.AsString(), at, r.rep)
 	}
@@ -50,11 +50,10 @@ func template(text string, at hcl.Range, rep *Reporter) hclsyntax.Expression {
 	start := at.Start
 	start.Byte++
 	start.Column++
-	tokens, _ := hclsyntax.LexTemplate([]byte(text), at.Filename, start)
-	if !rep.within(limits.Tokens(tokens)) {
+	e, diags, too := syntax.Template([]byte(text), at.Filename, start)
+	if !rep.within(too) {
 		return literal
 	}
-	e, diags := hclsyntax.ParseTemplate([]byte(text), at.Filename, start)
 	rep.addHCL(diags)
 	if diags.HasErrors() {
 		return literal

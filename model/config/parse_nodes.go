@@ -147,7 +147,7 @@ func (p *parser) pins(a *attribute, d *Distribution) {
 	}
 	lists := map[string]hclsyntax.Expression{}
 	for _, it := range object.Items {
-		if v, diags := it.KeyExpr.Value(ctx); !diags.HasErrors() {
+		if v, diags := p.rep.evaluate(it.KeyExpr, ctx); !diags.HasErrors() {
 			if name, ok := (item{value: v, at: it.KeyExpr.Range()}).text(&Reporter{}); ok && lists[name] == nil {
 				lists[name] = it.ValueExpr
 			}

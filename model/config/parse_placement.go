@@ -317,14 +317,16 @@ func (p *parser) commonConstraint(b block) {
 // checkPlacement checks the rules of placement that concern several blocks, and gives services the constraints of the
 // distribution.
 func (p *parser) checkPlacement() {
-	for _, k := range p.common {
+	for _, k := range p.common[:min(len(p.common), maxConstraints)] {
+		named := map[string]bool{}
 		for _, s := range k.services {
+			named[s.text] = true
 			if p.services[s.text] == nil {
 				p.rep.fail(s.at, suggest.WayOut(s.text, p.serviceNames(), "Remove it."), "constraint names the service %q, which does not exist", s.text)
 			}
 		}
 		for _, s := range p.model.Services {
-			if !k.all && !slices.ContainsFunc(k.services, func(l located) bool { return l.text == s.Name }) {
+			if !k.all && !named[s.Name] {
 				continue
 			}
 			if k.constraint != nil {

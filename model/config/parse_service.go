@@ -176,7 +176,7 @@ func (p *parser) linksOf(a *attribute) []link {
 		return nil
 	}
 	var items []item
-	if v, diags := a.expr.Value(ctx); !diags.HasErrors() && kind.IsList(v) {
+	if v, diags := p.rep.evaluate(a.expr, ctx); !diags.HasErrors() && kind.IsList(v) {
 		for _, it := range listItems(a.expr, ctx, listOfStrings, p.rep) {
 			it.key, it.keyAt = "", it.at
 			items = append(items, it)
@@ -232,7 +232,7 @@ func setLink(m map[string]string, l link) map[string]string {
 	return m
 }
 
-// maxInstances bounds the work of Compose. The design is made for a thousand nodes.
+// maxInstances bounds the work of Compose.
 const maxInstances = 10_000
 
 func (p *parser) instances(d *serviceDecl, a *attribute) {
@@ -538,7 +538,7 @@ func (r *reader) constantKeys(a *attribute) (keys []located) {
 		if len(it.KeyExpr.Variables()) > 0 || !r.rep.within(limits.Expression(it.KeyExpr)) {
 			continue
 		}
-		v, diags := it.KeyExpr.Value(newContext(nil))
+		v, diags := r.rep.evaluate(it.KeyExpr, newContext(nil))
 		if diags.HasErrors() || v.IsNull() || v.Type() != cty.String || !v.IsKnown() {
 			continue // reported when the map is evaluated
 		}

@@ -206,7 +206,7 @@ func (r *reader) object(a *attribute, hint string) (*hclsyntax.ObjectConsExpr, b
 		if !ok {
 			return nil, false
 		}
-		e = spread(&hclsyntax.LiteralValueExpr{Val: v, SrcRange: e.Range()})
+		e = spread(&hclsyntax.LiteralValueExpr{Val: v, SrcRange: e.Range()}, r.rep)
 	}
 	object, ok := e.(*hclsyntax.ObjectConsExpr)
 	if !ok {

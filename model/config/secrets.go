@@ -65,20 +65,23 @@ func NoSecret(name string, at hcl.Range, known Secrets, rep *Reporter) {
 var blind = []string{"abs", "ceil", "contains", "distinct", "floor", "length", "lower", "max", "min", "replace", "sort", "split", "substr", "tobool", "tonumber",
 	"trimprefix", "trimspace", "trimsuffix", "upper"}
 
+// mayBeSecret reports whether a reference is to secret.NAME or dep.NAME.password.
+func mayBeSecret(t hcl.Traversal) bool {
+	return t.RootName() == "secret" || t.RootName() == "dep" && len(t) == 3 && stepsOf(t)[2].name == "password"
+}
+
 // checkBlind refuses what would need to know the value of a secret.
 func checkBlind(expr hcl.Expression, rep *Reporter) {
 	node, ok := expr.(hclsyntax.Node)
-	if !ok {
+	if !ok || !slices.ContainsFunc(expr.Variables(), mayBeSecret) {
 		return
 	}
-	refuse := func(at hcl.Range, what string, parts ...hclsyntax.Expression) {
-		for _, part := range parts {
-			for _, t := range part.Variables() {
-				path := stepsOf(t) // dep.NAME.password may be a secret
-				if path[0].name == "secret" || path[0].name == "dep" && len(path) == 3 && path[2].name == "password" {
-					rep.fail(at, "Give the program the secret as it is.", "%s would need the value of a secret, which is not known here", what)
-					return
-				}
+	refuse := func(at hcl.Range, what string, operands ...hclsyntax.Expression) {
+		for _, part := range operands {
+			rep.spend(at, parts(part))
+			if slices.ContainsFunc(part.Variables(), mayBeSecret) {
+				rep.fail(at, "Give the program the secret as it is.", "%s would need the value of a secret, which is not known here", what)
+				return
 			}
 		}
 	}

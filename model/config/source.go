@@ -83,6 +83,8 @@ type Service struct {
 	Needs       map[string]int64 // of its node, by attribute, in thousandths
 
 	Range hcl.Range // of its header, for diagnostics
+
+	readsAll map[string]bool // the answers of UsesAll; nil unless Parse made the service
 }
 
 // Build produces a package's files from its source directory.

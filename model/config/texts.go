@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -12,7 +13,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/isonomia-mesh/isonomia/model/config/kind"
-	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 )
 
@@ -20,7 +21,10 @@ import (
 // values that they would have in the place of the call. Both are replaced when the model is read, as variables are. So a
 // leader that composes the model later needs nothing but the Source.
 
-const maxTextDepth = 10 // templates inside each other
+const (
+	maxTextDepth = 10      // templates inside each other
+	maxFilled    = 1 << 20 // bytes of a template that calls others, with each call counted
+)
 
 var textFunctions = []string{"file", "template"}
 
@@ -54,27 +58,50 @@ func (n *named) text(call *hclsyntax.FunctionCallExpr) hclsyntax.Expression {
 		return nothing
 	}
 	if call.Name == "file" {
-		return &hclsyntax.LiteralValueExpr{Val: cty.StringVal(string(content)), SrcRange: call.Range()}
+		return n.literal(cty.StringVal(string(content)), call.Range())
 	}
 	if slices.Contains(n.filling, name) || len(n.filling) == maxTextDepth {
-		n.read.rep.fail(call.Range(), "Write one of the texts out.", "templates are inside each other without an end, or too deep: %s", strings.Join(append(slices.Clone(n.filling), name), " -> "))
+		n.read.rep.fail(call.Range(), "Write one of the texts out.", "templates are inside each other without an end, or too deep (more than %d): %s", maxTextDepth, strings.Join(append(slices.Clone(n.filling), name), " -> "))
 		return nothing
 	}
-	content = unixLines(content)
-	tokens, _ := hclsyntax.LexTemplate(content, name, hcl.InitialPos)
-	if !n.read.rep.within(limits.Tokens(tokens)) {
+	t := n.template(name, content)
+	if t.expr == nil {
+		n.read.rep.again()
 		return nothing
 	}
-	parsed, diags := hclsyntax.ParseTemplate(content, name, hcl.InitialPos)
-	n.read.rep.addHCL(firstSyntaxError(diags))
-	if diags.HasErrors() {
-		return nothing
+	if len(n.filling) == 0 {
+		n.filled = 0
 	}
-	written.Numbers(parsed, content)
+	if n.filled += len(content) + len(name); len(n.filling) > 0 && n.filled > maxFilled {
+		n.read.rep.exceeded(call.Range(), fmt.Errorf("the template has more than %d MiB with the templates in it", maxFilled>>20))
+	}
+	n.read.rep.exceeded(call.Range(), n.read.rep.steps().SpendOn(t.text))
 	n.filling = append(n.filling, name)
-	filled := n.in(parsed)
+	filled := n.in(t.expr)
 	n.filling = n.filling[:len(n.filling)-1]
 	return filled
+}
+
+// parsedTemplate is the file of a template. Its expr is nil after an error.
+type parsedTemplate struct {
+	expr hclsyntax.Expression
+	text cty.Value
+}
+
+// template parses a file once, however many services use it.
+func (n *named) template(name string, content []byte) parsedTemplate {
+	t, known := n.parsed[name]
+	if known {
+		return t
+	}
+	content = unixLines(content)
+	e, diags, too := syntax.Template(content, name, hcl.InitialPos)
+	if n.read.rep.addHCL(firstSyntaxError(diags)); n.read.rep.within(too) && !diags.HasErrors() {
+		written.Numbers(e, content)
+		t = parsedTemplate{e, cty.StringVal(string(content))}
+	}
+	n.parsed[name] = t
+	return t
 }
 
 // content returns the file that a call names.

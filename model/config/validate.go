@@ -41,6 +41,7 @@ func (p *parser) validate() {
 	for _, s := range p.model.Services {
 		p.checkExprs(p.services[s.Name])
 		p.checkLocalUses(p.services[s.Name])
+		s.readsAll = s.aliasesWithAll()
 	}
 }
 
@@ -257,7 +258,7 @@ func dryLoops(rep *Reporter, e boundExpr, n names) {
 	if !loops {
 		return
 	}
-	_, diags := e.expr.Value(n.unknownContext(1))
+	_, diags := rep.evaluate(e.expr, n.unknownContext(1))
 	for _, d := range diags {
 		if found := missingAttribute.FindStringSubmatch(d.Detail); found != nil {
 			known := slices.Concat([]string{"host", "node", "service", "port", "address", "all"}, n.ports)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -10,9 +11,9 @@ import (
 	"github.com/hashicorp/hcl/v2/ext/typeexpr"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
-	"github.com/zclconf/go-cty/cty/convert"
 
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
@@ -57,7 +58,7 @@ func VariableNames(src state.Source) []string {
 		if IsVarsFile(name) || !strings.Contains(string(text), "variable") {
 			continue
 		}
-		for _, f := range readFiles(state.Source{Files: map[string][]byte{name: text}}, &Reporter{}, nil) {
+		for _, f := range readFiles(state.Source{Files: map[string][]byte{name: text}}, &Reporter{}) {
 			if f == nil || f.Body == nil {
 				continue
 			}
@@ -144,15 +145,19 @@ const typeHint = `Write string, number, bool, any, list(string), map(string), ob
 func (v *variable) readType(a *attribute, rep *Reporter) {
 	e, failed := a.expr, hcl.Diagnostics(nil)
 	if t, ok := e.(*hclsyntax.TemplateExpr); ok && t.IsStringLiteral() {
-		text, _ := t.Value(nil)
-		e, failed = hclsyntax.ParseExpression([]byte(text.AsString()), a.expr.Range().Filename, a.expr.Range().Start)
+		text, _ := rep.evaluate(t, nil)
+		var too *limits.Excess
+		if e, failed, too = syntax.Expression([]byte(text.AsString()), t.Range().Filename, t.Range().Start); !rep.within(too) {
+			v.bad = true
+			return
+		}
 	}
 	if !failed.HasErrors() {
-		v.typ, v.defaults, failed = typeexpr.TypeConstraintWithDefaults(e)
+		v.typ, v.defaults, failed = rep.steps().Type(e)
 	}
 	if failed.HasErrors() {
 		v.typ, v.bad = cty.DynamicPseudoType, true
-		rep.add(Diagnostic{Summary: fmt.Sprintf("variable %q has no valid type", v.name), Detail: failed[0].Detail, Hint: typeHint, Subject: toRange(a.expr.Range())})
+		rep.add(Diagnostic{Summary: fmt.Sprintf("variable %q has no valid type", v.name), Detail: cmp.Or(failed[0].Detail, failed[0].Summary), Hint: typeHint, Subject: toRange(a.expr.Range())})
 	}
 }
 
@@ -191,8 +196,10 @@ func (p *parser) readGiven(declared map[string]*variable) {
 
 // varsFile reads NAME = VALUE lines. A value for which there is no variable is only warned about: a file may serve several models.
 func (p *parser) varsFile(name string, declared map[string]*variable) {
-	f := readFile(p.src, p.rep, name, nil)
-	if f == nil || f.Body == nil {
+	p.rep.spend(NoRange, len(p.src.Files[name])) // a request can name one file many times
+	before := p.rep.count()
+	f := readFile(p.src, p.rep, name)
+	if p.rep.count() > before { // a tree with errors may be deeper than the limits
 		return
 	}
 	c := p.read.content(f.Body, schema{what: "a file with values of variables", open: true})
@@ -220,7 +227,7 @@ func (v *variable) settle(r *reader) {
 	if !ok {
 		return
 	}
-	converted, err := v.convert(val)
+	converted, err := v.convert(val, r.rep.steps())
 	if v.sensitive {
 		r.rep.hide(val)
 		at = v.at
@@ -261,13 +268,19 @@ func (v *variable) chosen(r *reader) (cty.Value, hcl.Range, bool) {
 	case g.expr != nil:
 		e = g.expr
 	case v.typ == cty.DynamicPseudoType && v.fallback != nil:
-		return likeDefault(cty.StringVal(g.text), v.fallback.expr), at, true
+		return likeDefault(cty.StringVal(g.text), v.fallback.expr, r.rep), at, true
 	case v.typ == cty.DynamicPseudoType || v.typ.IsPrimitiveType():
 		return cty.StringVal(g.text), at, true
 	default: // a list or a map: written as in the model
-		tokens, _ := hclsyntax.LexExpression([]byte(g.text), g.from, hcl.InitialPos)
-		parsed, failed := hclsyntax.ParseExpression([]byte(g.text), g.from, hcl.InitialPos)
-		if limits.Tokens(tokens) != nil || failed.HasErrors() || len(parsed.Variables()) > 0 || limits.Expression(parsed) != nil {
+		parsed, failed, too := syntax.Expression([]byte(g.text), g.from, hcl.InitialPos)
+		if too == nil && !failed.HasErrors() {
+			too = limits.Expression(parsed)
+		}
+		if too != nil {
+			r.rep.fail(at, too.Hint, "the value that %s gives to variable %q cannot be read: %s", g.from, v.name, too.Summary)
+			return cty.NilVal, at, false
+		}
+		if failed.HasErrors() || len(parsed.Variables()) > 0 {
 			r.rep.fail(at, fmt.Sprintf(`Write it as in the model, in single quotes for the shell: '%s=["a", "b"]'. Its type is %s.`, v.name, typeexpr.TypeString(v.typ)),
 				"the value that %s gives to variable %q cannot be read", g.from, v.name)
 			return cty.NilVal, at, false
@@ -285,29 +298,32 @@ func (v *variable) chosen(r *reader) (cty.Value, hcl.Range, bool) {
 }
 
 // likeDefault makes a number or a boolean of a text where the default is one, and the text can be read as such.
-func likeDefault(text cty.Value, fallback hclsyntax.Expression) cty.Value {
-	usual, failed := fallback.Value(nil)
+func likeDefault(text cty.Value, fallback hclsyntax.Expression, rep *Reporter) cty.Value {
+	usual, failed := rep.evaluate(fallback, nil)
 	usual, _ = usual.Unmark()
 	if failed.HasErrors() || usual.IsNull() || usual.Type() != cty.Number && usual.Type() != cty.Bool {
 		return text
 	}
-	if v, err := convert.Convert(text, usual.Type()); err == nil {
+	if v, err := rep.steps().Convert(text, usual.Type()); err == nil {
 		return v
 	}
 	return text
 }
 
 // convert gives a value the variable's type. Numbers become texts as they are written.
-func (v *variable) convert(val cty.Value) (cty.Value, error) {
+func (v *variable) convert(val cty.Value, budget *Budget) (cty.Value, error) {
 	plain, _ := val.Unmark()
 	if v.typ == cty.String {
 		val = written.Text(val)
 	}
 	if v.defaults != nil && !plain.IsNull() {
 		val, _ = val.UnmarkDeep()
-		val = v.defaults.Apply(val)
+		var err error
+		if val, err = budget.WithDefaults(val, v.defaults); err != nil {
+			return cty.NilVal, err
+		}
 	}
-	out, err := convert.Convert(val, v.typ)
+	out, err := budget.Convert(val, v.typ)
 	return written.Texts(out), err
 }
 

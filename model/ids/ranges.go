@@ -31,7 +31,14 @@ func (r Range) String() string {
 
 // Contains reports whether n lies in the range.
 func (r Range) Contains(n int) bool {
-	return slices.ContainsFunc(r, func(s Span) bool { return n >= s.Min && n <= s.Max })
+	rest := r.from(n)
+	return len(rest) > 0 && rest[0].Min <= n
+}
+
+// from returns the spans that end at n or later.
+func (r Range) from(n int) Range {
+	i, _ := slices.BinarySearchFunc(r, n, func(s Span, n int) int { return s.Max - n })
+	return r[i:]
 }
 
 // Size returns how many numbers the range has.
@@ -44,10 +51,8 @@ func (r Range) Size() (n int) {
 
 // After returns the number of the range that follows n. After the last comes the first.
 func (r Range) After(n int) int {
-	for _, s := range r {
-		if n < s.Max {
-			return max(n+1, s.Min)
-		}
+	if rest := r.from(n + 1); len(rest) > 0 {
+		return max(n+1, rest[0].Min)
 	}
 	if len(r) == 0 {
 		return 0
@@ -58,7 +63,7 @@ func (r Range) After(n int) int {
 // Overlaps reports whether two ranges share a number.
 func (r Range) Overlaps(o Range) bool {
 	for _, s := range r {
-		if slices.ContainsFunc(o, func(x Span) bool { return s.Min <= x.Max && x.Min <= s.Max }) {
+		if rest := o.from(s.Min); len(rest) > 0 && rest[0].Min <= s.Max {
 			return true
 		}
 	}
@@ -82,11 +87,14 @@ func Parse(text string, highest int) (r Range, problem, hint string) {
 			return nil, fmt.Sprintf("the range %q ends before it begins", text), fmt.Sprintf(`Write the lower number first: "%d-%d".`, next.Max, next.Min)
 		case next.Min < 1 || next.Max > highest:
 			return nil, fmt.Sprintf("the range %q is out of bounds", text), fmt.Sprintf("Stay between 1 and %d.", highest)
-		case r.Overlaps(Range{next}):
-			return nil, fmt.Sprintf("the range %q has %v twice", text, next), "Write each number once."
 		}
 		r = append(r, next)
 	}
 	slices.SortFunc(r, func(a, b Span) int { return a.Min - b.Min })
+	for i := 1; i < len(r); i++ {
+		if r[i].Min <= r[i-1].Max {
+			return nil, fmt.Sprintf("the range %q has %v twice", text, r[i]), "Write each number once."
+		}
+	}
 	return r, "", ""
 }

@@ -89,6 +89,7 @@ type composer struct {
 	secrets   config.Secrets
 	warnings  []string
 	diags     config.Diagnostics
+	used      usage
 }
 
 // serviceOn names a service on a node.
@@ -100,12 +101,13 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	n := len(in.Model.Services)
 	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[string]*state.InstanceSpec, n),
 		settled: make(map[string]map[string]string, n), secrets: secretsOf(in.State, in.System, in.Adapt)}
+	c.used = usage{steps: config.Budget{Unlimited: in.Adapt}, processes: map[string]int{}}
 	c.choose()
 	c.checkNodes()
 	c.checkTypes()
 	c.lookUpNodes()
 	if c.diags.HasErrors() {
-		return Manifest{}, c.diags
+		return Manifest{}, c.problems()
 	}
 	c.recall()
 	warnings, diags := c.in.changeSchemas(c.services)
@@ -116,14 +118,16 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	c.numbers = newAllotter(in.State, func(r state.Reservation) bool { return r.System == in.System })
 	c.reserve()
 	if c.diags.HasErrors() {
-		return Manifest{}, c.diags
+		return Manifest{}, c.problems()
 	}
 	services := dependenciesFirst(c.services)
 	for _, s := range services {
-		c.resolve(s)
+		if c.resolve(s); c.hopeless() {
+			return Manifest{}, c.problems()
+		}
 	}
 	c.wake(services)
-	return c.manifest(), c.diags
+	return c.manifest(), c.problems()
 }
 
 func (c *composer) lookUpNodes() {
@@ -168,13 +172,13 @@ func (c *composer) checkNodes() {
 	slices.Sort(names)
 	for _, d := range c.in.Model.Nodes {
 		c.decls[d.Name] = d
-		if !slices.Contains(names, d.Name) && !c.in.Adapt {
+		if !c.in.Adapt && !c.hopeless() && !slices.Contains(names, d.Name) {
 			c.fail(d.Range, fmt.Sprintf("node %q is not a member of the cluster", d.Name), nodeHint(d.Name, names))
 		}
 	}
 	for _, service := range state.SortedKeys(c.in.Model.Distribution.Pin) {
 		for _, name := range c.in.Model.Distribution.Pin[service] {
-			if !slices.Contains(names, name) && !c.in.Adapt {
+			if !c.in.Adapt && !c.hopeless() && !slices.Contains(names, name) {
 				c.fail(c.in.Model.Distribution.PinRange[service], fmt.Sprintf("service %q is pinned to node %q, which is not a member of the cluster", service, name), nodeHint(name, names))
 			}
 		}
@@ -283,6 +287,9 @@ func (c *composer) resolve(s *config.Service) {
 		return
 	}
 	for _, node := range c.where[s.Name] {
+		if c.hopeless() {
+			return
+		}
 		deps := c.dependencies(s, node)
 		r := state.InstanceSpec{System: c.in.System, Service: s.Name, Node: node, Container: s.Type, Spec: c.spec(s, node),
 			DependsOn: namesOf(deps, keyOf), After: slices.Clone(s.ActivatesAfter), Needs: s.Needs}
@@ -312,6 +319,7 @@ func (c *composer) resolve(s *config.Service) {
 			r.Key = c.key(r)
 		}
 		r.Halted = c.halted(r)
+		c.checkLimits(s, r)
 		c.instances[s.Name][node] = &r
 	}
 }
@@ -412,7 +420,7 @@ func (c *composer) scope(s *config.Service, node string) config.Scope {
 	n := c.in.State.Nodes.At(node)
 	ports, _ := c.portNumbers(s, node)
 	sc := config.Scope{Host: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
-		Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
+		Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
 	for _, links := range []map[string]string{s.ConnectsTo, s.DependsOn} {
 		for alias, target := range links {
 			sc.Deps[alias] = c.depScopes(s.Name, target, node)

@@ -33,6 +33,7 @@ func StoredModel(parse config.Parser, s *state.State, in state.Intent) (*config.
 	if len(in.Source.Files) == 0 {
 		return &config.Model{}, nil
 	}
+	parse = orDeployed(parse)
 	current, diags := parse(in.Source)
 	had := firstEditionInstances(s, in)
 	if len(had) == 0 {
@@ -44,6 +45,16 @@ func StoredModel(parse config.Parser, s *state.State, in state.Intent) (*config.
 		return current, diags
 	}
 	return first, firstDiags
+}
+
+// orDeployed returns a parser that also reads what an earlier release took without counting its steps.
+func orDeployed(parse config.Parser) config.Parser {
+	return func(src state.Source) (*config.Model, config.Diagnostics) {
+		if m, diags := parse(src); m != nil {
+			return m, diags
+		}
+		return config.Parse(src, config.Known{Modules: config.Types(), Deployed: true})
+	}
 }
 
 // firstEditionInstances returns the newest instances that each service of an intent has had; a service may be waiting for

@@ -325,7 +325,7 @@ func (l *layout) assignUnits(units []int) {
 	}
 	for _, i := range units {
 		it, u := l.problem.Items[i], l.units[i]
-		if missing := it.Copies - len(l.where[u.services[0].Name]); missing > 0 && !it.Everywhere {
+		if missing := it.Copies - len(l.where[u.services[0].Name]); missing > 0 && !it.Everywhere && !l.hopeless() {
 			l.lacks(i, missing)
 		}
 	}
@@ -518,7 +518,7 @@ func (c *composer) refusal(s *config.Service, id string) string {
 		}
 	}
 	for _, k := range s.Constraints {
-		if why := violated(k, info); why != "" {
+		if why := violated(k, info, &c.used.steps); why != "" {
 			return why
 		}
 	}

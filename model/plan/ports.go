@@ -29,12 +29,13 @@ type allotter struct {
 	some     map[string]map[int]string // by resource: private or fixed on any node, with one of the holders
 	taken    map[string][]int          // by node: ports that other programs have bound
 	counters state.Table[int]
-	moved    map[string]int // counters that changed
+	moved    map[string]int  // counters that changed
+	usedUp   map[string]bool // by counter: its range has no free number, which was reported
 }
 
 func newAllotter(s *state.State, ignore func(state.Reservation) bool) *allotter {
 	a := &allotter{shared: map[string]map[int]string{}, fixed: map[string]map[int]string{}, node: map[string]map[int]string{},
-		some: map[string]map[int]string{}, taken: map[string][]int{}, counters: s.Counters, moved: map[string]int{}}
+		some: map[string]map[int]string{}, taken: map[string][]int{}, counters: s.Counters, moved: map[string]int{}, usedUp: map[string]bool{}}
 	for id, n := range s.Nodes.All() {
 		if len(n.Taken) > 0 {
 			a.taken[id] = n.Taken
@@ -116,13 +117,15 @@ func (a *allotter) next(r state.Reservation, within ids.Range, before int) (int,
 	if !ok {
 		n = within.After(before)
 	}
-	for range within.Size() {
+	for first := n; len(within) > 0; {
 		_, fixed := a.fixed[r.Resource][n] // fixed on any node; keepNumbers still keeps an earlier allocation
 		if _, taken := a.takenFor(r, n); !taken && !fixed && !a.strangerHas(r, n, maps.Keys(a.taken)) {
 			a.moved[counter] = n
 			return n, true
 		}
-		n = within.After(n)
+		if n = within.After(n); n == first {
+			break
+		}
 	}
 	return 0, false
 }
@@ -383,18 +386,22 @@ func (c *composer) assign(s *config.Service, r state.Reservation) {
 		c.take(r)
 		return
 	}
+	if c.numbers.usedUp[r.Counter()] || c.hopeless() {
+		return
+	}
 	last := c.in.Model.IDs[r.Resource].Last
 	if r.Scope == state.PortPrivate {
 		last = c.in.Model.IDs[r.Resource].LastOn[c.in.State.NodeName(r.Node)]
 	}
 	n, ok := c.numbers.next(r, c.in.rangeOf(r), last)
-	c.assigned(s, r, n, ok, portRange(s, r.Name))
+	c.assigned(s, r, n, ok)
 }
 
-func (c *composer) assigned(s *config.Service, r state.Reservation, n int, ok bool, where hcl.Range) {
+func (c *composer) assigned(s *config.Service, r state.Reservation, n int, ok bool) {
 	if !ok {
+		c.numbers.usedUp[r.Counter()] = true
 		rng := c.in.rangeOf(r)
-		c.fail(where, fmt.Sprintf("the %s %s of %v are used up, by %s", r.Scope, r.Resource, rng, c.numbers.holders(r, rng)),
+		c.fail(portRange(s, r.Name), fmt.Sprintf("the %s %s of %v are used up, by %s", r.Scope, r.Resource, rng, c.numbers.holders(r, rng)),
 			fmt.Sprintf("Widen the range, ids %q { %s = ... }, or undeploy one of these.", r.Resource, r.Scope))
 		return
 	}

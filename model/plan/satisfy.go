@@ -14,9 +14,9 @@ import (
 
 // violated returns why a node does not satisfy a constraint; "" if it does. A node without the attribute satisfies none but
 // != and is_not_set.
-func violated(k *config.Constraint, n NodeInfo) string {
+func violated(k *config.Constraint, n NodeInfo, budget *config.Budget) string {
 	if k.Expr != nil {
-		return exprViolated(k, n)
+		return exprViolated(k, n, budget)
 	}
 	v, has := n.Attributes[k.Attribute]
 	if k.Operator == config.OpNotSet || !has && k.Operator == config.OpNotEqual {
@@ -70,9 +70,9 @@ func compares(k *config.Constraint, text, why string) (bool, string) {
 	return have >= want, why
 }
 
-func exprViolated(k *config.Constraint, n NodeInfo) string {
+func exprViolated(k *config.Constraint, n NodeInfo, budget *config.Budget) string {
 	holds, known := false, false
-	scope := config.Scope{Node: n.Name, NodeAttrs: plain(n.Attributes)}
+	scope := config.Scope{Node: n.Name, NodeAttrs: plain(n.Attributes), Budget: budget}
 	diags := config.Evaluate(k.Expr, scope, func(ctx *hcl.EvalContext, rep *config.Reporter) {
 		if v, ok := config.ValueOf(k.Expr, ctx, rep); ok && !v.IsNull() && v.IsKnown() && v.Type() == cty.Bool {
 			holds, known = v.True(), true

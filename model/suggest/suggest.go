@@ -3,6 +3,7 @@ package suggest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -17,11 +18,12 @@ func Name(name string, from []string) string {
 		return ""
 	}
 	best, bestDistance := "", allowedDistance(name)+1
+	folded := fold(name)
 	for _, f := range from {
 		if d := utf8.RuneCountInString(f) - utf8.RuneCountInString(name); d > bestDistance || -d > bestDistance || f == name {
 			continue
 		}
-		d := editDistance(fold(name), fold(f))
+		d := editDistance(folded, fold(f), bestDistance)
 		if d < bestDistance || d == bestDistance && best != "" && f < best {
 			best, bestDistance = f, d
 		}
@@ -48,8 +50,17 @@ func fold(s string) []rune {
 }
 
 // editDistance counts inserted, removed and replaced characters, and neighbours that changed places.
-func editDistance(a, b []rune) int {
-	before, last, inst := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+// It stops counting above limit.
+func editDistance(a, b []rune, limit int) int {
+	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
+		a, b = a[1:], b[1:]
+	}
+	for len(a) > 0 && len(b) > 0 && a[len(a)-1] == b[len(b)-1] {
+		a, b = a[:len(a)-1], b[:len(b)-1]
+	}
+	n := len(b) + 1
+	rows := make([]int, 3*n)
+	before, last, inst := rows[:n], rows[n:2*n], rows[2*n:]
 	for j := range last {
 		last[j] = j
 	}
@@ -64,6 +75,9 @@ func editDistance(a, b []rune) int {
 			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
 				inst[j] = min(inst[j], before[j-2]+1)
 			}
+		}
+		if slices.Min(inst) > limit {
+			return limit + 1
 		}
 		before, last, inst = last, inst, before
 	}

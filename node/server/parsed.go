@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -32,7 +31,7 @@ type parsing struct {
 	diags  config.Diagnostics
 }
 
-// ParseModel is config.ParseKnown on all processors, called once for each content. Callers must not change the model.
+// ParseModel is config.ParseKnown, called once for each content. Callers must not change the model.
 func ParseModel(src state.Source) (*config.Model, config.Diagnostics) {
 	sum, size := sourceSum(src)
 	parsed.Lock()
@@ -43,7 +42,7 @@ func ParseModel(src state.Source) (*config.Model, config.Diagnostics) {
 		p = parsed.last[i]
 		parsed.last = slices.Delete(parsed.last, i, i+1)
 	} else {
-		p.model, p.diags = config.Parse(src, config.Known{Modules: config.Types(), Each: wait.Each})
+		p.model, p.diags = config.ParseKnown(src)
 	}
 	parsed.last = append(parsed.last, p)
 	total := 0

@@ -2,9 +2,11 @@
 package diagnostic
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/isonomia-mesh/isonomia/model/screen"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -116,7 +118,9 @@ func (w *textWriter) snippet(r Range, color string) {
 	if !ok {
 		return
 	}
-	cells := screen.Characters(line)
+	line, skipped := around(line, r.Column)
+	r.Column, r.EndColumn = r.Column-skipped, r.EndColumn-skipped
+	cells := screen.Characters(string(line))
 	from := min(max(r.Column-1, 0), len(cells))
 	to := len(cells)
 	if r.EndColumn > r.Column {
@@ -127,6 +131,17 @@ func (w *textWriter) snippet(r Range, color string) {
 	w.out.WriteString(w.paint("2", number+" |") + " " + strings.Join(cells, "") + "\n")
 	w.out.WriteString(w.paint("2", "      |") + strings.Repeat(" ", screen.Columns(cells[:from])+1) +
 		w.paint(color, strings.Repeat("^", max(1, screen.Columns(cells[from:to])))) + "\n")
+}
+
+// around returns the part of a line near a column, and how many characters come before it. A generated model may be
+// one line of megabytes.
+func around(line []byte, column int) (part []byte, skipped int) {
+	const reach = 1000 // characters: more than a window shows
+	for ; skipped < column-reach && len(line) > 0; skipped++ {
+		_, size := utf8.DecodeRune(line)
+		line = line[size:]
+	}
+	return line[:min(len(line), 2*reach*utf8.UTFMax)], skipped
 }
 
 // window cuts a line to the width, and keeps the start of the marked part visible.
@@ -140,8 +155,8 @@ func (w *textWriter) window(cells []string, from, to int) ([]string, int, int) {
 	}
 	start := 0
 	if screen.Columns(cells[:from]) > room*2/3 {
-		for start < from && screen.Columns(cells[start:from]) > room/3 {
-			start++
+		for start = from; start > 0 && screen.Columns(cells[start-1:from]) <= room/3; {
+			start--
 		}
 	}
 	end, used := start, 0
@@ -186,17 +201,17 @@ func (w *textWriter) paint(code, s string) string {
 }
 
 // sourceLine returns a line by its number from 1, without its end.
-func sourceLine(file []byte, number int) (string, bool) {
-	rest := string(file)
+func sourceLine(file []byte, number int) ([]byte, bool) {
+	rest := file
 	for n := 1; number > 0; n++ {
-		line, after, more := strings.Cut(rest, "\n")
+		line, after, more := bytes.Cut(rest, []byte("\n"))
 		if n == number {
-			return strings.TrimSuffix(line, "\r"), file != nil
+			return bytes.TrimSuffix(line, []byte("\r")), file != nil
 		}
 		if !more {
 			break
 		}
 		rest = after
 	}
-	return "", false
+	return nil, false
 }

@@ -2,12 +2,15 @@
 package limits
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
 )
 
 // Excess describes an exceeded limit, with its position and a hint.
@@ -26,45 +29,29 @@ const (
 	maxDepth     = 40  // brackets, blocks and templates inside each other
 	maxOperators = 500 // operators and steps of one expression, in all brackets that are open
 	maxNumber    = 40  // characters of a number
+
+	// The library joins the lines of a string one by one, and copies all earlier ones each time.
+	maxLineBytes = 5_000_000_000 // lines of a string times its bytes; a $ or % counts as two lines
 )
 
 // level is an open bracket, block or template.
 type level struct {
-	operators int
-	lines     bool // a line end separates: in a block or an object, not in brackets or "for"
-	opened    bool // nothing but line ends was seen in it
+	operators     int
+	pieces, bytes int  // of a string
+	lines         bool // a line end separates: in a block or an object, not in brackets or "for"
+	opened        bool // nothing but line ends was seen in it
 }
 
-// Text checks a text as Tokens does. The scan is half of the cost of parsing. So it is skipped if the text has too few
-// brackets, operators and digits to exceed a limit.
+// Text checks a text as Tokens does.
+//
+// Deprecated: parse with package syntax, which checks more.
 func Text(text []byte, file string, start hcl.Pos) *Excess {
-	if small(text) {
-		return nil
-	}
 	tokens, _ := hclsyntax.LexConfig(text, file, start)
 	return Tokens(tokens)
 }
 
-func small(text []byte) bool {
-	levels, operators, number := 1, 0, 0 // at most; number is the length of what may be one
-	for _, c := range text {
-		digit := '0' <= c && c <= '9'
-		switch {
-		case number > 0 && c|0x20 == 'e', number == maxNumber:
-			return false
-		case digit, number > 0 && c == '.':
-			number++
-		default:
-			number = 0
-		}
-		switch {
-		case c == '{' || c == '[' || c == '(' || c == '"' || c == '<':
-			levels, operators = levels+1, operators+1
-		case !digit && c != ' ' && (c|0x20 < 'a' || c|0x20 > 'z'):
-			operators++
-		}
-	}
-	return levels <= maxDepth && operators <= maxOperators
+func tooDeep(at hcl.Range) *Excess {
+	return excess(at, "Split it up, or write it more simply.", "the nesting is too deep here: more than %d levels", maxDepth)
 }
 
 // Tokens refuses deep nesting, and numbers with enormous exponents.
@@ -87,8 +74,8 @@ func Tokens(tokens hclsyntax.Tokens) *Excess {
 			}
 		case hclsyntax.TokenComma:
 			top.operators, sum = 0, sum-top.operators
-		case hclsyntax.TokenNewline:
-			if top.lines {
+		case hclsyntax.TokenNewline, hclsyntax.TokenComment:
+			if top.lines && (t.Type == hclsyntax.TokenNewline || bytes.HasSuffix(t.Bytes, []byte("\n"))) {
 				top.operators, sum = 0, sum-top.operators
 			}
 		case hclsyntax.TokenIdent:
@@ -100,15 +87,19 @@ func Tokens(tokens hclsyntax.Tokens) *Excess {
 			if too := checkNumber(string(t.Bytes), t.Range); too != nil {
 				return too
 			}
-		case hclsyntax.TokenQuotedLit, hclsyntax.TokenStringLit, hclsyntax.TokenComment, hclsyntax.TokenEOF:
+		case hclsyntax.TokenQuotedLit, hclsyntax.TokenStringLit:
+			if top.pieces, top.bytes = top.pieces+1, top.bytes+len(t.Bytes); int64(top.pieces)*int64(top.bytes) > maxLineBytes {
+				return excess(t.Range, "Read it with file(), or put it into a package.", "the string is too long here: its lines times its bytes are more than %d", int64(maxLineBytes))
+			}
+		case hclsyntax.TokenEOF:
 		default:
 			top.operators, sum = top.operators+1, sum+1
 		}
-		if len(levels) > maxDepth {
-			return excess(t.Range, "Split it up, or write it more simply.", "the nesting is too deep here")
+		if len(levels)-1 > maxDepth {
+			return tooDeep(t.Range)
 		}
 		if sum > maxOperators {
-			return excess(t.Range, "Split it up, or write it more simply.", "the expression is too long here")
+			return excess(t.Range, "Split it up, or write it more simply.", "the expression is too long here: more than %d operators", maxOperators)
 		}
 	}
 	return nil
@@ -119,7 +110,7 @@ func checkNumber(text string, at hcl.Range) *Excess {
 	if len(text) <= maxNumber && len(strings.TrimLeft(exponent, "+-")) <= 2 {
 		return nil
 	}
-	return excess(at, "Write a number that a program would understand.", "the number is too long")
+	return excess(at, "Write a number that a program would understand.", "the number is too long: more than %d characters, or an exponent above 99", maxNumber)
 }
 
 // JSON does for the JSON form what Tokens does for the native one. Templates in its strings are checked
@@ -160,7 +151,7 @@ func JSON(text []byte, file string) *Excess {
 			}
 		}
 		if depth > maxDepth {
-			return excess(at, "Split it up, or write it more simply.", "the nesting is too deep here")
+			return tooDeep(at)
 		}
 	}
 	return nil
@@ -398,7 +389,10 @@ func literalText(e *hclsyntax.FunctionCallExpr) (string, bool) {
 	if !ok || !t.IsStringLiteral() {
 		return "", false
 	}
-	v, _ := t.Value(nil)
+	v, _ := new(eval.Budget).Evaluate(t, nil)
+	if v, _ = v.Unmark(); !v.IsKnown() {
+		return "", false
+	}
 	return v.AsString(), true
 }
 

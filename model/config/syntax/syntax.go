@@ -1,101 +1,160 @@
-// Package syntax parses the native syntax of HCL, and enforces the limits of package limits.
+// Package syntax is the only entrance to HCL's parsers. It enforces the limits of package limits before they run.
 package syntax
 
 import (
-	"bytes"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/hashicorp/hcl/v2/hclwrite"
+	hcljson "github.com/hashicorp/hcl/v2/json"
 
+	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 )
 
-// Each calls do for 0 to n-1, perhaps concurrently, and returns when all calls have returned. A nil Each calls them in sequence.
+// maxText bounds one text, in bytes.
+const maxText = 4 << 20
+
+// Each calls do for 0 to n-1, perhaps concurrently, and returns when all calls have returned.
+//
+// Deprecated: it is never called.
 type Each func(n int, do func(i int))
 
-func (each Each) run(n int, do func(i int)) {
-	if each != nil {
-		each(n, do)
-		return
-	}
-	for i := range n {
-		do(i)
-	}
-}
-
 // Parse parses a file, and marks its numbers with their spelling (see package written). If the text exceeds a limit, the file is nil.
-func Parse(text []byte, name string, each Each) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
-	if body := inPieces(text, name, each); body != nil {
-		return &hcl.File{Body: body, Bytes: text}, nil, nil
-	}
-	return parse(text, name, piece{hcl.InitialPos, len(text)})
-}
-
-// piece is a part of a text.
-type piece struct {
-	start hcl.Pos
-	end   int
-}
-
-func parse(text []byte, name string, p piece) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
-	part := text[p.start.Byte:p.end]
-	if too := limits.Text(part, name, p.start); too != nil {
-		return nil, nil, too
-	}
-	f, diags := hclsyntax.ParseConfig(part, name, p.start)
-	if !diags.HasErrors() {
+func Parse(text []byte, name string, _ Each) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
+	f, diags, too := File(text, name)
+	if too == nil && !diags.HasErrors() {
 		written.Numbers(f.Body.(*hclsyntax.Body), text)
 	}
-	return f, diags, nil
+	return f, diags, too
 }
 
-// cut splits a text after each line with only a closing brace. A wrong cut, inside a string, comment or block, gives a piece with errors.
-func cut(text []byte) (pieces []piece) {
-	const blockEnd = "\n}\n"
-	for at := hcl.InitialPos; at.Byte < len(text); {
-		end := len(text)
-		if i := bytes.Index(text[at.Byte:], []byte(blockEnd)); i >= 0 {
-			end = at.Byte + i + len(blockEnd)
-		}
-		pieces = append(pieces, piece{at, end})
-		at = hcl.Pos{Line: at.Line + bytes.Count(text[at.Byte:end], []byte("\n")), Column: 1, Byte: end}
-	}
-	return pieces
+// File parses a file in the native syntax. If the text exceeds a limit, the file is nil.
+func File(text []byte, name string) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
+	return parse(text, name, hcl.InitialPos, hclsyntax.LexConfig, inBody, hclsyntax.ParseConfig)
 }
 
-// inPieces parses a text piece by piece. HCL's tokens take a hundred times the size of their text, and those of one piece
-// fit into the CPU cache. It returns nil if any piece has a diagnostic: only the whole text gives the right message.
-func inPieces(text []byte, name string, each Each) *hclsyntax.Body {
-	pieces := cut(text)
-	if len(pieces) < 2 || bytes.Contains(text, []byte("\ufeff")) { // the library skips a byte order mark at the start of each piece
+// Tokens returns those of a file in the native syntax; none if it is not safe to parse.
+func Tokens(text []byte) hclsyntax.Tokens {
+	if !isSafe(text) {
 		return nil
 	}
-	bodies := make([]*hclsyntax.Body, len(pieces))
-	each.run(len(pieces), func(i int) {
-		defer func() { _ = recover() }() // the whole text panics again, where the caller can recover
-		if f, diags, too := parse(text, name, pieces[i]); too == nil && len(diags) == 0 {
-			bodies[i] = f.Body.(*hclsyntax.Body)
+	tokens, _ := hclsyntax.LexConfig(text, "", hcl.InitialPos) // the parser reports errors
+	return tokens
+}
+
+func isSafe(text []byte) bool {
+	safe, too := scan(text, "", hcl.InitialPos, hclsyntax.LexConfig, inBody)
+	return too == nil && len(safe) == len(text)
+}
+
+// Expression is File for a single expression.
+func Expression(text []byte, name string, start hcl.Pos) (hclsyntax.Expression, hcl.Diagnostics, *limits.Excess) {
+	return parse(text, name, start, lexExpression, inBrackets, hclsyntax.ParseExpression)
+}
+
+// lexExpression leaves out line ends outside of all brackets. Unlike those of a file, they do not end an expression.
+func lexExpression(text []byte, name string, start hcl.Pos) (hclsyntax.Tokens, hcl.Diagnostics) {
+	tokens, diags := hclsyntax.LexExpression(text, name, start)
+	kept, braces := tokens[:0], 0
+	for _, t := range tokens {
+		switch {
+		case t.Type == hclsyntax.TokenOBrace:
+			braces++
+		case t.Type == hclsyntax.TokenCBrace:
+			braces--
+		case braces <= 0 && endsLine(t):
+			continue
 		}
-	})
-	whole := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, Blocks: hclsyntax.Blocks{}}
-	for i, b := range bodies {
-		if b == nil {
-			return nil
-		}
-		for name, a := range b.Attributes {
-			if whole.Attributes[name] != nil {
-				return nil
-			}
-			whole.Attributes[name] = a
-		}
-		if i == 0 {
-			whole.SrcRange = b.SrcRange
-		}
-		whole.Blocks, whole.SrcRange.End, whole.EndRange = append(whole.Blocks, b.Blocks...), b.SrcRange.End, b.EndRange
+		kept = append(kept, t)
 	}
-	return whole
+	return kept, diags
+}
+
+// Template is File for a text with ${...} and %{...}.
+func Template(text []byte, name string, start hcl.Pos) (hclsyntax.Expression, hcl.Diagnostics, *limits.Excess) {
+	return parse(text, name, start, hclsyntax.LexTemplate, inBrackets, hclsyntax.ParseTemplate)
+}
+
+func parse[T any](text []byte, name string, start hcl.Pos, lex lexer, outer place,
+	parser func([]byte, string, hcl.Pos) (T, hcl.Diagnostics)) (tree T, diags hcl.Diagnostics, too *limits.Excess) {
+	safe, too := scan(text, name, start, lex, outer)
+	if too == nil {
+		tree, diags = parser(safe, name, start)
+	}
+	return tree, withoutCut(diags, len(safe) < len(text) && too == nil, name), too
+}
+
+// JSON is File for the JSON form. The templates in its strings are left to Template.
+func JSON(text []byte, name string) (*hcl.File, hcl.Diagnostics, *limits.Excess) {
+	too := checkSize(text, name)
+	if too == nil {
+		too = limits.JSON(text, name)
+	}
+	if too != nil {
+		return nil, nil, too
+	}
+	safe := text[:min(len(text), validJSON(text)+margin)]
+	f, diags := hcljson.Parse(safe, name)
+	return f, withoutCut(diags, len(safe) < len(text), name), nil
+}
+
+// withoutCut drops the errors that come from cutting a text short. One always remains: a part must not pass as the whole.
+func withoutCut(diags hcl.Diagnostics, cut bool, name string) hcl.Diagnostics {
+	if !cut {
+		return diags
+	}
+	own := slices.DeleteFunc(slices.Clone(diags), func(d *hcl.Diagnostic) bool { return strings.HasPrefix(d.Summary, "Unclosed") })
+	switch {
+	case own.HasErrors():
+		return own
+	case diags.HasErrors():
+		return diags
+	}
+	return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "Misplaced bracket or separator", Subject: startOf(name).Ptr()}}
+}
+
+func startOf(name string) hcl.Range {
+	return hcl.Range{Filename: name, Start: hcl.InitialPos, End: hcl.InitialPos}
+}
+
+func checkSize(text []byte, name string) *limits.Excess {
+	if len(text) <= maxText {
+		return nil
+	}
+	return &limits.Excess{At: startOf(name), Hint: "Put data and programs into packages.",
+		Summary: fmt.Sprintf("the text has %d bytes; the limit is %d", len(text), maxText)}
+}
+
+// Format returns a file in the usual layout. A text that is not safe to parse stays as it is.
+func Format(text []byte) []byte {
+	if !isSafe(text) {
+		return text
+	}
+	return hclwrite.Format(text)
+}
+
+// Decode reads a file of constant attributes into a struct with hcl tags. It is in the JSON form if its name ends in .json.
+func Decode(text []byte, name string, into any) error {
+	read := File
+	if strings.HasSuffix(name, ".json") {
+		read = JSON
+	}
+	f, diags, too := read(text, name)
+	if too != nil {
+		return fmt.Errorf("%s: %s", too.At, too.Summary)
+	}
+	if !diags.HasErrors() {
+		diags = new(eval.Budget).Decode(f.Body, into)
+	}
+	if diags.HasErrors() {
+		return diags
+	}
+	return nil
 }
 
 // Variables is e.Variables, but does not walk an expression that IsLiteral. The library's walk allocates for each node.

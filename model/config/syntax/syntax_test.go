@@ -1,46 +1,55 @@
 package syntax
 
 import (
-	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
-
-	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/config/limits"
 )
 
-const block = "service \"wéb\" {\n  mode = 0640 # a comment\n  env = { A = \"${self.name}\" }\n}\n"
-
-func TestBlocksAreParsedInPieces(t *testing.T) {
+// Each of these makes the library skip a bracket, or search to the end of the text.
+func TestParsersStopSoonAfterAnError(t *testing.T) {
 	t.Parallel()
-	if body := inPieces([]byte(strings.Repeat(block, 100)), "a.hcl", nil); body == nil || len(body.Blocks) != 100 {
-		t.Fatalf("got %v, want 100 blocks", body)
+	for _, x := range []struct{ head, unit string }{
+		{"a = [", "[-],"}, {"a = [", "[),"}, {"a = [", "[()],"}, {"a = [", "[a[]],"}, {"a = [", "a?,:"}, {"a = [", "[for a in],"},
+		{"", "a {\nb = { c = }\n}\n"}, {"", "a {\nb = 1 }\n"}, {"", "a {\nb { c }\n}\n"}, {"", "/* "},
+	} {
+		f, diags, too := File([]byte(x.head+strings.Repeat(x.unit, 100_000)), "a.hcl")
+		if too != nil || !diags.HasErrors() || len(f.Bytes) > 2*margin {
+			t.Errorf("%q: limit %v, errors %v", x.unit, too, diags)
+		}
+	}
+	for _, text := range []string{strings.Repeat("[},", 100_000), "[\"\u0600\",\"," + strings.Repeat("[", 100_000) + `"]`} {
+		f, diags, too := JSON([]byte(text), "a.json")
+		if too != nil || !diags.HasErrors() || len(f.Bytes) > 2*margin {
+			t.Errorf("%.10q: limit %v, errors %v", text, too, diags)
+		}
 	}
 }
 
-// FuzzPieces: pieces give the same tree as the whole text, with the same places, or none. A text that is not scanned is within the limits.
-func FuzzPieces(f *testing.F) {
-	for _, between := range []string{"", "a = 1\n", "a = 1\n" + block + "a = 2\n", "a = <<E\n}\nb {\n}\nE\n", "/*\n}\nb {\n}\n# */\n", "a {\nb {\n}\n}\n", "\ufeff", "a = {\n}\n[0]\n"} {
-		f.Add(block + between + block)
+// FuzzEntrances: what the library accepts is accepted, or exceeds a limit. What it refuses is refused.
+func FuzzEntrances(f *testing.F) {
+	for _, text := range []string{"a \"b\" in { # c\n d = [for in, if in f() : if[*].a.* if in] /* e */\n f { g = {} }\n}\n", "a = {\nfor k, v in b :\n k =>\n v...\n}\n",
+		"a = <<E\n/* %{ if b ~}${c[for]}%{ else }%{ for a in [] }%{ endfor }%{ endif }\nE\n", "[a::b(c...), {d: 1,\n e = -1,},]", "1 +\n2", "a = [-]", `{"a": ["é", 1e3]}`} {
+		f.Add(text)
 	}
-	for _, value := range []string{"1.e999", strings.Repeat("(", 40), strings.Repeat("1", 41), strings.Repeat("!", 500)} {
-		f.Add("a = " + value)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		got := inPieces([]byte(text), "a.hcl", wait.Each)
-		tokens, _ := hclsyntax.LexConfig([]byte(text), "a.hcl", hcl.InitialPos)
-		if got, want := limits.Text([]byte(text), "a.hcl", hcl.InitialPos), limits.Tokens(tokens); !reflect.DeepEqual(got, want) {
-			t.Fatalf("the text exceeds %v, its tokens %v", got, want)
+	f.Fuzz(func(t *testing.T, head string) {
+		text := []byte(head + "\n" + strings.Repeat(" ", 2*margin))
+		if _, got, too := File(text, "a"); too == nil {
+			if _, want := hclsyntax.ParseConfig(text, "a", hcl.InitialPos); got.HasErrors() != want.HasErrors() {
+				t.Errorf("as a file: %v, want %v", got, want)
+			}
 		}
-		if got == nil {
-			return
+		if _, got, too := Expression(text, "a", hcl.InitialPos); too == nil {
+			if _, want := hclsyntax.ParseExpression(text, "a", hcl.InitialPos); got.HasErrors() != want.HasErrors() {
+				t.Errorf("as an expression: %v, want %v", got, want)
+			}
 		}
-		want, diags, too := parse([]byte(text), "a.hcl", piece{hcl.InitialPos, len(text)})
-		if too != nil || len(diags) > 0 || !reflect.DeepEqual(got, want.Body) {
-			t.Fatalf("the whole text gives another result: %v, %v", too, diags)
+		if _, got, too := Template(text, "a", hcl.InitialPos); too == nil {
+			if _, want := hclsyntax.ParseTemplate(text, "a", hcl.InitialPos); got.HasErrors() != want.HasErrors() {
+				t.Errorf("as a template: %v, want %v", got, want)
+			}
 		}
 	})
 }
@@ -51,11 +60,8 @@ func FuzzLiteral(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if limits.Text([]byte(text), "a.hcl", hcl.InitialPos) != nil {
-			return
-		}
-		e, diags := hclsyntax.ParseExpression([]byte(text), "a.hcl", hcl.InitialPos)
-		if diags.HasErrors() || !IsLiteral(e) {
+		e, diags, too := Expression([]byte(text), "a.hcl", hcl.InitialPos)
+		if too != nil || diags.HasErrors() || !IsLiteral(e) {
 			return
 		}
 		if found := e.Variables(); len(found) > 0 {

@@ -59,7 +59,7 @@ func Number(literal *hclsyntax.LiteralValueExpr, source []byte) {
 
 // plain is the text that the language makes of a number.
 func plain(number cty.Value) string {
-	if n, accuracy := number.AsBigFloat().Int64(); accuracy == big.Exact && n > 0 && n <= math.MaxInt32 {
+	if n, accuracy := number.AsBigFloat().Int64(); accuracy == big.Exact && !number.AsBigFloat().Signbit() && n <= math.MaxInt32 {
 		return strconv.FormatInt(n, 10) // the library searches the shortest text of 512 bits, which takes a hundred times as long
 	}
 	text, err := convert.Convert(number, cty.String)
@@ -104,15 +104,15 @@ func Texts(v cty.Value) cty.Value {
 			}
 		}
 	case t.Equals(cty.List(cty.String)) && bare.LengthInt() > 0:
-		list := bare.AsValueSlice()
-		for i, e := range list {
-			list[i] = Texts(e.WithMarks(marks))
+		var list []cty.Value
+		for _, e := range Elements(v) {
+			list = append(list, Texts(e))
 		}
 		return cty.ListVal(list)
 	case t.Equals(cty.Map(cty.String)) && bare.LengthInt() > 0:
-		all := bare.AsValueMap()
-		for k, e := range all {
-			all[k] = Texts(e.WithMarks(marks))
+		all := map[string]cty.Value{}
+		for k, e := range Elements(v) {
+			all[k.AsString()] = Texts(e)
 		}
 		return cty.MapVal(all)
 	}

@@ -1,0 +1,105 @@
+package eval
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/ext/typeexpr"
+	"github.com/hashicorp/hcl/v2/gohcl"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty"
+	"github.com/zclconf/go-cty/cty/gocty"
+)
+
+// Type reads a type constraint. In e, it replaces the default of each optional(TYPE, DEFAULT) by its value, because the
+// library would evaluate and convert that without limits.
+func (b *Budget) Type(e hclsyntax.Expression) (cty.Type, *typeexpr.Defaults, hcl.Diagnostics) {
+	var optional []*hclsyntax.FunctionCallExpr
+	_ = hclsyntax.VisitAll(e, func(n hclsyntax.Node) hcl.Diagnostics {
+		if call, ok := n.(*hclsyntax.FunctionCallExpr); ok && call.Name == "optional" && len(call.Args) == 2 {
+			optional = append(optional, call)
+		}
+		return nil
+	})
+	for _, call := range slices.Backward(optional) { // inner ones first
+		t, _, diags := typeexpr.TypeConstraintWithDefaults(call.Args[0])
+		var v cty.Value
+		if !diags.HasErrors() {
+			v, diags = b.constant(call.Args[1], t)
+		}
+		if diags.HasErrors() {
+			return cty.DynamicPseudoType, nil, diags
+		}
+		call.Args[1] = &hclsyntax.LiteralValueExpr{Val: v, SrcRange: call.Args[1].Range()}
+	}
+	return typeexpr.TypeConstraintWithDefaults(e)
+}
+
+// constant evaluates an expression without variables and functions to a value of type t.
+func (b *Budget) constant(e hcl.Expression, t cty.Type) (cty.Value, hcl.Diagnostics) {
+	v, diags := b.Evaluate(e, nil)
+	if diags.HasErrors() {
+		return v, diags
+	}
+	v, err := b.Convert(v, t)
+	if err != nil {
+		return v, hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "Unsuitable value type", Detail: "Unsuitable value: " + err.Error(), Subject: e.Range().Ptr()}}
+	}
+	return v, nil
+}
+
+// WithDefaults is d.Apply within the limits, for a value without marks.
+func (b *Budget) WithDefaults(v cty.Value, d *typeexpr.Defaults) (out cty.Value, err error) {
+	err = b.run(func(m *meter) {
+		m.anticipateDefaults(v, d)
+		out = d.Apply(v)
+	})
+	return out, err
+}
+
+func (m *meter) anticipateDefaults(v cty.Value, d *typeexpr.Defaults) {
+	if d == nil || !present(v) || !v.CanIterateElements() {
+		return
+	}
+	if v.Type().IsCollectionType() {
+		m.spendPairs(v.LengthInt())
+	}
+	for name, fallback := range d.DefaultValues {
+		m.weigh(fallback)
+		m.anticipateDefaults(fallback, d.Children[name])
+	}
+	for key, element := range v.Elements() {
+		name := ""
+		switch {
+		case d.Type.IsObjectType():
+			name = text(key)
+		case d.Type.IsTupleType():
+			name = Key(key)
+		}
+		m.anticipateDefaults(element, d.Children[name])
+	}
+}
+
+// Decode is gohcl.DecodeBody within the limits, for a pointer to a struct whose fields are all attributes.
+func (b *Budget) Decode(body hcl.Body, into any) hcl.Diagnostics {
+	schema, _ := gohcl.ImpliedBodySchema(into)
+	content, diags := body.Content(schema)
+	for field, target := range reflect.ValueOf(into).Elem().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("hcl"), ",")
+		a := content.Attributes[name]
+		if a == nil || diags.HasErrors() {
+			continue
+		}
+		t, err := gocty.ImpliedType(target.Interface())
+		if err != nil {
+			return diagnose(err, a.Range)
+		}
+		var v cty.Value
+		if v, diags = b.constant(a.Expr, t); !diags.HasErrors() {
+			diags = gohcl.DecodeExpression(hcl.StaticExpr(v, a.Expr.Range()), nil, target.Addr().Interface())
+		}
+	}
+	return diags
+}

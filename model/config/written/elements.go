@@ -1,0 +1,53 @@
+package written
+
+import (
+	"iter"
+	"maps"
+	"strings"
+
+	"github.com/zclconf/go-cty/cty"
+)
+
+// Elements returns the keys and elements of a known list or map. A function moves the marks of all elements to its
+// result; here each element gets back only those that can spell it, or a long list would take quadratic time.
+func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
+	bare, marks := v.Unmark()
+	if len(marks) == 0 {
+		return bare.Elements()
+	}
+	spellings := map[string]cty.ValueMarks{} // by digits
+	for m := range marks {
+		text, _ := m.(as)
+		if number, err := cty.ParseNumberVal(string(text)); err == nil {
+			key := digits(number)
+			if spellings[key] == nil {
+				spellings[key] = cty.ValueMarks{}
+			}
+			spellings[key][m] = struct{}{}
+		}
+	}
+	return func(yield func(key, element cty.Value) bool) {
+		for key, element := range bare.Elements() {
+			own := cty.ValueMarks{}
+			for _, part := range cty.DeepValues(element) {
+				maps.Copy(own, spellings[digits(part)])
+			}
+			if !yield(key, element.WithMarks(own)) {
+				return
+			}
+		}
+	}
+}
+
+// digits returns a number or a string without its sign, and "" for other values.
+func digits(v cty.Value) string {
+	v, _ = v.Unmark()
+	switch {
+	case v.IsNull() || !v.IsKnown():
+	case v.Type() == cty.Number:
+		return strings.TrimPrefix(plain(v), "-")
+	case v.Type() == cty.String:
+		return strings.TrimPrefix(v.AsString(), "-")
+	}
+	return ""
+}
