@@ -51,7 +51,7 @@ func (frozen) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 func (frozen) IsLeader() bool                   { return true }
 func (frozen) Leader() string                   { return "" }
 
-// gets returns what a node gives to the ghost: "State", "a token".
+// gets returns what a node gives to the ghost: "State", "a snapshot" of notes, "a token".
 func (g ghost) gets(t *testing.T, from *testNode) (got []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -65,11 +65,19 @@ func (g ghost) gets(t *testing.T, from *testNode) (got []string) {
 	defer m.Close()
 	c := peer.New(m.Dial)
 	defer c.Close()
+	return given(ctx, c, from)
+}
+
+// given returns what a node gives to a client of the mesh.
+func given(ctx context.Context, c *peer.Client, from *testNode) (got []string) {
 	if resp, err := c.Blob(ctx, from.id.ID, http.MethodGet, "/journal", nil); err == nil {
 		if b, _ := io.ReadAll(resp.Body); len(b) > 0 {
 			got = append(got, "State")
 		}
 		resp.Body.Close()
+	}
+	if b, err := c.Call(ctx, from.id.ID, http.MethodGet, "/v1/snapshots/archive?service=notes", nil); err == nil && strings.Contains(string(b), "database.sqlite") {
+		got = append(got, "a snapshot")
 	}
 	if b, err := c.Call(ctx, from.id.ID, http.MethodPost, "/v1/tokens", []byte(`{}`)); err == nil && strings.Contains(string(b), "iso2") {
 		got = append(got, "a token")
@@ -82,6 +90,10 @@ func (g ghost) gets(t *testing.T, from *testNode) (got []string) {
 func TestRemovedNode(t *testing.T) {
 	t.Parallel()
 	n1 := startNode(t, "n1", nil)
+	n1.deploy(`service "notes" { type = "sqlite-database" }`, nil)
+	if _, err := n1.TakeSnapshot(t.Context(), api.SnapshotRequest{Service: "notes"}); err != nil {
+		t.Fatal(err)
+	}
 	n2, n3 := startNode(t, "n2", n1), startNode(t, "n3", n1)
 	await(t, 60*time.Second, func() string {
 		if s := n3.fsm.State(); s.Cluster.Sealed[n3.id.ID] == nil || s.Version < 3 || len(server.Voters(n1.fsm)) != 3 {
@@ -93,6 +105,9 @@ func TestRemovedNode(t *testing.T) {
 	itself, forged := ghost{n3.id, [][]byte{chain.Leaf, chain.CA}, oldKey}, forge(t, n3.id, copied, oldKey)
 	if got := forged.gets(t, n1); !slices.Contains(got, "State") {
 		t.Fatalf("a member of the CA gets %v: what follows proves nothing", got)
+	}
+	if got := given(t.Context(), n3.peers, n1); len(got) != 3 {
+		t.Fatalf("a manager gets only %v: what follows proves nothing", got)
 	}
 	unused, err := n1.CreateToken(t.Context(), api.TokenRequest{})
 	if err != nil {
@@ -133,6 +148,11 @@ func TestRemovedNode(t *testing.T) {
 		}
 		return ""
 	})
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	if _, err := n3.CreateToken(ctx, api.TokenRequest{}); err == nil {
+		t.Error("its own console still creates tokens")
+	}
 	startNode(t, "n4", n2)
 }
 

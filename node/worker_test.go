@@ -53,6 +53,11 @@ func TestWorkerDecidesNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 
+	own := n1.fsm.State().Nodes.At(w.id.ID)
+	res, err := w.fsm.Propose(ctx, state.UpdateNode{ID: own.ID, Host: own.Host, Attributes: own.Attributes, Version: own.Version, StateMax: own.StateMax})
+	if err != nil || res[0].Err() != nil {
+		t.Errorf("where it is itself: %+v, %v", res, err)
+	}
 	other := n1.fsm.State().Nodes.At(n1.id.ID)
 	for what, cmd := range map[string]state.Command{
 		"where another node is": state.UpdateNode{ID: other.ID, Host: "127.0.0.66", Attributes: other.Attributes, StateMax: other.StateMax},
