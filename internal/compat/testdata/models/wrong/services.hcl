@@ -1,0 +1,1 @@
+service "app" { type = "unheard-of" }
