@@ -59,7 +59,7 @@ func parseSource(src state.Source, known Known) (*Model, Diagnostics) {
 	if p.failed() {
 		return nil, p.templates.hint(p.rep.Result())
 	}
-	return p.model, p.rep.Result()
+	return p.model, append(p.rep.Result(), p.read.verbatim...)
 }
 
 // parser turns one Source into a Model.

@@ -58,6 +58,7 @@ func (n *named) text(call *hclsyntax.FunctionCallExpr) hclsyntax.Expression {
 		return nothing
 	}
 	if call.Name == "file" {
+		n.read.noteVerbatim(content, call.Range())
 		return n.literal(cty.StringVal(string(content)), call.Range())
 	}
 	if slices.Contains(n.filling, name) || len(n.filling) == maxTextDepth {
@@ -102,6 +103,20 @@ func (n *named) template(name string, content []byte) parsedTemplate {
 	}
 	n.parsed[name] = t
 	return t
+}
+
+// noteVerbatim warns of a text in which the function file passes on bytes that an editor does not show.
+func (r *reader) noteVerbatim(content []byte, at hcl.Range) {
+	what := "a byte order mark"
+	if !bytes.HasPrefix(content, []byte("\ufeff")) {
+		if what = "CRLF line ends"; !bytes.Contains(content, []byte("\r\n")) {
+			return
+		}
+	}
+	if len(r.verbatim) < maxDiagnostics {
+		r.verbatim = append(r.verbatim, Diagnostic{Severity: SeverityWarning, Summary: "the file has " + what + ", which file() passes on", Subject: toRange(at),
+			Hint: "If that is not meant, save it as UTF-8 without a mark and with LF line ends, or use template()."})
+	}
 }
 
 // content returns the file that a call names.
