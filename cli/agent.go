@@ -33,6 +33,7 @@ type agentFlags struct {
 	allowRoot                           bool
 	allowCapabilities, allowPaths       []string
 	backWithin                          time.Duration
+	serviceLog                          node.ServiceLog
 }
 
 func newAgentCommand(c *console) *cobra.Command {
@@ -64,7 +65,7 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.data, "data", node.DefaultDir(), "`DIR` for the node's data")
 	flags.StringVar(&f.bind, "bind", "0.0.0.0:7878", "`HOST:PORT` to listen on, UDP")
 	flags.StringVar(&f.advertise, "advertise", "", "`HOST:PORT` at which other nodes reach this one (default: the address of the default route)")
-	flags.StringVar(&f.name, "name", "", "`NAME` of the node (default: the host name)")
+	flags.StringVar(&f.name, "name", "", "`NAME` under which the node joins; it cannot be changed later (default: the host name)")
 	flags.StringVar(&f.config, "config", "", "HCL `FILE` with these settings, and attributes = { ... }; flags have precedence")
 	flags.BoolVar(&f.bootstrap, "bootstrap", false, "create a new cluster, with this node as the first")
 	flags.DurationVar(&f.certLife, "cert-life", 0, "with --bootstrap: `DURATION` for which nodes' certificates are valid; they are renewed after half of it (default 168h)")
@@ -77,6 +78,9 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.allowCapabilities, "allow-capability", nil, "let services have the capability `NAME`, such as NET_RAW, if their model says so (repeatable)")
 	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "let models name paths below `DIR` in mounts and targetDir (repeatable)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
+	flags.IntVar(&f.serviceLog.Rate, "service-log-rate", 0, "`LINES` a second that are kept of a service's stdout, and of its stderr (default 10000)")
+	flags.IntVar(&f.serviceLog.Burst, "service-log-burst", 0, "`LINES` that a service may write at once, before that rate applies (default 200000)")
+	flags.StringVar(&f.serviceLog.Size, "service-log-size", "", "`SIZE` of each service's log; the oldest lines are deleted (default 128MiB)")
 	flags.BoolVar(&f.stopServices, "stop-services", false, "stop all services when the agent stops")
 	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` that the cluster waits for a stopped agent before it moves the node's services; 0: do not wait")
 	flags.BoolVar(&f.rejoin, "rejoin", false, "return to the cluster that this node has left")
@@ -130,7 +134,8 @@ func untilPowerFails(ctx context.Context) (told context.Context, stop func()) {
 
 // unitArguments returns the given flags that an agent needs at every start. It omits --data, which the unit always has.
 func unitArguments(cmd *cobra.Command) (args []string, err error) {
-	for _, name := range []string{"config", "bind", "advertise", "name", "attribute", "allow-root", "allow-capability", "allow-path", "log-format", "stop-services", "back-within"} {
+	for _, name := range []string{"config", "bind", "advertise", "name", "attribute", "allow-root", "allow-capability", "allow-path", "log-format", "stop-services", "back-within",
+		"service-log-rate", "service-log-burst", "service-log-size"} {
 		if !cmd.Flags().Changed(name) {
 			continue
 		}
@@ -267,11 +272,17 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 		value string
 	}{
 		{"data", &cfg.Dir, f.data}, {"bind", &cfg.Bind, f.bind}, {"advertise", &cfg.Advertise, f.advertise},
-		{"name", &cfg.Name, f.name}, {"log-format", &cfg.LogFormat, f.logFormat},
+		{"name", &cfg.Name, f.name}, {"log-format", &cfg.LogFormat, f.logFormat}, {"service-log-size", &cfg.ServiceLog.Size, f.serviceLog.Size},
 	} {
 		if given(v.flag) || *v.field == "" {
 			*v.field = v.value
 		}
+	}
+	if given("service-log-rate") {
+		cfg.ServiceLog.Rate = f.serviceLog.Rate
+	}
+	if given("service-log-burst") {
+		cfg.ServiceLog.Burst = f.serviceLog.Burst
 	}
 	if len(f.join) > 0 {
 		cfg.Join = f.join

@@ -35,6 +35,7 @@ type Config struct {
 	Attributes map[string]string // zone and other facts
 	Allowed    rights.Allowed    // extra rights that services may get on this node
 	LogFormat  string            // text (default) or json
+	ServiceLog ServiceLog        // how much output of services is kept
 	Rejoin     bool              // come back after having left
 	// StopServices stops the services and the keeper when the agent exits.
 	StopServices bool
@@ -76,6 +77,9 @@ type configFile struct {
 	AllowCapabilities []string          `hcl:"allow_capabilities,optional"`
 	AllowPaths        []string          `hcl:"allow_paths,optional"`
 	LogFormat         string            `hcl:"log_format,optional"`
+	ServiceLogRate    int               `hcl:"service_log_rate,optional"`
+	ServiceLogBurst   int               `hcl:"service_log_burst,optional"`
+	ServiceLogSize    string            `hcl:"service_log_size,optional"`
 }
 
 // LoadConfig reads an agent's configuration file (HCL).
@@ -92,7 +96,8 @@ func LoadConfig(path string) (Config, error) {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
 	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,
-		Allowed: rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths}}
+		ServiceLog: ServiceLog{Rate: f.ServiceLogRate, Burst: f.ServiceLogBurst, Size: f.ServiceLogSize},
+		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths}}
 	if f.TokenFile != "" {
 		b, err := textfile.ReadFile(f.TokenFile, textfile.MaxSetting)
 		if err != nil {
@@ -131,6 +136,9 @@ func (c Config) complete() (Config, error) {
 	}
 	c.Dir = dir
 	if err := c.Allowed.Check(); err != nil {
+		return c, err
+	}
+	if _, err := c.ServiceLog.allowance(); err != nil {
 		return c, err
 	}
 	if c.Bind == "" {

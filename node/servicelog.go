@@ -1,0 +1,38 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+)
+
+// ServiceLog is how much output the node keeps of each service. The zero value of a field means its default.
+type ServiceLog struct {
+	Rate  int    // lines a second
+	Burst int    // lines at once
+	Size  string // of a service's log files together, such as "1GiB"
+}
+
+func (l ServiceLog) allowance() (logs.Allowance, error) {
+	a := logs.Allowance{Rate: l.Rate, Burst: l.Burst}
+	if l.Size != "" {
+		amount, err := quantity.Parse(l.Size)
+		if a.Size = amount / quantity.Milli; err != nil || a.Size == 0 {
+			return a, fmt.Errorf("%q is not a size such as 500MiB or 2GB (--service-log-size)", l.Size)
+		}
+	}
+	return a, a.Check()
+}
+
+// setLogAllowance passes the setting on to the keeper. It only warns, because the agent must start on a full disk too.
+func (n *Node) setLogAllowance() {
+	a, err := n.cfg.ServiceLog.allowance()
+	if err == nil {
+		err = keeper.SetAllowance(n.cfg.Dir, a)
+	}
+	if err != nil {
+		n.log.Warn("the logs of services keep their previous allowance", "err", err)
+	}
+}
