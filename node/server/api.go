@@ -22,6 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
 // handler returns the public API under /v1. Users of this machine and other nodes that forward a request get the same.
@@ -145,6 +146,8 @@ func asError(err error) *api.Error {
 		return e
 	case errors.As(err, &refused):
 		return &api.Error{Code: codeOf(refused.Result.Code), Message: err.Error()}
+	case errors.Is(err, codec.ErrTooLarge):
+		return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%v, which has at most %d MiB", err, codec.MaxEntryBytes>>20), Hint: "Send less at once."}
 	case errors.Is(err, raftfsm.ErrNoQuorum), errors.Is(err, context.DeadlineExceeded):
 		return &api.Error{Code: api.CodeNoQuorum, Message: "no leader answered in time: " + err.Error(),
 			Hint: "See isonomia members; more than half of the voters must be up."}

@@ -275,13 +275,15 @@ func apiPlan(s *state.State, u change) api.Plan {
 		}
 		p.Changes = append(p.Changes, a)
 	}
+	kept := map[string]bool{}
 	for _, r := range u.plan.Reserve {
+		kept[r.Key()] = true
 		if r.Resource == "ports" {
 			p.Ports = append(p.Ports, view.Reservation(s, r))
 		}
 	}
 	for _, r := range u.plan.Release {
-		if r.Resource == "ports" && !slices.ContainsFunc(u.plan.Reserve, func(o state.Reservation) bool { return o.Key() == r.Key() }) {
+		if r.Resource == "ports" && !kept[r.Key()] {
 			p.Released = append(p.Released, view.Reservation(s, r))
 		}
 	}
@@ -353,11 +355,14 @@ func (n *deploys) change(s *state.State, o origin) (change, error) {
 
 // askLeader sends the request to the leader, and again if leadership moves. The proposal's id makes that safe.
 func (n *deploys) askLeader(ctx context.Context, req origin) (api.DeployReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second+timeToCompose(req))
 	defer cancel()
 	var last error = peer.ErrNoLeader
-	for ctx.Err() == nil {
-		rep, err := n.askLeaderOnce(ctx, req)
+	for patience := 5*time.Second + timeToCompose(req); ctx.Err() == nil; {
+		rep, err := n.askLeaderOnce(ctx, req, patience)
+		if errors.Is(err, context.DeadlineExceeded) {
+			patience *= 3 // a busy leader would begin anew, and be too late again
+		}
 		if e := (*api.Error)(nil); err == nil || errors.As(err, &e) && e.Code != api.CodeNoQuorum {
 			return rep, err
 		}
@@ -367,11 +372,21 @@ func (n *deploys) askLeader(ctx context.Context, req origin) (api.DeployReply, e
 	return api.DeployReply{}, last
 }
 
-func (n *deploys) askLeaderOnce(ctx context.Context, req origin) (api.DeployReply, error) {
+// timeToCompose returns how much longer a leader may take because the model is large.
+func timeToCompose(req origin) time.Duration {
+	const perByte, most = 20 * time.Microsecond, 35 * time.Second // a client waits for a minute
+	size := 0
+	for _, text := range req.Files {
+		size += len(text)
+	}
+	return min(time.Duration(size)*perByte, most)
+}
+
+func (n *deploys) askLeaderOnce(ctx context.Context, req origin, patience time.Duration) (api.DeployReply, error) {
 	if n.fsm.IsLeader() {
 		return n.composeHere(ctx, req)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var b []byte
 	err := n.fsm.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
@@ -457,6 +472,9 @@ func (n *deploys) proposeAll(ctx context.Context, cmds []state.Command) (state.R
 	}
 	for _, group := range groups {
 		res, err := n.fsm.ProposeLocal(ctx, group...)
+		if errors.Is(err, codec.ErrTooLarge) {
+			return last, asError(err)
+		}
 		if err != nil {
 			return last, &api.Error{Code: api.CodeNoQuorum, Message: "the leader changed: " + err.Error()}
 		}

@@ -123,6 +123,9 @@ func EncodeCommands(cmds []state.Command) ([]byte, error) {
 		return nil, fmt.Errorf("encode %d commands of %d bytes: %w", len(cmds), len(entry), ErrTooLarge)
 	}
 	_, err = DecodeCommands(entry)
+	if errors.As(err, new(*cbor.MaxArrayElementsError)) || errors.As(err, new(*cbor.MaxMapPairsError)) {
+		return nil, fmt.Errorf("encode a list of more than %d elements: %w", maxElements, ErrTooLarge)
+	}
 	return entry, err
 }
 
