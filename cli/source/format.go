@@ -23,6 +23,9 @@ func Format(dir string, check bool) (changed []string, err error) {
 		if err != nil || !info.Mode().IsRegular() || strings.HasPrefix(filepath.Base(path), ".") {
 			continue
 		}
+		if info.Size() > 4*config.MaxSourceBytes { // UTF-16 and CRLF may each double the size
+			return changed, Invalid(path, "%q is larger than %s", path, mebibytes(config.MaxSourceBytes))
+		}
 		raw, err := os.ReadFile(path)
 		var text []byte
 		if err == nil {

@@ -258,6 +258,7 @@ func dryLoops(rep *Reporter, e boundExpr, n names) {
 	if !loops {
 		return
 	}
+	rep.spend(e.expr.Range(), spreadSteps*(len(n.deps)+len(n.ports)))
 	_, diags := rep.evaluate(e.expr, n.unknownContext(1))
 	for _, d := range diags {
 		if found := missingAttribute.FindStringSubmatch(d.Detail); found != nil {

@@ -15,6 +15,7 @@ const (
 	maxInstance  = 1000 << 10  // bytes as JSON: a log entry and a request to the keeper have 1 MiB, with some additions
 	maxManifest  = 256 << 20   // bytes of all instances as JSON: every node has them in memory
 	maxProcesses = 16384       // that a keeper holds
+	maxResources = 1000        // different ones: placement has a number for each service and each resource
 	maxProblems  = 100         // that are reported at once
 )
 

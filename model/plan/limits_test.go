@@ -167,6 +167,8 @@ func TestAtAndPastEachLimit(t *testing.T) {
 
 func TestAtAndPastEachLargeLimit_Long(t *testing.T) {
 	tryAtAndPast(t, []sized{
+		{"«" + echoWith("s§", "resources { r§ = 1 }") + `»node "n1" { properties = {«r§ = 1,»} }`, 1000, "different resources"},
+		{"locals {\n«a§ = " + strings.Repeat("-", 24) + "local.a¶\n»a§ = 1\n}", 2000, "50000 parts inside"},
 		{"#«x»", 4<<20 - 1, "the limit is 4194304"},
 		{"«" + echoWith("s§", "") + "»", 10_000, "uids of 70000-79999 are used up"},
 		{manyUsers + "«" + echoWith("s§", "") + "»", 20_000, "20000 services"},
@@ -251,7 +253,7 @@ func TestTimeIsInProportion_Long(t *testing.T) {
 		"shared files":    {"service \"f\" { type = \"fileset\" }\n«" + processWith("s§", `command = ["/x", dep.f.path]`, `depends_on = ["f"]`) + "»", 3000, ""},
 		"jobs":            {"«" + strings.Replace(processWith("s§", anyCommand, ""), "process", "job", 1) + "»", 5000, ""},
 		"many ports":      {"ids \"ports\" { private = \"10000-30000\" }\n" + processWith("a", `command = ["/x", «self.port.p§,»]`, "«port \"p§\" {}\n»"), 4000, ""},
-		"many resources":  {"«" + echoWith("s§", "resources { r§ = 1 }") + "»", 4000, "error"},
+		"many resources":  {"«" + echoWith("s§", "resources { r§ = 1 }") + "»", 4000, "different resources"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			small, large := generate(x.pattern, x.n/16), generate(x.pattern, x.n)

@@ -71,6 +71,9 @@ func (c *composer) bind() {
 	for _, s := range c.services {
 		for _, u := range localUses(c.named, s) {
 			a, b := c.groupOf(u.service), c.groupOf(u.target)
+			if len(a.members) < len(b.members) { // the smaller one moves
+				a, b = b, a
+			}
 			if a != b {
 				a.members, a.uses = append(a.members, b.members...), append(a.uses, b.uses...)
 				for _, m := range b.members {
@@ -87,7 +90,13 @@ func (c *composer) bind() {
 	for i, s := range dependenciesFirst(c.services) {
 		order[s.Name] = i
 	}
+	done := map[*group]bool{}
 	for _, g := range c.bound {
+		if done[g] {
+			continue
+		}
+		done[g] = true
+		slices.SortStableFunc(g.uses, func(a, b localUse) int { return strings.Compare(a.service.Name, b.service.Name) })
 		slices.SortFunc(g.members, func(a, b *config.Service) int { return order[a.Name] - order[b.Name] })
 		g.single = !slices.ContainsFunc(g.members, func(s *config.Service) bool { return s.All || s.Instances != 1 })
 	}

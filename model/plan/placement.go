@@ -89,6 +89,10 @@ func (l *layout) buildProblem() {
 	}
 	slices.Sort(l.problem.Dimensions)
 	l.problem.Dimensions = slices.Compact(l.problem.Dimensions)
+	if n := len(l.problem.Dimensions); n > maxResources && !l.in.Adapt {
+		l.fail(config.NoRange, fmt.Sprintf("the services need %d different resources; the limit is %d", n, maxResources), "Use constraints for what only one service needs.")
+		return
+	}
 	l.problem.Dimension = max(slices.Index(l.problem.Dimensions, d.Resource), 0)
 	l.poseNodes(d.Cost)
 	l.domain(state.AttrZone) // the first domain, which spreading looks at

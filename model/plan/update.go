@@ -202,16 +202,19 @@ func (f *filler) fits(text, wanted string) (string, bool) {
 	if text == wanted {
 		return text, true
 	}
-	bare := text
-	for name := range f.ports {
-		mark := state.PortPlaceholder(name)
-		if strings.Contains(text, mark) {
-			f.told[name] = true
+	bare, ports := text, map[string]int{} // only those in the text: a service may have thousands
+	for _, rest := range strings.Split(text, strings.TrimSuffix(state.PortPlaceholder(""), "}"))[1:] {
+		name, _, closed := strings.Cut(rest, "}")
+		if n, known := f.ports[name]; known && closed {
+			ports[name], f.told[name] = n, true
 		}
+	}
+	for name := range ports {
+		mark := state.PortPlaceholder(name)
 		bare = strings.ReplaceAll(bare, `"`+mark+`"`, mark)
 	}
 	for _, t := range []string{text, bare} {
-		if state.FillPorts(t, f.ports) == wanted {
+		if state.FillPorts(t, ports) == wanted {
 			return t, true
 		}
 	}
