@@ -49,7 +49,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/image":              {nil, nil},
 	"model/config/language":    {nil, nil},
 	"model/config/diagnostic":  {[]string{"model/screen", "model/state"}, nil},
-	"model/config/limits":      {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
+	"model/config/limits":      {[]string{"model/config/internal/eval"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/config/syntax":      {[]string{"model/config/internal/eval", "model/config/limits", "model/config/written"}, []string{"github.com/hashicorp/hcl"}},
 	"model/config/written":     {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/config":             {[]string{"model/rights", "model/config/...", "model/ids", "model/state", "model/types", "model/schedule", "model/suggest", "model/screen", "model/quantity", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},

@@ -4,9 +4,12 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
+	"os"
 	"path"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -75,4 +78,49 @@ func usesOf(f *ast.File, library string) (uses []string) {
 		}
 	}
 	return uses
+}
+
+// TestLimitsAreDocumented compares each row of the table with the constants that it names.
+func TestLimitsAreDocumented(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("docs/LIMITS.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	shifts := map[string]int{"KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40, "PiB": 50}
+	rows := regexp.MustCompile(`(?m)^\| ([^*].*) \| (.*) \| (.*) \|$`).FindAllStringSubmatch(string(page), -1)
+	if len(rows) < 2 {
+		t.Fatal("there is no table")
+	}
+	for _, row := range rows[1:] {
+		digits, unit, _ := strings.Cut(strings.ReplaceAll(row[2], ",", ""), " ")
+		n, _ := strconv.ParseInt(digits, 10, 64)
+		for name := range strings.SplitSeq(strings.ReplaceAll(row[3], "`", ""), ", ") {
+			if got := constantOf(t, name); got != strconv.FormatInt(n<<shifts[unit], 10) {
+				t.Errorf("%s: the page says %s, and %s is %s", row[1], row[2], name, got)
+			}
+		}
+	}
+}
+
+// constantOf returns the value of DIRECTORY.NAME or DIRECTORY.NAME.FIELD, which must be written with numbers alone.
+func constantOf(t *testing.T, qualified string) string {
+	dir, name, _ := strings.Cut(qualified, ".")
+	name, field, _ := strings.Cut(name, ".")
+	if field != "" {
+		field = `.*\b` + field + ": "
+	}
+	declaration := regexp.MustCompile(`(?m)^(?:\t|const |var )` + name + ` += ` + field + `([^,/}\n]+)`)
+	files, _ := filepath.Glob(dir + "/*.go")
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		if found := declaration.FindSubmatch(text); found != nil {
+			v, err := types.Eval(token.NewFileSet(), nil, token.NoPos, string(found[1]))
+			if err != nil {
+				t.Fatalf("%s: %v", qualified, err)
+			}
+			return v.Value.ExactString()
+		}
+	}
+	return "not declared"
 }
