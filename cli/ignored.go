@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/cli/source"
@@ -11,9 +12,9 @@ import (
 )
 
 // ignoreRules reads the ignore files of the packages that are directories, and returns their rules by path. The warnings
-// are about files that should probably stay on this machine.
+// are about files that are sent, or left out, probably against the operator's wish.
 func ignoreRules(dir string, m *config.Model) (rules map[string]ignore.Rules, warnings []string, err error) {
-	rules = map[string]ignore.Rules{}
+	rules, warnings = map[string]ignore.Rules{}, misnamed(dir)
 	for _, svc := range m.Services {
 		for _, pkg := range svc.Packages {
 			path := filepath.Join(dir, filepath.FromSlash(pkg.Location))
@@ -36,4 +37,18 @@ func ignoreRules(dir string, m *config.Model) (rules map[string]ignore.Rules, wa
 		warnings = append(warnings, fmt.Sprintf(`%s has no effect, because no service has package = ".". Move it into the directory of the package`, beside))
 	}
 	return rules, warnings, nil
+}
+
+// misnamed warns of files in dir that would be part of the model but for capitals, or for the .txt that Notepad adds.
+func misnamed(dir string) (warnings []string) {
+	isRead := func(name string) bool {
+		return !strings.HasPrefix(name, ".") && (config.IsModelFile(name) || config.IsAutoVarsFile(name)) || name == ignore.File
+	}
+	entries, _ := os.ReadDir(dir) // the model was just read from it
+	for _, e := range entries {
+		if meant := strings.TrimSuffix(strings.ToLower(e.Name()), ".txt"); isRead(meant) && !isRead(e.Name()) {
+			warnings = append(warnings, fmt.Sprintf("%s is not read as part of the model. If it should be, rename it to %s", filepath.Join(dir, e.Name()), meant))
+		}
+	}
+	return warnings
 }

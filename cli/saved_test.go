@@ -109,3 +109,19 @@ func TestServiceLogSettings(t *testing.T) {
 		wantContains(t, got.err, "--service-log-"+bad[0])
 	}
 }
+
+func TestSlipsOfSavingAreReadOrNamed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	writeFiles(t, dir, map[string]string{"a.hcl": `variable "v" {}`, "B.HCL": "", "c.hcl.txt": "", ".isonomiaignore": "", "P.VARS.HCL": "v = 1",
+		"latin.vars.hcl.json": "{\n\"v\": \"Z\xfcrich\"}", "AGENT.JSON": `{"name": "n1"}`, "ids.json": "{\n\"ports\": {},\n}"})
+	got := invoke(t, nil, []string{"config", "check", dir, "--var-file", at("P.VARS.HCL")})
+	got.want(t, 0)
+	wantContains(t, got.err, "B.HCL is not read", "rename it to c.hcl", ".isonomiaignore has no effect")
+	wantContains(t, invoke(t, nil, []string{"config", "check", dir, "--var-file", at("latin.vars.hcl.json")}).err, "line 2 is not UTF-8")
+	wantContains(t, invoke(t, nil, []string{"ids", "import", at("ids.json")}).err, "line 3: invalid JSON")
+	if cfg, err := node.LoadConfig(at("AGENT.JSON")); err != nil || cfg.Name != "n1" {
+		t.Errorf("%+v, %v", cfg, err)
+	}
+}

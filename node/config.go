@@ -86,7 +86,7 @@ type configFile struct {
 func LoadConfig(path string) (Config, error) {
 	var f configFile
 	text, err := textfile.ReadFile(path, textfile.MaxSetting)
-	if err == nil && filepath.Ext(path) == ".json" {
+	if err == nil && strings.EqualFold(filepath.Ext(path), ".json") {
 		err = textfile.CheckUTF8(text)
 	}
 	if err != nil {

@@ -74,7 +74,11 @@ func AddValues(src state.Source, arguments []config.Argument, getenv func(string
 
 // addFile adds a file with values to src, and returns its name there. That is its base name, or its path if a different file has that name.
 func addFile(src state.Source, path string) (string, error) {
-	if !config.IsVarsFile(path) {
+	as := path
+	if !config.IsVarsFile(as) {
+		as = strings.ToLower(path) // PROD.VARS.HCL
+	}
+	if !config.IsVarsFile(as) {
 		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("--var-file %s: a file with values has a name that ends in .vars.hcl or .vars.hcl.json", path),
 			Hint: "Rename the file. The suffix keeps it from being read as part of the model."}
 	}
@@ -82,9 +86,9 @@ func addFile(src state.Source, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name := filepath.Base(path)
+	name := filepath.Base(as)
 	if old, there := src.Files[name]; there && string(old) != string(raw) {
-		name = filepath.ToSlash(filepath.Clean(path))
+		name = filepath.ToSlash(filepath.Clean(as))
 	}
 	src.Files[name] = raw
 	return name, nil

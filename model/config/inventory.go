@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -43,6 +44,10 @@ func (p *parser) readInventories() {
 		err := dec.Decode(&nodes)
 		if err == nil && dec.More() {
 			err = fmt.Errorf("there is something after its end")
+		}
+		if wrong, ok := errors.AsType[*json.SyntaxError](err); ok {
+			at.Start.Line += bytes.Count(p.src.Files[name][:max(wrong.Offset-1, 0)], []byte("\n"))
+			at.End = at.Start
 		}
 		if err != nil {
 			p.rep.fail(at, `Print [{"name": "n1", "attributes": {"zone": "a"}}], as isonomia infrastructure --json does.`, "the inventory is not the JSON expected: %v", err)

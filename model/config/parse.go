@@ -130,9 +130,10 @@ func readFile(src state.Source, rep *Reporter, name string) *hcl.File {
 func unixLines(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) }
 
 func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
-	f, diags, too := syntax.Parse(unixLines(src.Files[name]), name, nil)
+	text := unixLines(src.Files[name])
+	f, diags, too := syntax.Parse(text, name, nil)
 	if rep.within(too) {
-		rep.addHCL(firstSyntaxError(diags))
+		rep.addSyntax(diags, text)
 	}
 	return f
 }
@@ -140,7 +141,7 @@ func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
 func readJSON(src state.Source, rep *Reporter, name string) *hcl.File {
 	f, diags, too := syntax.JSON(src.Files[name], name)
 	if rep.within(too) {
-		rep.addHCL(firstSyntaxError(diags))
+		rep.addSyntax(diags, src.Files[name])
 	}
 	return f
 }

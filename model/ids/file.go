@@ -2,6 +2,7 @@ package ids
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -64,8 +65,9 @@ func (all Resources) Read(text []byte) (err error) {
 		return fmt.Errorf("the file has more than %d MiB", MaxFile>>20)
 	}
 	if text = bytes.TrimPrefix(text, []byte("\ufeff")); !json.Valid(text) {
+		written := text
 		if text, err = nixToJSON(string(text)); err != nil {
-			return err
+			return cmp.Or(jsonFault(written), err)
 		}
 	}
 	var top map[string]json.RawMessage
@@ -82,6 +84,18 @@ func (all Resources) Read(text []byte) (err error) {
 		return fmt.Errorf("this is not a file with ids or ranges: it has a misplaced %s", wrong.Value)
 	}
 	return err
+}
+
+// jsonMember begins a member of an object in JSON, and nothing in Nix.
+var jsonMember = regexp.MustCompile(`\{\s*"[^"]*"\s*:`)
+
+// jsonFault returns the syntax error of a text that is meant as JSON, or nil.
+func jsonFault(text []byte) error {
+	wrong, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(any)))
+	if !ok || !jsonMember.Match(text) {
+		return nil
+	}
+	return fmt.Errorf("line %d: invalid JSON: %w", 1+bytes.Count(text[:max(wrong.Offset-1, 0)], []byte("\n")), wrong)
 }
 
 func (all Resources) readAssignments(text []byte) error {

@@ -141,7 +141,7 @@ func Format(text []byte) []byte {
 // Decode reads a file of constant attributes into a struct with hcl tags. It is in the JSON form if its name ends in .json.
 func Decode(text []byte, name string, into any) error {
 	read := File
-	if strings.HasSuffix(name, ".json") {
+	if strings.HasSuffix(strings.ToLower(name), ".json") {
 		read = JSON
 	}
 	f, diags, too := read(text, name)
