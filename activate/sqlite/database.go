@@ -89,7 +89,8 @@ func backup(ctx context.Context, from, to string) (map[string]string, error) {
 	if _, err := db.text(ctx, "SELECT count(*) FROM sqlite_schema"); err != nil {
 		return nil, err
 	}
-	pages, err := db.text(ctx, "SELECT page_count || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size")
+	// An empty file is a database without pages. Its copy has one.
+	pages, err := db.text(ctx, "SELECT max(page_count, 1) || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size")
 	if err != nil {
 		return nil, err
 	}
