@@ -52,3 +52,26 @@ func TestGoNames_Long(t *testing.T) {
 		}
 	}
 }
+
+// lostNames are the names of the first release to which nothing in the second corresponds.
+var lostNames = strings.Fields(`model.ModuleOutputs model.QuickDeath model.RepairAttempts node.Noted raftfsm.WAN
+	snapshotstore.ChunkSink snapshotstore.KeyedNamer snapshotstore.MaterialiseOptions snapshotstore.Namer
+	snapshotstore.PlainNamer snapshotstore.ScanDir snapshotstore.ScanOptions snapshotstore.StateEntry`)
+
+// TestMovedNamesAreForwarded_Long compares only names: apidiff takes an alias of a type in another package for a change.
+func TestMovedNamesAreForwarded_Long(t *testing.T) {
+	t.Parallel()
+	names := func(tree string) (all []string) {
+		for _, p := range importable(t, tree, "./...").Packages {
+			for _, name := range p.Scope().Names() {
+				if p.Scope().Lookup(name).Exported() {
+					all = append(all, strings.TrimPrefix(p.Path(), module+"/")+"."+name)
+				}
+			}
+		}
+		return all
+	}
+	for _, gone := range missing(names(release.First.Source(t)), append(names(present), lostNames...)) {
+		t.Errorf("gone since %s: %s", release.First, gone)
+	}
+}

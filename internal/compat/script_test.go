@@ -101,7 +101,14 @@ func startNode(t *testing.T, program string) string {
 	ctx, stop := context.WithCancel(context.Background())
 	agent := exec.CommandContext(ctx, program, "agent", "--data", dir, "--name", "n1", "--bind", "127.0.0.1:0", "--bootstrap", "--stop-services")
 	agent.Cancel, agent.WaitDelay = func() error { return agent.Process.Signal(syscall.SIGTERM) }, time.Minute
-	t.Cleanup(func() { stop(); agent.Wait() })
+	var log strings.Builder
+	agent.Stderr = &log
+	t.Cleanup(func() {
+		stop()
+		if err := agent.Wait(); t.Failed() {
+			t.Logf("%s: %v\n%s", program, err, &log)
+		}
+	})
 	if err := agent.Start(); err != nil {
 		t.Fatal(err)
 	}
