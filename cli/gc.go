@@ -25,7 +25,7 @@ func newGCCommand(c *console) *cobra.Command {
 	g := &collection{console: c}
 	cmd := &cobra.Command{
 		Use:   "gc",
-		Short: "Delete data that no service uses any more, and old snapshots",
+		Short: "Delete unused data and packages, and old snapshots",
 		Long: "Delete, on every node that is up, the data that no service uses any more: old copies on nodes that a service has moved\n" +
 			"away from, and the data of services that are not deployed any more, of which a last snapshot is kept. You see first what\n" +
 			"would be deleted.\n\n" +
