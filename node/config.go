@@ -20,7 +20,7 @@ import (
 )
 
 // Version is the version of this binary. The build sets it.
-var Version = "0.1.0-dev"
+var Version = unsetVersion
 
 // Config has an operator's choices. The zero value of a field means its default.
 type Config struct {
