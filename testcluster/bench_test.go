@@ -126,9 +126,9 @@ func failOver(t testing.TB, c *Cluster, w *witness) (took time.Duration, disturb
 	return took, disturbed
 }
 
-// BenchmarkEarlierRelease has a cluster of this build and one of earlierBuild take turns. Elections wait for random times, so failover needs many rounds.
+// BenchmarkEarlierRelease has a cluster of this build and one of the latest release take turns. Elections wait for random times, so failover needs many rounds.
 func BenchmarkEarlierRelease(b *testing.B) {
-	clusters := [2]*Cluster{Start(b, 3, WithoutInvariants(), WithAgent(earlierBuild(b))), Start(b, 3, WithoutInvariants())}
+	clusters := [2]*Cluster{Start(b, 3, WithoutInvariants(), WithAgent(release.Latest.Program(b))), Start(b, 3, WithoutInvariants())}
 	compare := func(name string, rounds int, measure func(*testing.B, *Cluster) float64) {
 		b.Run(name, func(b *testing.B) {
 			m := medians{}

@@ -7,9 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 )
 
 // digest names what a node would deploy.
@@ -92,48 +95,202 @@ func TestNewReleaseRestartsNothing(t *testing.T) {
 	}
 }
 
-// earlierBuild compiles the commit that $ISONOMIA_UPGRADE_FROM names, or else the last one with the StateVersion before this one.
-func earlierBuild(t testing.TB) string {
+// released is a running cluster of a release.
+func released(t *testing.T, r release.Release, options ...Option) *Cluster {
 	t.Helper()
-	const checkout = `from=${ISONOMIA_UPGRADE_FROM:-$(git log -1 --format=%H -G'^const StateVersion' -- model/state)^}
-git archive "$from" | tar -x -C "$0"`
-	dir := t.TempDir()
-	cmd := exec.Command("bash", "-euo", "pipefail", "-c", checkout, dir)
-	cmd.Dir = ".."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("the earlier release needs the history of this repository: %v: %s", err, out)
-	}
-	return must(t, func() (string, error) { return buildIn(dir, "isonomia", ".", false, "-trimpath") })
+	Require(t)
+	t.Parallel()
+	return Start(t, 3, append(options, WithAgent(r.Program(t)))...)
 }
 
-// TestNobodyNoticesAnUpgrade: a cluster of the earlier release gets this one as docs/UPGRADE.md says, under load. No request fails and no process ends.
-// Afterwards the old snapshots can be restored, and updates go on unnoticed.
-func TestNobodyNoticesAnUpgrade(t *testing.T) {
-	soakOnly(t)
-	c := real(t, 3, WithAgent(earlierBuild(t)), WithSystems("web"))
-	web := visit(t, c.Node(0), Model{Services: []Service{{Name: "web", DependsOn: []string{"db"}, Pin: []string{"n2"}, Extra: quick},
-		{Name: "db", Exclusive: true, Pin: []string{"n3"}, Extra: quick}}, Extra: `service "store" { type = "sqlite-database" }`})
-	deployed(t, cli(t, c.Node(0), "snapshot", "store", "--system", "web"))
-	starts, program, leader := startsOf(c, ""), c.AddProgram(Build(t), "isonomia-new"), c.WaitLeader()
+// upgradeRolling follows docs/UPGRADE.md, and calls after with each upgraded node. The leader is second, so that either
+// release may lead the other.
+func upgradeRolling(t *testing.T, c *Cluster, after func(*Node)) {
+	t.Helper()
+	c.AddProgram(Build(t), "isonomia")
+	leader := c.WaitLeader()
 	for i := range 3 {
-		n := c.Node((leader.index + 1 + i) % 3)
-		n.Restart(WithProgram(program))
+		n := c.Node((leader.index + 2 + i) % 3)
+		n.Restart()
 		c.AwaitMembers(3)
-		awaitNewKeeper(t, n)
-		web.deploy(web.model, ExitDone)
-		web.more(200)
+		c.WaitLeader()
+		after(n)
 	}
-	Await(t, "the event that says what changes", smokeTimeout, func() error {
-		if len(eventsOf(t, c, "upgraded")) == 0 {
-			return errors.New("there is none")
+}
+
+// upgradeCold cuts the power of all machines, and starts them with this program.
+func upgradeCold(t *testing.T, c *Cluster) {
+	t.Helper()
+	program, up := Build(t), c.Up()
+	for _, n := range up {
+		n.PowerOff()
+	}
+	c.AddProgram(program, "isonomia")
+	for _, n := range up {
+		n.switchOnUnready(t)
+	}
+	c.WaitLeader()
+}
+
+// procFile returns a file of /proc about the process of a service.
+func procFile(t *testing.T, c *Cluster, service, name string) (text string) {
+	t.Helper()
+	Await(t, "a process of "+service, smokeTimeout, func() error {
+		in := where(t, c, service)
+		r := c.NodeNamed(in.Node).Exec(t.Context(), "/bin/cat", fmt.Sprintf("/proc/%d/%s", in.PID, name))
+		text = r.Stdout
+		return r.Failure()
+	})
+	return text
+}
+
+// isLimited reports whether the kernel holds a service to resources { disk = "64MiB" }.
+func isLimited(t *testing.T, c *Cluster, service string) bool {
+	t.Helper()
+	return strings.Contains(strings.Join(strings.Fields(procFile(t, c, service, "limits")), " "), "Max file size 67108864")
+}
+
+// firstModel is a model that all releases read, each in its own way. anchor keeps a process on every node.
+func firstModel(t *testing.T, version string) string {
+	return writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(`
+service "anchor" {
+  type      = "process"
+  instances = "all"
+  run { command = ["/bin/sleep", "100000"] }
+}
+service "web" {
+  type       = "process"
+  package    = "./web"
+  depends_on = ["anchor"]
+  port "http" {}
+  resources { disk = "64MiB" }
+  health { http = "/healthz" }
+  run {
+    command = ["bin/testservice"]
+    env     = { HOST = self.host, PORT = self.port.http, VERSION = %s }
+  }
+}
+distribution {
+  pin = { web = ["n2", "n3"] }
+}`, version)}, map[string]string{"web/bin/testservice": TestService(t)})
+}
+
+// TestRollingUpgrade starts from the first release, whose keeper cannot be replaced in place, and which reads 1.0 as "1".
+func TestRollingUpgrade(t *testing.T) {
+	c := released(t, release.First)
+	n := c.Node(0)
+	deployed(t, n.DeployDir(firstModel(t, "1.0")))
+	before := knownPIDs(t, c, 1)
+	upgradeRolling(t, c, func(*Node) {})
+	Await(t, "status to name the old keepers", smokeTimeout, func() error {
+		var s struct {
+			Old []string `json:"old_keepers"`
+		}
+		if err := n.Query(t.Context(), &s, "status"); err != nil || !slices.Equal(s.Old, []string{"n1", "n2", "n3"}) {
+			return errors.Join(err, fmt.Errorf("it names %v", s.Old))
 		}
 		return nil
 	})
-	web.deploy(web.model, ExitDone)
+	if text := cli(t, n, "status").Stdout; !strings.Contains(text, "isonomia upgrade-keeper") {
+		t.Errorf("status does not name the command:\n%s", text)
+	}
+	if after := knownPIDs(t, c, 1); !maps.Equal(after, before) {
+		t.Fatalf("the upgrade restarted services: %v became %v", before, after)
+	}
+
+	c.NodeNamed(where(t, c, "web").Node).PowerOff()
+	settledAnswers(t, c, 2, "1")
+	deployed(t, n.DeployDir(firstModel(t, "2.0")))
+	settledAnswers(t, c, 3, "2.0")
+
+	deployed(t, cli(t, n, "upgrade-keeper", "--yes"))
+	s, err := n.Status()
+	if err = errors.Join(err, answer(c, s, "2.0")); err != nil || len(s.OldKeepers) > 0 {
+		t.Fatalf("right after upgrade-keeper: old keepers %v, %v", s.OldKeepers, err)
+	}
+	if !isLimited(t, c, "web") {
+		t.Error("the new keeper does not limit web")
+	}
+	before = knownPIDs(t, c, 3)
+	deployed(t, cli(t, n, "upgrade-keeper", "--yes", where(t, c, "web").Node))
+	if after := knownPIDs(t, c, 3); !maps.Equal(after, before) {
+		t.Errorf("a new keeper was replaced: %v became %v", before, after)
+	}
+}
+
+// TestDeployDuringAnUpgrade_Long: while releases are mixed, they agree on plans and can read each other's log entries.
+func TestDeployDuringAnUpgrade_Long(t *testing.T) {
+	t.Parallel()
+	for _, r := range release.All() {
+		t.Run(string(r), func(t *testing.T) {
+			c, version := released(t, r), 0
+			upgradeRolling(t, c, func(upgraded *Node) {
+				for _, n := range []*Node{upgraded, c.Node((upgraded.index + 1) % 3)} {
+					version++
+					deployed(t, n.DeployDir(writeModel(t, map[string]string{"site/index.html": fmt.Sprint(version), "services.hcl": `
+service "site" {
+  type     = "fileset"
+  package  = "./site"
+  settings = { stateDirs = "uploads" }
+}`}, nil)))
+				}
+			})
+			if s := c.AwaitSettled(smokeTimeout, uint64(version)); len(s.OldKeepers) > 0 {
+				t.Errorf("keepers without processes were not replaced: %v", s.OldKeepers)
+			}
+		})
+	}
+}
+
+// TestCheckpointOfARelease_Long has recover write the checkpoint, which otherwise takes thousands of log entries.
+func TestCheckpointOfARelease_Long(t *testing.T) {
+	t.Parallel()
+	for _, r := range release.All() {
+		t.Run(string(r), func(t *testing.T) {
+			c := released(t, r)
+			n := c.Node(0)
+			deployed(t, n.DeployDir(writeModel(t, map[string]string{"schema/1.sql": "CREATE TABLE line (word text);", "services.hcl": `
+service "store" {
+  type    = "sqlite-database"
+  package = "./schema"
+}
+distribution {
+  pin = { store = ["n1"] }
+}`}, nil)))
+			deployed(t, cli(t, n, "snapshot", "store"))
+			before := records(t, n)
+			c.Node(1).PowerOff()
+			c.Node(2).PowerOff()
+			Await(t, "a recovery", smokeTimeout, func() error { return cli(t, n, "recover", "--yes").Failure() })
+			c.AwaitSettled(smokeTimeout, 1)
+			if found, _ := filepath.Glob(filepath.Join(n.DataDir(), "raft", "*", "snapshots", "*", "state.bin")); len(found) == 0 {
+				t.Fatal("the release wrote no checkpoint")
+			}
+			upgradeCold(t, c)
+			c.AwaitSettled(smokeTimeout, 1)
+			stillRecorded(t, n, before)
+			whenIdle(t, n, "restore", "--yes", "store@1")
+		})
+	}
+}
+
+// TestNobodyNoticesAnUpgrade_Long: under load no request fails and no process ends, and later updates go unnoticed, too.
+func TestNobodyNoticesAnUpgrade_Long(t *testing.T) {
+	c := released(t, release.Latest, WithSystems("web"))
+	web := visit(t, c.Node(0), Model{Services: []Service{{Name: "web", DependsOn: []string{"db"}, Pin: []string{"n2"}, Extra: quick},
+		{Name: "db", Exclusive: true, Pin: []string{"n3"}, Extra: quick}}})
+	starts := startsOf(c, "")
+	upgradeRolling(t, c, func(n *Node) {
+		if n.Name != "n2" { // its keeper waits if it relays a visitor's lasting connection
+			awaitNewKeeper(t, n)
+		}
+		web.deploy(web.model, ExitDone)
+		web.more(200)
+	})
 	if more := startsOf(c, "") - starts; more > 0 {
 		t.Errorf("%d processes were started", more)
 	}
-	deployed(t, cli(t, c.Node(1), "restore", "store@1", "--system", "web", "--yes"))
 	web.change(ExitDone, func(*Service) {})
 	web.undisturbed()
+	awaitNewKeeper(t, c.NodeNamed("n2"))
 }
