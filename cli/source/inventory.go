@@ -60,7 +60,7 @@ func readInventory(ctx context.Context, path string) ([]byte, error) {
 	case info.Mode().Perm()&0o111 != 0:
 		return runGenerator(ctx, path, generatorTimeout)
 	}
-	return readFile(path, maxInventory)
+	return readAtMost(path, maxInventory, "the inventory is larger than "+mebibytes(maxInventory))
 }
 
 // runGenerator runs an executable and returns its output. At the deadline it kills the executable's process group.

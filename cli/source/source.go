@@ -59,6 +59,11 @@ func CheckPackage(dir string, svc *config.Service, pkg config.Package) error {
 
 // readFile reads and decodes one regular file of at most room bytes.
 func readFile(path string, room int64) ([]byte, error) {
+	return readAtMost(path, room, "the model is larger than "+mebibytes(config.MaxSourceBytes))
+}
+
+// readAtMost is readFile with the message for a file that is too large.
+func readAtMost(path string, room int64, tooLarge string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err == nil && !info.Mode().IsRegular() {
 		return nil, Invalid(path, "%q is not a regular file", path)
@@ -77,7 +82,7 @@ func readFile(path string, room int64) ([]byte, error) {
 	}
 	switch {
 	case errors.Is(err, textfile.ErrTooLarge):
-		return nil, Invalid(path, "the model is larger than %s", mebibytes(config.MaxSourceBytes))
+		return nil, Invalid(path, "%s", tooLarge)
 	case err != nil:
 		return nil, Invalid(path, "read %q: %v", path, err)
 	}

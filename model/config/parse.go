@@ -21,7 +21,7 @@ type Known struct {
 	// Templates returns the files *.tmpl below a directory, with names as Text takes them; nil as for Text.
 	Templates func(dir string) []string
 	// Deprecated: Each is never called.
-	Each syntax.Each //nolint:staticcheck // releases had it
+	Each syntax.Each //nolint:staticcheck // the type is deprecated with this field
 	// Deployed lifts the limit on the steps of all expressions together, which earlier releases did not have.
 	Deployed bool
 }

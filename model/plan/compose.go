@@ -555,9 +555,9 @@ func (c *composer) files(s *config.Service, sc config.Scope) map[string]string {
 	}
 	switch {
 	case size > config.MaxFiles && s.Run.Launch.Templates != "":
-		c.fail(at, fmt.Sprintf("the templates of service %q have %d KB, more than %d", s.Name, size>>10, config.MaxFiles>>10), config.TemplatesHint)
+		c.fail(at, fmt.Sprintf("the templates of service %q have %d KB, more than %d", s.Name, (size+1023)>>10, config.MaxFiles>>10), config.TemplatesHint)
 	case size > config.MaxFiles:
-		c.fail(at, fmt.Sprintf("the files of service %q have %d KB, more than %d", s.Name, size>>10, config.MaxFiles>>10), "Put what is the same everywhere into its package.")
+		c.fail(at, fmt.Sprintf("the files of service %q have %d KB, more than %d", s.Name, (size+1023)>>10, config.MaxFiles>>10), "Put what is the same everywhere into its package.")
 	case c.in.State.Version < 3:
 		c.fail(at, fmt.Sprintf("service %q cannot be given files yet", s.Name), upgradeHint)
 	}

@@ -126,7 +126,7 @@ func check(s *state.State, req api.SecretRequest) error {
 		return &api.Error{Code: api.CodeUsage, Message: strings.TrimSuffix(fmt.Sprintf("secret %s is part of a URL; %s", req.Name, hiddenBytes(req)), "; "),
 			Hint: "Use letters, digits, hyphens and underscores only."}
 	case len(req.Value) > state.MaxSecret:
-		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a secret has at most %d KB, and this has %d", state.MaxSecret>>10, len(req.Value)>>10)}
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a secret has at most %d KB, and this has %d", state.MaxSecret>>10, (len(req.Value)+1023)>>10)}
 	}
 	return nil
 }
