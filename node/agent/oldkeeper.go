@@ -30,11 +30,25 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 	if old, err := a.cfg.Keeper.Old(ctx); !old {
 		return false, err
 	}
-	held, err := a.holdProcesses(ctx)
-	if err != nil {
+	s := a.cfg.Replica.State()
+	var alive []state.Instance
+	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
+		if r.Phase.Alive() {
+			alive = append(alive, r)
+		}
+	}
+	waves := stopOrder(alive, func(r state.Instance) bool { m := a.modules.of(r.Spec.Type); return m == nil || !m.underKeeper })
+	held := slices.Concat(waves...)
+	if err := a.holdAll(ctx, held); err != nil {
 		return false, err
 	}
-	waves := a.stopInWaves(ctx, held)
+	for _, wave := range waves {
+		var stops sync.WaitGroup
+		for _, r := range wave {
+			stops.Go(func() { _ = a.stopForGood(ctx, s, r) }) // what does not stop ends with the keeper
+		}
+		stops.Wait()
+	}
 	if err := a.restartKeeper(ctx); err != nil {
 		a.releaseAll(held)
 		return false, err
@@ -49,20 +63,26 @@ func (a *Agent) ReplaceOldKeeper(ctx context.Context) (replaced bool, err error)
 	return true, err
 }
 
-// holdProcesses reserves the instances that run under the keeper, so that the agent loop leaves them alone.
-func (a *Agent) holdProcesses(ctx context.Context) (held []state.Instance, err error) {
-	for _, r := range a.cfg.Replica.State().Instances.Prefix(a.cfg.Node + "/") {
-		if m := a.modules.of(r.Spec.Type); m == nil || !m.underKeeper || !r.Phase.Alive() {
-			continue
-		}
+// stopOrder returns groups of instances that can stop together, dependents first. Those that stay are left out, but still
+// link others: a program needs the server of its database.
+func stopOrder(left []state.Instance, stays func(state.Instance) bool) (waves [][]state.Instance) {
+	for len(left) > 0 {
+		now, later := unneeded(left)
+		waves, left = append(waves, slices.DeleteFunc(now, stays)), later
+	}
+	return waves
+}
+
+// holdAll reserves all of the instances or none, so that the agent loop leaves them alone.
+func (a *Agent) holdAll(ctx context.Context, instances []state.Instance) error {
+	for i, r := range instances {
 		if !wait.Retry(ctx, keeperPatience, keeperPoll, func() bool { return a.own.reserve(r.Key, reconcile.StepKill) }) {
-			a.releaseAll(held)
-			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
+			a.releaseAll(instances[:i])
+			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
 				Hint: "Nothing was stopped. Try again later; see isonomia status."}
 		}
-		held = append(held, r)
 	}
-	return held, nil
+	return nil
 }
 
 func (a *Agent) releaseAll(held []state.Instance) {
@@ -70,21 +90,6 @@ func (a *Agent) releaseAll(held []state.Instance) {
 		a.release(r.Key)
 	}
 	a.wake()
-}
-
-// stopInWaves stops instances of the keeper, dependents first, and returns them in that order.
-func (a *Agent) stopInWaves(ctx context.Context, left []state.Instance) (waves [][]state.Instance) {
-	s := a.cfg.Replica.State()
-	for len(left) > 0 {
-		now, later := unneeded(left)
-		var stops sync.WaitGroup
-		for _, r := range now {
-			stops.Go(func() { _ = a.stopForGood(ctx, s, r) }) // what does not stop ends with the keeper
-		}
-		stops.Wait()
-		waves, left = append(waves, now), later
-	}
-	return waves
 }
 
 // restartKeeper ends the keeper, and waits until watchKeeper has started the next one.
@@ -102,7 +107,9 @@ func (a *Agent) restartKeeper(ctx context.Context) error {
 // awaitRepair waits until those of the instances that are still active run again.
 func (a *Agent) awaitRepair(ctx context.Context, instances []state.Instance) error {
 	for _, r := range instances {
-		repaired := func() bool { return a.own.runs(r.Key) || a.cfg.Replica.State().Instances.At(r.Key).Phase != state.Active }
+		repaired := func() bool {
+			return a.own.runs(r.Key) || a.cfg.Replica.State().Instances.At(r.Key).Phase != state.Active
+		}
 		if !wait.Retry(ctx, plan.StartWithin(r.InstanceSpec)+reconcile.LeaseTTL, keeperPoll, repaired) {
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the keeper of %s is replaced, but %s has not started again", a.cfg.Name, r.Service),
 				Hint: "The agent keeps trying. See isonomia status --system " + r.System + "."}
