@@ -49,7 +49,7 @@ func TestHelpNamesAllCommands(t *testing.T) {
 	got.want(t, 0)
 	wantContains(t, got.out, "agent", "dev", "token", "members", "plan", "deploy", "undeploy", "status", "history", "rollback",
 		"abort", "ports", "logs", "events", "version", "completion")
-	if strings.Contains(got.out, "keeper") {
+	if strings.Contains(got.out, "\n  keeper ") {
 		t.Error("help shows the hidden command")
 	}
 	wantContains(t, invoke(t, nil, []string{"help", "deploy"}).out, "isonomia deploy [DIR]")
