@@ -68,6 +68,7 @@ service "app" {
   package    = "./app"
   depends_on = ["pg", "my", "lite", "repo", "svn", "files", "cache"]
   state { copies = 2 }
+  %[4]s
   port "http" {}
   run {
     command = ["bin/lineservice"]
@@ -122,13 +123,18 @@ var storedServices = []string{"pg", "my", "lite", "repo", "svn", "files", "cache
 
 // stored is a cluster that runs storedModel.
 type stored struct {
-	t *testing.T
-	c *Cluster
+	t    *testing.T
+	c    *Cluster
+	from release.Release
 }
 
 func (s stored) model(version string) string {
+	update := `update { steady = "0s" }` // each restore restarts app
+	if s.from == release.First {
+		update = "" // it has neither the block nor the wait
+	}
 	return writeModel(s.t, map[string]string{"app/add": storedAdd, "app/list": storedList, "schema/1.sql": "CREATE TABLE line (word varchar(40));",
-		"services.hcl": fmt.Sprintf(storedModel, postgresServer, strings.ReplaceAll(mysqlServer, "/tmp/server", "/tmp/mariadb"), version)},
+		"services.hcl": fmt.Sprintf(storedModel, postgresServer, strings.ReplaceAll(mysqlServer, "/tmp/server", "/tmp/mariadb"), version, update)},
 		map[string]string{"app/bin/lineservice": LineService(s.t)})
 }
 
@@ -227,7 +233,7 @@ func TestDataOfARelease_Long(t *testing.T) {
 
 func dataOfARelease(t *testing.T, r release.Release, upgrade func(*testing.T, *Cluster)) {
 	c := released(t, r)
-	s, n, archives := stored{t, c}, c.Node(0), t.TempDir()
+	s, n, archives := stored{t, c, r}, c.Node(0), t.TempDir()
 	version := "1.0"
 	deployed(t, n.DeployDir(s.model(version)))
 	if r == release.First {
