@@ -5,11 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 func TestPortsOnAnAddressThatIsGone(t *testing.T) {
@@ -40,14 +40,18 @@ func TestSleepersGetDifferentPorts(t *testing.T) {
 	const each = 200
 	for agent := range 2 {
 		m := New(filepath.Join(r.dir, "marks"), r.keeper, r.log)
-		wait.Each(each, func(i int) {
+		var arms sync.WaitGroup
+		for i := range each {
 			in := r.instance(fmt.Sprint("s", agent*each+i), "/bin/true")
 			in.Spec.Floating, in.Spec.Host = true, ownHost()
 			in.Spec.Ports = map[string]int{"http": 8000, "admin": 8001, "metrics": 8002}
-			if err := m.Arm(t.Context(), in); err != nil {
-				t.Error(err)
-			}
-		})
+			arms.Go(func() {
+				if err := m.Arm(t.Context(), in); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		arms.Wait()
 	}
 	ports := map[int]bool{}
 	for _, p := range r.observed() {

@@ -5,9 +5,6 @@ package wait
 import (
 	"context"
 	"reflect"
-	"runtime"
-	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -55,18 +52,4 @@ func Rest(ctx context.Context, began time.Time, signals ...<-chan struct{}) {
 
 func receive[T any](c <-chan T) reflect.SelectCase {
 	return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)}
-}
-
-// Each calls do with 0 to n-1 on all processors, and waits for all calls.
-func Each(n int, do func(i int)) {
-	var next atomic.Int64
-	var all sync.WaitGroup
-	for range min(n, runtime.GOMAXPROCS(0)) {
-		all.Go(func() {
-			for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
-				do(i - 1)
-			}
-		})
-	}
-	all.Wait()
 }

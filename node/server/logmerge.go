@@ -56,7 +56,7 @@ func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, miss
 	ctx, cancel := context.WithCancel(ctx)
 	silence := time.AfterFunc(logAnswerWithin, cancel)
 	defer silence.Stop()
-	resp, err := n.peers.Stream(ctx, id, http.MethodGet, q.encode(), nil)
+	resp, err := n.peers.Stream(ctx, id, http.MethodGet, q.encode(), nil) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
 	if err != nil {
 		return nil, err
 	}
