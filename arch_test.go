@@ -124,7 +124,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/agent/data":    {[]string{"activate", "model/state", "model/types", "snapshotstore", "node/disk"}, nil},
 	"node/agent/reports": {[]string{"model/state"}, nil},
 	"node/agent":         {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/api", "node/disk", "node/peer"}, nil},
-	"node/server":        {[]string{"activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor"}},
+	"node/server":        {[]string{"activate/confine", "activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor"}},
 
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
 		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor"}},

@@ -255,7 +255,7 @@ type PlanRequest struct {
 	// Explain names services whose places a deploy's plan explains, at most MaxExplained. "*" means all that would
 	// start or move, or all if none would.
 	Explain []string `json:"explain,omitempty"`
-	// ParseOnly asks for no plan. The node only parses Files, so that it has the model at hand for the request that follows.
+	// ParseOnly asks for no plan. The command of 85000fe announces a large model so; the answer is empty.
 	ParseOnly bool `json:"parse_only,omitempty"`
 }
 

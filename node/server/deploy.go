@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -64,6 +65,9 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 }
 
 func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
+	if err := checkMemory(req.Files, confine.AvailableMemory); err != nil {
+		return change{}, err
+	}
 	d := plan.Draft{Kind: state.KindDeploy, Source: state.Source{Files: req.Files}, Packages: req.Packages, Schemas: schemas}
 	parsed, diags := plan.NewEdition(s).Parse(ParseModel, d.Source)
 	if diags.HasErrors() {

@@ -21,7 +21,6 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if req.ParseOnly {
-		ParseModel(state.Source{Files: req.Files})
 		return api.Plan{}, nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
