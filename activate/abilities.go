@@ -41,6 +41,12 @@ type HealthChecker interface {
 	Check(ctx context.Context, in Instance) error
 }
 
+// Launcher is a module whose starts queue for the keeper.
+type Launcher interface {
+	// Launching reports whether a start is being launched, or waits for that.
+	Launching() bool
+}
+
 // Lister is a module that remembers its instances, also those that State has forgotten.
 type Lister interface {
 	// Activated returns the instances that were started and not stopped, with enough to stop them.

@@ -91,6 +91,7 @@ func (r *rig) slowProgram() *os.File {
 	return f
 }
 
+// The agent delays reports while Launching is true, so it must be false again when a launch is over.
 func TestLaunchingLastsAsLongAsTheLaunch(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

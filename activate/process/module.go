@@ -39,6 +39,7 @@ var _ interface {
 	activate.Module
 	activate.Armer
 	activate.HealthChecker
+	activate.Launcher
 	activate.Lister
 	activate.OutputReader
 } = (*Module)(nil)

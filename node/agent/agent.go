@@ -90,8 +90,7 @@ type Agent struct {
 	Lacks     *Lacks
 	Logins    *Logins
 	Locks     *UpgradeLocks
-	// Deprecated: Crowded reports false; no report waits for other work.
-	Crowded func() bool
+	Crowded   func() bool // reports whether so many steps are under way that their reports may be waiting
 
 	cfg       Config
 	modules   modules
@@ -120,9 +119,9 @@ func New(cfg Config) *Agent {
 	all := &instances{cfg: cfg, dir: dir, modules: openModules(dir, cfg.Keeper, cfg.Secrets, cfg.Log), own: newOwn(cfg.Node, cfg.Packages), memory: &disk.Memory{Data: cfg.Dir}, guards: map[string]guarded{}}
 	catalogue := Catalogue{cfg}
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
-		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.New(cfg.Node, cfg.Replica, all.own.toReport),
+		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
-	all.wake, a.Crowded = a.wake, func() bool { return false }
+	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
 }
 

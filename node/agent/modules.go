@@ -268,3 +268,13 @@ func (m *module) forgotten(inst string) activate.Instance {
 	}
 	return in
 }
+
+// launching reports whether a process waits for its launch.
+func (all modules) launching() bool {
+	for _, m := range all {
+		if l, ok := m.Module.(activate.Launcher); ok && l.Launching() {
+			return true
+		}
+	}
+	return false
+}

@@ -105,6 +105,15 @@ func (o *own) busyKeys() []string {
 	return slices.Collect(maps.Keys(o.running))
 }
 
+// crowd is the number of steps under way from which the reports of services that nothing depends on are calm.
+const crowd = 8
+
+func (o *own) crowded() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.running) >= crowd
+}
+
 // reserve marks a key as busy, and reports whether it was free.
 func (o *own) reserve(key string, kind reconcile.StepKind) bool {
 	o.mu.Lock()

@@ -209,7 +209,8 @@ func (a *Agent) kill(ctx context.Context, s *state.State, st reconcile.Step) {
 // nothing is done twice.
 func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) {
 	a.own.reports(r.Key)
-	index, verdict, err := a.batch.Report(ctx, rep)
+	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.crowded() && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
+	index, verdict, err := a.batch.Send(ctx, rep, calm)
 	if err != nil {
 		if ctx.Err() == nil {
 			a.cfg.Log.Warn("reporting", "service", r.Service, "phase", rep.Phase, "err", err)

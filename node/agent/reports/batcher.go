@@ -17,14 +17,16 @@ type Replica interface {
 
 // Batcher gathers a node's reports. Reports that arrive while one log entry is being proposed go into the next entry.
 type Batcher struct {
-	node    string
-	replica Replica
-	coming  func() int
-	in      chan pending
+	node      string
+	replica   Replica
+	coming    func() int
+	launching func() bool
+	in        chan pending
 }
 
 type pending struct {
 	rep   state.Report
+	calm  bool // it can wait for the beat
 	reply chan reply
 }
 
@@ -45,16 +47,20 @@ const (
 	entryBurst = 3
 	// entryLinger is how long an entry of the burst waits for other steps: those that began together end together.
 	entryLinger = 10 * time.Millisecond
+	// A deployment ends one trial after its last launch. So calm reports wait up to launchesFirst while processes wait for their launch.
+	// Their entries, and the stops that follow, would take processor time from the launches.
+	launchesFirst = 5 * time.Second
 )
 
-// New returns a Batcher that writes nothing before Run. coming returns the number of steps that have not reported yet.
-func New(node string, r Replica, coming func() int) *Batcher {
-	return &Batcher{node: node, replica: r, coming: coming, in: make(chan pending, maxBatch)}
+// NewBatcher returns a Batcher that writes nothing before Run. coming returns the number of steps that have not reported yet.
+// launching reports whether a process waits for its launch.
+func NewBatcher(node string, r Replica, coming func() int, launching func() bool) *Batcher {
+	return &Batcher{node: node, replica: r, coming: coming, launching: launching, in: make(chan pending, maxBatch)}
 }
 
-// Report writes one report, and returns the log index of its entry and its verdict.
-func (b *Batcher) Report(ctx context.Context, rep state.Report) (uint64, state.Verdict, error) {
-	p := pending{rep, make(chan reply, 1)}
+// Send writes one report, and returns the log index of its entry and its verdict. A calm report begins no entry ahead of the beat.
+func (b *Batcher) Send(ctx context.Context, rep state.Report, calm bool) (uint64, state.Verdict, error) {
+	p := pending{rep, calm, make(chan reply, 1)}
 	select {
 	case b.in <- p:
 	case <-ctx.Done():
@@ -78,7 +84,7 @@ func (b *Batcher) Run(ctx context.Context) {
 		case first := <-b.in:
 			now := time.Now()
 			until := now.Add(entryLinger)
-			if paid.Sub(now) > entryBurst*Beat {
+			if first.calm || paid.Sub(now) > entryBurst*Beat {
 				until = nextBeat()
 			}
 			batch := b.gather(ctx, first, until)
@@ -91,15 +97,16 @@ func (b *Batcher) Run(ctx context.Context) {
 
 func nextBeat() time.Time { return time.Now().Truncate(Beat).Add(Beat) }
 
-// gather collects reports until the deadline, or until no more can come.
+// gather collects reports until the deadline, or until no more can come. Calm reports skip beats while the keeper is launching.
 func (b *Batcher) gather(ctx context.Context, first pending, until time.Time) []pending {
-	batch := []pending{first}
+	batch, calm, began := []pending{first}, first.calm, time.Now()
 	late := time.NewTimer(time.Until(until))
 	defer late.Stop()
+	add := func(p pending) { batch, calm = append(batch, p), calm && p.calm }
 	for over := false; len(batch) < maxBatch; {
 		select {
 		case p := <-b.in:
-			batch = append(batch, p)
+			add(p)
 			continue
 		default:
 		}
@@ -108,9 +115,11 @@ func (b *Batcher) gather(ctx context.Context, first pending, until time.Time) []
 		}
 		select {
 		case p := <-b.in:
-			batch = append(batch, p)
+			add(p)
 		case <-late.C:
-			over = true
+			if over = !calm || !b.launching() || time.Since(began) >= launchesFirst; !over {
+				late.Reset(time.Until(nextBeat()))
+			}
 		case <-ctx.Done():
 			return batch
 		}
