@@ -51,9 +51,9 @@ func awaitNewKeeper(t *testing.T, n *Node) {
 	})
 }
 
-// TestNewReleaseRestartsNothing: node after node gets a release that names instances by another rule. The unchanged model, deployed through any
+// TestNewReleaseRestartsNothing_Long: node after node gets a release that names instances by another rule. The unchanged model, deployed through any
 // of them and composed by each leader, leaves every process alone; a change restarts what it changes.
-func TestNewReleaseRestartsNothing(t *testing.T) {
+func TestNewReleaseRestartsNothing_Long(t *testing.T) {
 	c := real(t, 3)
 	m := Chain(4)
 	dir := m.Write(t)
