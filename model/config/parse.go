@@ -22,7 +22,7 @@ type Known struct {
 	Templates func(dir string) []string
 	// Deprecated: Each is never called.
 	Each syntax.Each //nolint:staticcheck // the type is deprecated with this field
-	// Deployed lifts the limit on the steps of all expressions together, which earlier releases did not have.
+	// Deployed lifts the limits on the steps of expressions, which earlier releases did not have.
 	Deployed bool
 }
 

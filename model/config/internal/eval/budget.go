@@ -18,6 +18,9 @@ const (
 	maxValueDepth = 100        // lists and maps inside each other; locals can stack them
 	maxDigits     = 1000       // of a computed number, before its point or as zeros after it
 
+	// maxDeployedSteps replaces maxSteps for a stored model. It is more than any release had time for in a deploy.
+	maxDeployedSteps = 100 * maxSteps
+
 	stepBytes     = 32
 	stepPairs     = 50 // pairs of types that the library compares in the time of a step
 	fractionSteps = 16 // the library compares fractions by their decimal texts
@@ -27,7 +30,7 @@ const (
 
 // Budget counts the steps of all evaluations of one model or one plan. The zero value is ready for use.
 type Budget struct {
-	// Unlimited leaves only the limits of each single evaluation. It is for what was deployed already.
+	// Unlimited leaves only the limits of each single evaluation, with maxDeployedSteps. It is for what was deployed already.
 	Unlimited bool
 	spent     int
 }
@@ -56,14 +59,17 @@ func exceeded(format string, limit int) *LimitError {
 }
 
 // meter counts the steps of one evaluation. It panics with a *LimitError, because the library's loops go on after errors.
-type meter struct{ steps int }
+type meter struct{ steps, limit int }
 
 // run calls work with a new meter, and returns the limit that it exceeded.
 func (b *Budget) run(work func(*meter)) (err error) {
 	if err := b.Err(); err != nil {
 		return err
 	}
-	m := &meter{}
+	m := &meter{limit: maxSteps}
+	if b.Unlimited {
+		m.limit = maxDeployedSteps
+	}
 	defer func() {
 		b.Spend(min(m.steps, maxSteps))
 		switch cause := recover().(type) {
@@ -84,8 +90,8 @@ func diagnose(err error, at hcl.Range) hcl.Diagnostics {
 }
 
 func (m *meter) spend(steps int) {
-	if m.steps += steps; m.steps > maxSteps {
-		panic(exceeded("the expression takes more than %d steps", maxSteps))
+	if m.steps += steps; m.steps > m.limit {
+		panic(exceeded("the expression takes more than %d steps", m.limit))
 	}
 }
 
