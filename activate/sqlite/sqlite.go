@@ -122,6 +122,10 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 		if err != nil {
 			return nil, err
 		}
+		// Only a database without a package was ever created empty, by release 1ccab31.
+		if info, err := os.Lstat(filepath.Join(from, file)); err == nil && info.Size() == 0 && in.Package != "" {
+			return nil, fmt.Errorf("%s is empty, so its tables are lost: restore a snapshot", file)
+		}
 		others, err := databases(from)
 		if err != nil {
 			return nil, err
