@@ -45,8 +45,8 @@ type hostile struct {
 // canary is in what no worker may read.
 const canary = "canary-5b0e17"
 
-// TestHostileWorker: nothing runs that no manager ordered, and of others it reads what State shows to every member.
-func TestHostileWorker(t *testing.T) {
+// TestHostileWorker_Long: nothing runs that no manager ordered, and of others it reads what State shows to every member.
+func TestHostileWorker_Long(t *testing.T) {
 	t.Parallel()
 	n1 := startNode(t, "n1", nil)
 	startNode(t, "n2", n1) // which has the second copies of packages; without another manager a worker would

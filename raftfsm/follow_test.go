@@ -185,9 +185,9 @@ func TestFollowerLeavesASilentServer(t *testing.T) {
 	}
 }
 
-// TestSeats: a standby dies and a follower takes its place; the dead one comes back as a follower, though its own log
+// TestSeats_Long: a standby dies and a follower takes its place; the dead one comes back as a follower, though its own log
 // says that it is a server; it keeps that log, and asks for no votes.
-func TestSeats(t *testing.T) {
+func TestSeats_Long(t *testing.T) {
 	t.Parallel()
 	c := grown(t, 10, nil)
 	f := c.awaitServers(9)[0]

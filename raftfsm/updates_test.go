@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// TestUpdatesKeepServing has random systems replaced while nothing fails: of each service that stays, as many instances serve at every moment as
+// TestUpdatesKeepServing_Long has random systems replaced while nothing fails: of each service that stays, as many instances serve at every moment as
 // the smaller of the two generations has, less one where the old instance has to end first.
-func TestUpdatesKeepServing(t *testing.T) {
+func TestUpdatesKeepServing_Long(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
 
-// TestServer tries each ability of the module on one server.
+// TestServer tries the life of a database on one server.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	d := start(t)
@@ -33,13 +33,11 @@ func TestServer(t *testing.T) {
 		t.Run("adopted", func(t *testing.T) { t.Parallel(); adopted(t, d) })
 		t.Run("others", func(t *testing.T) { t.Parallel(); others(t, d) })
 		t.Run("foreign", func(t *testing.T) { t.Parallel(); foreign(t, d) })
-		t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, d) })
 		t.Run("migrations", func(t *testing.T) {
 			t.Parallel()
 			in := d.instance(t, "migrated")
 			statetest.Migrate(t, statetest.Migrated{Module: New(t.TempDir()), In: in, Halves: true, Ask: func(ctx context.Context, statement string) (string, error) { return d.sql(ctx, in, statement) }})
 		})
-		t.Run("login", func(t *testing.T) { t.Parallel(); login(t, d) })
 		t.Run("shell", func(t *testing.T) { t.Parallel(); closedShell(t, d) })
 		t.Run("patterns", func(t *testing.T) { t.Parallel(); patterns(t, d) })
 	})
@@ -48,10 +46,12 @@ func TestServer(t *testing.T) {
 	crash(t, d)
 }
 
-// TestServer_Long runs the matrices of faults and of bad data on one server.
+// TestServer_Long runs the matrices of faults, rights and bad data on one server.
 func TestServer_Long(t *testing.T) {
 	t.Parallel()
 	d := start(t)
+	t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, d) })
+	t.Run("login", func(t *testing.T) { t.Parallel(); login(t, d) })
 	t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, d) })
 	t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, d) })
 	t.Run("full", func(t *testing.T) { t.Parallel(); diskFull(t, d) })

@@ -22,35 +22,35 @@ import (
 
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
 
-// TestServer tries each ability of the module on one server.
+// TestServer tries the life of a database on one server.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	t.Run("group", func(t *testing.T) {
 		t.Run("conformance", func(t *testing.T) { t.Parallel(); conformance(t, c) })
 		t.Run("stop", func(t *testing.T) { t.Parallel(); stopEndsSessions(t, c) })
-		t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, c) })
 		t.Run("adopted", func(t *testing.T) { t.Parallel(); adopted(t, c) })
 		t.Run("others", func(t *testing.T) { t.Parallel(); others(t, c) })
 		t.Run("lost", func(t *testing.T) { t.Parallel(); lost(t, c) })
 		t.Run("foreign", func(t *testing.T) { t.Parallel(); foreign(t, c) })
-		t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, c) })
 		t.Run("migrations", func(t *testing.T) {
 			t.Parallel()
 			in := c.instance(t, `mi"grated`)
 			statetest.Migrate(t, statetest.Migrated{Module: New(t.TempDir()), In: in, Ask: func(ctx context.Context, statement string) (string, error) { return c.sql(ctx, in, statement) }})
 		})
-		t.Run("login", func(t *testing.T) { t.Parallel(); login(t, c) })
 		t.Run("socket", func(t *testing.T) { t.Parallel(); onlyTheSocket(t, c) })
 		t.Run("creation", func(t *testing.T) { t.Parallel(); creationDeleted(t, c) })
 	})
 	crash(t, c)
 }
 
-// TestServer_Long runs the matrices of faults and of bad data on one server.
+// TestServer_Long runs the matrices of faults, rights and bad data on one server.
 func TestServer_Long(t *testing.T) {
 	t.Parallel()
 	c := start(t)
+	t.Run("writes", func(t *testing.T) { t.Parallel(); dumpUnderWrites(t, c) })
+	t.Run("elsewhere", func(t *testing.T) { t.Parallel(); fromAnArchive(t, c) })
+	t.Run("login", func(t *testing.T) { t.Parallel(); login(t, c) })
 	t.Run("tools", func(t *testing.T) { t.Parallel(); badTools(t, c) })
 	t.Run("full", func(t *testing.T) { t.Parallel(); diskFull(t, c) })
 	t.Run("load", func(t *testing.T) { t.Parallel(); hostileDump(t, c) })

@@ -125,7 +125,7 @@ func TestBuildThatFailsQuotesItsEnd(t *testing.T) {
 	})
 }
 
-func TestBuildThatHangsLeavesNothing(t *testing.T) {
+func TestBuildThatHangsLeavesNothing_Long(t *testing.T) {
 	inEachIsolation(t, func(t *testing.T, b *Builder) {
 		src := treetest.Put(t, b.cfg.Store, map[string]string{"f": ""})
 		mark := fmt.Sprintf("36%08d", time.Now().UnixNano()%1e8)
