@@ -53,7 +53,7 @@ func start(t *testing.T) *daemon {
 	if err := os.Chmod(dir, 0o755); err != nil { // dependents connect
 		t.Fatal(err)
 	}
-	init := d.command(statetest.Need(t, "mariadb-install-db"), "--no-defaults", "--datadir="+filepath.Join(dir, "data"), "--auth-root-authentication-method=normal", "--skip-test-db")
+	init := d.command(statetest.Need(t, "mariadb-install-db"), "--no-defaults", "--datadir="+filepath.Join(dir, "data"), "--auth-root-authentication-method=normal", "--skip-test-db", "--tmpdir="+dir)
 	if out, err := init.CombinedOutput(); err != nil {
 		t.Fatalf("mariadb-install-db: %v: %s", err, out)
 	}
