@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -108,12 +109,16 @@ func TestSweepOfVersion1(t *testing.T) {
 		lock.Close() // as the kernel does at a kill
 	}
 	next, _ := keeper()
-	next.sweep()
-	for _, root := range dead.Roots() {
-		if isGroup(root) {
-			t.Errorf("%s is left", root)
+	// A child of a parallel test shares the locks until its exec, and any keeper's sweep holds them for a moment.
+	testkit.Await(t, time.Minute, "the removal of the dead keeper's groups", func() string {
+		next.sweep()
+		for _, root := range dead.Roots() {
+			if isGroup(root) {
+				return root + " is left"
+			}
 		}
-	}
+		return ""
+	})
 	if !isGroup(live) {
 		t.Errorf("%s of a live keeper was removed", live)
 	}
