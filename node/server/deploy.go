@@ -379,11 +379,7 @@ func (n *deploys) askLeader(ctx context.Context, req origin) (api.DeployReply, e
 // timeToCompose returns how much longer a leader may take because the model is large.
 func timeToCompose(req origin) time.Duration {
 	const perByte, most = 20 * time.Microsecond, 35 * time.Second // a client waits for a minute
-	size := 0
-	for _, text := range req.Files {
-		size += len(text)
-	}
-	return min(time.Duration(size)*perByte, most)
+	return min(time.Duration(modelSize(req.Files))*perByte, most)
 }
 
 func (n *deploys) askLeaderOnce(ctx context.Context, req origin, patience time.Duration) (api.DeployReply, error) {

@@ -29,6 +29,14 @@ func decodeFiles(files map[string][]byte) error {
 	return nil
 }
 
+// modelSize returns the bytes of all files of a model.
+func modelSize(files map[string][]byte) (size int) {
+	for _, text := range files {
+		size += len(text)
+	}
+	return size
+}
+
 // sameFile reports whether a file of a request is the stored one, which an earlier release may have stored as it was saved.
 func sameFile(stored, sent []byte) bool {
 	if string(stored) == string(sent) {

@@ -15,13 +15,15 @@ const unquestionedMemory = 64 << 20
 // checkMemory refuses a new model for which the kernel might kill this agent. The limits of models allow texts that take
 // gigabytes to parse, and many nodes have less.
 func checkMemory(files map[string][]byte, available func() int64) error {
-	var need int64
-	size := 0
-	for _, text := range files {
-		need, size = need+limits.Memory(text), size+len(text)
+	if modelSize(files) > config.MaxSourceBytes {
+		return nil // the parser refuses it unread
 	}
-	if size > config.MaxSourceBytes || need <= unquestionedMemory || need <= available() {
-		return nil // the parser refuses an oversized model unread
+	var need int64
+	for _, text := range files {
+		need += limits.Memory(text)
+	}
+	if need <= unquestionedMemory || need <= available() {
+		return nil
 	}
 	debug.FreeOSMemory() // the garbage of the plan must not count against its deploy
 	if have := available(); need > have {
