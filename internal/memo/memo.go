@@ -1,5 +1,4 @@
-// Package memo caches results: the last one of a function, for loops that repeat a computation after each change of State, and
-// compiled regular expressions.
+// Package memo caches the last result of a function, for loops that repeat a computation after each change of State.
 package memo
 
 import "sync/atomic"
