@@ -490,6 +490,7 @@ func (s *sim) act(n *simNode) {
 	own.Callers, own.Idle = s.clients(n)
 	s.checkShortcut(st, n.id)
 	steps, _ := reconcile.Next(st, n.id, own, s.now)
+	s.checkSpared(n, st, steps)
 	for _, step := range steps {
 		if _, busy := n.busy[step.Key()]; busy {
 			s.fatal("Next gave a step for something busy: %+v", step)
