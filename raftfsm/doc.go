@@ -39,6 +39,7 @@
 //	                                                38 SealSecrets
 //	                                                39 SetRecovery
 //	                                                40 KeepStateKey
+//	                                                41 Configure
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version

@@ -327,6 +327,7 @@ func (s *sim) recordMembers() {
 	set.Version.Number = 2
 	s.accept(set, state.RemoveSecret{System: simSystem, Name: "db"}, state.SetRecovery{Recovery: state.Recovery{Recipient: "age", Sealed: []byte("sealed")}, CA: s.state.Cluster.CA},
 		state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Managers: []byte("m")}}, state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Readers: map[string][]byte{"n": []byte("s")}}})
+	s.accept(state.Configure{Timing: state.TimingWAN})
 	node := s.state.Nodes.At("node01")
 	s.accept(state.From{Node: node.ID}, state.UpdateNode{ID: node.ID, Host: node.Host, Attributes: node.Attributes, Version: node.Version, StateMax: node.StateMax})
 }

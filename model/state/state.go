@@ -90,7 +90,8 @@ type Cluster struct {
 	Rootless bool `cbor:"10,keyasint,omitempty"`
 	// Former has the managers' encryption keys from the time of earlier CAs, encrypted with the present key.
 	Former   []byte   `cbor:"11,keyasint,omitempty"`
-	Recovery Recovery `cbor:"12,keyasint,omitzero"` // zero: there is no such key
+	Recovery Recovery `cbor:"12,keyasint,omitzero"`  // zero: there is no such key
+	Timing   Timing   `cbor:"13,keyasint,omitempty"` // "" = TimingAuto
 }
 
 // Node is a member as admitted. Facts that change by themselves (its address, whether gossip hears it) are not in

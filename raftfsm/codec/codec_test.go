@@ -143,6 +143,8 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.SealSecrets](t)
 	case state.SetRecovery:
 		return draw[state.SetRecovery](t)
+	case state.Configure:
+		return draw[state.Configure](t)
 	case state.KeepStateKey:
 		return draw[state.KeepStateKey](t)
 	}
@@ -158,7 +160,7 @@ func TestKindsArePinned(t *testing.T) {
 	want := strings.Fields(`Init Admit CreateToken RevokeToken UpdateNode MarkDown MarkUp RemoveNode SealCA Begin Part
 		Commit Claims Reports Finish Retry Abort RecordBuild TakeSnapshot HoldSnapshots DropSnapshots
 		GiveUpState DrainNode Fence TakeOver Leave Rejoin Upgrade GoAway ComeBack SwitchOff
-		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey`)
+		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

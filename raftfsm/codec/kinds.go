@@ -56,6 +56,7 @@ var kinds = []kind{
 	kindOf[state.SealSecrets](38),
 	kindOf[state.SetRecovery](39),
 	kindOf[state.KeepStateKey](40),
+	kindOf[state.Configure](41),
 }
 
 func kindOf[C state.Command](number uint64) kind {
