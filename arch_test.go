@@ -72,7 +72,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/testkit":         {nil, []string{"golang.org/x/sys"}},
 	"internal/testkit/release": {nil, []string{"golang.org/x/sys"}},
 	"raftfsm":                  {[]string{"model/state", "raftfsm/logbridge", "raftfsm/codec", "raftfsm/diskwatch", "raftfsm/voting"}, []string{"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/hashicorp/go-hclog", "github.com/hashicorp/go-metrics", "github.com/fxamacker/cbor"}},
-	"mesh":                     {nil, []string{"github.com/quic-go/quic-go", "github.com/hashicorp/serf", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-hclog", "github.com/fxamacker/cbor"}},
+	"mesh":                     {nil, []string{"github.com/quic-go/quic-go", "github.com/hashicorp/serf", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-hclog", "github.com/fxamacker/cbor", "golang.org/x/net", "golang.org/x/sys"}},
 	"activate":                 {[]string{"activate/runner", "model/state", "model/types"}, []string{"golang.org/x/sys"}},
 	"activate/address":         {[]string{"model/types", "activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":         {nil, []string{"golang.org/x/sys"}},

@@ -65,7 +65,9 @@ func (m *Mesh) adopt(l *link) error {
 		m.log.Debug("connection replaced", "node", o.id, "address", o.remote)
 		o.close(connStale, "replaced")
 	}
-	m.table.proven(l.id, l.remote)
+	if !isVirtual(l.remote) {
+		m.table.proven(l.id, l.remote)
+	}
 	if !m.gossip.alive(l.id) {
 		m.rejoin.wake()
 	}

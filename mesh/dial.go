@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -72,15 +75,17 @@ func (m *Mesh) linkTo(ctx context.Context, id string, c class) (*link, error) {
 	if id == m.id.ID {
 		return nil, ErrSelf
 	}
-	leave, err := m.links.enter(ctx, k)
+	ctx, needless := context.WithCancel(ctx)
+	defer needless()
+	leave, err := m.links.enter(ctx, k, needless)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
-	defer leave()
 	if l := m.links.pick(k); l != nil {
+		leave()
 		return l, nil
 	}
-	l, err := m.race(ctx, k)
+	l, err := m.dialPatiently(ctx, k, leave)
 	if err != nil {
 		if back := m.links.pick(k); back != nil { // the peer has dialled us meanwhile
 			return back, nil
@@ -90,24 +95,85 @@ func (m *Mesh) linkTo(ctx context.Context, id string, c class) (*link, error) {
 	return l, nil
 }
 
-// race dials the node's addresses.
+// dialPatiently dials the node, and calls leave when other dials need not wait any more. If the node has answered
+// anything by the end of ctx, the dial goes on for the next caller. Otherwise callers with less patience than a
+// handshake takes would never get a link.
+func (m *Mesh) dialPatiently(ctx context.Context, k linkKey, leave func()) (*link, error) {
+	var l *link
+	var err error
+	begun, done := time.Now(), make(chan struct{})
+	leave = sync.OnceFunc(leave)
+	dial, cancel := context.WithTimeout(m.ctx, handshakeTimeout+helloTimeout)
+	finish := func() { cancel(); leave(); close(done) }
+	if !m.spawn(func(context.Context) { defer finish(); l, err = m.race(dial, k) }) {
+		finish()
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, net.ErrClosed)
+	}
+	select {
+	case <-done:
+		return l, err
+	case <-ctx.Done():
+	}
+	if m.links.pick(k) != nil {
+		leave() // the dial goes on, because the peer may be using its link already
+	} else if !m.Heard(k.id).After(begun) {
+		cancel()
+		if <-done; err == nil {
+			return l, nil
+		}
+		return nil, fmt.Errorf("%w (%w)", err, ctx.Err())
+	}
+	return nil, fmt.Errorf("%w: %w", ErrUnreachable, ctx.Err())
+}
+
+// race dials the node's addresses, and the path that a search finds. A known relay goes first.
 func (m *Mesh) race(ctx context.Context, k linkKey) (*link, error) {
 	addrs := m.candidates(k.id)
 	if len(addrs) == 0 {
 		return nil, ErrUnknownNode
 	}
-	return raceEach(ctx, addrs, func(ctx context.Context, addr string) (*link, error) {
-		return m.dialAddr(ctx, addr, k.id, k.class)
-	})
+	ctx, refused := context.WithCancel(ctx)
+	defer refused()
+	var directErr error
+	var directOver atomic.Bool
+	direct := func(ctx context.Context) (l *link, _ error) {
+		defer directOver.Store(true)
+		l, directErr = raceEach(ctx, addrs, func(ctx context.Context, addr string) (*link, error) {
+			return m.dialAddr(ctx, addr, k.id, k.class)
+		})
+		if errors.Is(directErr, ErrUnauthorized) {
+			refused()
+		}
+		return l, directErr
+	}
+	detour := func(ctx context.Context) (*link, error) {
+		to, ok := m.paths.await(ctx, k.id, directOver.Load)
+		if !ok || slices.Contains(addrs, to.String()) {
+			return nil, errNoDetour
+		}
+		return m.dialIP(ctx, to, k.id, k.class)
+	}
+	type attempt func(context.Context) (*link, error)
+	attempts := []attempt{direct, detour}
+	if m.Via(k.id) != "" {
+		slices.Reverse(attempts)
+	}
+	l, err := raceEach(ctx, attempts, func(ctx context.Context, try attempt) (*link, error) { return try(ctx) })
+	if errors.Is(err, errNoDetour) {
+		return nil, directErr
+	}
+	return l, err
 }
+
+var errNoDetour = errors.New("no other path")
 
 // raceEach calls try for each item of list, which must not be empty. Each try starts 200 ms after the previous one, or
 // as soon as one fails. The first success wins and cancels the others.
-func raceEach[T any](ctx context.Context, list []T, try func(context.Context, T) (*link, error)) (*link, error) {
+func raceEach[T, L any](ctx context.Context, list []T, try func(context.Context, T) (*L, error)) (*L, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
-		l   *link
+		l   *L
 		err error
 	}
 	results := make(chan result, len(list))

@@ -57,6 +57,7 @@ func (m *Mesh) SetGossipKeys(keys [][]byte) error {
 			_ = ring.RemoveKey(k) // fails only for the primary, which is in keys
 		}
 	}
+	m.paths.setKeys(keys)
 	m.rejoin.wake()
 	return nil
 }

@@ -18,9 +18,14 @@ import (
 const (
 	idleTimeout      = 6 * time.Second // of a silent connection; quic-go honours no less than 5 s
 	keepAlive        = 2 * time.Second
-	handshakeTimeout = 3 * time.Second
+	handshakeTimeout = 5 * time.Second // of silence; at 400 ms, two losses in a row take 3.6 s
+	probeRoundTrips  = 4               // that closeIfSilent waits longer, for lost packets to be repeated
 	helloTimeout     = 5 * time.Second
 	maxStreams       = 2048 // that a peer may have open on one connection
+
+	// packetSize is QUIC's minimum, and fits an MTU of 1280 with IPv6 and an envelope. Packets never grow, because
+	// quic-go does not notice when a path's MTU shrinks.
+	packetSize = 1200
 
 	linkFresh    = 30 * time.Second // a link unused for longer takes no new streams
 	linkUnused   = time.Minute      // the dialler then closes it; longer than linkFresh, to avoid a race
@@ -35,6 +40,7 @@ func quicConfig(c class) *quic.Config {
 		InitialStreamReceiveWindow: 128 << 10, MaxStreamReceiveWindow: 8 << 20,
 		InitialConnectionReceiveWindow: 192 << 10, MaxConnectionReceiveWindow: 24 << 20,
 		MaxIncomingStreams: maxStreams, MaxIncomingUniStreams: 1,
+		InitialPacketSize: packetSize, DisablePathMTUDiscovery: true,
 	}
 	if c == bulk {
 		conf.InitialStreamReceiveWindow, conf.InitialConnectionReceiveWindow = 1<<20, 2<<20
@@ -59,6 +65,7 @@ type link struct {
 	used     atomic.Int64 // when a stream was last opened, accepted or released
 	received atomic.Int64 // when a stream last brought data
 	doubted  atomic.Bool  // closeIfSilent is probing
+	traffic  traffic      // belongs to paths.watch
 }
 
 func newLink(m *Mesh, qc *quic.Conn, c class, dialed bool) (*link, error) {
@@ -68,9 +75,8 @@ func newLink(m *Mesh, qc *quic.Conn, c class, dialed bool) (*link, error) {
 		return nil, err
 	}
 	l := &link{m: m, qc: qc, id: NodeID(pub), class: c, dialed: dialed, pub: pub, chain: certs}
-	if a, ok := qc.RemoteAddr().(*net.UDPAddr); ok {
-		l.remote = plain(a.AddrPort())
-	}
+	l.remote = l.writesTo()
+	m.paths.reclaim(l.remote)
 	l.peer = m.table.get(l.id)
 	l.hear()
 	l.used.Store(m.table.now())
@@ -134,16 +140,17 @@ func (l *link) doubt() {
 	}
 }
 
-// closeIfSilent sends one probe in the background, and closes the link if that gets no answer.
+// closeIfSilent sends one probe in the background, and closes the link if no packet at all comes back.
 func (l *link) closeIfSilent() {
 	if !l.doubted.CompareAndSwap(false, true) {
 		return
 	}
 	l.m.spawn(func(ctx context.Context) {
 		defer l.doubted.Store(false)
-		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		before := l.qc.ConnectionStats()
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout+probeRoundTrips*before.SmoothedRTT)
 		defer cancel()
-		if err := l.probe(ctx); err != nil && ctx.Err() != nil {
+		if err := l.probe(ctx); err != nil && ctx.Err() != nil && l.qc.ConnectionStats().PacketsReceived == before.PacketsReceived {
 			l.close(connStale, "no answer")
 		}
 	})
@@ -234,6 +241,9 @@ func (ls *links) add(l *link) (obsolete []*link, err error) {
 	}
 	k := linkKey{l.id, l.class}
 	ls.live[k] = append(ls.live[k], l)
+	if g := ls.gates[k]; g != nil && !l.dialed && g.needless != nil {
+		g.needless()
+	}
 	most := linksPerPeer
 	if l.class == person {
 		most = maxVisits
@@ -284,12 +294,13 @@ func (ls *links) shut() []*link {
 
 // gate allows one dial at a time per peer and class.
 type gate struct {
-	in   chan struct{} // holds one token
-	refs int           // guarded by links.mu
+	in       chan struct{} // holds one token
+	refs     int           // guarded by links.mu
+	needless func()        // ends the wait for the dial, because the peer has dialled; guarded by links.mu
 }
 
-// enter waits for the gate; leave must be called if err is nil.
-func (ls *links) enter(ctx context.Context, k linkKey) (leave func(), err error) {
+// enter waits for the gate; leave must be called if err is nil. needless is called if the peer dials before that.
+func (ls *links) enter(ctx context.Context, k linkKey, needless func()) (leave func(), err error) {
 	ls.mu.Lock()
 	g := ls.gates[k]
 	if g == nil {
@@ -307,6 +318,9 @@ func (ls *links) enter(ctx context.Context, k linkKey) (leave func(), err error)
 	}
 	select {
 	case g.in <- struct{}{}:
+		ls.mu.Lock()
+		defer ls.mu.Unlock()
+		g.needless = needless
 		return func() { <-g.in; unref() }, nil
 	case <-ctx.Done():
 		unref()

@@ -71,6 +71,7 @@ type Mesh struct {
 
 	table     *table
 	links     *links
+	paths     *paths
 	listeners *listeners
 	gossip    *gossip
 	rejoin    *rejoin
@@ -136,7 +137,7 @@ func prepare(cfg Config) (*Mesh, error) {
 		table: newTable(cfg.Identity.ID), links: newLinks(), listeners: newListeners(),
 		joins: make(chan struct{}, maxJoins), changed: make(chan struct{}, 1)}
 	_, _ = rand.Read(m.boot[:]) // never fails (crypto/rand)
-	m.gossip, m.rejoin = newGossip(m), newRejoin(m)
+	m.gossip, m.rejoin, m.paths = newGossip(m), newRejoin(m), newPaths(m)
 	known, err := loadPeers(cfg.Dir)
 	if err != nil {
 		m.log.Warn("peers file ignored", "error", err)
@@ -153,7 +154,7 @@ func (m *Mesh) listen() error {
 		return err
 	}
 	var n newcomers
-	m.tr = &quic.Transport{Conn: m.udp, ConnectionIDLength: 8, StatelessResetKey: reset,
+	m.tr = &quic.Transport{Conn: newSocket(m.udp, m.paths), ConnectionIDLength: 8, StatelessResetKey: reset,
 		VerifySourceAddress: func(net.Addr) bool { return n.suspicious(time.Now()) }}
 	if m.ln, err = m.tr.Listen(m.serverTLS(), quicConfig(control)); err != nil {
 		_ = m.tr.Close()
@@ -191,6 +192,9 @@ func (m *Mesh) start() error {
 		return err
 	}
 	m.lastKeys = m.GossipKeys()
+	m.paths.setKeys(m.lastKeys)
+	m.spawn(m.paths.serve)
+	m.spawn(m.paths.watch)
 	m.spawn(t.readPackets)
 	m.spawn(func(context.Context) { t.acceptStreams(streams) })
 	m.spawn(m.gossip.run)

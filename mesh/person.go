@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -61,29 +62,48 @@ type Visit struct {
 // Call connects a person to the first of addrs (HOST:PORT) that answers. accept returns nil if the server is a member. Errors:
 // ErrUnreachable, and those of accept. If the member refuses the person, the first read returns ErrUnauthorized.
 func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain []*x509.Certificate) error) (*Visit, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	if len(addrs) == 0 {
+		return nil, ErrUnreachable
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*handshakeTimeout)
 	defer cancel()
-	errs := []error{ErrUnreachable}
-	for _, addr := range addrs {
+	var mu sync.Mutex // guards won
+	won := false
+	inTurn := func(chain []*x509.Certificate) error { // accept need not be safe for concurrent use
+		mu.Lock()
+		defer mu.Unlock()
+		if won {
+			return context.Canceled
+		}
+		return accept(chain)
+	}
+	v, err := raceEach(ctx, addrs, func(ctx context.Context, addr string) (*Visit, error) {
 		ips, err := resolve(ctx, addr)
 		if err != nil {
-			errs = append(errs, err)
-			continue
+			return nil, err
 		}
-		for _, ip := range ips {
-			v, err := callIP(ctx, ip, id, accept)
-			if err == nil {
-				return v, nil
+		return raceEach(ctx, ips, func(ctx context.Context, ip netip.AddrPort) (*Visit, error) {
+			v, err := callIP(ctx, ip, id, inTurn)
+			if err != nil {
+				return nil, fmt.Errorf("%v: %w", ip, err)
 			}
-			errs = append(errs, fmt.Errorf("%v: %w", ip, err))
-		}
+			mu.Lock()
+			late := won
+			won = true
+			mu.Unlock()
+			if late {
+				return nil, errors.Join(context.Canceled, v.Close())
+			}
+			return v, nil
+		})
+	})
+	if err != nil {
+		return nil, errors.Join(ErrUnreachable, err)
 	}
-	return nil, errors.Join(errs...)
+	return v, nil
 }
 
 func callIP(ctx context.Context, to netip.AddrPort, id *Identity, accept func([]*x509.Certificate) error) (_ *Visit, err error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
 	cert, err := (&certificates{id: id}).get()
 	if err != nil {
 		return nil, err

@@ -13,18 +13,21 @@ type table struct {
 	start time.Time // all times below are nanoseconds since then, monotonic
 	self  string
 
-	mu    sync.RWMutex // guards the map, and of each peer all but the atomics
+	mu    sync.RWMutex // guards the maps, and of each peer all but finding and the atomics
 	peers map[string]*peer
+	short map[shortID]*peer
 	join  []*joinAddr
 	dirty bool // the peers file is out of date
 }
 
 type peer struct {
 	id         string
+	short      shortID
 	advertised string         // the address that the node announces in gossip
 	active     netip.AddrPort // where gossip datagrams go
 	addrs      []string       // newest first, at most maxAddrs
 	retry      backoff
+	finding    finding // guarded by paths.mu
 
 	heard  atomic.Int64 // last time anything authentic came from it; 0: never
 	missed atomic.Int64 // last time a gossip probe of ours got no answer
@@ -39,7 +42,7 @@ type joinAddr struct {
 }
 
 func newTable(self string) *table {
-	return &table{start: time.Now().Add(-time.Second), self: self, peers: map[string]*peer{}}
+	return &table{start: time.Now().Add(-time.Second), self: self, peers: map[string]*peer{}, short: map[shortID]*peer{}}
 }
 
 func (t *table) now() int64 { return int64(time.Since(t.start)) }
@@ -65,8 +68,8 @@ func (t *table) getLocked(id string) *peer {
 	if len(t.peers) >= maxPeers {
 		t.evictLocked()
 	}
-	p := &peer{id: id}
-	t.peers[id] = p
+	p := &peer{id: id, short: shorten(id)}
+	t.peers[id], t.short[p.short] = p, p
 	return p
 }
 
@@ -79,6 +82,7 @@ func (t *table) evictLocked() {
 	}
 	if old != nil {
 		delete(t.peers, old.id)
+		delete(t.short, old.short)
 	}
 }
 
@@ -89,10 +93,17 @@ func (t *table) lookup(id string) *peer {
 	return t.peers[id]
 }
 
+func (t *table) lookupShort(s shortID) *peer {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.short[s]
+}
+
 func (t *table) forget(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, ok := t.peers[id]; ok {
+	if p, ok := t.peers[id]; ok {
+		delete(t.short, p.short)
 		delete(t.peers, id)
 		t.dirty = true
 	}
@@ -118,7 +129,7 @@ func (t *table) advertise(id, addr string) (moved bool) {
 	return moved
 }
 
-// proven notes that a handshake with the node succeeded over that address.
+// proven notes that a handshake with the node, or a ping, succeeded over that address.
 func (t *table) proven(id string, a netip.AddrPort) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	gossipPrefix = 0x2a // first byte of our datagrams; see doc.go
-	gossipPacket = 1200 // maximum size without the prefix: quic-go forbids IP fragments
-	packetQueue  = 1024 // datagrams that wait for memberlist; more are dropped
+	gossipPrefix = 0x2a            // first byte of our datagrams; see doc.go
+	gossipPacket = packetSize - 16 // leaves room for the prefix, and for the checksum that memberlist does not count
+	packetQueue  = 1024            // datagrams that wait for memberlist; more are dropped
 	fakePort     = 7878
 )
 
@@ -106,7 +106,7 @@ func (t *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 		t.offer(b, t.m.udp.LocalAddr())
 		return time.Now(), nil
 	}
-	where := t.m.table.active(to.Name)
+	where := t.m.paths.address(to.Name)
 	if !where.IsValid() {
 		t.m.rejoin.wake() // finds the node and proves its address
 		return time.Time{}, writeError(fmt.Errorf("%w for %q", ErrUnknownNode, to.Name))
