@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // ReadyTimeout is how long an agent may take from its start to its first answer, joining included. It is a limit for
@@ -222,7 +224,7 @@ func (c *Cluster) close() {
 		c.observer.Close()
 	}
 	if c.network != nil {
-		c.network.sw.kill()
+		c.network.close()
 	}
 	if c.dir != "" && os.Getenv(KeepEnv) == "" {
 		err = errors.Join(err, removeDir(c.dir))
@@ -352,6 +354,34 @@ func (c *Cluster) CutOneWay(a, b *Node) {
 	c.changeNetwork(f)
 	c.observer.Fault(a.Name, faultCutOff+b.Name)
 	c.observer.Fault(b.Name, faultDeaf+a.Name)
+}
+
+// Cut breaks the path between a and b, besides what is dropped already. Both still reach all others.
+func (c *Cluster) Cut(a, b *Node) {
+	c.t.Helper()
+	c.CutOneWay(a, b)
+	c.CutOneWay(b, a)
+}
+
+// Shape sets the quality of the path between a and b. It outlasts Heal and power cuts.
+func (c *Cluster) Shape(a, b *Node, p Path) { c.t.Helper(); c.shape([]*Node{a, b}, p) }
+
+// ShapeAll is Shape for every pair of nodes.
+func (c *Cluster) ShapeAll(p Path) { c.t.Helper(); c.shape(c.nodes, p) }
+
+func (c *Cluster) shape(nodes []*Node, p Path) {
+	c.t.Helper()
+	if _, err := os.Stat(tunDevice); err != nil {
+		testkit.Missing(c.t, "no slow network here: %v", err)
+	}
+	var groups [][]int
+	for _, n := range nodes {
+		groups = append(groups, []int{n.machine.number})
+		c.observer.Fault(n.Name, fmt.Sprintf("path %+v", p))
+	}
+	if err := c.network.shape(groups, p); err != nil {
+		c.t.Fatal(err)
+	}
 }
 
 // Lossy drops that percentage of the packets between nodes, at random.

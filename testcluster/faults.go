@@ -27,6 +27,7 @@ func (f faults) rules() string {
 	}
 	b.WriteString("table bridge faults {\n set cut { type ifname . ifname; }\n chain between {\n")
 	b.WriteString("  type filter hook forward priority 0; policy accept;\n")
+	b.WriteString("  iifname \"wire\" accept\n") // it has passed these rules on its way there
 	b.WriteString("  iifname . oifname @cut drop\n")
 	if f.lost >= 100 {
 		b.WriteString("  drop\n")
@@ -61,13 +62,51 @@ func between(groups [][]int) map[[2]int]bool {
 	return cut
 }
 
+// diversions returns the input of nft that leads the frames of paths to the wire. The switch does not know their new
+// destination, so it floods them, and all copies but one are dropped. Paths that are cut stay with the rules of f.
+func (f faults) diversions(paths map[[2]int]Path) string {
+	var b strings.Builder
+	b.WriteString("table bridge paths\ndelete table bridge paths\n")
+	if len(paths) == 0 {
+		return b.String()
+	}
+	fmt.Fprintf(&b, `table bridge paths {
+ set shaped { type ifname . ether_addr; }
+ chain divert { type filter hook prerouting priority 0; iifname . ether daddr @shaped @ll,%[1]d,8 set %[2]d; }
+ chain flood { type filter hook forward priority 0; oifname != "wire" @ll,%[1]d,8 %[2]d drop; }
+}
+`, 8*frameMark, markDiverted)
+	for pair := range paths {
+		if !f.cut[pair] {
+			fmt.Fprintf(&b, "add element bridge paths shaped { p%d . 02:20:00:00:00:%02x }\n", pair[0], pair[1])
+		}
+	}
+	return b.String()
+}
+
+// shape gives p to the paths between the groups.
+func (n *network) shape(groups [][]int, p Path) (err error) {
+	if n.wire == nil {
+		if n.wire, err = newWire(n.sw); err != nil {
+			return err
+		}
+	}
+	for pair := range between(groups) {
+		if n.paths[pair] = p; p == (Path{}) {
+			delete(n.paths, pair)
+		}
+	}
+	n.wire.setPaths(maps.Clone(n.paths))
+	return n.apply(n.faults)
+}
+
 // apply makes f the state of the network.
 func (n *network) apply(f faults) error {
 	nft, err := exec.LookPath("nft")
 	if err != nil {
 		return err
 	}
-	if err := n.sw.pipe(f.rules(), nft, "-f", "-"); err != nil {
+	if err := n.sw.pipe(f.rules()+f.diversions(n.paths), nft, "-f", "-"); err != nil {
 		return fmt.Errorf("change network: %w", err)
 	}
 	n.faults = f

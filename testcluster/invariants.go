@@ -29,6 +29,7 @@ func Invariants(t testing.TB, c *Cluster) {
 	}
 	c.Heal()
 	for _, n := range c.nodes {
+		n.ResumeDisk()
 		if n.machine.isFrozen() {
 			n.Thaw()
 		}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -24,6 +25,8 @@ type machine struct {
 	number int    // of its port on the switch
 	disk   string // the data directory, as the test sees it
 	etc    string // the directory that the node sees as /run/node/etc
+
+	stall atomic.Pointer[chan struct{}] // closed when the disk works again; nil: it works
 
 	mu      sync.Mutex
 	host    *host      // nil: switched off. Guarded by mu, as all below

@@ -33,6 +33,8 @@ func nodeAddress(number int) netip.Addr {
 type network struct {
 	sw     *host
 	faults faults
+	paths  map[[2]int]Path // from, to: those that are no LAN
+	wire   *wire           // nil until a path is shaped
 }
 
 // newNetwork starts a switch without ports.
@@ -50,7 +52,14 @@ link set br0 up
 		sw.kill()
 		return nil, err
 	}
-	return &network{sw: sw}, nil
+	return &network{sw: sw, paths: map[[2]int]Path{}}, nil
+}
+
+func (n *network) close() {
+	if n.wire != nil {
+		n.wire.close()
+	}
+	n.sw.kill()
 }
 
 // attach plugs a new host into port number.

@@ -77,6 +77,7 @@ func (n *Node) PowerOff() {
 func (n *Node) powerOff() error {
 	n.expectEnd()
 	err := n.machine.off()
+	n.ResumeDisk()
 	if a := n.lastAgent(); a != nil && err == nil {
 		<-a.exited // the process is gone, but Up would still list the node
 	}
@@ -86,6 +87,7 @@ func (n *Node) powerOff() error {
 // destroy is PowerOff for the end of the test: it does not stop at errors.
 func (n *Node) destroy() error {
 	n.api.Close()
+	n.ResumeDisk()
 	n.expectEnd()
 	return n.machine.destroy()
 }
@@ -137,6 +139,25 @@ func (n *Node) ChangeAddress(address netip.Addr) {
 		n.c.t.Fatalf("change address of %s: %v", n.Name, err)
 	}
 	n.c.observer.Fault(n.Name, faultAddress+address.String())
+}
+
+// DropDefaultRoute deletes the default route, as an expired DHCP lease does. The other nodes stay reachable.
+func (n *Node) DropDefaultRoute() { n.c.t.Helper(); n.defaultRoute("del") }
+
+// RestoreDefaultRoute ends DropDefaultRoute.
+func (n *Node) RestoreDefaultRoute() { n.c.t.Helper(); n.defaultRoute("replace") }
+
+func (n *Node) defaultRoute(verb string) {
+	n.c.t.Helper()
+	command := "route " + verb + " default via " + ObserverHost
+	n.c.observer.Fault(n.Name, command)
+	h, err := n.machine.running()
+	if err == nil {
+		err = h.batch(command + "\n")
+	}
+	if err != nil {
+		n.c.t.Fatalf("%s: %v", n.Name, err)
+	}
 }
 
 // Unplug takes the cable out: the node loses the carrier.

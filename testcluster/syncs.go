@@ -18,7 +18,7 @@ import (
 
 // Syncs stands between an agent and its disk. Every fsync and fdatasync of the agent's process waits until Syncs has
 // counted it and decided its result. The count is exact over all threads; strace's inject counts per thread, and a Go
-// program syncs from any. Processes that the agent starts (the keeper, services) are not affected.
+// program syncs from any. Processes that the agent starts (the keeper, services) feel only Node.StallDisk.
 type Syncs struct {
 	mu    sync.Mutex
 	count int           // guarded by mu, as all below
@@ -212,6 +212,7 @@ func (s *Syncs) answer(listener int) {
 	if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n)) != 0 {
 		return // the caller died meanwhile
 	}
+	s.node.machine.awaitDisk()
 	v := verdict{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 	if threadGroup(int(n.pid)) == s.agent.cmd.Process.Pid {
 		if s.hold(n.id, listener) {

@@ -1,0 +1,29 @@
+//go:build linux
+
+package testcluster
+
+// StallDisk makes the syncs of agent, keeper and services wait until ResumeDisk or a power cut. The cluster needs
+// WithSyncCounters. Syncs.Hold stalls the agent alone.
+func (n *Node) StallDisk() {
+	n.c.t.Helper()
+	if !n.c.config.syncs {
+		n.c.t.Fatalf("stall disk of %s: the cluster needs WithSyncCounters", n.Name)
+	}
+	n.c.observer.Fault(n.Name, "disk stalls")
+	stall := make(chan struct{})
+	n.machine.stall.CompareAndSwap(nil, &stall)
+}
+
+// ResumeDisk ends StallDisk.
+func (n *Node) ResumeDisk() {
+	if stall := n.machine.stall.Swap(nil); stall != nil {
+		close(*stall)
+	}
+}
+
+// awaitDisk waits while the disk stalls.
+func (m *machine) awaitDisk() {
+	if stall := m.stall.Load(); stall != nil {
+		<-*stall
+	}
+}
