@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -25,10 +26,12 @@ import (
 const (
 	feedSilence  = 25 * time.Second       // a server that is silent for this long counts as dead
 	doubtSilence = 750 * time.Millisecond // the same, after a ping
+	doubtMost    = 5 * time.Second        // the same, if its last answer was slow
 	dialFeed     = 3 * time.Second        // timeout for connecting, and for the first frame
 	firstRound   = 500 * time.Millisecond // delay before an empty node follows: it may become a raft server at once
 	shortPause   = 100 * time.Millisecond // between rounds, doubled up to longPause
 	longPause    = 4 * time.Second
+	askPause     = time.Second            // at most, between two nodes of one round
 	seatEvery    = 250 * time.Millisecond // how often a new raft server checks whether it can stop following
 	leaderless   = 3 * time.Second        // a raft server without a leader for this long asks whether it was removed
 	firstContact = time.Second            // the same, after a start: a leader contacts its servers much sooner
@@ -140,23 +143,22 @@ func (f *following) run() {
 	if f.n.State().Index == 0 && !f.sleep(firstRound) {
 		return
 	}
-	pause := shortPause
+	pauses := wait.Backoff{First: shortPause, Most: longPause}
 	for {
 		if !f.n.follows() {
 			if !f.awaitRemoved() {
 				return
 			}
-			pause = shortPause
+			pauses.Reset()
 		}
 		if f.round() {
-			pause = shortPause
+			pauses.Reset()
 		} else {
 			f.n.roles.hear("") // the leader that the last server named may be gone with it
 		}
-		if !f.sleep(pause/2 + rand.N(pause)) {
+		if !f.sleep(pauses.Next()) {
 			return
 		}
-		pause = min(2*pause, longPause)
 	}
 }
 
@@ -202,10 +204,17 @@ func (f *following) awaitRemoved() bool {
 // there was a feed.
 func (f *following) round() bool {
 	r := asking{f: f, asked: map[string]bool{f.n.cfg.ID: true}, servers: f.lastTold().Servers}
+	pauses := wait.Backoff{First: shortPause, Most: askPause}
 	for range askedAtMost {
 		id := r.next()
 		if id == "" || isClosed(f.n.closing) {
 			break
+		}
+		if r.failed > 1 { // more than one server is in trouble, and each further node costs a handshake
+			f.n.roles.hear("")
+			if !f.sleep(pauses.Next()) || !f.n.follows() {
+				return false
+			}
 		}
 		if r.ask(id, false) {
 			return true
@@ -225,6 +234,7 @@ type asking struct {
 	asked   map[string]bool
 	servers []toldServer // known or supposed raft servers
 	found   bool         // a raft server answered
+	failed  int          // nodes that did not answer, or have no leader
 	full    []string     // servers that are full
 }
 
@@ -269,7 +279,11 @@ func (a *asking) ask(id string, insist bool) bool {
 	r := refusal{}
 	if !errors.As(err, &r) {
 		a.f.lost = id
+		a.failed++
 		return carried
+	}
+	if r.Reason == reasonOutOfTouch {
+		a.failed++
 	}
 	a.found = a.found || r.Reason != reasonNoServer
 	if r.Reason == reasonFull {
@@ -305,6 +319,7 @@ func byRendezvous(follower string, servers []string) []string {
 
 // followServer follows one server until its feed ends. It reports whether there was a feed.
 func (f *following) followServer(id string, insist bool) (carried bool, err error) {
+	began := time.Now()
 	c, err := f.dial(id)
 	if err != nil {
 		f.n.log.Debug("no feed", "of", id, "reason", err)
@@ -312,6 +327,7 @@ func (f *following) followServer(id string, insist bool) (carried bool, err erro
 	}
 	defer c.Close()
 	s := &session{f: f, id: id, conn: c, r: bufio.NewReaderSize(c, 64<<10), first: true}
+	s.asked.Store(&began)
 	st := f.n.State()
 	err = s.run(hello{id: f.n.cfg.ID, epoch: st.Cluster.Epoch, index: st.Index, insist: insist})
 	f.mu.Lock()
@@ -348,7 +364,9 @@ type session struct {
 	r     *bufio.Reader
 	buf   []byte
 	first bool // no frame has arrived yet
-	asked atomic.Bool
+
+	asked atomic.Pointer[time.Time] // since when the hello or a ping awaits its answer
+	took  atomic.Int64              // how long the last answer took
 }
 
 func (s *session) run(h hello) error {
@@ -374,7 +392,9 @@ func (s *session) read() error {
 			return err
 		}
 		s.buf = body[:0]
-		s.asked.Store(false)
+		if asked := s.asked.Swap(nil); asked != nil {
+			s.took.Store(int64(time.Since(*asked)))
+		}
 		_ = s.conn.SetReadDeadline(time.Now().Add(feedSilence))
 		if err := s.frame(k, body); err != nil {
 			return err
@@ -417,11 +437,13 @@ func (s *session) watch(done <-chan struct{}) {
 	}
 }
 
+// ping ends the feed unless the server answers. A slow server gets more time: if its followers left, they would overload the next.
 func (s *session) ping() {
-	if s.asked.Swap(true) {
-		return // a ping is outstanding, and its deadline stands
+	now := time.Now()
+	if !s.asked.CompareAndSwap(nil, &now) {
+		return // an answer is outstanding, and its deadline stands
 	}
-	by := time.Now().Add(doubtSilence)
+	by := now.Add(min(doubtSilence+3*time.Duration(s.took.Load()), doubtMost))
 	_ = s.conn.SetWriteDeadline(by)
 	_ = s.conn.SetReadDeadline(by)
 	if _, err := s.conn.Write([]byte{pingByte}); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -16,6 +17,7 @@ const (
 	shortestTry = 250 * time.Millisecond // timeout of one forwarded try, or of one request for a read index
 	longestTry  = 2 * time.Second        // that timeout after tries that were slow
 	retryPause  = 20 * time.Millisecond  // between tries, unless the role changes first
+	retryMost   = 500 * time.Millisecond // that pause after many tries
 	proposeTime = 30 * time.Second       // timeout if the caller's context has no deadline
 	proveTime   = 5 * time.Second        // timeout of the Barrier of Prove, which waits for the disks of a majority
 	enqueueTime = time.Second            // to get into raft's queue
@@ -58,6 +60,7 @@ func withDefaultDeadline(ctx context.Context) (context.Context, context.CancelFu
 
 // retry calls try with the present role until it succeeds. The context of a try ends when another leader is known.
 func (n *Node) retry(ctx context.Context, try func(ctx context.Context, r role) error) error {
+	pauses := wait.Backoff{First: retryPause, Most: retryMost}
 	for {
 		r, changed := n.roles.look()
 		err := errNoLeader
@@ -76,7 +79,8 @@ func (n *Node) retry(ctx context.Context, try func(ctx context.Context, r role) 
 		}
 		select {
 		case <-changed:
-		case <-time.After(retryPause):
+			pauses.Reset()
+		case <-time.After(pauses.Next()):
 		case <-ctx.Done():
 		case <-n.closing:
 		}

@@ -1,0 +1,22 @@
+package wait
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// Backoff gives the pauses between retries. They double from First to Most, which must be positive.
+type Backoff struct {
+	First, Most time.Duration
+
+	last time.Duration
+}
+
+// Next returns the next pause. It varies by half either way, so that nodes that failed together do not retry together.
+func (b *Backoff) Next() time.Duration {
+	b.last = min(max(2*b.last, b.First), b.Most)
+	return b.last/2 + rand.N(b.last)
+}
+
+// Reset begins again with First.
+func (b *Backoff) Reset() { b.last = 0 }
