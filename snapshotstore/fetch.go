@@ -15,6 +15,7 @@ import (
 const (
 	fetchBatch    = 128              // objects in one request
 	fetchBytes    = 8 << 20          // plain bytes in one request, about
+	fetchWidth    = 4                // sources that are asked from the start
 	fetchFailures = 3                // failed requests in a row before a source is dropped
 	frameTimeout  = 30 * time.Second // without an object before a source is dropped
 	hedgeAfter    = 2 * time.Second  // before other sources are asked for the same objects
@@ -45,8 +46,8 @@ type FetchOptions struct {
 	Older []ID
 }
 
-// Fetch copies a whole tree into the store. It asks the sources in parallel and verifies every object. If Fetch returns
-// nil, the tree is complete and on disk.
+// Fetch copies a whole tree into the store. It asks the first few sources in parallel, and further ones only if those
+// are slow or lack something. It verifies every object. If Fetch returns nil, the tree is complete and on disk.
 //
 // Fetch drops a source that sends wrong data, is silent for 30 seconds, or fails three times in a row. After two
 // seconds without an answer, it asks other sources for the same objects. Received objects are kept, so that another
@@ -61,7 +62,7 @@ func (s *Store) Fetch(ctx context.Context, root ID, sources []Source, opts Fetch
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	f := &fetch{s: s, walk: s.walk(tree.AnyRoot(root)), wanted: map[ID]*wanted{},
-		results: make(chan fetchResult, len(sources))}
+		results: make(chan fetchResult, len(sources)), width: min(fetchWidth, len(sources))}
 	f.walk.near = newNearby(s, root, append(s.latest.of(opts.Name), opts.Older...))
 	var wg sync.WaitGroup
 	for i, src := range sources {
@@ -92,6 +93,7 @@ type fetch struct {
 	s       *Store
 	walk    *walker
 	peers   []*peer
+	width   int            // only so many of them are asked
 	queue   []ID           // to be asked for
 	wanted  map[ID]*wanted // not in the store yet
 	busy    int            // peers with a request
@@ -138,6 +140,10 @@ func (f *fetch) run(ctx context.Context) error {
 			return err
 		}
 		f.assign()
+		for f.busy == 0 && len(f.wanted) > 0 && f.width < len(f.peers) {
+			f.width++
+			f.assign()
+		}
 		if f.busy == 0 || len(f.wanted) == 0 {
 			return f.verdict()
 		}
@@ -163,6 +169,10 @@ func (f *fetch) hedge() {
 		p.hedged = true
 		f.queue = append(f.queue, f.s.Absent(p.asked)...)
 	}
+	slow := slices.ContainsFunc(f.peers, func(p *peer) bool { return p.asked != nil && p.hedged })
+	if slow && f.width < len(f.peers) {
+		f.width++
+	}
 }
 
 // fill continues the walk until the queue is long enough for all peers.
@@ -187,7 +197,7 @@ func (f *fetch) fill(ctx context.Context) error {
 
 // assign gives work to the idle peers.
 func (f *fetch) assign() {
-	for _, p := range f.peers {
+	for _, p := range f.peers[:f.width] {
 		if p.asked != nil || p.gone {
 			continue
 		}

@@ -104,25 +104,6 @@ func (c *Store) fetch(ctx context.Context, kind, tree string, from []snapshotsto
 	return nil
 }
 
-// sources returns the other nodes that are up, those of this node's zone first; or only one, if that is named.
-func (c *Store) sources(only string) []snapshotstore.Source {
-	s := c.cfg.Replica.State()
-	zone := s.Nodes.At(c.cfg.Node).Zone()
-	var near, far []snapshotstore.Source
-	for id, node := range s.Nodes.All() {
-		if id == c.cfg.Node || node.Down || only != "" && id != only {
-			continue
-		}
-		src := source{c.cfg.Peers, id, node.Name}
-		if zone != "" && node.Zone() == zone {
-			near = append(near, src)
-		} else {
-			far = append(far, src)
-		}
-	}
-	return append(near, far...)
-}
-
 // Unpack brings a package here and lays it out, whole or not at all.
 func (c *Store) Unpack(ctx context.Context, pkg string) error {
 	if err := c.Fetch(ctx, pkg); err != nil {

@@ -1,0 +1,50 @@
+package content
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// nearFirst is how many nodes of this node's zone are asked before the leader.
+const nearFirst = 2
+
+// sources returns the other nodes that are up, in the order in which to ask them; or only one, if that is named.
+func (c *Store) sources(only string) []snapshotstore.Source {
+	s := c.cfg.Replica.State()
+	var ids []string
+	for id, node := range s.Nodes.All() {
+		if id != c.cfg.Node && !node.Down && (only == "" || id == only) {
+			ids = append(ids, id)
+		}
+	}
+	rand.Shuffle(len(ids), func(a, b int) { ids[a], ids[b] = ids[b], ids[a] }) // or all nodes would ask the same one
+	var out []snapshotstore.Source
+	for _, id := range likelyFirst(s, ids, c.cfg.Node, c.cfg.Replica.Leader(), c.cfg.Replica.Servers()) {
+		out = append(out, source{c.cfg.Peers, id, s.Nodes.At(id).Name})
+	}
+	return out
+}
+
+// likelyFirst orders nodes so that few are asked in vain, which costs a handshake each: a few of self's zone; the leader
+// and the voters, which hold what is deployed; the rest of the zone; all others.
+func likelyFirst(s *state.State, ids []string, self, leader string, servers []raftfsm.Server) []string {
+	zone := s.Nodes.At(self).Zone()
+	near := func(id string) bool { return zone != "" && s.Nodes.At(id).Zone() == zone }
+	rank := func(id string) int {
+		votes := slices.ContainsFunc(servers, func(v raftfsm.Server) bool { return v.ID == id && v.Voter })
+		return slices.Index([]bool{id == leader, votes, near(id), true}, true)
+	}
+	var first, rest []string
+	for _, id := range slices.SortedStableFunc(slices.Values(ids), func(a, b string) int { return rank(a) - rank(b) }) {
+		if near(id) && len(first) < nearFirst {
+			first = append(first, id)
+		} else {
+			rest = append(rest, id)
+		}
+	}
+	return append(first, rest...)
+}

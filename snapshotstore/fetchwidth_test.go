@@ -1,0 +1,44 @@
+package snapshotstore
+
+import (
+	"io"
+	"strconv"
+	"testing"
+	"time"
+)
+
+func TestFetchAsksFewSources(t *testing.T) {
+	t.Parallel()
+	full, empty := newStore(t, Options{}), newStore(t, Options{})
+	content := map[string]string{}
+	for i := range 3 * fetchBatch {
+		content["f"+strconv.Itoa(i)] = noise(uint64(i), 5000)
+	}
+	root := putTree(t, full, files(t, content)).Root
+	for _, holder := range []int{0, 10} {
+		var sources []Source
+		for i := range 20 {
+			sources = append(sources, &storeSource{name: strconv.Itoa(i), store: empty})
+		}
+		sources[holder] = &storeSource{name: "holder", store: full}
+		check(t, newStore(t, Options{hedgeAfter: time.Hour}).Fetch(t.Context(), root, sources, FetchOptions{}))
+		for _, s := range sources[max(holder+1, fetchWidth):] {
+			if s.(*storeSource).asked > 0 {
+				t.Errorf("source %s was asked, though source %d has everything", s, holder)
+			}
+		}
+	}
+}
+
+func TestFetchPassesSilentSources(t *testing.T) {
+	t.Parallel()
+	full := newStore(t, Options{})
+	root := putTree(t, full, sample(t)).Root
+	var sources []Source
+	for range fetchWidth + 1 {
+		sources = append(sources, &storeSource{name: "silent", store: full, spoil: func([]ID, []byte) (io.Reader, error) { return newSilence(), nil }})
+	}
+	to := newStore(t, Options{hedgeAfter: time.Millisecond, frameTimeout: time.Hour})
+	check(t, to.Fetch(t.Context(), root, append(sources, &storeSource{name: "good", store: full}), FetchOptions{}))
+	mustHave(t, to, root, true)
+}
