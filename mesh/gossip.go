@@ -19,7 +19,7 @@ type Status string
 
 const (
 	StatusAlive   Status = "alive"
-	StatusSuspect Status = "suspect" // alive, but our last gossip probe has had no answer
+	StatusSuspect Status = "suspect" // alive, but our last pings have had no answer
 	StatusFailed  Status = "failed"
 	StatusLeft    Status = "left" // announced that it leaves
 )
@@ -38,11 +38,11 @@ const (
 	addrTag = "_a"
 	nameTag = "name"
 
-	// Gossip declares a dead node failed after 2 to 3 s. A probe starts within half a second, and times out after another half.
-	// The suspected node then has 1.5 s to refute. That is three probe intervals, scaled by the logarithm of the cluster size
+	// Gossip declares a dead node failed after 3 to 4 s. A probe starts within one interval, and times out after another.
+	// The suspected node then has three intervals to refute, scaled by the logarithm of the cluster size
 	// above ten nodes. An overloaded machine slows its own probes (memberlist's awareness) before it suspects others.
-	probeInterval  = 500 * time.Millisecond
-	gossipProbe    = 300 * time.Millisecond
+	probeInterval  = 700 * time.Millisecond
+	gossipProbe    = 500 * time.Millisecond // a round trip of 400 ms, with jitter
 	suspicionMult  = 3
 	suspicionMax   = 2 // further factor while no other node confirms the suspicion
 	pushPull       = 20 * time.Second
@@ -61,18 +61,20 @@ type gossip struct {
 	serf   *serf.Serf
 	ring   *memberlist.Keyring
 	events chan serf.Event
+	dials  pacer // to suspects
 
 	meeting sync.Mutex // guards leaving; held during meet
 	leaving bool
 
-	mu     sync.Mutex // guards what follows
-	status map[string]serf.MemberStatus
-	tags   map[string]string // our own, addrTag not included
-	addr   string            // what we advertise
+	mu      sync.Mutex // guards what follows
+	status  map[string]serf.MemberStatus
+	samples map[string]Sample
+	tags    map[string]string // our own, addrTag not included
+	addr    string            // what we advertise
 }
 
 func newGossip(m *Mesh) *gossip {
-	return &gossip{m: m, events: make(chan serf.Event, eventQueue), status: map[string]serf.MemberStatus{}}
+	return &gossip{m: m, events: make(chan serf.Event, eventQueue), status: map[string]serf.MemberStatus{}, samples: map[string]Sample{}}
 }
 
 // start creates serf. It contacts no other node: rejoin does that.
@@ -131,16 +133,17 @@ func (g *gossip) memberlistConfig(t *transport, l *log.Logger) *memberlist.Confi
 	conf.TCPTimeout = gossipStream
 	conf.Ping = pings{g.m}
 	// memberlist calls this exactly when a direct probe had no answer. It reports that event in no other way.
-	conf.DisableTcpPingsForNode = func(id string) bool { g.missed(id); return false }
+	conf.DisableTcpPingsForNode = func(id string) bool { return !g.unanswered(id) }
 	return conf
 }
 
 // pings is notified of answered gossip probes.
 type pings struct{ m *Mesh }
 
-func (pings) AckPayload() []byte { return nil }
+func (pings) AckPayload() []byte { return appendClock(nil, time.Now()) }
 
-func (p pings) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
+func (p pings) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, clock []byte) {
+	p.m.gossip.record(n.Name, newSample(time.Now(), rtt, clock))
 	p.m.hear(p.m.table.get(n.Name), p.m.table.now())
 }
 
@@ -152,10 +155,6 @@ func (m *Mesh) hear(p *peer, now int64) {
 		m.notify()
 	}
 }
-
-// suspect reports whether the last gossip probe went unanswered and nothing else
-// was heard since.
-func (p *peer) suspect() bool { return p.missed.Load() > p.heard.Load() }
 
 func (g *gossip) missed(id string) {
 	g.m.table.get(id).missed.Store(g.m.table.now())
@@ -186,6 +185,9 @@ func (g *gossip) take(kind serf.EventType, member serf.Member) {
 	} else {
 		g.status[member.Name] = member.Status
 	}
+	if kind == serf.EventMemberReap || member.Status != serf.StatusAlive {
+		delete(g.samples, member.Name)
+	}
 	g.mu.Unlock()
 	if member.Name == g.m.id.ID {
 		return
@@ -193,7 +195,7 @@ func (g *gossip) take(kind serf.EventType, member serf.Member) {
 	switch kind {
 	case serf.EventMemberFailed:
 		g.m.dropFailed(member.Name)
-		g.m.rejoin.wake()
+		g.m.rejoin.lost(member.Name)
 	case serf.EventMemberJoin, serf.EventMemberUpdate:
 		if moved := g.m.table.advertise(member.Name, member.Tags[addrTag]); moved {
 			g.m.dropMoved(member.Name)
@@ -209,6 +211,15 @@ func (g *gossip) is(id string, s serf.MemberStatus) bool {
 	defer g.mu.Unlock()
 	got, ok := g.status[id]
 	return ok && got == s
+}
+
+// living returns the ids of the nodes that are alive, this one included. Unlike alive, it does not lag behind serf.
+func (g *gossip) living() map[string]bool {
+	ids := map[string]bool{}
+	for _, n := range g.serf.Memberlist().Members() {
+		ids[n.Name] = true
+	}
+	return ids
 }
 
 // gone reports whether the node left on purpose.

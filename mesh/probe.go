@@ -11,6 +11,7 @@ import (
 
 const (
 	probeTimeout = 2 * time.Second // of Probe when ctx has no deadline
+	nonceSize    = 8
 )
 
 // Probe makes one round trip to the node on its control connection, and dials if necessary. That updates Heard on both
@@ -37,27 +38,33 @@ func (l *link) probe(ctx context.Context) error {
 	defer c.Close()
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	var sent, back [8]byte
+	var sent [nonceSize]byte
+	var back [nonceSize + clockSize]byte
 	_, _ = rand.Read(sent[:]) // never fails (crypto/rand)
+	began, n := time.Now(), 0
 	if _, err = c.Write(sent[:]); err == nil {
-		_, err = io.ReadFull(c, back[:])
+		n, err = io.ReadAtLeast(c, back[:], nonceSize) // earlier releases send no clock
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, ctx.Err())
 	}
-	if err == nil && back != sent {
-		err = errors.New("wrong answer")
+	if err != nil {
+		return err
 	}
-	return err
+	if [nonceSize]byte(back[:]) != sent {
+		return errors.New("wrong answer")
+	}
+	l.m.gossip.record(l.id, newSample(time.Now(), time.Since(began), back[nonceSize:n]))
+	return nil
 }
 
 // serveProbe answers one probe.
 func serveProbe(c *Conn) {
 	defer c.Close()
-	var b [8]byte
+	var b [nonceSize]byte
 	_ = c.SetDeadline(time.Now().Add(firstByteTimeout))
 	if _, err := io.ReadFull(c, b[:]); err == nil {
-		_, _ = c.Write(b[:])
+		_, _ = c.Write(appendClock(b[:], time.Now()))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -11,6 +12,9 @@ import (
 
 // memberlist forgets dead nodes after a while and never calls them again. rejoin keeps trying every known node that
 // gossip does not see. So any partition heals, and a node whose address changed is found again.
+//
+// One exchange of state finds all the nodes that the other side knows, and gossip passes them on. So tries begin one
+// after the other, and the living nodes share the search.
 
 const (
 	retryFirst   = 500 * time.Millisecond
@@ -18,12 +22,21 @@ const (
 	retryLook    = 5 * time.Second // between rounds while no node is missing
 	rejoinAtOnce = 8               // concurrent dials
 	rejoinDial   = 4 * time.Second
+	rejoinGap    = 50 * time.Millisecond // between the starts of two tries
+
+	searchers   = 3  // a cluster of any size tries a missing node about as often as twice this many nodes would
+	mostStretch = 32 // the largest factor by which that lengthens the pauses of one node
+	fewNodes    = 8  // a cluster up to this size can afford a handshake with each join address
+
+	exchangeRest = 2 // times as long as the exchange took
+	followUps    = 4 // exchanges after one that brought news, at most
 )
 
 // backoff schedules retries after 0.5, 1, 2, 4, 8, 8, ... s, each with 20 % jitter.
 type backoff struct {
 	next time.Time
 	wait time.Duration
+	turn float64 // from 0.1 to 1: this node's place among all that search
 }
 
 func (b *backoff) due(now time.Time) bool { return !now.Before(b.next) }
@@ -31,6 +44,13 @@ func (b *backoff) due(now time.Time) bool { return !now.Before(b.next) }
 func (b *backoff) failed(now time.Time) {
 	b.wait = min(max(2*b.wait, retryFirst), retryMost)
 	b.next = now.Add(b.wait*4/5 + rand.N(b.wait*2/5))
+	b.turn = 0.1 + 0.9*rand.Float64()
+}
+
+// among returns the schedule of one of so many nodes that all search.
+func (b *backoff) among(living int) *backoff {
+	stretch := min(max(living/searchers, 1), mostStretch)
+	return &backoff{next: b.next.Add(time.Duration(float64(stretch-1) * b.turn * float64(b.wait)))}
 }
 
 // begun postpones the next retry while a try is in progress.
@@ -40,6 +60,9 @@ type rejoin struct {
 	m     *Mesh
 	woken chan struct{} // capacity 1
 	slots chan struct{} // one per try under way
+	begun time.Time     // when the last try began; used only by run's goroutine
+
+	exchanges pacer
 }
 
 func newRejoin(m *Mesh) *rejoin {
@@ -54,6 +77,18 @@ func (r *rejoin) wake() {
 	}
 }
 
+// lost schedules the first try of a node that gossip has declared failed. If it lives, it usually refutes that sooner.
+func (r *rejoin) lost(id string) {
+	t := r.m.table
+	t.mu.Lock()
+	if p := t.peers[id]; p != nil {
+		p.retry = backoff{}
+		p.retry.failed(time.Now())
+	}
+	t.mu.Unlock()
+	r.wake()
+}
+
 func (r *rejoin) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		pause := r.round(ctx)
@@ -66,37 +101,39 @@ func (r *rejoin) run(ctx context.Context) {
 	}
 }
 
-// round starts the tries that are due, and returns the longest wait until the next round. It does not wait for the
-// tries, so that dead nodes do not delay live ones.
+// round starts one try that is due, and returns the longest wait until the next round. It does not wait for the
+// try, so that dead nodes do not delay live ones.
 func (r *rejoin) round(ctx context.Context) time.Duration {
-	r.learnKnown()
 	now := time.Now()
-	ids, next1 := r.dueNodes(now)
-	joins, next2 := r.dueAddrs(now)
-	for _, j := range joins {
-		if !r.begin(&j.retry, now, func() { r.tryAddr(ctx, j) }) {
-			return retryFirst / 4
-		}
+	if early := rejoinGap - now.Sub(r.begun); early > 0 {
+		return early
 	}
-	for _, id := range ids {
-		if !r.begin(&r.m.table.get(id).retry, now, func() { r.tryNode(ctx, id) }) {
-			return retryFirst / 4
-		}
+	if !r.exchanges.ready() || len(r.slots) == cap(r.slots) {
+		return retryFirst / 4
 	}
-	return max(min(next1, next2), retryFirst/4)
+	r.learnKnown()
+	living := r.m.gossip.living()
+	ids, next1 := r.dueNodes(now, len(living))
+	joins, next2 := r.dueAddrs(now, living)
+	switch pick := rand.N(max(len(joins)+len(ids), 1)); {
+	case pick < len(joins):
+		r.begin(&joins[0].retry, now, func() { r.tryAddr(ctx, joins[0]) })
+	case len(ids) > 0:
+		r.begin(&r.m.table.get(ids[0]).retry, now, func() { r.tryNode(ctx, ids[0]) })
+	default:
+		return max(min(next1, next2), retryFirst/4)
+	}
+	return rejoinGap
 }
 
-// begin starts a try if there is room for one more.
-func (r *rejoin) begin(b *backoff, now time.Time, try func()) bool {
-	select {
-	case r.slots <- struct{}{}:
-	default:
-		return false
-	}
+// begin starts a try. A slot must be free.
+func (r *rejoin) begin(b *backoff, now time.Time, try func()) {
+	r.slots <- struct{}{}
+	r.begun = now
 	r.m.table.mu.Lock()
 	b.begun(now)
 	r.m.table.mu.Unlock()
-	return r.m.spawn(func(context.Context) {
+	r.m.spawn(func(context.Context) {
 		try()
 		<-r.slots
 		r.wake()
@@ -104,7 +141,7 @@ func (r *rejoin) begin(b *backoff, now time.Time, try func()) bool {
 }
 
 // dueNodes returns the missing nodes to try now, and the time until the next one is due.
-func (r *rejoin) dueNodes(now time.Time) (ids []string, next time.Duration) {
+func (r *rejoin) dueNodes(now time.Time, living int) (ids []string, next time.Duration) {
 	t, next := r.m.table, retryLook
 	for _, id := range t.ids() {
 		if r.m.gossip.gone(id) || r.m.gossip.alive(id) && t.active(id).IsValid() {
@@ -112,10 +149,14 @@ func (r *rejoin) dueNodes(now time.Time) (ids []string, next time.Duration) {
 		}
 		t.mu.RLock()
 		if p := t.peers[id]; p != nil && (len(p.addrs) > 0 || p.advertised != "") {
-			if p.retry.due(now) {
+			retry := &p.retry
+			if !r.m.gossip.alive(id) { // else only this node lacks its address
+				retry = retry.among(living)
+			}
+			if retry.due(now) {
 				ids = append(ids, id)
 			} else {
-				next = min(next, p.retry.next.Sub(now))
+				next = min(next, retry.next.Sub(now))
 			}
 		}
 		t.mu.RUnlock()
@@ -125,20 +166,29 @@ func (r *rejoin) dueNodes(now time.Time) (ids []string, next time.Duration) {
 }
 
 // dueAddrs is like dueNodes, for the join addresses at which no live member is known.
-func (r *rejoin) dueAddrs(now time.Time) (joins []*joinAddr, next time.Duration) {
+func (r *rejoin) dueAddrs(now time.Time, living map[string]bool) (joins []*joinAddr, next time.Duration) {
 	t, next := r.m.table, retryLook
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, j := range t.join {
-		if j.id == r.m.id.ID || j.id != "" && (r.m.gossip.alive(j.id) || r.m.gossip.gone(j.id)) {
-			continue
-		}
-		if j.retry.due(now) {
-			joins = append(joins, j)
-		} else {
-			next = min(next, j.retry.next.Sub(now))
+	taken := map[string]bool{}
+	for id := range living {
+		if p := t.peers[id]; p != nil && len(living) > fewNodes {
+			for _, addr := range p.addrs {
+				taken[addr] = true
+			}
 		}
 	}
+	for _, j := range t.join {
+		if taken[j.addr] || j.id == r.m.id.ID || j.id != "" && (r.m.gossip.alive(j.id) || r.m.gossip.gone(j.id)) {
+			continue
+		}
+		if retry := j.retry.among(len(living)); retry.due(now) {
+			joins = append(joins, j)
+		} else {
+			next = min(next, retry.next.Sub(now))
+		}
+	}
+	slices.SortStableFunc(joins, func(a, b *joinAddr) int { return a.retry.next.Compare(b.retry.next) })
 	return joins, next
 }
 
@@ -167,8 +217,8 @@ func (r *rejoin) tryNode(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(ctx, rejoinDial)
 	defer cancel()
 	_, err := r.m.linkTo(ctx, id, control)
-	if err == nil && !r.m.gossip.alive(id) {
-		err = r.m.gossip.meet(id)
+	if err == nil {
+		err = r.meet(ctx, id)
 	}
 	if err != nil {
 		r.m.log.Debug("rejoin failed", "node", id, "error", err)
@@ -190,7 +240,7 @@ func (r *rejoin) tryAddr(ctx context.Context, j *joinAddr) {
 	switch {
 	case err == nil:
 		id = l.id
-		err = r.m.gossip.meet(l.id)
+		err = r.meet(ctx, l.id)
 	case errors.Is(err, ErrSelf):
 		id = r.m.id.ID
 	}
@@ -203,11 +253,51 @@ func (r *rejoin) tryAddr(ctx context.Context, j *joinAddr) {
 	j.retry.failed(time.Now())
 }
 
+// meet exchanges state with a node that has answered, unless gossip learns of it while it waits for its turn.
+func (r *rejoin) meet(ctx context.Context, id string) error {
+	for ; ctx.Err() == nil && !r.m.gossip.alive(id); wait.For(ctx, rejoinGap) {
+		var found int
+		var err error
+		if r.exchanges.try(exchangeRest, rejoinDial/2, func() { found, err = r.exchange(id) }) {
+			if found > 1 {
+				r.m.spawn(func(ctx context.Context) { r.followUp(ctx, id) })
+			}
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// exchange returns how many more nodes are alive after an exchange of state.
+func (r *rejoin) exchange(id string) (found int, err error) {
+	list := r.m.gossip.serf.Memberlist()
+	before := list.NumMembers()
+	err = r.m.gossip.meet(id)
+	return list.NumMembers() - before, err
+}
+
+// followUp repeats an exchange while it brings news. Gossip passes this node by until the others have heard of it.
+func (r *rejoin) followUp(ctx context.Context, id string) {
+	pauses := wait.Backoff{First: 2 * time.Second, Most: retryMost}
+	for range followUps {
+		if wait.For(ctx, pauses.Next()); ctx.Err() != nil {
+			return
+		}
+		if found, err := r.exchange(id); err != nil || found <= 0 {
+			return
+		}
+	}
+}
+
 // Rejoin remembers join addresses (HOST:PORT; names are resolved at every try). It then retries all missing nodes at
-// once, without waiting for them.
+// once, without waiting for them. Of too many addresses it keeps the first.
 func (m *Mesh) Rejoin(addrs ...string) error {
-	for _, a := range addrs {
-		if err := m.table.addJoin(a); err != nil {
+	for i, a := range addrs {
+		add := m.table.addJoin
+		if i >= maxJoinAddrs {
+			add = checkAddr
+		}
+		if err := add(a); err != nil {
 			return err
 		}
 	}
