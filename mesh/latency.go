@@ -3,11 +3,12 @@ package mesh
 import "time"
 
 // Latency returns how long a round trip to the node takes now, jitter included, as QUIC measures it on the control
-// connection. It returns 0 if there is no connection. It sends nothing.
+// connection. Without a connection it returns the round trip of Sample, or 0. It sends nothing.
 func (m *Mesh) Latency(id string) time.Duration {
 	l := m.links.pick(linkKey{id, control})
 	if l == nil {
-		return 0
+		sample, _ := m.Sample(id)
+		return sample.RTT
 	}
 	s := l.qc.ConnectionStats()
 	// One pause of the peer would stay in the averages for dozens of samples.

@@ -146,7 +146,7 @@ type feed struct {
 
 // Write sends to the follower. A follower that accepts no data for Timing.RPC is dropped.
 func (f *feed) Write(b []byte) (int, error) {
-	_ = f.conn.SetWriteDeadline(time.Now().Add(f.n.cfg.Timing.RPC))
+	_ = f.conn.SetWriteDeadline(time.Now().Add(f.n.cfg.Timing.RPC + f.n.Slack(f.to.id)))
 	return f.conn.Write(b)
 }
 
@@ -206,7 +206,7 @@ func (f *feed) run() error {
 			tell = false
 		case <-changed:
 		case <-config:
-		case <-until(lost):
+		case <-until(lost, outOfTouch+f.n.Slack()):
 		case <-f.pings:
 		case <-alive.C:
 		case <-f.n.machine.stop:
@@ -217,12 +217,12 @@ func (f *feed) run() error {
 	}
 }
 
-// until returns a channel that fires outOfTouch after the leader was lost, or nil if lost is zero.
-func until(lost time.Time) <-chan time.Time {
+// until returns a channel that fires d after the leader was lost, or nil if lost is zero.
+func until(lost time.Time, d time.Duration) <-chan time.Time {
 	if lost.IsZero() {
 		return nil
 	}
-	return time.After(time.Until(lost.Add(outOfTouch)) + time.Millisecond)
+	return time.After(time.Until(lost.Add(d)) + time.Millisecond)
 }
 
 // refuse returns the reason to reject a new follower, or 0.
@@ -251,7 +251,7 @@ func (fs *feeds) refuseNow(to hello, lost time.Time) reason {
 		return reasonUnable
 	case !in(fs.n.cfg.ID) || fs.n.follow.wasRemoved():
 		return reasonNoServer
-	case !lost.IsZero() && time.Since(lost) >= outOfTouch:
+	case !lost.IsZero() && time.Since(lost) >= outOfTouch+fs.n.Slack():
 		return reasonOutOfTouch
 	case in(to.id):
 		return reasonServer

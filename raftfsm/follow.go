@@ -134,7 +134,7 @@ func (n *Node) follows() bool {
 	}
 	line, state := n.machine.fromLog.Load().state, n.State()
 	behind := line.Cluster.Epoch < state.Cluster.Epoch || line.Index+caughtUpWithin < state.Index
-	return behind || time.Since(heard) > leaderless
+	return behind || time.Since(heard) > leaderless+n.Slack()
 }
 
 // run follows a feed whenever this node is not a raft server, until the node closes.
@@ -342,7 +342,7 @@ func (f *following) followServer(id string, insist bool) (carried bool, err erro
 }
 
 func (f *following) dial(id string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), dialFeed)
+	ctx, cancel := context.WithTimeout(context.Background(), dialFeed+f.n.Slack(id))
 	defer cancel()
 	done := make(chan struct{})
 	defer close(done)
@@ -370,7 +370,7 @@ type session struct {
 }
 
 func (s *session) run(h hello) error {
-	_ = s.conn.SetDeadline(time.Now().Add(dialFeed))
+	_ = s.conn.SetDeadline(time.Now().Add(dialFeed + s.f.n.Slack(s.id)))
 	if _, err := s.conn.Write(h.encode()); err != nil {
 		return err
 	}
@@ -443,7 +443,7 @@ func (s *session) ping() {
 	if !s.asked.CompareAndSwap(nil, &now) {
 		return // an answer is outstanding, and its deadline stands
 	}
-	by := now.Add(min(doubtSilence+3*time.Duration(s.took.Load()), doubtMost))
+	by := now.Add(min(doubtSilence+3*time.Duration(s.took.Load()), doubtMost) + s.f.n.Slack(s.id))
 	_ = s.conn.SetWriteDeadline(by)
 	_ = s.conn.SetReadDeadline(by)
 	if _, err := s.conn.Write([]byte{pingByte}); err != nil {

@@ -17,9 +17,10 @@ type handover struct{ n *Node }
 // stopped applying and finds no successor stops its raft server, because it must not remain leader.
 func (h *handover) run(done chan<- struct{}) {
 	defer close(done)
-	pause := time.NewTimer(4 * h.n.cfg.Timing.Election)
+	patience := 4 * h.n.Pace().Election
+	pause := time.NewTimer(patience)
 	defer pause.Stop()
-	ctx, cancel := context.WithTimeout(context.Background(), 4*h.n.cfg.Timing.Election)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	err := h.n.TransferLeadership(ctx)
 	if err == nil {
@@ -43,7 +44,7 @@ func (h *handover) run(done chan<- struct{}) {
 func (h *handover) successor(such func(state.Node) bool) string {
 	best, most, nodes := "", uint64(0), h.n.State().Nodes
 	for _, s := range h.n.Servers() {
-		fresh := s.Contact > 0 && s.Contact < h.n.cfg.Timing.Heartbeat // raft accepts no entries during a transfer to a dead server
+		fresh := s.Contact > 0 && s.Contact < h.n.cfg.Timing.Heartbeat+h.n.Slack(s.ID)/2 // raft accepts no entries during a transfer to a dead server
 		if s.Voter && s.ID != h.n.cfg.ID && fresh && such(nodes.At(s.ID)) && (best == "" || s.LastIndex > most) {
 			best, most = s.ID, s.LastIndex
 		}

@@ -43,7 +43,8 @@ func (e *NotLeaderError) Error() string {
 // Is makes errors.Is(err, ErrNotLeader) true.
 func (e *NotLeaderError) Is(target error) bool { return target == ErrNotLeader }
 
-// Timing holds raft's timeouts, the same on every server. raft randomises the ones marked 1-2x up to twice their value.
+// Timing holds raft's shortest timeouts, the same on every server: see Pace.
+// raft randomises the ones marked 1-2x up to twice their value.
 type Timing struct {
 	Heartbeat time.Duration // 1-2x: a server that hears no leader for this long asks for votes
 	Election  time.Duration // 1-2x: a candidate that is not elected in this time starts again; >= Heartbeat
@@ -86,6 +87,9 @@ type Config struct {
 	DialFeed func(ctx context.Context, id string) (net.Conn, error)
 	// Members returns nodes to ask for the list of raft servers when this node knows none. Optional.
 	Members func() []string
+	// RoundTrip returns at once how long a round trip to a node takes; 0 if that is not known. Optional: without it,
+	// the timeouts neither follow the network nor back off.
+	RoundTrip func(id string) time.Duration
 
 	Log         *slog.Logger // default: none
 	Timing      Timing       // zero: LAN
@@ -135,6 +139,7 @@ type Node struct {
 	raft      *raft.Raft
 	running   atomic.Pointer[raft.Raft] // the same as raft, for parts that may run before it has started
 	roles     *roles
+	pacer     *pacer
 	pauses    *pauseDetector
 	handover  *handover
 	feeds     *feeds
@@ -171,6 +176,7 @@ func Open(cfg Config) (*Node, error) {
 	}
 	n.loops.Go(func() { n.roles.run(n.dead) })
 	n.loops.Go(n.watchLeadership)
+	n.loops.Go(n.pacer.run)
 	n.loops.Go(n.feeds.serve)
 	n.loops.Go(n.follow.run)
 	n.loops.Go(n.compare.run)
@@ -186,6 +192,7 @@ func open(cfg Config, hlog hclog.Logger) (*Node, error) {
 		transfers: newTransferWatch(cfg.Timing, cfg.Log), pauses: newPauseDetector(cfg.Timing.Heartbeat * 4 / 5),
 		closing: make(chan struct{}), dead: make(chan struct{})}
 	n.calls.init()
+	n.pacer = &pacer{n: n}
 	n.feeds, n.follow, n.compare, n.handover = newFeeds(n), newFollowing(n), newComparison(n), &handover{n: n}
 	var err error
 	if err = resetLog(cfg.Dir); err != nil {
@@ -201,8 +208,8 @@ func open(cfg Config, hlog hclog.Logger) (*Node, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open raft in %s: %w", cfg.Dir, err), n.stores.close())
 	}
-	n.streams = newStreams(cfg.ID, cfg.Listener, cfg.Dial, n.epoch)
-	n.trans = newTransport(n.streams, cfg.Timing, hlog, n.silent, n.Eligible, n.votes)
+	n.streams = newStreams(cfg.ID, cfg.Listener, cfg.Dial, n.epoch, n.Slack)
+	n.trans = newTransport(n, hlog)
 	n.machine.applied = n.trans.commits.applied
 	err = n.loadFollowed()
 	if was := earlier(cfg.Dir); was != nil && err == nil {
@@ -218,7 +225,7 @@ func open(cfg Config, hlog hclog.Logger) (*Node, error) {
 		return nil, errors.Join(fmt.Errorf("open raft in %s: %w", cfg.Dir, err), n.stores.close())
 	}
 	n.running.Store(n.raft)
-	n.disk.Pace(n.raft)
+	n.pacer.start(n.raft, *conf)
 	n.stores.stable.On.Store(true)
 	n.stopRaft = sync.OnceValue(n.raft.Shutdown)
 	n.roles = newRoles(cfg.ID, n.raft)
@@ -267,7 +274,17 @@ func (n *Node) Failed() <-chan struct{} { return n.machine.stop }
 // Eligible reports whether this server may lead. It must still apply the log and must not have been removed. Its disk
 // must be healthy, its raft must not be stuck, and its Fitness must not be Unable.
 func (n *Node) Eligible() bool {
-	return n.machine.err() == nil && !n.follow.wasRemoved() && n.disk.Healthy() && !n.transfers.isStuck() && n.fitness() != Unable
+	return n.intact() && n.disk.Healthy() && n.fitness() != Unable
+}
+
+func (n *Node) intact() bool {
+	return n.machine.err() == nil && !n.follow.wasRemoved() && !n.transfers.isStuck()
+}
+
+// mayCampaign reports whether this server may ask for votes. A leader whose disk was slow is better than none: shared
+// storage stalls on all voters at once.
+func (n *Node) mayCampaign() bool {
+	return n.votes.isWhole() && (n.Eligible() || n.intact() && n.disk.Fault() == nil && n.pacer.nobodyLeads())
 }
 
 // Fitness is the caller's judgement of this machine's health.
@@ -277,7 +294,7 @@ type Fitness int32
 const (
 	Fit       Fitness = iota
 	Reluctant         // leads only while no healthy server can
-	Unable            // must not lead
+	Unable            // asks for votes only after no other server was elected
 )
 
 // SetFitness sets this node's Fitness. A leader that is not Fit hands over, or keeps leading if there is no successor.
@@ -289,7 +306,7 @@ func (n *Node) fitness() Fitness { return Fitness(n.fit.Load()) }
 func (n *Node) DiskFault() error { return n.disk.Fault() }
 
 // silent reports whether this server must send no heartbeats, so that others elect a better leader.
-func (n *Node) silent() bool { return n.disk.Stalled() || n.transfers.isStuck() }
+func (n *Node) silent() bool { return n.disk.Stalled() && !n.soleVoter() || n.transfers.isStuck() }
 
 // pursues reports whether this server leads in that term and id is one of its raft servers.
 func (n *Node) pursues(id raft.ServerID, term uint64) bool {
@@ -355,7 +372,7 @@ func (n *Node) Close(ctx context.Context) error {
 func (n *Node) close(ctx context.Context) error {
 	close(n.closing)
 	if n.IsLeader() {
-		tctx, cancel := context.WithTimeout(ctx, closeGrace)
+		tctx, cancel := context.WithTimeout(ctx, closeGrace+min(n.Slack(), 2*closeGrace))
 		if err := n.TransferLeadership(tctx); err != nil && !errors.Is(err, errNobody) {
 			n.log.Info("leadership was not handed over", "reason", err)
 		}

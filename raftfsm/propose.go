@@ -29,7 +29,8 @@ var errRefused = errors.New("proposal refused")
 // Propose writes commands into the log as one entry, through the leader, from any node. It returns one result for each
 // command. A command that State refuses is no error here: see state.Result.Err.
 //
-// It tries until ctx ends, or for 30 s if ctx has no deadline. One leader writes an entry once, however often it is
+// It tries until ctx ends, or for the CommitTimeout of 30 s if ctx has no deadline.
+// One leader writes an entry once, however often it is
 // tried. If leadership changes in between, the entry may be applied twice, so commands must be idempotent. Errors:
 // ErrNoQuorum with the last reason when time is up; ErrTooLarge; *MustUpgradeError.
 func (n *Node) Propose(ctx context.Context, cmds ...state.Command) ([]state.Result, error) {
@@ -37,7 +38,7 @@ func (n *Node) Propose(ctx context.Context, cmds ...state.Command) ([]state.Resu
 	if err != nil {
 		return nil, fmt.Errorf("propose: %w", err)
 	}
-	ctx, cancel := withDefaultDeadline(ctx)
+	ctx, cancel := n.withDefaultDeadline(ctx)
 	defer cancel()
 	p := proposal{n: n, id: newRequestID(), entry: entry}
 	var results []state.Result
@@ -51,11 +52,17 @@ func (n *Node) Propose(ctx context.Context, cmds ...state.Command) ([]state.Resu
 	return results, nil
 }
 
-func withDefaultDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+func (n *Node) withDefaultDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, proposeTime)
+	return context.WithTimeout(ctx, n.CommitTimeout(proposeTime))
+}
+
+// beginTry returns the context of one try of a request.
+func (n *Node) beginTry(ctx context.Context, t *wait.Timeout) (_ context.Context, end func()) {
+	slack := n.Slack()
+	return t.Begin(ctx, shortestTry+slack, longestTry+slack)
 }
 
 // retry calls try with the present role until it succeeds. The context of a try ends when another leader is known.
@@ -141,7 +148,7 @@ func (p proposal) try(ctx context.Context, r role) ([]state.Result, error) {
 	if r.Leading {
 		return p.n.submit(ctx, p.id, p.entry)
 	}
-	ctx, end := p.n.timeouts.forward.Begin(ctx, shortestTry, longestTry)
+	ctx, end := p.n.beginTry(ctx, &p.n.timeouts.forward)
 	defer end()
 	answer, err := p.n.cfg.Forward(ctx, r.Leader, encodeRequest(p.id, p.entry))
 	if err != nil {

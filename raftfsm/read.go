@@ -20,7 +20,7 @@ type leaderAnswer struct {
 // later Read returns an older State. It costs one request to the leader and no log entry. Errors: ErrNoQuorum with the
 // last reason when ctx ends.
 func (n *Node) Read(ctx context.Context) (*state.State, error) {
-	ctx, cancel := withDefaultDeadline(ctx)
+	ctx, cancel := n.withDefaultDeadline(ctx)
 	defer cancel()
 	var read *state.State
 	for {
@@ -51,7 +51,7 @@ func (n *Node) Read(ctx context.Context) (*state.State, error) {
 
 // askLeader asks the leader for the read index, once for all waiting readers of this node.
 func (n *Node) askLeader() (leaderAnswer, error) {
-	ctx, end := n.timeouts.read.Begin(context.Background(), shortestTry, longestTry)
+	ctx, end := n.beginTry(context.Background(), &n.timeouts.read)
 	defer end()
 	r, _ := n.roles.look()
 	switch {
@@ -91,7 +91,7 @@ func (n *Node) HandleReadIndex(ctx context.Context) (uint64, error) {
 // delayed transfer request from an earlier leader gets a voter elected at once. The first read of a term commits a
 // Barrier, because State may lack entries that an earlier leader committed.
 func (n *Node) provenState() (*state.State, error) {
-	ctx, end := n.timeouts.verify.Begin(context.Background(), shortestTry, longestTry)
+	ctx, end := n.beginTry(context.Background(), &n.timeouts.verify)
 	defer end()
 	r, _ := n.roles.look()
 	if !r.Leading || n.Err() != nil {
@@ -105,9 +105,11 @@ func (n *Node) provenState() (*state.State, error) {
 	s, taken := n.State(), time.Now()
 	defer n.trans.urgent()()
 	// VerifyLeader makes raft send heartbeats at once. Its own answer is not enough: it counts non-voters, and answers
-	// to earlier requests.
-	if _, err := await(ctx, n, n.raft.VerifyLeader); err != nil {
-		return nil, fmt.Errorf("verify leadership: %w", err)
+	// to earlier requests. A sole voter needs no heartbeats, and the call would wait for its disk.
+	if !n.soleVoter() {
+		if _, err := await(ctx, n, n.raft.VerifyLeader); err != nil {
+			return nil, fmt.Errorf("verify leadership: %w", err)
+		}
 	}
 	if err := n.hearMajority(ctx, r.Term, taken); err != nil {
 		return nil, fmt.Errorf("verify leadership: %w", err)
@@ -120,7 +122,7 @@ func (n *Node) provenState() (*state.State, error) {
 // context's.
 func (n *Node) Prove(ctx context.Context, window time.Duration) error {
 	_, err := n.proofs.Join(ctx, func() (none struct{}, err error) {
-		ctx, cancel := context.WithTimeout(context.Background(), window+proveTime)
+		ctx, cancel := context.WithTimeout(context.Background(), window+n.CommitTimeout(proveTime))
 		defer cancel()
 		idle(ctx, n.dead, nil, time.After(window))
 		r, _ := n.roles.look()

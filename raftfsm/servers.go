@@ -60,7 +60,7 @@ func (f *following) servers(leader string) []Server {
 // judge fills in the leader's view of another server. After the start of a term or a pause, a voter counts as healthy
 // until it has had time to answer.
 func (n *Node) judge(s *Server, term, last uint64) {
-	silent := deadAfter * n.cfg.Timing.Heartbeat
+	silent := deadAfter*n.cfg.Timing.Heartbeat + n.Slack(s.ID)
 	since := n.pauses.beat(term, time.Now())
 	if s.Voter && time.Since(since) < silent {
 		s.Healthy = true

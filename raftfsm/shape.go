@@ -76,7 +76,7 @@ func (s shaper) servers() []voting.ServerInfo {
 		if s.removed[info.ID].IsZero() {
 			s.removed[info.ID] = time.Now()
 		}
-		infos[i].Wanted = time.Since(s.removed[info.ID]) < learnWithin
+		infos[i].Wanted = time.Since(s.removed[info.ID]) < learnWithin+s.n.Slack(info.ID)
 		infos[i].Up = infos[i].Wanted
 	}
 	for _, id := range WantedServers(now) {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxDial bounds how long a connection to another server may take to come up.
+// maxDial bounds how long a connection to another server may take to come up on a LAN.
 const maxDial = time.Second
 
 // streams is raft's view of the mesh. A server's address is its node id. The mesh finds the machine, which may change
@@ -20,6 +20,7 @@ type streams struct {
 	id    string
 	dial  func(ctx context.Context, id string) (net.Conn, error)
 	epoch *epoch
+	slack func(nodes ...string) time.Duration
 
 	ctx    context.Context // ends at close, which cancels every dial
 	cancel context.CancelFunc
@@ -28,8 +29,8 @@ type streams struct {
 	open map[*stream]bool // nil once closed
 }
 
-func newStreams(id string, l net.Listener, dial func(context.Context, string) (net.Conn, error), e *epoch) *streams {
-	s := &streams{Listener: l, id: id, dial: dial, epoch: e, open: map[*stream]bool{}}
+func newStreams(id string, l net.Listener, dial func(context.Context, string) (net.Conn, error), e *epoch, slack func(...string) time.Duration) *streams {
+	s := &streams{Listener: l, id: id, dial: dial, epoch: e, slack: slack, open: map[*stream]bool{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -54,7 +55,7 @@ func (s *streams) Accept() (net.Conn, error) {
 
 // Dial connects to the server whose id is addr.
 func (s *streams) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, min(timeout, maxDial))
+	ctx, cancel := context.WithTimeout(s.ctx, min(timeout, maxDial+s.slack(string(addr))))
 	defer cancel()
 	c, err := s.dial(ctx, string(addr))
 	if err != nil {

@@ -17,27 +17,27 @@ var (
 	errNoAnswer   = errors.New("no answer from the server that was to take leadership")
 )
 
-// transport is raft's network transport with seven additions:
+// transport is raft's network transport with eight additions:
 //
 //   - It records which server answered this leader, when, and how far its log goes. raft does not expose that.
 //   - It sends no heartbeats while the disk is stalled, so that the others elect a leader that can write.
 //   - It refuses votes while the server may have forgotten entries that it acknowledged: see voteGuard.
-//   - It asks for no votes and refuses leadership while the server is not Eligible. The server still stores the log and votes.
+//   - It refuses leadership while the server is not Eligible, and asks for votes only if mayCampaign allows it.
 //   - It delays redundant heartbeats. raft sends one every 25 to 50 ms, and each wakes two idle processes.
 //   - After a failed request for entries it delays the next until the server answers a heartbeat. This avoids raft's
 //     back-off, which grows to 10 s and continues when the server is back.
 //   - It sends the commit index without delay: see commits.
+//   - It gives way to a better candidate: see rivals.
 type transport struct {
 	*raft.NetworkTransport
-	pace     time.Duration // longest gap between requests to a responsive server
-	handover time.Duration // longest wait for a server that is asked to take leadership
-	silent   func() bool
-	eligible func() bool
-	votes    *voteGuard
-	commits  *commits
-	rpcs     chan raft.RPC
-	done     chan struct{} // closed by Close
-	once     sync.Once
+	pace    time.Duration // longest gap between requests to a responsive server
+	n       *Node
+	rivals  rivals
+	votes   *voteGuard
+	commits *commits
+	rpcs    chan raft.RPC
+	done    chan struct{} // closed by Close
+	once    sync.Once
 
 	mu      sync.Mutex // guards what follows
 	peers   map[raft.ServerID]contact
@@ -64,10 +64,10 @@ const slowFor = 2 * time.Second
 // newTransport wraps raft's network transport. Requests are not pipelined (MaxRPCsInFlight 1). raft's pipeline can
 // deadlock when a server refuses an entry, and heartbeats hide that (hashicorp/raft issue 612). This has no measurable
 // cost: up to 64 waiting entries go into the next request.
-func newTransport(s raft.StreamLayer, timing Timing, log hclog.Logger, silent, eligible func() bool, votes *voteGuard) *transport {
+func newTransport(n *Node, log hclog.Logger) *transport {
 	inner := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: s, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: timing.RPC, Logger: log, MsgpackUseNewTimeFormat: true})
-	t := &transport{NetworkTransport: inner, pace: timing.Heartbeat * 4 / 10, handover: timing.Election, silent: silent, eligible: eligible, votes: votes,
+		Stream: n.streams, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: n.cfg.Timing.RPC, Logger: log, MsgpackUseNewTimeFormat: true})
+	t := &transport{NetworkTransport: inner, pace: n.cfg.Timing.heartbeatGap(), n: n, votes: n.votes,
 		rpcs: make(chan raft.RPC), done: make(chan struct{}), hurry: make(chan struct{}), back: make(chan struct{}),
 		peers: map[raft.ServerID]contact{}, lost: map[raft.ServerID]contact{}}
 	t.commits = newCommits(t.done, t.tellCommit)
@@ -99,7 +99,7 @@ func (t *transport) receive() {
 func (t *transport) refuses(rpc raft.RPC) bool {
 	switch c := rpc.Command.(type) {
 	case *raft.TimeoutNowRequest:
-		if !t.eligible() || !t.votes.isWhole() {
+		if !t.n.Eligible() || !t.votes.isWhole() {
 			rpc.Respond(&raft.TimeoutNowResponse{}, errIneligible)
 			return true
 		}
@@ -113,6 +113,7 @@ func (t *transport) refuses(rpc raft.RPC) bool {
 			rpc.Respond(&raft.RequestPreVoteResponse{}, errForgotten)
 			return true
 		}
+		t.rivals.hear(c, time.Now())
 	case *raft.AppendEntriesRequest:
 		t.votes.hear(c.Term)
 	case *raft.InstallSnapshotRequest:
@@ -132,7 +133,7 @@ func (t *transport) Close() error {
 
 // AppendEntries sends entries or a heartbeat.
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.silent() {
+	if t.n.silent() {
 		return errSilent
 	}
 	heartbeat := isHeartbeat(req)
@@ -146,6 +147,9 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	switch {
 	case err == nil && resp.Term == req.Term:
 		t.note(id, contact{term: req.Term, sent: sent, last: resp.LastLog, took: time.Since(sent)})
+		if heartbeat && time.Since(sent) > t.pace {
+			t.n.pacer.adjust() // the network may just have become slow, and the lease is running out
+		}
 		if resp.Success && !heartbeat {
 			t.commits.acknowledged(id, addr, req)
 		}
@@ -160,7 +164,7 @@ func (t *transport) tellCommit(id raft.ServerID, addr raft.ServerAddress, req *r
 	t.mu.Lock()
 	pursued := t.pursued
 	t.mu.Unlock()
-	if t.silent() || pursued == nil || !pursued(id, req.Term) {
+	if t.n.silent() || pursued == nil || !pursued(id, req.Term) {
 		return errGivenUp
 	}
 	return t.NetworkTransport.AppendEntries(id, addr, req, &raft.AppendEntriesResponse{})
@@ -310,18 +314,26 @@ func (t *transport) contact(id string, term uint64) (contact, bool) {
 
 // RequestVote asks for a vote.
 func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if !t.eligible() || !t.votes.isWhole() {
+	if !t.n.mayCampaign() {
 		return errIneligible
 	}
+	t.n.pacer.adjust() // raft tells its observers nothing of a new term
 	return t.NetworkTransport.RequestVote(id, addr, req, resp)
 }
 
 // RequestPreVote asks whether a vote would be given.
 func (t *transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if !t.eligible() || !t.votes.isWhole() {
+	if !t.n.mayCampaign() {
 		return errIneligible
 	}
-	return t.NetworkTransport.RequestPreVote(id, addr, req, resp)
+	asked := time.Now()
+	t.rivals.ask(req)
+	err := t.NetworkTransport.RequestPreVote(id, addr, req, resp)
+	if err == nil && resp.Granted {
+		t.n.pacer.preVoteGranted(asked)
+		resp.Granted = !t.rivals.outrankedSince(asked)
+	}
+	return err
 }
 
 // TimeoutNow asks a server to take leadership. raft takes no entries until it has an answer, so the wait is short.
@@ -331,7 +343,7 @@ func (t *transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(t.handover):
+	case <-time.After(t.n.Pace().Election):
 		return errNoAnswer
 	}
 }

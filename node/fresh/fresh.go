@@ -15,6 +15,8 @@ import (
 const (
 	patience = 3 * time.Second        // the longest delay; without a quorum the local State is used after that
 	look     = 100 * time.Millisecond // how often gossip is looked at
+	// readsToReturn is the time in which a new agent connects and reports back, measured in reads. It adds to patience.
+	readsToReturn = 4
 )
 
 // Replica is this node's copy of State.
@@ -54,9 +56,11 @@ func (s Start) Hold(h http.Handler) http.Handler {
 func Read(ctx context.Context, r Replica, there func(node string) bool) (*state.State, error) {
 	changed, stop := r.Watch()
 	defer stop()
-	end := time.Now().Add(patience)
+	began := time.Now()
 	for {
+		asked := time.Now()
 		s, err := r.Read(ctx)
+		end := began.Add(patience + min(readsToReturn*time.Since(asked), patience))
 		if err != nil || !returns(s, there) && !reconcile.UpgradeDue(s) || time.Now().After(end) || ctx.Err() != nil {
 			return s, err
 		}

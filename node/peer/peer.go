@@ -186,6 +186,12 @@ func (c *Client) ReadIndex(ctx context.Context, leader string) (uint64, error) {
 	return strconv.ParseUint(string(b), 10, 64)
 }
 
+// Reach returns nil if the witness gets an answer from the node.
+func (c *Client) Reach(ctx context.Context, witness, node string) error {
+	_, err := c.Call(ctx, witness, http.MethodPost, "/reach", []byte(node))
+	return err
+}
+
 // Sign asks the leader for a certificate for a member's key.
 func (c *Client) Sign(ctx context.Context, leader string, key []byte) ([]byte, error) {
 	return c.Call(ctx, leader, http.MethodPost, "/sign", key)

@@ -76,6 +76,8 @@ const voteWrites = 3
 
 // Pace has the election timeout of r follow the speed of the disk. The candidate stores its vote, and then a voter stores
 // its own, all within one timeout. With a fixed timeout, servers on slow disks begin term after term and elect nobody.
+//
+// Deprecated: Derive the timeout from Typical, as package raftfsm does.
 func (d *Disk) Pace(r *raft.Raft) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,6 +97,13 @@ func (d *Disk) pace() {
 			d.log.Warn("the election timeout cannot be changed", "to", timeout, "error", err)
 		}
 	}
+}
+
+// Typical returns how long a write takes. The fastest recent one counts, so that one slow write changes nothing.
+func (d *Disk) Typical() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Min(d.recent[:])
 }
 
 func (d *Disk) begin() uint64 {
