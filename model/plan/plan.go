@@ -23,6 +23,7 @@ const (
 	ActRestart Action = "restart"
 	ActMove    Action = "move"
 	ActRetry   Action = "retry"
+	ActKeep    Action = "keep"   // only in a forecast
 	ActChange  Action = "change" // it keeps running, with another OnDemand
 )
 
@@ -33,7 +34,7 @@ type Change struct {
 	Node    string // id: where it will be, or was for a stop
 	From    string // id, for a move
 	Reasons []string
-	// Pause says why a restart interrupts the service; "" if it does not, and for other actions than ActRestart.
+	// Pause says why a restart or a move interrupts the service; "" if it does not, and for other actions.
 	Pause string
 }
 
@@ -112,6 +113,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	}
 	p.Policies = changedPolicies(s, system, m.Policies)
 	p.explain(s, now, wanted)
+	p.ExplainPauses(s, nil)
 	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), p.tellUnheld(s), p.tellPasswords(s))
 	return p
 }
@@ -195,7 +197,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 				c.Reasons = []string{"one more instance"}
 			}
 		case old.Node == r.Node:
-			c.Action, c.Reasons, c.Pause = ActRestart, p.differences(s, *old, r, now, wanted), state.WhyAlone(r, *old)
+			c.Action, c.Reasons = ActRestart, p.differences(s, *old, r, now, wanted)
 		default:
 			c.Action, c.From, c.Reasons = ActMove, old.Node, []string{p.whyLeft(s, old.Service, old.Node)}
 			if s.Custody.At(r.CustodyKey()).Node == old.Node && r.Managed {
