@@ -1,0 +1,34 @@
+// Package hint completes the commands that messages suggest. A message is written without --system, often where the
+// system is not known. It passes through ForSystem on its way to a person.
+package hint
+
+import (
+	"regexp"
+	"strings"
+)
+
+// command matches the commands that take --system, longer names first. A test in cli compares it with the real ones.
+var command = regexp.MustCompile(`\bisonomia (abort|deploy|dev|exec|gc|history|ids export|infrastructure|logs|module (run|shell)|plan|` +
+	`restart|restore|rollback|run|scale|secret (history|list|remove|set|show)|snapshots( (diff|export|import|resolve))?|snapshot|` +
+	`start|status|stop|undeploy)\b`)
+
+// complete matches the rest of a command that needs no further --system.
+var complete = regexp.MustCompile(`^[^,;()\n]* --(system|all|help)\b`)
+
+// ForSystem adds --system to each command in text that takes it and lacks it. The flag follows the command's name,
+// because prose does not show where the arguments end. An empty system changes nothing.
+func ForSystem(system, text string) string {
+	if system == "" || !strings.Contains(text, "isonomia ") {
+		return text
+	}
+	var out strings.Builder
+	copied := 0
+	for _, match := range command.FindAllStringIndex(text, -1) {
+		end := match[1]
+		if rest, _, _ := strings.Cut(text[end:], "isonomia "); !complete.MatchString(rest) {
+			out.WriteString(text[copied:end] + " --system " + system)
+			copied = end
+		}
+	}
+	return out.String() + text[copied:]
+}

@@ -1,0 +1,61 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Forecast says in sentences what a quorum that is left would mean.
+func (q Quorum) Forecast() string {
+	count := fmt.Sprintf("%d of %d voters would be up, and %d are needed", q.Up, q.Voters, q.Needed())
+	switch {
+	case q.Voters == 1 && q.Up == 1:
+		return "The quorum would hold: the only voter would be up."
+	case q.Voters == 1:
+		count = "the only voter would be down"
+	case q.Spare() >= 0:
+		return "The quorum would hold: " + count + "."
+	}
+	return "The quorum would be lost: " + count + ". There would be no leader: nothing would move, and nothing could be changed. " +
+		"On nodes that are up, services without a lease would keep serving."
+}
+
+// WithoutQuorum returns what becomes of a system if the nodes that are down in s take the quorum with them.
+func WithoutQuorum(s *state.State, system string) plan.Plan {
+	p := plan.Plan{System: system, Base: s.Systems.At(system).Generation}
+	for _, r := range s.SystemInstances(system) {
+		if !r.Answers() {
+			continue
+		}
+		change := plan.Change{Action: plan.ActKeep, Service: r.Service, Node: r.Node, Reasons: []string{"it keeps serving"}}
+		if why := endsWithoutQuorum(s, r); why != "" {
+			change.Action, change.Reasons = plan.ActStop, []string{why}
+		}
+		p.Changes = append(p.Changes, change)
+		for _, on := range r.DependsOn {
+			if d, ok := s.Dependency(on); ok && change.Action == plan.ActKeep && endsWithoutQuorum(s, d) != "" {
+				p.Warnings = append(p.Warnings, fmt.Sprintf("%s on %s would run without %s on %s", r.Service, s.NodeName(r.Node), d.Service, s.NodeName(d.Node)))
+			}
+		}
+	}
+	slices.SortFunc(p.Changes, func(a, b plan.Change) int {
+		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node)))
+	})
+	return p
+}
+
+func endsWithoutQuorum(s *state.State, r state.Instance) string {
+	switch {
+	case s.Nodes.At(r.Node).Down:
+		return "its node is down, and nothing replaces it"
+	case leased(s, r):
+		return "its lease runs out"
+	case r.IsJob():
+		return "its scheduled runs wait for a leader"
+	}
+	return ""
+}

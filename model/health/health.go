@@ -1,0 +1,130 @@
+// Package health lists what is wrong with a cluster now. Whatever reports trouble to people shows this list, and judges
+// nothing itself.
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Code names a kind of problem. Scripts rely on codes, so none is renamed or reused.
+type Code string
+
+// Codes. docs/RUNBOOK.md explains each.
+const (
+	NoQuorum           Code = "no_quorum"
+	QuorumAtRisk       Code = "quorum_at_risk"
+	SingleVoter        Code = "single_voter"
+	NodeDown           Code = "node_down"
+	NodeUnreachable    Code = "node_unreachable"
+	NodeAway           Code = "node_away"
+	NodeSick           Code = "node_sick"
+	NodeFaulty         Code = "node_faulty"
+	KeeperOutdated     Code = "keeper_outdated"
+	ClockOffset        Code = "clock_offset"
+	DeploymentStuck    Code = "deployment_stuck"
+	ServiceUnavailable Code = "service_unavailable"
+	ServiceWaiting     Code = "service_waiting"
+	InstancesMissing   Code = "instances_missing"
+	InstanceCrashing   Code = "instance_crashing"
+	InstanceUnhealthy  Code = "instance_unhealthy"
+	InstanceFailed     Code = "instance_failed"
+	PortUnanswered     Code = "port_unanswered"
+)
+
+// Severity says how urgent a problem is.
+type Severity string
+
+// Severities.
+const (
+	Critical Severity = "critical" // a service or the cluster does not work
+	Warning  Severity = "warning"  // it works, with less than it should have
+	Info     Severity = "info"     // it works as it was set up, with a limit worth knowing
+)
+
+var byUrgency = []Severity{Critical, Warning, Info}
+
+var severities = map[Code]Severity{
+	NoQuorum: Critical, QuorumAtRisk: Warning, SingleVoter: Info,
+	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
+	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
+	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
+}
+
+// Problem is one thing that is wrong.
+type Problem struct {
+	Code     Code
+	Severity Severity
+	System   string // "" if it concerns the cluster
+	Service  string
+	Node     string    // name
+	Since    time.Time // zero if unknown
+	Message  string
+	Hint     string // a command, without --system: package hint adds that
+}
+
+// Observations is what a node knows besides State.
+type Observations struct {
+	Now    time.Time
+	Self   string // node id
+	Leader string // node id; "" = none
+	// LeaderHeard is when a node without a leader last heard one; zero if unknown.
+	LeaderHeard time.Time
+	Voters      []string            // node ids; nil if unknown
+	Nodes       map[string]Node     // by id
+	Instances   map[string]Instance // by key; no entry if its node said nothing about it
+	// Systems has the systems to examine, each with the result of WantedBy.
+	Systems map[string]Wanted
+	// Unanswered says why nodes cannot open shared ports, by reservation key and node name.
+	Unanswered map[string]map[string]string
+}
+
+// Node is what was observed of a member.
+type Node struct {
+	Silent      bool
+	GoneSince   time.Time // when the observer first saw it down or away in State
+	Sick        string    // why it takes nothing new
+	Fault       string    // why it no longer applies the log
+	ClockOffset time.Duration
+}
+
+// Instance is what a node says about one of its instances.
+type Instance struct {
+	Running   bool
+	Unhealthy bool
+	Trouble   string
+	Restarts  int
+	Started   time.Time
+}
+
+// Problems returns the problems of the cluster and of the observed systems, the most urgent first.
+func Problems(s *state.State, seen Observations) []Problem {
+	e := &examination{s: s.Still(), seen: seen}
+	e.checkQuorum()
+	for _, n := range s.Nodes.All() {
+		e.checkNode(n)
+	}
+	for system, wanted := range seen.Systems {
+		e.checkSystem(system, wanted)
+	}
+	e.checkSharedPorts()
+	slices.SortFunc(e.found, func(a, b Problem) int {
+		return cmp.Or(cmp.Compare(slices.Index(byUrgency, a.Severity), slices.Index(byUrgency, b.Severity)), cmp.Compare(a.System, b.System),
+			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))
+	})
+	return e.found
+}
+
+type examination struct {
+	s     *state.State
+	seen  Observations
+	found []Problem
+}
+
+func (e *examination) add(p Problem) {
+	p.Severity = severities[p.Code]
+	e.found = append(e.found, p)
+}

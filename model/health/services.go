@@ -1,0 +1,215 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	startGrace   = time.Minute     // for which an instance that a person asked for may be on its way
+	stalledAfter = 5 * time.Minute // without a change of phase, after which a deployment counts as stuck
+
+	// An instance is in a crash loop from this many restarts on, until it has run for crashFree.
+	crashRestarts = 2
+	crashFree     = time.Minute
+
+	maxReasons = 3 // in one message
+)
+
+func (e *examination) checkSystem(system string, wanted Wanted) {
+	services := map[string]bool{}
+	for name := range wanted.instances {
+		services[name] = true
+	}
+	var lastChange time.Time
+	for r := range e.s.SystemRefs(system) {
+		services[r.Service] = true
+		if r.At.After(lastChange) && !r.Slept {
+			lastChange = r.At
+		}
+		e.checkInstance(r)
+	}
+	for name := range services {
+		e.checkService(system, name, wanted)
+	}
+	e.checkDeployment(system, lastChange)
+}
+
+func (e *examination) checkDeployment(system string, lastChange time.Time) {
+	sys := e.s.Systems.At(system)
+	in, _ := e.s.Intent(system, sys.Intent)
+	if in.At.After(lastChange) {
+		lastChange = in.At
+	}
+	switch waits := state.CanSettle(e.s, system); {
+	case in.Outcome == state.Stuck:
+		g, _ := e.s.Generation(system, sys.Generation)
+		e.add(Problem{Code: DeploymentStuck, System: system, Since: g.At, Hint: "isonomia history",
+			Message: fmt.Sprintf("generation %d is stuck: %s", sys.Generation, in.Reason)})
+	case in.Outcome == state.Running && sys.Settled != sys.Intent && waits != "" && e.seen.Now.Sub(lastChange) > stalledAfter:
+		e.add(Problem{Code: DeploymentStuck, System: system, Since: lastChange, Hint: "isonomia events",
+			Message: fmt.Sprintf("generation %d makes no progress: %s", sys.Generation, waits)})
+	}
+}
+
+func (e *examination) checkInstance(r *state.Instance) {
+	seen, observed := e.seen.Instances[r.Key]
+	add := func(code Code, since time.Time, what, why string) {
+		node := e.s.NodeName(r.Node)
+		e.add(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Since: since,
+			Message: withReason(r.Service+" on "+node+" "+what, why), Hint: "isonomia logs " + r.Service + " --on " + node})
+	}
+	switch {
+	case r.Obsolete || r.Halted != "":
+	case r.Phase == state.Failed:
+		add(InstanceFailed, r.At, "has failed", r.Reason)
+	case r.Phase == state.Sleeping && r.Attempts > 0 && r.Reason != "":
+		add(InstanceFailed, r.At, "failed when it last ran", r.Reason)
+	case r.Phase != state.Active || !observed || r.IsJob():
+	case seen.Restarts >= crashRestarts && (!seen.Running || e.seen.Now.Sub(seen.Started) < crashFree):
+		add(InstanceCrashing, time.Time{}, fmt.Sprintf("keeps crashing (%d restarts)", seen.Restarts), seen.Trouble)
+	case seen.Unhealthy:
+		add(InstanceUnhealthy, time.Time{}, "is unhealthy", seen.Trouble)
+	case !seen.Running && seen.Trouble != "":
+		add(InstanceUnhealthy, time.Time{}, "is not running", seen.Trouble)
+	}
+}
+
+// gap is an instance that should serve and is not known to.
+type gap struct {
+	why      string
+	since    time.Time
+	hint     string
+	waiting  bool // nothing is wrong with the instance itself
+	expected bool // it has just been asked for
+}
+
+// checkService compares the instances that serve with the number that is wanted. Obsolete ones serve too, until their
+// successors are ready.
+func (e *examination) checkService(system, service string, wanted Wanted) {
+	serving, placed := map[string]bool{}, 0
+	var gaps []gap
+	for _, r := range e.s.ServiceInstances(system, service) {
+		if !r.Obsolete && (r.Job || r.Halted != "") {
+			return // it is not meant to be running
+		}
+		g, lacks := e.gapOf(r)
+		if !lacks {
+			serving[r.Node] = true
+		}
+		if r.Obsolete {
+			continue
+		}
+		if placed++; lacks && !g.expected {
+			gaps = append(gaps, g)
+		}
+	}
+	want := max(placed, wanted.instances[service])
+	if placed < want {
+		gaps = append(gaps, e.unplaced(system, service, wanted))
+	}
+	if len(gaps) == 0 || len(serving) >= want {
+		return
+	}
+	p := Problem{Code: ServiceUnavailable, System: system, Service: service, Since: gaps[0].since, Hint: gaps[0].hint}
+	switch {
+	case len(serving) > 0:
+		p.Code, p.Message = InstancesMissing, fmt.Sprintf("%s has %d of %d instances", service, len(serving), want)
+	case slices.ContainsFunc(gaps, func(g gap) bool { return !g.waiting }):
+		p.Message = "no instance of " + service + " is known to serve"
+	default:
+		p.Code, p.Message = ServiceWaiting, service+" waits"
+	}
+	p.Message = withReason(p.Message, reasons(gaps))
+	e.add(p)
+}
+
+// gapOf says why an instance is not known to serve; lacks is false if it serves.
+func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
+	n, name := e.s.Nodes.At(r.Node), e.s.NodeName(r.Node)
+	seen, observed := e.seen.Instances[r.Key]
+	leaderless, runs := e.seen.Leader == "", r.Phase == state.Active && !r.IsJob()
+	logs := "isonomia logs " + r.Service
+	switch {
+	case r.Phase == state.Lost || n.Down:
+		return gap{why: name + " is down" + e.mayRun(r), since: e.seen.Nodes[r.Node].GoneSince, hint: seeMembers}, true
+	case !observed && e.seen.Nodes[r.Node].Silent && (n.Away == 0 || leaderless):
+		return gap{why: name + " does not answer" + e.mayRun(r), hint: seeMembers}, true
+	case runs && !observed && leaderless:
+		return gap{why: name + " has not seen it running", hint: logs}, true
+	case runs && observed && (!seen.Running || seen.Unhealthy):
+		return gap{why: "on " + name + " it is degraded", hint: logs}, true
+	case r.Phase == state.Sleeping && r.Called: // a client waits
+	case r.Answers() || r.Serves():
+		return gap{}, false
+	}
+	g = gap{why: fmt.Sprintf("on %s it is %s", name, r.Phase), since: r.At, hint: logs}
+	if r.Phase == state.Failed {
+		return g, true
+	}
+	if r.Phase == state.Prepared || r.Phase == state.Restored || r.Phase == state.Sleeping {
+		gate := cmp.Or(state.MoveWaits(e.s, r), state.CanStart(e.s, r))
+		g.why, g.waiting, g.hint = cmp.Or(gate, g.why), true, "isonomia events"
+	}
+	origin, _ := e.s.Generation(r.System, r.First)
+	g.expected = origin.Kind != state.KindAdapt && e.seen.Now.Sub(r.At) < startGrace
+	if r.Phase == state.Sleeping {
+		g.since, g.expected = time.Time{}, state.CanSettle(e.s, r.System) == "" // its dependencies are only waking
+	}
+	return g, true
+}
+
+// mayRun qualifies the loss of an instance's node: only a lease, or an orderly shutdown, proves that the instance has ended.
+func (e *examination) mayRun(r state.Instance) string {
+	if e.s.Nodes.At(r.Node).Off || r.Claim == 0 && !r.MayRun || leased(e.s, r) {
+		return ""
+	}
+	return " (it may still be running there)"
+}
+
+// unplaced explains the instances that have no node.
+func (e *examination) unplaced(system, service string, wanted Wanted) gap {
+	g := gap{why: "no node that is left may take it", since: e.lastDropped(system, service), hint: seeMembers, waiting: true}
+	for _, other := range wanted.needs[service] {
+		if !slices.ContainsFunc(e.s.ServiceInstances(system, other), func(r state.Instance) bool { return !r.Obsolete }) {
+			g.why = "it needs " + other + ", which has no node"
+		}
+	}
+	return g
+}
+
+// lastDropped returns the time of the newest generation that took an instance from a service; zero if none is kept.
+func (e *examination) lastDropped(system, service string) time.Time {
+	for number := e.s.Systems.At(system).Generation; ; number-- {
+		g, kept := e.s.Generation(system, number)
+		if !kept || slices.ContainsFunc(g.Gone, func(key string) bool { return e.s.Specs.At(key).Service == service }) {
+			return g.At
+		}
+	}
+}
+
+func reasons(gaps []gap) string {
+	var all []string
+	for _, g := range gaps {
+		all = append(all, g.why)
+	}
+	slices.Sort(all)
+	if all = slices.Compact(all); len(all) > maxReasons {
+		all = append(all[:maxReasons], fmt.Sprintf("and %d more", len(all)-maxReasons))
+	}
+	return strings.Join(all, "; ")
+}
+
+func withReason(what, why string) string {
+	if why == "" {
+		return what
+	}
+	return what + ": " + why
+}
+
+func leased(_ *state.State, r state.Instance) bool { return r.Exclusive }

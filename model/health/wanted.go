@@ -1,0 +1,42 @@
+package health
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// Wanted is what a system's model asks for. State cannot tell: a repair leaves out the instances that fit nowhere.
+// The zero value asks for just the instances that State has.
+type Wanted struct {
+	instances map[string]int      // by service
+	needs     map[string][]string // by service: the services whose addresses it needs
+}
+
+// WantedBy returns what the newest intent of a system asks for. It may parse the model. The result holds for as long as
+// the system's generation does.
+func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
+	sys := s.Systems.At(system)
+	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {
+		return Wanted{} // a deploy is refused unless everything fits
+	}
+	in, _ := s.Intent(system, sys.Intent)
+	m, diags := plan.StoredModel(parse, s, in)
+	if diags.HasErrors() {
+		return Wanted{} // then no repair can have changed the instances
+	}
+	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}}
+	for _, service := range m.Services {
+		if service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {
+			continue
+		}
+		w.instances[service.Name] = cmp.Or(in.Scaled[service.Name], service.Instances, 1)
+		w.needs[service.Name] = slices.Concat(slices.Sorted(maps.Values(service.DependsOn)), slices.Sorted(maps.Values(service.ConnectsTo)))
+	}
+	return w
+}
