@@ -187,7 +187,7 @@ func (op *operation) alive(ctx context.Context, but string) error {
 		}
 		if !again.wait(ctx) {
 			return &api.Error{Code: api.CodeFailed, Message: but + " " + strings.Join(down, "; "),
-				Hint: "see isonomia status and isonomia logs; isonomia restart SERVICE restarts a service"}
+				Hint: "see isonomia status; isonomia restart SERVICE restarts a service"}
 		}
 	}
 }

@@ -180,9 +180,9 @@ func newCheckCommand(c *console) *cobra.Command {
 			if bad > 0 {
 				hint := "What was damaged is repaired, or is not needed any more. Check the disk that damaged it."
 				if lost > 0 {
-					hint = "No node has a good copy of the lost objects. Services keep running; take new snapshots: isonomia snapshot SERVICE."
+					hint = "No node has a good copy of the lost objects. Services keep running; take new snapshots: isonomia snapshot --system SYSTEM SERVICE."
 				} else if unusable > 0 {
-					hint = "A snapshot that cannot be restored is no backup. Remove the cause, then take a new one: isonomia snapshot SERVICE."
+					hint = "A snapshot that cannot be restored is no backup. Remove the cause, then take a new one: isonomia snapshot --system SYSTEM SERVICE."
 				} else if len(unread) > 0 {
 					hint = "The check did not finish on " + strings.Join(unread, ", ") + ", so damage may remain. Run it again."
 				}

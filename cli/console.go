@@ -36,8 +36,9 @@ type console struct {
 	colorErr bool
 	width    int // columns of the terminal
 
-	node string // --node
-	json bool   // --json
+	node   string // --node
+	json   bool   // --json
+	system string // that the command works on, for hints; "" if they need not name one
 
 	clients []*api.Client // all that client has returned
 
@@ -106,13 +107,13 @@ func (c *console) display() progress.Display {
 
 // sayf writes one line for people.
 func (c *console) sayf(format string, args ...any) {
-	fmt.Fprintf(c.talk(), format+"\n", args...)
+	fmt.Fprintln(c.talk(), c.hinted(fmt.Sprintf(format, args...)))
 }
 
 // warn writes a warning to stderr. Under --json it does nothing, because the answer contains the warning.
 func (c *console) warn(text string) {
 	if text != "" && !c.json {
-		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(text))
+		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(c.hinted(text)))
 	}
 }
 

@@ -70,6 +70,7 @@ func (c *console) fail(err error) int {
 }
 
 func (c *console) failJSON(e *api.Error, failed *failedService) {
+	e = c.hintedError(e)
 	body := map[string]any{"error": e}
 	if failed != nil {
 		body["error"] = struct {
@@ -81,6 +82,7 @@ func (c *console) failJSON(e *api.Error, failed *failedService) {
 }
 
 func (c *console) failText(e *api.Error, failed *failedService) {
+	e = c.hintedError(e)
 	paint := painter{c.colorErr}
 	if len(e.Diagnostics) > 0 { // each has its own position and hint
 		fmt.Fprintf(c.err, "%s the model has %s\n", paint.red("isonomia:"), count(len(e.Diagnostics), "problem"))

@@ -28,8 +28,10 @@ func newHistoryCommand(c *console) *cobra.Command {
 			}
 			entries, err := client.History(cmd.Context(), system, true)
 			if api.CodeOf(err) == api.CodeNoQuorum {
-				fmt.Fprintf(c.err, "%s no leader answers; this is the history as this node knows it\n", painter{c.colorErr}.yellow("warning:"))
 				entries, err = client.History(cmd.Context(), system, false)
+				if _, told := client.Stale(); err == nil && !told {
+					fmt.Fprintf(c.err, "%s no leader answers; this is the history as this node knows it\n", painter{c.colorErr}.yellow("warning:"))
+				}
 			}
 			if err != nil {
 				return err
@@ -39,7 +41,7 @@ func newHistoryCommand(c *console) *cobra.Command {
 				return printList(c, entries)
 			}
 			if len(entries) == 0 {
-				c.sayf("System %s has no history: nothing was deployed yet.", system)
+				fmt.Fprint(c.out, c.nothing("System "+system+" has no history: nothing was deployed yet.\n"))
 				return nil
 			}
 			_, err = c.out.Write([]byte(renderHistory(entries, c.now(), c.paint(), c.wrapWidth())))

@@ -61,13 +61,3 @@ func upgradeKeepers(ctx context.Context, c *console, client *api.Client, nodes [
 	}
 	return nil
 }
-
-// renderOldKeepers returns the paragraph of status about nodes with an old keeper; "" if there are none.
-func renderOldKeepers(nodes []string, p painter, width int) string {
-	if len(nodes) == 0 {
-		return ""
-	}
-	text := "The keeper on " + oneLine(strings.Join(nodes, ", ")) + " is too old to be replaced in place. It enforces no limits, and updates there " +
-		"interrupt clients. This replaces it, and restarts its processes:"
-	return "\n" + p.yellow(strings.Join(fold(text, width), "\n")) + "\n  isonomia upgrade-keeper\n"
-}

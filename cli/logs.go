@@ -88,7 +88,7 @@ func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
 	}
 	// A misspelt name would otherwise look like a silent service. A service that is gone may still have logs, so only a
 	// name that looks like another one is refused.
-	if status, err := client.Status(ctx, query.System, false); err == nil && nearest(query.Service, serviceNames(status)) != "" {
+	if status, err := client.Status(ctx, query.System, false); err == nil && !(status.Stale && status.Leader == "") && nearest(query.Service, serviceNames(status)) != "" {
 		if err := knownServices(status, []string{query.Service}); err != nil {
 			return err
 		}

@@ -38,6 +38,7 @@ func run(ctx context.Context, args []string, c *console) int {
 	root.SetOut(c.out)
 	root.SetErr(c.err)
 	err := root.ExecuteContext(ctx)
+	c.warnIfStale()
 	c.endUploads(ctx)
 	var status exitStatus
 	switch {
@@ -78,6 +79,7 @@ func newRootCommand(c *console) *cobra.Command {
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.CompletionOptions.DisableDefaultCmd = true
+	root.PersistentPreRun = c.noteSystem
 	root.SetFlagErrorFunc(flagError)
 	flags := root.PersistentFlags()
 	flags.StringVar(&c.node, "node", "", "Unix `SOCKET` of the node to talk to (default: $ISONOMIA_NODE, else this machine's node)")

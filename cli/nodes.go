@@ -39,7 +39,7 @@ func newWhatIfCommand(c *console) *cobra.Command {
 				if c.json {
 					return printList(c, plans)
 				}
-				c.showPlans(plans)
+				c.showForecast(plans)
 				return nil
 			}),
 		})
@@ -177,7 +177,7 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 		}
 		select {
 		case <-ctx.Done():
-			return withHint(err, "the node stays drained; run isonomia leave again to continue, or isonomia drain --undo to cancel")
+			return withHint(err, "the node stays drained; to continue: isonomia leave "+node+"; to cancel: isonomia drain --undo "+node)
 		case <-time.After(firstPause):
 		}
 	}
@@ -203,7 +203,7 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 		}
 		select {
 		case <-ctx.Done():
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("some services are still on %s: %s", node, told), Hint: "The drain continues; see isonomia status and isonomia events."}
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("some services are still on %s: %s", node, told), Hint: "The drain continues; see isonomia status --all and isonomia events."}
 		case <-time.After(firstPause):
 		}
 	}
@@ -293,7 +293,7 @@ func removeQuestion(r api.Removal) string {
 
 // exposedSecrets returns a warning about the secrets that a removed node could read.
 func exposedSecrets(r api.Removal) string {
-	return fmt.Sprintf("secrets that %s could read: %s. Change them where they are used, and here: isonomia secret set NAME", r.Node, strings.Join(r.Secrets, ", "))
+	return fmt.Sprintf("secrets that %s could read: %s. Change them where they are used, and here: isonomia secret set --system SYSTEM NAME", r.Node, strings.Join(r.Secrets, ", "))
 }
 
 func removedState(s api.RemovedState, now time.Time) string {

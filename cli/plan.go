@@ -118,8 +118,17 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 		}
 	}
 	b.WriteString(planPlacements(plan, p, width))
-	for _, w := range plan.Warnings {
-		fmt.Fprintf(&b, "%s %s\n", p.yellow("warning:"), oneLine(w))
+	return b.String() + renderWarnings(plan.Warnings, p, width)
+}
+
+func renderWarnings(warnings []string, p painter, width int) string {
+	const label = "warning:"
+	var b strings.Builder
+	for _, w := range warnings {
+		if w = label + " " + oneLine(w); !strings.Contains(w, "isonomia ") { // a folded command could not be pasted
+			w = strings.Join(fold(w, width), "\n")
+		}
+		b.WriteString(p.yellow(label) + w[len(label):] + "\n")
 	}
 	return b.String()
 }
@@ -127,7 +136,7 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 func planTable(plan api.Plan, p painter) *table {
 	t := &table{words.Table{Indent: "  "}}
 	for _, ch := range plan.Changes {
-		if ch.Action == "keep" {
+		if ch.Action == "keep" && plan.Quorum == nil {
 			continue
 		}
 		action := actionNamed(ch.Action)
@@ -141,24 +150,26 @@ func planTable(plan api.Plan, p painter) *table {
 	return t
 }
 
-// planPauses returns a text about the services that restart: which stay reachable, and why the others do not.
+// planPauses returns a text about the services that restart or move: which stay reachable, and why the others do not.
 func planPauses(plan api.Plan) string {
 	var smooth, paused []string
+	interrupted := map[string]bool{}
 	for _, ch := range plan.Changes {
 		switch {
-		case ch.Action != "restart":
-		case ch.Pause == "":
-			smooth = append(smooth, oneLine(ch.Service))
-		default:
+		case ch.Pause != "":
+			interrupted[oneLine(ch.Service)] = true
 			paused = append(paused, fmt.Sprintf("%s (%s)", oneLine(ch.Service), oneLine(ch.Pause)))
+		case ch.Action == "restart":
+			smooth = append(smooth, oneLine(ch.Service))
 		}
 	}
+	smooth = slices.DeleteFunc(smooth, func(service string) bool { return interrupted[service] })
 	var out []string
 	if smooth = slices.Compact(smooth); len(smooth) > 0 {
 		out = append(out, "Replaced without an interruption: "+strings.Join(smooth, ", ")+".")
 	}
 	if paused = slices.Compact(paused); len(paused) > 0 {
-		out = append(out, "Stopped before the new one starts: "+strings.Join(paused, ", ")+".")
+		out = append(out, "Interrupted: "+strings.Join(paused, ", ")+".")
 	}
 	return strings.Join(out, " ")
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +33,7 @@ func newPortsCommand(c *console) *cobra.Command {
 				return printList(c, ports)
 			}
 			if len(ports) == 0 {
-				c.sayf("No ports or ids are reserved.")
+				fmt.Fprint(c.out, c.nothing("No ports or ids are reserved.\n"))
 				return nil
 			}
 			render := renderPorts

@@ -39,7 +39,7 @@ func newReconstructCommand(c *console) *cobra.Command {
 				},
 				digest: func(r api.Reconstruction) string { return r.Digest },
 				done: func(r api.Reconstruction) string {
-					return fmt.Sprintf("The cluster goes on from the journal of %s. See isonomia members and isonomia status.", oneLine(r.From))
+					return fmt.Sprintf("The cluster goes on from the journal of %s. See isonomia members and isonomia status --all.", oneLine(r.From))
 				},
 			})
 		}),

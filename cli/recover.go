@@ -38,7 +38,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 				},
 				digest: func(r api.Recovery) string { return r.Digest },
 				done: func(api.Recovery) string {
-					return "The cluster goes on. See isonomia members and isonomia status; use isonomia remove for nodes that will not come back."
+					return "The cluster goes on. See isonomia members and isonomia status --all; use isonomia remove for nodes that will not come back."
 				},
 			})
 		}),

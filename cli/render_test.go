@@ -81,6 +81,17 @@ func TestGoldenText(t *testing.T) {
 		},
 		"status":         func(p painter, w int) string { return renderStatus(sampleStatus(), epoch, p, w) },
 		"status-settled": func(p painter, w int) string { return renderStatus(settled, epoch, p, w) },
+		"status-all": func(p painter, w int) string {
+			problems := []api.Problem{
+				{Severity: api.SeverityCritical, Message: "this node knows no leader", Hint: "isonomia members"},
+				{Severity: api.SeverityWarning, System: "shop", Since: before(time.Minute), Hint: "isonomia logs --system shop web",
+					Message: "web has 1 of 3 instances: n2 is down (it may still be running there); on n3 it is degraded"},
+				{Severity: api.SeverityInfo, Message: "n4 is without its agent for a while", Hint: "isonomia members"},
+			}
+			shop := settled
+			shop.System, shop.Problems = "shop", problems
+			return renderOverview(api.Overview{Stale: true, AsOf: before(time.Hour), Systems: []api.Status{settled, shop}, Problems: problems}, epoch, p, w)
+		},
 		"status-none": func(p painter, w int) string {
 			return renderStatus(api.Status{System: "default", Stale: true}, epoch, p, w)
 		},

@@ -46,7 +46,7 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 		return err
 	}
 	if m.System != "" && op.givenSystem != nil && !op.givenSystem() {
-		op.req.System = m.System
+		op.req.System, op.console.system = m.System, m.System
 	}
 	op.req.Packages, err = op.packages(ctx, dir, m)
 	return err

@@ -15,14 +15,15 @@ import (
 
 func newStatusCommand(c *console) *cobra.Command {
 	var system string
-	var stale bool
+	var stale, all bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show where services run, and in which phase they are",
-		Long: "Show every service instance of the newest deployment, and older instances until they have stopped.\n\n" +
+		Long: "Show every service instance of the newest deployment, and older instances until they have stopped. Below them\n" +
+			"are the problems of the system and of the cluster. Problems do not change the exit code.\n\n" +
 			"The leader confirms the answer, so it includes every accepted change. With --stale the node says what it knows\n" +
-			"itself, which also works when there is no leader.",
-		Example:           "  isonomia status\n  isonomia status --json | jq .settled\n  isonomia status --stale --node /var/lib/isonomia/api.sock",
+			"itself, and how old that is. This also works when there is no leader.",
+		Example:           "  isonomia status\n  isonomia status --json | jq .settled\n  isonomia status --all --json | jq .problems\n  isonomia status --stale --node /var/lib/isonomia/api.sock",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -30,12 +31,18 @@ func newStatusCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if all && cmd.Flags().Changed("system") {
+				return usagef("leave out one of them", "--all and --system contradict each other")
+			}
+			if all {
+				return c.showOverview(cmd.Context(), client, stale)
+			}
 			ask := client.Status
 			if c.json {
 				ask = client.StatusWithTraffic
 			}
 			status, err := ask(cmd.Context(), system, !stale)
-			if api.CodeOf(err) == api.CodeNoQuorum {
+			if api.CodeOf(err) == api.CodeNoQuorum && !stale {
 				return withHint(err, "isonomia status --stale shows what this node knows itself")
 			}
 			if err != nil {
@@ -48,11 +55,11 @@ func newStatusCommand(c *console) *cobra.Command {
 				return c.printJSON(status)
 			}
 			_, err = c.out.Write([]byte(renderStatus(status, c.now(), c.paint(), c.wrapWidth())))
-			c.warn(status.Warning)
 			return err
 		},
 	}
 	systemFlag(cmd, &system)
+	cmd.Flags().BoolVar(&all, "all", false, "show all systems")
 	cmd.Flags().BoolVar(&stale, "stale", false, "show what this node knows, without asking the leader")
 	return cmd
 }
@@ -82,14 +89,25 @@ func systemFlag(cmd *cobra.Command, system *string) {
 }
 
 func renderStatus(s api.Status, now time.Time, p painter, width int) string {
-	var b strings.Builder
-	b.WriteString(statusLine(s, p) + "\n")
-	if len(s.Instances) == 0 {
-		if len(s.Systems) > 0 {
-			b.WriteString("Deployed are: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system).\n")
-		}
-		return b.String() + renderOldKeepers(s.OldKeepers, p, width)
+	text := statusLine(s, now, p, width) + "\n"
+	if len(s.Instances) > 0 {
+		text += "\n" + renderInstances(s, now, p, width)
 	}
+	text += renderProblems(problemsOf(s), s.System, now, p, width)
+	if len(s.Systems) > 0 {
+		text += "\nDeployed are: " + oneLine(strings.Join(s.Systems, ", ")) + " (--system, or --all).\n"
+	} else if len(s.Others) > 0 {
+		text += "\nNot shown: " + count(len(s.Others), "other system") + " (--all).\n"
+	}
+	return text
+}
+
+// renderInstances returns the table of instances, and the last output of those that failed.
+func renderInstances(s api.Status, now time.Time, p painter, width int) string {
+	if len(s.Instances) == 0 {
+		return ""
+	}
+	var b strings.Builder
 	var t table
 	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
 	for _, in := range sortedInstances(s.Instances) {
@@ -97,33 +115,28 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 		t.row(plain(in.Service), plain(in.Node), cell{phase, paint}, plain(portList(in.Ports, in.Sockets)), plain(ago(now, in.Since)),
 			plain(instanceNote(in, s.Generation, now)))
 	}
-	b.WriteString("\n" + t.render(width))
-	for _, n := range s.Sick {
-		line := fmt.Sprintf("%s takes nothing new: %s", oneLine(n.Node), oneLine(n.Why))
-		b.WriteString("\n" + p.yellow(strings.Join(fold(line, width), "\n")) + "\n")
-	}
-	for _, line := range s.NotAnswering {
-		b.WriteString("\n" + p.yellow(strings.Join(fold(oneLine(line), width), "\n")) + "\n")
-	}
+	b.WriteString(t.render(width))
 	for _, in := range s.Instances {
 		if in.Output != "" {
 			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(in.Service), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
 		}
 	}
-	return b.String() + renderOldKeepers(s.OldKeepers, p, width)
+	return b.String()
 }
 
 // statusLine returns the summary that precedes the table of instances.
-func statusLine(s api.Status, p painter) string {
+func statusLine(s api.Status, now time.Time, p painter, width int) string {
+	line := systemSummary(s, s.Problems, p)
 	if s.Generation == 0 && len(s.Instances) == 0 {
-		return fmt.Sprintf("System %s: nothing deployed; %s.", p.bold(oneLine(s.System)), leaderText(s))
+		line = "System " + p.bold(oneLine(s.System)) + ": "
+		if s.Leader != "" || !s.Stale {
+			return line + "nothing deployed; " + leaderText(s.Leader) + "."
+		}
+		line += "this node knows of no deployment"
 	}
-	line := fmt.Sprintf("System %s: generation %d, %s; %s", p.bold(oneLine(s.System)), s.Generation, settledText(s, p), leaderText(s))
-	if s.Stale {
-		line += "; as this node knows it (stale)"
-	}
-	if s.Why != "" {
-		line += "\n" + oneLine(s.Why)
+	line += "; " + leaderText(s.Leader) + staleLine(s.Stale, s.AsOf, now)
+	if s.Why != "" && !slices.ContainsFunc(s.Problems, func(problem api.Problem) bool { return strings.HasSuffix(problem.Message, s.Why) }) {
+		line += "\n" + strings.Join(fold(oneLine(s.Why), width), "\n")
 	}
 	return line
 }
@@ -140,11 +153,11 @@ func settledText(s api.Status, p painter) string {
 	return p.red(strings.ReplaceAll(oneLine(s.Outcome), "_", " "))
 }
 
-func leaderText(s api.Status) string {
-	if s.Leader == "" {
+func leaderText(leader string) string {
+	if leader == "" {
 		return "no leader"
 	}
-	return "leader " + oneLine(s.Leader)
+	return "leader " + oneLine(leader)
 }
 
 // sortedInstances orders by service and node, the newest generation first.

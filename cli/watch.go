@@ -243,7 +243,7 @@ func (t *tracker) blame(last api.WatchEvent) {
 
 // failure returns the error of a failed deployment, with the failed instance, the reason and the instance's last output.
 func (t *tracker) failure(code, what, why string) error {
-	e := api.Error{Code: code, Message: reasoned(what, why), Hint: "see isonomia history and isonomia logs"}
+	e := api.Error{Code: code, Message: reasoned(what, why), Hint: "see isonomia history and isonomia events"}
 	in := t.failed
 	if in == nil {
 		return &e

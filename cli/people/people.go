@@ -26,6 +26,15 @@ type Console struct {
 	Exact    func(args int) cobra.PositionalArgs // 0 or 1
 	None     cobra.PositionalArgs                // for a command that only has subcommands
 	TokenIDs cobra.CompletionFunc
+	Nothing  func(sentence string) string // optional: see Empty
+}
+
+// Empty returns the sentence for an empty list, or a more careful one if the node cannot be sure.
+func (c Console) Empty(sentence string) string {
+	if c.Nothing == nil {
+		return sentence
+	}
+	return c.Nothing(sentence)
 }
 
 // Login returns the command isonomia login.
@@ -98,7 +107,7 @@ func list(c Console) *cobra.Command {
 			}
 			return c.Answer(people, func() string {
 				if len(people) == 0 {
-					return "Nobody has access from elsewhere.\n"
+					return c.Empty("Nobody has access from elsewhere.\n")
 				}
 				var rows [][]string
 				for _, p := range people {

@@ -75,7 +75,7 @@ func listTokens(c Console) *cobra.Command {
 			}
 			return c.Answer(tokens, func() string {
 				if len(tokens) == 0 {
-					return "There are no tokens.\n"
+					return c.Empty("There are no tokens.\n")
 				}
 				return c.Table(TokenTable(tokens, c.Now(), c.Duration))
 			})

@@ -19,10 +19,11 @@ import (
 // Console holds the functions of the cli's console that these commands need.
 type Console struct {
 	people.Console
-	Value func(ctx context.Context, question string) (io.Reader, error) // returns standard input; on a terminal it prompts, without echo
-	Flag  func(cmd *cobra.Command, system *string)
-	Names cobra.CompletionFunc
-	Warn  func(text string) // may be nil
+	Hinted func(text string) string                                      // optional: adds --system to the commands in a text
+	Value  func(ctx context.Context, question string) (io.Reader, error) // returns standard input; on a terminal it prompts, without echo
+	Flag   func(cmd *cobra.Command, system *string)
+	Names  cobra.CompletionFunc
+	Warn   func(text string) // may be nil
 }
 
 // maxInput limits how many bytes of a value are read. The node has a lower limit, and reports it.
@@ -70,7 +71,7 @@ func set(c Console) *cobra.Command {
 			if c.Warn != nil {
 				c.Warn(done.Warning)
 			}
-			return c.Answer(done, func() string { return said(done) })
+			return c.Answer(done, func() string { return c.said(done) })
 		},
 	}
 	c.Flag(cmd, &req.System)
@@ -93,14 +94,21 @@ func value(ctx context.Context, c Console, file, name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(from, maxInput))
 }
 
-func said(s api.SecretSet) string {
+func (c Console) hinted(text string) string {
+	if c.Hinted == nil {
+		return text
+	}
+	return c.Hinted(text)
+}
+
+func (c Console) said(s api.SecretSet) string {
 	switch {
 	case s.Unchanged:
 		return fmt.Sprintf("%s has that value already.\n", s.Name)
 	case len(s.Services) == 0:
 		return fmt.Sprintf("%s is set. A model names it as secret.%s.\n", s.Name, s.Name)
 	}
-	return fmt.Sprintf("%s is changed. These services restart: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", "))
+	return c.hinted(fmt.Sprintf("%s is changed. These services restart: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", ")))
 }
 
 func list(c Console) *cobra.Command {
@@ -120,7 +128,7 @@ func list(c Console) *cobra.Command {
 			}
 			return c.Answer(all, func() string {
 				if len(all) == 0 {
-					return "There are no secrets.\n"
+					return c.Empty("There are no secrets.\n")
 				}
 				var rows [][]string
 				for _, s := range all {

@@ -138,7 +138,7 @@ func Pending(done []Done, all []Migration) ([]Migration, error) {
 		i := slices.IndexFunc(all, func(m Migration) bool { return m.Name == d.Name })
 		switch {
 		case !d.Finished:
-			return nil, fmt.Errorf("migration %s did not come to its end, and had no transaction: %s; isonomia restore brings back the state that was saved before it", d.Name, cmp.Or(d.Error, "it was interrupted"))
+			return nil, fmt.Errorf("migration %s did not come to its end, and had no transaction: %s; isonomia restore SERVICE brings back the state that was saved before it", d.Name, cmp.Or(d.Error, "it was interrupted"))
 		case i < 0 && !d.Compatible:
 			return nil, fmt.Errorf("the database had migration %s, which this version does not know; deploy one that does, or restore the state from before it", d.Name)
 		case i >= 0 && all[i].Digest != d.Digest:

@@ -405,8 +405,7 @@ func (i *instances) sharesFiles(s *state.State, r state.InstanceSpec) bool {
 	if r.Update == nil || r.Managed || len(s.ServiceInstances(r.System, r.Service)) == 1 {
 		return false
 	}
-	entries, err := os.ReadDir(i.dir.state(r.System, r.Service))
-	return err == nil && len(entries) > 0
+	return i.hasFiles(r)
 }
 
 // othersWrite reports whether an instance's state is written to by the programs that use it, and by none of its own.

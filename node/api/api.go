@@ -121,6 +121,10 @@ type Status struct {
 	Sick []SickNode `json:"sick,omitempty"`
 	// OldKeepers names the nodes whose keeper an upgrade could not replace in place: see Client.UpgradeKeeper.
 	OldKeepers []string `json:"old_keepers,omitempty"`
+	// Problems has what is wrong with this system and with the cluster, the most urgent first. A WatchEvent has none.
+	Problems []Problem `json:"problems,omitzero"`
+	// AsOf is the last time at which a stale answer is known to have been current.
+	AsOf time.Time `json:"as_of,omitzero"`
 }
 
 // SickNode is a node that takes no new instances; those that it has stay.
@@ -294,7 +298,7 @@ type Change struct {
 	Node    string   `json:"node"`           // where it will be (or was, for stop)
 	From    string   `json:"from,omitempty"` // for move
 	Reasons []string `json:"reasons"`
-	// Pause is why clients have to wait while a service restarts; absent if nobody notices.
+	// Pause is why clients have to wait while a service restarts or moves; absent if nobody notices.
 	Pause string `json:"pause,omitempty"`
 }
 
@@ -321,6 +325,8 @@ type Plan struct {
 	// SelfContained says that a large model names no package and no system, and that its parser has no warning. The client
 	// then need not parse it.
 	SelfContained bool `json:"self_contained,omitempty"`
+	// Quorum is set by POST /v1/whatif for nodes that fail. It is the same in all plans.
+	Quorum *Quorum `json:"quorum,omitempty"`
 }
 
 // DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.

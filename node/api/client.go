@@ -40,8 +40,9 @@ type Client struct {
 	quiet  time.Duration // silence on a stream after which the node is asked whether it lives
 	probe  time.Duration // how long it has to answer then
 
-	name      string       // for UploadHeader
-	uploading *atomic.Bool // the node keeps packages for this client
+	name      string        // for UploadHeader
+	uploading *atomic.Bool  // the node keeps packages for this client
+	stale     *atomic.Value // the StaleHeader of the latest answer
 }
 
 // NewClient returns a client for the node that listens on socket. It connects with the first request.
@@ -58,7 +59,7 @@ func NewClientOver(socket string, dial func(context.Context) (net.Conn, error)) 
 		IdleConnTimeout:     30 * time.Second,
 		DisableCompression:  true, // of little use: packages are compressed already
 	}
-	return &Client{socket: socket, http: &http.Client{Transport: transport}, quiet: quietTime, probe: probeTimeout, name: rand.Text(), uploading: new(atomic.Bool)}
+	return &Client{socket: socket, http: &http.Client{Transport: transport}, quiet: quietTime, probe: probeTimeout, name: rand.Text(), uploading: new(atomic.Bool), stale: new(atomic.Value)}
 }
 
 // Socket is the path that the client was made with.
@@ -236,6 +237,7 @@ func (c *Client) do(ctx context.Context, method, path, contentType string, body 
 	if err != nil {
 		return nil, c.translate(ctx, err)
 	}
+	c.stale.Store(resp.Header.Get(StaleHeader))
 	if resp.StatusCode >= 400 {
 		defer resp.Body.Close()
 		raw, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<20)) // a part is better than nothing

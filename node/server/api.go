@@ -29,7 +29,7 @@ import (
 // Requests that only the leader can answer are forwarded to it.
 func (n *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	guard := access.Guard{Node: n.id.ID, State: n.fsm.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record}
+	guard := access.Guard{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record}
 	for needs, routes := range n.Routes() {
 		for pattern, answer := range routes {
 			mux.HandleFunc(pattern, guard.Answer(needs, answer))
@@ -46,22 +46,23 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 	return map[access.Right]access.Routes{
 		access.Look: {
 			"GET /v1/version":        handle(n.getVersion),
-			"GET /v1/members":        handle(n.getMembers),
-			"GET /v1/infrastructure": handle(n.members.getInfrastructure),
+			"GET /v1/members":        n.known.query(n.getMembers),
+			"GET /v1/infrastructure": n.known.query(n.members.getInfrastructure),
 			"GET /v1/status":         handle(n.getStatus),
-			"GET /v1/ports":          handle(n.getPorts),
-			"GET /v1/history":        handle(n.getHistory),
-			"GET /v1/tokens":         handle(n.getTokens),
+			"GET /v1/systems":        handle(n.getSystems),
+			"GET /v1/ports":          n.known.query(n.getPorts),
+			"GET /v1/history":        n.known.query(n.getHistory),
+			"GET /v1/tokens":         n.known.query(n.getTokens),
 			"GET /v1/entrance":       handle(n.getEntrance),
 			"POST /v1/plan":          handle(n.deploys.postPlan),
 			"POST /v1/compose":       handle(n.deploys.postCompose),
-			"GET /v1/snapshots":      handle(n.getSnapshots),
+			"GET /v1/snapshots":      n.known.query(n.getSnapshots),
 			"POST /v1/whatif":        handle(n.postWhatIf),
 			"GET /v1/watch":          n.getWatch,
 		},
 		access.See: {
-			"GET /v1/people":  handle(n.getPeople),
-			"GET /v1/secrets": handle(n.door.getSecrets),
+			"GET /v1/people":  n.known.query(n.getPeople),
+			"GET /v1/secrets": n.known.query(n.getSecrets),
 			"GET /v1/logs":    n.streams.getLogs,
 			"GET /v1/events":  n.streams.merge("/v1/events", n.streams.events),
 		},
@@ -251,7 +252,10 @@ func namesSystems(h http.Handler) http.Handler {
 // stateFor returns State as new as the request wants it: consistent=1 asks the leader first.
 func (n *Server) stateFor(r *http.Request) (*state.State, bool, error) {
 	if r.URL.Query().Get("consistent") == "" {
-		return n.fsm.State(), true, nil
+		if s := n.known.State(); s.Cluster.ID != "" {
+			return s, true, nil
+		}
+		return nil, true, errKnowsNothing
 	}
 	s, err := n.cfg.Replica.Read(r.Context())
 	return s, false, err

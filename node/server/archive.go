@@ -189,7 +189,7 @@ func (n *Server) postCheck(r *http.Request) (any, error) {
 		default:
 			why = fmt.Sprintf("it does not answer: %v", a.Err)
 		}
-		all = append(all, api.NodeCheck{Node: n.fsm.State().NodeName(a.Node), Problems: []string{}, Lost: []string{}, Error: why})
+		all = append(all, api.NodeCheck{Node: n.known.State().NodeName(a.Node), Problems: []string{}, Lost: []string{}, Error: why})
 	}
 	return all, nil
 }

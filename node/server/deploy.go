@@ -207,6 +207,8 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 
 // deploys answers the requests that change a system: plan, deploy and abort.
 type deploys struct {
+	hasFiles func(state.InstanceSpec) bool // see Agent.HasFiles
+
 	id      *mesh.Identity
 	fsm     *raftfsm.Node
 	mesh    *mesh.Mesh
@@ -271,9 +273,16 @@ func explainable(m *config.Model, p plan.Plan) []string {
 }
 
 func apiPlan(s *state.State, u change) api.Plan {
-	p := api.Plan{Strangers: u.strangers, System: u.plan.System, Base: u.plan.Base, Digest: u.plan.Digest, Empty: u.same, Warnings: u.plan.Warnings, Changes: []api.Change{}}
+	p := api.Plan{Strangers: u.strangers, System: u.plan.System, Base: u.plan.Base, Digest: u.plan.Digest, Empty: u.same, Changes: []api.Change{}}
+	hinted := func(texts []string) (out []string) {
+		for _, text := range texts {
+			out = append(out, view.Hinted(s, p.System, text))
+		}
+		return out
+	}
+	p.Warnings = hinted(u.plan.Warnings)
 	for _, c := range u.plan.Changes {
-		a := api.Change{Action: string(c.Action), Service: c.Service, Node: s.NodeName(c.Node), Reasons: c.Reasons, Pause: c.Pause}
+		a := api.Change{Action: string(c.Action), Service: c.Service, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: c.Pause}
 		if c.From != "" {
 			a.From = s.NodeName(c.From)
 		}

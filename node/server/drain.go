@@ -6,61 +6,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
-
-// Requests about nodes: what would happen without some of them, and to drain one. A what-if composes on a State in which
-// the nodes are already gone, with the leader's own code.
-
-// postWhatIf answers what the leader would do if nodes were down or drained.
-func (n *Server) postWhatIf(r *http.Request) (any, error) {
-	req, err := decode[api.WhatIfRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	s, err := n.cfg.Replica.Read(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	var ids []string
-	for _, name := range req.Nodes {
-		node, err := memberNamed(s, name)
-		if err != nil {
-			return nil, err
-		}
-		ids = append(ids, node.ID)
-	}
-	plans, err := whatIf(s, func(m state.Node) state.Node {
-		m.Down, m.Draining = m.Down || !req.Drained, m.Draining || req.Drained
-		return m
-	}, ids)
-	return slices.DeleteFunc(plans, func(p api.Plan) bool { return !access.MaySee(r.Context(), s, p.System) }), err
-}
-
-// whatIf plans the adaptation of every system to changed nodes.
-func whatIf(s *state.State, edit func(state.Node) state.Node, ids []string) ([]api.Plan, error) {
-	then := plan.WithTakeOvers(plan.WithNodes(s, edit, ids...), time.Now())
-	plans := []api.Plan{}
-	for name := range s.Systems.All() {
-		in, ok := s.Intent(name, s.Systems.At(name).Intent)
-		if !ok {
-			continue
-		}
-		p, diags := plan.Adaptation(then, in)
-		if diags.HasErrors() {
-			return nil, invalid(diags, in.Source)
-		}
-		out := apiPlan(then, change{plan: p, same: p.Empty()})
-		out.System = name
-		plans = append(plans, out)
-	}
-	return plans, nil
-}
 
 func memberNamed(s *state.State, name string) (state.Node, error) {
 	node, ok := s.NodeByName(name)

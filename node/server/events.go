@@ -20,7 +20,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/peer"
-	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
 // streams answers requests for the logs of services and for events: those of all nodes, merged, and followed if asked
@@ -30,7 +29,7 @@ type streams struct {
 	name   string // of this node
 	log    *slog.Logger
 	id     *mesh.Identity
-	fsm    *raftfsm.Node
+	known  *knowledge
 	peers  *peer.Client
 	events *events.Log
 	audit  *events.Log // requests to this node, with their senders
@@ -80,7 +79,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path strin
 			}
 		}
 	}
-	hidden := func(e api.Event) bool { return !access.MaySee(r.Context(), n.fsm.State(), e.System) }
+	hidden := func(e api.Event) bool { return !access.MaySee(r.Context(), n.known.State(), e.System) }
 	all = slices.DeleteFunc(all, hidden)
 	slices.SortStableFunc(all, func(a, b api.Event) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
 	out := newLines(w)
@@ -127,7 +126,7 @@ const maxGathered = 64 << 20
 func (n *streams) gather(w http.ResponseWriter, r *http.Request, path string) map[string][]string {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
-	s := n.fsm.State()
+	s := n.known.State()
 	out := map[string][]string{}
 	var silent []string
 	for _, a := range peer.Each(n.others(s, ""), func(id string) ([]byte, error) {
@@ -166,7 +165,7 @@ func (n *streams) others(s *state.State, only string) (ids []string) {
 // followPeers passes on the lines of every other node until ctx ends. It asks again after a broken connection.
 func (n *streams) followPeers(ctx context.Context, path string, line func(node string, text []byte)) {
 	var wg sync.WaitGroup
-	for id := range n.fsm.State().Nodes.All() {
+	for id := range n.known.State().Nodes.All() {
 		if id == n.id.ID {
 			continue
 		}
@@ -189,6 +188,6 @@ func (n *streams) followPeer(ctx context.Context, id, path string, line func(nod
 	sc := bufio.NewScanner(resp.Body)
 	sc.Buffer(nil, 1<<20)
 	for sc.Scan() {
-		line(n.fsm.State().NodeName(id), sc.Bytes())
+		line(n.known.State().NodeName(id), sc.Bytes())
 	}
 }

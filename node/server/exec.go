@@ -31,7 +31,7 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 		writeError(w, &api.Error{Code: api.CodeUsage, Message: "that is no request for a session"})
 		return
 	}
-	s := n.fsm.State()
+	s := n.known.State()
 	inst, err := runningInstance(s, n.id.ID, req)
 	if err != nil {
 		writeError(w, err)
@@ -68,7 +68,7 @@ func (n *Server) passTo(node string, w http.ResponseWriter, r *http.Request) {
 			pr.Out.Header.Set(askerHeader, by)
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			writeError(w, &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", n.fsm.State().NodeName(node), err), Hint: "See isonomia members."})
+			writeError(w, &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", n.known.State().NodeName(node), err), Hint: "See isonomia members."})
 		}}
 	proxy.ServeHTTP(w, r)
 }

@@ -27,7 +27,7 @@ func (n *Server) postGC(r *http.Request) (any, error) {
 		return n.collectHere(r.Context(), req)
 	}
 	out := n.askAllForGarbage(r, req)
-	if err := unknownService(n.fsm.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
+	if err := unknownService(n.known.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
 		return nil, err
 	}
 	dropped, err := n.dropBeyond(r.Context(), req)
@@ -67,7 +67,7 @@ func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 	}) {
 		out.Packages = append(out.Packages, a.Value.Packages...)
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {
-			out.Unreached = append(out.Unreached, fmt.Sprintf("%s: %v", n.fsm.State().NodeName(a.Node), a.Err))
+			out.Unreached = append(out.Unreached, fmt.Sprintf("%s: %v", n.known.State().NodeName(a.Node), a.Err))
 		}
 	}
 	slices.SortFunc(out.States, func(a, b api.CollectedState) int {

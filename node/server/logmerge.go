@@ -34,7 +34,7 @@ type logLines = iter.Seq[api.LogLine]
 // peerLogs asks the other nodes for their lines. It calls missing with the name of each node that does not answer, or
 // later stops halfway. The requests end with ctx.
 func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
-	s := n.fsm.State()
+	s := n.known.State()
 	q.follow = false
 	for _, a := range peer.Each(n.others(s, q.node), func(id string) (logLines, error) {
 		if s.Nodes.At(id).Down {

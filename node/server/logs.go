@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -66,9 +67,9 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 		n.sendOwnLogs(w, r, q)
 		return
 	}
-	err = n.knowsService(q)
+	err = n.knowsService(r.Context(), q)
 	if err == nil && q.node != "" {
-		_, err = memberNamed(n.fsm.State(), q.node)
+		_, err = memberNamed(n.known.State(), q.node)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -101,8 +102,8 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 	}
 }
 
-func (n *streams) knowsService(q logQuery) error {
-	s := n.fsm.State()
+func (n *streams) knowsService(ctx context.Context, q logQuery) error {
+	s := n.known.State()
 	if len(s.ServiceInstances(q.system, q.service)) > 0 {
 		return nil
 	}
@@ -111,8 +112,19 @@ func (n *streams) knowsService(q logQuery) error {
 			return nil
 		}
 	}
+	if n.known.fsm.Leader() == "" {
+		return n.hasOwnLog(ctx, q)
+	}
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service %q is or was deployed", q.service),
 		Hint: config.Suggestion(q.service, serviceNames(s, q.system))}
+}
+
+// hasOwnLog returns an error unless this node has lines of a service. They may be newer than what it knows of the cluster.
+func (n *streams) hasOwnLog(ctx context.Context, q logQuery) error {
+	if filepath.Base(q.service) == q.service && filepath.IsLocal(q.service) && n.readLines(ctx, q, 1, func(api.LogLine) bool { return true }) > 0 {
+		return nil
+	}
+	return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node knows no service %q, and has no leader to ask", q.service), Hint: "See isonomia status --stale."}
 }
 
 func serviceNames(s *state.State, system string) []string {

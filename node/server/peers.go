@@ -37,6 +37,7 @@ import (
 //	POST /shun           accept a node no more for a while      (voters)
 //	GET  /observed       what runs on that node                 (any)
 //	GET  /unanswered     shared ports that it cannot answer     (any)
+//	POST /with-files     which of these instances have files    (any)
 //	GET  /addresses      its addresses, and their ways          (any)
 //	POST /hold           fetch these trees and keep them        (any, for managers)
 //	POST /warm           take a warm copy of a service's state  (where it is active)
@@ -107,6 +108,7 @@ func (n *Server) peerRoutes() http.Handler {
 		}
 		return n.cfg.Upkeep.SignHere(b)
 	}))
+	mux.HandleFunc("POST /with-files", handle(asked(n.deploys.withFiles)))
 	mux.HandleFunc("GET /gossip", n.handleBytes(n.cfg.Upkeep.HandleKeys))
 	mux.HandleFunc("POST /handover", n.handleBytes(n.ofManager(n.handleHandover)))
 	mux.HandleFunc("POST /shun", n.handleBytes(n.ofManager(n.handleShun)))

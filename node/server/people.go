@@ -25,7 +25,7 @@ import (
 // servePeople answers people until ctx ends.
 func (n *Server) servePeople(ctx context.Context, start fresh.Start) error {
 	srv := &http.Server{Handler: start.Hold(n.handler()), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, ErrorLog: quietLog(n.cfg.Log),
-		ConnContext: access.OfPerson(func(key string) string { return n.fsm.State().People.At(key).Name })}
+		ConnContext: access.OfPerson(func(key string) string { return n.known.State().People.At(key).Name })}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(n.cfg.Mesh.Listener(mesh.ProtoPerson)) }()
 	select {
@@ -43,7 +43,7 @@ func (n *Server) servePeople(ctx context.Context, start fresh.Start) error {
 
 // Entrance returns the managers' addresses and the role of a person.
 func (n *Server) Entrance(p state.Person) api.Entrance {
-	s := n.fsm.State()
+	s := n.known.State()
 	e := api.Entrance{Cluster: s.Cluster.ID, CA: s.Cluster.CA, Name: p.Name, Role: p.Role, Systems: p.Systems}
 	for id, node := range s.Nodes.All() {
 		addr, known := n.cfg.Mesh.Resolve(id)
@@ -66,12 +66,12 @@ func b2i(b bool) int {
 }
 
 func (n *Server) getEntrance(r *http.Request) (any, error) {
-	return n.Entrance(n.fsm.State().People.At(access.Person(r.Context()))), nil
+	return n.Entrance(n.known.State().People.At(access.Person(r.Context()))), nil
 }
 
 func (n *Server) getPeople(*http.Request) (any, error) {
 	out := []api.Person{}
-	s := n.fsm.State()
+	s := n.known.State()
 	for id, p := range s.People.All() {
 		out = append(out, api.Person{ID: id, Name: p.Name, Role: p.Role, Systems: p.Systems, InvitedBy: p.By, Since: &p.Since})
 	}
@@ -92,7 +92,7 @@ func (n *Server) postInvite(r *http.Request) (any, error) {
 	}
 	req.Role, req.TTL = cmp.Or(req.Role, state.RoleReader), cmp.Or(req.TTL, time.Hour)
 	switch {
-	case n.fsm.State().Version < 3:
+	case n.known.State().Version < 3:
 		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know people", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	case !state.ValidSystem(req.Name):
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q cannot be the name of a person", req.Name), Hint: config.NameHint}
@@ -119,7 +119,7 @@ func (n *Server) deletePerson(r *http.Request) (any, error) {
 
 // createToken stores a token that lives so long, and shows it once.
 func (n *Server) createToken(ctx context.Context, made state.Token, ttl time.Duration) (any, error) {
-	s := n.fsm.State()
+	s := n.known.State()
 	ca, err := x509.ParseCertificate(s.Cluster.CA) // this node's own certificate may still be of a former one
 	if err != nil {
 		return nil, fmt.Errorf("read the CA's certificate: %w", err)

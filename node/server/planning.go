@@ -37,6 +37,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.confirmPauses(ctx, s, &u.plan)
 	out := apiPlan(s, u)
 	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {

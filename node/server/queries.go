@@ -23,21 +23,19 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := n.status(r.Context(), s, systemOf(r.URL.Query().Get("system")), stale)
+	st := n.overview(r.Context(), s, []string{systemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.ways(r.Context(), s))
 	}
-	st.NotAnswering = describeUnanswered(s, st.System, n.notAnswering(r.Context(), s, st.System, 0))
 	return st, nil
 }
 
-// status joins State's instances with what the nodes observe of their processes. It does not wait longer than half a
-// second for a node's observations.
-func (n *Server) status(ctx context.Context, s *state.State, system string, stale bool) api.Status {
+// status joins State's instances with what the nodes observe of their processes.
+func (n *Server) status(s *state.State, system string, seen map[string]agent.Observation, stale bool) api.Status {
 	sys := s.Systems.At(system)
 	in, _ := s.Intent(system, sys.Intent)
 	out := api.Status{Cluster: s.Cluster.ID, System: system, Generation: sys.Generation, Index: s.Index, Stale: stale,
-		Outcome: string(in.Outcome), Why: in.Reason, Instances: []api.Instance{}, Warning: cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s)), Sick: n.members.sickNodes(s), OldKeepers: oldKeepers(s)}
+		Outcome: string(in.Outcome), Why: view.Hinted(s, system, in.Reason), Instances: []api.Instance{}, Warning: cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s)), Sick: n.members.sickNodes(s), OldKeepers: oldKeepers(s)}
 	if l := n.fsm.Leader(); l != "" {
 		out.Leader = s.NodeName(l)
 	}
@@ -46,7 +44,6 @@ func (n *Server) status(ctx context.Context, s *state.State, system string, stal
 	if len(instances) == 0 {
 		out.Systems = out.Others
 	}
-	seen := n.observeAll(ctx, s, instances)
 	out.Instances = slices.Grow(out.Instances, len(instances))
 	still := s.Still()
 	for _, r := range instances {
@@ -67,7 +64,8 @@ func (n *Server) observeAll(ctx context.Context, s *state.State, instances []sta
 		nodes[r.Node] = true
 	}
 	maps.DeleteFunc(nodes, func(id string, _ bool) bool {
-		return !s.Nodes.Has(id) || s.Nodes.At(id).Down || s.Nodes.At(id).Away > 0
+		absent := s.Nodes.At(id).Down || s.Nodes.At(id).Away > 0
+		return !s.Nodes.Has(id) || absent && n.fsm.Leader() != "" // without a leader, State does not learn of returns
 	})
 	all := map[string]agent.Observation{}
 	for _, a := range peer.Each(slices.Collect(maps.Keys(nodes)), func(id string) (map[string]agent.Observation, error) {
@@ -93,7 +91,7 @@ func ownedBy(node string, said map[string]agent.Observation) map[string]agent.Ob
 }
 
 func (n *Server) getPorts(r *http.Request) (any, error) {
-	s := n.fsm.State()
+	s := n.known.State()
 	unanswered, ways := n.notAnswering(r.Context(), s, "", 0), n.ways(r.Context(), s)
 	out := []api.Reservation{}
 	for key, r := range s.Reservations.All() {
@@ -130,17 +128,17 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 	defer stop()
 	lines := newLines(w)
 	for r.Context().Err() == nil {
-		s, began := n.fsm.State(), time.Now()
+		s, began := n.known.State(), time.Now()
 		ev := n.watchEvent(r.Context(), s, system, uint64(number))
 		if lines.send(ev) != nil || ev.Done {
 			return
 		}
 		// Several changes become one line; the more a line costs, the fewer there are. The last one comes at once.
 		next := time.Now().Add(min(max(50*time.Millisecond, watchShare*time.Since(began)), maxWatchRest))
-		for r.Context().Err() == nil && time.Now().Before(next) && !view.IsOver(n.fsm.State(), system, uint64(number)) {
+		for r.Context().Err() == nil && time.Now().Before(next) && !view.IsOver(n.known.State(), system, uint64(number)) {
 			wait.Until(r.Context(), next, changed)
 		}
-		if n.fsm.State() == s {
+		if n.known.State() == s {
 			wait.Until(r.Context(), time.Time{}, changed)
 		}
 	}
@@ -154,7 +152,7 @@ const maxWatchRest = 2 * time.Second
 
 func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)
-	ev := api.WatchEvent{Status: n.status(ctx, s, system, true), Outcome: string(in.Outcome), Why: in.Reason,
+	ev := api.WatchEvent{Status: n.status(s, system, n.observeAll(ctx, s, s.SystemInstances(system)), true), Outcome: string(in.Outcome), Why: view.Hinted(s, system, in.Reason),
 		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number)}
 	if !ok && s.Systems.At(system).Intent < number {
 		ev.Outcome = string(state.Running) // this node has not seen it yet

@@ -29,7 +29,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := n.fsm.State()
+	s := n.known.State()
 	node, err := memberNamed(s, req.Node)
 	if err != nil || node.ID != n.fsm.Leader() { // a leader that is being removed may lie, so it is not asked
 		s, node, err = n.memberNow(r.Context(), req.Node)

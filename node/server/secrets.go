@@ -23,8 +23,8 @@ type vaultDoor struct {
 	propose func(context.Context, state.Command) error
 }
 
-func (n vaultDoor) getSecrets(r *http.Request) (any, error) {
-	return secrets.List(n.fsm.State(), systemOf(r.URL.Query().Get("system"))), nil
+func (n *Server) getSecrets(r *http.Request) (any, error) {
+	return secrets.List(n.known.State(), systemOf(r.URL.Query().Get("system"))), nil
 }
 
 func (n vaultDoor) postSecret(r *http.Request) (any, error) {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
 	"github.com/isonomia-mesh/isonomia/node/relay"
@@ -28,7 +30,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Config is what a Server needs. All of it must be set.
+// Config is what a Server needs. All of it must be set, unless it is marked as optional.
 type Config struct {
 	Dir     string     // the data directory
 	Name    string     // of this node
@@ -57,6 +59,10 @@ type Config struct {
 	Announce     func(context.Context, state.UpdateNode) error // proposes a node's facts
 	GrantLease   func(ctx context.Context, node string, epoch uint64) error
 
+	Journal   journal.File                // optional: its time is the age of Known
+	Known     func() *state.State         // optional: see journal.File.Recall
+	GoneSince func(node string) time.Time // optional: returns since when a node has been down or away
+
 	// Deprecated: Busy is never called.
 	Busy func()
 }
@@ -64,6 +70,8 @@ type Config struct {
 // Server answers the API, for people and for other nodes.
 type Server struct {
 	cfg     Config
+	known   *knowledge
+	wanted  *wantedCache
 	members *members
 	deploys *deploys
 	streams *streams
@@ -75,10 +83,11 @@ type Server struct {
 // New returns a Server that answers nothing before Run.
 func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
-	n := &Server{cfg: cfg, id: id, fsm: fsm,
+	known := &knowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
+	n := &Server{cfg: cfg, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
-		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit},
-		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, fsm: fsm, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
+		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
+		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
 	return n
 }

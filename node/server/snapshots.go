@@ -25,7 +25,7 @@ import (
 
 // describe is a snapshot as the API shows it.
 func (n *Server) describe(snap state.Snapshot) api.Snapshot {
-	s := n.fsm.State()
+	s := n.known.State()
 	out := api.Snapshot{System: snap.System, Service: snap.Service, Container: snap.Container, Component: snap.Service, ID: snap.ID,
 		Generation: snap.Generation, Size: snap.Size, Stored: snap.Stored, Files: snap.Files, At: snap.At, Node: s.NodeName(snap.Node), Why: snap.Why,
 		Holders: []string{}, Stray: snap.Stray, Encrypted: snap.Encrypted, Checked: known(snap.Checked), Proven: known(snap.Proven)}
@@ -108,7 +108,7 @@ var errIsDown = errors.New("it is down")
 
 // everyNode asks all live nodes concurrently, and calls here for this node. The answers are sorted by node name.
 func everyNode[T any](n *Server, r *http.Request, path string, body any, here func() (T, error)) []peer.Answer[T] {
-	s := n.fsm.State()
+	s := n.known.State()
 	var ids []string
 	for id := range s.Nodes.All() {
 		ids = append(ids, id)
@@ -139,7 +139,7 @@ func passOn[T any](n *Server, r *http.Request, node, path string, body any) (out
 		b, err = n.cfg.Peers.Call(r.Context(), node, http.MethodPost, path, b)
 		var unsent *url.Error
 		if errors.As(err, &unsent) {
-			err = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", n.fsm.State().NodeName(node), unsent.Err),
+			err = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", n.known.State().NodeName(node), unsent.Err),
 				Hint: "See isonomia members."}
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 func (n *Server) getTokens(*http.Request) (any, error) {
 	out := []api.Token{}
-	for _, t := range n.fsm.State().Tokens.All() {
+	for _, t := range n.known.State().Tokens.All() {
 		out = append(out, api.Token{ID: t.ID, Role: t.Role, UsesLeft: t.UsesLeft, Expires: t.Expires, Created: t.Created, By: t.By})
 	}
 	slices.SortFunc(out, func(a, b api.Token) int { return a.Created.Compare(b.Created) })
@@ -40,7 +40,7 @@ func (n *Server) postToken(r *http.Request) (any, error) {
 	if err := checkToken(req); err != nil {
 		return nil, err
 	}
-	if req.Role == state.RoleWorker && n.fsm.State().Version < 3 {
+	if req.Role == state.RoleWorker && n.known.State().Version < 3 {
 		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know workers", Hint: "Upgrade every node first; isonomia members shows their versions."}
 	}
 	return n.createToken(r.Context(), state.Token{Role: req.Role, UsesLeft: req.Uses, By: access.Asker(r.Context(), req.By)}, req.TTL)

@@ -46,7 +46,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.Ports = map[string]int{}
 	}
 	if r.Run.Generation != 0 {
-		i.Run = &api.Run{Generation: r.Run.Generation, Outcome: string(r.Run.Ended), ExitCode: r.Run.ExitCode, Reason: r.Run.Reason}
+		i.Run = &api.Run{Generation: r.Run.Generation, Outcome: string(r.Run.Ended), ExitCode: r.Run.ExitCode, Reason: Hinted(s, r.System, r.Run.Reason)}
 	}
 	o, observed := seen[r.Key]
 	switch {
@@ -93,6 +93,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 			i.NextRun = new(next(r.Passed))
 		}
 	}
+	i.Reason = Hinted(s, r.System, i.Reason)
 	return i
 }
 
@@ -162,6 +163,7 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	} else if in.Reason != "" && !strings.Contains(e.Why, in.Reason) {
 		e.Why = strings.TrimPrefix(fmt.Sprintf("%s; %s", e.Why, in.Reason), "; ")
 	}
+	e.Why = Hinted(s, g.System, e.Why)
 	return e
 }
 

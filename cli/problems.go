@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// renderProblems returns a paragraph with the problems; "" if there are none. Problems of another system than shown
+// begin with its name. A hint is never folded, so that it can be pasted, and is given once.
+func renderProblems(problems []api.Problem, shown string, now time.Time, p painter, width int) string {
+	if len(problems) == 0 {
+		return ""
+	}
+	const margin = len(api.SeverityCritical) + 2
+	pad, hinted := strings.Repeat(" ", margin), map[string]bool{"": true}
+	var b strings.Builder
+	for _, problem := range problems {
+		text, severity := problem.Message, oneLine(problem.Severity)
+		if problem.System != "" && problem.System != shown {
+			text = problem.System + ": " + text
+		}
+		if !problem.Since.IsZero() {
+			text += " (for " + ago(now, problem.Since) + ")"
+		}
+		fmt.Fprintf(&b, "%s%s%s\n", p.bySeverity(severity)(severity), pad[min(len(severity), margin-1):], strings.Join(fold(oneLine(text), width-margin), "\n"+pad))
+		if !hinted[problem.Hint] {
+			hinted[problem.Hint] = true
+			b.WriteString(pad + "  " + p.cyan(oneLine(problem.Hint)) + "\n")
+		}
+	}
+	return "\n" + b.String()
+}
+
+func (p painter) bySeverity(severity string) func(string) string {
+	switch severity {
+	case api.SeverityCritical:
+		return p.red
+	case api.SeverityInfo:
+		return p.dim
+	}
+	return p.yellow
+}
+
+// problemCount returns "2 problems" in the colour of the first, which is the worst; "" if there is nothing but information.
+func problemCount(problems []api.Problem, p painter) string {
+	problems = slices.DeleteFunc(slices.Clone(problems), func(problem api.Problem) bool { return problem.Severity == api.SeverityInfo })
+	if len(problems) == 0 {
+		return ""
+	}
+	return p.bySeverity(problems[0].Severity)(count(len(problems), "problem"))
+}
+
+// problemsOf returns the problems of a status. Nodes up to release 85000fe send only separate warnings.
+func problemsOf(s api.Status) (problems []api.Problem) {
+	if s.Problems != nil {
+		return s.Problems
+	}
+	add := func(message, hint string) {
+		problems = append(problems, api.Problem{Severity: api.SeverityWarning, Message: message, Hint: hint})
+	}
+	if s.Warning != "" {
+		add(s.Warning, "")
+	}
+	for _, n := range s.Sick {
+		add(n.Node+" takes nothing new: "+n.Why, "")
+	}
+	for _, line := range s.NotAnswering {
+		add(line, "")
+	}
+	for _, node := range s.OldKeepers {
+		add("the keeper on "+node+" is too old to be replaced in place", "isonomia upgrade-keeper "+node)
+	}
+	return problems
+}
+
+// showOverview is status --all.
+func (c *console) showOverview(ctx context.Context, client *api.Client, stale bool) error {
+	all, err := client.Overview(ctx, !stale)
+	switch {
+	case api.CodeOf(err) == api.CodeNoQuorum && !stale:
+		return withHint(err, "to see what this node knows itself: isonomia status --all --stale")
+	case api.CodeOf(err) == api.CodeNotFound:
+		return withHint(err, "the release of this node does not know --all: upgrade it, or name a system with --system")
+	case err != nil:
+		return err
+	case c.json:
+		return c.printJSON(all)
+	}
+	_, err = fmt.Fprint(c.out, renderOverview(all, c.now(), c.paint(), c.wrapWidth()))
+	return err
+}
+
+func renderOverview(all api.Overview, now time.Time, p painter, width int) string {
+	head := count(len(all.Systems), "system")
+	if len(all.Systems) == 0 && all.Stale {
+		head = "This node knows of no system"
+	}
+	if problems := problemCount(all.Problems, p); problems != "" {
+		head += ", " + problems
+	}
+	head += "; " + leaderText(all.Leader) + staleLine(all.Stale, all.AsOf, now) + "\n"
+	for _, s := range all.Systems {
+		own := slices.DeleteFunc(slices.Clone(s.Problems), func(problem api.Problem) bool { return problem.System == "" })
+		head += "\n" + systemSummary(s, own, p) + "\n" + renderInstances(s, now, p, width)
+	}
+	return head + renderProblems(all.Problems, "", now, p, width)
+}
+
+// systemSummary returns a system's name, generation, progress and number of problems.
+func systemSummary(s api.Status, problems []api.Problem, p painter) string {
+	line := "System " + p.bold(oneLine(s.System)) + ": generation " + strconv.FormatUint(s.Generation, 10) + ", "
+	if counted := problemCount(problems, p); counted != "" {
+		return line + settledText(s, painter{}) + ", " + counted // not green
+	}
+	return line + settledText(s, p)
+}
+
+// staleLine returns a further line for the heading of an answer that no leader confirmed.
+func staleLine(stale bool, asOf, now time.Time) string {
+	if !stale {
+		return ""
+	}
+	return "\nThis is " + asKnown(asOf, now) + " (stale)."
+}

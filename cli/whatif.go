@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// showForecast shows the answer of whatif: first the quorum, on which all the rest depends.
+func (c *console) showForecast(plans []api.Plan) {
+	if len(plans) == 0 || plans[0].Quorum == nil {
+		c.showPlans(plans)
+		return
+	}
+	quorum, p, width := plans[0].Quorum, c.paint(), c.wrapWidth()
+	fmt.Fprintln(c.out, strings.Join(fold(oneLine(quorum.Message), width), "\n"))
+	said := quorum.Lost
+	for _, plan := range plans {
+		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w string) bool { return w == quorum.Message })
+		switch {
+		case !plan.Empty:
+			fmt.Fprint(c.out, "\n"+renderPlan(plan, p, width))
+		case len(plan.Warnings) > 0:
+			fmt.Fprintf(c.out, "\nSystem %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderWarnings(plan.Warnings, p, width))
+		default:
+			continue
+		}
+		said = true
+	}
+	if !said {
+		c.sayf("Nothing would change.")
+	}
+}

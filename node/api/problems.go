@@ -1,0 +1,63 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// Problem is one thing that is wrong now. docs/RUNBOOK.md lists the codes.
+type Problem struct {
+	Code     string    `json:"code"`
+	Severity string    `json:"severity"`         // one of the Severity constants
+	System   string    `json:"system,omitempty"` // absent if it concerns the cluster
+	Service  string    `json:"service,omitempty"`
+	Node     string    `json:"node,omitempty"` // name
+	Since    time.Time `json:"since,omitzero"` // absent if unknown
+	Message  string    `json:"message"`
+	Hint     string    `json:"hint,omitempty"` // a command that can be pasted
+}
+
+// Severities of a Problem.
+const (
+	SeverityCritical = "critical"
+	SeverityWarning  = "warning"
+	SeverityInfo     = "info"
+)
+
+// Overview is the answer of GET /v1/systems?consistent=1: all deployed systems that the caller may see.
+type Overview struct {
+	Cluster  string    `json:"cluster"`
+	Leader   string    `json:"leader"`
+	Stale    bool      `json:"stale"`
+	AsOf     time.Time `json:"as_of,omitzero"` // as in Status
+	Systems  []Status  `json:"systems"`
+	Problems []Problem `json:"problems"` // of the cluster and of these systems
+}
+
+// Quorum says whether the cluster could still decide after the failures of a WhatIfRequest.
+type Quorum struct {
+	Voters  int    `json:"voters"`
+	Up      int    `json:"up"`
+	Lost    bool   `json:"lost"`
+	Message string `json:"message"`
+}
+
+// StaleHeader marks the answer to a query of a node that knows no leader. Its value is Status.AsOf in RFC 3339.
+const StaleHeader = "Isonomia-Stale"
+
+// Overview shows all systems. A consistent read asks the leader first; the other kind answers without a quorum.
+func (c *Client) Overview(ctx context.Context, consistent bool) (Overview, error) {
+	path := "/v1/systems"
+	if consistent {
+		path += "?consistent=1"
+	}
+	return call[Overview](ctx, c, queryTimeout, http.MethodGet, path, nil)
+}
+
+// Stale reports whether the client's latest answer had a StaleHeader, and returns its time, which may be zero.
+func (c *Client) Stale() (asOf time.Time, stale bool) {
+	header, _ := c.stale.Load().(string)
+	asOf, err := time.Parse(time.RFC3339, header)
+	return asOf, err == nil
+}

@@ -1,0 +1,70 @@
+package server
+
+import (
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/journal"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+)
+
+// knowledge is what this node can tell without a leader. After a start, raft applies nothing beyond its last checkpoint
+// until there is a leader, so the journal knows more.
+type knowledge struct {
+	fsm     *raftfsm.Node
+	journal journal.File
+	recall  func() *state.State // nil: only raft's State is used
+}
+
+// State returns the newest committed State that this node has.
+func (k *knowledge) State() *state.State {
+	if k.recall == nil {
+		return k.fsm.State()
+	}
+	return k.recall()
+}
+
+// leaderHeard returns when raft last heard a leader; zero if not since the agent started.
+func (k *knowledge) leaderHeard() time.Time {
+	if ago := k.fsm.Stats().LeaderContact; ago >= 0 {
+		return time.Now().Add(-ago)
+	}
+	return time.Time{}
+}
+
+// asOf returns the last time at which State is known to have been current; zero if there is none.
+func (k *knowledge) asOf() time.Time {
+	var at time.Time
+	if !k.State().Newer(k.fsm.State()) && k.fsm.Err() == nil { // otherwise hearing a leader has taught it nothing
+		if k.fsm.Leader() != "" {
+			return time.Now()
+		}
+		at = k.leaderHeard()
+	}
+	if info, err := os.Stat(string(k.journal)); err == nil && info.ModTime().After(at) {
+		return info.ModTime()
+	}
+	return at
+}
+
+var errKnowsNothing = &api.Error{Code: api.CodeNoQuorum, Message: "this node does not know the state of the cluster yet: it has no journal, and no leader has told it",
+	Hint: "Start more than half of the voters, or ask another node."}
+
+// query is handle for a list that is read from the local State. A list cannot say how sure it is, so a header does.
+func (k *knowledge) query(answer func(*http.Request) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		handle(func(r *http.Request) (any, error) {
+			if k.State().Cluster.ID == "" {
+				return nil, errKnowsNothing
+			}
+			v, err := answer(r)
+			if err == nil && k.fsm.Leader() == "" {
+				w.Header().Set(api.StaleHeader, k.asOf().UTC().Format(time.RFC3339))
+			}
+			return v, err
+		})(w, r)
+	}
+}

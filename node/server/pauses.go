@@ -1,0 +1,52 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+const withFilesTimeout = 2 * time.Second
+
+// confirmPauses asks the nodes for what State cannot tell: which of the instances that a plan replaces have files.
+func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Plan) {
+	if !slices.ContainsFunc(p.Changes, func(c plan.Change) bool { return c.Action == plan.ActRestart && c.Pause == "" }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, withFilesTimeout)
+	defer cancel()
+	byNode := map[string][]string{}
+	for _, key := range p.Gone {
+		if node := s.Instances.At(key).Node; !s.Nodes.At(node).Down {
+			byNode[node] = append(byNode[node], key)
+		}
+	}
+	hasFiles := map[string]bool{}
+	for _, a := range peer.Each(state.SortedKeys(byNode), func(id string) ([]string, error) {
+		if id == n.id.ID {
+			return n.withFiles(ctx, byNode[id])
+		}
+		return peer.Ask[[]string](ctx, n.peers, id, http.MethodPost, "/with-files", byNode[id])
+	}) {
+		for _, key := range byNode[a.Node] { // without an answer, the instance's own start is the best evidence
+			hasFiles[key] = slices.Contains(a.Value, key) || a.Err != nil && s.Instances.At(key).Alone
+		}
+	}
+	p.ExplainPauses(s, hasFiles)
+}
+
+// withFiles returns those of the instance keys that have files on this node.
+func (n *deploys) withFiles(_ context.Context, keys []string) (found []string, _ error) {
+	s := n.fsm.State()
+	for _, key := range slices.Compact(slices.Sorted(slices.Values(keys))) {
+		if r := s.Instances.At(key); r.Node == n.id.ID && n.hasFiles(r.InstanceSpec) {
+			found = append(found, key)
+		}
+	}
+	return found, nil
+}

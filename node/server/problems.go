@@ -1,0 +1,108 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/view"
+)
+
+func (n *Server) getSystems(r *http.Request) (any, error) {
+	s, stale, err := n.stateFor(r)
+	if err != nil {
+		return nil, err
+	}
+	var systems []string
+	for name := range s.Systems.All() {
+		if access.MaySee(r.Context(), s, name) {
+			systems = append(systems, name)
+		}
+	}
+	out := n.overview(r.Context(), s, systems, stale)
+	out.Systems = slices.DeleteFunc(out.Systems, func(st api.Status) bool { // undeployed
+		return len(st.Instances) == 0 && !slices.ContainsFunc(st.Problems, func(p api.Problem) bool { return p.System != "" })
+	})
+	return out, nil
+}
+
+// overview returns the status and the problems of systems. It asks each node once, however many systems there are.
+func (n *Server) overview(ctx context.Context, s *state.State, systems []string, stale bool) api.Overview {
+	seen := n.observeCluster(s)
+	var instances []state.Instance
+	for _, system := range systems {
+		instances = append(instances, s.SystemInstances(system)...)
+		seen.Systems[system] = n.wanted.of(s, system)
+	}
+	only := "" // all systems
+	if len(systems) == 1 {
+		only = systems[0]
+	}
+	var ports sync.WaitGroup
+	ports.Go(func() { seen.Unanswered = n.notAnswering(ctx, s, only, 0) })
+	observed := n.observeAll(ctx, s, instances)
+	ports.Wait()
+	for key, o := range observed {
+		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since}
+	}
+
+	out := api.Overview{Cluster: s.Cluster.ID, Leader: s.NodeName(seen.Leader), Stale: stale, Systems: []api.Status{}, Problems: view.Problems(s, health.Problems(s, seen))}
+	if stale {
+		out.AsOf = n.known.asOf()
+	}
+	for _, system := range systems {
+		st := n.status(s, system, observed, stale)
+		st.AsOf = out.AsOf
+		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
+		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)
+		out.Systems = append(out.Systems, st)
+	}
+	return out
+}
+
+// observeCluster returns what this node knows of the members without asking them.
+func (n *Server) observeCluster(s *state.State) health.Observations {
+	seen := health.Observations{Now: time.Now(), Self: n.id.ID, Leader: n.fsm.Leader(), LeaderHeard: n.known.leaderHeard(), Voters: Voters(n.fsm),
+		Nodes: map[string]health.Node{}, Instances: map[string]health.Instance{}, Systems: map[string]health.Wanted{}}
+	gossip := n.members.gossip()
+	for id, node := range s.Nodes.All() {
+		o := health.Node{Sick: n.members.sickness(node)}
+		if id != n.id.ID {
+			o.Silent, o.Fault = gossip[id].Status != mesh.StatusAlive && id != seen.Leader, n.cfg.FaultOf(node, gossip[id])
+		} else if err := n.fsm.Err(); err != nil {
+			o.Fault = err.Error()
+		}
+		if n.cfg.GoneSince != nil {
+			o.GoneSince = n.cfg.GoneSince(id)
+		}
+		seen.Nodes[id] = o
+	}
+	return seen
+}
+
+// wantedCache keeps status from parsing a model more than once in a generation.
+type wantedCache struct {
+	mu       sync.Mutex
+	bySystem map[string]wantedAt
+}
+
+type wantedAt struct {
+	system state.System
+	wanted health.Wanted
+}
+
+func (c *wantedCache) of(s *state.State, system string) health.Wanted {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if sys := s.Systems.At(system); c.bySystem[system].system != sys {
+		c.bySystem[system] = wantedAt{sys, health.WantedBy(ParseModel, s, system)}
+	}
+	return c.bySystem[system].wanted
+}

@@ -1,0 +1,84 @@
+package server
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// postWhatIf answers what would happen if nodes were down or drained. It composes on a State in which they are, with the
+// leader's own code, unless there would be no leader.
+func (n *Server) postWhatIf(r *http.Request) (any, error) {
+	req, err := decode[api.WhatIfRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	var ids []string
+	for _, name := range req.Nodes {
+		node, err := memberNamed(s, name)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, node.ID)
+	}
+	then := plan.WithNodes(s, func(m state.Node) state.Node {
+		m.Down, m.Draining = m.Down || !req.Drained, m.Draining || req.Drained
+		return m
+	}, ids...)
+	var quorum *api.Quorum
+	if q := health.CountQuorum(then, n.observeCluster(s)); !req.Drained && q.Voters > 0 { // a drained node still votes
+		quorum = &api.Quorum{Voters: q.Voters, Up: q.Up, Lost: q.Spare() < 0, Message: q.Forecast()}
+	}
+	return whatIf(then, quorum, func(system string) bool { return access.MaySee(r.Context(), s, system) })
+}
+
+// whatIf returns a plan for each visible system.
+func whatIf(then *state.State, quorum *api.Quorum, visible func(system string) bool) ([]api.Plan, error) {
+	lost := quorum != nil && quorum.Lost
+	if !lost {
+		then = plan.WithTakeOvers(then, time.Now())
+	}
+	plans := []api.Plan{}
+	for name, sys := range then.Systems.All() {
+		in, ok := then.Intent(name, sys.Intent)
+		if !ok || !visible(name) {
+			continue
+		}
+		u, err := forecast(then, in, lost)
+		if err != nil {
+			return nil, err
+		}
+		plans = append(plans, apiPlan(then, u))
+	}
+	if lost && len(plans) == 0 { // the answer is a list of plans, so the news needs one
+		plans = append(plans, api.Plan{System: api.DefaultSystem, Empty: true, Changes: []api.Change{}})
+	}
+	for i := range plans {
+		plans[i].Quorum = quorum
+		if lost {
+			plans[i].Warnings = append(plans[i].Warnings, quorum.Message)
+		}
+	}
+	return plans, nil
+}
+
+func forecast(then *state.State, in state.Intent, quorumLost bool) (change, error) {
+	if quorumLost {
+		p := health.WithoutQuorum(then, in.System)
+		return change{plan: p, same: len(p.Changes) == 0}, nil
+	}
+	p, diags := plan.Adaptation(then, in)
+	if diags.HasErrors() {
+		return change{}, invalid(diags, in.Source)
+	}
+	return change{plan: p, same: p.Empty()}, nil
+}
