@@ -36,7 +36,8 @@
 //
 // The first byte of a bidirectional stream is its [Proto], written by the
 // opener at once. All that follows belongs to that protocol. The probe protocol
-// is mesh's own: the peer echoes eight bytes.
+// is mesh's own: the peer echoes eight bytes and appends its clock, in microseconds since 1970 (8 bytes, BE). The
+// same reading is the payload of the answer to a gossip probe. Earlier releases send none.
 //
 // # Join
 //

@@ -6,9 +6,10 @@ import (
 )
 
 const (
-	clockSize   = 8                      // bytes of a clock reading on the wire
-	sampleKept  = 5 * time.Second        // for so long a sample is not replaced by a slower one, which is less exact
-	clockJumped = 100 * time.Millisecond // between our wall clock and our monotonic clock: it was set, or the machine slept
+	clockSize    = 8                      // bytes of a clock reading on the wire
+	sampleKept   = 5 * time.Second        // for so long a sample is not replaced by a slower one, which is less exact
+	sampleRounds = 8                      // of gossip's probes over all nodes; an older sample is not used
+	clockJumped  = 100 * time.Millisecond // between our wall clock and our monotonic clock: it was set, or the machine slept
 )
 
 // Sample is what the answer to a probe showed about a node.
@@ -56,8 +57,9 @@ func (g *gossip) record(id string, s Sample) {
 func (m *Mesh) Sample(id string) (Sample, bool) {
 	m.gossip.mu.Lock()
 	s, ok := m.gossip.samples[id]
+	round := time.Duration(len(m.gossip.status)) * probeInterval
 	m.gossip.mu.Unlock()
-	if !ok || !s.holds(time.Now()) || m.Status(id) != StatusAlive {
+	if !ok || time.Since(s.at) > sampleRounds*round || !s.holds(time.Now()) || m.Status(id) != StatusAlive {
 		return Sample{}, false
 	}
 	return s, true
