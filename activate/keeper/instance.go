@@ -41,6 +41,7 @@ type instance struct {
 	notices  notices
 	silent   int           // steps of the watchdog since the last WATCHDOG=1
 	unleased bool          // stopped because the lease expired
+	frozen   bool          // its lease ended during a pause of the machine
 	bounded  bool          // it has a hard deadline: EXTEND_TIMEOUT_USEC is ignored
 	final    uint64        // the count of dropped lines, fixed at Exited
 	gone     chan struct{} // closed at Exited
@@ -233,6 +234,11 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 
 // stop tells in to end, or to end sooner. It does not wait.
 func (in *instance) stop(grace time.Duration) {
+	in.mu.Lock()
+	if in.frozen { // another node may have taken over, so it must not run again
+		grace = 0
+	}
+	in.mu.Unlock()
 	for {
 		select {
 		case in.stops <- grace:

@@ -87,7 +87,7 @@ func (k *keeper) reserve(spec Spec) (*instance, *logFile, error) {
 	case len(k.instances)+len(k.starting)+len(k.armed) >= maxInstances && k.armed[spec.ID].ID == "":
 		return nil, nil, fmt.Errorf("%w: %d", ErrFull, maxInstances)
 	}
-	if _, over := k.lease.over(Boottime()); spec.Leased && over {
+	if !k.lease.allows(spec) {
 		return nil, nil, ErrNoLease
 	}
 	k.starting[spec.ID] = make(chan struct{})
@@ -121,8 +121,11 @@ func (k *keeper) settle(id string, in *instance, log *logFile) {
 	if k.closing {
 		in.stop(0)
 	}
-	if grace, over := k.lease.over(Boottime()); in.spec.Leased && over { // while it was launched
-		in.unlease(grace)
+	if !in.spec.Leased {
+		return
+	}
+	if err := k.lease.recheck(); err != nil {
+		k.log.Error("arming the lease's timer", "error", err)
 	}
 }
 

@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"sync"
 	"time"
@@ -9,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lease says until when the leased starts may run. Unless it is renewed, all their processes are dead when it ends,
-// even if no agent talks to the keeper.
+// Lease says until when the leased starts may run. Unless it is renewed or has an Extension, all their processes are
+// dead when it ends, even if no agent talks to the keeper.
 type Lease struct {
 	Until time.Duration `json:"until_ns"` // on CLOCK_BOOTTIME; see Boottime
 	Term  time.Duration `json:"term_ns"`  // this long before the end: TERM, and no new leased start
@@ -40,8 +41,9 @@ func Boottime() time.Duration {
 type leaseClock struct {
 	timer *os.File
 
-	mu  sync.Mutex // guards what follows
-	now Lease      // zero: none was ever given
+	mu         sync.Mutex // guards what follows
+	now        Lease      // zero: none was ever given
+	extensions Extensions
 }
 
 func newLeaseClock() (*leaseClock, error) {
@@ -60,7 +62,7 @@ func (c *leaseClock) renew(l Lease) error {
 		return nil
 	}
 	c.now = l
-	return c.arm(l.Until - l.Term)
+	return c.arm(0)
 }
 
 // cut accepts l if it ends earlier than the current lease.
@@ -71,7 +73,7 @@ func (c *leaseClock) cut(l Lease) error {
 		return nil
 	}
 	c.now = l
-	return c.arm(l.Until - l.Term)
+	return c.arm(0)
 }
 
 // arm has the timer fire at a time. Called with mu held.
@@ -89,59 +91,102 @@ func (c *leaseClock) arm(at time.Duration) error {
 	return err
 }
 
-// over reports whether leased starts must end by now, and how long they have before they are killed.
-func (c *leaseClock) over(now time.Duration) (grace time.Duration, over bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return max(c.now.Until-c.now.Kill-now, 0), now >= c.now.Until-c.now.Term
+// deadlines returns when a leased start gets its stop signal, and when it is killed. Called with mu held.
+func (c *leaseClock) deadlines(e Extension) (stop, kill time.Duration) {
+	switch {
+	case e.Unlimited:
+		return never, never
+	case c.now.Until == 0:
+		return 0, 0
+	}
+	return c.now.Until - c.now.Term + e.Stop, c.now.Until - c.now.Kill + e.Kill
 }
 
-// watchLease stops the leased starts when the lease expires. It returns when the timer is closed.
+const never time.Duration = math.MaxInt64
+
+// allows reports whether a spec may be launched now.
+func (c *leaseClock) allows(spec Spec) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.extensions[spec.service()]
+	stop, _ := c.deadlines(e)
+	return !spec.Leased || !e.Revoked && Boottime() < stop
+}
+
+// recheck has watchLease look at the starts at once.
+func (c *leaseClock) recheck() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.arm(0)
+}
+
+// watchLease enforces the lease whenever a deadline has come. It returns when the timer is closed.
 func (k *keeper) watchLease() {
 	var fired [8]byte
 	for {
 		if _, err := k.lease.timer.Read(fired[:]); err != nil {
 			return
 		}
-		k.endLeased()
+		k.enforceLease()
 	}
 }
 
-// endLeased stops the leased starts if the lease is over. It arms the timer again, so that a second call kills them in time.
-func (k *keeper) endLeased() {
-	grace, over := k.lease.over(Boottime())
-	if !over {
+// overslept is how late the keeper must be for a stop to conclude that the machine was paused.
+const overslept = 500 * time.Millisecond
+
+// enforceLease stops, freezes or thaws each leased start as its lease says, and arms the timer for the next deadline.
+func (k *keeper) enforceLease() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.lease.mu.Lock()
+	defer k.lease.mu.Unlock()
+	next := never
+	for _, in := range k.instances {
+		if in.spec.Leased {
+			next = min(next, k.enforce(in, Boottime()))
+		}
+	}
+	if next == never {
 		return
 	}
-	k.mu.Lock()
-	n := 0
-	for _, in := range k.instances {
-		if in.spec.Leased && in.unlease(grace) {
-			n++
-		}
-	}
-	k.mu.Unlock()
-	if n > 0 {
-		k.log.Warn("the lease is not renewed: stopping the exclusive services", "starts", n, "kill_after", grace)
-	}
-	if grace > 0 {
-		k.lease.mu.Lock()
-		defer k.lease.mu.Unlock()
-		if err := k.lease.arm(k.lease.now.Until - k.lease.now.Kill); err != nil {
-			k.log.Error("arming the lease's timer", "error", err)
-		}
+	if err := k.lease.arm(next); err != nil {
+		k.log.Error("arming the lease's timer", "error", err)
 	}
 }
 
-// unlease tells in to end because the lease is over. It reports whether in was running.
-func (in *instance) unlease(grace time.Duration) bool {
+// enforce is enforceLease for one start. It returns the start's next deadline.
+func (k *keeper) enforce(in *instance, now time.Duration) (next time.Duration) {
+	e, extended := k.lease.extensions[in.spec.service()]
+	stop, kill := k.lease.deadlines(e)
+	switch {
+	case e.Revoked && e.Unlimited:
+		k.unlease(in, in.spec.Grace)
+	case e.Revoked:
+		k.unlease(in, max(kill-now, 0))
+	case now < stop:
+		k.thaw(in)
+		return stop
+	case extended && k.freeze(in, now-stop > overslept):
+	default:
+		if k.unlease(in, max(kill-now, 0)); now < kill {
+			return kill // the timer of a stop does not count while the machine is suspended
+		}
+	}
+	return never
+}
+
+// unlease tells a start to end because its lease is over.
+func (k *keeper) unlease(in *instance, grace time.Duration) {
 	in.mu.Lock()
-	running := in.state == Running || in.state == Stopping
-	in.unleased = in.unleased || in.state == Running
+	state := in.state
+	in.unleased = in.unleased || state == Running
 	in.bounded = true
 	in.mu.Unlock()
-	if running {
+	if state == Running {
+		k.log.Warn("the lease is over: stopping", "start", in.spec.ID, "kill_after", grace)
+	}
+	if state == Running || state == Stopping {
+		_ = in.pause(0) // if that fails, it is killed after the grace time
 		in.stop(grace)
 	}
-	return running
 }

@@ -222,7 +222,7 @@ func (in *instance) staysSilent(step time.Duration) bool {
 	if in.state == Exited {
 		return false
 	}
-	if in.thaw == nil {
+	if in.thaw == nil && !in.frozen {
 		in.silent++
 	}
 	if in.silent < watchdogSteps {

@@ -24,7 +24,7 @@ func (in *instance) pause(most time.Duration) error {
 		in.thaw.Stop()
 		in.thaw = nil
 	}
-	if in.state == Exited || most == 0 && !paused {
+	if in.state == Exited || most == 0 && (!paused || in.frozen) {
 		return nil
 	}
 	if most == 0 {

@@ -221,6 +221,10 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		if err := s.k.lease.renew(*req.Lease); err != nil {
 			return err
 		}
+		s.k.enforceLease() // before the answer: the agent may stop a start next, which must be thawed by then
+	case opExtend:
+		s.k.lease.extend(req.Extensions)
+		s.k.enforceLease()
 	case opCutLease:
 		if err := req.Lease.check(Boottime()); err != nil {
 			return err

@@ -49,6 +49,7 @@ type will struct {
 	Cgroups   string       `json:"cgroups,omitempty"`
 	Former    string       `json:"former,omitempty"`
 	Lease     Lease        `json:"lease"`
+	Extended  Extensions   `json:"extensions,omitempty"`
 	Starts    []bequest    `json:"starts"`
 	Armed     []Spec       `json:"armed,omitempty"`
 	Addresses address.Kept `json:"addresses"`
@@ -160,7 +161,7 @@ func (k *keeper) unsettled() string {
 	}
 	for id, in := range k.instances {
 		in.mu.Lock()
-		state, ended, pid := in.state, in.exit != nil, cmp.Or(in.heir, in.pid)
+		state, ended, pid := in.state, in.exit != nil || in.frozen, cmp.Or(in.heir, in.pid)
 		in.mu.Unlock()
 		if state == Exited {
 			continue
@@ -221,7 +222,7 @@ func (s *server) write(open *inheritance) (w will, err error) {
 	}
 	w.Base, w.Cgroups, w.Former = k.groups.Born, k.groups.Root, k.groups.Former
 	k.lease.mu.Lock()
-	w.Lease = k.lease.now
+	w.Lease, w.Extended = k.lease.now, k.lease.extensions
 	k.lease.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(k.instances)) {
 		b, err := k.instances[id].bequeath(open)
@@ -333,6 +334,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if !ok {
 		return nil, "", errors.New("take over the socket: it is another one")
 	}
+	k.lease.extend(w.Extended)
 	if w.Lease.Until > 0 {
 		if err := k.lease.renew(w.Lease); err != nil {
 			k.log.Error("taking over the lease", "error", err)

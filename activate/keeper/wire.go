@@ -62,6 +62,7 @@ const (
 	opReplace     = "replace"
 	opPause       = "pause"
 	opCutLease    = "cut_lease"
+	opExtend      = "extend"
 	opUsage       = "usage"
 	opCallers     = "callers"
 	opMemory      = "memory"
@@ -248,6 +249,8 @@ type request struct {
 	Lines int           `json:"lines,omitempty"`
 	PID   int           `json:"pid,omitempty"`
 	Lease *Lease        `json:"lease,omitempty"`
+	// Extensions are those of extend.
+	Extensions Extensions `json:"extensions,omitempty"`
 	// OwnGrace has a shutdown give each start the grace time of its spec, instead of Grace.
 	OwnGrace bool `json:"own_grace,omitempty"`
 	// Prefix limits a list to the ids that begin with it.
@@ -373,6 +376,10 @@ func parseRequest(body []byte) (request, error) {
 	case opReplace:
 		if !filepath.IsAbs(r.Program) {
 			return request{}, fmt.Errorf("%w: replace by %.80q", ErrBadRequest, r.Program)
+		}
+	case opExtend:
+		if err := r.Extensions.check(); err != nil {
+			return request{}, err
 		}
 	case opLease, opCutLease:
 		if r.Lease == nil {

@@ -1,0 +1,74 @@
+package keeper
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+)
+
+// Extension lets the leased starts of one service outlast the node's Lease.
+//
+// If the machine was paused beyond the time for their stop, they are frozen instead. They resume with the next Lease,
+// unless they are revoked before.
+type Extension struct {
+	Stop      time.Duration `json:"stop_ns,omitempty"` // delays the stop signal
+	Kill      time.Duration `json:"kill_ns,omitempty"` // delays KILL
+	Unlimited bool          `json:"unlimited,omitempty"`
+	// Revoked ends the starts now: frozen ones by KILL, the others in order.
+	Revoked bool `json:"revoked,omitempty"`
+}
+
+// Extensions has an Extension for each "SYSTEM/SERVICE": the last element of Spec.LogDir, and Spec.LogName.
+type Extensions map[string]Extension
+
+// service returns the key in Extensions. It comes from the log's name, which the starts of all releases have.
+func (s Spec) service() string { return filepath.Base(s.LogDir) + "/" + s.LogName }
+
+const maxExtension = 366 * 24 * time.Hour
+
+func (all Extensions) check() error {
+	for service, e := range all {
+		if e.Stop < 0 || e.Kill < e.Stop || e.Kill > maxExtension {
+			return fmt.Errorf("%w: the lease of %.130q is extended by %v and %v", ErrBadRequest, service, e.Stop, e.Kill)
+		}
+	}
+	return nil
+}
+
+// Extend replaces all extensions. An older keeper returns ErrUnknownOp.
+func (c *Client) Extend(ctx context.Context, all Extensions) error {
+	_, err := c.call(ctx, request{Op: opExtend, Extensions: all})
+	return err
+}
+
+func (c *leaseClock) extend(all Extensions) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.extensions = all
+}
+
+// freeze freezes a running start if it is too late for an orderly stop. It reports whether the start is frozen.
+func (k *keeper) freeze(in *instance, late bool) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.frozen || !late || in.state != Running || in.unleased {
+		return in.frozen
+	}
+	err := in.family.still(true)
+	k.log.Warn("the lease ended during a pause: freezing", "start", in.spec.ID, "error", err)
+	in.frozen = true
+	return err == nil
+}
+
+// thaw lets a frozen start go on.
+func (k *keeper) thaw(in *instance) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !in.frozen || in.unleased || in.state != Running {
+		return
+	}
+	if in.frozen = false; in.thaw == nil {
+		k.log.Info("the lease is renewed: thawing", "start", in.spec.ID, "error", in.family.still(false))
+	}
+}
