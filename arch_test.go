@@ -56,7 +56,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/migration":          {[]string{"model/state"}, nil},
 	"model/plan":               {[]string{"model/rights", "model/state", "model/types", "model/config", "model/suggest", "model/quantity", "model/ids", "model/migration", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/plan/placement":     {nil, nil},
-	"model/reconcile":          {[]string{"model/state", "model/schedule", "model/config", "model/plan"}, nil},
+	"model/reconcile":          {[]string{"model/state", "model/schedule", "model/config", "model/plan", "model/types"}, nil},
 	"model/modeltest":          {[]string{"model/state", "model/types", "model/config", "model/plan", "model/reconcile"}, []string{"github.com/google/go-cmp"}},
 	"raftfsm/logbridge":        {nil, []string{"github.com/hashicorp/go-hclog"}},
 	"raftfsm/codec":            {[]string{"model/state"}, []string{"github.com/fxamacker/cbor"}},

@@ -155,7 +155,7 @@ func snapshotText(s api.SnapshotTaken) string {
 
 func newRestoreCommand(c *console) *cobra.Command {
 	var system, node string
-	var yes, takeOver bool
+	var yes, takeOver, force bool
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
 		Short: "Replace services' data with a snapshot",
@@ -165,13 +165,17 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"loaded and verified, and all are started again. So nothing is lost: what was written after the old snapshot is in the\n" +
 			"new one. If anything fails, the data are what they were.\n\n" +
 			"With --node the service also moves to that node. With --take-over a service whose node is down continues on another\n" +
-			"node from the snapshot; what its old node wrote later stays on that node.",
+			"node from the snapshot; what its old node wrote later stays on that node. Its lease is waited out first. A service\n" +
+			"without a lease may still be running there, so switch that machine off if you can.",
 		Example:           "  isonomia restore staff\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if (node != "" || takeOver) && len(args) == 0 {
 				return usagef("for example isonomia restore staff@12 --node n3", "--node and --take-over are for one service")
+			}
+			if force && !takeOver {
+				return usagef("add --take-over", "--force is for a take-over")
 			}
 			var named []string
 			if len(args) > 0 {
@@ -191,15 +195,18 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if !yes {
 				question := fmt.Sprintf("Replace the data of %s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "))
 				if takeOver {
-					question = fmt.Sprintf("Continue %s from a snapshot on another node? What its dead node wrote later stays on that node.", oneLine(wanted[0].Service))
+					question = fmt.Sprintf("Continue %s from a snapshot on another node? What its node wrote later stays there, and it may still be running there.", oneLine(wanted[0].Service))
 				}
 				if err := c.confirm(cmd.Context(), question); err != nil {
 					return err
 				}
 			}
+			if takeOver && !force && !c.json {
+				c.sayf("If %s has a lease on its node, that is waited out now.", oneLine(wanted[0].Service))
+			}
 			done := []api.Restored{}
 			for _, req := range wanted {
-				req.TakeOver = takeOver
+				req.TakeOver, req.Force = takeOver, force
 				one, err := client.Restore(cmd.Context(), req)
 				if err != nil {
 					return err
@@ -222,6 +229,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().StringVar(&node, "node", "", "also move the service to this `NODE`")
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "continue on another node, because the service's node is down")
+	cmd.Flags().BoolVar(&force, "force", false, "with --take-over: do not wait for the lease, because the machine is off")
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
 	return cmd
 }
@@ -276,6 +284,9 @@ func restoredServices(reqs []api.RestoreRequest) (names []string) {
 func sayRestored(c *console, done api.Restored) {
 	if done.Node == "" {
 		c.sayf("%s continues from snapshot %d (%s) on another node; see isonomia status.", oneLine(done.Service), done.Generation, byteSize(done.Size))
+		if done.MayRunOn != "" {
+			c.sayf("It may still be running on %s, which cannot be reached. That node stops it when it learns of this, and keeps its data.", oneLine(done.MayRunOn))
+		}
 		return
 	}
 	c.sayf("%s on %s has the data of snapshot %d again (%s), as snapshot %d; it was stopped for %v.", oneLine(done.Service), oneLine(done.Node),

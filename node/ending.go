@@ -89,7 +89,7 @@ func (n *Node) goAway() error {
 	if err := n.api.Propose(ctx, state.GoAway{ID: self.ID, Epoch: self.Epoch, Within: n.cfg.BackWithin, At: time.Now().UTC(), Voters: server.Voters(n.fsm)}); err != nil {
 		return err
 	}
-	return n.keeper.Renew(ctx, lease)
+	return n.agent.RenewKeeper(ctx, lease)
 }
 
 // switchOff stops this node's services, and records that in the log.

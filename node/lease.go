@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
 // askLease asks the leader whether this node may go on running its exclusive services.
@@ -17,3 +20,6 @@ func (n *Node) askLease(ctx context.Context, epoch uint64) error {
 		return err
 	})
 }
+
+// soleVoter reports whether nothing can be decided without this node.
+func (n *Node) soleVoter() bool { return slices.Equal(server.Voters(n.fsm), []string{n.id.ID}) }

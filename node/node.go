@@ -68,6 +68,7 @@ type Node struct {
 	leader  *leader.Leader
 	disk    *disk.Watch
 	journal journal.File
+	known   func() *state.State // the newest committed State: raft's, or the journal's
 	rebuild *rebuild.Rebuilder
 
 	oldKeeper     atomic.Bool   // see state.OldKeeper
@@ -249,8 +250,9 @@ func (n *Node) openRaft(context.Context) error {
 		return err
 	}
 	n.onClose(n.closeRaft)
+	n.known = n.journal.Recall(n.fsm.State)
 	n.upkeep = trust.New(trust.Config{Cluster: n.trust, Identity: n.id, Mesh: n.mesh, Replica: n.fsm, Peers: n.peers, Log: n.log, RecoveryFile: n.dir.recoveryKey()})
-	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: n.fsm, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery,
+	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: recalling{n.fsm, n.known}, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery,
 		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.api.AskKey(ctx, component) }})
 	n.relay = relay.New(relay.Config{Node: n.id.ID, Replica: n.fsm, Emit: n.emit, Log: n.log,
 		Lead: func(ctx context.Context, number, to int) bool { return n.agent.LeadShared(ctx, number, to) },
@@ -262,7 +264,7 @@ func (n *Node) openRaft(context.Context) error {
 	}
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
-	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, Emit: n.emit, Log: n.log})
+	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log})
 	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.pins.Follow(n.fsm.State)
@@ -335,8 +337,9 @@ func (n *Node) openAgent(context.Context) error {
 	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, Log: n.log})
 	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
-		Replica: replica, Keeper: n.keeper, States: n.states, Peers: n.peers, Log: n.log,
-		Emit: n.emit, Journal: n.journal.Read, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
+		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, NewerState: n.rebuild.Newer,
+		Replica: recalling{replica, n.known}, Keeper: n.keeper, States: n.states, Peers: n.peers, Log: n.log,
+		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.api.Replace(ctx, r, why)
 		}})

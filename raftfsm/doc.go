@@ -40,6 +40,9 @@
 //	                                                39 SetRecovery
 //	                                                40 KeepStateKey
 //	                                                41 Configure
+//	                                                42 SetLeasePolicies
+//	                                                43 HoldLeases
+//	                                                44 ExpireLeases
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -65,7 +68,7 @@
 //	2 removed        6 generations    10 counters      14 proposals
 //	3 tokens         7 instances      11 builds        15 snapshots
 //	4 systems        8 specs          12 custody       16 policies
-//	17 people       18 secrets       19 keys
+//	17 people       18 secrets       19 keys          20 leases
 //
 // # Forwarded proposal, and its reply
 //

@@ -21,6 +21,8 @@ import (
 // claims and reports, crash and return; processes die. Processes are the world: the invariants look at them, not at
 // State.
 type sim struct {
+	simCounts
+	elected time.Time
 	t       *testing.T
 	rng     *rand.Rand
 	parsed  map[string]*config.Model // by source
@@ -49,6 +51,7 @@ type simLate struct {
 }
 
 type simNode struct {
+	simLeases
 	id       string
 	up       bool
 	since    time.Time // of the last change of up
@@ -59,11 +62,10 @@ type simNode struct {
 	busy     map[string]simStep
 	ended    map[string]uint64 // by instance: the claim under which the node last stopped it
 	flaky    float64
-	foreign  int                // a port number that a program of somebody else's has; 0 = none
-	disk     map[string]int     // by service: what its state directory holds
-	lease    time.Time          // when its lease ends
-	asked    time.Time          // when it asked for it last
-	downs    map[string]simDown // since when it has seen others down
+	foreign  int                           // a port number that a program of somebody else's has; 0 = none
+	disk     map[string]int                // by service: what its state directory holds
+	specs    map[string]state.InstanceSpec // of procs
+	downs    map[string]simDown            // since when it has seen others down
 	well     map[string]time.Time
 	callers  map[int]bool // ports at which somebody waits
 }
@@ -113,7 +115,9 @@ func newSim(t *testing.T, seed uint64, nodes int) *sim {
 			s.apply(state.CreateToken{Token: state.Token{ID: tok, UsesLeft: 1, Expires: s.now.Add(time.Hour), Created: s.now}},
 				state.Admit{Token: tok, Node: n, Now: s.now})
 		}
-		s.nodes = append(s.nodes, &simNode{id: id, up: true, since: s.now, procs: map[string]reconcile.Process{}, pkgs: map[string]bool{},
+		s.nodes = append(s.nodes, &simNode{specs: map[string]state.InstanceSpec{},
+			simLeases: simLeases{permits: reconcile.Permits{}, marks: map[string]uint64{}, frozen: map[string]bool{}, forced: map[string]bool{}, oldKeeper: release == 1 && i%2 == 0},
+			id:        id, up: true, since: s.now, procs: map[string]reconcile.Process{}, pkgs: map[string]bool{},
 			failures: map[string]reconcile.Failure{}, busy: map[string]simStep{}, ended: map[string]uint64{}, disk: map[string]int{}, well: map[string]time.Time{}, callers: map[int]bool{}})
 	}
 	s.apply(state.Upgrade{Version: release})
@@ -186,7 +190,7 @@ func (s *sim) simModel(n int, version string, broken string) state.Source {
 		case 0:
 			port(fmt.Sprint(9000 + (i/5+len(s.log))%4))
 		case 1:
-			b.WriteString(" state {\n managed = true\n copies = 2\n every = \"24h\"\n take_over = \"2s\"\n }\n")
+			fmt.Fprintf(&b, " state {\n managed = true\n copies = 2\n every = \"24h\"\n %s\n }\n", s.simPolicy())
 			if s.pinned && s.rng.IntN(2) == 0 { // its state has to move there
 				pins = append(pins, fmt.Sprintf("%s = [\"n%d\"]", name, 1+s.rng.IntN(len(s.nodes))))
 			}
@@ -196,6 +200,8 @@ func (s *sim) simModel(n int, version string, broken string) state.Source {
 			port(`"private"`)
 		case 3:
 			port(`"shared"`)
+		case 4:
+			fmt.Fprintf(&b, " exclusive = %t\n", i == 4)
 		}
 		v := "1"
 		if version != "" && s.rng.IntN(3) == 0 {
@@ -299,10 +305,20 @@ func (s *sim) turn() {
 	s.now = s.now.Add(time.Duration(10+s.rng.IntN(90)) * time.Millisecond)
 	for _, i := range s.rng.Perm(len(s.nodes)) {
 		n := s.nodes[i]
-		s.lapse(n)
-		if !n.up {
-			s.finishSteps(n) // cut off, not dead: a start under way goes on
+		if n.paused {
 			continue
+		}
+		if s.lapse(n, false); !n.up {
+			if s.finishSteps(n); n.alone { // cut off, not dead: a start under way goes on
+				s.actAlone(n)
+			}
+			continue
+		}
+		if n.stale {
+			n.seen, n.stale = len(s.log)-1, false
+		}
+		if s.rng.IntN(40) == 0 {
+			n.journal = n.seen
 		}
 		if s.rng.IntN(3) > 0 { // a node may lag
 			n.seen += s.rng.IntN(len(s.log) - n.seen)
@@ -311,6 +327,7 @@ func (s *sim) turn() {
 			}
 		}
 		n.looks(s.log[n.seen], s.now)
+		s.lapse(n, false)
 		s.comeBack(n)
 		s.renew(n)
 		s.finishSteps(n)
@@ -321,34 +338,6 @@ func (s *sim) turn() {
 	s.lead()
 	s.write()
 	s.check()
-}
-
-// renew asks the leader for a lease. The answer may be late, or lost; the lease runs from the question.
-func (s *sim) renew(n *simNode) {
-	if s.now.Sub(n.asked) < reconcile.LeaseEvery {
-		return
-	}
-	n.asked = s.now
-	if reconcile.CanLease(s.state, n.id, s.log[n.seen].Nodes.At(n.id).Epoch) != "" {
-		return
-	}
-	if s.rng.IntN(8) > 0 {
-		n.lease = s.now.Add(reconcile.LeaseTTL)
-	}
-}
-
-// lapse ends what is exclusive on a node, whether its agent lives or not, before its lease is over.
-func (s *sim) lapse(n *simNode) {
-	if s.now.Before(n.lease.Add(-reconcile.LeaseKill)) {
-		return
-	}
-	for _, key := range sorted(n.procs) {
-		p := n.procs[key]
-		if spec, ok := s.state.Specs.Get(key); p.Running && (!ok || spec.Exclusive) {
-			s.note("%s: the lease is over, %s ends", n.id, key)
-			n.procs[key] = reconcile.Process{Claim: p.Claim, Since: s.now}
-		}
-	}
 }
 
 // snapshot takes one now and then of what is active, and has another node fetch it.
@@ -375,9 +364,7 @@ func (s *sim) snapshot(n *simNode) {
 func (s *sim) write() {
 	for _, n := range s.nodes {
 		for _, key := range sorted(n.procs) {
-			p := n.procs[key]
-			r, ok := s.state.Instances.Get(key)
-			if ok && p.Running && r.Managed && r.Phase == state.Active && s.rng.IntN(4) == 0 {
+			if r := n.specs[key]; s.acknowledges(n, key) && s.rng.IntN(4) == 0 {
 				line := r.Service + " on timeline " + r.Spec.Timeline
 				if n.disk[r.Service] != s.truth[line] {
 					s.fatal("%s on %s serves state %d, and %d was acknowledged", line, n.id, n.disk[r.Service], s.truth[line])
@@ -390,8 +377,8 @@ func (s *sim) write() {
 }
 
 func (s *sim) lead() {
-	if s.leader == nil || !s.leader.up || s.rng.IntN(40) == 0 {
-		s.mem, s.leader = reconcile.Memory{}, s.nodes[s.rng.IntN(len(s.nodes))]
+	if s.leader == nil || !s.leader.up || s.rng.IntN(40) == 0 && (s.now.Unix()/30)%2 == 0 { // calm times let fences pass
+		s.mem, s.leader, s.elected = reconcile.Memory{}, s.nodes[s.rng.IntN(len(s.nodes))], s.now
 	}
 	if !s.leader.up {
 		return
@@ -432,7 +419,7 @@ func (s *sim) tookOver(before *state.State, cmds []state.Command, results []stat
 }
 
 func (s *sim) view() reconcile.View {
-	v := reconcile.View{Self: "", Parse: s.parse, Silent: map[string]time.Duration{}, Gone: map[string]reconcile.Gone{}}
+	v := reconcile.View{Elected: s.elected, Parse: s.parse, Silent: map[string]time.Duration{}, Gone: map[string]reconcile.Gone{}}
 	if s.leader != nil {
 		for id, d := range s.leader.downs {
 			v.Gone[id] = reconcile.Gone{Epoch: d.epoch, For: s.now.Sub(d.at)}
@@ -468,7 +455,8 @@ func (s *sim) checkShortcut(st *state.State, node string) {
 	}
 }
 
-func (s *sim) act(n *simNode) {
+// observe returns what a node's agent knows of itself.
+func (s *sim) observe(n *simNode) reconcile.Own {
 	st := s.log[n.seen]
 	for key := range st.Instances.Prefix(n.id + "/") {
 		if r := st.Instances.At(key); r.Phase != state.Active || !n.procs[key].Running {
@@ -477,8 +465,8 @@ func (s *sim) act(n *simNode) {
 			n.well[key] = s.now
 		}
 	}
-	own := reconcile.Own{Processes: n.procs, Packages: n.pkgs, Busy: map[string]bool{}, Failures: n.failures, Well: n.well,
-		Leased: s.now.Before(n.lease.Add(-reconcile.LeaseTerm))}
+	own := n.own(s.now)
+	own.Processes, own.Packages, own.Busy, own.Failures, own.Well = n.procs, n.pkgs, map[string]bool{}, n.failures, n.well
 	for k := range n.busy {
 		own.Busy[k] = true
 	}
@@ -487,6 +475,16 @@ func (s *sim) act(n *simNode) {
 			own.Busy[key] = true
 		}
 	}
+	return own
+}
+
+func (s *sim) act(n *simNode) {
+	st, own := s.log[n.seen], s.observe(n)
+	if st.Nodes.At(n.id).Down {
+		s.actAlone(n)
+		return
+	}
+	s.changeTerms(n, own)
 	own.Callers, own.Idle = s.clients(n)
 	s.checkShortcut(st, n.id)
 	steps, _ := reconcile.Next(st, n.id, own, s.now)
@@ -548,6 +546,7 @@ func (s *sim) perform(n *simNode, b simStep) {
 	if claim == 0 {
 		claim = r.Claim
 	}
+	n.mark(reconcile.Marks(st, b.step), claim)
 	var snap *state.Snapshot
 	report := func(phase state.Phase, reason string) {
 		if s.rng.IntN(12) == 0 || !n.up {
@@ -585,11 +584,13 @@ func (s *sim) perform(n *simNode, b simStep) {
 			s.failed(n, r, b.step.Instance, claim)
 			return
 		}
-		if spec.Exclusive && !s.now.Before(n.lease.Add(-reconcile.LeaseTerm)) {
+		if !reconcile.MayRun(st, spec, n.own(s.now)) {
 			return // the keeper refuses it
 		}
 		if p := n.procs[b.step.Instance]; !p.Running {
 			s.started(n, b)
+			n.specs[spec.Key] = spec
+			delete(n.frozen, spec.Key)
 			n.procs[b.step.Instance] = reconcile.Process{Running: true, PID: 1, Claim: claim, Since: s.now}
 		}
 		if b.step.Kind == reconcile.StepStart {
@@ -714,10 +715,10 @@ func (s *sim) check() {
 				s.fatal("%s runs twice on %s: %s and %s", spec.Service, n.id, other, key)
 			}
 			services[spec.Service] = key
-			if other, twice := exclusive[spec.Service]; twice && spec.Exclusive {
+			if other, twice := exclusive[spec.Service]; twice && spec.Exclusive && n.acts(key) {
 				s.fatal("%s, which is exclusive, runs as %s and %s", spec.Service, other, key)
 			}
-			if spec.Exclusive {
+			if spec.Exclusive && n.acts(key) {
 				exclusive[spec.Service] = key
 			}
 			for _, port := range spec.Spec.Ports {
@@ -866,6 +867,9 @@ func (s *sim) quiet() string {
 
 func (s *sim) crash(n *simNode) {
 	s.note("%s: power off", n.id)
+	n.lease, n.seen, n.stale, n.oldKeeper = time.Time{}, n.journal, true, false
+	clear(n.ended)
+	clear(n.marks)
 	n.up, n.since = false, s.now
 	n.procs, n.busy, n.failures, n.downs = map[string]reconcile.Process{}, map[string]simStep{}, map[string]reconcile.Failure{}, nil
 }
@@ -878,6 +882,7 @@ func (s *sim) restartAgent(n *simNode) {
 
 func (s *sim) cutOff(n *simNode) {
 	s.note("%s: cut off, processes go on", n.id)
+	n.alone = true
 	n.up, n.since = false, s.now
 }
 
@@ -914,8 +919,8 @@ func (s *sim) comeBack(n *simNode) {
 
 // switchOff stops all processes of a node, which says so.
 func (s *sim) switchOff(n *simNode) {
+	n.journal = n.seen
 	s.crash(n)
-	n.lease = time.Time{} // it ends with the keeper, which is why the node is fenced at once
 	s.note("%s: was switched off: %+v", n.id, s.send(state.SwitchOff{ID: n.id, Epoch: s.log[n.seen].Nodes.At(n.id).Epoch}))
 }
 
@@ -941,7 +946,8 @@ func (s *sim) announce(n *simNode) {
 
 func (s *sim) back(n *simNode) {
 	s.note("%s: back", n.id)
-	n.up, n.since = true, s.now
+	s.lapse(n, n.paused)
+	n.up, n.since, n.paused, n.alone = true, s.now, false, false
 }
 
 // parse parses each source once, as a leader does.
@@ -973,8 +979,12 @@ func TestSimulation_Long(t *testing.T) {
 
 // simulateSeeds runs the given seeds, and those from first up to end.
 func simulateSeeds(t *testing.T, first, end uint64, seeds ...uint64) {
-	var moves, returns, taken, slept, freed atomic.Int64
+	var moves, returns, taken, slept, freed, alone, thawed, shortened atomic.Int64
 	t.Cleanup(func() {
+		if !t.Failed() && (alone.Load() == 0 || shortened.Load() == 0 || thawed.Load() == 0 && end > quickSeeds) {
+			t.Error("no state started without a quorum, or no lease was shortened, or nothing thawed: the simulation shows nothing of it")
+		}
+		t.Logf("%d states started without a quorum, %d leases shortened, %d processes thawed", alone.Load(), shortened.Load(), thawed.Load())
 		if !t.Failed() && (moves.Load() == 0 || returns.Load() == 0 || slept.Load() == 0 || freed.Load() == 0 || taken.Load() == 0 && end > quickSeeds) {
 			t.Error("no state was moved, or none returned, or none taken over, or nothing slept: the simulation shows nothing of it")
 		}
@@ -992,6 +1002,9 @@ func simulateSeeds(t *testing.T, first, end uint64, seeds ...uint64) {
 			taken.Add(int64(s.taken))
 			slept.Add(int64(s.slept))
 			freed.Add(int64(s.freed))
+			alone.Add(int64(s.startedAlone))
+			thawed.Add(int64(s.thawed))
+			shortened.Add(int64(s.shortened))
 		})
 	}
 }
@@ -1025,6 +1038,7 @@ func simulate(t *testing.T, seed uint64) *sim {
 	s.await(10 * time.Minute)
 	s.absence()
 	s.await(10 * time.Minute)
+	s.interruptedDeploy(s.simModel(4+int(seed%11), "", ""))
 	before, _ := s.state.Manifest(simSystem, s.state.Systems.At(simSystem).Generation)
 	s.deploy("broken", s.simModel(6, "3", "s03"))
 	s.await(10 * time.Minute)
@@ -1034,6 +1048,16 @@ func simulate(t *testing.T, seed uint64) *sim {
 	}
 	s.noNews()
 	return s
+}
+
+// interruptedDeploy has a node away for long in the middle of a deployment, which moves states and changes their policies.
+func (s *sim) interruptedDeploy(src state.Source) {
+	s.deploy("interrupted", src)
+	for range s.rng.IntN(60) {
+		s.turn()
+	}
+	s.absence()
+	s.await(10 * time.Minute)
 }
 
 // noNews holds that composing the newest intent again, as a new leader does, changes nothing.
@@ -1054,12 +1078,11 @@ func (s *sim) absence() {
 	if key := s.anyProcess(n); key != "" && !s.state.Instances.At(key).Managed { // rather one that has a state
 		n = s.nodes[s.rng.IntN(len(s.nodes))]
 	}
-	if s.rng.IntN(2) == 0 {
-		s.crash(n)
-	} else {
-		s.cutOff(n)
-	}
-	for range 100 + s.rng.IntN(500) {
+	[]func(*simNode){s.crash, s.cutOff, s.pause, s.rebootAlone}[s.rng.IntN(4)](n)
+	for range 100 + s.rng.IntN(700) {
+		if s.rng.IntN(500) == 0 {
+			s.force(n)
+		}
 		s.turn()
 	}
 	s.back(n)
@@ -1118,6 +1141,10 @@ func (s *sim) storm(turns int) {
 			s.switchOff(n)
 		case x < 20 && n.up:
 			s.stranger(n)
+		case x < 21 && n.up:
+			s.pause(n)
+		case x < 23 && n.up:
+			s.rebootAlone(n)
 		}
 		s.turn()
 	}

@@ -95,8 +95,8 @@ type composer struct {
 // serviceOn names a service on a node.
 type serviceOn struct{ service, node string }
 
-// Run composes the manifest. If the diagnostics contain errors, the manifest is not valid.
-func (in Compose) Run() (Manifest, config.Diagnostics) {
+// composer returns a composer that knows the services and the nodes.
+func (in Compose) composer() *composer {
 	in.Model = scaled(in.Model, in.Scaled)
 	n := len(in.Model.Services)
 	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[string]*state.InstanceSpec, n),
@@ -106,6 +106,12 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	c.checkNodes()
 	c.checkTypes()
 	c.lookUpNodes()
+	return c
+}
+
+// Run composes the manifest. If the diagnostics contain errors, the manifest is not valid.
+func (in Compose) Run() (Manifest, config.Diagnostics) {
+	c := in.composer()
 	if c.diags.HasErrors() {
 		return Manifest{}, c.problems()
 	}

@@ -50,6 +50,8 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 		return cmd, 0, "it has no schedule (every) with copies on other nodes"
 	case !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && r.Managed && r.Container == container }):
 		return cmd, 0, "it is not deployed"
+	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
+		return cmd, 0, "it has no lease there, so it may still be running"
 	}
 	snap, ok := takeOverFrom(s, key, c, holder)
 	switch age := now.Sub(snap.At); {

@@ -29,6 +29,8 @@ type View struct {
 	Late time.Duration
 	// Gone says, by node id, how long the leader's own State has shown a node as down or away. Time before it became the leader counts.
 	Gone map[string]Gone
+	// Elected is when this node became the leader.
+	Elected time.Time
 	// Parse parses the source of an intent, perhaps with a cache; nil means config.ParseKnown.
 	Parse config.Parser
 }
@@ -232,22 +234,6 @@ func (d *decision) flap(id string, f Flap) {
 	d.next.Flaps[id] = f
 }
 
-// fence declares that nothing exclusive runs on a node that is down, once its last lease is over. No leader grants a
-// lease to a node that is down in the log. A leader that grants one first commits an entry, so it has seen the whole
-// log up to the node's request. So the last granted lease was requested before the entry that marked the node down, and
-// before any State showed that.
-func (d *decision) fence(n state.Node) []state.Command {
-	ago, known := d.v.goneFor(n)
-	switch {
-	case !known:
-		return nil
-	case ago < FenceAfter:
-		d.wakeAt(d.now.Add(FenceAfter - ago))
-		return nil
-	}
-	return []state.Command{state.Fence{ID: n.ID, Epoch: n.Epoch}}
-}
-
 // takeOvers proposes that states of fenced nodes continue from copies, if their policy allows it and its delay has passed.
 func (d *decision) takeOvers() {
 	fenced := false
@@ -257,19 +243,13 @@ func (d *decision) takeOvers() {
 	if !fenced {
 		return
 	}
+	d.expireLeases()
 	for key := range d.s.Custody.All() {
 		cmd, wait, why := plan.TakeOverOf(d.s, key, d.now)
 		if why != "" {
 			continue
 		}
-		seen := fmt.Sprintf("fenced/%s/%d", cmd.Node, cmd.Epoch)
-		first, known := d.old.Seen[seen]
-		if !known {
-			first = d.now
-		}
-		d.next.Seen[seen] = first
-		if at := first.Add(wait); d.now.Before(at) {
-			d.wakeAt(at)
+		if !d.fencedFor(d.s.Nodes.At(cmd.Node), wait) || state.BindingTerm(d.s, state.LeaseKey(cmd.System, cmd.Service), cmd.Node) > 0 {
 			continue
 		}
 		if d.wouldRun(key, cmd) {
@@ -310,6 +290,7 @@ func (d *decision) system(name string) {
 		return
 	}
 	d.next.Composed[name] = d.old.Composed[name]
+	d.leasePolicies(sys, in)
 	failed := d.failed(name)
 	switch {
 	case in.Abort != "" && !in.Outcome.Final():

@@ -17,6 +17,9 @@ type Own struct {
 	Busy      map[string]bool    // instance keys, and PackageStep(id), with a step under way
 	Failures  map[string]Failure // by instance key, and PackageStep(id)
 	Leased    bool               // the node has a valid lease, so exclusive instances may start
+	// Lapsed is how long ago Leased ended; 0 if it has not, or there was no lease.
+	Lapsed  time.Duration
+	Permits Permits
 	// Well says since when an active instance has been running and healthy, and Ill why it is not; both by instance key.
 	Well map[string]time.Time
 	Ill  map[string]string
@@ -136,7 +139,7 @@ func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wa
 	t := &turn{s: s.Still(), own: own, now: now}
 	n, member := s.Nodes.Get(self)
 	if !member || n.Down {
-		return nil, time.Time{} // claims would be refused; running processes are left alone for now
+		return nil, time.Time{} // claims would be refused: see NextOffline
 	}
 	t.trials = map[[2]string]*state.Instance{}
 	here := make(map[string]bool, len(own.Processes))
@@ -152,18 +155,6 @@ func Next(s *state.State, self string, own Own, now time.Time) (steps []Step, wa
 		}
 	}
 	return t.steps, t.wake
-}
-
-// Offline returns the repair steps for a node that reaches no quorum. They restart active instances that need no lease
-// and whose process is gone. Nothing is claimed, reported or stopped.
-func Offline(s *state.State, self string, own Own, now time.Time) (steps []Step) {
-	t := &turn{s: s, own: own, now: now}
-	for _, r := range s.Instances.Prefix(self + "/") {
-		if r.Phase == state.Active && !r.Obsolete && !r.Exclusive && !own.Busy[r.Key] && !own.Processes[r.Key].Running {
-			t.repair(r)
-		}
-	}
-	return slices.DeleteFunc(t.steps, func(st Step) bool { return st.Kind != StepRepair })
 }
 
 type turn struct {
@@ -192,7 +183,10 @@ func (g *leftovers) add(s *state.State, key string) {
 	if g.services == nil {
 		g.services, g.ports = map[[2]string]bool{}, map[int]bool{}
 	}
-	g.services[[2]string{r.System, r.Service}] = true
+	for _, member := range s.LeaseGroup(r.LeaseKey()) { // it may be writing to their files
+		system, service := state.SplitLeaseKey(member)
+		g.services[[2]string{system, service}] = true
+	}
 	for _, n := range r.Spec.Ports {
 		g.ports[n] = true
 	}
@@ -201,7 +195,7 @@ func (g *leftovers) add(s *state.State, key string) {
 func (t *turn) add(st Step) { t.steps = append(t.steps, st) }
 
 func (t *turn) inst(r state.Instance) {
-	if t.save(r) {
+	if t.awaitsLease(r) || t.save(r) {
 		return
 	}
 	if p := t.own.Processes[r.Key]; r.Rests() && (p.Running || p.Armed) && p.Claim <= t.s.Index {
@@ -263,7 +257,17 @@ func (t *turn) inst(r state.Instance) {
 }
 
 // mayRun reports whether the lease allows starting the instance now. Only exclusive instances need a lease.
-func (t *turn) mayRun(r state.Instance) bool { return !r.Exclusive || t.own.Leased }
+func (t *turn) mayRun(r state.Instance) bool { return MayRun(t.s, r.InstanceSpec, t.own) }
+
+// awaitsLease reports whether an instance's process is ending or frozen for lack of a lease. A stop would kill a frozen
+// process, and lose what it has not written yet.
+func (t *turn) awaitsLease(r state.Instance) bool {
+	if !r.Exclusive || !t.own.Processes[r.Key].Running {
+		return false
+	}
+	term, _ := t.own.Permits.Term(t.s, r.Node, r.LeaseKey())
+	return term > 0 && !t.mayRun(r)
+}
 
 func (t *turn) generation(r state.Instance) uint64 { return t.s.Systems.At(r.System).Generation }
 

@@ -105,6 +105,7 @@ func (t *tx) switchOff(c SwitchOff) Result {
 	}
 	n.Off, n.Down, n.Fenced, n.Away, n.BackBy, n.Epoch = true, true, true, 0, time.Time{}, n.Epoch+1
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
+	expireUpTo(t.s, n.ID, Unlimited)
 	t.lose(n.ID, "node "+n.Name+" was switched off")
 	return Result{}
 }

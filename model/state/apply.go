@@ -131,6 +131,12 @@ func (t *tx) apply(c Command) Result {
 		return t.setRecovery(c)
 	case Configure:
 		return t.configure(c)
+	case SetLeasePolicies:
+		return t.setLeasePolicies(c)
+	case HoldLeases:
+		return t.holdLeases(c)
+	case ExpireLeases:
+		return t.expireLeases(c)
 	case KeepStateKey:
 		return t.keepStateKey(c)
 	}

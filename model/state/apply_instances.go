@@ -130,6 +130,7 @@ func (t *tx) claim(c Claims, item Claim) Verdict {
 	r.Slept = r.Slept || item.Phase == Stopping && r.Phase == Active && !r.Obsolete && r.Halted == ""
 	r.Phase, r.Claim, r.Epoch, r.At, r.Reason = item.Phase, t.index, c.Epoch, c.At, ""
 	r.MayRun, r.Called = false, false // the claimed step takes over any process that still runs
+	t.revokeExpired(r)
 	if item.Run.After(r.Passed) {
 		r.Passed = item.Run
 	}
@@ -223,6 +224,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	r.Slept = r.Slept && (r.OnDemand != nil || r.Phase != Active)
 	t.setInstance(r)
 	if item.Phase == Saved {
+		t.revokeSaved(r)
 		t.sweep(t.s.ServiceInstances(r.System, r.Service))
 	}
 	return Verdict{}

@@ -207,6 +207,7 @@ func (t *tx) markUp(c MarkUp) Result {
 		return refuse(ErrRemoved, "node %s was removed", n.Name)
 	}
 	n.Down, n.Left, n.Fenced, n.Off = false, false, false, false
+	expireUpTo(t.s, n.ID, 0)
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	for _, r := range nodeInstances(t.s, n.ID) {
 		switch {
@@ -229,7 +230,7 @@ func (t *tx) fence(c Fence) Result {
 	if refused.Code != OK {
 		return refused
 	}
-	if n.Removed {
+	if n.Removed && !AwaitsExpiry(t.s, n.ID) {
 		t.dropNode(n, t.s.Removed.At(n.ID).At)
 		return Result{}
 	}
@@ -253,7 +254,10 @@ func (t *tx) takeOver(c TakeOver) Result {
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)
 	case !kept || !HeldByOther(t.s, snap, c.Node):
 		return refuse(ErrUnknown, "no node that is up has snapshot %d of %s", c.Snapshot, c.Service)
+	case !c.Forced && BindingTerm(t.s, LeaseKey(c.System, c.Service), n.ID) > 0:
+		return refuse(ErrGate, "%s on %s may still be running", c.Service, n.Name)
 	}
+	t.revoke(n.ID, t.s.LeaseGroup(LeaseKey(c.System, c.Service))...)
 	line := TakenOver(t.index, snap)
 	if snap.ID == held.Wanted {
 		line = held.Next

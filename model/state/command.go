@@ -129,6 +129,8 @@ type TakeOver struct {
 	Epoch     uint64    `cbor:"5,keyasint"` // of the node
 	Snapshot  uint64    `cbor:"6,keyasint"` // generation
 	At        time.Time `cbor:"7,keyasint"`
+	// Forced says that a person accepts that the service may still run on the node. Since Version 6.
+	Forced bool `cbor:"8,keyasint,omitempty"`
 }
 
 // Leave takes an empty node out of the cluster until it comes back.

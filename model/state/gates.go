@@ -159,7 +159,7 @@ func PortName(r Instance, number int) string {
 }
 
 // noOtherHolder holds for a service that is not exclusive, and for an exclusive one when nothing of it is alive
-// anywhere. An instance whose node is down counts as alive until the node is fenced.
+// anywhere. An instance whose node is down counts as alive until the node is fenced, and its lease is over.
 func noOtherHolder(s *State, r Instance) string {
 	if !r.Exclusive {
 		return ""
@@ -170,7 +170,7 @@ func noOtherHolder(s *State, r Instance) string {
 			return fmt.Sprintf("%s on %s may still be running", o.Service, s.NodeName(o.Node))
 		}
 	}
-	return ""
+	return leaseFree(s, r)
 }
 
 // NodeName returns a node's name, or the beginning of its id when it is not a member any more.

@@ -13,6 +13,11 @@ func MayLeave(s *State, node string) string {
 			return fmt.Sprintf("%s is still there (%s)", r.Service, r.Phase)
 		}
 	}
+	for key, l := range s.Leases.Refs("") {
+		if _, service := SplitLeaseKey(key); l.Holder == node {
+			return service + " may still be running there"
+		}
+	}
 	for key, c := range s.Custody.All() {
 		if system, service, _ := SplitCustodyKey(key); c.Node == node {
 			return fmt.Sprintf("the state of %s (system %s) is there", service, system)

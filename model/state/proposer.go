@@ -63,6 +63,8 @@ func speaksOf(c Command, node string) bool {
 		return c.Node == node
 	case HoldSnapshots:
 		return c.Node == node
+	case HoldLeases:
+		return c.Node == node
 	case GiveUpState:
 		return c.Node == node
 	case TakeSnapshot:

@@ -26,6 +26,7 @@ func said() map[string]struct {
 		"Commit": {state.Commit{}, false}, "Claims": {state.Claims{Node: w}, true}, "Reports": {state.Reports{Node: w}, true}, "Finish": {state.Finish{}, false},
 		"Retry": {state.Retry{}, false}, "Abort": {state.Abort{}, false}, "RecordBuild": {state.RecordBuild{Build: state.BuildRecord{Origin: w}}, false},
 		"TakeSnapshot": {state.TakeSnapshot{Snapshot: state.Snapshot{Node: w}}, true}, "HoldSnapshots": {state.HoldSnapshots{Node: w}, true},
+		"SetLeasePolicies": {state.SetLeasePolicies{}, false}, "HoldLeases": {state.HoldLeases{Node: w}, true}, "ExpireLeases": {state.ExpireLeases{Node: w}, false},
 		"DropSnapshots": {state.DropSnapshots{}, false}, "GiveUpState": {state.GiveUpState{Node: w}, true}, "DrainNode": {state.DrainNode{ID: w}, false},
 		"Fence": {state.Fence{ID: w}, false}, "TakeOver": {state.TakeOver{Node: w}, false}, "Leave": {state.Leave{ID: w}, true}, "Rejoin": {state.Rejoin{ID: w}, true},
 		"Upgrade": {state.Upgrade{}, false}, "GoAway": {state.GoAway{ID: w}, true}, "ComeBack": {state.ComeBack{ID: w}, true}, "SwitchOff": {state.SwitchOff{ID: w}, true},

@@ -84,7 +84,7 @@ func (t *tx) removeNode(c RemoveNode) Result {
 		forgetReader(t.s, n.ID)
 		forgetStateReader(t.s, n.ID)
 	}
-	if t.s.Version < 3 || n.Fenced {
+	if t.s.Version < 3 || n.Fenced && !AwaitsExpiry(t.s, n.ID) {
 		t.dropNode(n, c.At)
 		return Result{}
 	}
@@ -106,10 +106,13 @@ func expose(s *State, n Node) {
 	}
 }
 
-// dropNode forgets a node on which nothing exclusive runs any more.
+// dropNode forgets a node whose leases are over. The person who removed it answers for the unlimited ones.
 func (t *tx) dropNode(n Node, at time.Time) {
 	t.s.Nodes = t.s.Nodes.Delete(n.ID)
 	t.lose(n.ID, "node "+n.Name+" was removed")
+	for key := range t.s.Leases.All() {
+		t.revoke(n.ID, key)
+	}
 	t.inherit(n.ID, at)
 }
 

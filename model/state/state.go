@@ -37,6 +37,7 @@ type State struct {
 	Custody      Table[Custody]     // by system/service/container
 	Snapshots    Table[Snapshot]    // by Snapshot.Key
 	Policies     Table[StatePolicy] // by system/service: of services with managed state
+	Leases       Table[Lease]       // by LeaseKey: of exclusive services, since Version 6
 	Secrets      Table[Secret]      // by SecretKey(system, name)
 	Keys         Table[StateKeys]   // by system/service/container: the keys that encrypt its snapshots
 	Pending      Table[Pending]     // by proposal id: begun, not committed
@@ -111,7 +112,7 @@ type Node struct {
 	StateMax   int               `cbor:"12,keyasint"`           // newest state version that its binary understands
 	Left       bool              `cbor:"13,keyasint"`           // it left on purpose
 	Draining   bool              `cbor:"14,keyasint,omitempty"` // an operator wants nothing to run there
-	// Fenced says that the node is down and its lease has expired, so no exclusive instance of an earlier epoch runs there.
+	// Fenced says that the node is down and its own lease has expired. Only exclusive services with a longer Lease may run there.
 	Fenced bool `cbor:"15,keyasint,omitempty"`
 	// Sick says why the node accepts no new instances ("disk full: ..."); "" = it is healthy. Its existing instances stay.
 	Sick string `cbor:"16,keyasint,omitempty"`

@@ -69,11 +69,15 @@ type Config struct {
 	Log     *slog.Logger
 
 	Emit         func(api.Event)
-	Journal      func() (*state.State, error)                  // returns the State from this node's journal
+	Journal      func() (*state.State, error)                  // not used: Replica.State must be as new as the journal
 	FetchPackage func(ctx context.Context, tree string) error  // brings a package here and lays it out
 	ReleasePorts func(state.InstanceSpec)                      // closes the relay's listeners on an arriving instance's ports
 	AskLease     func(ctx context.Context, epoch uint64) error // requests a lease from the leader
 	StartKeeper  func(context.Context) error
+	Leader       func() string // returns the leader's id; "" if this node knows none
+	SoleVoter    func() bool   // reports whether this node is the only voter
+	// NewerState returns the newest committed State of a manager that answers, if that is newer than this node's; else nil.
+	NewerState func(context.Context) *state.State
 	// Replace asks the leader to restart an instance that runs but does not work.
 	Replace func(ctx context.Context, r state.Instance, why string) error
 }
@@ -98,6 +102,8 @@ type Agent struct {
 	instances *instances
 	addresses *addresses
 	lease     lease
+	terms     terms
+	quorum    quorum
 	strangers *strangers
 	batch     *reports.Batcher
 	ahead     locks.ByName  // components of which a snapshot ahead of an upgrade is taken
@@ -121,14 +127,19 @@ func New(cfg Config) *Agent {
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
+	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
+	a.lease.needs, a.lease.latest = make(chan struct{}, 1), keeper.Boottime()+reconcile.LeaseTTL
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
 }
 
 // Run works until ctx ends.
 func (a *Agent) Run(ctx context.Context) error {
+	if err := a.terms.permits.load(); err != nil {
+		return fmt.Errorf("read the leases of this node: %w", err)
+	}
 	var loops sync.WaitGroup
-	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.keepSnapshots, a.watchCallers, a.watchUse,
+	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse,
 		func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
@@ -168,55 +179,41 @@ func (a *Agent) loop(ctx context.Context) {
 	defer stop()
 	defer a.steps.Wait()
 	a.instances.sweep(ctx)
-	a.catchUp(ctx)
-	a.instances.guardAll()
-	a.Locks.restore()
-	a.comeBack(ctx)
+	resume := sync.OnceFunc(func() {
+		a.instances.guardAll()
+		a.Locks.restore()
+		a.steps.Go(func() { a.comeBack(ctx) })
+	})
 	for ctx.Err() == nil {
-		began := time.Now()
-		next := a.turn(ctx)
+		began, next := time.Now(), time.Time{}
+		switch {
+		case a.quorum.get() == booting: // acting on an old State could start services that have moved elsewhere
+			a.observe(ctx, a.cfg.Replica.State())
+		case a.isOffline():
+			next = a.offlineTurn(ctx)
+		default:
+			resume()
+			next = a.turn(ctx)
+		}
 		wait.Rest(ctx, began, a.own.stepsOver)
 		wait.Until(ctx, next, changed, a.changed)
-	}
-}
-
-// catchUp waits until the local State has caught up with the cluster. Acting on an old State could start services that have moved
-// elsewhere. Running services are not affected. After offlineAfter without a quorum, catchUp starts the services that need no lease.
-func (a *Agent) catchUp(ctx context.Context) {
-	began, offline := time.Now(), false
-	for ctx.Err() == nil {
-		if time.Since(began) < offlineAfter {
-			a.observe(ctx, a.cfg.Replica.State())
-		} else {
-			a.startOffline(ctx, !offline)
-			offline = true
-		}
-		try, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_, err := a.cfg.Replica.Read(try)
-		cancel()
-		if err == nil {
-			return
-		}
-		a.cfg.Log.Debug("waiting for the cluster", "err", err)
-		wait.For(ctx, 50*time.Millisecond)
 	}
 }
 
 // turn looks at State and at this node once and starts what Next asks for. All claims of the turn go into one log entry. Then
 // those steps start whose claim was accepted. Losing a claim is normal; State has moved and the next turn sees it.
 func (a *Agent) turn(ctx context.Context) time.Time {
+	changing := a.terms.changing.Load()
 	busy := a.own.busyKeys() // read before State: this State does not show a step that ends during the turn, which must not be repeated
 	s := a.cfg.Replica.State()
 	a.cfg.States.UseKey(s)
 	a.observe(ctx, s)
 	a.own.cancelObsolete(s)
 	a.Locks.settle(ctx, s)
-	if a.addresses.arrange(ctx, s, nil) {
-		a.wakeLater(time.Second)
-	}
-	known := a.own.forNext(s, a.lease.held())
-	for _, key := range busy {
-		known.Busy[key] = true
+	a.arrange(ctx, s)
+	known := a.known(s, busy)
+	if !changing {
+		a.settleTerms(ctx, s, known)
 	}
 	steps, wake := reconcile.Next(s, a.cfg.Node, known, time.Now())
 	a.own.setDue(wake)
@@ -235,6 +232,25 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 		a.claim(ctx, s, claims)
 	}
 	return wake
+}
+
+// arrange gives the keeper the terms of the leases, and the addresses.
+func (a *Agent) arrange(ctx context.Context, s *state.State) {
+	untold := len(a.terms.permits.all()) > 0 && a.extend(ctx) != nil
+	if a.addresses.arrange(ctx, s, nil) || untold {
+		a.wakeLater(time.Second)
+	}
+}
+
+// known returns what this node knows of itself. busy are the keys of the steps that were under way when the turn began.
+func (a *Agent) known(s *state.State, busy []string) reconcile.Own {
+	leases := a.leased()
+	known := a.own.forNext(s, leases.Leased)
+	known.Lapsed, known.Permits = leases.Lapsed, leases.Permits
+	for _, key := range busy {
+		known.Busy[key] = true
+	}
+	return known
 }
 
 // observe records which instances run on this node, and which packages are on disk.
@@ -287,6 +303,8 @@ func (a *Agent) claim(ctx context.Context, s *state.State, steps []reconcile.Ste
 func (a *Agent) proposeClaims(ctx context.Context, c state.Claims) ([]state.Verdict, uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+	ctx, done := a.quorum.forClaim(ctx)
+	defer done()
 	res, err := a.cfg.Replica.Propose(ctx, c)
 	switch {
 	case err != nil:
@@ -338,7 +356,15 @@ func (a *Agent) Addresses(ctx context.Context) ([]keeper.AddressStatus, error) {
 
 // Observed returns the observations of this node's instances, by key.
 func (a *Agent) Observed() map[string]Observation {
-	return a.own.observed(a.cfg.Replica.State(), a.lease.lacking())
+	s, leases := a.cfg.Replica.State(), a.leased()
+	all := a.own.observed(s)
+	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
+		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
+			ob.Trouble = a.lease.lacking()
+			all[key] = ob
+		}
+	}
+	return all
 }
 
 // MovePackage renames the directory of a package unless it is needed, and reports whether it is gone. No step begins with a package

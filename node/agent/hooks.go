@@ -35,7 +35,7 @@ func (a *Agent) startHooks() []hook {
 		{"check state directory", a.instances.checkStateDir},
 		{"read secrets", a.instances.readSecrets},
 		{"check rights", a.instances.checkRights},
-		{"await logins", a.Logins.await},
+		{"await logins", a.awaitLogins},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},
 		{"start", a.instances.start},
 	}

@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -10,32 +11,47 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A node with exclusive instances has one lease. It renews the lease with the leader every two seconds, and passes the deadline to its
-// keeper. The keeper stops processes at the deadline, with or without an agent. The agent stops exclusive instances that have no process,
-// such as a database in a server. Limitation: if the agent is dead, those stay reachable on a partitioned node.
+// While a service here has a limited lease, the node renews its own lease with the leader every two seconds, and passes the deadline to its
+// keeper. The keeper stops processes when their term after that deadline is over, with or without an agent. The agent stops instances that
+// have no process, such as a database in a server. Limitation: if the agent is dead, those stay reachable on a partitioned node.
 
 const (
-	// leaseTry is the timeout of one lease request. The answer waits for up to two commits, so a short timeout would fail on slow disks.
-	// A change of the leader ends the request at once.
-	leaseTry = 2 * time.Second
+	// leaseTry is the timeout of one lease request. A change of the leader ends the request at once.
+	leaseTry = 3 * time.Second
 	// leasePause is the time between a failed request and the next one.
 	leasePause = 250 * time.Millisecond
 )
 
 // lease is this node's lease.
 type lease struct {
+	needs chan struct{} // capacity 1: whether it is needed may have changed
+
 	mu    sync.Mutex
 	why   string        // why the last renewal failed; "" if it succeeded
 	until time.Duration // on keeper.Boottime: what the keeper was told; 0: nothing
+	// latest is like until, but outlives the keeper. At first it allows for a lease of the previous agent.
+	latest time.Duration
 }
 
 func (l *lease) set(until time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.until, l.why = until, ""
+	l.until, l.latest, l.why = until, max(until, l.latest), ""
+}
+
+func (l *lease) review() {
+	select {
+	case l.needs <- struct{}{}:
+	default:
+	}
+}
+
+func (l *lease) deadlines() (until, latest time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.until, l.latest
 }
 
 // failed remembers why the lease could not be renewed, and reports whether that is news.
@@ -47,108 +63,122 @@ func (l *lease) failed(err error) bool {
 	return news
 }
 
-// lacking returns why exclusive instances may not be started; "" when they may.
+// lacking returns why an instance that needs the lease may not be started.
 func (l *lease) lacking() string {
-	if l.held() {
-		return ""
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return "its node has no lease: " + cmp.Or(l.why, "no leader has granted one yet")
 }
 
-// left returns how long exclusive instances may still be started; not positive: they may not.
-func (l *lease) left() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.until - reconcile.LeaseTerm - keeper.Boottime()
-}
-
-// held reports whether exclusive instances may be started.
-func (l *lease) held() bool { return l.left() > 0 }
-
-// atMost returns d, or the time left on the lease if that is shorter, so that its expiry is handled on time.
-func (l *lease) atMost(d time.Duration) time.Duration {
-	if left := l.left(); left > 0 {
-		return min(d, left)
+// leasedUntil returns the part of reconcile.Own that describes the leases, if the node's own lease ends at until.
+func (a *Agent) leasedUntil(until time.Duration) reconcile.Own {
+	own := reconcile.Own{Permits: a.terms.permits.all()}
+	if until > 0 {
+		own.Lapsed = max(keeper.Boottime()+reconcile.LeaseTerm-until, 0)
+		own.Leased = own.Lapsed == 0
 	}
-	return d
+	return own
 }
 
-// lapsed reports whether the lease has expired. It returns true once per expiry.
-func (l *lease) lapsed() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	over := l.until > 0 && l.until-reconcile.LeaseTerm <= keeper.Boottime()
-	if over {
-		l.until = 0
-	}
-	return over
+// leased is leasedUntil for the lease that the keeper has.
+func (a *Agent) leased() reconcile.Own {
+	until, _ := a.lease.deadlines()
+	return a.leasedUntil(until)
 }
 
-// renew requests the lease once. The lease counts from before the request.
-func (l *lease) renew(ctx context.Context, cfg Config) error {
-	ctx, cancel := context.WithTimeout(ctx, l.atMost(leaseTry))
+// mayRun reports whether the leases allow starting an instance now.
+func (a *Agent) mayRun(r state.Instance) bool {
+	return reconcile.MayRun(a.cfg.Replica.State(), r.InstanceSpec, a.leased())
+}
+
+// renewLease requests the node's lease once. The lease counts from before the request.
+func (a *Agent) renewLease(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, leaseTry)
 	defer cancel()
-	until := keeper.Boottime() + reconcile.LeaseTTL
-	if err := cfg.AskLease(ctx, cfg.Replica.State().Nodes.At(cfg.Node).Epoch); err != nil {
+	until, self := keeper.Boottime()+reconcile.LeaseTTL, a.cfg.Replica.State().Nodes.At(a.cfg.Node)
+	if self.Down { // the leader may have it up again, but this State does not tell yet what was taken over
+		return errors.New("it is marked down")
+	}
+	if err := a.cfg.AskLease(ctx, self.Epoch); err != nil {
 		return err
 	}
-	err := cfg.Keeper.Renew(ctx, LeaseUntil(until))
-	if err != nil {
+	if err := a.RenewKeeper(ctx, LeaseUntil(until)); err != nil {
 		return err
 	}
-	l.set(until)
+	held := a.leased().Leased
+	if a.lease.set(until); !held {
+		a.wake()
+	}
 	return nil
 }
 
-// holdLease renews the lease while this node has exclusive instances. If the lease expires, it stops those that the keeper cannot.
+func (a *Agent) needsLease() bool {
+	s, permits := a.cfg.Replica.State(), a.terms.permits.all()
+	return (len(permits) > 0 || a.instances.traits(s).exclusive) && permits.NeedLease(s, a.cfg.Node)
+}
+
+// holdLease renews the node's lease whenever it is needed.
 func (a *Agent) holdLease(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
 	for ctx.Err() == nil {
-		if s, began := a.cfg.Replica.State(), time.Now(); !a.instances.traits(s).exclusive || !reconcile.NeedsLease(s, a.cfg.Node) {
-			a.lease.set(0)
+		if began := time.Now(); a.needsLease() {
+			a.renewWhileNeeded(ctx)
+		} else {
 			wait.Rest(ctx, began)
-			wait.Until(ctx, time.Time{}, changed)
-			continue
+			wait.Until(ctx, time.Time{}, changed, a.lease.needs)
 		}
-		held, asked := a.lease.held(), time.Now()
-		if err := a.lease.renew(ctx, a.cfg); err == nil {
-			if !held {
-				a.wake()
-			}
-			wait.Until(ctx, asked.Add(reconcile.LeaseEvery)) // the lease, too, counts from the request
-			continue
-		} else if a.lease.failed(err) {
-			a.cfg.Log.Info("renewing the lease", "err", err)
-		}
-		if a.lease.lapsed() {
-			a.stopUnleased(ctx)
-		}
-		wait.For(ctx, a.lease.atMost(leasePause))
 	}
 }
 
-// stopUnleased stops the exclusive instances that have no process, and says what happened. The instances stay as they are: when
-// there is a lease again, Next has them started in place.
-func (a *Agent) stopUnleased(ctx context.Context) {
-	s := a.cfg.Replica.State()
-	a.cfg.Log.Warn("the lease is not renewed: exclusive services end here")
-	a.cfg.Emit(api.Event{Kind: "lease", Message: "no leader has renewed this node's lease: its exclusive services are stopped until one does"})
-	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
-		m := a.modules.of(r.Spec.Type)
-		if !r.Exclusive || r.Phase != state.Active || m == nil || m.underKeeper || !a.own.reserve(r.Key, reconcile.StepStop) {
-			continue
-		}
-		a.steps.Go(func() {
-			defer a.wake()
-			defer a.release(r.Key)
-			ctx, cancel := context.WithTimeout(ctx, reconcile.LeaseTTL)
-			defer cancel()
-			if err := a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim)); err != nil {
-				a.cfg.Log.Warn("stopping for lack of a lease", "service", r.Service, "err", err)
+func (a *Agent) renewWhileNeeded(ctx context.Context) {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watch.Go(func() { a.watchLapses(ctx) })
+	for ctx.Err() == nil && a.needsLease() {
+		next := time.Now().Add(reconcile.LeaseEvery) // the lease, too, counts from the request
+		if err := a.renewLease(ctx); err != nil {
+			if next = time.Now().Add(leasePause); a.lease.failed(err) {
+				a.cfg.Log.Info("renewing the lease", "err", err)
 			}
-		})
+		}
+		wait.Until(ctx, next)
 	}
+}
+
+// watchLapses tells of each running instance whose lease is over, and stops those that the keeper cannot. State stays
+// as it is: when there is a lease again, Next has them started in place.
+func (a *Agent) watchLapses(ctx context.Context) {
+	var stops sync.WaitGroup
+	defer stops.Wait()
+	for told := map[string]bool{}; ctx.Err() == nil; {
+		_, latest := a.lease.deadlines()
+		s, own, over := a.cfg.Replica.State(), a.leasedUntil(latest), map[string]bool{}
+		for key, r := range s.Specs.Refs(a.cfg.Node + "/") {
+			if reconcile.MayRun(s, *r, own) || !a.own.process(key).Running && s.Instances.At(key).Phase != state.Active {
+				continue
+			}
+			if over[key] = true; !told[key] {
+				a.cfg.emit("lease", *r, "its lease is over: it does not run here until a leader grants a new one")
+			}
+			if a.instances.othersWrite(*r) && a.own.runs(key) && a.own.reserve(key, reconcile.StepKill) {
+				stops.Go(func() { a.stopUnleased(ctx, s, *r) })
+			}
+		}
+		told = over
+		wait.For(ctx, max(min(latest-reconcile.LeaseTerm-keeper.Boottime(), reconcile.LeaseEvery), leasePause))
+	}
+}
+
+func (a *Agent) stopUnleased(ctx context.Context, s *state.State, r state.InstanceSpec) {
+	defer a.wake()
+	defer a.release(r.Key)
+	if err := a.instances.stop(ctx, a.instances.of(s, r, s.Instances.At(r.Key).Claim)); err != nil {
+		a.cfg.Log.Warn("stopping for lack of a lease", "service", r.Service, "err", err)
+		wait.For(ctx, stopRetry)
+		return
+	}
+	a.own.ended(r.Key)
 }

@@ -396,8 +396,8 @@ type Observation struct {
 // crashing is how long an instance that died twice in a row must run before it counts as healthy again.
 const crashing = 10 * time.Second
 
-// observed returns the Observation of each instance. lacking is why exclusive instances may not start, or "".
-func (o *own) observed(s *state.State, lacking string) map[string]Observation {
+// observed returns the Observation of each instance.
+func (o *own) observed(s *state.State) map[string]Observation {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := map[string]Observation{}
@@ -418,12 +418,6 @@ func (o *own) observed(s *state.State, lacking string) map[string]Observation {
 			ob.Restarts = max(0, o.starts[key].Attempt&(1<<tryBits-1)-max(0, r.Attempts-1))
 		}
 		out[key] = ob
-	}
-	for _, r := range s.Instances.Refs(o.node + "/") {
-		if ob := out[r.Key]; lacking != "" && r.Exclusive && !r.Obsolete && !ob.Running {
-			ob.Trouble = lacking
-			out[r.Key] = ob
-		}
 	}
 	for key, f := range o.failures {
 		if _, ok := out[key]; !ok && f.Attempts > 0 && (f.Of(s.Instances.At(key)) || !s.Instances.Has(key)) {

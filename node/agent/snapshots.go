@@ -112,7 +112,7 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 		return 0, err
 	}
 	a.observe(ctx, s) // so that the next start has a number of its own
-	if r.Exclusive && !a.lease.held() {
+	if !a.mayRun(r) {
 		return time.Since(began), err // it is started when there is a lease again
 	}
 	if failed := a.instances.start(ctx, s, r); failed != nil {

@@ -21,6 +21,9 @@ import (
 func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, claim uint64) {
 	r := s.Instances.At(st.Instance)
 	r.Claim = cmp.Or(claim, r.Claim)
+	if !a.mark(ctx, s, st, r) {
+		return
+	}
 	switch st.Kind {
 	case reconcile.StepFetch:
 		a.fetchPackage(ctx, st.Package)
@@ -39,7 +42,11 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 	case reconcile.StepProve:
 		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Proven, Claim: r.Claim})
 	case reconcile.StepRestart:
-		a.revive(ctx, r, st.Reason)
+		if a.isOffline() {
+			a.endUnwell(ctx, s, r, st.Reason)
+		} else {
+			a.revive(ctx, r, st.Reason)
+		}
 	case reconcile.StepStop:
 		a.stop(ctx, s, r)
 	case reconcile.StepSleep:
@@ -118,7 +125,7 @@ func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
 }
 
 func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
-	if ctx.Err() != nil || r.Exclusive && !a.lease.held() {
+	if ctx.Err() != nil || !a.mayRun(r) {
 		return // the agent stops, or the instance became obsolete, or the lease ended: no fault of the service
 	}
 	reason, output := describe(err)

@@ -53,10 +53,12 @@ type RestoreRequest struct {
 	// TakeOver lets a state whose node is down go on elsewhere from the snapshot. Data that the node wrote later are
 	// only on that node.
 	TakeOver bool `json:"take_over,omitempty"`
+	// Force has a take-over not wait for the end of the service's lease. The caller knows that its machine is off.
+	Force bool `json:"force,omitempty"`
 }
 
 // Restored is the answer of POST /v1/restore. After a take-over the service has not started yet, so only Service,
-// Generation and Size are set.
+// Generation, Size and MayRunOn are set.
 type Restored struct {
 	Service    string        `json:"service"`
 	Node       string        `json:"node"`
@@ -65,6 +67,8 @@ type Restored struct {
 	Safety     uint64        `json:"safety"`     // the generation of the replaced data; 0 if none were saved
 	Size       int64         `json:"size"`
 	Pause      time.Duration `json:"pause"` // nanoseconds
+	// MayRunOn names the unreachable node on which the service may still run after a take-over.
+	MayRunOn string `json:"may_run_on,omitempty"`
 }
 
 // stateTimeout bounds work whose time grows with the size of a state.

@@ -51,8 +51,10 @@ type Config struct {
 	ReplaceKeys func(s *state.State, servers []string) (state.ReplaceKeys, error)
 	// SealSecrets lets nodes read the secrets of the services that are to run there.
 	SealSecrets func(s *state.State) ([]state.Command, error)
-	Emit        func(api.Event)
-	Log         *slog.Logger
+	// ReadIndex proves that this node leads, without a write to any disk. Optional.
+	ReadIndex func(context.Context) (uint64, error)
+	Emit      func(api.Event)
+	Log       *slog.Logger
 }
 
 // Leader is on every node, and does its work while that node leads.
@@ -86,8 +88,11 @@ func (l *Leader) decide(ctx context.Context, w *watchman) {
 	defer stop()
 	var memory reconcile.Memory
 	var refused refusals
+	elected := time.Now()
 	for ctx.Err() == nil {
-		cmds, next, wake := reconcile.Decide(l.cfg.Replica.State(), w.view(), memory, time.Now().UTC())
+		s, view := l.cfg.Replica.State(), w.view()
+		view.Elected = elected
+		cmds, next, wake := reconcile.Decide(s, view, memory, time.Now()) // not UTC, which drops the monotonic clock that leases need
 		if len(cmds) == 0 {
 			memory = next
 			wait.Until(ctx, wake, changed, w.changed)
@@ -170,7 +175,9 @@ func Event(s *state.State, c state.Command) api.Event {
 	case state.MarkDown:
 		return api.Event{Kind: "down", Message: "node " + s.NodeName(c.ID) + " is down: " + c.Why}
 	case state.Fence:
-		return api.Event{Kind: "fenced", Message: "node " + s.NodeName(c.ID) + " is fenced: nothing exclusive runs there any more"}
+		return api.Event{Kind: "fenced", Message: "node " + s.NodeName(c.ID) + " is fenced: only services with a longer lease, or with none, may still run there"}
+	case state.ExpireLeases:
+		return api.Event{Kind: "lease", Message: fmt.Sprintf("the leases of node %s that last up to %v are over", s.NodeName(c.Node), c.Term)}
 	case state.TakeOver:
 		snap := s.Snapshots.At(state.SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
 		return api.Event{Kind: "take-over", System: c.System, Service: c.Service, Message: plan.GoesOnFrom(s, snap, c.Node) + ", which is down"}

@@ -120,6 +120,12 @@ func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey strin
 	}
 	next.Cluster.Epoch = max(s.Cluster.Epoch, highest) + 1 + rand.Uint64N(epochStep)
 	next.Index += lostEntries
+	for key, l := range s.Leases.All() { // a lost sole voter cannot shorten its leases; the person says that it is off
+		if l.Holder != "" && l.Holder != node.ID && l.Wanted.Term > 0 {
+			l.Term = min(l.Term, l.Wanted.Term)
+			next.Leases = next.Leases.Set(key, l)
+		}
+	}
 	return &next, nil
 }
 

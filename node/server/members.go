@@ -145,7 +145,7 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 	case node.Away > 0:
 		return "its services go on; its agent is to be back by " + node.BackBy.Local().Format(time.TimeOnly)
 	case node.Fenced:
-		return "fenced: nothing exclusive runs there"
+		return "fenced: only services with a longer lease, or with none, may still run there"
 	}
 	return n.sickness(node)
 }

@@ -110,11 +110,38 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 			Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
 	}
 	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: holder.ID, Epoch: holder.Epoch, Snapshot: snap.Generation, At: time.Now().UTC()}
+	if cmd.Forced, err = n.outwaitLease(ctx, r, holder, req.Force); err != nil {
+		return out, true, err
+	}
 	if err := n.Propose(ctx, cmd); err != nil {
 		return out, true, err
 	}
 	n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
-	return api.Restored{Service: r.Service, Generation: snap.Generation, Size: snap.Size}, true, nil
+	out = api.Restored{Service: r.Service, Generation: snap.Generation, Size: snap.Size}
+	if cmd.Forced {
+		out.MayRunOn = holder.Name
+	}
+	return out, true, nil
+}
+
+// longestOutwait is the longest term of a lease that a request waits for.
+const longestOutwait = 5 * time.Minute
+
+// outwaitLease waits until a fenced node's lease for a service is over. mayRun says that it has no end, or was not waited for.
+func (n *Server) outwaitLease(ctx context.Context, r state.Instance, holder state.Node, force bool) (mayRun bool, err error) {
+	for s := n.fsm.State(); err == nil; s, err = n.fsm.Wait(ctx, s.Index+1) {
+		switch now, term := s.Nodes.At(holder.ID), state.BindingTerm(s, r.LeaseKey(), holder.ID); {
+		case !now.Down || now.Epoch != holder.Epoch:
+			return false, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s came back or was removed meanwhile, so nothing was done", holder.Name),
+				Hint: "See isonomia status --system " + r.System + "."}
+		case term == 0 || term == state.Unlimited || force:
+			return term > 0, nil
+		case term > longestOutwait:
+			return false, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: its lease lasts for %v after that node was fenced", r.Service, holder.Name, term),
+				Hint: "Wait for that. Or make sure that the machine is off, and add --force."}
+		}
+	}
+	return false, err
 }
 
 // restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their

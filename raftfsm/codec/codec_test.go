@@ -145,6 +145,12 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.SetRecovery](t)
 	case state.Configure:
 		return draw[state.Configure](t)
+	case state.SetLeasePolicies:
+		return draw[state.SetLeasePolicies](t)
+	case state.HoldLeases:
+		return draw[state.HoldLeases](t)
+	case state.ExpireLeases:
+		return draw[state.ExpireLeases](t)
 	case state.KeepStateKey:
 		return draw[state.KeepStateKey](t)
 	}
@@ -160,7 +166,8 @@ func TestKindsArePinned(t *testing.T) {
 	want := strings.Fields(`Init Admit CreateToken RevokeToken UpdateNode MarkDown MarkUp RemoveNode SealCA Begin Part
 		Commit Claims Reports Finish Retry Abort RecordBuild TakeSnapshot HoldSnapshots DropSnapshots
 		GiveUpState DrainNode Fence TakeOver Leave Rejoin Upgrade GoAway ComeBack SwitchOff
-		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure`)
+		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
+		SetLeasePolicies HoldLeases ExpireLeases`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -174,7 +181,7 @@ func TestKindsArePinned(t *testing.T) {
 func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
-		custody pending proposals snapshots policies people secrets keys`)
+		custody pending proposals snapshots policies people secrets keys leases`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

@@ -57,6 +57,9 @@ var kinds = []kind{
 	kindOf[state.SetRecovery](39),
 	kindOf[state.KeepStateKey](40),
 	kindOf[state.Configure](41),
+	kindOf[state.SetLeasePolicies](42),
+	kindOf[state.HoldLeases](43),
+	kindOf[state.ExpireLeases](44),
 }
 
 func kindOf[C state.Command](number uint64) kind {

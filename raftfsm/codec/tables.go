@@ -36,6 +36,7 @@ var tables = []table{
 	tableOf(17, "people", func(s *state.State) *state.Table[state.Person] { return &s.People }),
 	tableOf(18, "secrets", func(s *state.State) *state.Table[state.Secret] { return &s.Secrets }),
 	tableOf(19, "keys", func(s *state.State) *state.Table[state.StateKeys] { return &s.Keys }),
+	tableOf(20, "leases", func(s *state.State) *state.Table[state.Lease] { return &s.Leases }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

@@ -1,0 +1,99 @@
+package plan
+
+import (
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// exclusiveTerm is the term for a service without state whose model says exclusive = true. It outlasts an election on
+// a slow network, and leaves some seconds for the stop.
+const exclusiveTerm = 10 * time.Second
+
+// LeaseChanges returns the policies of a system's leases that differ from State, by key.
+func LeaseChanges(parse config.Parser, s *state.State, in state.Intent) map[string]state.LeasePolicy {
+	changes, known := leasePolicies(parse, s, in)
+	if !known {
+		return nil
+	}
+	for key, l := range s.Leases.Prefix(state.LeaseKey(in.System, "")) {
+		if _, deployed := changes[key]; !deployed {
+			changes[key] = state.LeasePolicy{Group: l.Wanted.Group}
+		}
+		if changes[key] == l.Wanted {
+			delete(changes, key)
+		}
+	}
+	return changes
+}
+
+// leasePolicies returns the policies for the exclusive services of the newest generation, if its model can be read.
+func leasePolicies(parse config.Parser, s *state.State, in state.Intent) (_ map[string]state.LeasePolicy, known bool) {
+	policies := map[string]state.LeasePolicy{}
+	for r := range s.SystemRefs(in.System) {
+		if r.Exclusive && !r.Obsolete {
+			policies[r.LeaseKey()] = state.LeasePolicy{}
+		}
+	}
+	if len(policies) == 0 {
+		return policies, true
+	}
+	m, diags := StoredModel(parse, s, in)
+	if diags.HasErrors() {
+		return nil, false
+	}
+	c := composeParsed(allHealthy(s), in, m).composer()
+	c.recall()
+	c.bind()
+	for _, service := range c.services {
+		key := state.LeaseKey(in.System, service.Name)
+		if _, exclusive := policies[key]; !exclusive {
+			continue
+		}
+		if g := c.bound[service.Name]; g != nil {
+			policies[key] = state.LeasePolicy{Term: c.leaseTerm(service, g.members), Group: g.members[0].Name}
+		} else {
+			policies[key] = state.LeasePolicy{Term: c.leaseTerm(service, []*config.Service{service})}
+		}
+	}
+	return policies, true
+}
+
+// allHealthy returns s as if every member took new instances. A lease should not change whenever another node fails.
+func allHealthy(s *state.State) *state.State {
+	healthy := *s
+	for id, n := range s.Nodes.All() {
+		if !n.Left && !n.Removed {
+			n.Down, n.Draining, n.Sick, n.Away = false, false, "", 0
+			healthy.Nodes = healthy.Nodes.Set(id, n)
+		}
+	}
+	return &healthy
+}
+
+// leaseTerm returns how long another node waits before it takes over a service. Its group moves only as a whole, so
+// the longest wait of the group's states counts.
+func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term time.Duration) {
+	for _, m := range group {
+		if m.State == nil || !m.State.Managed {
+			continue
+		}
+		wait, ever := takeOverAfter(c.in.State.Policy(c.in.System, m.Name))
+		if !ever {
+			wait = state.Unlimited
+		}
+		term = max(term, wait)
+	}
+	written := slices.ContainsFunc(group, func(m *config.Service) bool { return m.Exclusive != nil && *m.Exclusive })
+	switch {
+	case term == 0:
+		return exclusiveTerm
+	case written && term == state.Unlimited:
+		return DefaultTakeOver // a person's take-over waits that long
+	case !written && term != state.Unlimited && len(c.candidates(s)) < 2:
+		return state.Unlimited
+	}
+	return term
+}

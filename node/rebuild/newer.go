@@ -1,0 +1,39 @@
+package rebuild
+
+import (
+	"context"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// newerSurvey is how long Newer waits for managers that do not answer.
+const newerSurvey = 1500 * time.Millisecond
+
+// Newer returns the newest State that a manager knows to be committed; nil if none that answers knows more than this node.
+func (r *Rebuilder) Newer(ctx context.Context) *state.State {
+	own, _ := r.Known() // raft's State does for a damaged journal
+	var managers []string
+	for id := range own.Cluster.Sealed { // the raft servers
+		if id != r.cfg.Node {
+			managers = append(managers, id)
+		}
+	}
+	asking, cancel := context.WithTimeout(ctx, newerSurvey)
+	defer cancel()
+	best, from := Survey{Epoch: own.Cluster.Epoch, Index: own.Index}, ""
+	for id, v := range r.surveyThese(asking, managers) {
+		if v.newer(best) {
+			best, from = v, id
+		}
+	}
+	if from == "" {
+		return nil
+	}
+	s, err := r.knownBy(ctx, from)
+	if err != nil {
+		r.cfg.Log.Warn("fetching a newer State", "from", best.Name, "err", err)
+		return nil
+	}
+	return s
+}
