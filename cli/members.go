@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,8 +15,11 @@ import (
 
 func newMembersCommand(c *console) *cobra.Command {
 	return &cobra.Command{
-		Use:               "members",
-		Short:             "List the nodes of the cluster",
+		Use:   "members",
+		Short: "List the nodes of the cluster",
+		Long: "List the nodes of the cluster.\n\n" +
+			"RTT is the round trip from the node that you ask. CLOCK is how far a node's clock is ahead (+) of that node's, or\n" +
+			"behind it (-), exact to half of RTT. Both are empty for that node itself, and for one that does not answer it.",
 		Example:           "  isonomia members\n  isonomia members --json | jq -r '.[] | select(.status==\"alive\").name'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -40,12 +44,43 @@ func newMembersCommand(c *console) *cobra.Command {
 
 func renderMembers(members api.Members, p painter, width int) string {
 	var t table
-	t.head(p, "NAME", "ADDRESS", "STATUS", "ROLE", "ZONE", "VERSION", "NOTE")
+	t.head(p, "NAME", "ADDRESS", "STATUS", "ROLE", "ZONE", "VERSION", "RTT", "CLOCK", "NOTE")
 	for _, m := range members.Members {
 		t.row(cell{m.Name, p.bold}, plain(m.Address), cell{m.Status, p.byStatus(m.Status)}, plain(m.Role),
-			plain(m.Zone), plain(m.Version), plain(memberNote(m)))
+			plain(m.Zone), plain(m.Version), plain(roundTrip(m.RTT)), plain(clockOffset(m.ClockOffset)), plain(memberNote(m)))
 	}
 	return t.render(width)
+}
+
+// roundTrip returns the RTT column of a member.
+func roundTrip(d time.Duration) string {
+	switch {
+	case d <= 0:
+		return ""
+	case d < 10*time.Millisecond:
+		return strconv.FormatFloat(max(d.Seconds()*1000, 0.1), 'f', 1, 64) + "ms"
+	}
+	return roughly(d)
+}
+
+// clockOffset returns the CLOCK column of a member.
+func clockOffset(d *time.Duration) string {
+	switch {
+	case d == nil:
+		return ""
+	case d.Round(time.Millisecond) == 0:
+		return "0ms"
+	case *d > 0:
+		return "+" + roughly(*d)
+	}
+	return roughly(*d)
+}
+
+func roughly(d time.Duration) string {
+	if d.Abs() < time.Second {
+		return d.Round(time.Millisecond).String()
+	}
+	return d.Round(time.Second / 10).String()
 }
 
 // memberNote returns the NOTE column of a member: its note, then the attributes that the operator set, except zone. The

@@ -56,6 +56,10 @@ type Member struct {
 	Note       string            `json:"note,omitempty"`   // what an operator should know, e.g. "must be upgraded"
 	Relays     string            `json:"relays,omitempty"` // why connections to its services go through the keeper; absent if the kernel leads them
 	Sick       string            `json:"sick,omitempty"`   // why it takes nothing new, e.g. "disk full: 12 MB free of 1.0 GB at /var/lib/isonomia"
+
+	// Both are in nanoseconds, as the answering node measured them. They are absent for that node, and for one that it does not reach.
+	RTT         time.Duration  `json:"rtt,omitempty"`
+	ClockOffset *time.Duration `json:"clock_offset,omitempty"` // positive if its clock is ahead; absent also if its release does not tell
 }
 
 // Members is the answer of GET /v1/members.

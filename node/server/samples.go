@@ -1,0 +1,37 @@
+package server
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+const (
+	sampleAtOnce = 4 // nodes that one request probes, for each may cost a handshake
+	sampleWithin = time.Second
+)
+
+// addSamples fills in the round trips and clock offsets. Gossip has measured them, unless a node is new or very far away.
+func (n *members) addSamples(ctx context.Context, list []api.Member) {
+	ctx, cancel := context.WithTimeout(ctx, sampleWithin)
+	defer cancel()
+	var unknown []string
+	for _, i := range rand.Perm(len(list)) {
+		id := list[i].ID
+		if _, ok := n.mesh.Sample(id); !ok && id != n.id.ID && n.mesh.Status(id) == mesh.StatusAlive && len(unknown) < sampleAtOnce {
+			unknown = append(unknown, id)
+		}
+	}
+	peer.Each(unknown, func(id string) (struct{}, error) { return struct{}{}, n.mesh.Probe(ctx, id) })
+	for i := range list {
+		s, _ := n.mesh.Sample(list[i].ID)
+		list[i].RTT = s.RTT
+		if s.HasOffset {
+			list[i].ClockOffset = &s.Offset
+		}
+	}
+}
