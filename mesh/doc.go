@@ -7,6 +7,7 @@
 // The first byte of a datagram names its protocol:
 //
 //	0x2a            gossip: the byte, then one memberlist packet (encrypted)
+//	0x2b .. 0x2d    an envelope: a ping, or a relayed packet
 //	0x40 .. 0xff    QUIC (the fixed bit or the long header bit is set)
 //	anything else   dropped
 //
@@ -18,6 +19,28 @@
 //	isonomia-join/1   join requests; the only ALPN that accepts an unknown key
 //	isonomia-person/1 API calls of people: no hello, and only ProtoPerson streams
 //	isonomia-self/1   a node's check for a clone of itself (see twin.go)
+//
+// # Envelopes
+//
+//	0     1          9         17
+//	+-----+----------+----------+-----------+---------+
+//	| hop |  sender  |   far    |  payload  | MAC, 15 |
+//	+-----+----------+----------+-----------+---------+
+//
+//	hop 0x2b   direct; far is zero
+//	hop 0x2c   to a relay; far is the destination
+//	hop 0x2d   from a relay; far is the origin
+//
+// Nodes are named by the first eight bytes of their decoded id. The MAC is HMAC-SHA-256 of the name of this hop's
+// receiver and all bytes before the MAC, with a key derived from the gossip key. The payload is a QUIC packet, a gossip
+// datagram, or a ping (see the type ping):
+//
+//	0      1        2      10     18         36         54
+//	+------+--------+------+------+----------+----------+-----
+//	| kind | streak | boot | sent | to       | seen     | ignored
+//	+------+--------+------+------+----------+----------+-----
+//
+// An address has 16 bytes and a port. Numbers are big-endian.
 //
 // # Hello
 //

@@ -66,6 +66,7 @@ type link struct {
 	received atomic.Int64 // when a stream last brought data
 	doubted  atomic.Bool  // closeIfSilent is probing
 	traffic  traffic      // belongs to paths.watch
+	silent   atomic.Bool  // its packets had no answer at the last look
 }
 
 func newLink(m *Mesh, qc *quic.Conn, c class, dialed bool) (*link, error) {

@@ -266,12 +266,18 @@ func (m *Mesh) drop(code quic.ApplicationErrorCode, why string, match func(*link
 	}
 }
 
-// dropFailed closes the links to a node that gossip has declared failed. It keeps a link that has just received data,
-// because then gossip is probably wrong.
+// dropFailed closes the silent links to a node that gossip has declared failed. It only probes the others, because
+// then gossip is probably wrong.
 func (m *Mesh) dropFailed(id string) {
-	m.drop(connStale, "failed", func(l *link) bool {
-		return l.id == id && time.Duration(m.table.now()-l.received.Load()) > heardLately
-	})
+	for _, l := range m.links.list(func(l *link) bool { return l.id == id }) {
+		switch {
+		case time.Duration(m.table.now()-l.received.Load()) <= heardLately:
+		case l.silent.Load():
+			l.close(connStale, "failed")
+		default:
+			l.closeIfSilent()
+		}
+	}
 }
 
 // dropMoved probes the links to a node's previous address, and closes the silent ones. It does not trust the new

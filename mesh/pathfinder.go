@@ -292,7 +292,9 @@ func (ps *paths) watch(ctx context.Context) {
 		ps.pings.Store(0)
 		now := ps.m.table.now()
 		for _, l := range ps.memberLinks() {
-			if s := l.qc.ConnectionStats(); l.traffic.unanswered(s.PacketsSent, s.PacketsReceived) {
+			s := l.qc.ConnectionStats()
+			l.silent.Store(l.traffic.unanswered(s.PacketsSent, s.PacketsReceived))
+			if l.silent.Load() {
 				ps.doubt(l.peer)
 			}
 		}

@@ -33,6 +33,9 @@ func (g *gossip) examine(ctx context.Context, id string) {
 	if p == nil {
 		return
 	}
+	if p.heard.Load() == 0 || g.m.Via(id) != "" { // more pings on the same path are unlikely to help
+		g.m.paths.doubt(p)
+	}
 	for range extraPings {
 		if _, err := g.serf.Memberlist().Ping(id, &net.UDPAddr{IP: fakeIP(id), Port: fakePort}); err == nil {
 			g.m.hear(p, g.m.table.now())
@@ -42,6 +45,7 @@ func (g *gossip) examine(ctx context.Context, id string) {
 		}
 	}
 	g.missed(id)
+	g.m.paths.doubt(p)
 	missed := p.missed.Load()
 	// A handshake shows the peer where its answers must go, if this node is behind NAT.
 	g.dials.try(dialRest, dialRestMost, func() { _ = g.m.Probe(ctx, id) })
