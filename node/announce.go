@@ -79,7 +79,7 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 const announceTry = 5 * time.Second
 
 func (n *Node) proposeFacts(ctx context.Context, what state.UpdateNode) error {
-	ctx, cancel := context.WithTimeout(ctx, announceTry)
+	ctx, cancel := context.WithTimeout(ctx, announceTry+n.fsm.Slack())
 	defer cancel()
 	res, err := n.fsm.Propose(ctx, what)
 	if err != nil {
@@ -100,7 +100,7 @@ func (n *Node) announceThrough(ctx context.Context, what state.UpdateNode) error
 		if id == n.id.ID {
 			continue
 		}
-		try, cancel := context.WithTimeout(ctx, announceTry+time.Second)
+		try, cancel := context.WithTimeout(ctx, announceTry+n.fsm.Slack(id)+time.Second)
 		_, err = n.peers.Call(try, id, http.MethodPost, "/announce", body)
 		cancel()
 		if err == nil || ctx.Err() != nil {

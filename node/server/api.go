@@ -46,6 +46,7 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 	return map[access.Right]access.Routes{
 		access.Look: {
 			"GET /v1/version":        handle(n.getVersion),
+			"GET /v1/cluster":        handle(n.getCluster),
 			"GET /v1/members":        n.known.query(n.getMembers),
 			"GET /v1/infrastructure": n.known.query(n.members.getInfrastructure),
 			"GET /v1/status":         handle(n.getStatus),
@@ -88,6 +89,7 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"DELETE /v1/tokens/{id}":   handle(n.deleteToken),
 			"POST /v1/people":          handle(n.postInvite),
 			"DELETE /v1/people/{name}": handle(n.deletePerson),
+			"POST /v1/cluster":         handle(asked(n.configure)),
 			"POST /v1/drain":           handle(n.postDrain),
 			"POST /v1/leave":           handle(n.postLeave),
 			"POST /v1/remove":          handle(n.postRemove),
@@ -269,7 +271,7 @@ type Replica struct {
 
 // Read returns State as new as the leader's. If it fails while this node's disk is sick, the error names the disk.
 func (r Replica) Read(ctx context.Context) (*state.State, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second+min(r.Slack(), maxQuerySlack))
 	defer cancel()
 	s, err := r.Node.Read(ctx)
 	if sick := r.Disk.Sick(); err != nil && sick != "" {

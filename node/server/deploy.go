@@ -368,10 +368,10 @@ func (n *deploys) change(s *state.State, o origin) (change, error) {
 
 // askLeader sends the request to the leader, and again if leadership moves. The proposal's id makes that safe.
 func (n *deploys) askLeader(ctx context.Context, req origin) (api.DeployReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second+timeToCompose(req))
+	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(20*time.Second+timeToCompose(req)))
 	defer cancel()
 	var last error = peer.ErrNoLeader
-	for patience := 5*time.Second + timeToCompose(req); ctx.Err() == nil; {
+	for patience := 5*time.Second + n.fsm.Slack() + timeToCompose(req); ctx.Err() == nil; {
 		rep, err := n.askLeaderOnce(ctx, req, patience)
 		if errors.Is(err, context.DeadlineExceeded) {
 			patience *= 3 // a busy leader would begin anew, and be too late again
@@ -502,7 +502,7 @@ func (n *deploys) postAbort(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), n.fsm.CommitTimeout(10*time.Second))
 	defer cancel()
 	res, err := n.fsm.Propose(ctx, state.Abort{Proposal: req.Proposal, System: systemOf(req.System), By: access.Asker(ctx, req.By)})
 	if err != nil {

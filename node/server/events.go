@@ -124,7 +124,7 @@ const maxGathered = 64 << 20
 // header of the answer names the nodes that did not respond. The result is keyed by node name, because the name within
 // a line could be forged.
 func (n *streams) gather(w http.ResponseWriter, r *http.Request, path string) map[string][]string {
-	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), queryTimeout(n.known.fsm, 2*time.Second))
 	defer cancel()
 	s := n.known.State()
 	out := map[string][]string{}

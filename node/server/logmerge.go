@@ -54,7 +54,7 @@ func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node st
 
 func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, missing func(node string)) (logLines, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	silence := time.AfterFunc(logAnswerWithin, cancel)
+	silence := time.AfterFunc(logAnswerWithin+n.known.fsm.Slack(id), cancel)
 	defer silence.Stop()
 	resp, err := n.peers.Stream(ctx, id, http.MethodGet, q.encode(), nil) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
 	if err != nil {

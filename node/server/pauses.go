@@ -18,7 +18,7 @@ func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Pla
 	if !slices.ContainsFunc(p.Changes, func(c plan.Change) bool { return c.Action == plan.ActRestart && c.Pause == "" }) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, withFilesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, withFilesTimeout))
 	defer cancel()
 	byNode := map[string][]string{}
 	for _, key := range p.Gone {

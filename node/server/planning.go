@@ -23,7 +23,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if req.ParseOnly {
 		return api.Plan{}, nil
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second+n.fsm.Slack())
 	defer cancel()
 	s, err := n.readForPlan(ctx)
 	if err != nil {

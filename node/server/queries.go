@@ -57,7 +57,7 @@ func (n *Server) status(s *state.State, system string, seen map[string]agent.Obs
 }
 
 func (n *Server) observeAll(ctx context.Context, s *state.State, instances []state.Instance) map[string]agent.Observation {
-	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, 500*time.Millisecond))
 	defer cancel()
 	nodes := map[string]bool{}
 	for _, r := range instances {

@@ -72,12 +72,12 @@ func (n *Server) depose(ctx context.Context, node state.Node) error {
 	if n.fsm.Leader() != node.ID {
 		return nil
 	}
-	ask, cancel := context.WithTimeout(ctx, askToHandOver)
+	ask, cancel := context.WithTimeout(ctx, askToHandOver+n.fsm.Slack())
 	defer cancel()
 	if _, err := n.cfg.Peers.Call(ask, node.ID, http.MethodPost, "/handover", nil); err == nil && n.otherLeads(ask, node.ID) {
 		return nil
 	}
-	elect, cancel := context.WithTimeout(ctx, electWithin)
+	elect, cancel := context.WithTimeout(ctx, electWithin+n.fsm.Slack())
 	defer cancel()
 	n.cfg.Upkeep.Shun(node.ID, shunFor)
 	others := slices.DeleteFunc(Voters(n.fsm), func(id string) bool { return id == node.ID || id == n.id.ID })

@@ -90,7 +90,7 @@ func (n vaultDoor) handleKey(r *http.Request) (any, error) {
 
 // fromLeader has the leader answer a request: here, or over the mesh.
 func fromLeader[Q, A any](ctx context.Context, n vaultDoor, path string, req Q, here func(context.Context, Q) (A, error)) (answer A, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(10*time.Second))
 	defer cancel()
 	for {
 		if n.fsm.IsLeader() {

@@ -65,7 +65,7 @@ func (n *Server) deleteToken(r *http.Request) (any, error) {
 // Propose proposes a command from any node, and returns its refusal as an error. It waits until this node's State
 // has the change, so that the next request to this node sees it.
 func (n *Server) Propose(ctx context.Context, c state.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(10*time.Second))
 	defer cancel()
 	res, err := n.fsm.Propose(ctx, c)
 	if err != nil {
@@ -78,7 +78,7 @@ func (n *Server) Propose(ctx context.Context, c state.Command) error {
 // awaitIndex gives this node's State a moment to reach an index. If it does not, the request has succeeded all the
 // same.
 func awaitIndex(ctx context.Context, fsm *raftfsm.Node, index uint64) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second+fsm.Slack())
 	defer cancel()
 	_, _ = fsm.Wait(ctx, index)
 }

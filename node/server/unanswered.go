@@ -25,7 +25,7 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State, system string
 	if !relay.AnySharedPort(s, system) {
 		return out
 	}
-	ctx, cancel := context.WithTimeout(ctx, unansweredPatience)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, unansweredPatience))
 	defer cancel()
 	var up []string
 	for id, node := range s.Nodes.All() {

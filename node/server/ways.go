@@ -15,9 +15,9 @@ import (
 const maxWays = 100
 
 // ways asks nodes how their addresses route connections, and returns the answers by node id and port. A node that does
-// not answer within half a second is left out.
+// not answer in time is left out.
 func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]keeper.AddressStatus {
-	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, 500*time.Millisecond))
 	defer cancel()
 	var have []string
 	for id, node := range s.Nodes.All() {

@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newClusterCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "cluster",
+		Short:   "Show and change the settings of the cluster",
+		Example: "  isonomia cluster show\n  isonomia cluster set timing=wan",
+		Args:    subcommandOnly,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newClusterShowCommand(c), newClusterSetCommand(c))
+	return cmd
+}
+
+func newClusterShowCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use:               "show",
+		Short:             "Show the settings, and the timeouts that hold",
+		Long:              "Show the cluster's settings, what this node has measured, and the timeouts that it uses. This needs no leader.",
+		Example:           "  isonomia cluster show\n  isonomia cluster show --json",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+			cluster, err := client.Cluster(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return printCluster(c, cluster)
+		}),
+	}
+}
+
+func newClusterSetCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use:   "set NAME=VALUE",
+		Short: "Change a setting of the cluster",
+		Long: "Change a setting on all nodes.\n\n" +
+			"timing says how soon a silent leader is replaced and a silent node is marked down. With auto, the default, the timeouts\n" +
+			"follow the measured round trips. lan keeps them short. wan assumes round trips of at least 400 ms.",
+		Example:           "  isonomia cluster set timing=wan\n  isonomia cluster set timing=auto",
+		Args:              exactlyOne,
+		ValidArgsFunction: cobra.FixedCompletions([]string{"timing=auto", "timing=lan", "timing=wan"}, cobra.ShellCompDirectiveNoFileComp),
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			timing, ok := strings.CutPrefix(args[0], "timing=")
+			if !ok {
+				return usagef("Write timing=auto, timing=lan or timing=wan.", "%q is not NAME=VALUE with the name of a setting", args[0])
+			}
+			cluster, err := client.Configure(cmd.Context(), api.Settings{Timing: timing})
+			if err != nil {
+				return err
+			}
+			return printCluster(c, cluster)
+		}),
+	}
+}
+
+func printCluster(c *console, cluster api.Cluster) error {
+	if c.json {
+		return c.printJSON(cluster)
+	}
+	var b strings.Builder
+	row := func(name, value string) { fmt.Fprintf(&b, "%-21s%s\n", name, oneLine(value)) }
+	span := func(name string, d, unit time.Duration, note string) {
+		if d > 0 {
+			row("  "+name, max(d.Round(unit), unit).String()+note)
+		}
+	}
+	row("cluster", cluster.ID)
+	row("leader", cmp.Or(cluster.Leader, "none"))
+	row("voters", strings.Join(cluster.Voters, ", "))
+	row("timing", cluster.Settings.Timing)
+	fmt.Fprintf(&b, "\nOn %s:\n", oneLine(cluster.Node))
+	t := cluster.Timing
+	span("round trip", t.RoundTrip, time.Millisecond, " to the farthest voter")
+	span("write to the log", t.LogWrite, time.Millisecond, "")
+	span("heartbeat timeout", t.HeartbeatTimeout, 10*time.Millisecond, "")
+	span("election timeout", t.ElectionTimeout, 10*time.Millisecond, "")
+	span("node down after", t.DownAfter, 100*time.Millisecond, " of silence")
+	if t.Backoff > 1 {
+		b.WriteString("\nThe timeouts are longer for a while: this node was overloaded, or lost its leader several times.\n")
+	}
+	_, err := fmt.Fprint(c.out, b.String())
+	return err
+}

@@ -1,0 +1,42 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// Settings are the settings of a cluster, and the body of POST /v1/cluster.
+type Settings struct {
+	Timing string `json:"timing"` // auto, lan or wan
+}
+
+// Cluster is the answer of GET /v1/cluster.
+type Cluster struct {
+	ID       string   `json:"id"`
+	Node     string   `json:"node"`             // name of the node that answered
+	Leader   string   `json:"leader,omitempty"` // name
+	Voters   []string `json:"voters"`           // names
+	Settings Settings `json:"settings"`
+	Timing   Timing   `json:"timing"`
+}
+
+// Timing is what one node has measured, and the timeouts that it uses. Durations are in nanoseconds.
+type Timing struct {
+	RoundTrip        time.Duration `json:"round_trip"` // to the farthest voter, jitter included
+	LogWrite         time.Duration `json:"log_write"`
+	Backoff          int           `json:"backoff"` // 1, or more after overload, or elections that failed or were needless
+	HeartbeatTimeout time.Duration `json:"heartbeat_timeout"`
+	ElectionTimeout  time.Duration `json:"election_timeout"`
+	DownAfter        time.Duration `json:"down_after"` // longer for a node that is farther away than the voters
+}
+
+// Cluster returns the cluster's settings and the node's timeouts. It needs no leader.
+func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
+	return call[Cluster](ctx, c, queryTimeout, http.MethodGet, "/v1/cluster", nil)
+}
+
+// Configure changes the cluster's settings.
+func (c *Client) Configure(ctx context.Context, to Settings) (Cluster, error) {
+	return call[Cluster](ctx, c, changeTimeout, http.MethodPost, "/v1/cluster", to)
+}

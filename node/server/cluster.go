@@ -1,0 +1,68 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+)
+
+func (n *Server) getCluster(*http.Request) (any, error) { return n.cluster(), nil }
+
+func (n *Server) cluster() api.Cluster {
+	s, pace := n.fsm.State(), n.fsm.Pace()
+	out := api.Cluster{ID: s.Cluster.ID, Node: n.cfg.Name, Voters: []string{}, Settings: api.Settings{Timing: string(pace.Mode)},
+		Timing: api.Timing{RoundTrip: pace.RoundTrip, LogWrite: pace.Write, Backoff: pace.Backoff,
+			HeartbeatTimeout: pace.Heartbeat, ElectionTimeout: pace.Election, DownAfter: reconcile.DownAfter + pace.Slack}}
+	if leader := n.fsm.Leader(); leader != "" {
+		out.Leader = s.NodeName(leader)
+	}
+	for _, id := range Voters(n.fsm) {
+		out.Voters = append(out.Voters, s.NodeName(id))
+	}
+	slices.Sort(out.Voters)
+	return out
+}
+
+func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, error) {
+	timing := state.Timing(to.Timing)
+	switch {
+	case !timing.Valid():
+		return api.Cluster{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no timing %.40q", timing), Hint: "Choose auto, lan or wan."}
+	case n.fsm.State().Version < state.SettingsVersion:
+		return api.Cluster{}, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know settings",
+			Hint: "Upgrade every node first; isonomia members shows their versions."}
+	}
+	if err := n.Propose(ctx, state.Configure{Timing: timing}); err != nil {
+		return api.Cluster{}, err
+	}
+	return n.cluster(), nil
+}
+
+// handleReach probes a node on behalf of the leader, which does not hear it.
+func (n *Server) handleReach(ctx context.Context, id []byte) ([]byte, error) {
+	const longest = 15 * time.Second // the leader hangs up sooner
+	ctx, cancel := context.WithTimeout(ctx, longest)
+	defer cancel()
+	return nil, n.cfg.Mesh.Probe(ctx, string(id))
+}
+
+// maxQuerySlack keeps a query of several rounds within the 15 s for which a client waits.
+const maxQuerySlack = 4 * time.Second
+
+// queryTimeout returns how long to wait for the answers of all live nodes, if lan is enough on a LAN.
+func queryTimeout(fsm *raftfsm.Node, lan time.Duration) time.Duration {
+	var live []string
+	for id, node := range fsm.State().Nodes.Refs("") {
+		if !node.Down && !node.Left {
+			live = append(live, id)
+		}
+	}
+	return lan + min(fsm.Slack(live...), maxQuerySlack)
+}
