@@ -299,13 +299,15 @@ func (w *twins) settle() {
 	for _, p := range w.pairs {
 		Await(w.t, p.name+" on "+p.host.Name, settleTimeout, func() error {
 			s, err := p.host.Status()
+			var seen []string
 			for _, i := range s.Instances {
+				say(&seen, "%s on %s is %s", i.Service, i.Node, i.Phase)
 				if i.Service == p.name && i.Node == p.host.Name && i.PID > 0 {
 					p.pid = i.PID
 					return answering(p.service.from(0))
 				}
 			}
-			return errors.Join(err, fmt.Errorf("no process among %+v", s.Instances))
+			return errors.Join(err, fmt.Errorf("no process: %q", seen))
 		})
 	}
 }
