@@ -90,6 +90,9 @@ func memberNote(m api.Member) string {
 	if m.Note != "" {
 		parts = append(parts, m.Note)
 	}
+	if m.Via != "" {
+		parts = append(parts, "reached via "+m.Via)
+	}
 	if m.Relays != "" {
 		parts = append(parts, "relays connections: "+m.Relays)
 	}

@@ -47,9 +47,10 @@ const (
 type Member struct {
 	ID         string            `json:"id"`
 	Name       string            `json:"name"`
-	Address    string            `json:"address"` // host:port of the mesh
-	Status     string            `json:"status"`  // alive|suspect|failed|left|draining|away|off|removed
-	Role       string            `json:"role"`    // leader|voter|standby|follower|worker
+	Address    string            `json:"address"`       // host:port of the mesh
+	Via        string            `json:"via,omitempty"` // the member through which the answering node reaches it; absent if directly
+	Status     string            `json:"status"`        // alive|suspect|failed|left|draining|away|off|removed
+	Role       string            `json:"role"`          // leader|voter|standby|follower|worker
 	Zone       string            `json:"zone"`
 	Attributes map[string]string `json:"attributes"`
 	Version    string            `json:"version"`
