@@ -100,7 +100,7 @@ func newScaleCommand(c *console) *cobra.Command {
 	}, func(args []string) error {
 		n, err := strconv.Atoi(args[1])
 		if err != nil || n < 1 {
-			return usagef("give a number of at least 1; isonomia stop "+args[0]+" stops all instances", "%q is not a valid number of instances", args[1])
+			return usagef("give a number of at least 1; to stop all instances: isonomia stop "+args[0], "%q is not a valid number of instances", args[1])
 		}
 		op.req.Services, op.req.Instances = args[:1], n
 		return nil
@@ -187,7 +187,7 @@ func (op *operation) alive(ctx context.Context, but string) error {
 		}
 		if !again.wait(ctx) {
 			return &api.Error{Code: api.CodeFailed, Message: but + " " + strings.Join(down, "; "),
-				Hint: "see isonomia status; isonomia restart SERVICE restarts a service"}
+				Hint: "see isonomia status; to restart a service: isonomia restart SERVICE"}
 		}
 	}
 }
@@ -196,7 +196,7 @@ func (op *operation) alive(ctx context.Context, but string) error {
 func (op *operation) sayStopped(s api.Status) {
 	for _, in := range s.Instances {
 		if in.StoppedBy != "" {
-			op.sayf("%s on %s stays stopped, by %s. isonomia start %s starts it.", oneLine(in.Service), oneLine(in.Node), oneLine(in.StoppedBy), oneLine(in.Service))
+			op.sayf("%s on %s stays stopped, by %s. To start it: isonomia start %s", oneLine(in.Service), oneLine(in.Node), oneLine(in.StoppedBy), oneLine(in.Service))
 		}
 	}
 }

@@ -73,6 +73,9 @@ func (g *collection) run(ctx context.Context) error {
 	}
 	hasUnused := func(n api.CollectedPackages) bool { return len(n.Unused) > 0 }
 	if len(found.States)+len(found.Snapshots) == 0 && !slices.ContainsFunc(found.Packages, hasUnused) {
+		if len(found.Unreached) > 0 {
+			return g.done(found, "On the nodes that could be asked, there is nothing to delete.")
+		}
 		return g.done(found, "There is nothing to delete.")
 	}
 	if !g.yes {
@@ -104,12 +107,12 @@ func (g *collection) done(gc api.GC, nothing string) error {
 func notDeleted(gc api.GC) error {
 	for _, s := range gc.States {
 		if s.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the state of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "isonomia gc tries again."}
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the state of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "To try again: isonomia gc"}
 		}
 	}
 	for _, n := range gc.Packages {
 		if n.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the unused packages on %s were not deleted: %s", n.Node, n.Error), Hint: "isonomia gc tries again."}
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the unused packages on %s were not deleted: %s", n.Node, n.Error), Hint: "To try again: isonomia gc"}
 		}
 	}
 	return nil

@@ -294,7 +294,7 @@ func sayRestored(c *console, done api.Restored) {
 	if done.Safety == 0 {
 		return // there were no earlier data to save
 	}
-	c.sayf("Its previous data are snapshot %d: isonomia restore %s@%d brings them back.", done.Safety, oneLine(done.Service), done.Safety)
+	c.sayf("Its previous data are snapshot %d. To bring them back: isonomia restore %s@%d", done.Safety, oneLine(done.Service), done.Safety)
 }
 
 // parseGeneration splits SERVICE@GENERATION. The generation is 0 if there is none.

@@ -43,7 +43,7 @@ func newStatusCommand(c *console) *cobra.Command {
 			}
 			status, err := ask(cmd.Context(), system, !stale)
 			if api.CodeOf(err) == api.CodeNoQuorum && !stale {
-				return withHint(err, "isonomia status --stale shows what this node knows itself")
+				return withHint(err, "to see what this node knows itself: isonomia status --stale")
 			}
 			if err != nil {
 				return err

@@ -112,7 +112,7 @@ func TestErrorsUnderJSON(t *testing.T) {
 		code int
 		want api.Error
 	}{
-		{"status --json", n, 3, api.Error{Code: api.CodeNoQuorum, Message: "no leader", Where: "default", Hint: "isonomia status --stale shows what this node knows itself"}},
+		{"status --json", n, 3, api.Error{Code: api.CodeNoQuorum, Message: "no leader", Where: "default", Hint: "to see what this node knows itself: isonomia status --stale"}},
 		{"status --json", nil, 3, api.Error{Code: api.CodeUnreachable, Message: "no node listens on /nowhere/api.sock", Where: "/nowhere/api.sock",
 			Hint: "start the agent (isonomia agent), or name another node's socket with --node or $ISONOMIA_NODE"}},
 		{"status --jsn --json", nil, 2, api.Error{Code: api.CodeUsage, Message: "unknown flag: --jsn", Hint: "did you mean --json?"}},

@@ -50,12 +50,30 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 
 func endsWithoutQuorum(s *state.State, r state.Instance) string {
 	switch {
+	case s.Nodes.At(r.Node).Down && !state.Leased(s, r):
+		return "nothing replaces it; if its node is only cut off, it runs on there"
 	case s.Nodes.At(r.Node).Down:
 		return "its node is down, and nothing replaces it"
-	case leased(s, r):
+	case state.Leased(s, r):
 		return "its lease runs out"
 	case r.IsJob():
 		return "its scheduled runs wait for a leader"
 	}
 	return ""
+}
+
+// Unstoppable returns a warning for each instance that a plan takes from a node that cannot be told.
+func Unstoppable(s *state.State, p plan.Plan) (warnings []string) {
+	keys := slices.Clone(p.Gone)
+	for _, halt := range p.Halts {
+		if halt.On {
+			keys = append(keys, halt.Instance)
+		}
+	}
+	for _, key := range keys {
+		if r := s.Instances.At(key); s.Nodes.At(r.Node).Down && mayRunOn(s, r) {
+			warnings = append(warnings, fmt.Sprintf("%s may still be running on %s, which is down: it is stopped there once the node is reached", r.Service, s.NodeName(r.Node)))
+		}
+	}
+	return warnings
 }

@@ -135,6 +135,15 @@ func TestWithoutQuorumNothingMoves(t *testing.T) {
 	}
 }
 
+func TestPlanCannotStopWhatIsCutOff(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, modeltest.Service("web", "instances = 3"))
+	s.Down("n3")
+	if got := Unstoppable(s.S, s.Plan(modeltest.Service("other", ""))); len(got) != 1 || !strings.HasPrefix(got[0], "web may still be running on n3") {
+		t.Errorf("%q", got)
+	}
+}
+
 func TestProblemsAreDocumented(t *testing.T) {
 	t.Parallel()
 	find := func(file, pattern string) [][]string {

@@ -136,10 +136,12 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 	leaderless, runs := e.seen.Leader == "", r.Phase == state.Active && !r.IsJob()
 	logs := "isonomia logs " + r.Service
 	switch {
+	case leaderless && seen.Running && !seen.Unhealthy: // whatever State says: nobody updates it
+		return gap{}, false
 	case r.Phase == state.Lost || n.Down:
-		return gap{why: name + " is down" + e.mayRun(r), since: e.seen.Nodes[r.Node].GoneSince, hint: seeMembers}, true
+		return gap{why: name + " is down" + e.caveat(r), since: e.seen.Nodes[r.Node].GoneSince, hint: seeMembers}, true
 	case !observed && e.seen.Nodes[r.Node].Silent && (n.Away == 0 || leaderless):
-		return gap{why: name + " does not answer" + e.mayRun(r), hint: seeMembers}, true
+		return gap{why: name + " does not answer" + e.caveat(r), hint: seeMembers}, true
 	case runs && !observed && leaderless:
 		return gap{why: name + " has not seen it running", hint: logs}, true
 	case runs && observed && (!seen.Running || seen.Unhealthy):
@@ -164,12 +166,16 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 	return g, true
 }
 
-// mayRun qualifies the loss of an instance's node: only a lease, or an orderly shutdown, proves that the instance has ended.
-func (e *examination) mayRun(r state.Instance) string {
-	if e.s.Nodes.At(r.Node).Off || r.Claim == 0 && !r.MayRun || leased(e.s, r) {
-		return ""
+func (e *examination) caveat(r state.Instance) string {
+	if mayRunOn(e.s, r) {
+		return " (it may still be running there)"
 	}
-	return " (it may still be running there)"
+	return ""
+}
+
+// mayRunOn reports whether an instance may outlive the contact with its node. Only a lease or an orderly shutdown ends it.
+func mayRunOn(s *state.State, r state.Instance) bool {
+	return !s.Nodes.At(r.Node).Off && (r.Claim != 0 || r.MayRun) && !r.Job && !state.Leased(s, r)
 }
 
 // unplaced explains the instances that have no node.
@@ -211,5 +217,3 @@ func withReason(what, why string) string {
 	}
 	return what + ": " + why
 }
-
-func leased(_ *state.State, r state.Instance) bool { return r.Exclusive }

@@ -152,6 +152,7 @@ func (n *Server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeC
 	began := time.Now()
 	n.cfg.States.UseKey(n.fsm.State())
 	out, err := n.cfg.Content.Check(ctx)
+	out.Node = n.cfg.Name // State may not have it yet
 	if err == nil {
 		err = n.cfg.Agent.Catalogue.VerifyHeld(ctx)
 	}

@@ -21,12 +21,13 @@ type members struct {
 	id      *mesh.Identity
 	mesh    *mesh.Mesh
 	fsm     *raftfsm.Node
+	known   *knowledge
 	disk    *disk.Watch
 	faultOf func(state.Node, mesh.Member) string
 }
 
 func (n *members) list() api.Members {
-	s := n.fsm.State()
+	s := n.known.State()
 	gossip := n.gossip()
 	voters := map[string]bool{}
 	for _, srv := range n.fsm.Servers() {
@@ -51,7 +52,7 @@ func (n *members) list() api.Members {
 
 // getInfrastructure returns what is known of the members: from themselves, and from the newest model of a system.
 func (n *members) getInfrastructure(r *http.Request) (any, error) {
-	s := n.fsm.State()
+	s := n.known.State()
 	system := systemOf(r.URL.Query().Get("system"))
 	var m *config.Model
 	if in, ok := s.Intent(system, s.Systems.At(system).Intent); ok && len(in.Source.Files) > 0 {
@@ -137,7 +138,7 @@ func (n *members) memberNote(node state.Node, g mesh.Member) string {
 	if node.Removed {
 		return "its exclusive services start elsewhere when its last lease is over"
 	}
-	if node.StateMax < n.fsm.State().Version {
+	if node.StateMax < n.known.State().Version {
 		return "node " + node.Name + " must be upgraded"
 	}
 	switch {
@@ -192,7 +193,7 @@ func fewNodes(s *state.State) string {
 	case up == 1:
 		return "one node: no failover, and decisions are stored on one disk only"
 	case up == 2:
-		return "two nodes: no failover, and decisions are stored on one disk only; while the voter is away nothing can be changed, and exclusive services stop on the other node; if the voter is lost: isonomia recover there"
+		return "two nodes: no failover, and decisions are stored on one disk only; while the voter is away nothing can be changed, and services with a lease stop on the other node; if the voter is lost: isonomia recover there"
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
@@ -38,6 +39,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.confirmPauses(ctx, s, &u.plan)
+	u.plan.Warnings = append(u.plan.Warnings, health.Unstoppable(s, u.plan)...)
 	out := apiPlan(s, u)
 	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {

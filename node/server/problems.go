@@ -79,6 +79,9 @@ func (n *Server) observeCluster(s *state.State) health.Observations {
 		} else if err := n.fsm.Err(); err != nil {
 			o.Fault = err.Error()
 		}
+		if sample, ok := n.cfg.Mesh.Sample(id); ok && sample.HasOffset {
+			o.ClockOffset = max(0, sample.Offset.Abs()-sample.RTT/2) // the least that the measurement proves
+		}
 		if n.cfg.GoneSince != nil {
 			o.GoneSince = n.cfg.GoneSince(id)
 		}

@@ -85,7 +85,7 @@ func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
 	known := &knowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
 	n := &Server{cfg: cfg, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
-		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
+		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, known: known, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
 		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
