@@ -115,10 +115,7 @@ func forMachine(s state.Spec) bool {
 
 // guardAll writes the access control lists of all packages on disk, including those that earlier releases unpacked.
 func (i *instances) guardAll() {
-	seen, err := i.cfg.Journal()
-	if err != nil {
-		seen = i.cfg.Replica.State()
-	}
+	seen := i.cfg.Replica.State()
 	entries, _ := os.ReadDir(i.cfg.Packages)
 	for _, e := range entries {
 		if e.IsDir() && e.Name()[0] != '.' {
