@@ -653,6 +653,9 @@ func (s *sim) started(n *simNode, b simStep) {
 	}
 	for _, on := range r.DependsOn {
 		counted, _ := s.log[r.Claim].Dependency(on) // the one that the claim was accepted for
+		if counted.Phase == state.Lost && s.log[r.Claim].Instances.At(r.Key).ServedIn != 0 {
+			continue // it was serving before its own node went down
+		}
 		if counted.Phase != state.Active && servedBefore(s.log[r.Claim], r, on) {
 			continue
 		}

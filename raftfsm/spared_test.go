@@ -1,11 +1,58 @@
 package raftfsm
 
 import (
+	"fmt"
 	"slices"
+	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
+
+// TestSimulatedOutages cuts off and crashes nodes of settled systems. No operator interferes, so checkSpared judges every stop.
+func TestSimulatedOutages(t *testing.T) { simulateOutages(t, 0, 4) }
+
+func TestSimulatedOutages_Long(t *testing.T) { simulateOutages(t, 4, 24) }
+
+func simulateOutages(t *testing.T, first, end uint64) {
+	t.Helper()
+	for seed := first; seed < end; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s := newSim(t, 4*seed, 3+int(seed%3))
+			s.deploy("first", s.simModel(10+int(seed%7), "", ""))
+			s.await(10 * time.Minute)
+			for range 2 {
+				s.twoOutages()
+				s.await(10 * time.Minute)
+			}
+			s.noNews()
+		})
+	}
+}
+
+// twoOutages has two nodes fail one after the other, and come back in the same order.
+func (s *sim) twoOutages() {
+	pass := func() {
+		for range 20 + s.rng.IntN(300) {
+			s.turn()
+		}
+	}
+	victims := s.rng.Perm(len(s.nodes))[:2]
+	for _, i := range victims {
+		if s.rng.IntN(3) == 0 {
+			s.crash(s.nodes[i])
+		} else {
+			s.cutOff(s.nodes[i])
+		}
+		pass()
+	}
+	for _, i := range victims {
+		s.back(s.nodes[i])
+		pass()
+	}
+}
 
 // checkSpared holds that no repair stops a healthy instance without a lease, unless another can take its place.
 // st is the State from which the node derived its steps.
@@ -16,7 +63,7 @@ func (s *sim) checkSpared(n *simNode, st *state.State, steps []reconcile.Step) {
 			continue
 		}
 		r, ok := s.retiredByRepair(step.Instance, n.seen)
-		if ok && !r.Exclusive && !canBeReplaced(st, r) {
+		if ok && !state.Leased(st, r) && !canBeReplaced(st, r) {
 			s.fatal("a repair ends %s on %s (%s), and no other instance can take its place", r.Service, n.id, r.Key)
 		}
 	}

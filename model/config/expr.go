@@ -48,6 +48,7 @@ type DepScope struct {
 	IDs                 map[string]int
 	Sockets             map[string]string
 	Outputs             map[string]string // of its module: dep.ALIAS.NAME
+	Chosen              bool              // dep.ALIAS stands for this instance; if none is chosen, for the first
 }
 
 // EvalStrings evaluates an expression to a list of strings. Numbers and booleans become strings: "8080", "true".
@@ -237,7 +238,7 @@ func depValue(instances []DepScope, with late) cty.Value {
 			}
 		}
 		all[i] = cty.ObjectVal(m)
-		if i == 0 {
+		if i == 0 || d.Chosen {
 			first = maps.Clone(m)
 		}
 	}

@@ -40,6 +40,8 @@ type Compose struct {
 	Jobs Jobs
 	// Scaled overrides the model's numbers of instances, by service.
 	Scaled map[string]int
+	// JustDown has the ids of down nodes that may be back in a moment. No healthy instance is replaced because of them.
+	JustDown []string
 }
 
 // Manifest is all instances of one generation, with what it reserves.
@@ -73,6 +75,9 @@ type composer struct {
 	where     map[string][]string          // service -> node ids, which services of a group share
 	nodes     []string                     // ids, in name order
 	sick      []string                     // ids of the nodes that take nothing new
+	awaited   []string                     // ids of the nodes that are down and may come back
+	withheld  map[serviceOn]string         // lost instances that get no spare, with the reason
+	users     map[string][]*config.Service // see usersOf
 	index     map[string]int               // by node id: its place in nodes
 	lacking   map[string]map[string]string // by type: nodes that cannot run it, with the reason
 	fits      map[string][]string          // by askedOf: the nodes that may take such a service
@@ -144,6 +149,9 @@ func (c *composer) lookUpNodes() {
 		c.nodes = append(c.nodes, id)
 		if n.TakesNothingNew() != "" {
 			c.sick = append(c.sick, id)
+		}
+		if c.in.State.Version >= 6 && n.Down && !n.Left && !n.Removed && !n.Draining {
+			c.awaited = append(c.awaited, id)
 		}
 	}
 	slices.SortFunc(c.nodes, c.byName)
@@ -233,13 +241,20 @@ func (c *composer) recall() {
 			c.preferred[res.Key()] = res
 		}
 	}
+	var displaced []*state.Instance
 	for r := range c.in.State.SystemRefs(c.in.System) {
+		if r.IsDisplaced() {
+			displaced = append(displaced, r)
+		}
 		if on := (serviceOn{r.Service, r.Node}); !r.IsSaver() {
 			c.existing[on] = append(c.existing[on], r)
 		}
 		if c.in.Prefer == nil && !r.Obsolete {
 			prefer(r.InstanceSpec)
 		}
+	}
+	for _, r := range displaced {
+		c.recallDisplaced(r)
 	}
 	for _, r := range c.in.Prefer {
 		prefer(r)
@@ -292,6 +307,7 @@ func (c *composer) resolve(s *config.Service) {
 	if c.settleJob(s) {
 		return
 	}
+	homes, hasPeers := c.homes(s), c.hasPeers(s)
 	for _, node := range c.where[s.Name] {
 		if c.hopeless() {
 			return
@@ -304,7 +320,7 @@ func (c *composer) resolve(s *config.Service) {
 				r.Requires = append(r.Requires, program.String())
 			}
 		}
-		r.Guest = s.Container
+		r.Guest, r.Home, r.HasPeers = s.Container, homes[node], hasPeers
 		r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
 		r.Exclusive = c.exclusive(s, node)
 		if r.Managed {
@@ -364,7 +380,7 @@ func (c *composer) dependencies(s *config.Service, node string) []state.Instance
 		target := s.DependsOn[alias]
 		nodes := c.preferredNodes(target, node)
 		if !s.UsesAll(alias) && len(nodes) > 1 {
-			nodes = nodes[:1]
+			nodes = []string{c.chosenNode(serviceOn{s.Name, node}, target, nodes)}
 		}
 		for _, n := range nodes {
 			out = append(out, c.instance(target, n))
@@ -438,10 +454,14 @@ func (c *composer) scope(s *config.Service, node string) config.Scope {
 func (c *composer) depScopes(user, target, from string) []config.DepScope {
 	t := c.named[target]
 	var out []config.DepScope
-	for _, id := range c.preferredNodes(target, from) {
+	nodes := c.preferredNodes(target, from)
+	for _, id := range nodes {
 		n := c.in.State.Nodes.At(id)
 		ports, _ := c.portNumbers(t, id)
 		out = append(out, config.DepScope{Host: n.Host, Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
+	}
+	if len(nodes) > 1 {
+		out[slices.Index(nodes, c.chosenNode(serviceOn{user, from}, target, nodes))].Chosen = true
 	}
 	return out
 }

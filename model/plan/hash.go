@@ -18,7 +18,7 @@ var keyRule string
 // release fills the field by default, clear the value that means "as before" here.
 func instanceID(r state.InstanceSpec) string {
 	r.Key, r.After, r.Copies, r.Update, r.Halted, r.OnDemand, r.Requires, r.Guest = "", nil, "", nil, "", nil, nil, ""
-	r.Args = nil
+	r.Args, r.Home, r.HasPeers = nil, "", false
 	b, err := json.Marshal(r) // struct fields in order, map keys sorted: one encoding for one value
 	if err != nil {
 		panic("model: instance spec does not encode: " + err.Error()) // it holds only strings, numbers and maps of them

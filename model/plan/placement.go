@@ -46,6 +46,8 @@ type layout struct {
 func (c *composer) place() {
 	c.where, c.moved = map[string][]string{}, map[string]string{}
 	c.bind()
+	c.bringHome()
+	c.withholdSpares()
 	l := &layout{composer: c, unitOf: map[string]int{}, domains: map[string]int{}, shared: map[*string][]int{}}
 	l.buildProblem()
 	if c.diags.HasErrors() {
@@ -115,6 +117,7 @@ func (l *layout) buildProblem() {
 		l.poseItem(i)
 	}
 	l.poseRules()
+	l.posePorts()
 }
 
 func (l *layout) poseNodes(costAttribute string) {
@@ -198,11 +201,13 @@ func (l *layout) allow(i int) {
 			}
 		}
 	}
+	l.holdPlaces(i)
 	for _, s := range l.in.heaviest(u.services) { // prefer the node of the state: it needs no restore
 		if k, member := l.index[l.in.home(s)]; member && !slices.Contains(it.Previous, k) {
 			it.Previous = append(it.Previous, k)
 		}
 	}
+	l.preferRunning(i)
 }
 
 // numbers returns the indexes of nodes in l.nodes. Services with the same candidates share one list.
@@ -323,6 +328,7 @@ func (l *layout) assignUnits(units []int) {
 		for _, k := range l.solver.Where(i) {
 			ids = append(ids, l.nodes[k])
 		}
+		ids = l.withUnreplaced(i, ids)
 		for _, s := range l.units[i].services {
 			l.where[s.Name] = ids
 		}
@@ -463,6 +469,12 @@ func (l *layout) refusalOf(i int, id string) string {
 			return why
 		}
 	}
+	return l.separation(i, id)
+}
+
+// separation names a service that is not on a node although unit i needs it there; "" if there is none.
+func (l *layout) separation(i int, id string) string {
+	u := l.units[i]
 	if g := l.bound[u.services[0].Name]; g != nil && !g.single {
 		for _, use := range g.uses {
 			if use.service == u.services[0] && !slices.Contains(l.where[use.target.Name], id) {
@@ -483,6 +495,14 @@ func (c *composer) refusal(s *config.Service, id string) string {
 		return "it is down"
 	case n.Draining:
 		return "it is drained"
+	}
+	return cmp.Or(c.mismatch(s, id), c.portConflict(s, id))
+}
+
+// mismatch returns why a node does not suit a service even while it is up; "" if it does.
+func (c *composer) mismatch(s *config.Service, id string) string {
+	n := c.in.State.Nodes.At(id)
+	switch {
 	case n.TakesNothingNew() != "" && !c.in.isThere(s, id):
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
@@ -603,6 +623,9 @@ func (c *composer) askedOf(s *config.Service) string {
 	}
 	if c.in.Model.Distribution.Sticky != config.StickyNone {
 		fmt.Fprintf(&b, " sticky %t %q", s.State != nil && s.State.Managed, c.previous[s.Name])
+	}
+	if len(c.portsToPlace(s)) > 0 {
+		b.WriteString(" ports of " + s.Name)
 	}
 	present := c.sick
 	if asked, some := asks(s); some {

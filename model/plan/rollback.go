@@ -15,7 +15,18 @@ func Adaptation(s *state.State, in state.Intent) (Plan, config.Diagnostics) {
 
 // AdaptationBy is Adaptation with another way to parse the intent's source.
 func AdaptationBy(parse config.Parser, s *state.State, in state.Intent) (Plan, config.Diagnostics) {
-	m, diags := ComposeIntent(parse, s, in)
+	return Repair(parse, s, in, nil)
+}
+
+// Repair is AdaptationBy for a leader, which knows what nodes have only just gone down: see Compose.JustDown.
+func Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (Plan, config.Diagnostics) {
+	model, diags := StoredModel(parse, s, in)
+	if diags.HasErrors() {
+		return Plan{}, diags
+	}
+	again := composeParsed(s, in, model)
+	again.JustDown = justDown
+	m, diags := again.Run()
 	if diags.HasErrors() {
 		return Plan{}, diags
 	}

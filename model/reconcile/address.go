@@ -24,7 +24,7 @@ type Address struct {
 func Addresses(s *state.State, self string, ports map[string]int, ill map[string]string, well map[string]time.Time, now time.Time) []Address {
 	last := func(r *state.Instance) bool {
 		since, seen := well[r.Key]
-		return ill[r.Key] != "" || r.Trial && (!seen || now.Before(callersAfter(*r, since)))
+		return ill[r.Key] != "" || meetsPeers(*r) || r.Trial && (!seen || now.Before(callersAfter(*r, since)))
 	}
 	all, asked := len(ports) == 0, slices.Collect(maps.Values(ports))
 	held := map[int][]*state.Instance{}
@@ -50,7 +50,7 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 		a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(*at[0], port)}
 		a.Path = at[0].Spec.Sockets[a.Name]
 		for _, r := range at {
-			if r.Phase == state.Active || r.Phase == state.Lost || wakes(*r) { // the process of a lost instance may still run
+			if r.Phase == state.Active || r.Phase == state.Lost || r.ServedIn != 0 || wakes(*r) || meetsPeers(*r) { // the process of a lost instance may still run
 				a.Instances = append(a.Instances, r.Key)
 			}
 		}
@@ -64,6 +64,9 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 func wakes(r state.Instance) bool {
 	return (r.Phase == state.Starting || r.Phase == state.Sleeping) && r.Slept && r.Spec.Health == nil
 }
+
+// meetsPeers reports whether an instance gets connections before it is healthy, because it may need its peers for that.
+func meetsPeers(r state.Instance) bool { return r.HasPeers && r.Phase == state.Starting }
 
 // callersAfter returns when an instance on trial starts to get connections: after half of its trial. Most bad versions
 // have crashed by then, without losing a request. The second half reveals faults that only show under load.
@@ -85,7 +88,7 @@ func rank(r *state.Instance, last func(*state.Instance) bool) int {
 func keepsAddress(s *state.State, r state.Instance) bool {
 	switch {
 	case r.Obsolete || r.Halted != "":
-		return r.Phase.Alive()
+		return r.Phase.Alive() || r.IsDisplaced()
 	case r.Phase == state.Failed: // a rollback will bring its predecessor back
 		in, ok := s.Intent(r.System, s.Systems.At(r.System).Intent)
 		return ok && in.Outcome == state.Running

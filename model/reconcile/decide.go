@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -107,7 +106,7 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 	}
 	if cmds := d.liveness(); len(cmds) > 0 {
 		m.Flaps = d.next.Flaps
-		return cmds, m, time.Time{} // compose only after these commands are applied
+		return append(d.homecomings(cmds), cmds...), m, time.Time{} // all else waits until these commands are applied
 	}
 	if s.Cluster.ID != "" && UpgradeDue(s) {
 		return []state.Command{state.Upgrade{Version: state.StateVersion}}, d.next, time.Time{}
@@ -437,7 +436,8 @@ func (d *decision) justComposed(sys state.System) bool {
 // adapt composes the newest intent again if the nodes have changed since it was last composed. Instances move from down
 // or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
-	print := d.nodesPrint(sys)
+	justDown := d.justDown()
+	print := d.nodesPrint(sys) + strings.Join(justDown, " ")
 	if d.old.Composed[sys.Name] == print {
 		return false
 	}
@@ -445,7 +445,7 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	if d.justComposed(sys) {
 		return false
 	}
-	p, diags := plan.AdaptationBy(d.v.parser(), d.s, in)
+	p, diags := plan.Repair(d.v.parser(), d.s, in, justDown)
 	if diags.HasErrors() {
 		d.stuckRunning(sys, in, "composing for the nodes that are left: "+diags.Error())
 		return false
@@ -453,8 +453,7 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	if p.Empty() {
 		return false
 	}
-	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // the intent has its source and packages already
-		By: "isonomia", Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
+	d.proposeAdaptation(in, p)
 	return true
 }
 

@@ -69,7 +69,7 @@ func NextOffline(s *state.State, self string, own Own, now time.Time) (steps []S
 	for _, r := range s.Instances.Prefix(self + "/") {
 		switch {
 		case r.Phase == state.Active && own.Processes[r.Key].Running:
-			if _, ill := own.Unwell[r.Key]; ill && !own.Busy[r.Key] && o.mayStart(r) {
+			if _, ill := own.Unwell[r.Key]; ill && !own.Busy[r.Key] && o.mayStart(r) && !state.NeedsOtherNodes(s, r) {
 				o.unwell(r)
 			}
 		case r.OnDemand != nil && own.Processes[r.Key].Done && !o.called(r): // it has gone to sleep by itself

@@ -12,6 +12,12 @@ func (t *tx) setInstance(r Instance) {
 	if r.Run.Open() && (r.Phase == Lost || r.Phase == Failed) { // the run's progress is unknown, so it is not repeated
 		r.Run.Ended, r.Run.Reason = Failed, r.Reason
 	}
+	if r.Phase != Lost && r.Phase != Planned && r.Phase != Prepared && r.Phase != Starting {
+		r.ServedIn = 0
+	}
+	if t.keepServing(r) {
+		return
+	}
 	if r.Obsolete && r.Exclusive && r.MayRun && r.Phase.Gone() && r.Phase != Lost {
 		r.Phase, r.Reason, r.Claim, r.Epoch, r.MayRun = Stopping, "it may still run since its node was down", t.index, t.s.Nodes.At(r.Node).Epoch, false
 	}
@@ -38,6 +44,9 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 	r, exists := s.Instances.Get(spec.Key)
 	if exists { // still here from an earlier generation: it is wanted again
 		unindexDependents(s, r.InstanceSpec)
+		if r.IsDisplaced() { // it is the successor of its spare
+			r.First, r.MayRun = g.Number, r.MayRun || r.Claim != 0
+		}
 		r.InstanceSpec, r.Obsolete = spec, false // the order is not in the key and may be another
 		r = sleepsFirst(s, r, g)
 		if r.Phase.Gone() && r.Phase != Prepared {

@@ -172,6 +172,7 @@ func (t *tx) lose(node, why string) {
 		if r.Job && !r.Obsolete {
 			t.loseJob(r, why)
 		} else if r.Phase != Failed {
+			r.ServedIn = servedIn(t.s, r)
 			if r.Phase == Sleeping { // nothing of it runs
 				r.Claim, r.Epoch = 0, 0
 			}
@@ -197,7 +198,7 @@ func downIn(s *State, id string, epoch uint64) (n Node, refused Result) {
 }
 
 // markUp plans the node's instances again. If the process of one is still running, the start step adopts it. Obsolete
-// instances were kept because they may be running: the node stops them and reports that.
+// instances were kept because they may be running: they serve until they are replaced, or the node stops them at once.
 func (t *tx) markUp(c MarkUp) Result {
 	n, refused := downIn(t.s, c.ID, c.Epoch)
 	switch {
@@ -211,6 +212,7 @@ func (t *tx) markUp(c MarkUp) Result {
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	for _, r := range nodeInstances(t.s, n.ID) {
 		switch {
+		case t.keepServing(r):
 		case r.Phase == Lost && r.Obsolete:
 			r.Phase, r.Reason, r.Claim, r.Epoch = Stopping, "node "+n.Name+" is back", t.index, n.Epoch
 			t.setInstance(r)

@@ -104,7 +104,7 @@ func dependenciesActive(s *State, r Instance) string {
 		if !ok {
 			return "a dependency is gone"
 		}
-		if d.Phase != Active && !(r.Phase == Sleeping && servedInPlace(s, on)) {
+		if d.Phase != Active && !(r.Phase == Sleeping && servedInPlace(s, on)) && !doesWithout(s, r, d) {
 			return fmt.Sprintf("%s on %s is %s", d.Service, s.NodeName(d.Node), d.Phase)
 		}
 	}
@@ -117,12 +117,17 @@ func afterActive(s *State, r Instance) string {
 			return why
 		}
 		for _, o := range s.ServiceInstances(r.System, service) {
-			if !o.Job && !o.Obsolete && !o.Answers() && o.Halted == "" {
+			if goesFirst(s, r, o) {
 				return fmt.Sprintf("%s is %s", o.Service, o.Phase)
 			}
 		}
 	}
 	return ""
+}
+
+// goesFirst reports whether r has to wait for o, an instance of a service that it activates after.
+func goesFirst(s *State, r, o Instance) bool {
+	return !o.Job && !o.Obsolete && !o.Answers() && o.Halted == "" && !isDispensable(s, o) && !doesWithout(s, r, o)
 }
 
 // placeFree holds when no other instance of the same service, node and container is alive.
@@ -185,12 +190,15 @@ func (s *State) NodeName(id string) string {
 }
 
 // CanSettle returns "" if the newest generation of a system is complete, else what it waits for. Every instance must be
-// active, and no obsolete instance may be alive on a node that is up.
+// active or dispensable, and no obsolete instance may be alive on a node that is up.
 func CanSettle(s *State, system string) string {
 	for k := range s.Unsettled.Prefix(system + "/") {
 		r := s.Instances.At(instanceOfServiceKey(k))
 		if sys := s.Systems.At(system); r.cycles() && r.OnDemand != nil || r.Job && !r.Obsolete && r.Phase == Failed && sys.Settled == sys.Intent {
 			continue // the failure of a manual run was reported to its operator
+		}
+		if isDispensable(s, r) {
+			continue
 		}
 		if !r.Obsolete && r.Halted != "" {
 			return fmt.Sprintf("%s on %s is being stopped", r.Service, s.NodeName(r.Node))

@@ -284,6 +284,10 @@ type InstanceSpec struct {
 	Guest string `cbor:"18,keyasint,omitempty" json:",omitempty"`
 	// Args are extra arguments for the manual run of a job that created the instance. They are not in the key. Since Version 3.
 	Args []string `cbor:"19,keyasint,omitempty" json:",omitempty"`
+	// Home is the id of the node for which the instance was started as a spare. It is not in the key. Since Version 6.
+	Home string `cbor:"46,keyasint,omitempty" json:",omitempty"`
+	// HasPeers says that services which it connects to also connect to it. It is not in the key. Since Version 6.
+	HasPeers bool `cbor:"47,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,
@@ -411,6 +415,9 @@ type Instance struct {
 	Passed time.Time `cbor:"38,keyasint,omitzero"`
 	// Run is the manual run that created this instance of a job; zero for other instances. Since Version 3.
 	Run Run `cbor:"39,keyasint,omitzero" json:",omitzero"`
+	// ServedIn is the generation in which its node went down while it was serving; 0 once it is active again or has
+	// ended. Since Version 6.
+	ServedIn uint64 `cbor:"45,keyasint,omitempty" json:",omitempty"`
 }
 
 // Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".

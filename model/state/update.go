@@ -242,10 +242,13 @@ func yields(s *State, r Instance) bool {
 		}
 		system, service, node, container, place := SplitPlace(on)
 		if !place {
+			if d, ok := s.Instances.Get(on); s.Version >= 6 && (!ok || d.Phase == Lost) {
+				continue // it does not wait for r
+			}
 			return true
 		}
 		for _, o := range s.ServiceInstances(system, service) {
-			if o.Obsolete && o.Node == node && o.Container == container && (o.Exclusive || o.Managed) {
+			if o.Obsolete && o.Node == node && o.Container == container && (o.Exclusive || o.Managed) && (s.Version < 6 || o.Phase != Lost) {
 				return true
 			}
 		}

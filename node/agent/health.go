@@ -52,6 +52,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 	var probes sync.WaitGroup
 	slots := make(chan struct{}, maxProbes)
 	active := map[string]bool{}
+	ill, _ := i.own.conditions()
 	for r := range i.active(s) {
 		if r.Spec.Health == nil {
 			continue
@@ -65,6 +66,9 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 			continue
 		}
 		active[r.Key] = true
+		if ill[r.Key] != "" && state.MissesOthers(s, r) {
+			i.own.excuse(r.Key, now)
+		}
 		if now.Sub(asked[r.Key]) < r.Spec.Health.Interval && !r.Trial || !i.own.runs(r.Key) {
 			continue
 		}
@@ -132,6 +136,16 @@ func (o *own) setHealth(inst string, err error, began time.Time) (before string,
 	now.why, now.probes = err.Error(), now.probes+1
 	o.ill[inst] = now
 	return before, ill
+}
+
+// excuse starts the time until an unhealthy instance is restarted anew.
+func (o *own) excuse(inst string, now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if was, ill := o.ill[inst]; ill && was.why != silence {
+		was.since = now
+		o.ill[inst] = was
+	}
 }
 
 // silence is the reason shown for an instance that has stopped sending WATCHDOG=1.

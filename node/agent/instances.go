@@ -192,6 +192,9 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if err != nil {
 		return err
 	}
+	if r.ServedIn != 0 && m.underKeeper && i.own.runs(r.Key) {
+		return nil // it has served through its node's downtime, and may be unhealthy only because others are missing
+	}
 	in := i.of(s, r.InstanceSpec, r.Claim)
 	if r.IsJob() { // a run that was begun is waited for, and never begun again
 		switch last, runs := i.own.lastAttempt(r.Key); {

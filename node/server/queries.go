@@ -39,7 +39,7 @@ func (n *Server) status(s *state.State, system string, seen map[string]agent.Obs
 	if l := n.fsm.Leader(); l != "" {
 		out.Leader = s.NodeName(l)
 	}
-	instances := s.SystemInstances(system)
+	instances := view.Listed(s, system)
 	out.Others = slices.DeleteFunc(view.Systems(s), func(name string) bool { return name == system })
 	if len(instances) == 0 {
 		out.Systems = out.Others
@@ -152,7 +152,7 @@ const maxWatchRest = 2 * time.Second
 
 func (n *Server) watchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)
-	ev := api.WatchEvent{Status: n.status(s, system, n.observeAll(ctx, s, s.SystemInstances(system)), true), Outcome: string(in.Outcome), Why: view.Hinted(s, system, in.Reason),
+	ev := api.WatchEvent{Status: n.status(s, system, n.observeAll(ctx, s, view.Listed(s, system)), true), Outcome: string(in.Outcome), Why: view.Hinted(s, system, in.Reason),
 		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number)}
 	if !ok && s.Systems.At(system).Intent < number {
 		ev.Outcome = string(state.Running) // this node has not seen it yet

@@ -1,0 +1,65 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/placement"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// In a deployment, two services with one fixed port on one node are an error that the operator mends. In an adaptation
+// that error would hold up the repair of all other services, so placement avoids such nodes.
+
+// portsToPlace returns the fixed port numbers of a service that placement must respect.
+func (c *composer) portsToPlace(s *config.Service) (numbers []int) {
+	if c.in.State.Version < 6 || !c.in.Adapt && len(c.awaited) == 0 {
+		return nil
+	}
+	for _, p := range s.Ports {
+		if p.Assign == state.PortFixed && (c.in.Adapt || c.isLost(s)) {
+			numbers = append(numbers, p.Number)
+		}
+	}
+	return numbers
+}
+
+// isLost reports whether a service has an instance on a node that is down.
+func (c *composer) isLost(s *config.Service) bool {
+	for _, id := range c.awaited {
+		if c.current(s.Name, id) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// portConflict names another service that holds one of the service's fixed ports on a node that would be new for it; "" = none.
+func (c *composer) portConflict(s *config.Service, id string) string {
+	if slices.Contains(c.previous[s.Name], id) {
+		return ""
+	}
+	for _, n := range c.portsToPlace(s) {
+		for _, r := range c.in.State.NumberHolders("ports", n, id) {
+			if r.System != c.in.System || r.Service != s.Name {
+				return fmt.Sprintf("its port %d is taken by %s", n, holder(r))
+			}
+		}
+	}
+	return ""
+}
+
+// posePorts keeps units with the same fixed port apart, for they may look for a node at the same time.
+func (l *layout) posePorts() {
+	units := map[int][]int{} // by port
+	for _, s := range l.services {
+		i := l.unitOf[s.Name]
+		for _, n := range l.portsToPlace(s) {
+			for _, j := range units[n] {
+				l.problem.Apart = append(l.problem.Apart, placement.Apart{A: i, B: j})
+			}
+			units[n] = append(units[n], i)
+		}
+	}
+}

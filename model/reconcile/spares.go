@@ -1,0 +1,66 @@
+package reconcile
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// BlipPatience is how long a node must have been down before healthy instances are replaced to give them the new
+// address of a dependency.
+const BlipPatience = 10 * time.Second
+
+// justDown returns the nodes that have been down for less than BlipPatience, or are heard again.
+func (d *decision) justDown() (ids []string) {
+	for id, n := range d.s.Nodes.All() {
+		if !n.Down || n.Off || n.Left || n.Removed || d.s.Version < 6 {
+			continue
+		}
+		silent, watched := d.v.Silent[id]
+		ago, known := d.v.goneFor(n)
+		if !known {
+			ago = max(silent-DownAfter, 0)
+		}
+		if ago < BlipPatience {
+			d.wakeAt(d.now.Add(BlipPatience - ago))
+		}
+		if ago < BlipPatience || watched && !d.next.Flaps[id].Heard.IsZero() {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// homecomings returns the adaptations for the nodes that cmds mark up. They go into the log first: a node that is up
+// ends the instances that are not wanted.
+func (d *decision) homecomings(cmds []state.Command) []state.Command {
+	var back []string
+	systems := map[string]bool{}
+	for _, cmd := range cmds {
+		up, ok := cmd.(state.MarkUp)
+		if !ok {
+			continue
+		}
+		back = append(back, up.ID)
+		for _, r := range d.s.Instances.Refs(up.ID + "/") {
+			if r.IsDisplaced() {
+				systems[r.System] = true
+			}
+		}
+	}
+	then := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Down, n.Fenced, n.Off = false, false, false; return n }, back...)
+	for _, name := range state.SortedKeys(systems) {
+		in, _ := d.s.Intent(name, d.s.Systems.At(name).Intent)
+		if p, diags := plan.Repair(d.v.parser(), then, in, d.justDown()); !diags.HasErrors() && !p.Empty() {
+			d.proposeAdaptation(in, p)
+		}
+	}
+	return d.cmds
+}
+
+func (d *decision) proposeAdaptation(in state.Intent, p plan.Plan) {
+	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // the intent has its source and packages already
+		By: "isonomia", Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
+}
