@@ -228,7 +228,7 @@ func (t *turn) inst(r state.Instance) {
 		}
 	case state.Starting:
 		switch {
-		case t.stop(r) || !t.mayRun(r):
+		case t.stop(r) || !t.mayRun(r) || t.blockedByLeftover(r):
 		case r.IsJob(): // a job may not be idempotent
 			t.triesUpTo(1, r, StepStart)
 		default:
