@@ -66,6 +66,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/compat":          {nil, nil},
 	"internal/memo":            {nil, nil},
 	"internal/textfile":        {nil, []string{"golang.org/x/text"}},
+	"internal/splice":          {nil, []string{"golang.org/x/sys"}},
 	"internal/wait":            {nil, nil},
 	"internal/unixnet":         {nil, []string{"golang.org/x/sys"}},
 	"internal/priority":        {nil, []string{"golang.org/x/sys"}},
@@ -81,6 +82,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/acceptor":        {nil, nil},
 	"activate/process":         {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
 
+	"node/internal/tunnel":       {nil, nil},
 	"model/config/internal/eval": {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.
@@ -111,7 +113,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/facts":         {[]string{"model/rights", "activate/confine", "activate/dysnomia", "model/state", "model/types", "node/agent", "node/disk"}, []string{"golang.org/x/sys"}},
 	"node/journal":       {[]string{"model/state", "raftfsm/codec"}, nil},
 	"node/peer":          {[]string{"mesh", "node/api"}, nil},
-	"node/relay":         {[]string{"model/state", "activate", "node/api"}, nil},
+	"node/relay":         {[]string{"model/state", "model/reconcile", "activate", "activate/address", "node/api", "node/internal/tunnel"}, nil},
 	"node/build":         {[]string{"model/state", "snapshotstore", "node/api", "node/disk", "node/peer"}, []string{"golang.org/x/sys"}},
 	"node/content":       {[]string{"model/migration", "model/state", "model/types", "raftfsm", "snapshotstore", "node/api", "node/peer"}, nil},
 	"node/view":          {[]string{"activate/address", "activate/keeper", "model/plan", "model/reconcile", "model/state", "node/agent", "node/api"}, nil},

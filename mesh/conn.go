@@ -103,6 +103,9 @@ func (c *Conn) Close() error {
 	return nil
 }
 
+// Reset ends both directions so that the peer reads ErrReset. Data written before may be lost.
+func (c *Conn) Reset() { c.abort(streamClosed) }
+
 // abort ends both directions and tells the peer why.
 func (c *Conn) abort(code quic.StreamErrorCode) {
 	c.mu.Lock()

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/splice"
 )
 
 const (
@@ -116,6 +118,7 @@ func (a *address) close() {
 
 // take holds a connection until an instance can accept it, which may be at once. It blocks while too many connections are held.
 func (a *address) take(d *door, c stream) {
+	splice.Guard(c)
 	taken := 0
 	for _, slots := range []chan struct{}{a.t.slots, a.slots} {
 		select {
@@ -125,7 +128,7 @@ func (a *address) take(d *door, c stream) {
 			if taken > 0 {
 				<-a.t.slots
 			}
-			reset(c)
+			splice.Reset(c)
 			return
 		}
 	}
@@ -274,7 +277,7 @@ func (a *address) leave() {
 
 // refuse resets a connection that got no instance.
 func (a *address) refuse(c held) {
-	reset(c.stream)
+	splice.Reset(c.stream)
 	<-a.slots
 	<-a.t.slots
 }

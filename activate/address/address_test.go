@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/splice"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -447,7 +448,7 @@ func TestEndsAndResetsAreRelayed(t *testing.T) {
 		t.Fatalf("a reset became %v", err)
 	}
 	gone.ask("who")
-	reset(gone.TCPConn)
+	splice.Reset(gone.TCPConn)
 	b.await("no connection left", func() string {
 		if s := b.List()[0]; s.Relayed > 0 {
 			return fmt.Sprintf("%+v", s)

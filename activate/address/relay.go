@@ -2,13 +2,10 @@ package address
 
 import (
 	"context"
-	"io"
 	"net"
-	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/isonomia-mesh/isonomia/internal/splice"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -36,7 +33,9 @@ func (a *address) relay(c held, to Target) {
 	<-a.slots
 	a.relayed++
 	a.mu.Unlock()
-	if carried := join(a.t.ctx, c.stream, near.(stream)); a.door.path != "" || !a.t.traffic.byKernel() {
+	carried := Traffic{Connections: 1}
+	carried.Sent, carried.Received = splice.Join(a.t.ctx, c.stream, near)
+	if a.door.path != "" || !a.t.traffic.byKernel() {
 		a.t.traffic.add(a.door.at.Port(), carried)
 	}
 	<-a.t.slots
@@ -57,51 +56,4 @@ func (a *address) dial(ctx context.Context, c held, port int) (net.Conn, error) 
 	}
 	dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
 	return dialer.DialContext(ctx, "tcp", a.behind(port).String())
-}
-
-// join copies in both directions until both have ended. It forwards a close as a close and a reset as a reset. a is the client.
-func join(ctx context.Context, a, b stream) Traffic {
-	carried := Traffic{Connections: 1}
-	defer context.AfterFunc(ctx, func() { reset(a); reset(b) })()
-	var back sync.WaitGroup
-	back.Go(func() { carried.Sent = pass(a, b) })
-	carried.Received = pass(b, a)
-	back.Wait()
-	_ = a.Close()
-	_ = b.Close()
-	return carried
-}
-
-// pass copies with splice until from has ended, and returns the number of bytes.
-func pass(to, from stream) uint64 {
-	n, err := io.Copy(to, from)
-	if err == nil {
-		_ = to.CloseWrite()
-		return uint64(n)
-	}
-	for range 100 { // deliver the data that came before the reset, as a direct connection would
-		if unsent(to) == 0 {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	reset(to)
-	reset(from)
-	return uint64(n)
-}
-
-// unsent returns how many bytes the peer has not acknowledged yet; 0 for a dead connection.
-func unsent(c stream) (n int) {
-	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
-	}
-	return n
-}
-
-// reset closes a connection so that the other side sees an error: an orderly end would look like an empty answer.
-func reset(c stream) {
-	if tcp, ok := c.(*net.TCPConn); ok { // a Unix socket has no reset
-		_ = tcp.SetLinger(0)
-	}
-	_ = c.Close()
 }

@@ -27,13 +27,13 @@ type addresses struct {
 	mu    sync.Mutex // guards what follows; held while the keeper is asked, so that an older wish never replaces a newer one
 	boot  string     // boot id of the keeper that set describes
 	set   map[int]keeper.Address
-	taken map[int]string      // by port: the last logged reason why it could not be bound
-	relay map[int]int         // by shared port: the port on which this agent's relay listens behind it
-	away  map[string]struct{} // instances that take no new connections, whatever State says: they are being stopped
+	taken map[int]string         // by port: the last logged reason why it could not be bound
+	relay map[int]keeper.Address // by shared port: the address with this agent's relay as its target
+	away  map[string]struct{}    // instances that take no new connections, whatever State says: they are being stopped
 }
 
 func newAddresses(cfg Config, o *own) *addresses {
-	return &addresses{node: cfg.Node, keeper: cfg.Keeper, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]int{}, away: map[string]struct{}{}}
+	return &addresses{node: cfg.Node, keeper: cfg.Keeper, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]keeper.Address{}, away: map[string]struct{}{}}
 }
 
 // arrange makes the keeper route addresses to instances, according to State and their health. It covers the given ports, or all ports if
@@ -41,9 +41,6 @@ func newAddresses(cfg Config, o *own) *addresses {
 func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[string]int) (again bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.set == nil && !hasFloating(s, a.node) {
-		return false
-	}
 	if err := a.recall(ctx); err != nil {
 		return !errors.Is(err, keeper.ErrUnknownOp)
 	}
@@ -51,6 +48,14 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 	ill, well := a.own.conditions()
 	for _, w := range reconcile.Addresses(s, a.node, ports, ill, well, time.Now()) {
 		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Path: w.Path, Targets: a.targets(w)}
+	}
+	for port, relayed := range a.relay {
+		if w, ok := wanted[port]; ok {
+			w.Targets = append(w.Targets, relayed.Targets...)
+			wanted[port] = w
+		} else if len(ports) == 0 || slices.Contains(slices.Collect(maps.Values(ports)), port) {
+			wanted[port] = relayed
+		}
 	}
 	present := maps.Keys(a.set)
 	if len(ports) > 0 {
@@ -62,7 +67,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 			continue
 		}
 		w, ok := wanted[port]
-		if !ok && goneElsewhere(s, a.node, port) { // its callers go to the relay, or wait for it
+		if !ok && goneElsewhere(s, a.node, port) { // its callers wait for the relay
 			w, ok = keeper.Address{Host: have.Host, Port: port}, true
 			wanted[port] = w
 		}
@@ -76,9 +81,6 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 		delete(a.set, port)
 	}
 	for port, w := range wanted {
-		if to, ok := a.relay[port]; ok {
-			w.Targets = append(w.Targets, keeper.Target{ID: keeper.ProcessTarget(os.Getpid()), Port: to})
-		}
 		if have, ok := a.set[port]; ok && slices.Equal(have.Targets, w.Targets) {
 			continue
 		}
@@ -103,50 +105,64 @@ func (a *addresses) arrangeOf(ctx context.Context, s *state.State, r state.Insta
 	}
 }
 
-// goneElsewhere reports whether a number is that of a shared port whose service has instances, and none on the node that may bind it.
+// goneElsewhere reports whether a number is that of a shared port whose service is expected to have instances, and none on the node that may bind it.
 func goneElsewhere(s *state.State, node string, port int) bool {
 	for _, r := range s.NumberHolders("ports", port, node) {
 		if r.Scope != state.PortShared {
 			continue
 		}
-		there := false
 		for _, inst := range s.ServiceInstances(r.System, r.Service) {
 			if inst.Node == node && !inst.Spec.Floating {
 				return false
 			}
-			there = there || !inst.Obsolete
 		}
-		return there
+		return reconcile.Expected(s, r)
 	}
 	return false
 }
 
-// LeadShared routes a shared port to the local port to, and reports whether the keeper holds the shared port. A to of 0 ends the routing.
+// LeadShared is RouteShared on this node's host.
 func (a *Agent) LeadShared(ctx context.Context, number, to int) (held bool) {
-	defer a.wake()
-	return a.addresses.lead(ctx, number, to)
+	return a.RouteShared(ctx, a.cfg.Replica.State().ListenHost(a.cfg.Node), number, to)
 }
 
-func (a *addresses) lead(ctx context.Context, number, to int) (held bool) {
+// RouteShared has the keeper hold a shared port, with the local port to as its last target, and reports whether it does. A to of 0
+// removes that target.
+func (a *Agent) RouteShared(ctx context.Context, host string, number, to int) (held bool) {
+	defer a.wake()
+	return a.addresses.route(ctx, host, number, to) == nil && to != 0
+}
+
+func (a *addresses) route(ctx context.Context, host string, number, to int) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.relay, number)
-	if to == 0 || a.recall(ctx) != nil {
-		return false
+	if err := a.recall(ctx); err != nil {
+		return err
 	}
-	if _, held = a.set[number]; held {
-		a.relay[number] = to
+	have, ok := a.set[number]
+	if to == 0 && have.Host != host {
+		return nil
 	}
-	return held
-}
-
-func hasFloating(s *state.State, node string) bool {
-	for _, r := range s.Instances.Refs(node + "/") {
-		if r.Spec.Floating {
-			return true
+	if ok && have.Host != host {
+		if err := a.keeper.DropAddress(ctx, have.Host, number); err != nil {
+			return err
 		}
+		delete(a.set, number)
 	}
-	return false
+	relay := keeper.Target{ID: keeper.ProcessTarget(os.Getpid()), Port: to}
+	w := keeper.Address{Host: host, Port: number, Targets: slices.Clone(a.set[number].Targets)}
+	w.Targets = slices.DeleteFunc(w.Targets, func(t keeper.Target) bool { return t.ID == relay.ID })
+	if to != 0 {
+		w.Targets = append(w.Targets, relay)
+	}
+	if err := a.keeper.SetAddress(ctx, w); err != nil {
+		return err
+	}
+	if a.set[number] = w; to != 0 {
+		a.relay[number] = keeper.Address{Host: host, Port: number, Targets: []keeper.Target{relay}}
+	}
+	return nil
 }
 
 // recall reloads the addresses from the keeper if the keeper has restarted. a.mu is held.

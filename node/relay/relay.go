@@ -1,16 +1,17 @@
 // Package relay serves the shared ports of services that run on other nodes.
 //
 // A shared port accepts connections on every node. On a node with an instance, the instance has the port. On every
-// other node the agent listens, and relays each connection through the mesh to a node with an active instance. State
-// alone determines which nodes listen.
+// other node the agent listens behind the keeper's address, and relays each connection through the mesh to a node with
+// an instance. State alone determines which nodes listen.
 package relay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -18,17 +19,21 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
+	"github.com/isonomia-mesh/isonomia/internal/splice"
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/tunnel"
 )
 
 const (
-	maxConnections = 4096 // at a time, on each side
+	maxConnections = 8192 // at a time, of clients and of other nodes together
 	firstRetry     = time.Second
 	lastRetry      = time.Minute
-	limitEvents    = time.Minute // at most one event about refused connections in this time
+	limitEvents    = time.Minute     // at most one event about refused connections in this time
+	lastArrivals   = 5 * time.Second // for handshakes that began before the keeper routed a port elsewhere
 	dialPatience   = 5 * time.Second
 )
 
@@ -43,8 +48,12 @@ type Config struct {
 	Node    string // this node's id
 	Replica Replica
 	Dial    func(ctx context.Context, node string) (net.Conn, error) // opens a stream to another node's relay
-	// Lead routes a shared port to the local port to, and reports whether the keeper holds the shared port. A to of 0
-	// ends the routing.
+	// Known returns the State to go by, which after a restart without a quorum is newer than Replica's. Optional.
+	Known func() *state.State
+	// Route has the keeper hold a shared port and route it to the local port to, and reports whether it does. A to of 0
+	// ends the routing. Optional: without it the relay binds the shared port itself.
+	Route func(ctx context.Context, host string, number, to int) (held bool)
+	// Lead is Route without a host. It is used if Route is nil.
 	Lead func(ctx context.Context, number, to int) (held bool)
 	Emit func(api.Event)
 	Log  *slog.Logger
@@ -60,16 +69,13 @@ type Relay struct {
 	index    uint64           // of the State that ports matches
 	arranged chan struct{}    // closed and replaced whenever index is set
 
-	limit int64 // of connections at a time
-	conns sync.WaitGroup
-	stats stats
-}
-
-// stats counts connections: in are those that this node took from clients, out those that it led to its own instances.
-type stats struct {
-	in, out, open, refused, failed atomic.Int64
-	next                           atomic.Int64 // which of several instances is tried first
-	reported                       atomic.Int64 // when refused connections were last an event, Unix seconds
+	slots     slots
+	reported  atomic.Int64 // when refused connections were last an event, Unix seconds
+	budget    tunnel.Budget
+	latencies latencies
+	sessions  sync.Map // *session by the id of its tunnel
+	exclusive sync.Map // for each connection to an exclusive instance: *state.InstanceSpec to the func that resets it
+	conns     sync.WaitGroup
 }
 
 // port is one shared port that this node answers for another.
@@ -86,7 +92,15 @@ type port struct {
 
 // New returns a Relay that answers nothing before Run.
 func New(cfg Config) *Relay {
-	return &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), limit: maxConnections}
+	if cfg.Known == nil {
+		cfg.Known = func() *state.State { return cfg.Replica.State() }
+	}
+	if cfg.Route == nil {
+		cfg.Route = func(ctx context.Context, _ string, number, to int) bool {
+			return cfg.Lead != nil && cfg.Lead(ctx, number, to)
+		}
+	}
+	return &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), slots: slots{free: maxConnections, taken: map[[2]string]int{}}}
 }
 
 // Run keeps this node's ports as State wants them, and serves the streams of other nodes' relays, until ctx ends.
@@ -98,6 +112,7 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 	for ctx.Err() == nil {
 		began := time.Now()
 		again := r.arrange(ctx)
+		r.resetTakenOver(r.cfg.Known())
 		wait.Rest(ctx, began)
 		wait.Until(ctx, again, changed)
 	}
@@ -111,13 +126,11 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 	return nil
 }
 
-// wantedPorts returns the shared ports that a node should answer for others, by reservation key: those of services that
-// are active elsewhere and not here. An instance that is planned here counts as here, so that the port is free before
-// it starts.
+// wantedPorts returns the shared ports that a node should answer for others, by reservation key.
 func wantedPorts(s *state.State, self string, shared []state.Reservation) map[string]state.Reservation {
 	wanted := map[string]state.Reservation{}
 	for _, r := range shared {
-		if len(targets(s, self, r)) > 0 {
+		if reconcile.Relays(s, self, r) {
 			wanted[r.Key()] = r
 		}
 	}
@@ -134,48 +147,12 @@ func sharedPorts(all state.Table[state.Reservation]) (shared []state.Reservation
 	return shared
 }
 
-// targets are the instances elsewhere that answer at the port, those that sleep too, those of this node's zone first. There are
-// none if the service is here.
-func targets(s *state.State, self string, r state.Reservation) []state.Instance {
-	var instances []state.Instance
-	for _, inst := range s.ServiceInstances(r.System, r.Service) {
-		leaves := inst.Obsolete && inst.Spec.Floating // the keeper has its number, and the relay is behind that
-		if inst.Node == self && !leaves && (!inst.Obsolete || inst.Phase.Alive() || inst.Phase == state.Lost) {
-			return nil
-		}
-		if inst.Node == self {
-			continue
-		}
-		if inst.Answers() && hasShared(inst, r.Name) && inst.Spec.Ports[r.Name] == r.Number {
-			instances = append(instances, inst)
-		}
-	}
-	zone := s.Nodes.At(self).Zone()
-	slices.SortStableFunc(instances, func(a, b state.Instance) int {
-		return boolInt(s.Nodes.At(b.Node).Zone() == zone) - boolInt(s.Nodes.At(a.Node).Zone() == zone)
-	})
-	return instances
-}
-
-func boolInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}
-
-// hasShared reports whether an instance has a shared port of that name.
-func hasShared(r state.Instance, port string) bool {
-	_, ok := r.Spec.Ports[port]
-	return ok && r.Spec.Scopes[port] == state.PortShared
-}
-
 // arrange opens and closes ports as State wants. It returns when to try again what did not succeed.
 func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := r.cfg.Replica.State() // under the lock: never older than the State that Release was called for
-	wanted, host := wantedPorts(s, r.cfg.Node, r.shared.Get(s.Reservations, sharedPorts)), s.Nodes.At(r.cfg.Node).Host
+	s := r.cfg.Known() // under the lock: never older than the State that Release was called for
+	wanted, host := wantedPorts(s, r.cfg.Node, r.shared.Get(s.Reservations, sharedPorts)), s.ListenHost(r.cfg.Node)
 	for key, have := range r.ports {
 		if want, ok := wanted[key]; !ok || want != have.r || host != have.host {
 			r.drop(key)
@@ -201,10 +178,7 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 
 // open tries to listen. Repeated failures are one event.
 func (r *Relay) open(ctx context.Context, p *port) {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(p.host, strconv.Itoa(p.r.Number)))
-	if err != nil && r.cfg.Lead != nil {
-		l, err = r.openBehind(ctx, p, err)
-	}
+	l, err := r.listen(ctx, p)
 	if err != nil {
 		p.wait = min(max(2*p.wait, firstRetry), lastRetry)
 		p.retry = time.Now().Add(p.wait)
@@ -218,22 +192,30 @@ func (r *Relay) open(ctx context.Context, p *port) {
 		r.emit(p.r, "answered here again")
 	}
 	p.l, p.ended, p.problem, p.wait = l, make(chan struct{}), "", 0
-	go r.accept(ctx, p.r, p.l, p.ended)
+	r.conns.Go(func() { r.accept(ctx, p.r, l, p.ended) })
 }
 
-// openBehind listens on a free port, and asks the keeper to route the shared port there. It returns taken if the keeper
-// does not hold the shared port.
-func (r *Relay) openBehind(ctx context.Context, p *port, taken error) (net.Listener, error) {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(p.host, "0"))
+// listen listens behind the keeper's address, which holds the clients while neither the relay nor an instance takes them.
+// If the keeper cannot have the port, listen tries to bind it.
+func (r *Relay) listen(ctx context.Context, p *port) (net.Listener, error) {
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // the kernel cannot steer connections to such a socket
+	l, err := plain.Listen(ctx, "tcp", net.JoinHostPort(p.host, "0"))
 	if err != nil {
-		return nil, taken
+		return nil, err
 	}
-	if !r.cfg.Lead(ctx, p.r.Number, l.Addr().(*net.TCPAddr).Port) {
-		_ = l.Close()
-		return nil, taken
+	if p.behind = r.cfg.Route(ctx, p.host, p.r.Number, l.Addr().(*net.TCPAddr).Port); p.behind {
+		return l, nil
 	}
-	p.behind = true
-	return l, nil
+	_ = l.Close()
+	return plain.Listen(ctx, "tcp", net.JoinHostPort(p.host, strconv.Itoa(p.r.Number)))
+}
+
+// listens reports whether the clients of a shared port may come to the relay.
+func (r *Relay) listens(of state.Reservation) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ports[of.Key()] != nil
 }
 
 // describeBind finds out which process has the number.
@@ -248,27 +230,29 @@ func (r *Relay) emit(of state.Reservation, message string) {
 	r.cfg.Emit(api.Event{Kind: "shared-port", System: of.System, Service: of.Service, Message: fmt.Sprintf("shared port %d (%s) is %s", of.Number, of.Name, message)})
 }
 
-// drop stops listening. When it returns the number is free. Open connections go on.
+// drop stops listening. When it returns the number is free, or the keeper's. Open connections go on.
 func (r *Relay) drop(key string) {
 	p := r.ports[key]
 	delete(r.ports, key)
 	if p.behind {
-		r.cfg.Lead(context.Background(), p.r.Number, 0)
-	}
-	if p.l != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), dialPatience)
+		defer cancel()
+		r.cfg.Route(ctx, p.host, p.r.Number, 0)
+		_ = p.l.(*net.TCPListener).SetDeadline(time.Now().Add(lastArrivals)) // then accept closes it
+	} else if p.l != nil {
 		unixnet.Release(p.l)
 		<-p.ended
 	}
 }
 
 // Release frees the ports of an instance that is about to come to this node. State must have its instance already, so that nothing
-// opens them again.
+// opens them again. A Floating instance shares the keeper's address with the relay.
 func (r *Relay) Release(inst state.InstanceSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for key, p := range r.ports {
 		for _, number := range inst.Spec.Ports {
-			if p.r.Number == number {
+			if p.r.Number == number && !(p.behind && inst.Spec.Floating) {
 				r.drop(key)
 				break
 			}
@@ -279,7 +263,8 @@ func (r *Relay) Release(inst state.InstanceSpec) {
 // accept takes clients' connections until the listener is closed.
 func (r *Relay) accept(ctx context.Context, of state.Reservation, l net.Listener, ended chan<- struct{}) {
 	defer close(ended)
-	for {
+	defer context.AfterFunc(ctx, func() { unixnet.Release(l) })()
+	for turn := 0; ; turn = (turn + 1) % math.MaxInt32 {
 		c, err := l.Accept()
 		if err != nil {
 			if ctx.Err() == nil && isTemporary(err) {
@@ -289,78 +274,25 @@ func (r *Relay) accept(ctx context.Context, of state.Reservation, l net.Listener
 			_ = l.Close() // nothing accepts any more: clients are refused, not kept waiting
 			return
 		}
-		if !r.begin() {
-			abort(c)
+		splice.Guard(c)
+		release, ok := r.slots.take(of.System, of.Service)
+		if !ok {
+			splice.Reset(c)
 			r.reportLimit(of)
 			continue
 		}
-		r.stats.in.Add(1)
-		go func() {
-			defer r.end()
-			r.relay(ctx, of, c)
-		}()
+		r.conns.Go(func() {
+			defer release()
+			r.relay(ctx, of, turn, c)
+		})
 	}
-}
-
-// begin counts a connection, or returns false if there are too many.
-func (r *Relay) begin() bool {
-	if r.stats.open.Add(1) > r.limit {
-		r.stats.open.Add(-1)
-		r.stats.refused.Add(1)
-		return false
-	}
-	r.conns.Add(1)
-	return true
-}
-
-func (r *Relay) end() {
-	r.stats.open.Add(-1)
-	r.conns.Done()
 }
 
 func (r *Relay) reportLimit(of state.Reservation) {
-	now, last := time.Now().Unix(), r.stats.reported.Load()
-	if now-last >= int64(limitEvents/time.Second) && r.stats.reported.CompareAndSwap(last, now) {
-		r.emit(of, fmt.Sprintf("at its limit: %d connections are relayed here already", r.limit))
+	now, last := time.Now().Unix(), r.reported.Load()
+	if now-last >= int64(limitEvents/time.Second) && r.reported.CompareAndSwap(last, now) {
+		r.emit(of, fmt.Sprintf("at its limit: it has its share of the %d connections that a node relays", maxConnections))
 	}
-}
-
-// relay leads one client to an instance. A client whose instance cannot be reached is reset: an orderly end would
-// look like an empty answer.
-func (r *Relay) relay(ctx context.Context, of state.Reservation, client net.Conn) {
-	far, err := r.reachInstance(ctx, of)
-	if err != nil {
-		r.stats.failed.Add(1)
-		r.cfg.Log.Debug("relaying", "service", of.Service, "port", of.Name, "err", err)
-		abort(client)
-		return
-	}
-	splice(ctx, client, far)
-}
-
-// reachInstance opens a stream to an instance of the service, trying all that State knows.
-func (r *Relay) reachInstance(ctx context.Context, of state.Reservation) (net.Conn, error) {
-	instances := targets(r.cfg.Replica.State(), r.cfg.Node, of)
-	err := fmt.Errorf("%s is active nowhere", of.Service)
-	turn := int(r.stats.next.Add(1))
-	for i := range instances {
-		inst := instances[(i+turn)%len(instances)]
-		var c net.Conn
-		if r.cfg.Replica.State().Nodes.At(inst.Node).Away > 0 { // the node's agent is away, so connect to the address directly
-			c, err = dialDirectly(ctx, inst, of.Name)
-		} else {
-			c, err = r.reachThrough(ctx, inst.Node, request{of.System, of.Service, of.Name})
-		}
-		if err == nil {
-			return c, nil
-		}
-	}
-	return nil, err
-}
-
-func dialDirectly(ctx context.Context, inst state.Instance, port string) (net.Conn, error) {
-	d := net.Dialer{Timeout: dialPatience}
-	return d.DialContext(ctx, "tcp", net.JoinHostPort(inst.Spec.Host, strconv.Itoa(inst.Spec.Ports[port])))
 }
 
 func (r *Relay) reachThrough(ctx context.Context, node string, req request) (net.Conn, error) {
@@ -376,7 +308,7 @@ func (r *Relay) reachThrough(ctx context.Context, node string, req request) (net
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		_ = c.Close()
+		splice.Reset(c)
 		return nil, fmt.Errorf("node %.8s: %w", node, err)
 	}
 	return c, nil
@@ -391,38 +323,43 @@ func (r *Relay) serve(ctx context.Context, l net.Listener) {
 		if err != nil {
 			return
 		}
-		if !r.begin() {
-			_ = refuse(c, "too many connections")
-			continue
-		}
-		go func() {
-			defer r.end()
-			r.serveOne(ctx, c)
-		}()
+		r.conns.Go(func() {
+			if err := r.serveOne(ctx, c); err != nil {
+				r.cfg.Log.Debug("serving a relay", "err", err)
+				_ = refuse(c, err.Error())
+			}
+		})
 	}
 }
 
-func (r *Relay) serveOne(ctx context.Context, c net.Conn) {
+// serveOne serves a stream to its end, or returns why it is refused.
+func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
 	_ = c.SetDeadline(time.Now().Add(2 * dialPatience))
 	req, err := readRequest(c)
-	var near net.Conn
-	if err == nil {
-		near, err = r.dialInstance(ctx, req)
-	}
 	if err != nil {
-		r.stats.failed.Add(1)
-		r.cfg.Log.Debug("serving a relay", "err", err)
-		_ = refuse(c, err.Error())
-		return
+		return err
 	}
-	if err := agree(c); err != nil {
-		_ = near.Close()
-		_ = c.Close()
-		return
+	if req.verb == verbResume || req.verb == verbCheck {
+		return r.serveSession(c, req)
 	}
-	_ = c.SetDeadline(time.Time{})
-	r.stats.out.Add(1)
-	splice(ctx, near, c)
+	release, ok := r.slots.take(req.system, req.service)
+	if !ok {
+		return errors.New("too many connections")
+	}
+	defer release()
+	near, err := r.dialInstance(ctx, req)
+	if err != nil {
+		return err
+	}
+	if req.verb == verbPlain {
+		agree(c)
+		splice.Join(ctx, near, c)
+		return nil
+	}
+	s := r.newSession(req.tunnel, peerOf(c), near, verbCheck)
+	agree(c)
+	s.run(ctx, c)
+	return nil
 }
 
 // dialInstance connects to this node's own instance. Only shared ports of active instances can be reached. The asking node
@@ -430,13 +367,13 @@ func (r *Relay) serveOne(ctx context.Context, c net.Conn) {
 func (r *Relay) dialInstance(ctx context.Context, req request) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()
-	addr, err := ownAddress(r.cfg.Replica.State(), r.cfg.Node, req)
+	addr, err := ownAddress(r.cfg.Known(), r.cfg.Node, req)
 	if err != nil {
 		changed, stop := r.cfg.Replica.Watch()
 		defer stop()
 		for end := time.Now().Add(time.Second); err != nil && time.Now().Before(end) && ctx.Err() == nil; {
 			wait.Until(ctx, end, changed)
-			addr, err = ownAddress(r.cfg.Replica.State(), r.cfg.Node, req)
+			addr, err = ownAddress(r.cfg.Known(), r.cfg.Node, req)
 		}
 	}
 	if err != nil {
@@ -448,7 +385,7 @@ func (r *Relay) dialInstance(ctx context.Context, req request) (net.Conn, error)
 // ownAddress is the address of a node's own instance that is active, or wakes when it is called.
 func ownAddress(s *state.State, self string, req request) (string, error) {
 	for _, inst := range s.ServiceInstances(req.system, req.service) {
-		if inst.Node == self && inst.Answers() && hasShared(inst, req.port) {
+		if inst.Node == self && reconcile.ServesShared(inst, req.port) {
 			return net.JoinHostPort(inst.Spec.Host, strconv.Itoa(inst.Spec.Ports[req.port])), nil
 		}
 	}

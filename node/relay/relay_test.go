@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/splice"
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -63,6 +64,10 @@ func TestWhoRelaysASharedPort(t *testing.T) {
 		"stopping here":                     {[]state.Instance{inst("b", state.Active, false), inst("a", state.Stopping, true)}, []string{"c"}},
 		"lost here, perhaps running":        {[]state.Instance{inst("b", state.Active, false), inst("a", state.Lost, true)}, []string{"c"}},
 		"stopped here":                      {[]state.Instance{inst("b", state.Active, false), inst("a", state.Stopped, true)}, []string{"a", "c"}},
+		"lost elsewhere, perhaps running":   {[]state.Instance{inst("b", state.Lost, false)}, []string{"a", "c"}},
+		"prepared behind the keeper":        {[]state.Instance{inst("b", state.Active, true), floating(inst("a", state.Prepared, false))}, []string{"a", "c"}},
+		"starting behind the keeper":        {[]state.Instance{inst("b", state.Active, true), floating(inst("a", state.Starting, false))}, []string{"c"}},
+		"replaced in place":                 {[]state.Instance{inst("b", state.Active, false), floating(inst("a", state.Active, true)), floating(inst("a", state.Planned, false))}, []string{"c"}},
 		"on all":                            {[]state.Instance{inst("a", state.Active, false), inst("b", state.Active, false), inst("c", state.Active, false)}, nil},
 	} {
 		s := sharedState(tc.instances...)
@@ -80,25 +85,20 @@ func TestWhoRelaysASharedPort(t *testing.T) {
 	}
 }
 
-func TestRelayPrefersItsZone(t *testing.T) {
-	t.Parallel()
-	s := sharedState(inst("b", state.Active, false), inst("c", state.Active, false))
-	for _, r := range wantedPorts(s, "a", sharedPorts(s.Reservations)) {
-		if instances := targets(s, "a", r); len(instances) != 2 || instances[0].Node != "c" {
-			t.Errorf("got %v", instances)
-		}
-	}
+func floating(r state.Instance) state.Instance {
+	r.Spec.Floating = true
+	return r
 }
 
 func TestOnlySharedPortsOfActiveInstancesCanBeReached(t *testing.T) {
 	t.Parallel()
 	s := sharedState(inst("b", state.Active, false), inst("c", state.Prepared, false))
-	ok := request{"default", "web", "http"}
+	ok := request{verbPlain, "default", "web", "http", ""}
 	if addr, err := ownAddress(s, "b", ok); err != nil || addr != "host-b:3000" {
 		t.Error(addr, err)
 	}
-	for name, req := range map[string]request{"private": {"default", "web", "debug"}, "unknown": {"default", "web", "x"},
-		"service": {"default", "we", "http"}, "system": {"other", "web", "http"}} {
+	for name, req := range map[string]request{"private": {verbPlain, "default", "web", "debug", ""}, "unknown": {verbPlain, "default", "web", "x", ""},
+		"service": {verbPlain, "default", "we", "http", ""}, "system": {verbPlain, "other", "web", "http", ""}} {
 		if addr, err := ownAddress(s, "b", req); err == nil {
 			t.Errorf("%s: %s", name, addr)
 		}
@@ -111,7 +111,7 @@ func TestOnlySharedPortsOfActiveInstancesCanBeReached(t *testing.T) {
 }
 
 func FuzzRequest(f *testing.F) {
-	for _, seed := range []string{"1 default/web/http", "1 a/b", "2 a/b/c", "1 a//c", "1 a/b/c/d", "", "1 a/b\x00/c", "1 a/b/ü"} {
+	for _, seed := range []string{"1 default/web/http", "1 a/b", "2 a/b/c/ID", "3 ID", "4 ID", "2 a/b/c", "1 a//c", "1 a/b/c/d", "", "1 a/b\x00/c", "1 a/b/ü"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
@@ -134,81 +134,6 @@ func TestLineIsBounded(t *testing.T) {
 	}
 	if _, err := readRequest(strings.NewReader("1 a/b/c")); err == nil {
 		t.Error("a cut line was taken")
-	}
-}
-
-// pair is both ends of a TCP connection.
-func pair(t *testing.T) (a, b *net.TCPConn) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	c, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	d, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []net.Conn{c, d} {
-		_ = c.SetDeadline(time.Now().Add(20 * time.Second))
-		t.Cleanup(func() { c.Close() })
-	}
-	return c.(*net.TCPConn), d.(*net.TCPConn)
-}
-
-// spliced gives the two outer ends of a splice, and says when it has ended.
-func spliced(t *testing.T, ctx context.Context) (client, server *net.TCPConn, ended <-chan struct{}) {
-	t.Helper()
-	client, a := pair(t)
-	b, server := pair(t)
-	done := make(chan struct{})
-	go func() { defer close(done); splice(ctx, a, b) }()
-	return client, server, done
-}
-
-func TestSpliceLetsOneWayEnd(t *testing.T) {
-	t.Parallel()
-	client, server, ended := spliced(t, t.Context())
-	io.WriteString(client, "question")
-	client.CloseWrite()
-	got, err := io.ReadAll(server)
-	if err != nil || string(got) != "question" {
-		t.Fatal(string(got), err)
-	}
-	want := bytes.Repeat([]byte("answer "), 100_000)
-	go func() { server.Write(want); server.Close() }()
-	if got, err := io.ReadAll(client); err != nil || !bytes.Equal(got, want) {
-		t.Fatal(len(got), err)
-	}
-	<-ended
-}
-
-// A connection that breaks on one side must not look like an orderly end on the other.
-func TestSpliceBreaksBothWays(t *testing.T) {
-	t.Parallel()
-	client, server, ended := spliced(t, t.Context())
-	io.WriteString(client, "half a quest")
-	if _, err := io.ReadFull(server, make([]byte, 12)); err != nil {
-		t.Fatal(err)
-	}
-	client.SetLinger(0)
-	client.Close()
-	if _, err := io.ReadAll(server); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the server sees %v", err)
-	}
-	<-ended
-	ctx, cancel := context.WithCancel(t.Context())
-	client, server, ended = spliced(t, ctx)
-	cancel()
-	<-ended
-	for _, c := range []net.Conn{client, server} {
-		if _, err := io.ReadAll(c); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("got %v", err)
-		}
 	}
 }
 
@@ -262,51 +187,251 @@ func loopback() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid%250, pid/250%250, 1+hosts.Add(1)%250)
 }
 
-// running starts the relays of nodes a and b, whose streams are TCP connections. b has an instance of "web" that echoes.
-func running(t *testing.T, limit int64) (a, b *Relay, addr string) {
-	t.Helper()
-	s := sharedState(inst("b", state.Active, false))
-	streams := map[string]net.Listener{}
-	for _, id := range []string{"a", "b"} {
-		n := s.Nodes.At(id)
-		n.Host = loopback()
-		s.Nodes = s.Nodes.Set(id, n)
-		var err error
-		if streams[id], err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-			t.Fatal(err)
-		}
+// changing is a replica whose State a test sets.
+type changing struct {
+	atomic.Pointer[state.State]
+	changed chan struct{}
+}
+
+func (c *changing) State() *state.State              { return c.Load() }
+func (c *changing) Watch() (<-chan struct{}, func()) { return c.changed, func() {} }
+
+// world has the relays of nodes a and b, whose streams are TCP connections. b's instance of "web" echoes. Node c is silent.
+type world struct {
+	t        *testing.T
+	hosts    map[string]string
+	replicas map[string]*changing
+	streams  map[string]net.Listener
+	addr     string     // of the shared port on a
+	ends     chan error // how the instance's connections ended
+
+	cut    atomic.Bool
+	failed atomic.Int64 // dials that got no answer
+	open   sync.Map     // streams
+}
+
+// from makes the streams of a listener come from a node.
+type from struct {
+	net.Listener
+	node string
+}
+
+type stream struct {
+	*net.TCPConn
+	node string
+}
+
+func (s stream) PeerID() string { return s.node }
+
+func (l from) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
-	for key, inst := range s.Instances.All() {
-		inst.Spec.Host = s.Nodes.At("b").Host
-		s.Instances = s.Instances.Set(key, inst)
-	}
-	instance, err := net.Listen("tcp", net.JoinHostPort(s.Nodes.At("b").Host, "3000"))
+	return stream{c.(*net.TCPConn), l.node}, nil
+}
+
+func listen(t *testing.T, addr string) net.Listener {
+	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { instance.Close() })
+	t.Cleanup(func() { l.Close() })
+	return l
+}
+
+func newWorld(t *testing.T) *world {
+	w := &world{t: t, hosts: map[string]string{}, replicas: map[string]*changing{}, streams: map[string]net.Listener{}, ends: make(chan error, 100)}
+	for id, other := range map[string]string{"a": "b", "b": "a"} {
+		w.hosts[id], w.replicas[id], w.streams[id] = loopback(), &changing{changed: make(chan struct{}, 1)}, from{listen(t, "127.0.0.1:0"), other}
+	}
+	w.addr = w.hosts["a"] + ":3000"
+	w.set(sharedState(inst("b", state.Active, false)))
+	instance := listen(t, w.hosts["b"]+":3000")
 	go func() {
-		for {
-			c, err := instance.Accept()
-			if err != nil {
-				return
-			}
-			go func() { defer c.Close(); _, _ = io.Copy(c, c) }()
+		for c, err := instance.Accept(); err == nil; c, err = instance.Accept() {
+			go func() { defer c.Close(); _, err := io.Copy(c, c); w.ends <- err }()
 		}
 	}()
-	ctx, stop := context.WithCancel(context.Background())
-	var ended sync.WaitGroup
-	t.Cleanup(func() { stop(); ended.Wait() })
-	start := func(id string) *Relay {
-		r := New(Config{Node: id, Replica: replica{s}, Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler),
-			Dial: func(ctx context.Context, id string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, "tcp", streams[id].Addr().String())
-			}})
-		r.limit = limit
-		ended.Go(func() { _ = r.Run(ctx, streams[id]) })
-		return r
+	return w
+}
+
+func (w *world) set(s *state.State) {
+	for id, n := range s.Nodes.All() {
+		n.Host = w.hosts[id]
+		s.Nodes = s.Nodes.Set(id, n)
 	}
-	return start("a"), start("b"), net.JoinHostPort(s.Nodes.At("a").Host, "3000")
+	for key, inst := range s.Instances.All() {
+		inst.Spec.Host = w.hosts[inst.Node]
+		s.Instances = s.Instances.Set(key, inst)
+	}
+	for _, r := range w.replicas {
+		r.Store(s)
+		select {
+		case r.changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (w *world) dial(ctx context.Context, id string) (net.Conn, error) {
+	if id == "c" || w.cut.Load() {
+		if w.failed.Add(1); id == "c" {
+			<-ctx.Done()
+		}
+		return nil, errors.New("no answer")
+	}
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", w.streams[id].Addr().String())
+	if err == nil {
+		w.open.Store(c, nil)
+	}
+	return c, err
+}
+
+// blip breaks all streams, and returns when the relays have failed to get new ones for a while.
+func (w *world) blip() {
+	w.cut.Store(true)
+	for c := range w.open.Range {
+		c.(net.Conn).Close()
+	}
+	if !wait.Retry(w.t.Context(), time.Minute, time.Millisecond, func() bool { return w.failed.Load() > 3 }) {
+		w.t.Fatal("nobody dials")
+	}
+}
+
+func (w *world) start(id string, adjust ...func(*Relay)) *Relay {
+	r := New(Config{Node: id, Replica: w.replicas[id], Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler), Dial: w.dial})
+	for _, f := range adjust {
+		f(r)
+	}
+	var ended sync.WaitGroup
+	w.t.Cleanup(ended.Wait)
+	ended.Go(func() { _ = r.Run(w.t.Context(), w.streams[id]) })
+	return r
+}
+
+func TestConnectionsOutlastABlip(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.start("a")
+	w.start("b")
+	before := awaitTalk(t, w.addr)
+	w.blip()
+	w.set(sharedState(inst("b", state.Lost, false)))
+	during, err := net.Dial("tcp", w.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []net.Conn{before, during} {
+		defer c.Close()
+		io.WriteString(c, "meanwhile")
+		c.(*net.TCPConn).CloseWrite()
+	}
+	w.cut.Store(false)
+	for _, c := range []net.Conn{before, during} {
+		if got, err := io.ReadAll(c); string(got) != "meanwhile" || err != nil {
+			t.Errorf("%q, %v", got, err)
+		}
+	}
+}
+
+func TestTunnelThatOneEndHasLostIsResetAtBoth(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.start("a")
+	b := w.start("b")
+	c := awaitTalk(t, w.addr)
+	defer c.Close()
+	w.blip()
+	b.sessions.Clear() // as after a restart
+	w.cut.Store(false)
+	if _, err := io.ReadAll(c); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the client sees %v", err)
+	}
+	if err := <-w.ends; !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the instance sees %v", err)
+	}
+}
+
+func TestTakeOverResetsConnections(t *testing.T) {
+	t.Parallel()
+	w, only := newWorld(t), inst("b", state.Active, false)
+	only.Exclusive = true
+	w.set(sharedState(only))
+	w.start("a")
+	w.start("b")
+	c := awaitTalk(t, w.addr)
+	defer c.Close()
+	s := sharedState(inst("c", state.Starting, false))
+	s.Nodes = s.Nodes.Set("b", state.Node{ID: "b", Down: true})
+	w.set(s)
+	if _, err := io.ReadAll(c); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the client sees %v", err)
+	}
+}
+
+func TestNewConnectionsAvoidASilentNode(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.set(sharedState(inst("b", state.Active, false), inst("c", state.Active, false)))
+	w.start("a")
+	w.start("b")
+	awaitTalk(t, w.addr).Close()
+	for range 20 {
+		c, err := talk(w.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Close()
+	}
+	if n := w.failed.Load(); n == 0 || n > 5 {
+		t.Errorf("%d of 20 connections tried the silent node", n)
+	}
+}
+
+func TestPortsOpenFromTheJournal(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	kept := w.replicas["a"].State()
+	w.set(&state.State{})
+	for _, id := range []string{"a", "b"} {
+		w.start(id, func(r *Relay) { r.cfg.Known = func() *state.State { return kept } })
+	}
+	awaitTalk(t, w.addr).Close()
+}
+
+func TestNodeOfAnEarlierReleaseIsReached(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.start("a")
+	go func() {
+		for c, err := w.streams["b"].Accept(); err == nil; c, err = w.streams["b"].Accept() {
+			if line, _ := readLine(c); line == "1 default/web/http" {
+				io.WriteString(c, "+\n")
+				io.Copy(c, c)
+			} else {
+				io.WriteString(c, "-the request for a port is malformed\n")
+			}
+			c.Close()
+		}
+	}()
+	awaitTalk(t, w.addr).Close()
+}
+
+func TestNodeOfAnEarlierReleaseIsServed(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.start("b")
+	c, err := w.dial(t.Context(), "b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer splice.Reset(c)
+	io.WriteString(c, "1 default/web/http\nhello")
+	c.(*net.TCPConn).CloseWrite()
+	if got, err := io.ReadAll(c); string(got) != "+\nhello" || err != nil {
+		t.Errorf("%q, %v", got, err)
+	}
 }
 
 // talk says a word to the service and returns the connection once the word has come back.
@@ -366,15 +491,15 @@ func TestUnansweredWaitsForTheIndex(t *testing.T) {
 
 func TestConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
-	a, _, addr := running(t, 2)
+	w := newWorld(t)
+	a, _, addr := w.start("a", func(r *Relay) { r.slots.free = 4 }), w.start("b"), w.addr
 	open := []net.Conn{awaitTalk(t, addr), awaitTalk(t, addr)}
-	refused := a.stats.refused.Load()
 	if c, err := talk(addr); err == nil {
 		c.Close()
 		t.Error("a connection beyond the limit was relayed")
 	}
-	if k := a.stats.refused.Load(); k != refused+1 {
-		t.Errorf("%d refused", k-refused)
+	if _, ok := a.slots.take("default", "other"); !ok {
+		t.Error("one service has taken all slots")
 	}
 	for _, c := range open {
 		c.Close()
@@ -384,9 +509,10 @@ func TestConnectionsAreBounded(t *testing.T) {
 
 func TestOnlySharedPortsAreServed(t *testing.T) {
 	t.Parallel()
-	a, _, addr := running(t, maxConnections)
+	w := newWorld(t)
+	a, _, addr := w.start("a"), w.start("b"), w.addr
 	awaitTalk(t, addr).Close()
-	for _, req := range []request{{"default", "web", "debug"}, {"default", "none", "http"}} {
+	for _, req := range []request{{verbPlain, "default", "web", "debug", ""}, {verbPlain, "default", "none", "http", ""}} {
 		if c, err := a.reachThrough(t.Context(), "b", req); err == nil {
 			c.Close()
 			t.Errorf("%+v was reached", req)

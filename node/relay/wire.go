@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,35 +10,82 @@ import (
 	"time"
 )
 
-// A relayed connection is one stream of mesh.ProtoProxy. The asking node's first line, the other's answer, then bytes
-// both ways, each way ended by itself:
+// A stream of mesh.ProtoProxy begins with a request and its answer:
 //
-//	1 SYSTEM/SERVICE/PORT\n    ->
-//	                           <- +\n          the instance has accepted a connection
-//	                           <- -REASON\n    it cannot be had; the stream ends
+//	1 SYSTEM/SERVICE/PORT\n      connect to an instance; plain bytes follow. Earlier releases know only this.
+//	2 SYSTEM/SERVICE/PORT/ID\n   connect to an instance; the frames of a new tunnel follow
+//	3 ID\n                       the frames of that tunnel continue on this stream
+//	4 ID\n                       does that tunnel still exist? Nothing follows.
 //
-// A line has at most 512 bytes. Nothing follows the first line before its answer.
+//	+\n                          agreed
+//	-REASON\n                    refused; the stream ends
+//
+// A line has at most 512 bytes. Nothing follows a request before its answer.
 
 const maxLine = 512
 
-// request names a port of a service.
-type request struct{ system, service, port string }
+// verb is the first word of a request.
+type verb string
 
-func (r request) line() string { return "1 " + r.system + "/" + r.service + "/" + r.port + "\n" }
+const (
+	verbPlain  verb = "1"
+	verbOpen   verb = "2"
+	verbResume verb = "3"
+	verbCheck  verb = "4"
+)
+
+// refusal is the reason in an answer. The texts of these two are part of the protocol.
+type refusal string
+
+const (
+	errMalformed refusal = "the request for a port is malformed"
+	errNoTunnel  refusal = "no such tunnel"
+)
+
+func (r refusal) Error() string { return string(r) }
+
+// request names a port of a service, a tunnel, or both.
+type request struct {
+	verb                          verb
+	system, service, port, tunnel string
+}
+
+// fields returns the parts that the request's verb has.
+func (r *request) fields() []*string {
+	switch r.verb {
+	case verbPlain:
+		return []*string{&r.system, &r.service, &r.port}
+	case verbOpen:
+		return []*string{&r.system, &r.service, &r.port, &r.tunnel}
+	case verbResume, verbCheck:
+		return []*string{&r.tunnel}
+	}
+	return nil
+}
+
+func (r request) line() string {
+	var parts []string
+	for _, field := range r.fields() {
+		parts = append(parts, *field)
+	}
+	return string(r.verb) + " " + strings.Join(parts, "/") + "\n"
+}
 
 // parseRequest reads a first line without its end.
 func parseRequest(line string) (request, error) {
-	rest, ok := strings.CutPrefix(line, "1 ")
-	parts := strings.Split(rest, "/")
-	if !ok || len(parts) != 3 {
-		return request{}, errors.New("the request for a port is malformed")
+	first, rest, _ := strings.Cut(line, " ")
+	req, parts := request{verb: verb(first)}, strings.Split(rest, "/")
+	fields := req.fields()
+	if len(parts) != len(fields) {
+		return request{}, errMalformed
 	}
-	for _, p := range parts {
+	for i, p := range parts {
 		if p == "" || strings.ContainsFunc(p, func(c rune) bool { return c <= ' ' || c > '~' }) {
-			return request{}, errors.New("the request for a port is malformed")
+			return request{}, errMalformed
 		}
+		*fields[i] = p
 	}
-	return request{parts[0], parts[1], parts[2]}, nil
+	return req, nil
 }
 
 func readRequest(r io.Reader) (request, error) {
@@ -77,12 +123,13 @@ func ask(c net.Conn, req request) error {
 	case answer == "+":
 		return nil
 	}
-	return errors.New(strings.ToValidUTF8(strings.TrimPrefix(answer, "-"), "?"))
+	return refusal(strings.ToValidUTF8(strings.TrimPrefix(answer, "-"), "?"))
 }
 
-func agree(c net.Conn) error {
-	_, err := io.WriteString(c, "+\n")
-	return err
+// agree answers a request. If the stream is broken, its next reader finds that out.
+func agree(c net.Conn) {
+	_, _ = io.WriteString(c, "+\n")
+	_ = c.SetDeadline(time.Time{})
 }
 
 // refuse answers with a reason and ends the stream.
@@ -91,48 +138,6 @@ func refuse(c net.Conn, why string) error {
 	_ = c.SetWriteDeadline(time.Now().Add(time.Second))
 	_, err := io.WriteString(c, "-"+why[:min(len(why), maxLine-2)]+"\n")
 	return errors.Join(err, c.Close())
-}
-
-// splice carries bytes in both directions until both have ended. After an orderly end of one the other goes on. An
-// error in one breaks both, and so does the end of ctx, so that neither side takes a part for the whole.
-func splice(ctx context.Context, a, b net.Conn) {
-	stop := context.AfterFunc(ctx, func() { abort(a); abort(b) })
-	defer stop()
-	done := make(chan error, 2)
-	go func() { done <- carry(a, b) }()
-	go func() { done <- carry(b, a) }()
-	for range 2 {
-		if err := <-done; err != nil {
-			abort(a)
-			abort(b)
-		}
-	}
-	_ = a.Close()
-	_ = b.Close()
-}
-
-// carry copies until the end of from, then ends to.
-func carry(to, from net.Conn) error {
-	if _, err := io.Copy(to, from); err != nil {
-		return err
-	}
-	if w, ok := to.(interface{ CloseWrite() error }); ok {
-		if err := w.CloseWrite(); err != nil && !errors.Is(err, syscall.ENOTCONN) {
-			return err
-		}
-	}
-	return nil
-}
-
-// abort ends a connection so that the other end sees an error, if the connection can tell that.
-func abort(c net.Conn) {
-	switch c := c.(type) {
-	case *net.TCPConn:
-		_ = c.SetLinger(0)
-	case interface{ Reset() }:
-		c.Reset()
-	}
-	_ = c.Close()
 }
 
 // isTemporary reports whether accepting may succeed later: a connection was given up before it was taken, or there are no

@@ -1,0 +1,63 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ServesShared reports whether an instance may get the connections of its shared port of that name. The process of a
+// lost instance may still run, and without a quorum State cannot learn that it does.
+func ServesShared(r state.Instance, port string) bool {
+	_, has := r.Spec.Ports[port]
+	return has && r.Spec.Scopes[port] == state.PortShared && (r.Answers() || r.Phase == state.Lost && !r.Obsolete && r.Halted == "")
+}
+
+// Upstreams returns the instances, on all nodes, that may get the connections of a shared port.
+func Upstreams(s *state.State, port state.Reservation) []state.Instance {
+	var all []state.Instance
+	for _, r := range s.ServiceInstances(port.System, port.Service) {
+		if ServesShared(r, port.Name) && r.Spec.Ports[port.Name] == port.Number {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// Expected reports whether the connections of a shared port should wait for an instance. They are refused if the
+// service was stopped, or has failed for good.
+func Expected(s *state.State, port state.Reservation) bool {
+	return slices.ContainsFunc(s.ServiceInstances(port.System, port.Service), func(r state.Instance) bool { return keepsAddress(s, r) })
+}
+
+// Relays reports whether a node passes the connections of a shared port to other nodes. It also does while a Floating
+// instance leaves it, or is being prepared on it: the relay is then the last target of the address.
+func Relays(s *state.State, node string, port state.Reservation) bool {
+	leaves, arrives := false, false
+	for _, r := range s.ServiceInstances(port.System, port.Service) {
+		switch {
+		case r.Node != node, r.Obsolete && r.Phase.Gone() && r.Phase != state.Lost:
+		case !r.Spec.Floating:
+			return false
+		case r.Obsolete:
+			leaves = true
+		case r.Phase == state.Planned, r.Phase == state.Prepared, r.Phase == state.Failed:
+			arrives = true
+		default:
+			return false
+		}
+	}
+	if leaves && arrives { // replaced in place: two such nodes could pass a connection back and forth
+		return false
+	}
+	return slices.ContainsFunc(Upstreams(s, port), func(r state.Instance) bool { return r.Node != node })
+}
+
+// TakenOver reports whether an exclusive service was taken from a node that could not be told. Its process may still
+// run there, and must lose its clients.
+func TakenOver(s *state.State, was state.InstanceSpec) bool {
+	if !was.Exclusive || s.IsMember(was.Node) && !s.Nodes.At(was.Node).Down {
+		return false
+	}
+	return !slices.ContainsFunc(s.ServiceInstances(was.System, was.Service), func(r state.Instance) bool { return r.Node == was.Node })
+}
