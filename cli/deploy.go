@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -350,18 +351,40 @@ func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, 
 	}
 	req := api.DeployRequest{PlanRequest: op.req, Proposal: proposal, Base: plan.Base, Digest: plan.Digest, Why: op.why, Replace: op.replace}
 	retry := newRetry(op.patience(replyPatience))
-	for {
+	if op.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, max(op.timeout, minProposalTimeout), errTimeout)
+		defer cancel()
+	}
+	show := op.display()
+	defer show.Close()
+	for copied := ""; ; {
+		stop := showTransfers(ctx, show, op.client, op.req.System)
 		reply, err := op.client.Deploy(ctx, req)
+		if last := stop(); last != "" && last != copied { // the next try continues the copy
+			copied, retry = last, newRetry(op.patience(resumePatience))
+		}
+		if err != nil && errors.Is(context.Cause(ctx), errTimeout) {
+			return reply, proposalTimedOut(copied)
+		}
 		if code := api.CodeOf(err); code != api.CodeUnreachable && code != api.CodeNoQuorum {
 			return reply, err
 		}
-		if !retry.wait(ctx) {
+		if !retry.wait(ctx) && !errors.Is(context.Cause(ctx), errTimeout) {
 			if ctx.Err() != nil {
 				return reply, ctx.Err()
 			}
 			return reply, lostReply(err)
 		}
 	}
+}
+
+// proposalTimedOut returns the error for a proposal that has outlasted --timeout. copied is the last progress seen.
+func proposalTimedOut(copied string) error {
+	if copied == "" {
+		return lostReply(&api.Error{Code: api.CodeUnreachable, Message: "the node did not answer within --timeout"})
+	}
+	return &api.Error{Code: api.CodeUnreachable, Message: "--timeout has passed while " + copied, Hint: "run the command again: it continues from there"}
 }
 
 // lostReply returns the error for a proposal that may or may not have been accepted.

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/cli/pack"
@@ -32,7 +35,7 @@ func (op *operation) packages(ctx context.Context, dir string, m *config.Model) 
 	show := op.display()
 	defer show.Close()
 	s := &shipment{remote: pack.RemoteStore(op.client), show: show, trees: map[string]string{}, cache: pack.CacheDir(op.getenv),
-		client: op.client, system: op.req.System, images: map[string]pack.Known{}, ignored: ignored}
+		client: op.client, system: op.req.System, images: map[string]pack.Known{}, ignored: ignored, patience: op.patience(resumePatience)}
 	if op.json {
 		s.notes = warnings
 	}
@@ -79,6 +82,8 @@ type shipment struct {
 	trees   map[string]string       // by location: services with the same package share one scan
 	objects int                     // sent so far
 	ignored map[string]ignore.Rules // by directory
+
+	patience time.Duration // for an upload that broke off
 
 	client  *api.Client
 	system  string                // that is deployed
@@ -139,20 +144,40 @@ func downloadError(ctx context.Context, svc *config.Service, pkg config.Package,
 	return e
 }
 
-// send scans one directory and sends the objects that the node lacks.
+// send scans one directory and sends the objects that the node lacks. An upload that breaks off is resumed.
 func (s *shipment) send(ctx context.Context, svc *config.Service, path string) (string, error) {
 	m := s.show.Meter("sending " + svc.Name)
 	defer m.End()
-	var last int
-	info, err := snapshotstore.UploadExcept(ctx, path, s.ignored[path].Skips, s.remote, func(sent, total int) {
-		last = sent
-		m.Set(int64(sent), int64(total), "")
-	})
-	if err != nil {
-		return "", packageError(ctx, svc, err)
+	var lacking, left atomic.Int64 // objects: at first, and at the furthest
+	left.Store(math.MaxInt64)
+	defer showProgress(ctx, s.show, func(context.Context) string {
+		if all := lacking.Load(); all > 0 {
+			return fmt.Sprintf("sending %s: %d%%", svc.Name, 100*(all-left.Load())/all)
+		}
+		return ""
+	})()
+	for again := newRetry(0); ; {
+		before := left.Load()
+		info, err := snapshotstore.UploadExcept(ctx, path, s.ignored[path].Skips, s.remote, func(sent, total int) {
+			left.Store(min(left.Load(), int64(total-sent)))
+			lacking.CompareAndSwap(0, int64(total))
+			m.Set(int64(sent), int64(total), "")
+		})
+		if err == nil {
+			s.objects += int(lacking.Load())
+			return info.Root.String(), nil
+		}
+		if err = packageError(ctx, svc, err); api.CodeOf(err) != api.CodeUnreachable {
+			return "", err
+		}
+		if left.Load() < before {
+			s.show.Line(explain(err).Message + "; trying to go on from there.")
+			again = newRetry(s.patience)
+		}
+		if !again.wait(ctx) {
+			return "", cmp.Or(ctx.Err(), err)
+		}
 	}
-	s.objects += last
-	return info.Root.String(), nil
 }
 
 // packageError returns the node's error unchanged, and reports a local error as a problem of the model.

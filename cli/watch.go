@@ -44,7 +44,9 @@ func (w *watcher) follow(ctx context.Context, timeout time.Duration) (api.WatchE
 	show := w.display()
 	bar := show.Meter(map[string]string{deployKind: "deploying", undeployKind: "undeploying", rollbackKind: "rolling back", restoreKind: "restoring", restartKind: "restarting",
 		stopKind: "stopping", startKind: "starting", scaleKind: "scaling"}[w.kind])
+	stop := showTransfers(ctx, show, w.client, w.system)
 	last, err := w.stream(ctx, show, bar)
+	stop()
 	bar.End()
 	show.Close()
 	switch {

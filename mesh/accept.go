@@ -110,6 +110,7 @@ func (m *Mesh) serveStream(ctx context.Context, c *Conn) {
 		c.abort(streamBadProto)
 		return
 	}
+	c.paced = p.paced()
 	m.listeners.deliver(ctx, p, c)
 }
 

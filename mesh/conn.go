@@ -14,6 +14,7 @@ import (
 type Conn struct {
 	stream *quic.Stream
 	link   *link
+	paced  bool // its writes yield to other traffic
 
 	mu      sync.Mutex // guards what follows
 	writing int        // writes under way
@@ -47,6 +48,10 @@ func (c *Conn) Write(b []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	defer c.endWrite()
+	if c.paced {
+		n, err := c.link.throttle.write(c.link.qc, c.stream, b)
+		return n, streamError(err)
+	}
 	n, err := c.stream.Write(b)
 	return n, streamError(err)
 }

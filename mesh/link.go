@@ -21,7 +21,7 @@ const (
 	handshakeTimeout = 5 * time.Second // of silence; at 400 ms, two losses in a row take 3.6 s
 	probeRoundTrips  = 4               // that closeIfSilent waits longer, for lost packets to be repeated
 	helloTimeout     = 5 * time.Second
-	maxStreams       = 2048 // that a peer may have open on one connection
+	maxStreams       = 10240 // that a peer may have open on one connection: more than a node relays
 
 	// packetSize is QUIC's minimum, and fits an MTU of 1280 with IPv6 and an envelope. Packets never grow, because
 	// quic-go does not notice when a path's MTU shrinks.
@@ -60,6 +60,8 @@ type link struct {
 	pub    ed25519.PublicKey
 	chain  []*x509.Certificate
 	peer   *peer
+
+	throttle throttle // of the transfers on this link
 
 	streams  atomic.Int32 // open now
 	used     atomic.Int64 // when a stream was last opened, accepted or released
@@ -126,6 +128,7 @@ func (l *link) open(ctx context.Context, p Proto) (*Conn, error) {
 		return nil, fmt.Errorf("open %v stream to %q: %w", p, l.id, connError(err))
 	}
 	c := l.use(s)
+	c.paced = p.paced()
 	if _, err := c.Write([]byte{byte(p)}); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("open %v stream to %q: %w", p, l.id, err)

@@ -52,9 +52,10 @@ func (m *Mesh) servePerson(ctx context.Context, qc *quic.Conn) {
 
 // Visit is a person's connection to a member of the cluster.
 type Visit struct {
-	udp net.PacketConn
-	tr  *quic.Transport
-	qc  *quic.Conn
+	udp      net.PacketConn
+	tr       *quic.Transport
+	qc       *quic.Conn
+	throttle *throttle
 	// Chain is the certificate chain that the member presented.
 	Chain []*x509.Certificate
 }
@@ -108,7 +109,7 @@ func callIP(ctx context.Context, to netip.AddrPort, id *Identity, accept func([]
 	if err != nil {
 		return nil, err
 	}
-	v := &Visit{}
+	v := &Visit{throttle: new(throttle)}
 	if v.udp, err = net.ListenUDP("udp", nil); err != nil {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}
@@ -133,7 +134,7 @@ func (v *Visit) Dial(ctx context.Context) (net.Conn, error) {
 	if err != nil {
 		return nil, connError(err)
 	}
-	c := visitConn{s, v.qc}
+	c := visitConn{s, v.qc, v.throttle}
 	if _, err := c.Write([]byte{byte(ProtoPerson)}); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -148,7 +149,8 @@ func (v *Visit) Close() error {
 // visitConn is a stream of a Visit as a net.Conn.
 type visitConn struct {
 	*quic.Stream
-	qc *quic.Conn
+	qc       *quic.Conn
+	throttle *throttle
 }
 
 func (c visitConn) Read(b []byte) (int, error) {
@@ -157,7 +159,7 @@ func (c visitConn) Read(b []byte) (int, error) {
 }
 
 func (c visitConn) Write(b []byte) (int, error) {
-	n, err := c.Stream.Write(b)
+	n, err := c.throttle.write(c.qc, c.Stream, b)
 	return n, streamError(err)
 }
 

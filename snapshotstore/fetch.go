@@ -17,11 +17,11 @@ const (
 	fetchBytes    = 8 << 20          // plain bytes in one request, about
 	fetchWidth    = 4                // sources that are asked from the start
 	fetchFailures = 3                // failed requests in a row before a source is dropped
-	frameTimeout  = 30 * time.Second // without an object before a source is dropped
+	frameTimeout  = 30 * time.Second // without a byte before a source is dropped
 	hedgeAfter    = 2 * time.Second  // before other sources are asked for the same objects
 )
 
-// ErrStalled means that a source sent no object for 30 seconds.
+// ErrStalled means that a source sent nothing for 30 seconds.
 var ErrStalled = errors.New("sends nothing")
 
 // errLying means that a source sent objects that do not match their IDs or the request.
@@ -44,6 +44,9 @@ type FetchOptions struct {
 	// Older lists roots of similar trees, the best first. The first one in this store is the base against which a
 	// DeltaSource sends deltas.
 	Older []ID
+	// Progress is called now and then with the plain bytes of the tree's files that are here, and their total. That is 0
+	// until it is known. Optional.
+	Progress func(done, total int64)
 }
 
 // Fetch copies a whole tree into the store. It asks the first few sources in parallel, and further ones only if those
@@ -61,7 +64,7 @@ func (s *Store) Fetch(ctx context.Context, root ID, sources []Source, opts Fetch
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	f := &fetch{s: s, walk: s.walk(tree.AnyRoot(root)), wanted: map[ID]*wanted{},
+	f := &fetch{s: s, root: root, progress: opts.Progress, walk: s.walk(tree.AnyRoot(root)), wanted: map[ID]*wanted{},
 		results: make(chan fetchResult, len(sources)), width: min(fetchWidth, len(sources))}
 	f.walk.near = newNearby(s, root, append(s.latest.of(opts.Name), opts.Older...))
 	var wg sync.WaitGroup
@@ -99,6 +102,10 @@ type fetch struct {
 	busy    int            // peers with a request
 	results chan fetchResult
 	dropped []error
+
+	root     ID
+	total    uint64
+	progress func(done, total int64)
 }
 
 // wanted is an object that is not in the store yet.
@@ -140,6 +147,7 @@ func (f *fetch) run(ctx context.Context) error {
 			return err
 		}
 		f.assign()
+		f.report()
 		for f.busy == 0 && len(f.wanted) > 0 && f.width < len(f.peers) {
 			f.width++
 			f.assign()
@@ -153,10 +161,50 @@ func (f *fetch) run(ctx context.Context) error {
 				return err
 			}
 		case <-tick.C:
+			f.sweep()
 			f.hedge()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+}
+
+func (f *fetch) report() {
+	if f.progress == nil {
+		return
+	}
+	if f.total == 0 {
+		info, _ := f.s.Info(f.root) // the root may not be here yet
+		f.total = info.Bytes
+	}
+	f.progress(int64(min(f.walk.found, f.total)), int64(f.total))
+}
+
+// sweep takes note of what the requests under way have brought so far. On a slow line they last long.
+func (f *fetch) sweep() {
+	for _, p := range f.peers {
+		for _, id := range p.asked {
+			if f.s.packs.touch(id) {
+				f.arrived(id)
+			}
+		}
+	}
+}
+
+// arrived lets the walk continue below an object that was stored.
+func (f *fetch) arrived(id ID) {
+	w := f.wanted[id]
+	if w == nil {
+		return
+	}
+	delete(f.wanted, id)
+	for _, ref := range w.refs {
+		if ref.Kind == tree.Chunk { // it counts at once; the walk may rest for long
+			if here, _ := f.walk.visit(ref); here {
+				continue
+			}
+		}
+		f.walk.stack = append(f.walk.stack, ref)
 	}
 }
 
@@ -167,7 +215,9 @@ func (f *fetch) hedge() {
 			continue
 		}
 		p.hedged = true
-		f.queue = append(f.queue, f.s.Absent(p.asked)...)
+		late := f.s.Absent(p.asked)
+		slices.Reverse(late) // the two sources meet in the middle, and little comes twice
+		f.queue = append(f.queue, late...)
 	}
 	slow := slices.ContainsFunc(f.peers, func(p *peer) bool { return p.asked != nil && p.hedged })
 	if slow && f.width < len(f.peers) {
@@ -245,10 +295,7 @@ func (f *fetch) take(r fetchResult) error {
 	r.peer.asked = nil
 	f.busy--
 	for _, id := range r.got {
-		if w := f.wanted[id]; w != nil {
-			f.walk.stack = append(f.walk.stack, w.refs...)
-			delete(f.wanted, id)
-		}
+		f.arrived(id)
 	}
 	for _, id := range r.missing {
 		if w := f.wanted[id]; w != nil {
@@ -334,7 +381,7 @@ func (p *peer) ask(ctx context.Context, wants []Want) (io.ReadCloser, error) {
 	return p.src.Objects(ctx, idsOf(wants))
 }
 
-// readFrames reads the answer to a request into res. It calls alive for each frame.
+// readFrames reads the answer to a request into res. It calls alive whenever bytes arrive.
 func (p *peer) readFrames(ctx context.Context, s *Store, wants []Want, res *fetchResult, alive func()) error {
 	r, err := p.ask(ctx, wants)
 	if err != nil {
@@ -343,11 +390,10 @@ func (p *peer) readFrames(ctx context.Context, s *Store, wants []Want, res *fetc
 	defer r.Close()
 	stop := context.AfterFunc(ctx, func() { r.Close() }) // some streams do not end with ctx
 	defer stop()
-	for fr, err := range ReadFrames(r) {
+	for fr, err := range ReadFrames(io.TeeReader(r, onWrite(alive))) {
 		if err != nil {
 			return err
 		}
-		alive()
 		bases, asked := res.open[fr.ID]
 		if !asked {
 			return fmt.Errorf("%w: object %s", errLying, fr.ID)
@@ -358,6 +404,14 @@ func (p *peer) readFrames(ctx context.Context, s *Store, wants []Want, res *fetc
 		delete(res.open, fr.ID)
 	}
 	return nil
+}
+
+// onWrite is a writer that only reports that it was written to.
+type onWrite func()
+
+func (f onWrite) Write(b []byte) (int, error) {
+	f()
+	return len(b), nil
 }
 
 // take stores the object of a frame and records the outcome.

@@ -14,6 +14,7 @@ type walker struct {
 	stack []tree.Child
 	seen  map[tree.Child]struct{} // lists and directories
 	near  *nearby                 // is told of each list and directory; may be nil
+	found uint64                  // plain bytes of files that were found here so far
 }
 
 func (s *Store) walk(from ...tree.Child) *walker {
@@ -52,6 +53,7 @@ func (w *walker) visit(c tree.Child) (here bool, err error) {
 	}
 	if here {
 		w.near.forget(c.ID)
+		w.found += c.Bytes
 		return true, nil
 	}
 	if c.Kind == tree.Chunk || !w.s.packs.touch(c.ID) {
@@ -66,7 +68,12 @@ func (w *walker) visit(c tree.Child) (here bool, err error) {
 	}
 	w.seen[c] = struct{}{}
 	w.near.visit(c.ID, o)
-	w.stack = append(w.stack, o.Children()...)
+	inline := o.Totals.Bytes
+	for _, child := range o.Children() {
+		w.stack = append(w.stack, child)
+		inline -= min(child.Bytes, inline)
+	}
+	w.found += inline
 	return true, nil
 }
 

@@ -23,7 +23,7 @@ import (
 const (
 	warmRounds   = 3                // copies made while the old instance runs
 	warmEnough   = 1 << 20          // bytes: after a copy with less new data, another one would gain nothing
-	warmPatience = 15 * time.Minute // for all of them: then the move goes on with what there is
+	warmPatience = 15 * time.Minute // for a node to take a copy; fetching it has no limit
 )
 
 // warm copies an arriving state while its instance still runs elsewhere, until another copy would gain little. A failure only lengthens the
@@ -39,8 +39,6 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, warmPatience)
-	defer cancel()
 	last := uint64(1 << 62)
 	for round := range warmRounds {
 		fresh, err := a.warmOnce(ctx, s, r.InstanceSpec, c.Node)
@@ -61,7 +59,9 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 }
 
 func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSpec, from string) (fresh uint64, err error) {
-	c, err := peer.Ask[warmCopy](ctx, a.cfg.Peers, from, http.MethodPost, "/warm", [3]string{r.System, r.Service, r.Container})
+	taking, cancel := context.WithTimeout(ctx, warmPatience)
+	defer cancel()
+	c, err := peer.Ask[warmCopy](taking, a.cfg.Peers, from, http.MethodPost, "/warm", [3]string{r.System, r.Service, r.Container})
 	if err != nil {
 		return 0, err
 	}
@@ -109,6 +109,10 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 // save stops an instance whose state moves and saves it.
 func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	began := time.Now()
+	if r.Spec.Floating {
+		a.addresses.drain(ctx, a.cfg.Replica.State(), r)
+		defer a.addresses.stopped(r.Key)
+	}
 	err := a.instances.stopPatiently(ctx, s, r)
 	if err == nil {
 		err = a.instances.finishRestore(ctx, s, r)

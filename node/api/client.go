@@ -24,7 +24,8 @@ import (
 const (
 	dialTimeout   = 3 * time.Second
 	queryTimeout  = 15 * time.Second
-	changeTimeout = 60 * time.Second // plan, deploy, abort, tokens
+	changeTimeout = 60 * time.Second // plan, abort, tokens
+	noTimeout     = 0                // for requests that move data: they last as long as the node lives
 	maxReply      = 256 << 20        // bytes of one answer that is not a stream
 	maxMissing    = 10_000           // ids in one MissingRequest
 	maxSocketPath = 107              // bytes: what sun_path holds on Linux, less its zero
@@ -178,7 +179,7 @@ func (c *Client) Plan(ctx context.Context, req PlanRequest) (Plan, error) {
 // Deploy asks for a new generation. CodeStale means that it would no longer lead to the manifest of req.Digest. A
 // request whose reply was lost may be sent again with the same proposal.
 func (c *Client) Deploy(ctx context.Context, req DeployRequest) (DeployReply, error) {
-	return call[DeployReply](ctx, c, changeTimeout, http.MethodPost, "/v1/deploy", req)
+	return call[DeployReply](ctx, c, noTimeout, http.MethodPost, "/v1/deploy", req)
 }
 
 // Abort ends the running intent of a system.
@@ -190,7 +191,7 @@ func (c *Client) Abort(ctx context.Context, req AbortRequest) error {
 // call sends one request and decodes its answer. An empty answer leaves the zero value.
 func call[T any](ctx context.Context, c *Client, timeout time.Duration, method, path string, body any) (T, error) {
 	var reply T
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, slowError(c.socket, timeout))
+	ctx, cancel := c.limit(ctx, timeout)
 	defer cancel()
 	resp, err := c.send(ctx, method, path, body)
 	if err != nil {
@@ -208,6 +209,18 @@ func call[T any](ctx context.Context, c *Client, timeout time.Duration, method, 
 		return reply, fmt.Errorf("decode answer to %s %s: %w", method, path, err)
 	}
 	return reply, nil
+}
+
+// limit ends ctx after timeout or, with noTimeout, when the node no longer answers other requests.
+func (c *Client) limit(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout != noTimeout {
+		return context.WithTimeoutCause(ctx, timeout, slowError(c.socket, timeout))
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	patient := *c
+	patient.quiet, patient.probe = changeTimeout-queryTimeout, queryTimeout
+	newWatchdog(ctx, &patient, cancel) // it ends with ctx
+	return ctx, func() { cancel(nil) }
 }
 
 // send encodes body as JSON (nil sends none) and returns an answer that succeeded.

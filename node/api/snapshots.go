@@ -71,8 +71,8 @@ type Restored struct {
 	MayRunOn string `json:"may_run_on,omitempty"`
 }
 
-// stateTimeout bounds work whose time grows with the size of a state.
-const stateTimeout = 6 * time.Hour
+// stateTimeout is that of work whose time grows with the size of a state.
+const stateTimeout = noTimeout
 
 // Snapshots lists the kept snapshots of a service, newest first. If service is empty, it lists those of the whole
 // system.

@@ -15,17 +15,14 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
-
-// fetchTimeout bounds the fetching of one tree, from all nodes together.
-const fetchTimeout = 10 * time.Minute
 
 // Replica is this node's copy of State, and what it knows of the raft servers.
 type Replica interface {
@@ -57,6 +54,8 @@ type Store struct {
 	dirLocks  locks.ByName // held while the directory of a package is made or removed
 	permits   *permits
 	uploads   *uploads
+	fetching  sync.Map // api.Transfer by the snapshotstore.ID of its tree
+	receivers sync.Map // the keys are *string: the node of each AskToHold under way
 }
 
 // Open returns a Store, and removes the unfinished work of a killed agent. No package may be in use yet.
@@ -78,16 +77,16 @@ func (c *Store) Run(ctx context.Context) error {
 
 // Fetch copies a tree into this node's store from any nodes that have it. It is cheap if the tree is already here.
 func (c *Store) Fetch(ctx context.Context, tree string) error {
-	return c.fetch(ctx, "package", tree, c.sources(""), snapshotstore.FetchOptions{})
+	return c.fetch(ctx, api.TransferPackage, tree, "", snapshotstore.FetchOptions{})
 }
 
 // FetchSnapshot is Fetch for a tree of a snapshot, which may resemble others.
 func (c *Store) FetchSnapshot(ctx context.Context, tree string, opts snapshotstore.FetchOptions) error {
-	return c.fetch(ctx, "snapshot", tree, c.sources(""), opts)
+	return c.fetch(ctx, api.TransferSnapshot, tree, "", opts)
 }
 
-// fetch names the tree as kind in its errors.
-func (c *Store) fetch(ctx context.Context, kind, tree string, from []snapshotstore.Source, opts snapshotstore.FetchOptions) error {
+// fetch gets a tree from one node, or from any if from is "".
+func (c *Store) fetch(ctx context.Context, kind api.TransferKind, tree, from string, opts snapshotstore.FetchOptions) error {
 	id, err := snapshotstore.ParseID(tree)
 	if err != nil {
 		return fmt.Errorf("%s %q: %w", kind, tree, err)
@@ -96,9 +95,7 @@ func (c *Store) fetch(ctx context.Context, kind, tree string, from []snapshotsto
 		return nil
 	}
 	defer c.treeLocks.Lock(tree)()
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
-	defer cancel()
-	if err := c.cfg.Objects.Fetch(ctx, id, from, opts); err != nil {
+	if err := c.fetchResuming(ctx, kind, id, from, opts); err != nil {
 		return fmt.Errorf("fetch %s %.12s: %w", kind, tree, err)
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -65,8 +66,11 @@ func (c *Store) copyToOthers(ctx context.Context, trees []string, want int) erro
 
 // AskToHold has a node fetch trees, and returns when that node has them on disk.
 func (c *Store) AskToHold(ctx context.Context, node string, trees []string) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	var attending sync.WaitGroup
+	defer attending.Wait()
+	defer cancel(nil)
+	attending.Go(func() { cancel(c.attend(ctx, node, trees)) })
 	c.permits.ask(node, trees)
 	_, err := c.cfg.Peers.Call(ctx, node, http.MethodPost, "/hold", []byte(strings.Join(trees, "\n")))
 	return err

@@ -18,6 +18,7 @@ import (
 // Requests between Stores:
 //
 //	POST /hold      trees, one id per line: fetch these and keep them
+//	GET  /transfers -> what the node is fetching, as JSON
 //	POST /objects   objects, one id per line -> frames of those that the node has           (blob stream)
 //	POST /deltas    objects, and what resembles them at the asking node -> frames of differences  (blob stream)
 
@@ -55,8 +56,7 @@ func (s source) Deltas(ctx context.Context, wants []snapshotstore.Want) (io.Read
 	return resp.Body, nil
 }
 
-// Hold fetches the trees that another node asks this one to keep. It fetches from that node, because others may refuse
-// access.
+// Hold fetches the trees that another node asks this one to keep.
 func (c *Store) Hold(ctx context.Context, ids []byte) ([]byte, error) {
 	asker := ""
 	if c.cfg.Asker != nil {
@@ -65,11 +65,29 @@ func (c *Store) Hold(ctx context.Context, ids []byte) ([]byte, error) {
 	trees := strings.Fields(string(ids))
 	c.uploads.pin(trees, time.Now())
 	for _, tree := range trees {
-		if err := c.fetch(ctx, "tree", tree, c.sources(asker), snapshotstore.FetchOptions{}); err != nil {
+		if err := c.holdOne(ctx, tree, asker); err != nil {
 			return nil, err
 		}
 	}
+	c.uploads.pin(trees, time.Now()) // the fetch may have outlasted the first pin
 	return nil, nil
+}
+
+// askerAlone is how long a manager fetches only from the node that asked it to hold a tree.
+const askerAlone = 3 * time.Second
+
+// holdOne fetches from the asking node, which is usually the only one with the tree. If that takes long, a manager asks
+// the others too: one may have a part, from a copy that broke off. They would refuse a worker.
+func (c *Store) holdOne(ctx context.Context, tree, asker string) error {
+	if !c.cfg.Replica.State().Nodes.At(c.cfg.Node).Server {
+		return c.fetch(ctx, api.TransferPackage, tree, asker, snapshotstore.FetchOptions{})
+	}
+	alone, cancel := context.WithTimeout(ctx, askerAlone)
+	defer cancel()
+	if err := c.fetch(alone, api.TransferPackage, tree, asker, snapshotstore.FetchOptions{}); err == nil || alone.Err() == nil {
+		return err
+	}
+	return c.Fetch(ctx, tree)
 }
 
 // HandleBlobs adds the routes on which other nodes fetch objects from this one.

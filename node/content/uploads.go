@@ -16,8 +16,8 @@ const (
 	maxUploadName = 64
 )
 
-// pinTime covers the way of a proposal into State, which includes a copy of its packages to a second node.
-const pinTime = 2 * fetchTimeout
+// pinTime covers the way of a proposal into State. The pin is renewed while its packages are copied to a second node.
+const pinTime = 2 * holdTimeout
 
 // uploads records what deployments need before State refers to it, so that CollectNow spares it. An entry lasts for
 // Grace at most: a client may die, and those of earlier releases never say that they are done.

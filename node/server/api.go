@@ -52,6 +52,7 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"GET /v1/status":         handle(n.getStatus),
 			"GET /v1/systems":        handle(n.getSystems),
 			"GET /v1/ports":          n.known.query(n.getPorts),
+			"GET /v1/transfers":      handle(n.getTransfers),
 			"GET /v1/history":        n.known.query(n.getHistory),
 			"GET /v1/tokens":         n.known.query(n.getTokens),
 			"GET /v1/entrance":       handle(n.getEntrance),

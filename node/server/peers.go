@@ -40,6 +40,7 @@ import (
 //	GET  /unanswered     shared ports that it cannot answer     (any)
 //	POST /with-files     which of these instances have files    (any)
 //	GET  /addresses      its addresses, and their ways          (any)
+//	GET  /transfers      what it is fetching, and how far that is  (any)
 //	POST /hold           fetch these trees and keep them        (any, for managers)
 //	POST /warm           take a warm copy of a service's state  (where it is active)
 //	POST /state-key      let the asking node read a service's snapshots  (leader)
@@ -125,6 +126,7 @@ func (n *Server) peerRoutes() http.Handler {
 		}
 		return json.Marshal(all)
 	}))
+	mux.HandleFunc("GET /transfers", handle(n.handleTransfers))
 	mux.HandleFunc("POST /hold", n.handleBytes(n.ofManager(n.cfg.Content.Hold)))
 	mux.HandleFunc("GET /survey", n.handleBytes(func(context.Context, []byte) ([]byte, error) { return json.Marshal(n.cfg.Rebuild.Survey()) }))
 	mux.HandleFunc("POST /announce", n.handleBytes(n.handleAnnounce))

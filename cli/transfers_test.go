@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"crypto/rand"
+	"io"
+	"net/http"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+func TestUploadThatBreaksOffIsResumed(t *testing.T) {
+	t.Parallel()
+	const size, perConnection = 3 << 20, 2 << 20
+	behind, store := storeNode(t)
+	n := newFakeNode(t)
+	n.mux.Handle("/", behind.mux)
+	n.mux.HandleFunc("PUT /v1/objects", func(_ http.ResponseWriter, r *http.Request) {
+		if _, err := store.ReceiveObjects(r.Context(), io.LimitReader(r.Body, perConnection)); err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		io.Copy(io.Discard, r.Body)
+	})
+	dir, file := t.TempDir(), make([]byte, size)
+	rand.Read(file)
+	writeFiles(t, dir, map[string]string{"web/large": string(file)})
+	op, _ := newOperation(n)
+	trees, err := op.packages(t.Context(), dir, &config.Model{Services: []*config.Service{packaged("web", "web")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	root, _ := snapshotstore.ParseID(trees["web"])
+	if whole, err := store.HasTree(t.Context(), root); !whole || n.asked("PUT /v1/objects") != 2 {
+		t.Errorf("whole: %v after %d uploads, %v", whole, n.asked("PUT /v1/objects"), err)
+	}
+}
+
+func TestTransfersAreDescribed(t *testing.T) {
+	t.Parallel()
+	one := api.Transfer{Node: "n2", Kind: api.TransferPackage, Done: 1_500_000, Total: 45_000_000}
+	got := describeTransfers([]api.Transfer{{Node: "of unknown size"}, one, one, one, one, one})
+	wantContains(t, got, "copying a package to n2: 1.5 MB of 45.0 MB; copying", "; and 2 more")
+}

@@ -1,0 +1,29 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// TransferKind says what a node is fetching.
+type TransferKind string
+
+// The kinds of Transfer.
+const (
+	TransferPackage  TransferKind = "package"
+	TransferSnapshot TransferKind = "snapshot"
+)
+
+// Transfer is a row of GET /v1/transfers: a package or a snapshot on its way to a node.
+type Transfer struct {
+	Node  string       `json:"node"`
+	Kind  TransferKind `json:"kind"`
+	Done  int64        `json:"done"`  // bytes of its files that the node has, before compression
+	Total int64        `json:"total"` // 0 until it is known
+}
+
+// Transfers lists what is being fetched by the nodes that a deployment of the system waits for.
+func (c *Client) Transfers(ctx context.Context, system string) ([]Transfer, error) {
+	return call[[]Transfer](ctx, c, queryTimeout, http.MethodGet, "/v1/transfers?"+url.Values{"system": {system}}.Encode(), nil)
+}
