@@ -546,7 +546,7 @@ func (s *sim) perform(n *simNode, b simStep) {
 	if claim == 0 {
 		claim = r.Claim
 	}
-	n.mark(reconcile.Marks(st, b.step), claim)
+	n.mark(reconcile.Marks(st, b.step), max(claim, st.Index))
 	var snap *state.Snapshot
 	report := func(phase state.Phase, reason string) {
 		if s.rng.IntN(12) == 0 || !n.up {

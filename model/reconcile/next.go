@@ -219,7 +219,9 @@ func (t *turn) inst(r state.Instance) {
 			t.add(Step{Kind: StepRestore, Instance: r.Key, Claim: state.Restoring, Generation: t.generation(r), Reason: "its state is on its way here"})
 		}
 	case state.Saving:
-		t.tries(r, StepSave)
+		if !t.leftover.meet(r) {
+			t.tries(r, StepSave)
+		}
 	case state.Restoring:
 		if r.Obsolete {
 			t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it is not wanted any more"})
@@ -242,7 +244,7 @@ func (t *turn) inst(r state.Instance) {
 		case t.own.Processes[r.Key].Running:
 			t.unwell(r)
 			t.worn(r)
-		case t.mayRun(r):
+		case t.mayRun(r) && !t.leftover.meet(r):
 			t.repair(r)
 		}
 	case state.Stopping:
@@ -513,11 +515,17 @@ func (t *turn) orphans(inState func(key string) bool) {
 // blockedByLeftover reports whether a process that is being ended blocks the instance. It does if it has the same service or
 // port, or if nothing is known of it any more. The gates do not see it: it has no instance.
 func (t *turn) blockedByLeftover(r state.Instance) bool {
-	if t.leftover.unknown || t.leftover.services[[2]string{r.System, r.Service}] {
+	return t.leftover.unknown || t.leftover.meet(r)
+}
+
+// meet reports whether a leftover is known to have the service or a port of an instance. That can be so after a claim, too: a node
+// that booted without a quorum has started what an older State had.
+func (g *leftovers) meet(r state.Instance) bool {
+	if g.services[[2]string{r.System, r.Service}] {
 		return true
 	}
 	for _, n := range r.Spec.Ports {
-		if t.leftover.ports[n] {
+		if g.ports[n] {
 			return true
 		}
 	}

@@ -30,14 +30,15 @@ func (all Permits) Term(s *state.State, self, key string) (term time.Duration, r
 	return min(p.Term, logged), logged == 0
 }
 
-// Marks returns the keys of the permits that must be marked with a step's claim before the step acts.
+// Marks returns the keys of the permits that must be marked before a step acts: with the index of its claim, or
+// else of s. Waking and falling asleep need no mark.
 func Marks(s *state.State, st Step) []string {
 	r := s.Instances.At(st.Instance)
 	switch {
 	case !r.Exclusive && !r.Managed:
 	case st.Kind == StepSave || st.Kind == StepRestore:
 		return s.LeaseGroup(r.LeaseKey())
-	case st.Kind == StepStart && !r.Slept:
+	case st.Kind == StepStart && !r.Slept, st.Kind == StepPrepare && r.Slept, st.Kind == StepStop && (r.Obsolete || r.Halted != ""):
 		return []string{r.LeaseKey()}
 	}
 	return nil

@@ -144,7 +144,7 @@ func (i *instances) forgotten(inst string) activate.Instance {
 func (i *instances) check(ctx context.Context, s *state.State, r state.Instance) error {
 	m, err := i.modules.get(r.Spec.Type)
 	if err == nil {
-		err = i.guardAllOf(s, r)
+		err = i.guardAllOf(r)
 	}
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 func (i *instances) start(ctx context.Context, s *state.State, r state.Instance) error {
 	m, err := i.modules.get(r.Spec.Type)
 	if err == nil {
-		err = i.guardAllOf(s, r)
+		err = i.guardAllOf(r)
 	}
 	if err != nil {
 		return err

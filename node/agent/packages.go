@@ -21,9 +21,9 @@ import (
 // access control list with the group of each such service. Dependents that use a service's files are in that group, too.
 
 // guardAllOf writes the access control lists of all packages of an instance.
-func (i *instances) guardAllOf(seen *state.State, r state.Instance) (err error) {
+func (i *instances) guardAllOf(r state.Instance) (err error) {
 	for _, tree := range r.Spec.Packages() {
-		err = errors.Join(err, i.guard(seen, tree))
+		err = errors.Join(err, i.guard(tree))
 	}
 	return err
 }
@@ -48,15 +48,11 @@ func lookAtDirectory(path string) (d directory) {
 	return d
 }
 
-// guard writes a package's access control list. seen is the caller's State; without a quorum it comes from the journal, and is newer than
-// the replica's.
-func (i *instances) guard(seen *state.State, tree string) error {
+// guard writes a package's access control list.
+func (i *instances) guard(tree string) error {
 	i.guarding.Lock() // so that the newest State has the last word
 	defer i.guarding.Unlock()
 	s := i.cfg.Replica.State()
-	if seen.Newer(s) {
-		s = seen
-	}
 	dir := filepath.Join(i.cfg.Packages, tree)
 	if os.Geteuid() != 0 { // all services are the agent's user
 		return os.Chmod(dir, 0o700)
@@ -115,11 +111,10 @@ func forMachine(s state.Spec) bool {
 
 // guardAll writes the access control lists of all packages on disk, including those that earlier releases unpacked.
 func (i *instances) guardAll() {
-	seen := i.cfg.Replica.State()
 	entries, _ := os.ReadDir(i.cfg.Packages)
 	for _, e := range entries {
 		if e.IsDir() && e.Name()[0] != '.' {
-			if err := i.guard(seen, e.Name()); err != nil {
+			if err := i.guard(e.Name()); err != nil {
 				i.cfg.Log.Warn("guarding a package", "err", err)
 			}
 		}

@@ -70,7 +70,7 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 func (a *Agent) fetchPackage(ctx context.Context, tree string) {
 	err := a.cfg.FetchPackage(ctx, tree)
 	if err == nil {
-		err = a.instances.guard(a.cfg.Replica.State(), tree)
+		err = a.instances.guard(tree)
 	}
 	if err != nil && ctx.Err() != nil {
 		return

@@ -134,7 +134,7 @@ func (a *Agent) mark(ctx context.Context, s *state.State, st reconcile.Step, r s
 	if len(keys) == 0 {
 		return true
 	}
-	err := a.terms.permits.mark(keys, r.Claim)
+	err := a.terms.permits.mark(keys, max(r.Claim, s.Index))
 	if err != nil {
 		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "marking its state on this node's disk", err)
 	}
