@@ -17,7 +17,7 @@ import (
 // in the CA with that fingerprint. Join sends nothing before it has checked that, not even its own certificate. request
 // and reply are opaque to mesh.
 //
-// Errors: ErrUnreachable (try again), ErrWrongCluster, *Refused. Without a
+// Errors: ErrUnreachable (try again; see Hint), ErrWrongCluster, *Refused. Without a
 // deadline in ctx it takes at most 20 s.
 func Join(ctx context.Context, addr string, id *Identity, caFingerprint string, request []byte) (reply []byte, err error) {
 	if len(request) > joinLimit {
@@ -30,7 +30,7 @@ func Join(ctx context.Context, addr string, id *Identity, caFingerprint string, 
 	}
 	ips, err := resolve(ctx, addr)
 	if err != nil {
-		return nil, fmt.Errorf("join: %w: %w", ErrUnreachable, err)
+		return nil, fmt.Errorf("join: %w: %w", ErrUnreachable, explainReach(addr, err, time.Now()))
 	}
 	var errs []error
 	for _, ip := range ips {
@@ -58,9 +58,13 @@ func joinIP(ctx context.Context, to netip.AddrPort, id *Identity, fp string, req
 	if err != nil {
 		return nil, err
 	}
-	qc, err := tr.Dial(ctx, net.UDPAddrFromAddrPort(to), conf, quicConfig(control))
+	var qc *quic.Conn
+	err = diagnosed(ctx, to, func() (err error) {
+		qc, err = tr.Dial(ctx, net.UDPAddrFromAddrPort(to), conf, quicConfig(control))
+		return v.or(err)
+	})
 	if err != nil {
-		if err = v.or(err); errors.Is(err, ErrWrongCluster) {
+		if errors.Is(err, ErrWrongCluster) {
 			return nil, err
 		}
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)

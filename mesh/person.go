@@ -81,10 +81,14 @@ func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain [
 	v, err := raceEach(ctx, addrs, func(ctx context.Context, addr string) (*Visit, error) {
 		ips, err := resolve(ctx, addr)
 		if err != nil {
-			return nil, err
+			return nil, explainReach(addr, err, time.Now())
 		}
 		return raceEach(ctx, ips, func(ctx context.Context, ip netip.AddrPort) (*Visit, error) {
-			v, err := callIP(ctx, ip, id, inTurn)
+			var v *Visit
+			err := diagnosed(ctx, ip, func() (err error) {
+				v, err = callIP(ctx, ip, id, inTurn)
+				return err
+			})
 			if err != nil {
 				return nil, fmt.Errorf("%v: %w", ip, err)
 			}

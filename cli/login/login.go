@@ -5,6 +5,7 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/x509"
@@ -15,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -124,7 +126,8 @@ func explain(err error, addr string) error {
 	case errors.Is(err, mesh.ErrWrongCluster):
 		return &api.Error{Code: api.CodeConflict, Message: addr + " does not belong to the token's cluster, or the CA was replaced after the token was made", Hint: "Ask for a new token: isonomia people invite NAME."}
 	}
-	return &api.Error{Code: api.CodeUnreachable, Message: err.Error(), Hint: "UDP port 7878 of a manager has to be reachable."}
+	return &api.Error{Code: api.CodeUnreachable, Message: strings.ReplaceAll(err.Error(), "\n", "; "),
+		Hint: cmp.Or(mesh.Hint(err), "The UDP port of a manager, 7878 by default, has to be reachable.")}
 }
 
 // Client returns an API client that authenticates as this person.
@@ -207,6 +210,9 @@ func (l *Login) accept(chain []*x509.Certificate) error {
 		return fmt.Errorf("the CA's certificate in %s: %w", l.dir, err)
 	}
 	if _, err := mesh.VerifyNode(chain[0], []*x509.Certificate{ca}, time.Now()); err != nil {
+		if invalid := (x509.CertificateInvalidError{}); errors.As(err, &invalid) && invalid.Reason == x509.Expired {
+			return err // a clock is wrong, and a new token would not help
+		}
 		return fmt.Errorf("%w: %w", mesh.ErrWrongCluster, err)
 	}
 	if !mesh.IsManager(chain[0]) {
@@ -262,7 +268,7 @@ func Split(at string) (name, addr string, err error) {
 		return "", "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not NAME@HOST:PORT", at)}
 	}
 	if _, _, err := net.SplitHostPort(addr); err != nil {
-		addr = net.JoinHostPort(addr, "7878")
+		addr = net.JoinHostPort(strings.Trim(addr, "[]"), "7878")
 	}
 	return name, addr, nil
 }
