@@ -63,8 +63,8 @@ func newAgentCommand(c *console) *cobra.Command {
 func (f *agentFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.data, "data", node.DefaultDir(), "`DIR` for the node's data")
-	flags.StringVar(&f.bind, "bind", "0.0.0.0:7878", "`HOST:PORT` to listen on, UDP")
-	flags.StringVar(&f.advertise, "advertise", "", "`HOST:PORT` at which other nodes reach this one (default: the address of the default route)")
+	flags.StringVar(&f.bind, "bind", "0.0.0.0:7878", "`HOST:PORT` to listen on, UDP; 0.0.0.0 includes IPv6")
+	flags.StringVar(&f.advertise, "advertise", "", "`HOST:PORT` at which other nodes reach this one (default: the address of the default route at the first start)")
 	flags.StringVar(&f.name, "name", "", "`NAME` under which the node joins; it cannot be changed later (default: the host name)")
 	flags.StringVar(&f.config, "config", "", "HCL `FILE` with these settings, and attributes = { ... }; flags have precedence")
 	flags.BoolVar(&f.bootstrap, "bootstrap", false, "create a new cluster, with this node as the first")
@@ -175,7 +175,7 @@ func (f *agentFlags) check(c *console) error {
 	for _, name := range []string{"bind", "advertise", "join"} {
 		for _, addr := range addresses[name] {
 			if _, _, err := net.SplitHostPort(addr); err != nil {
-				return usagef("for example --"+name+" 10.0.0.1:7878", "--%s %q is not HOST:PORT", name, addr)
+				return usagef("for example --"+name+" 10.0.0.1:7878, or [2001:db8::1]:7878", "--%s %q is not HOST:PORT", name, addr)
 			}
 		}
 	}

@@ -24,9 +24,11 @@ type Config struct {
 	Identity *Identity
 	Bind     string // host:port of the UDP socket; port 0 picks one
 	// Advertise is the host:port to announce to other nodes. Optional. The default is the host of Bind. If that is a
-	// wildcard, it is the address of the default route, which is looked up every 5 s.
+	// wildcard, it is what Host returns.
 	Advertise string
-	Dir       string // existing directory for the peers file and the reset key
+	// Host returns this machine's IP address. It is called every second. Optional: the default is its best one at that time.
+	Host func() string
+	Dir  string // existing directory for the peers file and the reset key
 
 	// Cert returns this node's certificate, followed by the CA's. It is called in every handshake, so that renewal
 	// needs no restart; it must be quick. Optional: without a certificate the node uses a self-signed one.
@@ -182,7 +184,7 @@ func loadResetKey(dir string) (*quic.StatelessResetKey, error) {
 
 // start starts gossip and the loops. It opens the listener for gossip streams before any connection is accepted.
 func (m *Mesh) start() error {
-	addr, err := advertised(m.cfg.Advertise, m.udp.LocalAddr())
+	addr, err := advertised(m.cfg, m.udp.LocalAddr())
 	if err != nil {
 		return err
 	}
@@ -244,7 +246,7 @@ func (m *Mesh) save() {
 
 // followAddress checks whether this machine's address has changed. If so, it announces the new one and reconnects.
 func (m *Mesh) followAddress() {
-	addr, err := advertised("", m.udp.LocalAddr())
+	addr, err := advertised(m.cfg, m.udp.LocalAddr())
 	if err != nil || addr == m.gossip.address() {
 		return
 	}

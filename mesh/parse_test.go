@@ -336,7 +336,7 @@ func TestAdvertised(t *testing.T) {
 			t.Logf("%s: %v", bind, err) // no IPv6 here
 			continue
 		}
-		addr, err := advertised("", c.LocalAddr())
+		addr, err := advertised(Config{}, c.LocalAddr())
 		_ = c.Close()
 		ap, perr := netip.ParseAddrPort(addr)
 		if err != nil || perr != nil || ap.Addr().IsUnspecified() || ap.Port() == 0 {

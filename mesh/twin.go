@@ -15,6 +15,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
 )
 
 // A cloned machine has the key of the original. Two such nodes would take over each other's links, votes and leases. So
@@ -34,14 +35,16 @@ func (e *TwinError) Error() string {
 
 // unlikeItself returns a *TwinError if this node still answers at the address that it had at its last start.
 func (m *Mesh) unlikeItself(ctx context.Context) error {
-	here, err := advertised(m.cfg.Advertise, m.udp.LocalAddr())
+	here, err := advertised(m.cfg, m.udp.LocalAddr())
 	if err != nil {
 		return err
 	}
 	path := filepath.Join(m.cfg.Dir, addressFile)
 	old, err := readFile(path, addrTextLimit)
 	there := strings.TrimSpace(string(old))
-	if err == nil && there == here {
+	host, _, _ := net.SplitHostPort(here)
+	inherited := m.cfg.Advertise == "" && hostaddr.Missing(host) // a clone may still be waiting for the original's address
+	if err == nil && there == here && !inherited {
 		return nil
 	}
 	if err == nil && checkAddr(there) == nil {

@@ -117,7 +117,7 @@ func (m *Module) whereItListens(ctx context.Context, in activate.Instance, st ke
 
 // listensElsewhere compares the ports of a program with where it listens. Pure.
 func listensElsewhere(s activate.Spec, found []netip.AddrPort) string {
-	at := make([]string, len(found))
+	at, ipv6 := make([]string, len(found)), strings.Contains(s.Host, ":")
 	for i, a := range found {
 		at[i] = a.String()
 	}
@@ -126,13 +126,15 @@ func listensElsewhere(s activate.Spec, found []netip.AddrPort) string {
 		for _, a := range found {
 			if int(a.Port()) == n {
 				here = a.String()
-				reached = reached || a.Addr().IsUnspecified() || a.Addr().String() == s.Host
+				reached = reached || a.Addr().IsUnspecified() && (a.Addr().Is6() || !ipv6) || a.Addr().String() == s.Host
 			}
 		}
 		switch {
 		case reached || len(found) == 0:
 		case s.Launch.OwnPorts()[name] != 0 && here == "":
 			return fmt.Sprintf("it listens, but not on port %d, to which its port %s leads", s.Launch.OwnPorts()[name], name)
+		case here != "" && ipv6:
+			return fmt.Sprintf("it listens on %s only, and this node has an IPv6 address: tell it to listen on self.host, or on [::]", here)
 		case here != "":
 			return fmt.Sprintf("it listens on %s only: tell it to listen on self.host, or on all addresses", here)
 		default:
