@@ -42,8 +42,9 @@ type operation struct {
 	given                []config.Argument // values for variables
 	replace              bool              // deploy: replace the system even if the model seems unrelated
 	givenSystem          func() bool
-	deleteState          bool     // undeploy: also delete the services' state
-	going                []string // services whose state is deleted
+	deleteState          bool          // undeploy: also delete the services' state
+	going                []string      // services whose state is deleted
+	deletion             *api.Sequence // the undeploy and the deletion, once they are sent
 	deleted              []api.CollectedState
 	also                 []string      // dependents that a stop also stops
 	timeout              time.Duration // of watching; 0 means none
@@ -91,7 +92,7 @@ func newUndeployCommand(c *console) *cobra.Command {
 		Long: "Stop the given services, or the whole system, and free their ports. Their data stay where they are, and are used\n" +
 			"when the services are deployed again.\n\n" +
 			"With --delete-state the data are deleted once everything has stopped. A last snapshot of each service is kept;\n" +
-			"isonomia gc --keep 0 deletes it.",
+			"isonomia gc --keep 0 deletes it. Ctrl-C ends only the waiting; isonomia abort also prevents the deletion.",
 		Example:           "  isonomia undeploy web\n  isonomia undeploy --yes\n  isonomia undeploy staff --delete-state",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -183,6 +184,7 @@ func (op *operation) execute(ctx context.Context) error {
 	if err := op.findServices(ctx); err != nil {
 		return err
 	}
+	defer op.closeDeletion()
 	reply, err := op.propose(ctx)
 	switch {
 	case err != nil:
@@ -212,12 +214,37 @@ func (op *operation) findServices(ctx context.Context) error {
 	return knownServices(status, op.req.Services)
 }
 
-// deleteStates deletes the state of the undeployed services on all nodes.
-func (op *operation) deleteStates(ctx context.Context) ([]api.CollectedState, error) {
+// submit sends a proposal. With --delete-state the deletion goes with it, so that the node does both.
+func (op *operation) submit(ctx context.Context, req api.DeployRequest) (reply api.DeployReply, err error) {
 	if !op.deleteState || len(op.going) == 0 {
+		return op.client.Deploy(ctx, req)
+	}
+	op.closeDeletion()
+	op.deletion = op.client.Sequence(ctx, api.Step{Route: api.StepDeploy, Body: req}, api.Step{Route: api.StepGC, Body: op.garbage()})
+	err = op.deletion.Next(&reply)
+	return reply, err
+}
+
+func (op *operation) closeDeletion() {
+	if op.deletion != nil {
+		op.deletion.Close()
+	}
+}
+
+func (op *operation) garbage() api.GCRequest {
+	return api.GCRequest{System: op.req.System, Services: op.going, Undeployed: true}
+}
+
+// deleteStates waits until the state of the undeployed services is deleted on all nodes.
+func (op *operation) deleteStates(ctx context.Context) ([]api.CollectedState, error) {
+	if op.deletion == nil {
 		return nil, nil
 	}
-	gc, err := op.client.GC(ctx, api.GCRequest{System: op.req.System, Services: op.going, Undeployed: true})
+	var gc api.GC
+	err := op.deletion.Next(&gc)
+	if api.CodeOf(err) == api.CodeUnreachable { // an agent that has restarted has forgotten it
+		gc, err = op.client.GC(ctx, op.garbage())
+	}
 	if err != nil {
 		return nil, withHint(err, "everything is stopped; isonomia gc deletes the states")
 	}
@@ -360,7 +387,7 @@ func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, 
 	defer show.Close()
 	for copied := ""; ; {
 		stop := showTransfers(ctx, show, op.client, op.req.System)
-		reply, err := op.client.Deploy(ctx, req)
+		reply, err := op.submit(ctx, req)
 		if last := stop(); last != "" && last != copied { // the next try continues the copy
 			copied, retry = last, newRetry(op.patience(resumePatience))
 		}

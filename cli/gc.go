@@ -84,7 +84,7 @@ func (g *collection) run(ctx context.Context) error {
 			return err
 		}
 	}
-	deleted, err := client.GC(ctx, g.req)
+	deleted, err := toItsEnd[api.GC](ctx, client, api.StepGC, g.req)
 	if err != nil {
 		return err
 	}

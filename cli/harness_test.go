@@ -43,6 +43,9 @@ func newFakeNode(t *testing.T) *fakeNode {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	n := &fakeNode{socket: filepath.Join(dir, socketName), mux: http.NewServeMux()}
+	n.mux.HandleFunc("POST /v1/sequence", func(w http.ResponseWriter, _ *http.Request) { // as an agent of an earlier release
+		http.Error(w, `{"code": "not_found", "message": "there is no POST /v1/sequence"}`, http.StatusNotFound)
+	})
 	n.listen(t)
 	return n
 }

@@ -44,17 +44,19 @@ func upgradeKeepers(ctx context.Context, c *console, client *api.Client, nodes [
 			return err
 		}
 	}
-	var done []api.KeeperUpgrade
+	var requests []api.UpgradeKeeperRequest
 	for _, node := range nodes {
-		result, err := client.UpgradeKeeper(ctx, api.UpgradeKeeperRequest{Node: node})
-		if err != nil {
-			return err
-		}
-		if done = append(done, result); result.Replaced {
-			c.sayf("%s has a new keeper, and its services run again.", oneLine(node))
+		requests = append(requests, api.UpgradeKeeperRequest{Node: node})
+	}
+	done, err := inOrder(ctx, client, api.StepUpgradeKeeper, requests, func(result api.KeeperUpgrade) {
+		if result.Replaced {
+			c.sayf("%s has a new keeper, and its services run again.", oneLine(result.Node))
 		} else {
-			c.sayf("%s needs no new keeper.", oneLine(node))
+			c.sayf("%s needs no new keeper.", oneLine(result.Node))
 		}
+	})
+	if err != nil {
+		return err
 	}
 	if c.json {
 		return printList(c, done)

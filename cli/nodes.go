@@ -113,18 +113,11 @@ func (d *drain) run(ctx context.Context, client *api.Client, node string) error 
 			}
 		}
 	}
-	done, err := client.Drain(ctx, api.DrainRequest{Node: node, Undo: d.undo})
-	if d.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d.timeout)
-		defer cancel()
+	perform := d.drainOnly
+	if d.leave {
+		perform = d.drainAndLeave
 	}
-	if err == nil && !d.undo && !d.noWait {
-		err = d.await(ctx, client, node, plans)
-	}
-	if err == nil && d.leave {
-		err = d.depart(ctx, client, node)
-	}
+	done, err := perform(ctx, client, node, plans)
 	switch {
 	case err != nil:
 		return err
@@ -142,6 +135,53 @@ func (d *drain) run(ctx context.Context, client *api.Client, node string) error 
 	return nil
 }
 
+func (d *drain) drainOnly(ctx context.Context, client *api.Client, node string, plans []api.Plan) (api.Node, error) {
+	done, err := client.Drain(ctx, api.DrainRequest{Node: node, Undo: d.undo})
+	if err != nil || d.undo || d.noWait {
+		return done, err
+	}
+	return done, d.follow(ctx, client, node, plans)
+}
+
+// drainAndLeave gives both steps to the agent. It follows them with requests of its own, which show the progress, and
+// which finish the work if that agent restarts or is of an earlier release.
+func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node string, plans []api.Plan) (done api.Node, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	req := api.DrainRequest{Node: node}
+	sequence := client.Sequence(ctx, api.Step{Route: api.StepDrain, Body: req}, api.Step{Route: api.StepLeave, Body: req})
+	defer sequence.Close()
+	if err := sequence.Next(&done); err != nil {
+		return done, err
+	}
+	followed := make(chan error, 1)
+	go func() {
+		defer cancel()
+		followed <- d.follow(ctx, client, node, plans)
+	}()
+	if sequence.ByNode() {
+		if err := sequence.Next(&done); err == nil || api.CodeOf(err) == api.CodeAborted {
+			cancel()
+			<-followed
+			return done, err
+		}
+	}
+	return done, <-followed
+}
+
+// follow waits until the node is empty, or has left.
+func (d *drain) follow(ctx context.Context, client *api.Client, node string, plans []api.Plan) error {
+	if d.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, d.timeout)
+		defer cancel()
+	}
+	if err := d.await(ctx, client, node, plans); err != nil || !d.leave {
+		return err
+	}
+	return d.depart(ctx, client, node)
+}
+
 func newLeaveCommand(c *console) *cobra.Command {
 	d := &drain{console: c, leave: true}
 	cmd := &cobra.Command{
@@ -149,7 +189,7 @@ func newLeaveCommand(c *console) *cobra.Command {
 		Short: "Drain a node, then take it out of the cluster",
 		Long: "Move all services away from a node, as isonomia drain does, wait until other nodes have copies of its snapshots, and take\n" +
 			"it out of the cluster. Its agent stops. The node keeps its name and key: isonomia agent --rejoin brings it back. You see\n" +
-			"first what would happen.",
+			"first what would happen. Ctrl-C ends only the waiting; isonomia drain --undo NODE keeps the node in the cluster.",
 		Example:           "  isonomia leave n2\n  isonomia leave n2 --yes --timeout 10m",
 		Args:              between(1, 1),
 		ValidArgsFunction: completeNodes(c),
@@ -158,7 +198,7 @@ func newLeaveCommand(c *console) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask")
-	cmd.Flags().DurationVar(&d.timeout, "timeout", 0, "stop waiting after this `DURATION` (default: wait until the node has left)")
+	cmd.Flags().DurationVar(&d.timeout, "timeout", 0, "stop waiting after this `DURATION`; the node still leaves (default: wait until it has left)")
 	return cmd
 }
 
@@ -177,7 +217,7 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 		}
 		select {
 		case <-ctx.Done():
-			return withHint(err, "the node stays drained; to continue: isonomia leave "+node+"; to cancel: isonomia drain --undo "+node)
+			return withHint(err, "the node stays drained, and leaves when it can; to cancel: isonomia drain --undo "+node)
 		case <-time.After(firstPause):
 		}
 	}
@@ -263,7 +303,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 					return err
 				}
 			}
-			done, err := client.Remove(ctx, api.RemoveRequest{Node: args[0]})
+			done, err := toItsEnd[api.Removal](ctx, client, api.StepRemove, api.RemoveRequest{Node: args[0]})
 			if err != nil {
 				return err
 			}

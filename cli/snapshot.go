@@ -97,16 +97,17 @@ func newSnapshotCommand(c *console) *cobra.Command {
 					return err
 				}
 			}
-			var taken []api.SnapshotTaken
+			var requests []api.SnapshotRequest
 			for _, service := range args {
-				s, err := client.TakeSnapshot(cmd.Context(), api.SnapshotRequest{System: system, Service: service, Why: why})
-				if err != nil {
-					return err
-				}
-				taken = append(taken, s)
+				requests = append(requests, api.SnapshotRequest{System: system, Service: service, Why: why})
+			}
+			taken, err := inOrder(cmd.Context(), client, api.StepSnapshot, requests, func(s api.SnapshotTaken) {
 				if !c.json {
 					c.sayf("%s", snapshotText(s))
 				}
+			})
+			if err != nil {
+				return err
 			}
 			if c.json {
 				return printList(c, taken)
@@ -204,21 +205,15 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if takeOver && !force && !c.json {
 				c.sayf("If %s has a lease on its node, that is waited out now.", oneLine(wanted[0].Service))
 			}
-			done := []api.Restored{}
-			for _, req := range wanted {
-				req.TakeOver, req.Force = takeOver, force
-				one, err := client.Restore(cmd.Context(), req)
-				if err != nil {
-					return err
-				}
-				done = append(done, one)
+			wanted[0].TakeOver, wanted[0].Force = takeOver, force // which are for one service
+			done, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
 				if !c.json {
 					sayRestored(c, one)
 				}
-			}
+			})
 			switch {
-			case !c.json:
-				return nil
+			case err != nil || !c.json:
+				return err
 			case len(args) == 1:
 				return c.printJSON(done[0])
 			}
@@ -232,6 +227,19 @@ func newRestoreCommand(c *console) *cobra.Command {
 	cmd.Flags().BoolVar(&force, "force", false, "with --take-over: do not wait for the lease, because the machine is off")
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
 	return cmd
+}
+
+// restoreAll performs restores in order. A take-over ends with the command, so that Ctrl-C can withdraw it while it waits
+// for a lease.
+func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, each func(api.Restored)) ([]api.Restored, error) {
+	if !wanted[0].TakeOver {
+		return inOrder(ctx, client, api.StepRestore, wanted, each)
+	}
+	done, err := client.Restore(ctx, wanted[0])
+	if err == nil {
+		each(done)
+	}
+	return []api.Restored{done}, err
 }
 
 // restoreOnto restores a snapshot on another node. That is a deployment, so it plans, asks and watches like one.

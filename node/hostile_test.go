@@ -29,6 +29,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -278,6 +279,11 @@ func (h *hostile) api() {
 			}
 			cancel()
 		}
+	}
+	steps := api.SequenceRequest{Steps: []api.Step{{Route: api.StepGC, Body: api.GCRequest{}}}}
+	result, err := peer.Ask[api.StepResult](h.ctx, h.w.peers, h.to.id.ID, http.MethodPost, "/v1/sequence", steps)
+	if err != nil || result.Failure == nil || result.Failure.Code != api.CodeDenied {
+		h.t.Errorf("gc in a sequence: %+v, %v", result, err)
 	}
 }
 

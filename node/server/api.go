@@ -60,6 +60,7 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"POST /v1/compose":       handle(n.deploys.postCompose),
 			"GET /v1/snapshots":      n.known.query(n.getSnapshots),
 			"POST /v1/whatif":        handle(n.postWhatIf),
+			"POST /v1/sequence":      n.postSequence, // each step needs its own right
 			"GET /v1/watch":          n.getWatch,
 		},
 		access.See: {

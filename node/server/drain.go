@@ -61,6 +61,8 @@ func (n *Server) postLeave(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.leaving.Lock()
+	defer n.leaving.Unlock()
 	s, node, err := n.memberNow(r.Context(), req.Node)
 	switch {
 	case err != nil:

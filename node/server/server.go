@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -78,6 +79,9 @@ type Server struct {
 	door    vaultDoor
 	fsm     *raftfsm.Node
 	id      *mesh.Identity
+
+	stopping <-chan struct{} // closed when Run is to end
+	leaving  sync.Mutex      // held while a node is taken out: a sequence and its client may both ask for that
 }
 
 // New returns a Server that answers nothing before Run.
@@ -95,6 +99,7 @@ func New(cfg Config) *Server {
 // Run answers on the socket and on the mesh until ctx ends or a listener fails. People's requests wait for start.
 func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start) error {
 	g, ctx := errgroup.WithContext(ctx)
+	n.stopping = ctx.Done()
 	g.Go(func() error { return n.servePeers(ctx) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })

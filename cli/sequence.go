@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// inOrder has the node perform requests one after the other, so that they finish even if this process dies. It calls each,
+// unless that is nil, with every answer as it arrives.
+func inOrder[A, Q any](ctx context.Context, client *api.Client, route api.StepRoute, requests []Q, each func(A)) ([]A, error) {
+	steps := make([]api.Step, len(requests))
+	for i, req := range requests {
+		steps[i] = api.Step{Route: route, Body: req}
+	}
+	sequence := client.Sequence(ctx, steps...)
+	defer sequence.Close()
+	answers := make([]A, len(requests))
+	for i := range answers {
+		err := sequence.Next(&answers[i])
+		switch {
+		case err != nil && ctx.Err() != nil && sequence.ByNode():
+			return nil, &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the node carries the command on", Hint: "isonomia audit shows each step when it has ended"}
+		case err != nil:
+			return nil, err
+		case each != nil:
+			each(answers[i])
+		}
+	}
+	return answers, nil
+}
+
+// toItsEnd is inOrder for one request.
+func toItsEnd[A any](ctx context.Context, client *api.Client, route api.StepRoute, request any) (answer A, err error) {
+	answers, err := inOrder[A](ctx, client, route, []any{request}, nil)
+	if err != nil {
+		return answer, err
+	}
+	return answers[0], nil
+}

@@ -1,0 +1,100 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"net/http"
+)
+
+// StepRoute is a route that may be a step of a sequence.
+type StepRoute string
+
+// The routes of steps. The step after StepDeploy waits until the deployment has settled, and the step after StepDrain
+// until the node may leave.
+const (
+	StepDeploy        StepRoute = "/v1/deploy"
+	StepDrain         StepRoute = "/v1/drain"
+	StepGC            StepRoute = "/v1/gc"
+	StepLeave         StepRoute = "/v1/leave"
+	StepRemove        StepRoute = "/v1/remove"
+	StepRestore       StepRoute = "/v1/restore"
+	StepSnapshot      StepRoute = "/v1/snapshots"
+	StepUpgradeKeeper StepRoute = "/v1/upgrade-keeper"
+)
+
+// Step is one POST request of a sequence.
+type Step struct {
+	Route StepRoute `json:"route"`
+	Body  any       `json:"body"`
+}
+
+// SequenceRequest is the body of POST /v1/sequence.
+type SequenceRequest struct {
+	Steps []Step `json:"steps"`
+}
+
+// StepResult is a line of the answer to POST /v1/sequence. A failure is the last line.
+type StepResult struct {
+	Answer  json.RawMessage `json:"answer,omitempty"`
+	Failure *Error          `json:"failure,omitempty"`
+}
+
+// Sequence is a list of requests that a node performs in order until one fails, even if the client goes away. It is not
+// safe for concurrent use.
+type Sequence struct {
+	left   []Step
+	next   func() (StepResult, error, bool)
+	stop   func()
+	direct func(Step) (json.RawMessage, error)
+	byNode bool
+}
+
+// Sequence returns a sequence that is sent with the first call of Next. The caller must close it.
+func (c *Client) Sequence(ctx context.Context, steps ...Step) *Sequence {
+	q := &Sequence{left: steps, byNode: true, direct: func(s Step) (json.RawMessage, error) {
+		return call[json.RawMessage](ctx, c, stateTimeout, http.MethodPost, string(s.Route), s.Body)
+	}}
+	failed := func(r StepResult) bool { return r.Failure != nil }
+	q.next, q.stop = iter.Pull2(stream(ctx, c, http.MethodPost, "/v1/sequence", SequenceRequest{Steps: steps}, failed, nil))
+	return q
+}
+
+// Next waits for the end of the next step, and decodes its answer.
+func (q *Sequence) Next(answer any) error {
+	if len(q.left) == 0 {
+		return &Error{Code: CodeUsage, Message: "the sequence has ended"}
+	}
+	step := q.left[0]
+	raw, err := q.result(step)
+	if err != nil {
+		q.left = nil
+		return err
+	}
+	q.left = q.left[1:]
+	if err := json.Unmarshal(raw, answer); err != nil {
+		return fmt.Errorf("decode answer to %s: %w", step.Route, err)
+	}
+	return nil
+}
+
+func (q *Sequence) result(step Step) (json.RawMessage, error) {
+	if q.byNode {
+		line, err, _ := q.next()
+		if line.Failure != nil {
+			return nil, line.Failure
+		}
+		if q.byNode = CodeOf(err) != CodeNotFound; q.byNode {
+			return line.Answer, err
+		}
+	}
+	return q.direct(step)
+}
+
+// ByNode reports whether the node performs the steps by itself, which is known after the first call of Next. An agent of
+// an earlier release does not: Next then sends each step, and nothing waits between them.
+func (q *Sequence) ByNode() bool { return q.byNode }
+
+// Close stops listening. The node goes on.
+func (q *Sequence) Close() { q.stop() }

@@ -1,0 +1,163 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// A sequence is a list of ordinary requests that outlives its client. Each step goes through the API as the caller's own
+// request would, so it needs the same right, and is audited.
+
+// stepRetry is the pause before a step that has waited for the cluster is tried again.
+const stepRetry = time.Second
+
+// precondition reports whether a step may begin, or why it never will.
+type precondition func(*state.State) (bool, *api.Error)
+
+// stepRoutes has the routes of steps. The function, if any, makes the next step's precondition from the route's answer.
+var stepRoutes = map[api.StepRoute]func(answer []byte) precondition{
+	api.StepDeploy: hasSettled, api.StepDrain: isEmpty,
+	api.StepGC: nil, api.StepLeave: nil, api.StepRemove: nil, api.StepRestore: nil, api.StepSnapshot: nil, api.StepUpgradeKeeper: nil,
+}
+
+func hasSettled(answer []byte) precondition {
+	var reply api.DeployReply
+	_ = json.Unmarshal(answer, &reply) // this node has encoded it
+	return func(s *state.State) (bool, *api.Error) {
+		in, known := s.Intent(reply.System, reply.Intent)
+		if in.Outcome != state.Settled && (in.Outcome.Final() || !known && s.Systems.At(reply.System).Intent >= reply.Intent) {
+			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("generation %d of system %s ended without settling", reply.Generation, reply.System)}
+		}
+		return in.Outcome == state.Settled, nil
+	}
+}
+
+func isEmpty(answer []byte) precondition {
+	var drained api.Node
+	_ = json.Unmarshal(answer, &drained) // this node has encoded it
+	return func(s *state.State) (bool, *api.Error) {
+		node := s.Nodes.At(drained.ID)
+		if node.Removed || !node.Draining && !node.Left {
+			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("node %s is no longer being drained", drained.Name)}
+		}
+		return node.Left || !node.Down && state.MayLeave(s, node.ID) == "", nil
+	}
+}
+
+func checkSteps(steps []api.Step) error {
+	if len(steps) == 0 {
+		return &api.Error{Code: api.CodeUsage, Message: "the sequence has no steps"}
+	}
+	for i, step := range steps {
+		if _, ok := stepRoutes[step.Route]; !ok {
+			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("step %d: %.80q cannot be part of a sequence", i+1, step.Route), Hint: "Send that request by itself."}
+		}
+	}
+	return nil
+}
+
+// postSequence performs requests in order until one fails. Only the end of the agent interrupts it.
+func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
+	req, err := decode[api.SequenceRequest](r)
+	if err == nil {
+		err = checkSteps(req.Steps)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
+	defer cancel()
+	go func() {
+		wait.Until(ctx, time.Time{}, n.stopping)
+		cancel()
+	}()
+	out, handler := newLines(w), n.handler()
+	var ready precondition
+	for i, step := range req.Steps {
+		result := n.whenReady(ctx, ready, func() api.StepResult { return performStep(handler, r.Clone(ctx), step) })
+		if result.Failure != nil && ctx.Err() != nil {
+			result.Failure = &api.Error{Code: api.CodeUnreachable, Message: "the agent of " + n.cfg.Name + " has stopped", Hint: "Run the command again."}
+		}
+		_ = out.send(result) // the client may be gone
+		if result.Failure != nil {
+			if r.Context().Err() != nil {
+				n.cfg.Log.Warn("a command ended unfinished", "step", i+1, "of", len(req.Steps), "route", step.Route, "reason", result.Failure.Message)
+			}
+			return
+		}
+		ready = nil
+		if after := stepRoutes[step.Route]; after != nil {
+			ready = after(result.Answer)
+		}
+	}
+}
+
+// whenReady performs a step once its precondition holds, and again while the cluster has no leader.
+func (n *Server) whenReady(ctx context.Context, ready precondition, perform func() api.StepResult) api.StepResult {
+	if ready == nil {
+		return perform()
+	}
+	changed, stop := n.fsm.Watch()
+	defer stop()
+	for ctx.Err() == nil {
+		if ok, never := ready(n.fsm.State()); !ok && never == nil {
+			wait.Until(ctx, time.Time{}, changed)
+			continue
+		}
+		if result, final := n.tryStep(ctx, ready, perform); final {
+			return result
+		}
+		wait.For(ctx, stepRetry)
+	}
+	return api.StepResult{Failure: asError(ctx.Err())}
+}
+
+// tryStep checks the precondition on the leader's State, because this node's copy may lag, and performs the step.
+func (n *Server) tryStep(ctx context.Context, ready precondition, perform func() api.StepResult) (result api.StepResult, final bool) {
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return result, false
+	}
+	if ok, never := ready(s); !ok {
+		return api.StepResult{Failure: never}, never != nil
+	}
+	if result = perform(); result.Failure == nil {
+		return result, true
+	}
+	still, _ := ready(n.fsm.State())
+	return result, still && !slices.Contains([]string{api.CodeNoQuorum, api.CodeUnreachable}, result.Failure.Code)
+}
+
+// performStep turns r, a copy of the sequence's request, into that of a step, and has it answered.
+func performStep(handler http.Handler, r *http.Request, step api.Step) api.StepResult {
+	body := mustJSON(step.Body)
+	r.URL.Path, r.Body, r.ContentLength = string(step.Route), io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	var answer bufferedAnswer
+	handler.ServeHTTP(&answer, r)
+	if answer.status < http.StatusBadRequest {
+		return api.StepResult{Answer: answer.Bytes()}
+	}
+	failure := &api.Error{Code: api.CodeFailed, Message: http.StatusText(answer.status)}
+	_ = json.Unmarshal(answer.Bytes(), failure) // else the status says it
+	return api.StepResult{Failure: failure}
+}
+
+// bufferedAnswer is an http.ResponseWriter that keeps the status and the body.
+type bufferedAnswer struct {
+	bytes.Buffer
+	status int
+}
+
+func (*bufferedAnswer) Header() http.Header      { return http.Header{} }
+func (a *bufferedAnswer) WriteHeader(status int) { a.status = status }
