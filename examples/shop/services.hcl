@@ -38,7 +38,7 @@ service "web" {
   instances  = 2
   port "http" {}
   run {
-    command = ["gunicorn", "--bind", "${self.host}:${self.port.http}", "shop:app"]
+    command = ["gunicorn", "--bind", hostport(self.host, self.port.http), "shop:app"]
     env     = { DATABASE = dep.db.url, QUEUE = local.queue, SHOP_NAME = var.name }
   }
   health {

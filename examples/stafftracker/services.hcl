@@ -78,7 +78,7 @@ service "roomservice" {
     env = {
       HOST      = self.host
       PORT      = self.port.http
-      ROOMS_URL = "http://${dep.rooms.host}:${dep.rooms.port.http}"
+      ROOMS_URL = "http://${dep.rooms.address.http}"
     }
   }
   health {
@@ -100,7 +100,7 @@ service "staffservice" {
     env = {
       HOST      = self.host
       PORT      = self.port.http
-      STAFF_URL = "http://${dep.staff.host}:${dep.staff.port.http}"
+      STAFF_URL = "http://${dep.staff.address.http}"
     }
   }
   health {
@@ -122,7 +122,7 @@ service "zipcodeservice" {
     env = {
       HOST         = self.host
       PORT         = self.port.http
-      ZIPCODES_URL = "http://${dep.zipcodes.host}:${dep.zipcodes.port.http}"
+      ZIPCODES_URL = "http://${dep.zipcodes.address.http}"
     }
   }
   health {
@@ -147,9 +147,9 @@ service "stafftracker" {
       HOST               = self.host
       PORT               = self.port.http
       VERSION            = var.version
-      STAFFSERVICE_URL   = "http://${dep.staffservice.host}:${dep.staffservice.port.http}"
-      ROOMSERVICE_URL    = "http://${dep.roomservice.host}:${dep.roomservice.port.http}"
-      ZIPCODESERVICE_URL = "http://${dep.zipcodeservice.host}:${dep.zipcodeservice.port.http}"
+      STAFFSERVICE_URL   = "http://${dep.staffservice.address.http}"
+      ROOMSERVICE_URL    = "http://${dep.roomservice.address.http}"
+      ZIPCODESERVICE_URL = "http://${dep.zipcodeservice.address.http}"
     }
   }
   health {
@@ -175,7 +175,7 @@ service "proxy" {
     env = {
       HOST             = self.host
       PORT             = self.port.http
-      STAFFTRACKER_URL = "http://${dep.stafftracker.host}:${dep.stafftracker.port.http}"
+      STAFFTRACKER_URL = "http://${dep.stafftracker.address.http}"
     }
   }
   health {

@@ -26,6 +26,7 @@ import (
 // Scope has the values that the expressions of one instance may use, once it is placed.
 type Scope struct {
 	Host, Node, Service string                // self.host, self.node, self.service
+	Announced           string                // the host in self.address.NAME; "": Host
 	Ports               map[string]int        // self.port.NAME
 	IDs                 map[string]int        // self.id.RESOURCE
 	Sockets             map[string]string     // self.address.NAME of ports that are Unix sockets
@@ -182,7 +183,8 @@ func (s Scope) context(references []hcl.Traversal, with late) *hcl.EvalContext {
 	}
 	variables := map[string]cty.Value{}
 	if roots["self"] {
-		self := DepScope{Host: s.Host, Node: s.Node, Service: s.Service, Ports: s.Ports, IDs: s.IDs, Sockets: s.Sockets}.value(with)
+		self := DepScope{Host: cmp.Or(s.Announced, s.Host), Node: s.Node, Service: s.Service, Ports: s.Ports, IDs: s.IDs, Sockets: s.Sockets}.value(with)
+		self["host"] = cty.StringVal(s.Host)
 		if s.PortTexts != nil {
 			texts := map[string]cty.Value{}
 			for name, text := range s.PortTexts {

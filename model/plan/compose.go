@@ -441,7 +441,7 @@ func (c *composer) attributes(id string) map[string]string {
 func (c *composer) scope(s *config.Service, node string) config.Scope {
 	n := c.in.State.Nodes.At(node)
 	ports, _ := c.portNumbers(s, node)
-	sc := config.Scope{Host: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
+	sc := config.Scope{Host: c.ownHost(s.Name, node), Announced: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
 		Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
 	for _, links := range []map[string]string{s.ConnectsTo, s.DependsOn} {
 		for alias, target := range links {
@@ -458,7 +458,7 @@ func (c *composer) depScopes(user, target, from string) []config.DepScope {
 	for _, id := range nodes {
 		n := c.in.State.Nodes.At(id)
 		ports, _ := c.portNumbers(t, id)
-		out = append(out, config.DepScope{Host: n.Host, Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
+		out = append(out, config.DepScope{Host: c.depHost(serviceOn{user, from}, serviceOn{target, id}), Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
 	}
 	if len(nodes) > 1 {
 		out[slices.Index(nodes, c.chosenNode(serviceOn{user, from}, target, nodes))].Chosen = true
@@ -491,7 +491,7 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 	if c.firstEdition() {
 		delete(all, "password") // like logins, this output came later
 	} else if c.in.State.Version >= 3 && typ.HasLogin() {
-		all[types.LoginURL] = typ.URL(t.Name, user, c.in.State.Nodes.At(id).Host, state.SecretPlaceholder(state.LoginSecret(t.Name, user)), settings)
+		all[types.LoginURL] = typ.URL(t.Name, user, c.depHost(serviceOn{user, from}, serviceOn{t.Name, id}), state.SecretPlaceholder(state.LoginSecret(t.Name, user)), settings)
 	}
 	for _, o := range typ.Outputs {
 		if id != from && o.Local {

@@ -97,7 +97,7 @@ func IntentInstances(s *state.State, in state.Intent) (specs []state.InstanceSpe
 // their numbers.
 func restorable(s *state.State, system string, instances []state.InstanceSpec) bool {
 	for _, r := range instances {
-		if n, ok := s.Nodes.Get(r.Node); !ok || !n.Takes() || n.Host != r.Spec.Host || !newestSecrets(s, r) {
+		if n, ok := s.Nodes.Get(r.Node); !ok || !n.Takes() || n.Host != s.AnnouncedHost(r) || !newestSecrets(s, r) {
 			return false
 		}
 		if c := s.Custody.At(r.CustodyKey()); r.Managed && c.Node != "" && c.Node != r.Node && !canLeave(s, c.Node) {

@@ -78,6 +78,9 @@ func vetFacts(host, version string, attributes map[string]string) error {
 	if len(host) > 255 || !hostName.MatchString(host) {
 		return fmt.Errorf("%.80q is no host name and no IP address (--advertise)", host)
 	}
+	if listen, ok := attributes[state.AttrListen]; ok && !hostName.MatchString(listen) {
+		return fmt.Errorf("%.80q is no host name and no IP address (--bind)", listen)
+	}
 	odd := func(r rune) bool { return unicode.IsControl(r) || r == '{' || r == '}' }
 	size := len(version)
 	for name, value := range attributes {

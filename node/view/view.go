@@ -39,7 +39,7 @@ func Systems(s *state.State) []string {
 
 // Instance joins an instance with what its node has observed of it.
 func Instance(s *state.State, r state.Instance, seen map[string]agent.Observation) api.Instance {
-	i := api.Instance{System: r.System, Service: r.Service, Node: s.NodeName(r.Node), Address: r.Spec.Host, Container: r.Container,
+	i := api.Instance{System: r.System, Service: r.Service, Node: s.NodeName(r.Node), Address: s.AnnouncedHost(r.InstanceSpec), Container: r.Container,
 		Phase: string(r.Phase), Reason: r.Reason, Generation: s.InstanceGeneration(r), Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Since: r.At, Row: r.Key,
 		Obsolete: r.Obsolete, Managed: r.Managed, Attempts: r.Attempts, Output: r.Output}
 	if i.Ports == nil {

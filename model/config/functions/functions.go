@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
 	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // All has the functions by name. They are pure, and their results are not much larger than their
@@ -16,14 +17,22 @@ import (
 var All = written.Functions(map[string]function.Function{
 	"abs": stdlib.AbsoluteFunc, "ceil": stdlib.CeilFunc, "coalesce": stdlib.CoalesceFunc, "compact": stdlib.CompactFunc,
 	"concat": stdlib.ConcatFunc, "contains": stdlib.ContainsFunc, "distinct": distinct, "element": stdlib.ElementFunc,
-	"flatten": stdlib.FlattenFunc, "floor": stdlib.FloorFunc, "format": stdlib.FormatFunc, "join": stdlib.JoinFunc,
+	"flatten": stdlib.FlattenFunc, "floor": stdlib.FloorFunc, "format": stdlib.FormatFunc, "hostport": hostport, "join": stdlib.JoinFunc,
 	"jsonencode": stdlib.JSONEncodeFunc, "keys": stdlib.KeysFunc, "length": length, "lookup": stdlib.LookupFunc,
 	"lower": stdlib.LowerFunc, "max": stdlib.MaxFunc, "merge": stdlib.MergeFunc, "min": stdlib.MinFunc,
 	"replace": stdlib.ReplaceFunc, "reverse": stdlib.ReverseListFunc, "sort": stdlib.SortFunc, "split": stdlib.SplitFunc,
 	"substr": stdlib.SubstrFunc, "tobool": stdlib.MakeToFunc(cty.Bool), "tonumber": stdlib.MakeToFunc(cty.Number),
 	"tostring": stdlib.MakeToFunc(cty.String), "trimprefix": stdlib.TrimPrefixFunc, "trimspace": stdlib.TrimSpaceFunc,
 	"trimsuffix": stdlib.TrimSuffixFunc, "upper": stdlib.UpperFunc, "urlencode": urlencode, "values": stdlib.ValuesFunc,
-}, "compact", "format", "join", "lower", "replace", "sort", "split", "substr", "tostring", "trimprefix", "trimspace", "trimsuffix", "upper", "urlencode")
+}, "compact", "format", "hostport", "join", "lower", "replace", "sort", "split", "substr", "tostring", "trimprefix", "trimspace", "trimsuffix", "upper", "urlencode")
+
+var hostport = function.New(&function.Spec{
+	Params: []function.Parameter{{Name: "host", Type: cty.String}, {Name: "port", Type: cty.String}},
+	Type:   function.StaticReturnType(cty.String),
+	Impl: func(args []cty.Value, _ cty.Type) (cty.Value, error) {
+		return cty.StringVal(types.HostPort(args[0].AsString(), args[1].AsString())), nil
+	},
+})
 
 var urlencode = function.New(&function.Spec{
 	Params: []function.Parameter{{Name: "text", Type: cty.String}},
@@ -73,7 +82,7 @@ var Usage = map[string]string{
 	"abs": "abs(NUMBER)", "ceil": "ceil(NUMBER)", "coalesce": "coalesce(VALUE, ...)", "compact": "compact(LIST)",
 	"concat": "concat(LIST, ...)", "contains": "contains(LIST, VALUE)", "distinct": "distinct(LIST)", "element": "element(LIST, INDEX)",
 	"flatten": "flatten(LIST)", "floor": "floor(NUMBER)", "format": `format("%s:%d", VALUE, ...)`, "join": "join(SEPARATOR, LIST)",
-	"jsonencode": "jsonencode(VALUE)", "keys": "keys(MAP)", "length": "length(LIST), length(MAP) or length(TEXT)", "lookup": "lookup(MAP, KEY, DEFAULT)",
+	"hostport": "hostport(HOST, PORT)", "jsonencode": "jsonencode(VALUE)", "keys": "keys(MAP)", "length": "length(LIST), length(MAP) or length(TEXT)", "lookup": "lookup(MAP, KEY, DEFAULT)",
 	"lower": "lower(TEXT)", "max": "max(NUMBER, ...)", "merge": "merge(MAP, ...)", "min": "min(NUMBER, ...)",
 	"replace": "replace(TEXT, OLD, NEW)", "reverse": "reverse(LIST)", "sort": "sort(LIST)", "split": "split(SEPARATOR, TEXT)",
 	"substr": "substr(TEXT, OFFSET, LENGTH)", "tobool": "tobool(VALUE)", "tonumber": "tonumber(VALUE)",
