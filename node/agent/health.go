@@ -79,7 +79,11 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 			defer func() { <-slots }()
 			r := s.Instances.At(key)
 			in, began := i.of(s, r.InstanceSpec, r.Claim), time.Now()
-			i.setHealth(r.Key, check.Check(ctx, in), began)
+			err := check.Check(ctx, in)
+			if err != nil && lacksHost(r.InstanceSpec) {
+				return
+			}
+			i.setHealth(r.Key, err, began)
 			if after, ever := plan.RestartAfter(r.InstanceSpec); ever && !r.Obsolete && i.own.doubt(r.Key) {
 				patient.Go(func() { i.askPatiently(ctx, check, in, after) })
 			}

@@ -15,6 +15,7 @@ type hook struct {
 // prepareHooks come before anything is stopped: a failure costs nothing yet.
 func (a *Agent) prepareHooks() []hook {
 	return []hook{
+		{"await address", a.instances.awaitHost},
 		{"release ports", a.releasePorts},
 		{"await deletion", a.Garbage.awaitDeletion},
 		{"check programs", a.Lacks.check},
@@ -31,6 +32,7 @@ func (a *Agent) prepareHooks() []hook {
 // startHooks come with each start, the first one and those after a death.
 func (a *Agent) startHooks() []hook {
 	return []hook{
+		{"await address", a.instances.awaitHost},
 		{"finish restore", a.instances.finishRestore},
 		{"check state directory", a.instances.checkStateDir},
 		{"read secrets", a.instances.readSecrets},

@@ -42,6 +42,8 @@ type instances struct {
 	memory   *disk.Memory
 	guarding sync.Mutex // held while the list of a package's readers is written; guards what follows
 	guards   map[string]guarded
+
+	hostless atomic.Int32 // steps that wait in awaitHost
 }
 
 // traits summarise the specs on this node. Specs change only with a generation, so checking traits saves a scan after each log entry.

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -49,7 +50,7 @@ func (s *strangers) still(ctx context.Context, have state.Node) []int {
 	}
 	var taken []int
 	for port := range s.ports {
-		if activate.CheckPort(ctx, "", have.Host, port, func(int) bool { return false }) == nil {
+		if activate.CheckPort(ctx, "", cmp.Or(have.Attributes[state.AttrListen], have.Host), port, func(int) bool { return false }) == nil {
 			delete(s.ports, port)
 		} else {
 			taken = append(taken, port)
