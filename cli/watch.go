@@ -52,10 +52,10 @@ func (w *watcher) follow(ctx context.Context, timeout time.Duration) (api.WatchE
 	switch {
 	case errors.Is(context.Cause(ctx), errTimeout):
 		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d has not settled within %s; it goes on", w.generation, timeout),
-			Hint: "isonomia status shows how far it is, isonomia abort ends it"}
+			Hint: "to see how far it is: isonomia status; to end it: isonomia abort"}
 	case ctx.Err() != nil:
 		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("stopped watching; generation %d is still being deployed", w.generation),
-			Hint: "isonomia status shows how far it is, isonomia abort ends it"}
+			Hint: "to see how far it is: isonomia status; to end it: isonomia abort"}
 	case err != nil:
 		return last, err
 	}
@@ -245,7 +245,7 @@ func (t *tracker) blame(last api.WatchEvent) {
 
 // failure returns the error of a failed deployment, with the failed instance, the reason and the instance's last output.
 func (t *tracker) failure(code, what, why string) error {
-	e := api.Error{Code: code, Message: reasoned(what, why), Hint: "see isonomia history and isonomia events"}
+	e := api.Error{Code: code, Message: reasoned(what, why), Hint: "see isonomia history, and isonomia events"}
 	in := t.failed
 	if in == nil {
 		return &e

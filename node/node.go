@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/hint"
 	"github.com/isonomia-mesh/isonomia/internal/priority"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -348,6 +349,7 @@ func (n *Node) openAgent(context.Context) error {
 		}})
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
+		Journal: n.journal, Known: n.known, GoneSince: n.leader.GoneSince,
 		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
 	n.admits.Store(true)
 	return nil
@@ -433,6 +435,9 @@ func executable() (string, error) {
 // emit stores an event of this node.
 func (n *Node) emit(e api.Event) {
 	e.At, e.Node = time.Now().UTC(), n.cfg.Name
+	if e.System != api.DefaultSystem {
+		e.Message = hint.ForSystem(e.System, e.Message)
+	}
 	n.events.Add(e)
 }
 
