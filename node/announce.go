@@ -18,8 +18,8 @@ import (
 // factsEvery is how often a node checks whether its announced facts still hold.
 const factsEvery = 5 * time.Second
 
-// announceLoop announces changes to this node's address, attributes and version, at most once a minute. It announces a
-// change of disk health at once.
+// announceLoop announces changes to this node's attributes and version, at most once a minute. It announces a
+// change of address or of disk health at once.
 func (n *Node) announceLoop(ctx context.Context) error {
 	changed, stop := n.fsm.Watch()
 	defer stop()
@@ -40,9 +40,9 @@ func (n *Node) announceLoop(ctx context.Context) error {
 			n.log.Debug("announcing", "err", err)
 			wait.For(ctx, time.Second)
 		case told:
-			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted)
+			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted, n.address.changed)
 		default:
-			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted)
+			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted, n.address.changed)
 		}
 	}
 	return nil
@@ -50,7 +50,7 @@ func (n *Node) announceLoop(ctx context.Context) error {
 
 // announce updates this node's record in State if it is out of date, or if force is set.
 func (n *Node) announce(ctx context.Context, have state.Node, sick string, force bool) (done bool, err error) {
-	now := selfNode(n.cfg, n.id, have.Attributes)
+	now := selfNode(n.cfg, n.id, n.address.hosts(), have.Attributes)
 	if n.oldKeeper.Load() {
 		maps.Copy(now.Attributes, map[string]string{state.AttrKeeper: state.OldKeeper, state.AttrLimits: state.None, state.AttrImages: "no"})
 	}

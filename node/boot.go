@@ -1,13 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"time"
 
@@ -31,7 +31,7 @@ type initPart struct {
 }
 
 // enter loads the cluster that the data directory belongs to. If there is none, enter creates or joins one.
-func enter(ctx context.Context, cfg Config, id *mesh.Identity) (*trust.Cluster, error) {
+func enter(ctx context.Context, cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Cluster, error) {
 	t, err := trust.Load(paths(cfg.Dir).cluster())
 	if err == nil {
 		err = t.HeldBy(id)
@@ -49,15 +49,15 @@ func enter(ctx context.Context, cfg Config, id *mesh.Identity) (*trust.Cluster, 
 	case cfg.Bootstrap && len(cfg.Join) > 0:
 		return nil, errors.New("--bootstrap makes a new cluster and --join enters one: give one of them")
 	case cfg.Bootstrap:
-		return bootstrap(cfg, id)
+		return bootstrap(cfg, id, address)
 	case len(cfg.Join) > 0:
-		return join(ctx, cfg, id)
+		return join(ctx, cfg, id, address)
 	}
 	return nil, errors.New("the data directory is empty: make a new cluster with --bootstrap, or enter one with --join HOST:PORT and a token (isonomia token create on a member)")
 }
 
 // bootstrap makes a CA and the first node's certificate, and stores them with the Init command for the log.
-func bootstrap(cfg Config, id *mesh.Identity) (*trust.Cluster, error) {
+func bootstrap(cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Cluster, error) {
 	raw := make([]byte, 16+32)
 	if _, err := rand.Read(raw); err != nil {
 		return nil, fmt.Errorf("draw a cluster id: %w", err)
@@ -72,7 +72,7 @@ func bootstrap(cfg Config, id *mesh.Identity) (*trust.Cluster, error) {
 		return nil, err
 	}
 	now := time.Now().UTC()
-	n := selfNode(cfg, id, nil)
+	n := selfNode(cfg, id, address.hosts(), nil)
 	n.Server, n.Epoch, n.Admitted = true, 1, now
 	storeKey := make([]byte, 32)
 	_, _ = rand.Read(storeKey) // never fails (crypto/rand)
@@ -95,30 +95,13 @@ func bootstrap(cfg Config, id *mesh.Identity) (*trust.Cluster, error) {
 }
 
 // selfNode returns this node's record for State. announced are the attributes that it announced last.
-func selfNode(cfg Config, id *mesh.Identity, announced map[string]string) state.Node {
-	return state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.Allowed),
-		Host: ownHost(cfg), Version: Version, StateMax: state.StateVersion}
-}
-
-// ownHost returns the address at which others reach this node's services: the advertised one, the bound one, or that of
-// the default route.
-func ownHost(cfg Config) string {
-	for _, hp := range []string{cfg.Advertise, cfg.Bind} {
-		host, _, err := net.SplitHostPort(hp)
-		if ip := net.ParseIP(host); err == nil && host != "" && (ip == nil || !ip.IsUnspecified()) {
-			return host
-		}
+func selfNode(cfg Config, id *mesh.Identity, at hostPair, announced map[string]string) state.Node {
+	n := state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.Allowed),
+		Host: at.announce, Version: Version, StateMax: state.StateVersion}
+	if at.listen != at.announce {
+		n.Attributes[state.AttrListen] = at.listen
 	}
-	c, err := net.Dial("udp", "192.0.2.1:9") // sends nothing: it only asks which address would be used
-	if err != nil {
-		return "127.0.0.1"
-	}
-	defer c.Close()
-	host, _, err := net.SplitHostPort(c.LocalAddr().String())
-	if err != nil {
-		return "127.0.0.1"
-	}
-	return host
+	return n
 }
 
 // joinRequest is sent by a machine that wants to join, after it has checked the cluster's fingerprint.
@@ -141,7 +124,7 @@ type joinReply struct {
 
 // join asks the given members in turn until one admits this machine. A refusal ends it; an address that does not
 // answer, or a cluster without quorum, is tried again.
-func join(ctx context.Context, cfg Config, id *mesh.Identity) (*trust.Cluster, error) {
+func join(ctx context.Context, cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Cluster, error) {
 	tok, err := mesh.ParseToken(cfg.Token)
 	if cfg.Token == "" {
 		return nil, errors.New("--join needs a token: run 'isonomia token create' on a member and pass it with --token-file or ISONOMIA_TOKEN")
@@ -149,16 +132,15 @@ func join(ctx context.Context, cfg Config, id *mesh.Identity) (*trust.Cluster, e
 	if err != nil {
 		return nil, fmt.Errorf("token: %w", err)
 	}
-	ask := joinRequest{Token: tok.ID, Secret: tok.Secret, Node: selfNode(cfg, id, nil)}
-	if !tok.Sent {
-		ask.Secret, ask.Proof = nil, ed25519.Sign(tok.Key(), state.Admit{Token: tok.ID, Node: ask.Node}.Text())
-	}
-	req, err := cbor.Marshal(ask)
-	if err != nil {
-		return nil, fmt.Errorf("encode join request: %w", err)
-	}
 	wait := 250 * time.Millisecond
 	for {
+		if err := address.survey(false); err != nil { // the network may have come up meanwhile
+			return nil, err
+		}
+		req, err := encodeJoin(tok, selfNode(cfg, id, address.hosts(), nil))
+		if err != nil {
+			return nil, fmt.Errorf("encode join request: %w", err)
+		}
 		for _, addr := range cfg.Join {
 			rep, err := joinOne(ctx, addr, id, tok.CAFingerprint, req)
 			if err == nil {
@@ -166,10 +148,11 @@ func join(ctx context.Context, cfg Config, id *mesh.Identity) (*trust.Cluster, e
 				return trust.Write(paths(cfg.Dir).cluster(), trust.File{Version: 1, ID: rep.Cluster, Name: cfg.Name, CA: rep.CA, Leaf: rep.Leaf,
 					GossipKeys: rep.GossipKeys, Join: peers, Roles: !tok.Sent, Created: time.Now().UTC()})
 			}
-			if final := refusal(err); final != nil {
+			if final := cmp.Or(refusal(err), ctx.Err()); final != nil {
 				return nil, final
 			}
-			cfg.Log.Warn("joining: will try again", "address", addr, "reason", err.Error(), "in", wait)
+			cfg.Log.Warn("joining: will try again", "address", addr, "in", wait, "reason", err.Error(),
+				"hint", cmp.Or(mesh.Hint(err), "See isonomia members and the agent's log on that node."))
 		}
 		select {
 		case <-ctx.Done():
@@ -178,6 +161,14 @@ func join(ctx context.Context, cfg Config, id *mesh.Identity) (*trust.Cluster, e
 			wait = min(2*wait, 5*time.Second)
 		}
 	}
+}
+
+func encodeJoin(tok mesh.Token, self state.Node) ([]byte, error) {
+	ask := joinRequest{Token: tok.ID, Secret: tok.Secret, Node: self}
+	if !tok.Sent {
+		ask.Secret, ask.Proof = nil, ed25519.Sign(tok.Key(), state.Admit{Token: tok.ID, Node: self}.Text())
+	}
+	return cbor.Marshal(ask)
 }
 
 func joinOne(ctx context.Context, addr string, id *mesh.Identity, fingerprint string, req []byte) (joinReply, error) {

@@ -26,7 +26,7 @@ func bootstrapped(t *testing.T) (Config, *mesh.Identity, *trust.Cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr, err := enter(t.Context(), cfg, id)
+	tr, err := enter(t.Context(), cfg, id, atLoopback())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestClusterFileIsRemembered(t *testing.T) {
 	if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", st, err)
 	}
-	again, err := enter(t.Context(), cfg, id)
+	again, err := enter(t.Context(), cfg, id, atLoopback())
 	if err != nil || again.Get().ID != first.Get().ID || len(again.Get().Init) == 0 {
 		t.Fatalf("%v", err)
 	}
@@ -54,7 +54,7 @@ func TestClusterFileIsRemembered(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.Bootstrap = false
-	if last, err := enter(t.Context(), cfg, id); err != nil || last.Get().Init != nil {
+	if last, err := enter(t.Context(), cfg, id, atLoopback()); err != nil || last.Get().Init != nil {
 		t.Error(err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(cfg.Dir, ".*.new-*")); len(left) != 1 {
@@ -91,7 +91,7 @@ func TestDamagedClusterFile(t *testing.T) {
 		write(t, path, tc.text)
 		for _, join := range [][]string{nil, {"127.0.0.1:1"}} { // neither makes nor joins a cluster over it
 			cfg.Join, cfg.Bootstrap = join, join == nil
-			if _, err := enter(t.Context(), cfg, id); err == nil || !strings.Contains(err.Error(), tc.says) || !strings.Contains(err.Error(), path) {
+			if _, err := enter(t.Context(), cfg, id, atLoopback()); err == nil || !strings.Contains(err.Error(), tc.says) || !strings.Contains(err.Error(), path) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -108,7 +108,7 @@ func TestDirectoryOfAnotherCluster(t *testing.T) {
 	cfg.Bootstrap, cfg.Join = false, []string{"127.0.0.1:1"}
 
 	cfg.Token = tokenOf(other)
-	if _, err := enter(t.Context(), cfg, id); err == nil || !strings.Contains(err.Error(), "belongs to cluster "+tr.Get().ID[:8]+" and the token to another") {
+	if _, err := enter(t.Context(), cfg, id, atLoopback()); err == nil || !strings.Contains(err.Error(), "belongs to cluster "+tr.Get().ID[:8]+" and the token to another") {
 		t.Errorf("got %v", err)
 	}
 	if tr.Get().Join != nil {
@@ -116,16 +116,16 @@ func TestDirectoryOfAnotherCluster(t *testing.T) {
 	}
 	for _, token := range []string{"", tokenOf(tr)} {
 		cfg.Token = token
-		if got, err := enter(t.Context(), cfg, id); err != nil || len(got.Get().Join) != 1 {
+		if got, err := enter(t.Context(), cfg, id, atLoopback()); err != nil || len(got.Get().Join) != 1 {
 			t.Error(err)
 		}
 	}
 	cfg.Token = "nonsense"
-	if _, err := enter(t.Context(), cfg, id); !errors.Is(err, mesh.ErrNotToken) {
+	if _, err := enter(t.Context(), cfg, id, atLoopback()); !errors.Is(err, mesh.ErrNotToken) {
 		t.Error(err)
 	}
 	cfg.Token = ""
-	if _, err := enter(t.Context(), cfg, otherID); err == nil || !strings.Contains(err.Error(), "put together from two") {
+	if _, err := enter(t.Context(), cfg, otherID, atLoopback()); err == nil || !strings.Contains(err.Error(), "put together from two") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -146,7 +146,7 @@ func TestEmptyDirectoryNeedsToBeToldWhatToDo(t *testing.T) {
 		"token":    {Config{Join: []string{"a:1"}, Token: "iso1.x"}, []string{"token"}},
 	} {
 		tc.cfg.Dir, tc.cfg.Log = t.TempDir(), testLog()
-		_, err := enter(t.Context(), tc.cfg, id)
+		_, err := enter(t.Context(), tc.cfg, id, atLoopback())
 		if err == nil {
 			t.Errorf("%s: no error", name)
 			continue
@@ -165,11 +165,11 @@ func TestJoinWithATokenOfAnotherCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := enter(t.Context(), cfg, id); !errors.Is(err, mesh.ErrWrongCluster) {
+	if _, err := enter(t.Context(), cfg, id, atLoopback()); !errors.Is(err, mesh.ErrWrongCluster) {
 		t.Errorf("got %v", err)
 	}
 	cfg.Token = tokenOf(n.trust) // of this cluster, but nobody made it
-	if _, err := enter(t.Context(), cfg, id); err == nil || !strings.Contains(err.Error(), "not admitted") {
+	if _, err := enter(t.Context(), cfg, id, atLoopback()); err == nil || !strings.Contains(err.Error(), "not admitted") {
 		t.Errorf("got %v", err)
 	}
 	if exists(paths(cfg.Dir).cluster()) {

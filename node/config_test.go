@@ -93,18 +93,3 @@ func TestCompleteConfig(t *testing.T) {
 		}
 	}
 }
-
-func TestOwnHost(t *testing.T) {
-	t.Parallel()
-	for want, cfg := range map[string]Config{
-		"10.0.0.1": {Bind: "10.0.0.1:7878"}, "192.0.2.7": {Bind: "10.0.0.1:7878", Advertise: "192.0.2.7:1"}, "m1.example": {Bind: "0.0.0.0:7878", Advertise: "m1.example:1"},
-		"2001:db8::1": {Bind: "[2001:db8::1]:7878"},
-	} {
-		if got := ownHost(cfg); got != want {
-			t.Errorf("%+v: %s", cfg, got)
-		}
-	}
-	if got := ownHost(Config{Bind: "0.0.0.0:7878"}); got == "" || got == "0.0.0.0" {
-		t.Errorf("got %q", got)
-	}
-}

@@ -48,6 +48,7 @@ type Node struct {
 	log     *slog.Logger
 	dir     paths
 	id      *mesh.Identity
+	address *addressWatch
 	trust   *trust.Cluster
 	pins    *trust.Pins
 	upkeep  *trust.Upkeep
@@ -176,7 +177,10 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	if n.id, err = mesh.LoadIdentity(n.cfg.Dir); err != nil {
 		return err
 	}
-	if n.trust, err = enter(ctx, n.cfg, n.id); err != nil {
+	if n.address, err = openAddress(ctx, n.cfg, n.hostInJournal); err != nil {
+		return err
+	}
+	if n.trust, err = enter(ctx, n.cfg, n.id, n.address); err != nil {
 		return err
 	}
 	n.keepName()
@@ -211,6 +215,7 @@ func (n *Node) openMesh(ctx context.Context) error {
 	n.trust.Know(n.pins.Look)
 	var err error
 	n.mesh, err = mesh.Open(ctx, mesh.Config{Identity: n.id, Bind: n.cfg.Bind, Advertise: n.cfg.Advertise, Dir: n.cfg.Dir,
+		Host: func() string { return n.address.hosts().announce },
 		Cert: n.trust.Chain, Trust: n.trust.Accept, Join: n.admit, Person: n.letIn, GossipKey: f.GossipKeys[0], OldGossipKeys: f.GossipKeys[1:],
 		OnKeys: func(keys [][]byte) {
 			n.logClose("gossip keys", n.trust.Change(func(f *trust.File) { f.GossipKeys = keys }))
@@ -377,6 +382,7 @@ func (n *Node) serve(told context.Context) error {
 	run(n.upkeep.FollowKeys)
 	run(n.disk.Run)
 	run(n.faultLoop)
+	run(n.addressLoop)
 	run(n.announceLoop)
 	run(func(ctx context.Context) error { n.fsm.ShapeLoop(ctx); return nil })
 	run(func(ctx context.Context) error { n.fsm.Lead(ctx, n.leader.Lead); return nil })

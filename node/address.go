@@ -1,0 +1,220 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	hostFile      = "host.json"
+	addressEvery  = time.Second     // between checks that the machine has its address: the leader gives a silent node up after three
+	surveyEvery   = 5 * time.Second // between looks at all interfaces while it has
+	lookupTimeout = 2 * time.Second
+)
+
+// hostPair has the two addresses of a node. They differ behind 1:1 NAT.
+type hostPair struct{ announce, listen string }
+
+// hostMemory is the content of hostFile. With it, a machine that boots before its network knows its addresses.
+type hostMemory struct {
+	hostaddr.Choice
+	// Owned is an address of --advertise that this machine has had. If it is missing, a link is down: there is no NAT.
+	Owned netip.Addr `json:"owned"`
+	// Translated is the host of --advertise, if that is behind NAT.
+	Translated string `json:"translated,omitempty"`
+}
+
+// judge decides whether the advertised host is behind NAT. Without its IP addresses, the last verdict stands.
+func (m *hostMemory) judge(host string, ips []netip.Addr, all []hostaddr.Address) {
+	for _, ip := range ips {
+		here := slices.ContainsFunc(all, func(a hostaddr.Address) bool { return a.IP == ip })
+		if ip.IsLoopback() { // many machines resolve their own name to it, which others do not
+			here = host == "localhost" || net.ParseIP(host) != nil
+		}
+		if here || ip == m.Owned {
+			m.Owned, m.Translated = ip, ""
+			return
+		}
+		m.Translated = host
+	}
+}
+
+// hosts returns the addresses of a node with these settings.
+func (m *hostMemory) hosts(cfg Config) hostPair {
+	own, advertised := cmp.Or(specificHost(cfg.Bind), m.IP.String()), specificHost(cfg.Advertise)
+	if advertised != "" && advertised != m.Translated {
+		own = advertised
+	}
+	return hostPair{announce: cmp.Or(advertised, own), listen: own}
+}
+
+// specificHost returns the host of HOST:PORT; "" for a wildcard.
+func specificHost(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	if net.ParseIP(host).IsUnspecified() {
+		return ""
+	}
+	return host
+}
+
+// lookupHost returns the IP addresses of HOST:PORT, IPv4 first; none if its name does not resolve now.
+func lookupHost(ctx context.Context, addr string) []netip.Addr {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", specificHost(addr))
+	for i, ip := range ips {
+		ips[i] = ip.Unmap().WithZone("")
+	}
+	slices.SortFunc(ips, netip.Addr.Compare)
+	return ips
+}
+
+// addressWatch follows the addresses of this node.
+type addressWatch struct {
+	cfg     Config
+	now     atomic.Pointer[hostPair]
+	changed chan struct{} // capacity 1
+
+	// The rest belongs to the one goroutine that calls survey.
+	memory, saved hostMemory
+	advertised    []netip.Addr
+	peer          netip.Addr // the member through which this node joins
+	unsoundSince  time.Time  // zero: the chosen address is sound
+}
+
+// openAddress finds the addresses of this node. inState returns its host in State, or "".
+func openAddress(ctx context.Context, cfg Config, inState func() string) (*addressWatch, error) {
+	o := &addressWatch{cfg: cfg, changed: make(chan struct{}, 1), advertised: lookupHost(ctx, cfg.Advertise)}
+	if text, err := os.ReadFile(paths(cfg.Dir).join(hostFile)); err == nil && json.Unmarshal(text, &o.saved) == nil {
+		o.memory = o.saved
+	} else {
+		o.inherit(inState())
+	}
+	if len(cfg.Join) > 0 && !o.memory.Home.IsValid() {
+		o.peer = cmp.Or(lookupHost(ctx, cfg.Join[0])...)
+	}
+	return o, o.survey(false)
+}
+
+// inherit keeps the address that the node has had without a hostFile, as under an earlier release.
+func (o *addressWatch) inherit(host string) {
+	if ip, _ := netip.ParseAddr(host); o.cfg.Advertise == "" && ip.IsGlobalUnicast() {
+		o.memory.Choice = hostaddr.Choice{IP: ip, Home: ip}
+	}
+	if ip := cmp.Or(o.advertised...); host == specificHost(o.cfg.Advertise) && !hostaddr.Missing(ip.String()) {
+		o.memory.Owned = ip
+	}
+}
+
+func (o *addressWatch) hosts() hostPair { return *o.now.Load() }
+
+// survey looks at the machine's interfaces, and chooses again.
+func (o *addressWatch) survey(loopbackWillDo bool) error {
+	all, err := hostaddr.List(cmp.Or(cmp.Or(o.advertised...), o.peer))
+	if err != nil {
+		return err
+	}
+	var unsound time.Duration
+	if !o.memory.Sound(all) {
+		o.unsoundSince = cmp.Or(o.unsoundSince, time.Now())
+		unsound = time.Since(o.unsoundSince)
+	}
+	if o.memory.Choice = o.memory.Next(all, unsound, loopbackWillDo); o.memory.Sound(all) {
+		o.unsoundSince = time.Time{}
+	}
+	o.memory.judge(specificHost(o.cfg.Advertise), o.advertised, all)
+	o.now.Store(new(o.memory.hosts(o.cfg)))
+	return nil
+}
+
+// save writes hostFile if it is out of date. After a failure, the next call tries again.
+func (o *addressWatch) save() {
+	if o.memory == o.saved {
+		return
+	}
+	text, err := json.Marshal(o.memory)
+	if err == nil {
+		err = durable.WriteFile(paths(o.cfg.Dir).join(hostFile), text, 0o600)
+	}
+	if err != nil {
+		o.cfg.Log.Debug("the node's address is not saved", "err", err)
+		return
+	}
+	o.saved = o.memory
+}
+
+// hostInJournal returns the host that this node had in State when it last ran, or "".
+func (n *Node) hostInJournal() string {
+	s, err := n.journal.Read()
+	if err != nil {
+		return ""
+	}
+	return s.Nodes.At(n.id.ID).Host
+}
+
+// addressLoop follows the machine's addresses, and tells of changes.
+func (n *Node) addressLoop(ctx context.Context) error {
+	o, wasMissing := n.address, false
+	if h := o.hosts(); h.listen != h.announce {
+		n.log.Info("the advertised address is on no interface, as behind 1:1 NAT", "advertised", h.announce, "services_listen_on", h.listen)
+	}
+	for surveyed := time.Now(); ctx.Err() == nil; wait.For(ctx, addressEvery) {
+		o.save()
+		before := o.hosts()
+		missing := hostaddr.Missing(before.listen)
+		if missing || wasMissing || time.Since(surveyed) >= surveyEvery {
+			surveyed = time.Now()
+			if len(o.advertised) == 0 {
+				o.advertised = lookupHost(ctx, n.cfg.Advertise)
+			}
+			if err := o.survey(n.agent.AwaitsHost() && isAlone(n.fsm.State(), n.id.ID)); err != nil {
+				n.log.Warn("following the node's address", "err", err)
+			}
+		}
+		switch now := o.hosts(); {
+		case now != before:
+			n.tellAddress("the node's address is now %s, and was %s: its services restart", now.listen, before.listen)
+			missing = false
+			select {
+			case o.changed <- struct{}{}:
+			default:
+			}
+		case missing && !wasMissing:
+			n.tellAddress("the machine does not have its address %s: the node waits for it", now.listen)
+		case wasMissing && !missing:
+			n.tellAddress("the machine has its address %s again", now.listen)
+		}
+		wasMissing = missing
+	}
+	return nil
+}
+
+func (n *Node) tellAddress(format string, args ...any) {
+	message := fmt.Sprintf(format, args...)
+	n.log.Warn(message)
+	n.emit(api.Event{Kind: "address", Message: message})
+}
+
+// isAlone reports whether self is the only node of the cluster.
+func isAlone(s *state.State, self string) bool {
+	for id, node := range s.Nodes.All() {
+		if id != self && !node.Left && !node.Removed {
+			return false
+		}
+	}
+	return s.Nodes.Has(self)
+}
