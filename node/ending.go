@@ -79,7 +79,7 @@ func switchedOff(told context.Context) string {
 
 // goAway records in the log when this node will be back. Only then does it extend the keeper's lease to that time.
 func (n *Node) goAway() error {
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	ctx, cancel := context.WithTimeout(context.Background(), farewell+n.fsm.Slack())
 	defer cancel()
 	lease := agent.LeaseUntil(keeper.Boottime() + n.cfg.BackWithin)
 	if err := n.keeper.CutLease(ctx, lease); err != nil { // a node that comes back must be able to cut its lease
@@ -103,7 +103,7 @@ func (n *Node) switchOff() error {
 	if slices.Equal(voters, []string{n.id.ID}) || state.MayBeAway(s, n.id.ID, voters) != "" {
 		return nil // no quorum remains that could start them elsewhere
 	}
-	ctx, cancel = context.WithTimeout(context.Background(), farewell)
+	ctx, cancel = context.WithTimeout(context.Background(), farewell+n.fsm.Slack())
 	defer cancel()
 	return n.api.Propose(ctx, state.SwitchOff{ID: n.id.ID, Epoch: s.Nodes.At(n.id.ID).Epoch})
 }

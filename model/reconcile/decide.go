@@ -26,6 +26,8 @@ type View struct {
 	Silent map[string]time.Duration // by node id; no entry if the leader has not watched the node yet
 	// Late is how long the leader itself was recently stalled. It is added to DownAfter.
 	Late time.Duration
+	// Slack says, by node id, how much longer than on a LAN a node may take to answer.
+	Slack map[string]time.Duration
 	// Gone says, by node id, how long the leader's own State has shown a node as down or away. Time before it became the leader counts.
 	Gone map[string]Gone
 	// Elected is when this node became the leader.
@@ -33,6 +35,12 @@ type View struct {
 	// Parse parses the source of an intent, perhaps with a cache; nil means config.ParseKnown.
 	Parse config.Parser
 }
+
+// DownAfter returns how long a node must be silent before it is marked down.
+func (v View) DownAfter(id string) time.Duration { return DownAfter + v.Late + v.Slack[id] }
+
+// UpBelow returns how recently a down node must have been heard to be marked up.
+func (v View) UpBelow(id string) time.Duration { return UpBelow + min(v.Slack[id]/2, UpBelow) }
 
 // Gone is for how long a node has been down, or away, in an epoch.
 type Gone struct {
@@ -150,7 +158,7 @@ func (d *decision) liveness() []state.Command {
 		if !known || n.Left || id == d.v.Self && !n.Down {
 			continue
 		}
-		limit := DownAfter + d.v.Late
+		limit := d.v.DownAfter(id)
 		if n.Away > 0 && !d.overdue(n) {
 			continue
 		}
@@ -191,7 +199,7 @@ const lastWords = 3 * time.Second
 // heardAgain reports whether a node that was switched off has been heard since its last words.
 func (d *decision) heardAgain(n state.Node, silent time.Duration) bool {
 	ago, known := d.v.goneFor(n)
-	return known && ago-silent >= lastWords
+	return known && ago-silent >= lastWords+d.v.Slack[n.ID]
 }
 
 // wentDown remembers that a node was marked down.
@@ -207,7 +215,7 @@ func (d *decision) wentDown(id string) {
 // or its services would move each time.
 func (d *decision) steady(id string, silent time.Duration) bool {
 	f := d.next.Flaps[id]
-	if silent >= UpBelow {
+	if silent >= d.v.UpBelow(id) {
 		if !f.Heard.IsZero() {
 			f.Heard = time.Time{}
 			d.flap(id, f)

@@ -57,3 +57,6 @@ const (
 
 // tableDegree is half the number of children that a node of a Table may have. A change alters speed and memory, and no State.
 const tableDegree = 8
+
+// SettingsVersion is the first version of State that has settings.
+const SettingsVersion = 6

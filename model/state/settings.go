@@ -13,9 +13,6 @@ const (
 // Valid reports whether t is one of the values above.
 func (t Timing) Valid() bool { return t == TimingAuto || t == TimingLAN || t == TimingWAN }
 
-// SettingsVersion is the first version of State that has settings.
-const SettingsVersion = 6
-
 // Configure changes settings of the cluster.
 type Configure struct {
 	Timing Timing `cbor:"1,keyasint,omitempty"`

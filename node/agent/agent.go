@@ -301,8 +301,6 @@ func (a *Agent) claim(ctx context.Context, s *state.State, steps []reconcile.Ste
 // proposeClaims returns the verdicts and the log index. If the proposal fails it returns none; the instance's phase in State shows the
 // outcome later.
 func (a *Agent) proposeClaims(ctx context.Context, c state.Claims) ([]state.Verdict, uint64) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
 	ctx, done := a.quorum.forClaim(ctx)
 	defer done()
 	res, err := a.cfg.Replica.Propose(ctx, c)

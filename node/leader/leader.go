@@ -55,6 +55,10 @@ type Config struct {
 	ReadIndex func(context.Context) (uint64, error)
 	Emit      func(api.Event)
 	Log       *slog.Logger
+	// Slack returns how much longer than on a LAN the nodes may take to answer. Optional.
+	Slack func(nodes ...string) time.Duration
+	// Reach returns nil if the witness gets an answer from the node. Optional.
+	Reach func(ctx context.Context, witness, node string) error
 }
 
 // Leader is on every node, and does its work while that node leads.

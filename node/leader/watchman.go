@@ -28,16 +28,20 @@ type watchman struct {
 	*Leader
 	changed chan struct{} // a node fell silent or was heard again
 
-	mu      sync.Mutex           // guards what follows
-	ran     time.Time            // when the watchman last looked at the nodes, which it does at each tick
-	late    time.Duration        // by how much this process was late lately
-	probing map[string]bool      // nodes
-	met     map[string]time.Time // the earliest time from which a node's silence counts
-	alive   map[string]time.Time // followers: when gossip last said that they are
+	mu        sync.Mutex               // guards what follows
+	ran       time.Time                // when the watchman last looked at the nodes, which it does at each tick
+	late      time.Duration            // by how much this process was late lately
+	probing   map[string]bool          // nodes
+	met       map[string]time.Time     // the earliest time from which a node's silence counts
+	alive     map[string]time.Time     // followers: when gossip last said that they are
+	inquiring map[string]bool          // nodes about which witnesses are being asked
+	reached   map[string]time.Time     // when a witness last got an answer
+	slack     map[string]time.Duration // of the nodes that are silent; see slackOf
 }
 
 func newWatchman(l *Leader) *watchman {
-	return &watchman{Leader: l, changed: make(chan struct{}, 1), ran: time.Now(), probing: map[string]bool{}, met: map[string]time.Time{}, alive: map[string]time.Time{}}
+	return &watchman{Leader: l, changed: make(chan struct{}, 1), ran: time.Now(), probing: map[string]bool{}, met: map[string]time.Time{}, alive: map[string]time.Time{},
+		inquiring: map[string]bool{}, reached: map[string]time.Time{}, slack: map[string]time.Duration{}}
 }
 
 // run probes, twice a second, every raft server that was not heard lately and every follower that gossip suspects.
@@ -52,12 +56,17 @@ func (w *watchman) run(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		w.tick()
+		v := w.tick()
+		for _, id := range w.doubtful(v) {
+			if w.cfg.Reach != nil && w.begin(w.inquiring, id) {
+				probes.Go(func() { w.inquire(ctx, id, v) })
+			}
+		}
 		direct := w.watchedDirectly()
 		for id := range w.cfg.Replica.State().Nodes.All() {
 			sure := !direct[id] && w.cfg.Members.Status(id) == mesh.StatusAlive
-			if id != w.cfg.Node && !sure && time.Since(w.cfg.Members.Heard(id)) > probeEvery*3/4 && w.begin(id) {
-				probes.Go(func() { w.probe(ctx, id) })
+			if id != w.cfg.Node && !sure && time.Since(w.cfg.Members.Heard(id)) > probeEvery*3/4 && w.begin(w.probing, id) {
+				probes.Go(func() { w.probe(ctx, id, v.Slack[id]) })
 			}
 		}
 	}
@@ -81,6 +90,9 @@ func (w *watchman) watchedDirectly() map[string]bool {
 // heard returns when a node was last there, as far as anybody knows. w.mu is held.
 func (w *watchman) heard(id string, direct bool, now time.Time) time.Time {
 	heard := w.cfg.Members.Heard(id)
+	if w.reached[id].After(heard) {
+		heard = w.reached[id]
+	}
 	if direct {
 		return heard
 	}
@@ -96,11 +108,11 @@ func (w *watchman) heard(id string, direct bool, now time.Time) time.Time {
 }
 
 // tick halves the patience that a delay of the leader has added, and looks at the nodes.
-func (w *watchman) tick() {
+func (w *watchman) tick() reconcile.View {
 	w.mu.Lock()
 	w.late /= 2
 	w.mu.Unlock()
-	w.look()
+	return w.look()
 }
 
 // excuse takes a stall of this process off each node's silence, because a stalled leader neither probes nor listens.
@@ -117,35 +129,39 @@ func (w *watchman) excuse(now time.Time, direct map[string]bool) {
 	}
 }
 
-// begin returns false if a probe of the node is under way.
-func (w *watchman) begin(id string) bool {
+// begin returns false if such a request about the node is under way.
+func (w *watchman) begin(underWay map[string]bool, id string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.probing[id] {
+	if underWay[id] {
 		return false
 	}
-	w.probing[id] = true
+	underWay[id] = true
 	return true
 }
 
-func (w *watchman) probe(ctx context.Context, id string) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+func (w *watchman) end(underWay map[string]bool, id string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(underWay, id)
+}
+
+func (w *watchman) probe(ctx context.Context, id string, slack time.Duration) {
+	defer w.end(w.probing, id)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout+slack)
 	defer cancel()
 	if err := w.cfg.Members.Probe(ctx, id); err == nil {
 		w.look()
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.probing, id)
 }
 
 // look wakes the leader while there is a node for Decide to mark. It looks at the present state, not at changes, so
 // that a node that returns in the first moment of a term is not overlooked.
-func (w *watchman) look() {
-	s, wake := w.cfg.Replica.State(), false
-	for id, d := range w.view().Silent {
+func (w *watchman) look() reconcile.View {
+	s, v, wake := w.cfg.Replica.State(), w.view(), false
+	for id, d := range v.Silent {
 		down := s.Nodes.At(id).Down
-		wake = wake || down && d < reconcile.UpBelow || !down && d >= reconcile.DownAfter
+		wake = wake || down && d < v.UpBelow(id) || !down && d >= v.DownAfter(id)
 	}
 	if wake {
 		select {
@@ -153,11 +169,21 @@ func (w *watchman) look() {
 		default:
 		}
 	}
+	return v
+}
+
+// slackOf returns the slack of a node that has been silent for so long. It does not shrink during a silence, which ends
+// the connection on which the round trip is measured. w.mu is held.
+func (w *watchman) slackOf(id string, silent time.Duration) time.Duration {
+	if w.cfg.Slack == nil || silent < probeEvery/2 {
+		return 0
+	}
+	return max(w.slack[id], w.cfg.Slack(id))
 }
 
 // view returns what Decide must know of the other nodes.
 func (w *watchman) view() reconcile.View {
-	v := reconcile.View{Self: w.cfg.Node, Silent: map[string]time.Duration{}, Parse: w.cfg.Parse}
+	v := reconcile.View{Self: w.cfg.Node, Silent: map[string]time.Duration{}, Slack: map[string]time.Duration{}, Parse: w.cfg.Parse}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now, nodes, direct := time.Now(), w.cfg.Replica.State().Nodes, w.watchedDirectly()
@@ -166,6 +192,7 @@ func (w *watchman) view() reconcile.View {
 	gone := func(id string, _ time.Time) bool { return !nodes.Has(id) }
 	maps.DeleteFunc(w.met, gone)
 	maps.DeleteFunc(w.alive, gone)
+	maps.DeleteFunc(w.reached, gone)
 	for id := range nodes.All() {
 		if id == w.cfg.Node {
 			v.Silent[id] = 0
@@ -176,13 +203,17 @@ func (w *watchman) view() reconcile.View {
 		}
 		heard := w.heard(id, direct[id], now)
 		if met := w.met[id]; heard.Before(met) { // nothing that was heard earlier counts, for or against the node
-			if now.Sub(met) < probeEvery*2 {
+			if now.Sub(met) < reconcile.UpBelow+w.slackOf(id, now.Sub(heard))/2 { // less would mark it up
 				continue
 			}
 			heard = met
 		}
 		v.Silent[id] = now.Sub(heard)
+		if slack := w.slackOf(id, v.Silent[id]); slack > 0 {
+			v.Slack[id] = slack
+		}
 	}
+	w.slack = v.Slack
 	v.Gone = w.down.since(now)
 	return v
 }

@@ -129,8 +129,6 @@ func (b *Batcher) gather(ctx context.Context, first pending, until time.Time) []
 
 // flush proposes a batch and answers each report. If the proposal fails, the steps are repeated, which is safe because they are idempotent.
 func (b *Batcher) flush(ctx context.Context, batch []pending) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
 	s := b.replica.State()
 	c := state.Reports{Node: b.node, Epoch: s.Nodes.At(b.node).Epoch, At: time.Now().UTC()}
 	for _, p := range batch {
