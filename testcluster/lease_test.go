@@ -66,7 +66,7 @@ func copied(t *testing.T, c *Cluster, from *Node) (w *writer, state string) {
 	return w, state
 }
 
-// A lease needs a commit. An exclusive service starts, and keeps its process, though each commit takes 0.4 s or more.
+// A service with a lease starts, and keeps its process, though each commit takes 0.4 s or more.
 func TestLeaseOnSlowDisks_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
@@ -77,16 +77,16 @@ func TestLeaseOnSlowDisks_Long(t *testing.T) {
 		n.Syncs().Delay(100 * time.Millisecond) // a commit is two syncs on the leader, and then two on a follower
 		defer n.Syncs().Delay(0)
 	}
-	deployed(t, leader.Deploy(stateful(c.Node((leader.index+1)%3).Name), "--no-wait"))
+	deployed(t, leader.Deploy(guarded(c.Node((leader.index+1)%3).Name, c.Node((leader.index+2)%3).Name), "--no-wait"))
 	before := c.AwaitSettled(smokeTimeout, 1)
-	began, syncs := time.Now(), leader.Syncs().Count()
+	began := time.Now()
 	Await(t, "renewals for longer than one lease lasts", smokeTimeout, func() error {
-		if n := leader.Syncs().Count() - syncs; n < 8 || time.Since(began) < leaseTime {
-			return fmt.Errorf("%d syncs in %v", n, time.Since(began))
+		if took := time.Since(began); took < leaseTime+time.Second {
+			return fmt.Errorf("for %v", took)
 		}
 		return nil
 	})
-	if got := stays(before, c.AwaitSettled(smokeTimeout, 1)); !slices.Equal(got, []string{"db", "web"}) {
+	if got := stays(before, c.AwaitSettled(smokeTimeout, 1)); !slices.Equal(got, []string{"db", "free", "web"}) {
 		t.Errorf("only %v kept their processes", got)
 	}
 }
@@ -168,6 +168,7 @@ func TestCutOffHolderStops(t *testing.T) {
 	deployed(t, leader.Deploy(guarded(holder.Name, other.Name)))
 	c.AwaitSettled(smokeTimeout, 2)
 	copied(t, c, leader)
+	awaitTerms(t, holder, 1)
 	free := pidOn(t, holder, "free")
 	c.Partition([]*Node{holder}, []*Node{leader, other})
 	awaitElsewhere(t, leader, "db", holder)

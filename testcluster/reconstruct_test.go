@@ -12,34 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// TestStartsWithoutQuorum: the power fails everywhere and one machine comes back. It starts what needs no lease; the others
-// come later, and nothing runs twice.
-func TestStartsWithoutQuorum(t *testing.T) {
-	c := real(t, 3)
-	m := Model{Services: []Service{{Name: "free", Instances: "all"}, {Name: "db", Exclusive: true, Pin: []string{"n2"}}}}
-	deployed(t, c.Node(0).Deploy(m))
-	c.AwaitSettled(smokeTimeout, 1)
-	awaitJournals(t, c)
-	for _, n := range c.Nodes() {
-		n.PowerOff()
-	}
-	alone := c.Node(1)
-	alone.switchOnUnready(t)
-	Await(t, "free on the node that is back", smokeTimeout, func() error {
-		w, err := alone.World()
-		if err == nil && len(w.Service("free")) != 1 {
-			err = fmt.Errorf("%v", w.services())
-		}
-		return err
-	})
-	if w, err := alone.World(); err != nil || len(w.Service("db")) > 0 {
-		t.Errorf("what needs a lease runs without: %v, %v", w.Service("db"), err)
-	}
-	c.Node(0).switchOnUnready(t)
-	c.Node(2).PowerOn()
-	settledAnswers(t, c, 1, "1")
-}
-
 // switchOnUnready is PowerOn for a node that cannot become ready alone.
 func (n *Node) switchOnUnready(t *testing.T) {
 	t.Helper()

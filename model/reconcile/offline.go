@@ -29,14 +29,14 @@ func servedPhase(s *state.State, r state.Instance, own Own) state.Phase {
 	lost := r.Phase == state.Lost || r.Phase == state.Planned || r.Phase == state.Prepared
 	sleeps := r.Slept && (lost || r.Phase == state.Sleeping || r.Phase == state.Stopping)
 	switch {
+	case lost && r.ServedIn != 0 && !r.Slept && r.Halted == "": // also one that has a spare elsewhere
+		return state.Active
 	case r.Obsolete || r.Halted != "" || r.Job || r.IsJob() || r.Trial || !hasItsData(s, r):
 	case !r.Slept && Deployed(s, r): // a rollback of the data must know whether clients have reached it
 	case (sleeps || r.Phase == state.Starting) && own.Processes[r.Key].Running && !own.Busy[r.Key]:
 		return state.Active
 	case sleeps:
 		return state.Sleeping
-	case lost && (r.MayRun || r.Claim != 0):
-		return state.Active
 	}
 	return r.Phase
 }
