@@ -10,7 +10,8 @@ import (
 // lost instance may still run, and without a quorum State cannot learn that it does.
 func ServesShared(r state.Instance, port string) bool {
 	_, has := r.Spec.Ports[port]
-	return has && r.Spec.Scopes[port] == state.PortShared && (r.Answers() || r.Phase == state.Lost && !r.Obsolete && r.Halted == "")
+	mayRun := (r.Phase == state.Lost || r.ServedIn != 0) && !r.Obsolete && r.Halted == "" || r.IsDisplaced() && !r.Exclusive
+	return has && r.Spec.Scopes[port] == state.PortShared && (r.Answers() || mayRun)
 }
 
 // Upstreams returns the instances, on all nodes, that may get the connections of a shared port.
@@ -41,6 +42,8 @@ func Relays(s *state.State, node string, port state.Reservation) bool {
 			return false
 		case r.Obsolete:
 			leaves = true
+		case r.ServedIn != 0:
+			return false
 		case r.Phase == state.Planned, r.Phase == state.Prepared, r.Phase == state.Failed:
 			arrives = true
 		default:
@@ -59,5 +62,13 @@ func TakenOver(s *state.State, was state.InstanceSpec) bool {
 	if !was.Exclusive || s.IsMember(was.Node) && !s.Nodes.At(was.Node).Down {
 		return false
 	}
-	return !slices.ContainsFunc(s.ServiceInstances(was.System, was.Service), func(r state.Instance) bool { return r.Node == was.Node })
+	listed, succeeded := false, false
+	for _, r := range s.ServiceInstances(was.System, was.Service) {
+		if r.Node == was.Node && !r.Obsolete {
+			return false
+		}
+		listed = listed || r.Node == was.Node
+		succeeded = succeeded || r.Node != was.Node && r.Phase.Alive()
+	}
+	return !listed || succeeded
 }

@@ -120,7 +120,7 @@ func (r *Relay) candidates(s *state.State, of state.Reservation, turn int) []sta
 	for _, inst := range reconcile.Upstreams(s, of) {
 		switch {
 		case inst.Node == r.cfg.Node && r.listens(of):
-		case inst.Phase == state.Lost || r.latencies.suspect(inst.Node):
+		case !inst.Answers() || r.latencies.suspect(inst.Node):
 			doubtful = append(doubtful, inst)
 		default:
 			good = append(good, inst)

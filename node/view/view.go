@@ -195,6 +195,9 @@ func Ways(s *state.State, r state.Reservation, ways map[string]map[int]keeper.Ad
 		if !ok || r.Node != "" && r.Node != id {
 			continue
 		}
+		if r.Scope == state.PortShared && !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(i state.Instance) bool { return i.Node == id }) {
+			continue // the address leads to the relay, whose traffic is counted where it arrives
+		}
 		w := api.PortWay{Node: s.NodeName(id), Way: string(st.Way), Why: st.Why, Held: st.Held, Socket: st.Path, Traffic: (*api.Traffic)(st.Traffic)}
 		if st.Leading == "" {
 			w.Way = "held"
