@@ -62,6 +62,7 @@ type link struct {
 	peer   *peer
 
 	throttle throttle // of the transfers on this link
+	gauge    gauge
 
 	streams  atomic.Int32 // open now
 	used     atomic.Int64 // when a stream was last opened, accepted or released

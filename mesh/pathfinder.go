@@ -296,6 +296,8 @@ func (ps *paths) watch(ctx context.Context) {
 			l.silent.Store(l.traffic.unanswered(s.PacketsSent, s.PacketsReceived))
 			if l.silent.Load() {
 				ps.doubt(l.peer)
+			} else {
+				l.remeasure(s)
 			}
 		}
 		if p := ps.stalest(now); p != nil {
