@@ -41,8 +41,14 @@ func CheckPort(ctx context.Context, name, host string, port int, mine func(pid i
 		return fmt.Errorf("bind port %d (%s): %w", port, name, err)
 	}
 	pids := portHolders(host, port)
-	if i := slices.IndexFunc(pids, func(pid int) bool { return !mine(pid) }); i >= 0 {
-		return &PortTakenError{Name: name, Host: host, Port: port, PID: pids[i], Program: program(pids[i])}
+	strangers := slices.DeleteFunc(slices.Clone(pids), mine)
+	if len(strangers) > 0 && len(strangers) < len(pids) {
+		// A server may fork for each connection, and mine cannot recognise a child that has ended meanwhile.
+		still := portHolders(host, port)
+		strangers = slices.DeleteFunc(strangers, func(pid int) bool { return !slices.Contains(still, pid) })
+	}
+	if len(strangers) > 0 {
+		return &PortTakenError{Name: name, Host: host, Port: port, PID: strangers[0], Program: program(strangers[0])}
 	}
 	if len(pids) == 0 && !mine(0) {
 		return &PortTakenError{Name: name, Host: host, Port: port}
