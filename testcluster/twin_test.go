@@ -105,17 +105,18 @@ fi
 exec postgres -D data -k "$PWD" -h "$HOST" -p "$PORT" -c shared_buffers=8MB
 `
 
-// restartLoop runs the script $0 as systemd does with Restart=always. Its user is not postgres: after a reboot one server
-// would take the other for the process in its old pid file.
-const restartLoop = `mkdir -p "$STATE_DIRECTORY"; cd "$STATE_DIRECTORY"; chown nobody .
+// restartLoop runs the script $0 as systemd does with Restart=always. No two servers share a user: after a reboot
+// PostgreSQL would take another one for the process in its old pid file.
+const restartLoop = `mkdir -p "$STATE_DIRECTORY"; cd "$STATE_DIRECTORY"; chown $USER .
 while :; do
-  setpriv --reuid nobody --regid nogroup --clear-groups sh -ec "$0" >> log 2>&1 &
+  setpriv --reuid $USER --regid nogroup --clear-groups sh -ec "$0" >> log 2>&1 &
   echo $! > pid; wait; sleep 0.1
 done`
 
 // twinService is a service of twinModel, and how its twin runs.
 type twinService struct {
 	name     string
+	user     string
 	script   string
 	port     int
 	open     func(net.Conn) twinSession
@@ -123,9 +124,9 @@ type twinService struct {
 }
 
 var twinServices = []twinService{
-	{"web", "exec " + binDir + "/testservice", 8081, openWeb, false},
-	{"redis", "exec redis-server --bind $HOST --port $PORT --save 60 1 --requirepass " + twinPassword, 6380, openRedis, true},
-	{"postgres", twinPostgres, 5433, openPostgres, false},
+	{"web", "www-data", "exec " + binDir + "/testservice", 8081, openWeb, false},
+	{"redis", "daemon", "exec redis-server --bind $HOST --port $PORT --save 60 1 --requirepass " + twinPassword, 6380, openRedis, true},
+	{"postgres", "nobody", twinPostgres, 5433, openPostgres, false},
 }
 
 // twinSide is the client of a service or of its twin, with the account of the rounds so far.
@@ -192,7 +193,7 @@ func startTwins(t *testing.T, hosts int) *twins {
 // startLoop starts the twin. Its syncs pass the same filter as an agent's, so that a stalled disk hits it too.
 func (w *twins) startLoop(p *twinPair) {
 	cmd := exec.Command(binDir+"/hostinit", "run", "--syncs", "/bin/sh", "-c", restartLoop, p.script)
-	cmd.Env = append(agentEnv(), "STATE_DIRECTORY="+filepath.Join(etcDir, p.name), "SCHEMA="+twinSchema,
+	cmd.Env = append(agentEnv(), "STATE_DIRECTORY="+filepath.Join(etcDir, p.name), "USER="+p.user, "SCHEMA="+twinSchema,
 		fmt.Sprint("HOST=", p.host.Address()), fmt.Sprint("PORT=", p.port))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	listen, err := (&agent{cmd: cmd, syncs: CountSyncs()}).interpose(p.host)
