@@ -24,6 +24,7 @@ func (n *Node) announceLoop(ctx context.Context) error {
 	changed, stop := n.fsm.Watch()
 	defer stop()
 	last := "" // the sickness announced last: a node whose disk takes no writes may not see it in its own State
+	retry := wait.Backoff{First: time.Second, Most: factsEvery}
 	for ctx.Err() == nil {
 		have, member := n.fsm.State().Nodes.Get(n.id.ID)
 		if !member {
@@ -34,11 +35,12 @@ func (n *Node) announceLoop(ctx context.Context) error {
 		told, err := n.announce(ctx, have, sick, sick != last)
 		if err == nil && told {
 			last = sick
+			retry.Reset()
 		}
 		switch {
 		case err != nil:
 			n.log.Debug("announcing", "err", err)
-			wait.For(ctx, time.Second)
+			wait.For(ctx, retry.Next())
 		case told:
 			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted, n.address.changed)
 		default:

@@ -88,7 +88,7 @@ type Node struct {
 var errRestart = errors.New("start anew")
 
 // agentNice gives the agent priority over other processes, if it is root. On a fully loaded machine a leader that waits
-// for a processor would lose its lease of 250 ms. Services, builds and tools keep the normal priority.
+// for a processor would soon be replaced. Services, builds and tools keep the normal priority.
 const agentNice = -10
 
 // Run runs an agent. It returns after an orderly stop when ctx ends, or when the agent cannot go on.
@@ -251,7 +251,7 @@ func (n *Node) openRaft(context.Context) error {
 		Dial:    func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoRaft) },
 		Forward: n.peers.Forward, LeaderIndex: n.peers.ReadIndex, Feed: n.mesh.Listener(mesh.ProtoFeed),
 		DialFeed: n.dialFeed, Vet: access.Vet,
-		Members: n.aliveMembers, Log: n.log})
+		Members: n.aliveMembers, RoundTrip: n.mesh.Latency, Log: n.log})
 	if err != nil {
 		return err
 	}
@@ -273,7 +273,8 @@ func (n *Node) openRaft(context.Context) error {
 	}
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
-	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log})
+	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
+		Slack: n.fsm.Slack, Reach: n.peers.Reach})
 	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.pins.Follow(n.fsm.State)
