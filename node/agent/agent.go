@@ -69,7 +69,7 @@ type Config struct {
 	Log     *slog.Logger
 
 	Emit         func(api.Event)
-	Journal      func() (*state.State, error)                  // returns the State from this node's journal
+	Journal      func() (*state.State, error)                  // not used: Replica.State must be as new as the journal
 	FetchPackage func(ctx context.Context, tree string) error  // brings a package here and lays it out
 	ReleasePorts func(state.InstanceSpec)                      // closes the relay's listeners on an arriving instance's ports
 	AskLease     func(ctx context.Context, epoch uint64) error // requests a lease from the leader

@@ -113,15 +113,27 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 	if cmd.Forced, err = n.outwaitLease(ctx, r, holder, req.Force); err != nil {
 		return out, true, err
 	}
-	if err := n.Propose(ctx, cmd); err != nil {
+	if err := n.Propose(ctx, cmd); err == nil {
+		n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
+	} else if !n.goesOnFrom(ctx, r, snap) { // the leader waits for the same lease, and may have been first
 		return out, true, err
 	}
-	n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
 	out = api.Restored{Service: r.Service, Generation: snap.Generation, Size: snap.Size}
 	if cmd.Forced {
 		out.MayRunOn = holder.Name
 	}
 	return out, true, nil
+}
+
+// goesOnFrom reports whether the state of r has been taken over from a snapshot since r was composed.
+func (n *Server) goesOnFrom(ctx context.Context, r state.Instance, snap state.Snapshot) bool {
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return false
+	}
+	line := s.Custody.At(r.CustodyKey()).Timeline
+	again, _ := s.SnapshotByID(r.CustodyKey(), snap.ID) // a timeline begins with a new entry for its snapshot
+	return line != r.Spec.Timeline && again.Timeline == line
 }
 
 // longestOutwait is the longest term of a lease that a request waits for.
