@@ -33,6 +33,22 @@ func (s *sim) simPolicy() string {
 	return fmt.Sprintf("take_over = %q", []string{"2s", "2s", "8s", "never"}[s.rng.IntN(4)])
 }
 
+// simFileUser is a state, and a program that works on its files. It takes a policy and a version.
+const simFileUser = `
+service "files" {
+  type = "sqlite-database"
+  state {
+    copies = 2
+    %s
+  }
+}
+service "user" {
+  type       = "process"
+  depends_on = ["files"]
+  run { command = ["run", dep.files.path, "v%s"] }
+}
+`
+
 // own returns what the node's agent knows of its leases.
 func (n *simLeases) own(now time.Time) reconcile.Own {
 	own := reconcile.Own{Permits: n.permits}
@@ -172,6 +188,14 @@ func (s *sim) rebootAlone(n *simNode) {
 func (s *sim) pause(n *simNode) {
 	s.note("%s: paused", n.id)
 	n.up, n.since, n.paused = false, s.now, true
+}
+
+// pauseAll pauses the host of all machines for longer than any limited lease.
+func (s *sim) pauseAll() {
+	s.now = s.now.Add(time.Minute)
+	for _, n := range s.nodes {
+		s.lapse(n, true)
+	}
 }
 
 // force is restore --take-over for the states without a lease on a node that is fenced.

@@ -103,11 +103,14 @@ func newSim(t *testing.T, seed uint64, nodes int) *sim {
 	release := state.StateVersion
 	if seed%4 == 3 {
 		release = 1 // until upgradeNodes
+	} else if seed%8 == 2 {
+		release = 5
 	}
 	s.log = []*state.State{s.state}
 	for i := range nodes {
 		id := fmt.Sprintf("node%02d", i+1)
-		n := state.Node{ID: id, Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Server: true, Epoch: 1, Key: []byte{byte(i)}, StateMax: release}
+		n := state.Node{ID: id, Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Server: true, Epoch: 1, Key: []byte{byte(i)}, StateMax: release,
+			Attributes: map[string]string{state.DataAttribute: "/data"}}
 		if i == 0 {
 			s.apply(state.Init{Cluster: state.Cluster{ID: "sim"}, Node: n})
 		} else {
@@ -116,7 +119,7 @@ func newSim(t *testing.T, seed uint64, nodes int) *sim {
 				state.Admit{Token: tok, Node: n, Now: s.now})
 		}
 		s.nodes = append(s.nodes, &simNode{specs: map[string]state.InstanceSpec{},
-			simLeases: simLeases{permits: reconcile.Permits{}, marks: map[string]uint64{}, frozen: map[string]bool{}, forced: map[string]bool{}, oldKeeper: release == 1 && i%2 == 0},
+			simLeases: simLeases{permits: reconcile.Permits{}, marks: map[string]uint64{}, frozen: map[string]bool{}, forced: map[string]bool{}, oldKeeper: release < 6 && i%2 == 0},
 			id:        id, up: true, since: s.now, procs: map[string]reconcile.Process{}, pkgs: map[string]bool{},
 			failures: map[string]reconcile.Failure{}, busy: map[string]simStep{}, ended: map[string]uint64{}, disk: map[string]int{}, well: map[string]time.Time{}, callers: map[int]bool{}})
 	}
@@ -222,6 +225,10 @@ func (s *sim) simModel(n int, version string, broken string) state.Source {
 			}
 		}
 		fmt.Fprintf(&b, " run {\n command = [\"run\", %q]\n %s }\n}\n", v, env)
+	}
+	if n%3 == 1 {
+		fmt.Fprintf(&b, simFileUser, s.simPolicy(), version)
+		pins = append(pins, fmt.Sprintf(`files = ["n%d", "n3"]`, 1+s.rng.IntN(2)))
 	}
 	if len(pins) > 0 {
 		fmt.Fprintf(&b, "distribution {\n pin = { %s }\n}\n", strings.Join(pins, ", "))
@@ -735,6 +742,9 @@ func (s *sim) check() {
 			}
 		}
 	}
+	if files, user := s.state.Specs.At(exclusive["files"]).Node, s.state.Specs.At(exclusive["user"]).Node; files != "" && user != "" && files != user {
+		s.fatal("the files are in use on %s, and a program writes to their copy on %s", files, user)
+	}
 	s.checkState()
 }
 
@@ -984,7 +994,7 @@ func TestSimulation_Long(t *testing.T) {
 func simulateSeeds(t *testing.T, first, end uint64, seeds ...uint64) {
 	var moves, returns, taken, slept, freed, alone, thawed, shortened atomic.Int64
 	t.Cleanup(func() {
-		if !t.Failed() && (alone.Load() == 0 || shortened.Load() == 0 || thawed.Load() == 0 && end > quickSeeds) {
+		if !t.Failed() && (alone.Load() == 0 || shortened.Load() == 0 || thawed.Load() == 0) {
 			t.Error("no state started without a quorum, or no lease was shortened, or nothing thawed: the simulation shows nothing of it")
 		}
 		t.Logf("%d states started without a quorum, %d leases shortened, %d processes thawed", alone.Load(), shortened.Load(), thawed.Load())
@@ -1041,6 +1051,7 @@ func simulate(t *testing.T, seed uint64) *sim {
 	s.await(10 * time.Minute)
 	s.absence()
 	s.await(10 * time.Minute)
+	s.pauseAll()
 	s.interruptedDeploy(s.simModel(4+int(seed%11), "", ""))
 	before, _ := s.state.Manifest(simSystem, s.state.Systems.At(simSystem).Generation)
 	s.deploy("broken", s.simModel(6, "3", "s03"))
