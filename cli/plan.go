@@ -106,7 +106,7 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 		fmt.Fprintf(&b, "System %s: nothing would change; generation %d stays.\n", p.bold(oneLine(plan.System)), plan.Base)
 	} else {
 		fmt.Fprintf(&b, "Plan for system %s, which is at generation %d:\n", p.bold(oneLine(plan.System)), plan.Base)
-		if changes := planTable(plan, p).render(width); changes != "" {
+		if changes := changeTable(slices.DeleteFunc(slices.Clone(plan.Changes), isKeep), p).render(width); changes != "" {
 			b.WriteString("\n" + changes)
 		}
 		if pauses := planPauses(plan); pauses != "" {
@@ -133,12 +133,11 @@ func renderWarnings(warnings []string, p painter, width int) string {
 	return b.String()
 }
 
-func planTable(plan api.Plan, p painter) *table {
+func isKeep(ch api.Change) bool { return ch.Action == "keep" }
+
+func changeTable(changes []api.Change, p painter) *table {
 	t := &table{words.Table{Indent: "  "}}
-	for _, ch := range plan.Changes {
-		if ch.Action == "keep" && plan.Quorum == nil {
-			continue
-		}
+	for _, ch := range changes {
 		action := actionNamed(ch.Action)
 		paint := func(text string) string { return action.paint(p, text) }
 		where := ch.Node

@@ -20,6 +20,8 @@ func (c *console) showForecast(plans []api.Plan) {
 	for _, plan := range plans {
 		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w string) bool { return w == quorum.Message })
 		switch {
+		case len(plan.Outlook) > 0:
+			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width), renderWarnings(plan.Warnings, p, width))
 		case !plan.Empty:
 			fmt.Fprint(c.out, "\n"+renderPlan(plan, p, width))
 		case len(plan.Warnings) > 0:

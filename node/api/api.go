@@ -332,6 +332,8 @@ type Plan struct {
 	SelfContained bool `json:"self_contained,omitempty"`
 	// Quorum is set by POST /v1/whatif for nodes that fail. It is the same in all plans.
 	Quorum *Quorum `json:"quorum,omitempty"`
+	// Outlook says what becomes of each instance if the quorum is lost: keep or stop. The plan itself is then empty.
+	Outlook []Change `json:"outlook,omitempty"`
 }
 
 // DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.

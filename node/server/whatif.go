@@ -53,11 +53,11 @@ func whatIf(then *state.State, quorum *api.Quorum, visible func(system string) b
 		if !ok || !visible(name) {
 			continue
 		}
-		u, err := forecast(then, in, lost)
+		p, err := forecast(then, in, lost)
 		if err != nil {
 			return nil, err
 		}
-		plans = append(plans, apiPlan(then, u))
+		plans = append(plans, p)
 	}
 	if lost && len(plans) == 0 { // the answer is a list of plans, so the news needs one
 		plans = append(plans, api.Plan{System: api.DefaultSystem, Empty: true, Changes: []api.Change{}})
@@ -71,14 +71,15 @@ func whatIf(then *state.State, quorum *api.Quorum, visible func(system string) b
 	return plans, nil
 }
 
-func forecast(then *state.State, in state.Intent, quorumLost bool) (change, error) {
+func forecast(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
 	if quorumLost {
-		p := health.WithoutQuorum(then, in.System)
-		return change{plan: p, same: len(p.Changes) == 0}, nil
+		p := apiPlan(then, change{plan: health.WithoutQuorum(then, in.System), same: true})
+		p.Outlook, p.Changes = p.Changes, []api.Change{} // no leader makes these changes
+		return p, nil
 	}
 	p, diags := plan.Adaptation(then, in)
 	if diags.HasErrors() {
-		return change{}, invalid(diags, in.Source)
+		return api.Plan{}, invalid(diags, in.Source)
 	}
-	return change{plan: p, same: p.Empty()}, nil
+	return apiPlan(then, change{plan: p, same: p.Empty()}), nil
 }
