@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -385,6 +386,7 @@ func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, 
 	}
 	show := op.display()
 	defer show.Close()
+	waiting := sync.OnceFunc(func() { show.Line("The nodes have changed during the copy; waiting until the plan fits them again.") })
 	for copied := ""; ; {
 		stop := showTransfers(ctx, show, op.client, op.req.System)
 		reply, err := op.submit(ctx, req)
@@ -393,6 +395,10 @@ func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, 
 		}
 		if err != nil && errors.Is(context.Cause(ctx), errTimeout) {
 			return reply, proposalTimedOut(copied)
+		}
+		if copied != "" && api.CodeOf(err) == api.CodeInvalidModel && retry.wait(ctx) { // it had a plan before the copy
+			waiting()
+			continue
 		}
 		if code := api.CodeOf(err); code != api.CodeUnreachable && code != api.CodeNoQuorum {
 			return reply, err

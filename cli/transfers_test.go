@@ -5,7 +5,9 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -42,4 +44,19 @@ func TestTransfersAreDescribed(t *testing.T) {
 	one := api.Transfer{Node: "n2", Kind: api.TransferPackage, Done: 1_500_000, Total: 45_000_000}
 	got := describeTransfers([]api.Transfer{{Node: "of unknown size"}, one, one, one, one, one})
 	wantContains(t, got, "copying a package to n2: 1.5 MB of 45.0 MB; copying", "; and 2 more")
+}
+
+func TestProposalWaitsForANodeThatWasCutOffDuringTheCopy(t *testing.T) {
+	t.Parallel()
+	behind := newDeployNode(t, []api.Error{{Code: api.CodeInvalidModel, Message: "n2: it is down"}}, settledEvents()...)
+	n := newFakeNode(t)
+	n.mux.Handle("/", behind.mux)
+	n.answer("GET /v1/transfers", []api.Transfer{{Node: "n2", Kind: api.TransferPackage, Done: 1, Total: 9}})
+	n.mux.HandleFunc("POST /v1/deploy", func(w http.ResponseWriter, r *http.Request) {
+		wait.Retry(r.Context(), time.Minute, 10*time.Millisecond, func() bool { return n.asked("GET /v1/transfers") > 1 })
+		behind.mux.ServeHTTP(w, r)
+	})
+	got := invoke(t, n, []string{"rollback", "--yes"})
+	got.want(t, 0)
+	wantContains(t, got.out, "copying a package to n2: 1 B of 9 B", "waiting until the plan fits")
 }
