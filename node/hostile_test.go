@@ -199,7 +199,7 @@ func (h *hostile) routes() {
 	const refused, answered = false, true
 	want := map[string]bool{
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
-		"GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
+		"POST /with-files": answered, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
 		"POST /state":   refused,                           // of which it is not the custodian
@@ -227,6 +227,8 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
+			case "/with-files": // workers make plans, too
+				body = []byte(`[]`)
 			case "/warm":
 				body = []byte(`["default","theirs","process"]`)
 			case "/ahead", "/lock":
