@@ -6,11 +6,15 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
 // askLease asks the leader whether this node may go on running its exclusive services.
 func (n *Node) askLease(ctx context.Context, epoch uint64) error {
+	if s := n.known(); s.Version >= 6 && n.soleVoter() && reconcile.CanLease(s, n.id.ID, epoch) == "" {
+		return nil // raft may be waiting for the disk
+	}
 	return n.fsm.WithLeader(ctx, func(ctx context.Context, leader string) error {
 		if leader == n.id.ID {
 			return n.leader.GrantLease(ctx, n.id.ID, epoch)
