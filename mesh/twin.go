@@ -22,8 +22,8 @@ import (
 // a node that starts at a new address first checks whether its key still answers at the old one.
 
 const (
-	addressFile = "address"   // this node's HOST:PORT at its last start
-	twinTimeout = time.Second // for an answer from the old address; delays the start of a moved machine
+	addressFile = "address"       // this node's HOST:PORT at its last start
+	twinTimeout = 2 * time.Second // for an answer from the old address; delays the start of a moved machine
 )
 
 // TwinError means that another process answers with this node's key.
