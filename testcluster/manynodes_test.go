@@ -1,0 +1,160 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// BenchmarkManyNodes joins real agents, ten at a time, deploys a service to all of them, and watches the followers idle.
+// No node fails, so every election after the first and every death is a false one.
+func BenchmarkManyNodes(b *testing.B) {
+	const settle, watch = 20 * time.Second, time.Minute // of 100 nodes, each exchanges its gossip state once a minute
+	for _, size := range []int{20, 100} {
+		b.Run(strconv.Itoa(size), func(b *testing.B) {
+			for range b.N {
+				c := New(b, size, WithoutInvariants())
+				if err := c.each(c.Nodes(), pinNeighbours); err != nil {
+					b.Fatal(err)
+				}
+				began := time.Now()
+				joinInTens(b, c)
+				b.ReportMetric(time.Since(began).Seconds(), "join-s")
+				model := Model{Services: []Service{{Name: "all", Instances: "all", Port: portNone, NoHealth: true}}}
+				TestService(b) // is built outside the measurement
+				began = time.Now()
+				if err := c.Node(0).Deploy(model).Failure(); err != nil {
+					b.Fatal(err)
+				}
+				b.ReportMetric(time.Since(began).Seconds(), "deploy-s")
+				time.Sleep(settle)
+				percent, kB := idleFollower(b, c, watch)
+				b.ReportMetric(percent, "follower-%cpu")
+				b.ReportMetric(kB, "follower-kB/s")
+				elections, deaths := upheavals(b, c)
+				b.ReportMetric(float64(elections-1), "elections")
+				b.ReportMetric(float64(deaths), "false-deaths")
+				b.ReportMetric(0, "ns/op")
+			}
+		})
+	}
+}
+
+// pinNeighbours spares a node ARP: by default the kernel learns 1,024 neighbours, for all namespaces together.
+func pinNeighbours(n *Node) error {
+	h, err := n.machine.running()
+	if err != nil {
+		return err
+	}
+	var script strings.Builder
+	for i, o := range n.c.Nodes() {
+		if o != n {
+			fmt.Fprintf(&script, "neigh replace %s lladdr 02:20:00:00:00:%02x dev eth0 nud permanent\n", o.Address(), i+1)
+		}
+	}
+	return h.batch(script.String())
+}
+
+func joinInTens(b *testing.B, c *Cluster) {
+	b.Helper()
+	c.Node(0).Start()
+	var joins errgroup.Group
+	joins.SetLimit(10)
+	for _, n := range c.Nodes()[1:] {
+		joins.Go(func() error { return n.startAgent() })
+	}
+	if err := joins.Wait(); err != nil {
+		b.Fatal(err)
+	}
+	Await(b, "all nodes alive", ReadyTimeout, func() error {
+		members, err := c.Node(0).Members()
+		if err != nil {
+			return err
+		}
+		return countAlive(members, len(c.Nodes()))
+	})
+}
+
+// idleFollower returns the followers' mean share of a core, for agent and keeper together, and the kB that one sends a second.
+func idleFollower(b *testing.B, c *Cluster, watch time.Duration) (percent, kB float64) {
+	b.Helper()
+	members, err := c.Node(0).Members()
+	if err != nil {
+		b.Fatal(err)
+	}
+	before := map[*Node]spending{}
+	for _, m := range members {
+		if n := c.NodeNamed(m.Name); m.Role == "follower" {
+			before[n] = spentBy(b, n)
+		}
+	}
+	time.Sleep(watch)
+	for n, was := range before {
+		now := spentBy(b, n)
+		seconds := now.at.Sub(was.at).Seconds() * float64(len(before))
+		percent += 100 * (now.cpu - was.cpu).Seconds() / seconds
+		kB += float64(now.sent-was.sent) / 1000 / seconds
+	}
+	return percent, kB
+}
+
+// spending is what a node has used until some time.
+type spending struct {
+	at   time.Time
+	cpu  time.Duration
+	sent int // bytes
+}
+
+func spentBy(b *testing.B, n *Node) spending {
+	b.Helper()
+	w, err := n.World()
+	if err != nil {
+		b.Fatal(err)
+	}
+	s := spending{at: time.Now()}
+	for _, p := range w.Processes {
+		if p.isAgent() || p.isKeeper() {
+			_, _, cpu := procCost(n, p.PID)
+			s.cpu += cpu
+		}
+	}
+	const sentColumn = 8
+	_, counters, found := strings.Cut(n.Exec(b.Context(), "/bin/cat", "/proc/net/dev").Stdout, "eth0:")
+	if !found {
+		b.Fatalf("%s has no counters of eth0", n.Name)
+	}
+	if s.sent, err = strconv.Atoi(strings.Fields(counters)[sentColumn]); err != nil {
+		b.Fatal(err)
+	}
+	return s
+}
+
+// upheavals counts the elections that were won, and the nodes that were marked as down.
+func upheavals(b *testing.B, c *Cluster) (elections, deaths int) {
+	b.Helper()
+	for _, n := range c.Nodes() {
+		log, err := os.ReadFile(n.LogFile())
+		if err != nil {
+			b.Fatal(err)
+		}
+		elections += strings.Count(string(log), "entering leader state")
+	}
+	for e, err := range c.Node(0).API().Events(b.Context(), api.EventQuery{Tail: -1}) {
+		if err != nil {
+			b.Fatal(err)
+		}
+		if e.Kind == "down" {
+			deaths++
+		}
+	}
+	return elections, deaths
+}
