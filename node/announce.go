@@ -81,7 +81,7 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 const announceTry = 5 * time.Second
 
 func (n *Node) proposeFacts(ctx context.Context, what state.UpdateNode) error {
-	ctx, cancel := context.WithTimeout(ctx, announceTry+n.fsm.Slack())
+	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(announceTry))
 	defer cancel()
 	res, err := n.fsm.Propose(ctx, what)
 	if err != nil {

@@ -371,7 +371,7 @@ func (n *deploys) askLeader(ctx context.Context, req origin) (api.DeployReply, e
 	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(20*time.Second+timeToCompose(req)))
 	defer cancel()
 	var last error = peer.ErrNoLeader
-	for patience := 5*time.Second + n.fsm.Slack() + timeToCompose(req); ctx.Err() == nil; {
+	for patience := n.fsm.CommitTimeout(5*time.Second + timeToCompose(req)); ctx.Err() == nil; {
 		rep, err := n.askLeaderOnce(ctx, req, patience)
 		if errors.Is(err, context.DeadlineExceeded) {
 			patience *= 3 // a busy leader would begin anew, and be too late again
