@@ -12,10 +12,12 @@ import (
 // QUIC sends until packets are lost, which fills the queue in front of a slow line. Heartbeats then wait in that queue,
 // whichever connection carries them. So transfers slow down as soon as the round trip grows, as in LEDBAT (RFC 6817).
 const (
-	queueTarget = 25 * time.Millisecond // the delay that transfers may add, plus an eighth of the round trip
-	roundExtra  = 20 * time.Millisecond // a round is a round trip and this; shorter ones would measure noise
-	paceSlack   = 4 * time.Millisecond  // a sender that woke late may catch up by so much
-	paceRestart = 5 * time.Second       // after such a pause the line may be another
+	queueTarget = 25 * time.Millisecond  // the delay that transfers may add, plus an eighth of the round trip
+	roundExtra  = 20 * time.Millisecond  // a round is a round trip and this; shorter ones would measure noise
+	paceSlack   = 4 * time.Millisecond   // a sender that woke late may catch up by so much
+	paceRestart = 200 * time.Millisecond // after a pause of this and three rounds the window is out of date
+	maxRound    = 5 * time.Second
+	lanTrip     = 2 * time.Millisecond // with a shorter round trip, a queue would show at once
 
 	paceStep        = 1200 // bytes, about a packet
 	minPaceWindow   = 2 * paceStep
@@ -40,18 +42,18 @@ type throttle struct {
 	base     time.Duration // the round trip without our queue
 	resting  int           // rounds left
 
-	began   time.Time // of this round
-	length  time.Duration
-	least   time.Duration // the shortest round trip in its second half; 0: none yet
-	sent    float64
-	limited bool // a slice had to wait
+	began    time.Time // of this round
+	length   time.Duration
+	received uint64        // packets, before it
+	least    time.Duration // the shortest round trip in its second half; 0: none yet
+	sent     float64
+	limited  bool // a slice had to wait
 }
 
 // write is s.Write at the pace that the line allows.
 func (p *throttle) write(qc *quic.Conn, s *quic.Stream, b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
-		stats := qc.ConnectionStats()
-		n, pause := p.reserve(time.Now(), len(b)-written, stats.LatestRTT, stats.MinRTT)
+		n, pause := p.reserve(time.Now(), len(b)-written, qc.ConnectionStats())
 		if pause > 0 {
 			wait.For(s.Context(), pause)
 		}
@@ -61,23 +63,25 @@ func (p *throttle) write(qc *quic.Conn, s *quic.Stream, b []byte) (written int, 
 	return written, err
 }
 
-// reserve returns how many of want bytes may be sent, and after what pause. rtt is the connection's latest round trip,
-// and minRTT its shortest ever.
-func (p *throttle) reserve(now time.Time, want int, rtt, minRTT time.Duration) (n int, pause time.Duration) {
+// reserve returns how many of want bytes may be sent, and after what pause.
+func (p *throttle) reserve(now time.Time, want int, stats quic.ConnectionStats) (n int, pause time.Duration) {
+	rtt, minRTT := stats.LatestRTT, stats.MinRTT
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	round := min(rtt, paceRestart) + roundExtra
-	if now.Sub(p.next) > paceRestart {
+	round := min(rtt+roundExtra, maxRound)
+	if now.Sub(p.next) > paceRestart+3*round {
 		p.window, p.starting, p.base, p.resting = firstPaceWindow, true, minRTT, 0
-		p.beginRound(now, round)
+		p.beginRound(now, round, stats.PacketsReceived)
 	}
 	p.base = min(p.base, rtt)
 	if now.Sub(p.began) >= p.length/2 && (p.least == 0 || rtt < p.least) {
 		p.least = rtt
 	}
 	if now.Sub(p.began) >= p.length {
-		p.endRound(now, minRTT)
-		p.beginRound(now, round)
+		if stats.PacketsReceived != p.received { // otherwise the round trip is an old one
+			p.endRound(now, minRTT)
+		}
+		p.beginRound(now, round, stats.PacketsReceived)
 	}
 	window := p.window
 	if p.resting > 0 {
@@ -90,8 +94,9 @@ func (p *throttle) reserve(now time.Time, want int, rtt, minRTT time.Duration) (
 	return n, pause
 }
 
-func (p *throttle) beginRound(now time.Time, length time.Duration) {
-	p.began, p.length, p.least, p.sent, p.limited = now, length, 0, 0, false
+func (p *throttle) beginRound(now time.Time, length time.Duration, received uint64) {
+	p.began, p.length, p.received = now, length, received
+	p.least, p.sent, p.limited = 0, 0, false
 }
 
 // endRound fits the window to the delay that the round has seen.
@@ -109,6 +114,8 @@ func (p *throttle) endRound(now time.Time, minRTT time.Duration) {
 	case !p.limited || p.sent < p.window/2: // something else is slower
 	case delay > target/2:
 		p.window += paceStep
+	case p.starting && p.least < lanTrip:
+		p.window *= 3
 	case p.starting:
 		p.window += p.window / 2
 	default:

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/quic-go/quic-go"
 )
 
 // slowLine is a model of a line with an endless queue.
@@ -22,10 +24,10 @@ func (l slowLine) run() (used float64, longest time.Duration) {
 	}
 	type sender struct {
 		throttle
-		wake        time.Time
-		slice       int
-		acks        []ack
-		rtt, minRTT time.Duration
+		wake  time.Time
+		slice int
+		acks  []ack
+		stats quic.ConnectionStats
 	}
 	const length = 2 * time.Minute
 	start, random := time.Unix(1e9+3, 0), rand.New(rand.NewPCG(1, 2))
@@ -39,14 +41,15 @@ func (l slowLine) run() (used float64, longest time.Duration) {
 				takes := time.Duration(float64(s.slice) * 8000 / l.mbit)
 				queued := max(free.Sub(now), 0) + takes
 				free, used, longest = now.Add(queued), used+takes.Seconds()/length.Seconds(), max(longest, queued)
-				if s.rtt == 0 {
-					s.rtt, s.minRTT = l.rtt+queued, l.rtt+queued
+				if s.stats.LatestRTT == 0 {
+					s.stats.LatestRTT, s.stats.MinRTT = l.rtt+queued, l.rtt+queued
 				}
 				rtt := l.rtt + l.detour + queued + time.Duration(random.Float64()*float64(l.jitter))
 				for s.acks = append(s.acks, ack{now.Add(rtt), rtt}); s.acks[0].at.Before(now); s.acks = s.acks[1:] {
-					s.rtt, s.minRTT = s.acks[0].rtt, min(s.minRTT, s.acks[0].rtt)
+					s.stats.PacketsReceived++
+					s.stats.LatestRTT, s.stats.MinRTT = s.acks[0].rtt, min(s.stats.MinRTT, s.acks[0].rtt)
 				}
-				n, pause := s.reserve(now, 64<<10, s.rtt, s.minRTT)
+				n, pause := s.reserve(now, 64<<10, s.stats)
 				s.slice, s.wake = n, now.Add(pause)
 			}
 		}
