@@ -155,7 +155,7 @@ func (op *operation) waitFlags(cmd *cobra.Command) {
 	systemFlag(cmd, &op.req.System)
 	flags := cmd.Flags()
 	flags.BoolVar(&op.noWait, "no-wait", false, "return at once, without waiting for the end")
-	flags.DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION`; the deployment goes on (default: wait until it ends)")
+	flags.DurationVar(&op.timeout, "timeout", 0, "stop waiting after this `DURATION`; the node goes on with the whole command (default: wait until it ends)")
 	flags.StringVar(&op.why, "why", "", "`REASON` to show in isonomia history")
 }
 
@@ -216,12 +216,15 @@ func (op *operation) findServices(ctx context.Context) error {
 }
 
 // submit sends a proposal. With --delete-state the deletion goes with it, so that the node does both.
-func (op *operation) submit(ctx context.Context, req api.DeployRequest) (reply api.DeployReply, err error) {
+// ctx limits the proposal, and command the deletion.
+func (op *operation) submit(ctx, command context.Context, req api.DeployRequest) (reply api.DeployReply, err error) {
 	if !op.deleteState || len(op.going) == 0 {
 		return op.client.Deploy(ctx, req)
 	}
 	op.closeDeletion()
-	op.deletion = op.client.Sequence(ctx, api.Step{Route: api.StepDeploy, Body: req}, api.Step{Route: api.StepGC, Body: op.garbage()})
+	command, cancel := context.WithCancel(command)
+	defer context.AfterFunc(ctx, cancel)()
+	op.deletion = op.client.Sequence(command, api.Step{Route: api.StepDeploy, Body: req}, api.Step{Route: api.StepGC, Body: op.garbage()})
 	err = op.deletion.Next(&reply)
 	return reply, err
 }
@@ -257,7 +260,7 @@ func (op *operation) deleteStates(ctx context.Context) ([]api.CollectedState, er
 
 // unchanged tells the operator that there was nothing to do. If the identical generation is still being deployed, it watches that.
 func (op *operation) unchanged(ctx context.Context, reply api.DeployReply) error {
-	if !op.settled && op.underWay(ctx) && reply.Intent != 0 {
+	if (op.deletion != nil || !op.settled && op.underWay(ctx)) && reply.Intent != 0 {
 		op.sayf("Unchanged: generation %d is the same, and is under way.", reply.Generation)
 		return op.watch(ctx, reply)
 	}
@@ -378,7 +381,7 @@ func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, 
 		return api.DeployReply{}, err
 	}
 	req := api.DeployRequest{PlanRequest: op.req, Proposal: proposal, Base: plan.Base, Digest: plan.Digest, Why: op.why, Replace: op.replace}
-	retry := newRetry(op.patience(replyPatience))
+	command, retry := ctx, newRetry(op.patience(replyPatience))
 	if op.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, max(op.timeout, minProposalTimeout), errTimeout)
@@ -389,7 +392,7 @@ func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, 
 	waiting := sync.OnceFunc(func() { show.Line("The nodes have changed during the copy; waiting until the plan fits them again.") })
 	for copied := ""; ; {
 		stop := showTransfers(ctx, show, op.client, op.req.System)
-		reply, err := op.submit(ctx, req)
+		reply, err := op.submit(ctx, command, req)
 		if last := stop(); last != "" && last != copied { // the next try continues the copy
 			copied, retry = last, newRetry(op.patience(resumePatience))
 		}

@@ -82,7 +82,7 @@ func TestGarbage(t *testing.T) {
 	if got := stateOf(t, w); got != before {
 		t.Errorf("restored %d bytes, not %d, from %+v", len(got), len(before), snapshots(t, c.Node(0), "db"))
 	}
-	deployed(t, cli(t, c.Node(0), "undeploy", "db", "web", "--yes", "--delete-state"))
+	deployed(t, cli(t, c.Node(0), "undeploy", "db", "web", "--yes", "--delete-state", "--timeout", "2m"))
 	if gc := collect(t, c.Node(0), "--keep", "0", "--service", "db"); len(gc.Snapshots) < 2 {
 		t.Errorf("dropped %+v", gc)
 	}

@@ -217,10 +217,15 @@ func (c *Client) limit(ctx context.Context, timeout time.Duration) (context.Cont
 		return context.WithTimeoutCause(ctx, timeout, slowError(c.socket, timeout))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
+	newWatchdog(ctx, c.patient(), cancel) // it ends with ctx
+	return ctx, func() { cancel(nil) }
+}
+
+// patient returns a client whose watchdog outlasts a pause of the node.
+func (c *Client) patient() *Client {
 	patient := *c
 	patient.quiet, patient.probe = changeTimeout-queryTimeout, queryTimeout
-	newWatchdog(ctx, &patient, cancel) // it ends with ctx
-	return ctx, func() { cancel(nil) }
+	return &patient
 }
 
 // send encodes body as JSON (nil sends none) and returns an answer that succeeded.

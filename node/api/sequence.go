@@ -57,7 +57,7 @@ func (c *Client) Sequence(ctx context.Context, steps ...Step) *Sequence {
 		return call[json.RawMessage](ctx, c, stateTimeout, http.MethodPost, string(s.Route), s.Body)
 	}}
 	failed := func(r StepResult) bool { return r.Failure != nil }
-	q.next, q.stop = iter.Pull2(stream(ctx, c, http.MethodPost, "/v1/sequence", SequenceRequest{Steps: steps}, failed, nil))
+	q.next, q.stop = iter.Pull2(stream(ctx, c.patient(), http.MethodPost, "/v1/sequence", SequenceRequest{Steps: steps}, failed, nil))
 	return q
 }
 
