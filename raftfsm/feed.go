@@ -146,8 +146,8 @@ type feed struct {
 
 // Write sends to the follower. A follower that accepts no data for Timing.RPC is dropped.
 func (f *feed) Write(b []byte) (int, error) {
-	_ = f.conn.SetWriteDeadline(time.Now().Add(f.n.cfg.Timing.RPC + f.n.Slack(f.to.id)))
-	return f.conn.Write(b)
+	timeout := f.n.cfg.Timing.RPC + f.n.Slack(f.to.id)
+	return writeInSteps(f.conn, b, func() { _ = f.conn.SetWriteDeadline(time.Now().Add(timeout)) })
 }
 
 func (f *feed) serve() error {

@@ -326,7 +326,8 @@ func (f *following) followServer(id string, insist bool) (carried bool, err erro
 		return false, err
 	}
 	defer c.Close()
-	s := &session{f: f, id: id, conn: c, r: bufio.NewReaderSize(c, 64<<10), first: true}
+	in := progressReader{c, func() { _ = c.SetReadDeadline(time.Now().Add(feedSilence)) }}
+	s := &session{f: f, id: id, slack: f.n.Slack(id), conn: c, r: bufio.NewReaderSize(in, 64<<10), first: true}
 	s.asked.Store(&began)
 	st := f.n.State()
 	err = s.run(hello{id: f.n.cfg.ID, epoch: st.Cluster.Epoch, index: st.Index, insist: insist})
@@ -359,7 +360,8 @@ func (f *following) dial(id string) (net.Conn, error) {
 // session is a feed that this node follows.
 type session struct {
 	f     *following
-	id    string // of the server
+	id    string        // of the server
+	slack time.Duration // when the feed began
 	conn  net.Conn
 	r     *bufio.Reader
 	buf   []byte
@@ -370,7 +372,7 @@ type session struct {
 }
 
 func (s *session) run(h hello) error {
-	_ = s.conn.SetDeadline(time.Now().Add(dialFeed + s.f.n.Slack(s.id)))
+	_ = s.conn.SetDeadline(time.Now().Add(dialFeed + s.slack))
 	if _, err := s.conn.Write(h.encode()); err != nil {
 		return err
 	}
@@ -443,7 +445,7 @@ func (s *session) ping() {
 	if !s.asked.CompareAndSwap(nil, &now) {
 		return // an answer is outstanding, and its deadline stands
 	}
-	by := now.Add(min(doubtSilence+3*time.Duration(s.took.Load()), doubtMost) + s.f.n.Slack(s.id))
+	by := now.Add(min(doubtSilence+3*time.Duration(s.took.Load()), doubtMost) + s.slack)
 	_ = s.conn.SetWriteDeadline(by)
 	_ = s.conn.SetReadDeadline(by)
 	if _, err := s.conn.Write([]byte{pingByte}); err != nil {

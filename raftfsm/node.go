@@ -50,7 +50,7 @@ type Timing struct {
 	Election  time.Duration // 1-2x: a candidate that is not elected in this time starts again; >= Heartbeat
 	Lease     time.Duration // a leader that hears no majority for this long steps down; <= Heartbeat, best equal
 	Commit    time.Duration // 1-2x: an idle leader repeats its commit index after this long
-	RPC       time.Duration // timeout of one request between servers; for a checkpoint, per 256 KiB
+	RPC       time.Duration // a request between servers fails if it makes no progress for this long
 }
 
 // LAN is the default: failover in about half a second.

@@ -59,9 +59,9 @@ func (n *Node) withDefaultDeadline(ctx context.Context) (context.Context, contex
 	return context.WithTimeout(ctx, n.CommitTimeout(proposeTime))
 }
 
-// beginTry returns the context of one try of a request.
-func (n *Node) beginTry(ctx context.Context, t *wait.Timeout) (_ context.Context, end func()) {
-	slack := n.Slack()
+// beginTry returns the context of one try of a request of so many bytes.
+func (n *Node) beginTry(ctx context.Context, t *wait.Timeout, size int) (_ context.Context, end func()) {
+	slack := n.Slack() * time.Duration(1+size/progressBytes)
 	return t.Begin(ctx, shortestTry+slack, longestTry+slack)
 }
 
@@ -148,7 +148,7 @@ func (p proposal) try(ctx context.Context, r role) ([]state.Result, error) {
 	if r.Leading {
 		return p.n.submit(ctx, p.id, p.entry)
 	}
-	ctx, end := p.n.beginTry(ctx, &p.n.timeouts.forward)
+	ctx, end := p.n.beginTry(ctx, &p.n.timeouts.forward, len(p.entry))
 	defer end()
 	answer, err := p.n.cfg.Forward(ctx, r.Leader, encodeRequest(p.id, p.entry))
 	if err != nil {

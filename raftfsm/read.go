@@ -51,7 +51,7 @@ func (n *Node) Read(ctx context.Context) (*state.State, error) {
 
 // askLeader asks the leader for the read index, once for all waiting readers of this node.
 func (n *Node) askLeader() (leaderAnswer, error) {
-	ctx, end := n.beginTry(context.Background(), &n.timeouts.read)
+	ctx, end := n.beginTry(context.Background(), &n.timeouts.read, 0)
 	defer end()
 	r, _ := n.roles.look()
 	switch {
@@ -91,7 +91,7 @@ func (n *Node) HandleReadIndex(ctx context.Context) (uint64, error) {
 // delayed transfer request from an earlier leader gets a voter elected at once. The first read of a term commits a
 // Barrier, because State may lack entries that an earlier leader committed.
 func (n *Node) provenState() (*state.State, error) {
-	ctx, end := n.beginTry(context.Background(), &n.timeouts.verify)
+	ctx, end := n.beginTry(context.Background(), &n.timeouts.verify, 0)
 	defer end()
 	r, _ := n.roles.look()
 	if !r.Leading || n.Err() != nil {

@@ -101,6 +101,19 @@ type stream struct {
 	net.Conn
 	of          *streams
 	said, heard bool
+	timeout     time.Duration // of the present request; 0 = none
+}
+
+// SetDeadline sets the deadline of a request, which moves on while the request is being sent.
+func (c *stream) SetDeadline(t time.Time) error {
+	c.timeout = max(0, time.Until(t))
+	return c.Conn.SetDeadline(t)
+}
+
+func (c *stream) renew() {
+	if c.timeout > 0 {
+		_ = c.Conn.SetDeadline(time.Now().Add(c.timeout))
+	}
 }
 
 // Read first reads the other side's epoch, and fails if it differs. Before it fails, a server that has entries sends
@@ -123,10 +136,10 @@ func (c *stream) Read(b []byte) (int, error) {
 // Write sends this side's epoch before the first data.
 func (c *stream) Write(b []byte) (int, error) {
 	if c.said {
-		return c.Conn.Write(b)
+		return writeInSteps(c.Conn, b, c.renew)
 	}
 	hello := c.of.epoch.hello()
-	n, err := c.Conn.Write(append(hello, b...))
+	n, err := writeInSteps(c.Conn, append(hello, b...), c.renew)
 	c.said = n >= len(hello)
 	return max(n-len(hello), 0), err
 }
