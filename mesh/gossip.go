@@ -45,6 +45,7 @@ const (
 	gossipProbe    = 500 * time.Millisecond // a round trip of 400 ms, with jitter
 	suspicionMult  = 3
 	suspicionMax   = 2 // further factor while no other node confirms the suspicion
+	gossipFanout   = 2 // with memberlist's interval, ten datagrams a second at most
 	pushPull       = 20 * time.Second
 	gossipStream   = 5 * time.Second
 	leaveBroadcast = 2 * time.Second
@@ -129,6 +130,7 @@ func (g *gossip) memberlistConfig(t *transport, l *log.Logger) *memberlist.Confi
 	conf.BindPort, conf.AdvertisePort = fakePort, fakePort
 	conf.ProbeInterval, conf.ProbeTimeout = probeInterval, gossipProbe
 	conf.SuspicionMult, conf.SuspicionMaxTimeoutMult = suspicionMult, suspicionMax
+	conf.GossipNodes = gossipFanout
 	conf.PushPullInterval = pushPull
 	conf.TCPTimeout = gossipStream
 	conf.Ping = pings{g.m}

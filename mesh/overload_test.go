@@ -132,3 +132,20 @@ func TestGossipHoldsFarApart(t *testing.T) {
 		return err
 	})
 }
+
+func TestRelayTriesAreLimited(t *testing.T) {
+	t.Parallel()
+	var a allowance
+	drain := func(promising bool, now int64) (sum int) {
+		for range 1000 {
+			sum += a.take(relaysAtOnce, promising, now)
+		}
+		return sum
+	}
+	if dead, living := drain(false, 0), drain(true, 0); dead+living != relayBurst || living < relayBurst/3 {
+		t.Errorf("%d tries for dead nodes leave %d for living ones", dead, living)
+	}
+	if earned := drain(true, 10*relayCost); earned != 10 || !a.scarce(10*relayCost) || a.scarce(100*relayCost) {
+		t.Errorf("%d tries were earned, want 10, and all in the end", earned)
+	}
+}

@@ -100,11 +100,12 @@ func (ps *paths) search(ctx context.Context, p *peer, s *search) {
 	var untried []*peer
 	for round := range searchRounds {
 		f := ps.findingOf(p)
-		if f.worthPinging(round, ps.m.gossip.alive(p.id), ps.m.table.now()) {
+		alive := ps.m.gossip.alive(p.id)
+		if f.worthPinging(round, alive, ps.m.table.now()) && (round == 1 || f.lastRelay != nil || !ps.spent.scarce(ps.m.table.now())) {
 			if round > 0 && len(untried) == 0 {
 				untried = ps.possibleRelays(p)
 			}
-			n := min(len(untried), relaysAtOnce)
+			n := ps.spent.take(min(len(untried), relaysAtOnce), alive || f.lastRelay != nil, ps.m.table.now())
 			ps.pingRound(p, untried[:n])
 			untried = untried[n:]
 		}

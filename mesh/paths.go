@@ -25,6 +25,7 @@ type paths struct {
 	keys  atomic.Pointer[[]macKey] // the sending key is first; nil until the mesh starts
 	inbox chan arrival
 	pings atomic.Int32 // sent since the last look
+	spent allowance
 
 	mu       sync.RWMutex             // guards what follows, and each peer's finding; before table.mu and links.mu
 	relays   map[*peer]*peer          // of the nodes that have no direct path

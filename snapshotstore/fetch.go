@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -16,6 +17,7 @@ const (
 	fetchBatch    = 128              // objects in one request
 	fetchBytes    = 8 << 20          // plain bytes in one request, about
 	fetchWidth    = 4                // sources that are asked from the start
+	hedgeStretch  = 8                // the longest pause between hedges, in units of hedgeAfter
 	fetchFailures = 3                // failed requests in a row before a source is dropped
 	frameTimeout  = 30 * time.Second // without a byte before a source is dropped
 	hedgeAfter    = 2 * time.Second  // before other sources are asked for the same objects
@@ -66,6 +68,7 @@ func (s *Store) Fetch(ctx context.Context, root ID, sources []Source, opts Fetch
 	ctx, cancel := context.WithCancel(ctx)
 	f := &fetch{s: s, root: root, progress: opts.Progress, walk: s.walk(tree.AnyRoot(root)), wanted: map[ID]*wanted{},
 		results: make(chan fetchResult, len(sources)), width: min(fetchWidth, len(sources))}
+	f.hedges = wait.Backoff{First: s.opts.hedgeAfter, Most: hedgeStretch * s.opts.hedgeAfter}
 	f.walk.near = newNearby(s, root, append(s.latest.of(opts.Name), opts.Older...))
 	var wg sync.WaitGroup
 	for i, src := range sources {
@@ -102,6 +105,9 @@ type fetch struct {
 	busy    int            // peers with a request
 	results chan fetchResult
 	dropped []error
+
+	hedges    wait.Backoff // between two hedges
+	nextHedge time.Time
 
 	root     ID
 	total    uint64
@@ -208,8 +214,12 @@ func (f *fetch) arrived(id ID) {
 	}
 }
 
-// hedge queues the objects that slow peers have not sent yet, so that other peers are asked too.
+// hedge queues the objects that slow peers have not sent yet, so that other peers are asked too. It backs off: if
+// many peers are slow, more requests make them slower.
 func (f *fetch) hedge() {
+	if time.Now().Before(f.nextHedge) {
+		return
+	}
 	for _, p := range f.peers {
 		if p.asked == nil || p.hedged || time.Since(p.since) < f.s.opts.hedgeAfter {
 			continue
@@ -220,8 +230,9 @@ func (f *fetch) hedge() {
 		f.queue = append(f.queue, late...)
 	}
 	slow := slices.ContainsFunc(f.peers, func(p *peer) bool { return p.asked != nil && p.hedged })
-	if slow && f.width < len(f.peers) {
-		f.width++
+	if slow {
+		f.width = min(f.width+1, len(f.peers))
+		f.nextHedge = time.Now().Add(f.hedges.Next())
 	}
 }
 
