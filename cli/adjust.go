@@ -135,7 +135,7 @@ func adjusted(s api.Status, generation uint64) (over bool, failed *api.Instance)
 		return false, nil
 	}
 	over = true
-	for _, in := range s.Instances {
+	for _, in := range withoutDispensable(s).Instances {
 		if in.Phase == "failed" && !in.Obsolete {
 			return true, &in
 		}
@@ -180,7 +180,7 @@ func (op *operation) alive(ctx context.Context, but string) error {
 		if err != nil {
 			return nil // what was asked for is done
 		}
-		down := notRunning(status, op.now())
+		down := notRunning(withoutDispensable(status), op.now())
 		if len(down) == 0 {
 			op.sayStopped(status)
 			return nil
@@ -199,6 +199,16 @@ func (op *operation) sayStopped(s api.Status) {
 			op.sayf("%s on %s stays stopped, by %s. To start it: isonomia start %s", oneLine(in.Service), oneLine(in.Node), oneLine(in.StoppedBy), oneLine(in.Service))
 		}
 	}
+}
+
+// withoutDispensable omits the lost instances of services that have others. No operation waits for them.
+func withoutDispensable(s api.Status) api.Status {
+	hasOthers := map[string]bool{}
+	for _, in := range s.Instances {
+		hasOthers[in.Service] = hasOthers[in.Service] || !in.Obsolete && in.Phase != "lost"
+	}
+	s.Instances = slices.DeleteFunc(slices.Clone(s.Instances), func(in api.Instance) bool { return in.Phase == "lost" && hasOthers[in.Service] })
+	return s
 }
 
 // notRunning returns a line for each deployed instance that is not working.
