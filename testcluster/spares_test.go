@@ -17,7 +17,9 @@ func TestCutRestartsNothing(t *testing.T) {
 		{Name: "api", Pin: []string{"n2"}},
 		{Name: "site", DependsOn: []string{"api"}, Port: "7100", Pin: []string{"n2"}},
 	}}
+	ill := Service{Name: "ill", Pin: []string{"n2"}, Modes: []string{"lame=1h"}, Health: "restart_after = \"never\"\n"}
 	deployed(t, from.Deploy(m))
+	m.Services = append(m.Services, ill) // its health check fails when its node comes back
 	unpin := func(s *Service) { s.Pin = nil }
 	deployed(t, from.Deploy(m.Change("api", unpin).Change("site", unpin)))
 	pids := func() (list string) {

@@ -66,7 +66,7 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 			continue
 		}
 		active[r.Key] = true
-		if ill[r.Key] != "" && state.MissesOthers(s, r) {
+		if ill[r.Key] != "" && i.missesOthers(s, r) {
 			i.own.excuse(r.Key, now)
 		}
 		if now.Sub(asked[r.Key]) < r.Spec.Health.Interval && !r.Trial || !i.own.runs(r.Key) {
@@ -96,6 +96,12 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 			i.setHealth(key, nil, now)
 		}
 	}
+}
+
+// missesOthers reports whether an instance may be unhealthy because other nodes are out of reach. Without a leader,
+// State does not say which ones are.
+func (i *instances) missesOthers(s *state.State, r state.Instance) bool {
+	return state.MissesOthers(s, r) || i.cfg.Leader != nil && i.cfg.Leader() == "" && state.NeedsOtherNodes(s, r)
 }
 
 // askPatiently probes a failing instance once more, with the whole restart delay as the timeout. An instance that answers is slow, not

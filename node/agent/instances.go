@@ -194,7 +194,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if err != nil {
 		return err
 	}
-	if r.ServedIn != 0 && m.underKeeper && i.own.runs(r.Key) {
+	if _, runs := i.own.lastAttempt(r.Key); runs && r.ServedIn != 0 && m.underKeeper {
 		return nil // it has served through its node's downtime, and may be unhealthy only because others are missing
 	}
 	in := i.of(s, r.InstanceSpec, r.Claim)
