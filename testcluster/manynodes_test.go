@@ -5,9 +5,11 @@ package testcluster
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -29,10 +31,8 @@ func BenchmarkManyNodes(b *testing.B) {
 				began := time.Now()
 				joinInTens(b, c)
 				b.ReportMetric(time.Since(began).Seconds(), "join-s")
-				model := Model{Services: []Service{{Name: "all", Instances: "all", Port: portNone, NoHealth: true}}}
-				TestService(b) // is built outside the measurement
 				began = time.Now()
-				if err := c.Node(0).Deploy(model).Failure(); err != nil {
+				if err := c.Node(0).DeployDir(sleeperOnAll(b)).Failure(); err != nil {
 					b.Fatal(err)
 				}
 				b.ReportMetric(time.Since(began).Seconds(), "deploy-s")
@@ -47,6 +47,24 @@ func BenchmarkManyNodes(b *testing.B) {
 			}
 		})
 	}
+}
+
+// sleeperOnAll writes a model with a tiny package, so that a deployment measures the cluster and not the copying.
+func sleeperOnAll(b *testing.B) string {
+	b.Helper()
+	const model = `service "all" {
+  type      = "process"
+  package   = "./all"
+  instances = "all"
+  run { command = ["bin/all"] }
+}
+`
+	dir := filepath.Join(b.TempDir(), "model")
+	files := fstest.MapFS{"model.hcl": {Data: []byte(model)}, "all/bin/all": {Data: []byte("#!/bin/sh\nexec sleep 1000000\n"), Mode: 0o755}}
+	if err := os.CopyFS(dir, files); err != nil {
+		b.Fatal(err)
+	}
+	return dir
 }
 
 // pinNeighbours spares a node ARP: by default the kernel learns 1,024 neighbours, for all namespaces together.
