@@ -19,11 +19,12 @@ const (
 type Transfer struct {
 	Node  string       `json:"node"`
 	Kind  TransferKind `json:"kind"`
+	Of    string       `json:"of"`    // the id of a package; for a snapshot, SYSTEM/SERVICE/CONTAINER
 	Done  int64        `json:"done"`  // bytes of its files that the node has, before compression
 	Total int64        `json:"total"` // 0 until it is known
 }
 
-// Transfers lists what is being fetched by the nodes that a deployment of the system waits for.
+// Transfers lists the transfers that a deployment of the system waits for.
 func (c *Client) Transfers(ctx context.Context, system string) ([]Transfer, error) {
 	return call[[]Transfer](ctx, c, queryTimeout, http.MethodGet, "/v1/transfers?"+url.Values{"system": {system}}.Encode(), nil)
 }

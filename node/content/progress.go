@@ -36,7 +36,7 @@ func (c *Store) fetchResuming(ctx context.Context, kind api.TransferKind, id sna
 			moved = time.Now()
 		}
 		most = max(most, done)
-		c.fetching.Store(id, api.Transfer{Kind: kind, Done: most, Total: total})
+		c.fetching.Store(id, api.Transfer{Kind: kind, Of: cmp.Or(opts.Name, id.String()), Done: most, Total: total})
 	}
 	for {
 		err := c.cfg.Objects.Fetch(ctx, id, c.sources(from), opts)

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
@@ -207,6 +208,8 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 
 // deploys answers the requests that change a system: plan, deploy and abort.
 type deploys struct {
+	proposed sync.Map // the keys are *api.PlanRequest: those of postDeploy under way
+
 	hasFiles func(state.InstanceSpec) bool // see Agent.HasFiles
 
 	id      *mesh.Identity
@@ -325,6 +328,8 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 	if req.Proposal == "" || len(req.Proposal) > 64 {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "a proposal id of 1 to 64 characters is needed"}
 	}
+	n.proposed.Store(&req.PlanRequest, nil)
+	defer n.proposed.Delete(&req.PlanRequest)
 	if err := n.content.Replicate(r.Context(), slices.Collect(maps.Values(req.Packages))); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 
@@ -10,23 +11,37 @@ import (
 )
 
 // getTransfers asks the nodes that take a copy of this node's packages, and those where an instance of the system waits
-// for its package or its state. A node that does not answer is left out.
+// for its package or its state. A node that does not answer is left out, and so are the transfers of other systems.
 func (n *Server) getTransfers(r *http.Request) (any, error) {
 	s, nodes := n.fsm.State(), n.cfg.Content.Receivers()
-	for _, inst := range s.SystemInstances(systemOf(r.URL.Query().Get("system"))) {
+	system := systemOf(r.URL.Query().Get("system"))
+	ours := n.deploys.proposedPackages(system)
+	for _, inst := range s.SystemInstances(system) {
 		if inst.Phase == state.Planned || inst.Phase == state.Restoring {
 			nodes = append(nodes, inst.Node)
+			ours = append(append(ours, inst.CustodyKey()), inst.Spec.Packages()...)
 		}
 	}
 	slices.Sort(nodes)
 	all := []api.Transfer{}
 	for _, a := range peer.Each(slices.Compact(nodes), func(id string) ([]api.Transfer, error) { return n.cfg.Content.TransfersTo(r.Context(), id) }) {
 		for _, t := range a.Value {
-			t.Node = s.NodeName(a.Node)
-			all = append(all, t)
+			if t.Node = s.NodeName(a.Node); slices.Contains(ours, t.Of) {
+				all = append(all, t)
+			}
 		}
 	}
 	return all, nil
+}
+
+// proposedPackages returns the packages of a system's proposals that this node is handling.
+func (n *deploys) proposedPackages(system string) (trees []string) {
+	for key := range n.proposed.Range {
+		if req := key.(*api.PlanRequest); systemOf(req.System) == system {
+			trees = slices.AppendSeq(trees, maps.Values(req.Packages))
+		}
+	}
+	return trees
 }
 
 // handleTransfers is the other side of getTransfers.
