@@ -353,6 +353,28 @@ func TestTunnelThatOneEndHasLostIsResetAtBoth(t *testing.T) {
 	}
 }
 
+func TestTunnelToASilentNodeIsGivenUp(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*world, net.Conn){
+		"the client resets":   func(_ *world, c net.Conn) { splice.Reset(c) },
+		"the node is removed": func(w *world, _ net.Conn) { w.set(&state.State{}) },
+	} {
+		w := newWorld(t)
+		a, _ := w.start("a"), w.start("b")
+		c := awaitTalk(t, w.addr)
+		defer c.Close()
+		w.blip()
+		end(w, c)
+		if !wait.Retry(t.Context(), time.Minute, time.Millisecond, func() bool {
+			a.slots.mu.Lock()
+			defer a.slots.mu.Unlock()
+			return a.slots.free == maxConnections
+		}) {
+			t.Errorf("%s: the connection keeps its slot", name)
+		}
+	}
+}
+
 func TestTakeOverResetsConnections(t *testing.T) {
 	t.Parallel()
 	w, only := newWorld(t), inst("b", state.Active, false)

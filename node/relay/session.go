@@ -73,6 +73,8 @@ func (s *session) restore(ctx context.Context) bool {
 		switch {
 		case errors.Is(err, errNoTunnel), errors.Is(err, errMalformed):
 			return false
+		case err != nil && !s.r.cfg.Known().IsMember(s.node):
+			return false
 		case err != nil:
 		case s.ask.verb == verbCheck:
 			_ = stream.Close()

@@ -91,7 +91,8 @@ func (t *Tunnel) update(change func()) {
 		_ = t.socket.Close()
 	}
 	told := t.unacked == 0 && (t.carrier == nil || !t.carrier.acking)
-	if sent := len(t.out.segments) == 0; t.resetOut && sent || told && (t.resetIn || closed && sent) {
+	cutOff := t.begun && t.carrier == nil // a reset does not wait for a stream: the other end finds the tunnel gone
+	if sent := len(t.out.segments) == 0; t.resetOut && (sent || cutOff) || told && (t.resetIn || closed && sent) {
 		t.end()
 	}
 	t.changed.Broadcast()
