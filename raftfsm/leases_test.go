@@ -137,7 +137,7 @@ func (s *sim) changeTerms(n *simNode, own reconcile.Own) {
 		return
 	}
 	for _, item := range cmd.Items {
-		n.setPermit(item, max(n.marks[item.Key], res.Index))
+		n.setPermit(item, max(n.marks[item.Key], cmp.Or(n.permits[item.Key].Mark, res.Index)))
 	}
 }
 

@@ -41,7 +41,7 @@
 //	{"op":"shutdown","grace_ns":N}        -> {}                 stops everything, then ends the keeper; "own_grace":true ignores N
 //	{"op":"lease","lease":{...}}          -> {}                 leased starts are dead by until_ns of CLOCK_BOOTTIME
 //	{"op":"cut_lease","lease":{...}}      -> {}                 the same, but only shortens the lease
-//	{"op":"extend","extensions":{...}}    -> {}                 by how much the starts of each service outlast the lease
+//	{"op":"extend","extensions":{...}}    -> {"until_ns":N}     by how much the starts of each service outlast the lease
 //	{"op":"replace","program":PATH}       -> the connection ends; the keeper executes the program, and the services keep running
 //	{"op":"set_address","address":{...}}  -> {}                 creates the address, or changes its targets
 //	{"op":"drop_address","address":{"host":H,"port":P}} -> {}

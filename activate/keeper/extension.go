@@ -36,16 +36,17 @@ func (all Extensions) check() error {
 	return nil
 }
 
-// Extend replaces all extensions. An older keeper returns ErrUnknownOp.
-func (c *Client) Extend(ctx context.Context, all Extensions) error {
-	_, err := c.call(ctx, request{Op: opExtend, Extensions: all})
-	return err
+// Extend replaces all extensions, and returns Until of the present Lease; 0 = none. An older keeper returns ErrUnknownOp.
+func (c *Client) Extend(ctx context.Context, all Extensions) (until time.Duration, err error) {
+	rep, err := c.call(ctx, request{Op: opExtend, Extensions: all})
+	return rep.LeasedUntil, err
 }
 
-func (c *leaseClock) extend(all Extensions) {
+func (c *leaseClock) extend(all Extensions) (until time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.extensions = all
+	return c.now.Until
 }
 
 // freeze freezes a running start if it is too late for an orderly stop. It reports whether the start is frozen.

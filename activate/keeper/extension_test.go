@@ -19,8 +19,8 @@ func (b *bench) polite(id string) Spec {
 
 func (b *bench) extend(all Extensions) {
 	b.Helper()
-	if err := b.Extend(b.Context(), all); err != nil {
-		b.Fatal(err)
+	if until, err := b.Extend(b.Context(), all); err != nil || until == 0 {
+		b.Fatal(until, err)
 	}
 }
 

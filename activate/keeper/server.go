@@ -223,8 +223,9 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		}
 		s.k.enforceLease() // before the answer: the agent may stop a start next, which must be thawed by then
 	case opExtend:
-		s.k.lease.extend(req.Extensions)
+		until := s.k.lease.extend(req.Extensions)
 		s.k.enforceLease()
+		return send(c, reply{LeasedUntil: until})
 	case opCutLease:
 		if err := req.Lease.check(Boottime()); err != nil {
 			return err

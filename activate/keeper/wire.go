@@ -285,6 +285,8 @@ type reply struct {
 	Usage       *AddressUsage   `json:"usage,omitempty"`
 	Callers     []int           `json:"callers,omitempty"`
 	Memory      int64           `json:"memory,omitempty"`
+	// LeasedUntil answers extend.
+	LeasedUntil time.Duration `json:"until_ns,omitempty"`
 }
 
 type wireError struct {

@@ -38,6 +38,7 @@ func Marks(s *state.State, st Step) []string {
 	case !r.Exclusive && !r.Managed:
 	case st.Kind == StepSave || st.Kind == StepRestore:
 		return s.LeaseGroup(r.LeaseKey())
+	case r.ServedIn != 0 && !r.Obsolete: // it only goes on
 	case st.Kind == StepStart && !r.Slept, st.Kind == StepPrepare && r.Slept, st.Kind == StepStop && (r.Obsolete || r.Halted != ""):
 		return []string{r.LeaseKey()}
 	}

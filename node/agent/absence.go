@@ -48,7 +48,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 	s := a.cfg.Replica.State()
 	var left []state.Instance
 	for _, r := range s.Instances.Prefix(a.cfg.Node + "/") {
-		if r.Phase.Alive() {
+		if r.Phase.Alive() || a.own.process(r.Key).Running { // also what runs without a claim
 			left = append(left, r)
 		}
 	}

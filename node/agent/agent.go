@@ -128,7 +128,7 @@ func New(cfg Config) *Agent {
 		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
-	a.lease.needs, a.lease.latest = make(chan struct{}, 1), keeper.Boottime()+reconcile.LeaseTTL
+	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
 }
@@ -178,6 +178,9 @@ func (a *Agent) loop(ctx context.Context) {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
 	defer a.steps.Wait()
+	if len(a.terms.permits.all()) > 0 {
+		_ = a.extend(ctx) // each turn tries again
+	}
 	a.instances.sweep(ctx)
 	resume := sync.OnceFunc(func() {
 		a.instances.guardAll()
@@ -193,6 +196,7 @@ func (a *Agent) loop(ctx context.Context) {
 			next = a.offlineTurn(ctx)
 		default:
 			resume()
+			a.instances.served.Store(nil)
 			next = a.turn(ctx)
 		}
 		wait.Rest(ctx, began, a.own.stepsOver)

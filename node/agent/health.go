@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"sync"
@@ -48,7 +49,7 @@ func (i *instances) watchHealth(ctx context.Context) {
 }
 
 func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[string]time.Time, patient *sync.WaitGroup) {
-	s := i.cfg.Replica.State()
+	s := cmp.Or(i.served.Load(), i.cfg.Replica.State())
 	var probes sync.WaitGroup
 	slots := make(chan struct{}, maxProbes)
 	active := map[string]bool{}

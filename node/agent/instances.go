@@ -33,6 +33,7 @@ type instances struct {
 	own     *own
 	wake    func() // has the loop look again
 
+	served     atomic.Pointer[state.State] // from reconcile.AsServed; nil while the node is online
 	lastActive memo.Last[state.Table[state.Instance], []string]
 	lastTraits memo.Last[state.Table[state.InstanceSpec], traits]
 	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one

@@ -26,12 +26,13 @@ const (
 
 // lease is this node's lease.
 type lease struct {
+	began time.Time     // when the agent started
 	needs chan struct{} // capacity 1: whether it is needed may have changed
 
 	mu    sync.Mutex
 	why   string        // why the last renewal failed; "" if it succeeded
 	until time.Duration // on keeper.Boottime: what the keeper was told; 0: nothing
-	// latest is like until, but outlives the keeper. At first it allows for a lease of the previous agent.
+	// latest is like until, but outlives the keeper.
 	latest time.Duration
 }
 
@@ -113,6 +114,9 @@ func (a *Agent) renewLease(ctx context.Context) error {
 }
 
 func (a *Agent) needsLease() bool {
+	if a.terms.changing.Load() { // the keeper may have a shorter term than the permits, for as long as the disk takes
+		return true
+	}
 	s, permits := a.cfg.Replica.State(), a.terms.permits.all()
 	return (len(permits) > 0 || a.instances.traits(s).exclusive) && permits.NeedLease(s, a.cfg.Node)
 }
@@ -153,6 +157,7 @@ func (a *Agent) renewWhileNeeded(ctx context.Context) {
 func (a *Agent) watchLapses(ctx context.Context) {
 	var stops sync.WaitGroup
 	defer stops.Wait()
+	wait.Until(ctx, a.lease.began.Add(reconcile.LeaseTTL-reconcile.LeaseTerm)) // time for the first request
 	for told := map[string]bool{}; ctx.Err() == nil; {
 		_, latest := a.lease.deadlines()
 		s, own, over := a.cfg.Replica.State(), a.leasedUntil(latest), map[string]bool{}

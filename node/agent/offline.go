@@ -132,6 +132,9 @@ func (a *Agent) askPeers(ctx context.Context) {
 }
 
 func (a *Agent) markRevoked(s *state.State, permits reconcile.Permits) {
+	a.terms.mu.Lock()
+	a.terms.ahead = s // the keeper stops what has outlived the previous agent
+	a.terms.mu.Unlock()
 	var keys []string
 	for key := range permits {
 		if _, revoked := permits.Term(s, a.cfg.Node, key); revoked {
@@ -161,6 +164,7 @@ func (a *Agent) offlineTurn(ctx context.Context) time.Time {
 		return time.Time{}
 	}
 	s := reconcile.AsServed(logged, a.cfg.Node, known)
+	a.instances.served.Store(s)
 	a.arrange(ctx, s)
 	steps, wake := reconcile.NextOffline(s, a.cfg.Node, known, time.Now())
 	for _, st := range steps {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -97,11 +98,11 @@ func (p *permits) lower(items []state.HeldLease, drop []string) error {
 	})
 }
 
-// raise gives the permits the terms that the log accepted at index.
+// raise gives the permits the terms that the log accepted at index. A new permit is marked with that index.
 func (p *permits) raise(items []state.HeldLease, index uint64) error {
 	return p.change(func(all reconcile.Permits) {
 		for _, item := range items {
-			all[item.Key] = reconcile.Permit{Term: item.Term, Mark: max(p.marks[item.Key], index)}
+			all[item.Key] = reconcile.Permit{Term: item.Term, Mark: max(p.marks[item.Key], cmp.Or(all[item.Key].Mark, index))}
 		}
 	})
 }
@@ -140,8 +141,8 @@ func (p *permits) write(written reconcile.Permits, key string, permit reconcile.
 	switch {
 	case !exists:
 		err = p.create(to)
-	case permit.Term == 0 || os.Rename(from, to) != nil: // having no permit is always safe
-		permit.Term, err = 0, os.RemoveAll(from)
+	case permit.Term == 0 || os.Rename(from, to) != nil: // having no file is always safe; the permit holds until the agent ends
+		err = os.RemoveAll(from)
 	}
 	if err != nil {
 		return err

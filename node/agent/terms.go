@@ -26,6 +26,8 @@ type terms struct {
 	mu   sync.Mutex // held while the keeper is told, so that an older table never replaces a newer one
 	boot string     // of the keeper that was told
 	told keeper.Extensions
+	// ahead is the State of a peer that knew more at the start; nil once this node has caught up.
+	ahead *state.State
 }
 
 // extensions returns what the keeper must know of the permits.
@@ -55,15 +57,37 @@ func (a *Agent) extend(ctx context.Context) error {
 	t := &a.terms
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all, boot := extensions(a.cfg.Replica.State(), a.cfg.Node, t.permits.all()), a.cfg.Keeper.Boot()
+	s := a.cfg.Replica.State()
+	if t.ahead != nil && t.ahead.Newer(s) {
+		s = t.ahead
+	} else {
+		t.ahead = nil
+	}
+	all, boot := extensions(s, a.cfg.Node, t.permits.all()), a.cfg.Keeper.Boot()
 	if t.told != nil && t.boot == boot && maps.Equal(all, t.told) {
 		return nil
 	}
 	t.told = nil
-	if err := a.cfg.Keeper.Extend(ctx, all); err != nil {
+	until, err := a.cfg.Keeper.Extend(ctx, all)
+	if err == nil {
+		err = a.shareLease(ctx, until)
+	}
+	if err != nil {
 		return err
 	}
 	t.told, t.boot = all, boot
+	return nil
+}
+
+// shareLease lets a new agent learn the last granted lease from its keeper, and a new keeper from its agent. The terms count from it.
+func (a *Agent) shareLease(ctx context.Context, keepers time.Duration) error {
+	_, latest := a.lease.deadlines()
+	if keepers == 0 && latest > 0 {
+		if err := a.cfg.Keeper.Renew(ctx, LeaseUntil(latest)); err != nil {
+			return err
+		}
+	}
+	a.lease.set(max(latest, min(keepers, keeper.Boottime()+reconcile.LeaseTTL))) // the lease of an absence is about to be cut
 	return nil
 }
 
@@ -83,6 +107,7 @@ func (a *Agent) settleTerms(ctx context.Context, s *state.State, own reconcile.O
 		return
 	}
 	a.terms.changing.Store(true)
+	a.lease.review()
 	a.steps.Go(func() {
 		defer a.wake()
 		defer a.terms.changing.Store(false)
@@ -108,7 +133,6 @@ func (a *Agent) changeTerms(ctx context.Context, cmd state.HoldLeases, drop []st
 	if err := a.terms.permits.lower(cmd.Items, drop); err != nil {
 		return err
 	}
-	a.lease.review()
 	if err := a.extend(ctx); err != nil || len(cmd.Items) == 0 {
 		return err
 	}
@@ -135,8 +159,9 @@ func (a *Agent) mark(ctx context.Context, s *state.State, st reconcile.Step, r s
 		return true
 	}
 	err := a.terms.permits.mark(keys, max(r.Claim, s.Index))
-	if err != nil {
-		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "marking its state on this node's disk", err)
+	if err == nil || st.Kind == reconcile.StepStop { // a stop gives nothing away, and must work on a read-only disk
+		return true
 	}
-	return err == nil
+	a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "marking its state on this node's disk", err)
+	return false
 }
