@@ -163,6 +163,7 @@ func recordLog(t *testing.T) recordedLog {
 	}
 	s.recordAdjustments()
 	s.recordStopRule()
+	s.recordOutage()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)
@@ -266,6 +267,41 @@ func (s *sim) recordStopRule() {
 	}
 	if r := s.state.ServiceInstances(simSystem, "web")[0]; len(r.Update.Lock) == 0 {
 		s.fatal("no lock: %+v", r)
+	}
+}
+
+// recordOutage cuts off a node with a site, which gets a spare and returns, and a state without a lease, which a person takes over.
+func (s *sim) recordOutage() {
+	for i, pins := range []string{`["n1"]`, `["n1", "n2"]`} {
+		src := fmt.Sprintf(`
+service "site" {
+  type = "process"
+  port "http" { assign = 8080 }
+  run { command = ["run", self.port.http] }
+}
+service "kept" {
+  type = "process"
+  state {}
+  run { command = ["run"] }
+}
+distribution { pin = { site = %s, kept = %[1]s } }
+`, pins)
+		s.deploy(fmt.Sprint("outage", i), state.Source{Files: map[string][]byte{"services.hcl": []byte(src)}})
+		s.await(10 * time.Minute)
+	}
+	s.nodes[0].oldKeeper = false
+	for range 100 { // for the lease and a copy
+		s.turn()
+	}
+	home, taken := s.nodes[0], s.taken
+	for s.cutOff(home); !s.state.Nodes.At(home.id).Fenced; {
+		s.turn()
+	}
+	s.force(home)
+	s.back(home)
+	s.await(10 * time.Minute)
+	if site := s.state.ServiceInstances(simSystem, "site"); s.taken == taken || len(site) != 1 || site[0].Node != home.id {
+		s.fatal("%d states taken over; the site is %+v", s.taken-taken, site)
 	}
 }
 
