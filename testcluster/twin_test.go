@@ -244,24 +244,30 @@ func (w *twins) boot(n *Node) {
 	}
 }
 
-// crash kills the main processes of services and twins.
-func (w *twins) crash(pairs ...*twinPair) {
+func (w *twins) pair(name string) *twinPair {
+	return w.pairs[slices.IndexFunc(w.pairs, func(p *twinPair) bool { return p.name == name })]
+}
+
+func (w *twins) crash(pairs ...*twinPair) { w.signal(syscall.SIGKILL, pairs...) }
+
+// signal signals the main processes of services and twins.
+func (w *twins) signal(sig syscall.Signal, pairs ...*twinPair) {
 	for _, p := range pairs {
 		twin, err := strconv.Atoi(p.twinFile("pid"))
 		if err == nil {
-			err = errors.Join(w.hostOf(p).signal(p.pid, syscall.SIGKILL), w.hostOf(p).signal(twin, syscall.SIGKILL))
+			err = errors.Join(w.hostOf(p).signal(p.pid, sig), w.hostOf(p).signal(twin, sig))
 		}
 		if err != nil {
-			w.t.Errorf("%s or its twin had ended before its crash: %v", p.name, err)
+			w.t.Errorf("%s or its twin had ended by itself: %v", p.name, err)
 		}
 	}
 }
 
 // catchUp waits until each twin answers, and its service does too or has fallen too far behind.
-func (w *twins) catchUp() {
+func (w *twins) catchUp(pairs ...*twinPair) {
 	type numbers struct{ service, twin int }
 	from := map[*twinPair]numbers{}
-	for _, p := range w.powered() {
+	for _, p := range pairs {
 		from[p] = numbers{p.service.count(), p.twin.count()}
 	}
 	for p, first := range from {
@@ -296,7 +302,7 @@ func (w *twins) settle() {
 	w.c.awaitMembers(len(w.c.Nodes()), settleTimeout)
 	w.c.AwaitVoters(wantedVoters(len(w.c.Nodes())))
 	w.c.AwaitSettled(settleTimeout, 1)
-	w.catchUp()
+	w.catchUp(w.pairs...)
 	for _, p := range w.pairs {
 		Await(w.t, p.name+" on "+p.host.Name, settleTimeout, func() error {
 			s, err := p.host.Status()

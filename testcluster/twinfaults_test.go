@@ -5,6 +5,7 @@ package testcluster
 import (
 	"math/rand/v2"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -56,6 +57,14 @@ var twinFaults = []twinFault{
 	}},
 	{"agent-restarted", 1, func(s *twinStrike) { s.victim.Restart() }},
 	{"power-failure", 1, func(s *twinStrike) { s.powerFailure(s.victim) }},
+	{"crash-beside-hung-database", 1, func(s *twinStrike) {
+		web, postgres := s.pair("web"), s.pair("postgres")
+		s.signal(syscall.SIGSTOP, postgres)
+		postgres.host.Restart() // as after a boot, it knows nothing of the database
+		s.crash(web)
+		s.catchUp(web)
+		s.signal(syscall.SIGCONT, postgres)
+	}},
 	{"cut", 2, func(s *twinStrike) {
 		s.c.Partition(s.others)
 		s.last()
@@ -90,7 +99,7 @@ var twinFaults = []twinFault{
 		s.c.Partition()
 		s.last()
 		s.crash(s.pairs...)
-		s.catchUp()
+		s.catchUp(s.pairs...)
 		s.c.Heal()
 	}},
 	{"agent-restarted-without-quorum", 2, func(s *twinStrike) {
@@ -103,14 +112,14 @@ var twinFaults = []twinFault{
 	{"reboot-without-quorum", 2, func(s *twinStrike) {
 		s.c.Partition()
 		s.powerFailure(s.c.Nodes()...)
-		s.catchUp()
+		s.catchUp(s.pairs...)
 		s.c.Heal()
 	}},
 	{"crash-beside-dead-node", 2, func(s *twinStrike) {
 		s.victim.PowerOff()
 		s.last()
 		s.crash(s.powered()...)
-		s.catchUp()
+		s.catchUp(s.powered()...)
 		s.boot(s.victim)
 	}},
 }

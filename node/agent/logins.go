@@ -103,6 +103,9 @@ func (l *Logins) set(ctx context.Context, s *state.State, r state.Instance) erro
 
 // await asks the databases that an instance uses to create its logins, and waits for them.
 func (l *Logins) await(ctx context.Context, s *state.State, r state.Instance) error {
+	if r.Phase == state.Active {
+		return nil // a restart: it has its logins, and its database may be recovering
+	}
 	ctx, cancel := context.WithTimeout(ctx, loginPatience)
 	defer cancel()
 	for _, name := range state.SortedKeys(r.Spec.Secrets) {
