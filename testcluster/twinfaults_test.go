@@ -115,6 +115,15 @@ var twinFaults = []twinFault{
 		s.catchUp(s.pairs...)
 		s.c.Heal()
 	}},
+	{"reboot-beside-dead-database", 2, func(s *twinStrike) {
+		web, dead := s.pair("web"), s.pair("postgres").host
+		if dead != web.host {
+			dead.PowerOff()
+			defer s.boot(dead)
+		}
+		s.powerFailure(web.host)
+		s.catchUp(web)
+	}},
 	{"crash-beside-dead-node", 2, func(s *twinStrike) {
 		s.victim.PowerOff()
 		s.last()
