@@ -17,7 +17,7 @@ import (
 // not panic, which would stop every node, and State loses or gains nothing that is others'.
 func TestHostileEntries(t *testing.T) {
 	t.Parallel()
-	in, err := readRecorded("testdata/log-of-state-3.gz")
+	in, err := readRecorded(fmt.Sprintf("testdata/log-of-state-%d.gz", state.StateVersion))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,6 +177,7 @@ func (h *hostile) others(next *state.State) string {
 		differs("instance", h.s.Instances, next.Instances, mine), differs("specification", h.s.Specs, next.Specs, none),
 		differs("reservation", h.s.Reservations, next.Reservations, none), differs("build", h.s.Builds, next.Builds, none),
 		differs("custody", h.s.Custody, next.Custody, had), differs("policy", h.s.Policies, next.Policies, none), differs("secret", h.s.Secrets, next.Secrets, none),
+		differs("lease", h.s.Leases, next.Leases, func(key string) bool { l := h.s.Leases.At(key); return l.Holder == h.id || !l.Binds() }),
 		differs("pending generation", h.s.Pending, next.Pending, none),
 	}
 	if next.Snapshots != h.s.Snapshots {

@@ -30,7 +30,9 @@ func digest(t *testing.T, n *Node, dir string) string {
 func knownPIDs(t *testing.T, c *Cluster, generation uint64) (known map[string]int) {
 	t.Helper()
 	Await(t, "processes", smokeTimeout, func() error {
-		known = pids(c.AwaitSettled(smokeTimeout, generation))
+		s := c.AwaitSettled(smokeTimeout, generation)
+		s.Instances = slices.DeleteFunc(s.Instances, func(i Instance) bool { return i.Phase == "lost" })
+		known = pids(s)
 		for instance, pid := range known {
 			if pid == 0 {
 				return fmt.Errorf("no process of %s is seen", instance)

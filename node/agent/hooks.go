@@ -37,7 +37,7 @@ func (a *Agent) startHooks() []hook {
 		{"check state directory", a.instances.checkStateDir},
 		{"read secrets", a.instances.readSecrets},
 		{"check rights", a.instances.checkRights},
-		{"await logins", a.awaitLogins},
+		{"await logins", a.Logins.await},
 		{"save what it takes over", adoption{a.instances, a.Catalogue}.save},
 		{"start", a.instances.start},
 	}

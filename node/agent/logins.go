@@ -103,8 +103,8 @@ func (l *Logins) set(ctx context.Context, s *state.State, r state.Instance) erro
 
 // await asks the databases that an instance uses to create its logins, and waits for them.
 func (l *Logins) await(ctx context.Context, s *state.State, r state.Instance) error {
-	if r.Phase == state.Active {
-		return nil // a restart: it has its logins, and its database may be recovering
+	if r.Phase == state.Active || l.served.Load() != nil {
+		return nil // a restart, or an offline start: it has its logins, and its database may be recovering
 	}
 	ctx, cancel := context.WithTimeout(ctx, loginPatience)
 	defer cancel()

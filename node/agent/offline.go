@@ -182,11 +182,3 @@ func (a *Agent) endUnwell(ctx context.Context, s *state.State, r state.Instance,
 	a.own.revive(r.InstanceSpec, err)
 	a.own.answered(r.Key, false)
 }
-
-// awaitLogins is a start hook. An offline node starts only what has run before, and so has its logins.
-func (a *Agent) awaitLogins(ctx context.Context, s *state.State, r state.Instance) error {
-	if a.isOffline() {
-		return nil
-	}
-	return a.Logins.await(ctx, s, r)
-}
