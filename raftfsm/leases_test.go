@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"fmt"
+	"testing"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -235,4 +236,80 @@ func (s *sim) acknowledges(n *simNode, key string) bool {
 		return reconcile.AsServed(s.log[n.seen], n.id, s.observe(n)).Instances.At(key).Phase == state.Active
 	}
 	return s.state.Instances.At(key).Phase == state.Active
+}
+
+// leaseModel has a state with the given take_over, and an exclusive service without state, on the nodes that pins names.
+func leaseModel(takeOver, pins string) state.Source {
+	return state.Source{Files: map[string][]byte{"services.hcl": fmt.Appendf(nil, `
+service "db" {
+  type = "process"
+  state {
+    copies    = 2
+    take_over = %q
+  }
+  run { command = ["run"] }
+}
+service "one" {
+  type      = "process"
+  exclusive = true
+  run { command = ["run"] }
+}
+distribution { pin = { db = [%s], one = [%[2]s] } }
+`, takeOver, pins)}}
+}
+
+func (s *sim) runFor(d time.Duration) {
+	for end := s.now.Add(d); s.now.Before(end); {
+		s.turn()
+	}
+}
+
+// TestSimulatedLeases strikes the holder of a state at the moments that random storms seldom hit. Each turn checks for two writers.
+func TestSimulatedLeases(t *testing.T) {
+	const either = `"n1", "n2"`
+	const custody = simSystem + "/db/process"
+	shorten := func(s *sim) { s.deploy("shorter", leaseModel("1s", either)) }
+	for name, k := range map[string]struct {
+		takeOver string
+		strike   func(s *sim, holder *simNode)
+		stays    bool
+	}{
+		"cut off without a lease": {"never", (*sim).cutOff, true},
+		"booted without a lease":  {"never", (*sim).rebootAlone, true},
+		"cut off with a lease":    {"8s", (*sim).cutOff, false},
+		"booted with a lease":     {"8s", (*sim).rebootAlone, false},
+		"paused with a lease":     {"8s", (*sim).pause, false},
+		"misses a take-over":      {"never", func(s *sim, n *simNode) { s.cutOff(n); shorten(s) }, true},
+		"misses a shorter wait":   {"20s", func(s *sim, n *simNode) { s.cutOff(n); shorten(s) }, false},
+		"booted after a move began": {"never", func(s *sim, n *simNode) {
+			journal := n.seen
+			for s.deploy("move", leaseModel("never", `"n2"`)); s.state.Custody.At(custody).Node == n.id; {
+				s.turn()
+			}
+			final, _ := s.state.NewestSnapshot(custody, nil)
+			s.accept(state.HoldSnapshots{Node: s.nodes[1].id, Items: []state.HeldSnapshot{{Key: final.Key(), ID: final.ID}}})
+			n.journal = journal
+			s.rebootAlone(n)
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for seed := range uint64(2) {
+				s := newSim(t, seed, 3)
+				holder := s.nodes[0]
+				for _, pins := range []string{`"n1"`, either} {
+					s.deploy(pins, leaseModel(k.takeOver, pins))
+					s.runFor(15 * time.Second)
+				}
+				db := s.state.ServiceInstances(simSystem, "db")[0].Key
+				k.strike(s, holder)
+				s.runFor(2 * time.Minute)
+				if has := s.state.Custody.At(custody).Node == holder.id; has != k.stays || holder.acts(db) != k.stays {
+					s.fatal("seed %d: its node has the state: %t; it runs there: %t", seed, has, holder.acts(db))
+				}
+				s.back(holder)
+				s.await(10 * time.Minute)
+			}
+		})
+	}
 }
