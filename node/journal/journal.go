@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -22,6 +23,8 @@ const (
 	quiet = time.Second      // without a change before State is written, so that a deployment is a few writes
 	late  = 10 * time.Second // after which it is written although changes go on
 	share = 100              // writing takes at most 1/share of the time
+
+	urgentShare = 10 // of the pause lies between two writes, even if a boot needs the second
 
 	maxPause = 30 * time.Second // between writes, however slow the last one was
 )
@@ -70,12 +73,12 @@ func (f File) Keep(ctx context.Context, r Replica, log *slog.Logger) error {
 	if s, err := f.Read(); err == nil {
 		written = s
 	}
-	for ctx.Err() == nil {
-		if !r.State().Newer(written) {
+	for last := false; !last; {
+		if last = ctx.Err() != nil; !r.State().Newer(written) {
 			wait.Until(ctx, time.Time{}, changed)
 			continue
 		}
-		awaitQuiet(ctx, r, pause)
+		awaitDue(ctx, r, changed, written, pause)
 		began, s := time.Now(), r.State()
 		if err := f.Write(s); err != nil {
 			log.Warn("writing the journal", "err", err)
@@ -83,8 +86,35 @@ func (f File) Keep(ctx context.Context, r Replica, log *slog.Logger) error {
 			continue
 		}
 		written, pause = s, min(max(quiet, share*time.Since(began)), maxPause)
+		wait.For(ctx, pause/urgentShare)
 	}
 	return nil
+}
+
+// awaitDue is awaitQuiet, but ends as soon as a boot would go differently than by the written State. The power may fail
+// right after a person was told that a deployment has settled.
+func awaitDue(ctx context.Context, r Replica, changed <-chan struct{}, written *state.State, pause time.Duration) {
+	ctx, due := context.WithCancel(ctx)
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer due()
+	watch.Go(func() {
+		defer due()
+		for ctx.Err() == nil && !settledAnew(r.State(), written) {
+			wait.Until(ctx, time.Time{}, changed)
+		}
+	})
+	awaitQuiet(ctx, r, pause)
+}
+
+// settledAnew reports whether a system has settled since the written State, or leases have changed while all is settled.
+func settledAnew(s, written *state.State) bool {
+	for name, sys := range s.Systems.Refs("") {
+		if sys.Settled != written.Systems.At(name).Settled {
+			return true
+		}
+	}
+	return s.Leases != written.Leases && s.Unsettled.Len() == 0
 }
 
 // awaitQuiet waits until State has not changed for a while, or until it has to be written anyway.

@@ -70,3 +70,23 @@ func TestQuietIsAwaitedWhileStateChanges(t *testing.T) {
 		})
 	}
 }
+
+func TestSettledDeploymentIsDueAtOnce(t *testing.T) {
+	t.Parallel()
+	for settled, want := range map[uint64]time.Duration{0: quiet, 1: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			s, began := &state.State{Index: 1}, time.Now()
+			s.Systems = s.Systems.Set("shop", state.System{Intent: 1, Settled: settled})
+			awaitDue(t.Context(), stillReplica{s}, nil, &state.State{}, quiet)
+			if got := time.Since(began); got != want {
+				t.Errorf("settled intent %d: waited %v on the test's clock, want %v", settled, got, want)
+			}
+		})
+	}
+}
+
+type stillReplica struct{ s *state.State }
+
+func (r stillReplica) State() *state.State { return r.s }
+
+func (stillReplica) Watch() (<-chan struct{}, func()) { return nil, func() {} }
