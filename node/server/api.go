@@ -256,8 +256,8 @@ func namesSystems(h http.Handler) http.Handler {
 // stateFor returns State as new as the request wants it: consistent=1 asks the leader first.
 func (n *Server) stateFor(r *http.Request) (*state.State, bool, error) {
 	if r.URL.Query().Get("consistent") == "" {
-		if s := n.known.State(); s.Cluster.ID != "" {
-			return s, true, nil
+		if !n.known.knowsNothing() {
+			return n.known.State(), true, nil
 		}
 		return nil, true, errKnowsNothing
 	}

@@ -50,6 +50,9 @@ func (k *knowledge) asOf() time.Time {
 	return at
 }
 
+// knowsNothing reports whether the node has nothing to tell: neither a State nor a fault of its own.
+func (k *knowledge) knowsNothing() bool { return k.State().Cluster.ID == "" && k.fsm.Err() == nil }
+
 var errKnowsNothing = &api.Error{Code: api.CodeNoQuorum, Message: "this node does not know the state of the cluster yet: it has no journal, and no leader has told it",
 	Hint: "Start more than half of the voters, or ask another node."}
 
@@ -57,7 +60,7 @@ var errKnowsNothing = &api.Error{Code: api.CodeNoQuorum, Message: "this node doe
 func (k *knowledge) query(answer func(*http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		handle(func(r *http.Request) (any, error) {
-			if k.State().Cluster.ID == "" {
+			if k.knowsNothing() {
 				return nil, errKnowsNothing
 			}
 			v, err := answer(r)
