@@ -162,7 +162,7 @@ func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node stri
 	if sequence.ByNode() {
 		if err := sequence.Next(&done); err == nil || api.CodeOf(err) == api.CodeAborted {
 			cancel()
-			<-followed
+			<-followed //nolint:errcheck // it was just cancelled
 			return done, err
 		}
 	}

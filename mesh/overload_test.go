@@ -87,7 +87,7 @@ func TestPacerRestsLongerAfterSlowJobs(t *testing.T) {
 			p.try(10, time.Minute, func() { refuse(); time.Sleep(took) })
 			time.Sleep(rest - 1)
 			refuse()
-			if time.Sleep(1); !p.ready() {
+			if time.Sleep(time.Nanosecond); !p.ready() {
 				t.Errorf("not ready %v after a job of %v", rest, took)
 			}
 		}

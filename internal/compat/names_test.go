@@ -41,7 +41,7 @@ func TestGoNames_Long(t *testing.T) {
 		pattern string
 		except  []string
 	}{
-		{release.Latest, "./...", nil},
+		{release.Latest, "./...", []string{"./model/state.StateVersion"}},     // it counts up
 		{release.First, "./node/api", []string{"./node/api.(*Client).Check"}}, // the releases contradict each other there
 	} {
 		report := apidiff.ModuleChanges(importable(t, promise.of.Source(t), promise.pattern), importable(t, present, promise.pattern))
