@@ -72,6 +72,14 @@ func (s *sim) renew(n *simNode) {
 }
 
 func (s *sim) grant(n *simNode) bool {
+	if n.lease.IsZero() { // as the agent's flushLog
+		for i, l := range s.late {
+			if off, is := l.cmd.(state.SwitchOff); is && off.ID == n.id {
+				s.late[i].at = s.now
+			}
+		}
+		s.deliverLate()
+	}
 	self := s.log[n.seen].Nodes.At(n.id)
 	if self.Down || reconcile.CanLease(s.state, n.id, self.Epoch) != "" {
 		return false

@@ -977,7 +977,7 @@ func (s *sim) parse(src state.Source) (m *config.Model, diags config.Diagnostics
 
 // TestSimulation runs random systems through deploys, crashes, cuts and returns, and waits for each to settle.
 func TestSimulation(t *testing.T) {
-	simulateSeeds(t, 0, quickSeeds, 184, 338, 978, 1680, 1805) // these found circles, and a state stored under a running instance
+	simulateSeeds(t, 0, quickSeeds, 184, 338, 978, 1680, 1805, 1875) // these found circles, a state stored under a running instance, and a late SwitchOff
 }
 
 const quickSeeds = 16

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -26,8 +27,9 @@ const (
 
 // lease is this node's lease.
 type lease struct {
-	began time.Time     // when the agent started
-	needs chan struct{} // capacity 1: whether it is needed may have changed
+	flushed atomic.Bool   // see flushLog
+	began   time.Time     // when the agent started
+	needs   chan struct{} // capacity 1: whether it is needed may have changed
 
 	mu    sync.Mutex
 	why   string        // why the last renewal failed; "" if it succeeded
@@ -94,6 +96,9 @@ func (a *Agent) mayRun(r state.Instance) bool {
 
 // renewLease requests the node's lease once. The lease counts from before the request.
 func (a *Agent) renewLease(ctx context.Context) error {
+	if err := a.flushLog(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, leaseTry)
 	defer cancel()
 	until, self := keeper.Boottime()+reconcile.LeaseTTL, a.cfg.Replica.State().Nodes.At(a.cfg.Node)
@@ -112,6 +117,20 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	}
 	return nil
 }
+
+// flushLog commits an empty entry before the first lease since the machine's boot. A SwitchOff from before may still
+// wait for a slow disk. It ends all limited leases at once, so it must not follow a new one.
+func (a *Agent) flushLog(ctx context.Context) error {
+	s := a.cfg.Replica.State()
+	if _, latest := a.lease.deadlines(); latest > 0 || a.lease.flushed.Load() || s.Version < 6 || a.isSoleVoter() {
+		return nil
+	}
+	_, err := a.cfg.Replica.Propose(ctx, state.HoldLeases{Node: a.cfg.Node, Epoch: s.Nodes.At(a.cfg.Node).Epoch})
+	a.lease.flushed.Store(err == nil)
+	return err
+}
+
+func (a *Agent) isSoleVoter() bool { return a.cfg.SoleVoter != nil && a.cfg.SoleVoter() }
 
 func (a *Agent) needsLease() bool {
 	if a.terms.changing.Load() { // the keeper may have a shorter term than the permits, for as long as the disk takes

@@ -102,7 +102,7 @@ func (a *Agent) RenewKeeper(ctx context.Context, l keeper.Lease) error {
 
 // settleTerms begins the changes of leases that State asks for. own must be from a time when none was under way.
 func (a *Agent) settleTerms(ctx context.Context, s *state.State, own reconcile.Own) {
-	cmd, drop := reconcile.LeaseChanges(s, a.cfg.Node, own, a.cfg.SoleVoter != nil && a.cfg.SoleVoter())
+	cmd, drop := reconcile.LeaseChanges(s, a.cfg.Node, own, a.isSoleVoter())
 	if len(cmd.Items)+len(drop) == 0 {
 		return
 	}
