@@ -82,6 +82,13 @@ type ShellProvider interface {
 	Shell(in Instance) (runner.Command, error)
 }
 
+// TestLoader is a module whose states lie on a server, so that verifying a snapshot takes a scratch server.
+type TestLoader interface {
+	// TestLoad starts a server like that of the instance in the empty directory dir, loads the payload into it, compares the
+	// facts, and ends the server. It changes nothing outside dir and p.Dir. See ErrUntried.
+	TestLoad(ctx context.Context, in Instance, p Payload, dir string) error
+}
+
 // Tidier is a module that keeps the data that a restore replaced on a server, in case they are needed again.
 type Tidier interface {
 	Lister

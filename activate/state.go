@@ -2,6 +2,7 @@ package activate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -61,6 +62,10 @@ type Payload struct {
 	// equal for equal states. They are nil for an imported archive; Verify then only checks the integrity of the loaded state.
 	Facts map[string]string
 
+	// Server is the product and version that wrote the dump, as "postgresql 15.8". Schema is a digest of the definitions,
+	// without rows and counters. Either may be "". When one changes, the next snapshot is verified at once.
+	Server, Schema string
+
 	// Ownership says that owners, modes and times of the files are part of the state. Otherwise only names and contents are.
 	Ownership bool
 
@@ -71,6 +76,12 @@ type Payload struct {
 	// copy, never for a snapshot. Dump sets it only if final is false.
 	Live bool
 }
+
+// ErrBusy is wrapped by the error of a Dump that gave way to the application's locks. A later one may succeed.
+var ErrBusy = errors.New("the snapshot gave way to the application")
+
+// ErrUntried is wrapped by the error of a load that says nothing about its payload: this node lacks a program, space or memory.
+var ErrUntried = errors.New("could not try")
 
 // NotGarbageError says that a state was not deleted, because it is in use or this module never managed it.
 type NotGarbageError struct {

@@ -129,6 +129,8 @@ func (t *tx) apply(c Command) Result {
 		return t.sealSecrets(c)
 	case SetRecovery:
 		return t.setRecovery(c)
+	case RecordVerification:
+		return t.recordVerification(c)
 	case Configure:
 		return t.configure(c)
 	case SetLeasePolicies:

@@ -19,10 +19,16 @@ func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 }
 
 func addSnapshot(s *State, snap Snapshot) Snapshot {
+	if s.Version >= VerificationVersion {
+		snap = withKnownVerdict(s, snap)
+	}
 	counter := snapshotCounter(CustodyKey(snap.System, snap.Service, snap.Container))
 	n := s.Counters.At(counter)
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
 		last.At, last.Checked, last.Before = snap.At, snap.Checked, max(snap.Before, last.Before)
+		if s.Version >= VerificationVersion {
+			last.Server, last.Schema = snap.Server, snap.Schema
+		}
 		last.Holders = withHolder(last.Holders, snap.Node)
 		s.Snapshots = s.Snapshots.Set(last.Key(), last)
 		return last

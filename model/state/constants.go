@@ -38,6 +38,9 @@ const (
 	MaxNameLength = 63      // of services, nodes, ports and systems: a DNS label
 	MaxSick       = 512     // bytes of why a node is sick
 	MaxOutput     = 2 << 10 // bytes of the last output, and of the reason, of an instance that failed
+
+	MaxVerificationReason = 512 // bytes
+	maxOrigin             = 256 // bytes of a snapshot's Server and Schema together
 )
 
 // How many states may be saved and restored at one time. A node with different limits would accept claims that others refuse.
@@ -60,3 +63,6 @@ const tableDegree = 8
 
 // SettingsVersion is the first version of State that has settings.
 const SettingsVersion = 6
+
+// VerificationVersion is the first version of State that has verifications, Snapshot.Server and .Schema, and StatePolicy.Freeze.
+const VerificationVersion = 7

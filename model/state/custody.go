@@ -85,6 +85,11 @@ type Snapshot struct {
 	Stray bool `cbor:"21,keyasint,omitempty"`
 	// Encrypted says that the snapshot can be read only with the component's key.
 	Encrypted bool `cbor:"22,keyasint,omitempty"`
+	// Server and Schema are those of activate.Payload.
+	Server string `cbor:"23,keyasint,omitempty"`
+	Schema string `cbor:"24,keyasint,omitempty"`
+	// Verification is the last attempt. Proven is the time of the last success, unless a failure followed.
+	Verification Verification `cbor:"25,keyasint,omitzero"`
 }
 
 // Key orders snapshots by component and generation.

@@ -33,6 +33,8 @@ type StatePolicy struct {
 	// TakeOver is how long the state's node must be fenced before another node continues from the newest available snapshot.
 	// 0 means plan.DefaultTakeOver if the policy has copies and a schedule, else never. A negative value means never.
 	TakeOver time.Duration `cbor:"9,keyasint,omitempty"`
+	// Freeze says that a program is paused for a snapshot, and not restarted.
+	Freeze bool `cbor:"10,keyasint,omitempty"`
 }
 
 // DefaultKeep is how many snapshots are kept by default. It is not part of the log format: Apply gets the number in a command.

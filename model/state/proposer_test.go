@@ -30,8 +30,9 @@ func said() map[string]struct {
 		"DropSnapshots": {state.DropSnapshots{}, false}, "GiveUpState": {state.GiveUpState{Node: w}, true}, "DrainNode": {state.DrainNode{ID: w}, false},
 		"Fence": {state.Fence{ID: w}, false}, "TakeOver": {state.TakeOver{Node: w}, false}, "Leave": {state.Leave{ID: w}, true}, "Rejoin": {state.Rejoin{ID: w}, true},
 		"Upgrade": {state.Upgrade{}, false}, "GoAway": {state.GoAway{ID: w}, true}, "ComeBack": {state.ComeBack{ID: w}, true}, "SwitchOff": {state.SwitchOff{ID: w}, true},
-		"Configure":   {state.Configure{}, false},
-		"ReplaceKeys": {state.ReplaceKeys{}, false}, "From": {state.From{Node: w}, false},
+		"RecordVerification": {state.RecordVerification{Verification: state.Verification{Node: w}}, true},
+		"Configure":          {state.Configure{}, false},
+		"ReplaceKeys":        {state.ReplaceKeys{}, false}, "From": {state.From{Node: w}, false},
 		"Enrol": {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
 		"SetSecret": {state.SetSecret{}, false}, "RemoveSecret": {state.RemoveSecret{}, false}, "SealSecrets": {state.SealSecrets{}, false}, "SetRecovery": {state.SetRecovery{}, false}, "KeepStateKey": {state.KeepStateKey{}, false},
 	}

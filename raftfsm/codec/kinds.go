@@ -60,6 +60,7 @@ var kinds = []kind{
 	kindOf[state.SetLeasePolicies](42),
 	kindOf[state.HoldLeases](43),
 	kindOf[state.ExpireLeases](44),
+	kindOf[state.RecordVerification](45),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -51,7 +51,7 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 	if err != nil {
 		return Loaded{}, err
 	}
-	p := activate.Payload{Dir: dir, Facts: facts, Ownership: snap.Ownership}
+	p := activate.Payload{Dir: dir, Facts: facts, Ownership: snap.Ownership, Server: snap.Server, Schema: snap.Schema}
 	if err := t.Module.Load(ctx, t.Instance, p); err != nil {
 		return Loaded{}, err
 	}
