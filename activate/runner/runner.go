@@ -54,6 +54,8 @@ type Command struct {
 	Stderr io.Writer
 	// Closed says that the program is a restricted shell: its user can neither run other programs nor read files with it.
 	Closed bool
+	// Isolated takes the network from the program, and ends all its children with it, if CanIsolate.
+	Isolated bool
 }
 
 // User is the user and groups that a program runs as.
@@ -121,7 +123,7 @@ func Find(program string, dirs ...string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("find program %q: not in %s", program, strings.Join(append(slices.Clone(dirs), Path), ":"))
+	return "", fmt.Errorf("%w %q: not in %s", errNotFound, program, strings.Join(append(slices.Clone(dirs), Path), ":"))
 }
 
 // Run runs c to its end. When ctx or the timeout ends, c and the children of its process group are killed. When this process
@@ -153,7 +155,10 @@ func Start(ctx context.Context, c Command) (wait func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	ended, err := launch(cmd, c.View.with(cmd.Path, c.Dirs))
+	if target := realProgram(cmd.Path); target != cmd.Path && c.View != nil {
+		cmd.Path, c.Dirs = target, append(slices.Clone(c.Dirs), filepath.Dir(target))
+	}
+	ended, err := launch(ctx, cmd, c.View.with(cmd.Path, c.Dirs))
 	if err != nil {
 		cancel()
 		return nil, failure(cmd, tail, err)
@@ -188,9 +193,10 @@ func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r 
 }
 
 // launch starts cmd and waits for it on a dedicated thread. The program inherits that thread's view, and dies with the thread.
-func launch(cmd *exec.Cmd, v *View) (ended chan error, err error) {
+func launch(ctx context.Context, cmd *exec.Cmd, v *View) (ended chan error, err error) {
 	started, ended := make(chan error), make(chan error, 1)
 	go onOwnThread(func() {
+		applyPriority(ctx)
 		err := startIn(cmd, v)
 		started <- err
 		if err == nil {
@@ -208,7 +214,7 @@ func launch(cmd *exec.Cmd, v *View) (ended chan error, err error) {
 
 func startIn(cmd *exec.Cmd, v *View) error {
 	if v != nil {
-		need, err := v.enter()
+		need, err := v.enter(cmd.Path)
 		if err != nil {
 			return err
 		}
@@ -272,6 +278,9 @@ func prepare(ctx context.Context, c Command) (*exec.Cmd, *tail, context.CancelFu
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if c.User != nil {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
+	}
+	if c.Isolated && CanIsolate() {
+		isolate(cmd.SysProcAttr)
 	}
 	cmd.Cancel = func() error {
 		t.cause = context.Cause(ctx)

@@ -92,7 +92,7 @@ func installedWith(program, path string) bool {
 
 // enter applies the view to the calling thread's children, and keeps them from gaining privileges. It returns the
 // capabilities that they need to reach the view's files.
-func (v *View) enter() (need []uintptr, err error) {
+func (v *View) enter(program string) (need []uintptr, err error) {
 	if os.Geteuid() != 0 {
 		return nil, nil // service and agent are one user, and may read the same
 	}
@@ -103,6 +103,8 @@ func (v *View) enter() (need []uintptr, err error) {
 		}
 	} else if err != nil {
 		return nil, fmt.Errorf("restrict a helper program to its files: %w", err)
+	} else if err := showProc(program); err != nil {
+		return nil, fmt.Errorf("make /proc for a helper program: %w", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return nil, err
@@ -296,20 +298,30 @@ func (v *View) restrict() error {
 	if version >= 3 {
 		handled |= unix.LANDLOCK_ACCESS_FS_TRUNCATE
 	}
+	return landlock(handled, func(set int) error {
+		for _, path := range slices.Concat(system, v.Read, v.Write, slices.Collect(maps.Values(v.Lent))) {
+			access := uint64(mayRead)
+			if slices.Contains(v.Write, path) || strings.HasPrefix(path, "/dev/") {
+				access = handled
+			}
+			if err := allow(set, path, access&handled); err != nil && !(errors.Is(err, fs.ErrNotExist) && slices.Contains(system, path)) {
+				return fmt.Errorf("allow %s: %w", path, err)
+			}
+		}
+		return nil
+	})
+}
+
+// landlock denies the calling thread the handled rights, except where rules allows them.
+func landlock(handled uint64, rules func(set int) error) error {
 	attr := unix.LandlockRulesetAttr{Access_fs: handled}
 	set, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr.Access_fs), 0)
 	if errno != 0 {
 		return errno
 	}
 	defer unix.Close(int(set))
-	for _, path := range slices.Concat(system, v.Read, v.Write, slices.Collect(maps.Values(v.Lent))) {
-		access := uint64(mayRead)
-		if slices.Contains(v.Write, path) || strings.HasPrefix(path, "/dev/") {
-			access = handled
-		}
-		if err := allow(int(set), path, access&handled); err != nil && !(errors.Is(err, fs.ErrNotExist) && slices.Contains(system, path)) {
-			return fmt.Errorf("allow %s: %w", path, err)
-		}
+	if err := rules(int(set)); err != nil {
+		return err
 	}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err

@@ -1,0 +1,36 @@
+package runner
+
+import (
+	"errors"
+	"os/exec"
+	"strings"
+	"syscall"
+)
+
+var errNotFound = errors.New("find program")
+
+// The exit codes by which shells and the dynamic loader say that a program cannot run.
+const (
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
+
+// Hindered reports whether a program failed because of the machine, and not because of its input: it is missing, did not
+// start, was killed, or ran out of time, space or memory.
+func Hindered(err error) bool {
+	var run *Error
+	if !errors.As(err, &run) {
+		return errors.Is(err, errNotFound)
+	}
+	var exit *exec.ExitError
+	if !errors.As(run.Err, &exit) {
+		return errors.Is(run.Err, errTimeout) || errors.As(run.Err, new(syscall.Errno))
+	}
+	for _, lack := range []string{"no space left on device", "disk quota exceeded", "disk is full", "cannot allocate memory", "out of memory"} {
+		if strings.Contains(strings.ToLower(run.Stderr), lack) {
+			return true
+		}
+	}
+	status, _ := exit.Sys().(syscall.WaitStatus)
+	return status.Signal() == syscall.SIGKILL || exit.ExitCode() == exitNotExecutable || exit.ExitCode() == exitNotFound
+}
