@@ -1,0 +1,86 @@
+package dbserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+)
+
+const (
+	// scratchStart is how long a scratch server may take to make its files, and to start. It runs at a low priority.
+	scratchStart = 5 * time.Minute
+	// maxSocketDir leaves room for a socket's name in the 107 bytes of its path.
+	maxSocketDir = 85
+)
+
+// Scratch is a database server that lives for one test restore. It has no network, sees only its own files, and dies with the agent.
+type Scratch struct {
+	Dir     string // for its files
+	Sockets string // a directory with a short path
+	user    *runner.User
+}
+
+// NewScratch makes the server's directories below dir, which the caller deletes. The server runs as user, or as nobody if that is nil.
+func NewScratch(dir string, user *runner.User) (_ *Scratch, err error) {
+	if user == nil {
+		user = runner.Nobody()
+	}
+	s := &Scratch{Dir: filepath.Join(dir, "server"), user: user}
+	s.Sockets = s.Dir
+	if err = os.Mkdir(s.Dir, 0o700); err == nil && len(s.Dir) > maxSocketDir {
+		s.Sockets, err = os.MkdirTemp("/tmp", "isonomia-scratch-")
+	}
+	if err == nil && user != nil {
+		err = errors.Join(os.Chown(s.Dir, int(user.UID), int(user.GID)), os.Chown(s.Sockets, int(user.UID), int(user.GID)))
+	}
+	if err != nil {
+		s.Close()
+		return nil, fmt.Errorf("%w: %w", activate.ErrUntried, err)
+	}
+	return s, nil
+}
+
+// Close removes what lies outside the caller's directory.
+func (s *Scratch) Close() {
+	if s.Sockets != s.Dir {
+		_ = os.RemoveAll(s.Sockets) // at worst a dead socket stays
+	}
+}
+
+// Command returns a confined command for one of the server's programs.
+func (s *Scratch) Command(program string, args ...string) runner.Command {
+	return runner.Command{Program: program, Dirs: []string{filepath.Dir(program)}, Args: args, Env: []string{"TMPDIR=" + s.Dir}, Dir: s.Dir,
+		User: s.user, View: &runner.View{Write: []string{s.Dir, s.Sockets}}, Isolated: true, Timeout: scratchStart}
+}
+
+// Serve starts a server, waits until ready returns nil, calls use, and kills the server. If the server does not start, or
+// ends by itself, the error is activate.ErrUntried.
+func Serve(ctx context.Context, server runner.Command, ready, use func(context.Context) error) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	server.Timeout = LoadTimeout
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		stop(errors.Join(errors.New("the scratch server ended"), runner.Run(ctx, server)))
+	}()
+	defer func() { stop(nil); <-ended }()
+
+	if err := Await(ctx, scratchStart, func() error { return ready(ctx) }); err != nil {
+		if ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+	}
+	err := use(ctx)
+	if err != nil && ready(ctx) != nil {
+		return fmt.Errorf("%w: the scratch server stopped answering, perhaps for lack of memory: %w", activate.ErrUntried, err)
+	}
+	return err
+}
