@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -145,7 +146,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		return keeper.Spec{}, err
 	}
 	dir := workDir(in)
-	if fi, err := os.Stat(dir); root == nil && (err != nil || !fi.IsDir()) {
+	if fi, err := os.Stat(dir); root == nil && filepath.Clean(dir) != in.StateDir && (err != nil || !fi.IsDir()) { // Start makes StateDir
 		return keeper.Spec{}, fmt.Errorf("working directory %q: %w", dir, cmp.Or(err, errors.New("not a directory")))
 	}
 	ports, err := ownPorts(in.Spec)

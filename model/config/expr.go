@@ -33,6 +33,7 @@ type Scope struct {
 	Deps                map[string][]DepScope // dep.ALIAS; the instance preferred comes first
 	NodeAttrs           map[string]string     // node.ATTRIBUTE; node.name is Node
 	Files               bool                  // self.files: the instance is given files
+	State               string                // self.state; "": there is none
 	Secrets             Secrets               // secret.NAME
 	Credentials         bool                  // self.credentials: the instance is given secrets as files
 	// PortTexts, unless nil, are the values of self.port.NAME instead of Ports: the numbers are known only when the
@@ -129,7 +130,7 @@ func checkAndRun(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *R
 
 // names returns everything that an expression may refer to.
 func (s Scope) names() names {
-	n := names{service: s.Service, files: s.Files, secrets: s.Secrets, credentials: s.Credentials, ports: state.SortedKeys(s.Ports), ids: state.SortedKeys(s.IDs), deps: map[string]depNames{}, attrs: state.SortedKeys(s.NodeAttrs), placed: s.Node}
+	n := names{service: s.Service, state: s.State != "", files: s.Files, secrets: s.Secrets, credentials: s.Credentials, ports: state.SortedKeys(s.Ports), ids: state.SortedKeys(s.IDs), deps: map[string]depNames{}, attrs: state.SortedKeys(s.NodeAttrs), placed: s.Node}
 	for alias, instances := range s.Deps {
 		d := depNames{service: alias, empty: len(instances) == 0}
 		if !d.empty {
@@ -191,6 +192,9 @@ func (s Scope) context(references []hcl.Traversal, with late) *hcl.EvalContext {
 				texts[name] = cty.StringVal(text)
 			}
 			self["port"] = cty.ObjectVal(texts)
+		}
+		if s.State != "" {
+			self[types.ProcessState] = cty.StringVal(s.State)
 		}
 		if s.Files {
 			self["files"] = cty.StringVal(state.FilesPlaceholder)
@@ -425,6 +429,7 @@ func objectItems(object *hclsyntax.ObjectConsExpr, ctx *hcl.EvalContext, rep *Re
 // a Scope.
 type names struct {
 	service string
+	state   bool // it has a program, and so a state directory
 	files   bool // it is given files
 	secrets Secrets
 	seen    string // the attribute being checked, if other users of the node can see its value
@@ -494,6 +499,9 @@ func (n names) checkSelf(path []step, rep *Reporter) {
 	} else if len(path) > 1 && path[1].name == "files" {
 		rep.fail(path[1].at, `Add files = { "web.conf" = template("web.conf") } to its run block.`, "service %q is given no files", n.service)
 		return
+	}
+	if n.state {
+		extra = append(extra, types.ProcessState)
 	}
 	if n.credentials {
 		extra = append(extra, "credentials")

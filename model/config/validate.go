@@ -41,7 +41,7 @@ func (p *parser) validate() {
 	for _, s := range p.model.Services {
 		p.checkExprs(p.services[s.Name])
 		p.checkLocalUses(p.services[s.Name])
-		s.readsAll = s.aliasesWithAll()
+		s.readsAll, s.reads = s.aliasesWithAll(), s.readings()
 	}
 }
 
@@ -303,7 +303,7 @@ func dryRun(rep *Reporter, e boundExpr, ctx *hcl.EvalContext) {
 
 // namesFor returns the names that the expressions of a service may refer to.
 func namesFor(services map[string]*serviceDecl, d *serviceDecl) names {
-	n := names{service: d.Name, files: d.Run != nil && d.Run.Files != nil, credentials: d.Run != nil && len(d.Run.Secrets) > 0, ports: d.portNames(), ids: d.IDs, deps: map[string]depNames{}, others: map[string]bool{}}
+	n := names{service: d.Name, state: types.Runs(d.Type), files: d.Run != nil && d.Run.Files != nil, credentials: d.Run != nil && len(d.Run.Secrets) > 0, ports: d.portNames(), ids: d.IDs, deps: map[string]depNames{}, others: map[string]bool{}}
 	for _, l := range d.links {
 		target, ok := services[l.target.text]
 		switch {
@@ -347,6 +347,9 @@ func (n names) unknownContext(instances int) *hcl.EvalContext {
 		deps[alias] = cty.ObjectVal(one)
 	}
 	self := unknownInstance(n.ports, n.ids)
+	if n.state {
+		self[types.ProcessState] = cty.UnknownVal(cty.String)
+	}
 	if n.files {
 		self["files"] = cty.UnknownVal(cty.String)
 	}

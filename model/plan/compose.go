@@ -3,7 +3,6 @@ package plan
 import (
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -442,23 +441,24 @@ func (c *composer) scope(s *config.Service, node string) config.Scope {
 	n := c.in.State.Nodes.At(node)
 	ports, _ := c.portNumbers(s, node)
 	sc := config.Scope{Host: c.ownHost(s.Name, node), Announced: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
-		Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
+		State: c.ownState(s, node), Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
 	for _, links := range []map[string]string{s.ConnectsTo, s.DependsOn} {
 		for alias, target := range links {
-			sc.Deps[alias] = c.depScopes(s.Name, target, node)
+			sc.Deps[alias] = c.depScopes(s, alias, target, node)
 		}
 	}
 	return sc
 }
 
-func (c *composer) depScopes(user, target, from string) []config.DepScope {
-	t := c.named[target]
+func (c *composer) depScopes(s *config.Service, alias, target, from string) []config.DepScope {
+	user, t := s.Name, c.named[target]
 	var out []config.DepScope
 	nodes := c.preferredNodes(target, from)
 	for _, id := range nodes {
 		n := c.in.State.Nodes.At(id)
 		ports, _ := c.portNumbers(t, id)
 		out = append(out, config.DepScope{Host: c.depHost(serviceOn{user, from}, serviceOn{target, id}), Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
+		c.addConnection(s, alias, out[len(out)-1], id)
 	}
 	if len(nodes) > 1 {
 		out[slices.Index(nodes, c.chosenNode(serviceOn{user, from}, target, nodes))].Chosen = true
@@ -472,10 +472,6 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 	if len(typ.Outputs) == 0 {
 		return nil
 	}
-	stateDir := c.in.State.Nodes.At(id).Attributes[state.DataAttribute]
-	if stateDir != "" {
-		stateDir = path.Join(stateDir, types.StatePath(c.in.System, t.Name))
-	}
 	settings := c.settings(t, id)
 	if needsPassword(t.Type, settings) {
 		settings = maps.Clone(settings)
@@ -487,7 +483,7 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 			settings[typ.Password.String()] = c.in.State.Credential(c.in.System, t.Name)
 		}
 	}
-	all := typ.Values(t.Name, stateDir, settings)
+	all := typ.Values(t.Name, c.stateDir(t.Name, id), settings)
 	if c.firstEdition() {
 		delete(all, "password") // like logins, this output came later
 	} else if c.in.State.Version >= 3 && typ.HasLogin() {

@@ -106,12 +106,14 @@ var table = map[string]Type{
 	PostgreSQL: {Stateful: true, Migrates: true, Live: true,
 		Settings: []Setting{Adopt, PostgreSQLDatabase, PostgreSQLPassword, PostgreSQLPort, PostgreSQLPrograms, PostgreSQLRuntimeDir, PostgreSQLUsername},
 		Outputs: []Output{{Name: "database", Setting: PostgreSQLDatabase}, {Name: "port", Setting: PostgreSQLPort},
-			{Name: "socket", Local: true, Setting: PostgreSQLRuntimeDir}, {Name: "user", Setting: PostgreSQLUsername}, {Name: LoginURL, login: true}},
+			{Name: "socket", Local: true, Setting: PostgreSQLRuntimeDir}, {Name: "user", Setting: PostgreSQLUsername}, {Name: LoginURL, login: true},
+			{Name: LoginPassword, Optional: true}},
 		login: server{"postgres", PostgreSQLDatabase, PostgreSQLPort}},
 	MySQL: {Stateful: true, Migrates: true, Live: true,
 		Settings: []Setting{Adopt, MySQLDatabase, MySQLPassword, MySQLPort, MySQLPrograms, MySQLSocket, MySQLUsername},
-		Outputs:  []Output{{Name: "database", Setting: MySQLDatabase}, {Name: "socket", Local: true, Setting: MySQLSocket}, {Name: LoginURL, login: true}},
-		login:    server{"mysql", MySQLDatabase, MySQLPort}},
+		Outputs: []Output{{Name: "database", Setting: MySQLDatabase}, {Name: "socket", Local: true, Setting: MySQLSocket}, {Name: LoginURL, login: true},
+			{Name: LoginUser, Optional: true}, {Name: LoginPassword, Optional: true}, {Name: LoginPort, Optional: true}},
+		login: server{"mysql", MySQLDatabase, MySQLPort}},
 	Git: {Stateful: true, StateDir: true, Live: true, Owner: true,
 		Settings: []Setting{GitDefaultBranch, GitPrograms},
 		Outputs:  []Output{{Name: "path", Local: true, Below: "live"}}},
@@ -122,7 +124,9 @@ var table = map[string]Type{
 	SystemdUnit: {Any: true, Ports: -1},
 	Package:     {Settings: []Setting{PackageTargetDir}},
 	Redis: {Stateful: true, StateDir: true, Live: true, Owner: true, Ports: 1, Password: RedisPassword,
-		Settings: []Setting{RedisPassword, RedisPrograms}, Outputs: []Output{{Name: "password", Setting: RedisPassword}}},
+		Settings: []Setting{RedisPassword, RedisPrograms},
+		Outputs: []Output{{Name: LoginPassword, Setting: RedisPassword},
+			{Name: LoginURL, Optional: true}, {Name: LoginUser, Optional: true}, {Name: LoginDatabase, Optional: true}}},
 	Dysnomia: {Any: true, Live: true, Settings: []Setting{DysnomiaModule, DysnomiaDeadline}},
 }
 
@@ -155,6 +159,8 @@ type Output struct {
 	Below   string  // the path, in the service's state directory
 	scheme  string  // of the URL that is made of the path
 	login   bool    // the cluster makes a login for each service that uses it: see LoginURL
+	// Optional says that it exists only for a service that names it. The composer computes it.
+	Optional bool
 }
 
 // LoginURL is the name of the output with a database's connection URL. Each service that uses it gets its own login,
@@ -236,7 +242,7 @@ func (t Type) Values(service, stateDir string, settings map[string]string) map[s
 func (o Output) value(service, stateDir string, settings map[string]string) string {
 	set := settings[o.Setting.name]
 	switch {
-	case o.login:
+	case o.login, o.Optional:
 		return "" // it depends on more
 	case set != "" && o.Below != "":
 		return path.Clean(set)
