@@ -12,10 +12,6 @@ variable "port" {
   default     = 8080
 }
 
-locals {
-  queue = "redis://:${dep.queue.password}@${dep.queue.address.main}"
-}
-
 # The address for visitors.
 service "front" {
   type       = "process"
@@ -39,7 +35,7 @@ service "web" {
   port "http" {}
   run {
     command = ["gunicorn", "--bind", hostport(self.host, self.port.http), "shop:app"]
-    env     = { DATABASE = dep.db.url, QUEUE = local.queue, SHOP_NAME = var.name }
+    env     = { DATABASE = dep.db.url, QUEUE = dep.queue.url, SHOP_NAME = var.name }
   }
   health {
     http = "/healthz"
@@ -52,7 +48,7 @@ service "worker" {
   depends_on = ["db", "queue"]
   run {
     command = ["python3", "worker.py"]
-    env     = { DATABASE = dep.db.url, QUEUE = local.queue }
+    env     = { DATABASE = dep.db.url, QUEUE = dep.queue.url }
   }
 }
 
@@ -91,6 +87,7 @@ service "postgres" {
   }
   run {
     user        = "postgres"
+    dir         = self.state
     stop_signal = "SIGINT"
     env         = { PATH = "/usr/lib/postgresql/15/bin:/usr/bin:/bin" }
     command     = ["sh", "-ec", file("postgres.sh"), self.host, self.port.main]
