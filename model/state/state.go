@@ -369,6 +369,10 @@ type Schema struct {
 	First string `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	// Reads are the IDs of earlier schemas whose programs work with this one.
 	Reads []string `cbor:"4,keyasint,omitempty" json:",omitempty"`
+	// Layout is the migration.Layout by which the package is read. Since Version 7.
+	Layout int `cbor:"6,keyasint,omitempty" json:",omitempty"`
+	// Skipped names the migrations that a plan has left out for this database. Since Version 7.
+	Skipped []string `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 
 // HealthSpec is a resolved Health.
