@@ -15,7 +15,7 @@ import (
 // failingDump is a pg_dump that does what is in a file beside it, each of which a pipe hides from its reader.
 const failingDump = `#!/bin/sh
 real=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)/pg_dump
-test "$1" = --help && exec $real --help
+test $# = 1 && exec $real "$1" # --help, --version
 case "$(cat /tmp/tools/mode)" in
 fails)       echo connection refused >&2; exit 1 ;;
 "fails late") $real "$@"; exit 1 ;;

@@ -47,40 +47,44 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	if name == "" || final && c.has("") {
 		return activate.Payload{}, fmt.Errorf("dump database %q: it is absent, or not stopped", c.name)
 	}
-	var facts map[string]string
+	var p activate.Payload
 	err = c.admit(ctx, name, func() (err error) {
-		facts, err = dump(ctx, c.server, name, dir)
+		p, err = dump(ctx, c.server, name, dir)
 		return err
 	})
 	if err == nil && name != c.name {
-		_, err = c.ask(ctx, setMark(name, markHolds, dbserver.Digest(facts)))
+		_, err = c.ask(ctx, setMark(name, markHolds, dbserver.Digest(p.Facts)))
 	}
 	if err != nil {
 		return activate.Payload{}, fmt.Errorf("dump database %q: %w", name, err)
 	}
 	_ = c.tidy(ctx, time.Now().Add(-keepOld)) // the next one tries again
-	return activate.Payload{Dir: dir, Facts: facts}, nil
+	return p, nil
 }
 
-func dump(ctx context.Context, s server, name, dir string) (map[string]string, error) {
-	restrict, err := s.restricts(ctx)
+func dump(ctx context.Context, s server, name, dir string) (activate.Payload, error) {
+	d, err := s.dumper(ctx)
 	if err != nil {
-		return nil, err
+		return activate.Payload{}, err
+	}
+	restrict, err := d.restricts(ctx)
+	if err != nil {
+		return activate.Payload{}, err
 	}
 	t, err := begin(ctx, s, name)
 	if err != nil {
-		return nil, err
+		return activate.Payload{}, err
 	}
-	var inventory []string
+	objects := newInventory()
 	working, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var work sync.WaitGroup
 	section := map[string]string{beforeFile: "pre-data", rowsFile: "data", afterFile: "post-data"}
 	var rows int64
-	dumps := func(inventory *[]string, files ...string) {
+	dumps := func(objects *inventory, files ...string) {
 		work.Go(func() {
 			for _, file := range files {
-				n, err := s.pgDump(working, name, filepath.Join(dir, file), t.snapshot, restrict, inventory, section[file])
+				n, err := d.pgDump(working, name, filepath.Join(dir, file), t.snapshot, restrict, objects, section[file])
 				if err != nil {
 					fail(err)
 					return
@@ -92,55 +96,51 @@ func dump(ctx context.Context, s server, name, dir string) (map[string]string, e
 		})
 	}
 	dumps(nil, rowsFile)
-	dumps(&inventory, beforeFile, afterFile)
+	dumps(objects, beforeFile, afterFile)
 	p, facts, err := t.look()
 	work.Wait()
 	if err := errors.Join(err, context.Cause(working)); err != nil {
-		return nil, errors.Join(err, t.end())
+		return activate.Payload{}, errors.Join(err, t.end())
 	}
 	if err := t.finish(facts); err != nil {
-		return nil, err
+		return activate.Payload{}, err
 	}
 	// There may be more: rows that belong to an extension.
 	if want, _ := strconv.ParseInt(facts["rows"], 10, 64); rows < want {
-		return nil, fmt.Errorf("the dump has %d rows, the database %d", rows, want)
+		return activate.Payload{}, fmt.Errorf("the dump has %d rows, the database %d", rows, want)
 	}
-	facts[dbserver.FactSchema] = digestOf(inventory)
-	if facts[dbserver.FactVersion], err = s.version(ctx, p); err != nil {
-		return nil, err
-	}
-	return facts, p.write(filepath.Join(dir, propertiesFile))
+	objects.setFacts(facts, d.versions())
+	return activate.Payload{Dir: dir, Facts: facts, Server: "postgresql " + d.release, Schema: objects.schema()},
+		errors.Join(d.checkSyntax(filepath.Join(dir, beforeFile)), d.checkSyntax(filepath.Join(dir, afterFile)), suitHeaders(dir, d.major), p.write(filepath.Join(dir, propertiesFile)))
 }
 
 // fingerprint returns what Dump gives as facts, of a database that nobody writes to.
 func fingerprint(ctx context.Context, s server, name string) (map[string]string, error) {
+	d, err := s.dumper(ctx)
+	if err != nil {
+		return nil, err
+	}
 	t, err := begin(ctx, s, name)
 	if err != nil {
 		return nil, err
 	}
-	var inventory []string
+	objects := newInventory()
 	said := make(chan error, 1)
 	go func() {
-		c := s.pgDumpCommand(name, t.snapshot, "pre-data", "post-data")
+		c := d.pgDumpCommand(name, t.snapshot, "pre-data", "post-data")
 		r, w := io.Pipe()
 		c.Stdout = w
 		go func() { w.CloseWithError(runner.Run(ctx, c)) }()
-		_, err := copyDump(io.Discard, r, &inventory)
+		_, err := copyDump(io.Discard, r, objects)
 		said <- err
 		r.Close()
 	}()
-	p, facts, err := t.look()
+	_, facts, err := t.look()
 	if err := errors.Join(err, <-said, t.end()); err != nil {
 		return nil, err
 	}
-	facts[dbserver.FactSchema] = digestOf(inventory)
-	facts[dbserver.FactVersion], err = s.version(ctx, p)
-	return facts, err
-}
-
-func digestOf(inventory []string) string {
-	slices.Sort(inventory)
-	return dbserver.Digest(map[string]string{"": strings.Join(inventory, "\n")})
+	objects.setFacts(facts, d.versions())
+	return facts, nil
 }
 
 func (s server) pgDumpCommand(name, snapshot string, sections ...string) runner.Command {
@@ -154,13 +154,13 @@ func (s server) pgDumpCommand(name, snapshot string, sections ...string) runner.
 }
 
 // pgDump dumps a section to path, and adds the section's objects to inventory.
-func (s server) pgDump(ctx context.Context, name, path, snapshot string, restrict bool, inventory *[]string, section string) (rows int64, err error) {
+func (s server) pgDump(ctx context.Context, name, path, snapshot string, restrict bool, objects *inventory, section string) (rows int64, err error) {
 	c := s.pgDumpCommand(name, snapshot, section)
 	if restrict {
 		c.Args = append(c.Args, "--restrict-key="+key)
 	}
 	err = runner.Into(ctx, c, path, func(w io.Writer, r io.Reader) (err error) {
-		rows, err = copyDump(w, r, inventory)
+		rows, err = copyDump(w, r, objects)
 		return err
 	})
 	if err != nil {
@@ -171,7 +171,7 @@ func (s server) pgDump(ctx context.Context, name, path, snapshot string, restric
 
 // copyDump copies a dump without the programs' versions in its header, so that equal states give equal dumps. If inventory is not
 // nil, it gets a line for each object and for each grant. Otherwise the dump is the data section, and copyDump counts its rows.
-func copyDump(w io.Writer, r io.Reader, inventory *[]string) (rows int64, err error) {
+func copyDump(w io.Writer, r io.Reader, objects *inventory) (rows int64, err error) {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	copying := false
 	for header, start := true, true; ; {
@@ -185,11 +185,9 @@ func copyDump(w io.Writer, r io.Reader, inventory *[]string) (rows int64, err er
 		header = header && (len(line) == 1 || line[0] == '-' || line[0] == '\\')
 		drops := header && (bytes.HasPrefix(line, []byte(`\restrict `)) || bytes.HasPrefix(line, []byte("-- Dumped ")))
 		switch {
+		case objects != nil:
+			objects.add(line, start)
 		case !start: // the rest of a long line
-		case inventory != nil:
-			if bytes.HasPrefix(line, []byte("-- Name: ")) || bytes.HasPrefix(line, []byte("GRANT ")) || bytes.HasPrefix(line, []byte("REVOKE ")) {
-				*inventory = append(*inventory, string(line))
-			}
 		case copying && string(line) == "\\.\n":
 			copying = false
 		case copying:

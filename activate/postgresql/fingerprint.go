@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
@@ -170,11 +169,4 @@ func (t *transaction) look() (*description, map[string]string, error) {
 		}
 	}
 	return nil, nil, errors.Join(t.lines.Err(), errors.New("look at the database: psql ended"))
-}
-
-// version returns the major versions of the server and of pg_dump.
-func (s server) version(ctx context.Context, p *description) (string, error) {
-	out, err := runner.Output(ctx, s.command("postgres", "pg_dump", "--version"))
-	major, _, _ := strings.Cut(strings.TrimPrefix(out, "pg_dump (PostgreSQL) "), ".")
-	return p.Server + "/" + strings.TrimSpace(major), err
 }

@@ -40,6 +40,9 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 		return c.replace(ctx, end)
 	}
 	d, err := describe(p)
+	if err == nil {
+		err = suitHeaders(p.Dir, firstNumber(d.Server))
+	}
 	if err != nil {
 		return err
 	}

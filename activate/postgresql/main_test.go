@@ -1,6 +1,7 @@
 package postgresql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // cluster is a PostgreSQL server of the test's own, on a socket in a directory of its own.
@@ -32,6 +34,7 @@ const password = "it's a \"secret\" \\"
 func start(t *testing.T) *cluster {
 	t.Helper()
 	bin := filepath.Dir(statetest.Need(t, "initdb", "/usr/lib/postgresql/*/bin"))
+	bin = cmp.Or(testkit.Programs(), bin)
 	// A short name: that of a socket has at most 107 bytes.
 	dir, err := os.MkdirTemp("", "pg")
 	if err != nil {
@@ -104,7 +107,7 @@ func (c *cluster) programs(t *testing.T) string {
 }
 
 func (c *cluster) settings() map[string]string {
-	return map[string]string{"postgresqlRuntimeDir": c.dir, "postgresqlPassword": password}
+	return map[string]string{"postgresqlRuntimeDir": c.dir, "postgresqlPassword": password, "postgresqlPrograms": testkit.Programs()}
 }
 
 // sql is a client, as a dependent is one.

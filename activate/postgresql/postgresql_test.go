@@ -200,7 +200,7 @@ func badTools(t *testing.T, c *cluster) {
 		if err := os.Chmod(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		statetest.Program(t, dir, "pg_dump", `test "$1" = --help && exec `+real+` --help; `+script)
+		statetest.Program(t, dir, "pg_dump", `test $# = 1 && exec `+real+` "$1"; `+script)
 		bad := in
 		bad.Settings = map[string]string{"postgresqlRuntimeDir": c.dir, "postgresqlPassword": password, "postgresqlPrograms": dir}
 		if p, err := m.Dump(t.Context(), bad, t.TempDir(), false); err == nil {
@@ -521,7 +521,7 @@ func crash(t *testing.T, c *cluster) {
 	}
 	// pg_dump says what it has to say once the server is gone.
 	dir := c.programs(t)
-	statetest.Program(t, dir, "pg_dump", `test "$1" = --help && exec `+filepath.Join(c.bin, "pg_dump")+` --help
+	statetest.Program(t, dir, "pg_dump", `test $# = 1 && exec `+filepath.Join(c.bin, "pg_dump")+` "$1"
 		all=$(`+filepath.Join(c.bin, "pg_dump")+` "$@"); `+filepath.Join(c.bin, "psql")+` -c 'CREATE TABLE dumped ()'; while `+filepath.Join(c.bin, "pg_isready")+` -q; do sleep 0.02; done; echo "$all"`)
 	in.Settings["postgresqlPrograms"] = dir
 	ended := make(chan error)

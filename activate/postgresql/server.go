@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -31,18 +29,6 @@ func serverOf(settings map[string]string) server {
 		socket:   types.PostgreSQLRuntimeDir.In(settings),
 		dirs:     append([]string{types.PostgreSQLPrograms.In(settings)}, installed()...),
 	}
-}
-
-// installed returns the directories where Debian has the programs, of the newest version first. pg_dump must not be older
-// than the server.
-func installed() []string {
-	dirs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
-	version := func(dir string) int {
-		v, _ := strconv.Atoi(filepath.Base(filepath.Dir(dir)))
-		return v
-	}
-	slices.SortFunc(dirs, func(a, b string) int { return version(b) - version(a) })
-	return dirs
 }
 
 // command runs a program of PostgreSQL's on database. Values that are secret or could be misread are in the

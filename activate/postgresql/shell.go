@@ -1,11 +1,17 @@
 package postgresql
 
 import (
+	"context"
+
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
 // Shell returns the command for psql on the database. Its environment works for other PostgreSQL programs, too.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
-	return serverOf(in.Settings).command(databaseOf(in), "psql"), nil
+	s := serverOf(in.Settings)
+	if d, err := s.dumper(context.Background()); err == nil { // else the program will say what is wrong
+		s = d.server
+	}
+	return s.command(databaseOf(in), "psql"), nil
 }

@@ -1,0 +1,68 @@
+package postgresql
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"hash"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+)
+
+// maxInventory is how many bytes of lines an inventory keeps. Each large object has a line, so their number grows with the data.
+const maxInventory = 4 << 20
+
+// inventory digests the definitions in a dump.
+type inventory struct {
+	lines []string // one for each object and grant; nil beyond maxInventory
+	size  int      // of all such lines
+	sum   uint64   // of their hashes
+
+	definitions hash.Hash
+	skipping    bool // in the entry of a large object
+}
+
+func newInventory() *inventory { return &inventory{definitions: sha256.New()} }
+
+var largeObjectHeading = regexp.MustCompile(`^-- Name: (LARGE OBJECTS? )?[0-9.]+; Type: (BLOB|BLOB METADATA|ACL|COMMENT|SECURITY LABEL); Schema: -;`)
+
+// add takes a line of the dump, or with start false the rest of a long one.
+func (v *inventory) add(line []byte, start bool) {
+	begins := func(prefix string) bool { return start && bytes.HasPrefix(line, []byte(prefix)) }
+	if begins("-- Name: ") {
+		v.skipping = largeObjectHeading.Match(line)
+	}
+	if !v.skipping && !slices.ContainsFunc([]string{"\n", "--", `\`, "SET ", "SELECT pg_catalog.set_config("}, begins) {
+		v.definitions.Write(line)
+	}
+	if begins("-- Name: ") || begins("GRANT ") || begins("REVOKE ") {
+		v.list(line)
+	}
+}
+
+func (v *inventory) list(line []byte) {
+	h := sha256.Sum256(line)
+	v.sum += binary.BigEndian.Uint64(h[:])
+	if v.size += len(line); v.size > maxInventory {
+		v.lines = nil
+	} else {
+		v.lines = append(v.lines, string(line))
+	}
+}
+
+// setFacts sets the facts `schema` and `version`. A sum gets a version of its own, so that nobody compares it with a digest.
+func (v *inventory) setFacts(facts map[string]string, versions string) {
+	if v.size > maxInventory {
+		facts[dbserver.FactSchema], facts[dbserver.FactVersion] = fmt.Sprintf("%016x", v.sum), versions+"/sum"
+		return
+	}
+	slices.Sort(v.lines)
+	facts[dbserver.FactSchema], facts[dbserver.FactVersion] = dbserver.Digest(map[string]string{"": strings.Join(v.lines, "\n")}), versions
+}
+
+// schema returns the value of Payload.Schema. Unlike the fact it covers the whole text, which a load may spell differently.
+func (v *inventory) schema() string { return fmt.Sprintf("%.16x", v.definitions.Sum(nil)) }
