@@ -95,11 +95,13 @@ CREATE TYPE pair AS (a int, b text); CREATE EXTENSION pg_trgm SCHEMA public;`
 
 // atRandom restores databases made at random.
 func atRandom(t *testing.T, c *cluster) {
-	var in activate.Instance
-	statetest.AtRandom(t, statetest.Random{Make: statement, Names: names, Quote: identifier, Said: func() string { return c.said(t, in) },
+	statetest.AtRandom(t, c.random(t, c.instance(t, "random")))
+}
+
+func (c *cluster) random(t *testing.T, in activate.Instance) statetest.Random {
+	return statetest.Random{Make: statement, Names: names, Quote: identifier, Said: func() string { return c.said(t, in) },
 		Begin: func() (activate.Stateful, activate.Instance) {
 			m := New(t.TempDir())
-			in = c.instance(t, "random")
 			in.Package, in.Logins = t.TempDir(), map[string][]byte{"web": []byte("secret")}
 			if err := m.Start(t.Context(), in); err != nil {
 				t.Fatal(err)
@@ -121,7 +123,7 @@ func atRandom(t *testing.T, c *cluster) {
 				script = role + script
 			}
 			_, _ = c.sql(t.Context(), in, script)
-		}})
+		}}
 }
 
 // newEachTime is what pg_dump writes anew each time.

@@ -45,11 +45,8 @@ func Seeds(t *testing.T, try func(seed uint64)) {
 
 func (r Random) one(t *testing.T, seed uint64) {
 	m, in := r.Begin()
-	mk, statements := &Maker{Rand: rand.New(rand.NewPCG(seed, 1)), of: r}, make([]string, 2*60)
-	for i := range statements {
-		statements[i] = r.Make(mk)
-	}
-	r.Run(statements[:60])
+	mk := r.maker(seed)
+	r.Run(mk.statements())
 	before := r.Said()
 	t.Logf("seed %d: %d tables, %d bytes", seed, strings.Count(before, "CREATE TABLE"), len(before))
 	fail := func(what string, err error) {
@@ -60,23 +57,32 @@ func (r Random) one(t *testing.T, seed uint64) {
 		fail("dump", err)
 		return
 	}
-	if r.Run(statements[60:]); r.Said() == before {
+	if r.Run(mk.statements()); r.Said() == before {
 		fail("change it after the dump", errors.New("the server's programs say the same"))
 	}
-	if err := errors.Join(m.Stop(t.Context(), in), m.Load(t.Context(), in, p), m.Verify(t.Context(), in, p), m.Start(t.Context(), in)); err != nil {
+	if err := restore(t, m, in, p); err != nil {
 		fail("restore", err)
 	} else if after := r.Said(); after != before {
-		a, b := strings.Split(before+"\n(the end)", "\n"), strings.Split(after+"\n(the end)", "\n")
-		for i := range min(len(a), len(b)) {
-			if a[i] != b[i] {
-				fail("it differs", fmt.Errorf("line %d was\n%.300s\nand is\n%.300s", i+1, a[i], b[i]))
-				break
-			}
-		}
+		fail("it differs", difference(before, after))
 	}
 	if err := errors.Join(m.Stop(t.Context(), in), m.Delete(t.Context(), in)); err != nil {
 		fail("delete", err)
 	}
+}
+
+func restore(t *testing.T, m activate.Stateful, in activate.Instance, p activate.Payload) error {
+	return errors.Join(m.Stop(t.Context(), in), m.Load(t.Context(), in, p), m.Verify(t.Context(), in, p), m.Start(t.Context(), in))
+}
+
+// difference names the first line in which two texts differ.
+func difference(before, after string) error {
+	a, b := strings.Split(before+"\n(the end)", "\n"), strings.Split(after+"\n(the end)", "\n")
+	for i := range min(len(a), len(b)) {
+		if a[i] != b[i] {
+			return fmt.Errorf("line %d was\n%.300s\nand is\n%.300s", i+1, a[i], b[i])
+		}
+	}
+	return nil
 }
 
 // Maker makes statements at random.
@@ -85,6 +91,17 @@ type Maker struct {
 	of     Random
 	tables []string
 	n      int
+}
+
+func (r Random) maker(seed uint64) *Maker { return &Maker{Rand: rand.New(rand.NewPCG(seed, 1)), of: r} }
+
+// statements returns enough statements for a small database.
+func (m *Maker) statements() []string {
+	all := make([]string, 60)
+	for i := range all {
+		all[i] = m.of.Make(m)
+	}
+	return all
 }
 
 // Pick returns one of several.
