@@ -147,11 +147,10 @@ func newCheckCommand(c *console) *cobra.Command {
 		Short: "Check stored packages and snapshots, and repair damaged ones",
 		Long: "Every node reads all packages and snapshots in its store and compares them with their checksums. Damaged ones are\n" +
 			"set aside and fetched again from other nodes.\n\n" +
-			"With --restore the newest snapshot of each service is also restored into a temporary directory, if its data are files.\n" +
-			"Snapshots of PostgreSQL, MariaDB, Dysnomia modules and undeployed services are only read: for those, exit code 0\n" +
-			"does not show that they can be restored.\n\n" +
+			"With --restore the newest snapshot of each service is also verified: restored into a scratch instance, and compared with\n" +
+			"the fingerprint of its source. Snapshots of Dysnomia modules and of undeployed services are only named as not verified.\n\n" +
 			"The exit code is 1 if anything was damaged, even if it was repaired: replace a disk that damages files. It is also 1\n" +
-			"if a node could not be asked, or a test restore failed.",
+			"if a node could not be asked, or a test restore failed or lacked space or programs.",
 		Example:           "  isonomia check\n  isonomia check --restore\n  isonomia check --json | jq '.[].problems'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -177,6 +176,10 @@ func newCheckCommand(c *console) *cobra.Command {
 					return err
 				}
 			}
+			tally := tallyRestores(nodes)
+			if req.Restore && !c.json {
+				c.sayf("%s", tally)
+			}
 			if bad > 0 {
 				hint := "What was damaged is repaired, or is not needed any more. Check the disk that damaged it."
 				if lost > 0 {
@@ -191,10 +194,13 @@ func newCheckCommand(c *console) *cobra.Command {
 			if len(unread) > 0 {
 				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but some nodes were not checked: " + strings.Join(unread, ", "), Hint: "See isonomia members, and check again when they are up."}
 			}
+			if tally.untried > 0 {
+				return &api.Error{Code: api.CodeFailed, Message: "no problem found, but " + count(tally.untried, "snapshot") + " could not be tried", Hint: "Give the node what it lacks, and check again."}
+			}
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also test-restore the newest snapshot of each service whose data are files (not PostgreSQL or MariaDB)")
+	cmd.Flags().BoolVar(&req.Restore, "restore", false, "also restore the newest snapshot of each service into a scratch instance")
 	return cmd
 }
 
@@ -205,6 +211,11 @@ func checkText(n api.NodeCheck) string {
 	}
 	for _, r := range n.Restored {
 		lines = append(lines, "  "+oneLine(r))
+	}
+	for _, r := range n.TestRestores {
+		if r.Verdict == api.VerdictUntried {
+			lines = append(lines, "  "+oneLine(r.String()))
+		}
 	}
 	for _, p := range n.Problems {
 		lines = append(lines, "  "+oneLine(p))

@@ -20,7 +20,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 		Use:   "snapshots [SERVICE]",
 		Short: "List the snapshots of services' data",
 		Long: "List the snapshots of one service, or of all, newest first: how old each is, its size, how much it added to the store,\n" +
-			"which nodes have a copy, and why it was taken.",
+			"which nodes have a copy, whether and how fast it was restored into a scratch instance, and why it was taken.",
 		Example:           "  isonomia snapshots\n  isonomia snapshots staff --json | jq '.[0].holders'",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -57,7 +57,7 @@ func newestSnapshots(list []api.Snapshot) []api.Snapshot {
 
 func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) string {
 	var t table
-	t.head(p, "SERVICE", "GEN", "AGO", "SIZE", "STORED", "FILES", "HOLDERS", "ID", "WHY")
+	t.head(p, "SERVICE", "GEN", "AGO", "SIZE", "STORED", "FILES", "HOLDERS", "ID", "VERIFIED", "WHY")
 	last, several := map[string]string{}, map[string]bool{} // containers, by service: each counts its generations
 	for _, s := range list {
 		several[s.Service] = several[s.Service] || last[s.Service] != "" && last[s.Service] != s.Container
@@ -68,9 +68,9 @@ func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) s
 			s.Service += "/" + s.Container
 		}
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
-			plain(strconv.FormatInt(s.Files, 10)), plain(strings.Join(s.Holders, ",")), cell{s.ID[:min(len(s.ID), 12)], p.dim}, plain(strayMark(s)+s.Why))
+			plain(strconv.FormatInt(s.Files, 10)), plain(strings.Join(s.Holders, ",")), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+s.Why))
 	}
-	return t.render(width)
+	return t.render(width) + verificationNotes(list)
 }
 
 func strayMark(s api.Snapshot) string {
@@ -87,7 +87,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 		Short: "Take a snapshot of services' data",
 		Long: "Take a snapshot of the data of the given services, or of all services with managed state.\n\n" +
 			"Databases are copied while they run. A directory that a process writes to is copied in two steps: first while the\n" +
-			"service runs, and then, while it is stopped for a moment, what has changed meanwhile.",
+			"service runs, and then, while it is stopped or frozen for a moment, what has changed meanwhile.",
 		Example:           "  isonomia snapshot staff\n  isonomia snapshot --why 'before the migration' staff rooms --json",
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {

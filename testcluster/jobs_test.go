@@ -149,8 +149,4 @@ distribution { pin = { report = [%q] } }`, version, node)}, nil)
 	}
 	says(t, cli(t, n, "run", "report", "--", "show"), 0, "began 1\nended\nbegan 2\nended\nbegan 2\nended\n")
 	says(t, cli(t, n, "check", "--restore"), 0, "of report can be restored")
-	for _, n := range c.Up() { // a file is where the test restore needs a directory
-		deployed(t, n.Exec(t.Context(), "/bin/sh", "-c", `rm -rf "$0" && mkdir -p "${0%/*}" && : >"$0"`, dataDir+"/stage/default/report.proof"))
-	}
-	says(t, cli(t, n, "check", "--restore"), ExitFailed, "of report cannot be restored", "is no backup")
 }

@@ -73,6 +73,9 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 	if err != nil {
 		return err
 	}
+	if err := types.CheckLoad(p.Server, "postgresql "+like.major); err != nil {
+		return err
+	}
 	scratch, err := dbserver.NewScratch(dir, runner.LookupUser(live.user))
 	if err != nil {
 		return err

@@ -33,6 +33,12 @@ const (
 	InstanceUnhealthy  Code = "instance_unhealthy"
 	InstanceFailed     Code = "instance_failed"
 	PortUnanswered     Code = "port_unanswered"
+
+	SnapshotFailing      Code = "snapshot_failing"
+	SnapshotOverdue      Code = "snapshot_overdue"
+	SnapshotBad          Code = "snapshot_bad"
+	SnapshotUntried      Code = "snapshot_untried"
+	SnapshotUnverifiable Code = "snapshot_unverifiable"
 )
 
 // Severity says how urgent a problem is.
@@ -52,6 +58,7 @@ var severities = map[Code]Severity{
 	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
+	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 }
 
 // Problem is one thing that is wrong.
@@ -98,6 +105,8 @@ type Instance struct {
 	Trouble   string
 	Restarts  int
 	Started   time.Time
+	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
+	SnapshotFailure string
 }
 
 // Problems returns the problems of the cluster and of the observed systems, the most urgent first.

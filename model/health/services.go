@@ -33,6 +33,7 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 			lastChange = r.At
 		}
 		e.checkInstance(r)
+		e.checkSnapshots(r)
 	}
 	for name := range services {
 		e.checkService(system, name, wanted)

@@ -548,6 +548,9 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 			c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
 		}
 	}
+	if s.State != nil && s.State.Freeze && c.in.State.Version < state.VerificationVersion {
+		c.fail(s.Range, fmt.Sprintf("service %q has freeze, which not all nodes support yet", s.Name), upgradeHint)
+	}
 	if h := s.Health; h != nil {
 		sp.Health = &state.HealthSpec{HTTP: h.HTTP, TCP: h.TCP, Command: c.strings(h.Command, sc), Port: h.Port,
 			Interval: h.Interval, Timeout: h.Timeout, RestartAfter: h.RestartAfter}

@@ -10,6 +10,7 @@ type SnapshotVerdict string
 
 // Verdicts.
 const (
+	VerdictRunning  SnapshotVerdict = "running"  // its first verification has begun, so retention must keep it
 	VerdictVerified SnapshotVerdict = "verified" // it loaded, and has the fingerprint of its source
 	VerdictBad      SnapshotVerdict = "bad"      // it did not
 	VerdictUntried  SnapshotVerdict = "untried"  // the node lacked something, so nothing is known about the snapshot
@@ -43,12 +44,12 @@ func (t *tx) recordVerification(c RecordVerification) Result {
 	switch {
 	case t.s.Version < VerificationVersion:
 		return refuse(ErrInvalid, "verifications need version %d of State", VerificationVersion)
-	case !slices.Contains([]SnapshotVerdict{VerdictVerified, VerdictBad, VerdictUntried}, v.Verdict) || v.At.IsZero() || len(v.Reason) > MaxVerificationReason:
+	case !slices.Contains([]SnapshotVerdict{VerdictRunning, VerdictVerified, VerdictBad, VerdictUntried}, v.Verdict) || v.At.IsZero() || len(v.Reason) > MaxVerificationReason:
 		return refuse(ErrInvalid, "a verification needs a verdict, a time, and a reason of at most %d bytes", MaxVerificationReason)
 	case !ok || tried.ID != c.ID:
 		return refuse(ErrStale, "the snapshot has been dropped")
-	case !t.s.Nodes.At(v.Node).Server && t.s.Custody.At(component).Node != v.Node: // a verdict steers take-overs
-		return refuse(ErrStale, "the state of %s is not on %s", tried.Service, t.s.NodeName(v.Node))
+	case !slices.ContainsFunc(t.s.ServiceInstances(tried.System, tried.Service), func(r Instance) bool { return r.Node == v.Node }): // a verdict steers take-overs
+		return refuse(ErrStale, "%s is not on %s", tried.Service, t.s.NodeName(v.Node))
 	}
 	for _, snap := range t.s.ComponentSnapshots(component) {
 		if snap.sameContent(tried) {

@@ -106,7 +106,10 @@ type Agent struct {
 	quorum    quorum
 	strangers *strangers
 	batch     *reports.Batcher
-	ahead     locks.ByName  // components of which a snapshot ahead of an upgrade is taken
+	ahead     locks.ByName // components of which a snapshot ahead of an upgrade is taken
+	paused    locks.ByName // instances that are frozen or stopped for a snapshot
+	schedule  schedule
+	scratch   chan struct{} // capacity 1: the scratch directory is in use
 	changed   chan struct{} // capacity 1: own changed
 
 	replacingKeeper atomic.Bool // ReplaceOldKeeper is at work
@@ -127,6 +130,7 @@ func New(cfg Config) *Agent {
 	a := &Agent{Catalogue: catalogue, Garbage: &Garbage{cfg: cfg, instances: all, catalogue: catalogue}, Logins: &Logins{instances: all},
 		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
+	a.schedule.running, a.schedule.failed, a.scratch = map[string]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	all.wake, a.Crowded = a.wake, all.own.crowded
@@ -140,7 +144,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse,
-		func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+		a.takeScheduled, a.verifyDue, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()
@@ -153,6 +157,7 @@ type paths string
 
 func (p paths) module(typ string) string { return filepath.Join(string(p), "modules", typ) }
 func (p paths) run(inst string) string   { return filepath.Join(string(p), "run", inst) }
+func (p paths) scratch() string          { return filepath.Join(string(p), "scratch") }
 func (p paths) stage(system, service string) string {
 	return filepath.Join(string(p), "stage", system, service)
 }
@@ -360,6 +365,7 @@ func (a *Agent) Addresses(ctx context.Context) ([]keeper.AddressStatus, error) {
 func (a *Agent) Observed() map[string]Observation {
 	s, leases := a.cfg.Replica.State(), a.leased()
 	all := a.own.observed(s)
+	a.schedule.tellFailures(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
 			ob.Trouble = a.lease.lacking()

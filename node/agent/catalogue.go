@@ -74,6 +74,18 @@ func (c Catalogue) hold(ctx context.Context, snap state.Snapshot) {
 	}
 }
 
+// recordVerification tells State of a verification. If that fails, the snapshot stays due.
+func (c Catalogue) recordVerification(ctx context.Context, snap state.Snapshot, v state.Verification) {
+	res, err := c.cfg.Replica.Propose(ctx, state.RecordVerification{Key: snap.Key(), ID: snap.ID, Verification: v})
+	if err == nil {
+		awaitIndex(ctx, c.cfg.Replica, res[0].Index)
+		err = res[0].Err()
+	}
+	if err != nil && ctx.Err() == nil {
+		c.cfg.Log.Warn("recording a verification", "service", snap.Service, "generation", snap.Generation, "err", err)
+	}
+}
+
 // holdCopies fetches the missing snapshots that this node should hold, and records them in State. It returns how many it fetched.
 func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) {
 	held := state.HoldSnapshots{Node: c.cfg.Node}

@@ -73,6 +73,9 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 		if now.Sub(asked[r.Key]) < r.Spec.Health.Interval && !r.Trial || !i.own.runs(r.Key) {
 			continue
 		}
+		if !r.Trial && r.Managed && s.Policy(r.System, r.Service).Freeze && i.own.busy(r.Key) {
+			continue // it may be frozen for a snapshot
+		}
 		asked[r.Key] = now
 		key := r.Key // a closure over r would copy each active instance to the heap
 		probes.Go(func() {

@@ -391,6 +391,8 @@ type Observation struct {
 	Trouble  string    `json:"trouble,omitempty"`
 	Restarts int       `json:"restarts,omitempty"` // since the instance became active first
 	Next     time.Time `json:"next,omitzero"`      // when it is tried again
+	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
+	SnapshotFailure string `json:"snapshot_failure,omitempty"`
 }
 
 // crashing is how long an instance that died twice in a row must run before it counts as healthy again.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -74,7 +75,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	var t Taken
 	if warm := d.Snapshot.Stored; err == nil && d.Live && r.Phase == state.Active {
 		users, without := data.Ended, a.whileStopped
-		if a.instances.othersWrite(r.InstanceSpec) || r.IsJob() { // a run cannot be begun again
+		if a.instances.othersWrite(r.InstanceSpec) || s.Policy(r.System, r.Service).Freeze || r.IsJob() { // a run cannot be begun again
 			users, without = data.Still, a.whileStill
 		}
 		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
@@ -99,6 +100,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 // finished nor undone, the agent loop retries it. The caller's cancellation is ignored, because the instance must be started again.
 func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
 	ctx = context.WithoutCancel(ctx)
+	defer a.paused.Lock(r.Key)() // a frozen program cannot stop in order
 	began := time.Now()
 	s := a.cfg.Replica.State()
 	if err := a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim)); err != nil {
@@ -124,8 +126,15 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 // stillFor bounds how long programs are paused, because their clients wait.
 const stillFor = 20 * time.Second
 
-// whileStill runs f while the local programs that use an instance's state are paused.
+// whileStill runs f while the local programs that write an instance's state are paused.
 func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
+	writers := []string{r.Key}
+	if a.instances.othersWrite(r.InstanceSpec) {
+		writers = slices.Compact(slices.Sorted(slices.Values(a.cfg.Replica.State().UsersOf(r.InstanceSpec))))
+	}
+	for _, key := range writers { // the snapshot of another state must not thaw them
+		defer a.paused.Lock(key)()
+	}
 	var held []string
 	let := context.WithoutCancel(ctx)
 	began := time.Now()
@@ -136,7 +145,7 @@ func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context
 			}
 		}
 	}()
-	for _, key := range append(a.cfg.Replica.State().UsersOf(r.InstanceSpec), r.Key) {
+	for _, key := range writers {
 		start, _ := a.own.startOf(key)
 		if start == "" {
 			continue

@@ -37,11 +37,13 @@ type NodeCheck struct {
 	Healed   int           `json:"healed"`             // packages and snapshots that were made whole from other nodes
 	Lost     []string      `json:"lost"`               // those that no node has completely, with their missing parts
 	Error    string        `json:"error,omitempty"`    // why the check could not run
-	Restored []string      `json:"restored,omitempty"` // which snapshots were restored as a proof, and which could not be tried
+	Restored []string      `json:"restored,omitempty"` // the snapshots that were verified, for people
 	Unusable int           `json:"unusable,omitempty"` // how many of Problems are snapshots whose test restore failed
 	Objects  int64         `json:"objects"`
 	Bytes    int64         `json:"bytes"`
 	Took     time.Duration `json:"took"` // nanoseconds
+
+	TestRestores []TestRestore `json:"test_restores,omitempty"`
 }
 
 func snapshotQuery(system, service string, generations map[string]uint64) string {

@@ -27,6 +27,10 @@ type Snapshot struct {
 	Why        string     `json:"why,omitempty"`
 	// Stray marks the snapshot of an old copy, taken before the copy was deleted. It never counts as the newest.
 	Stray bool `json:"stray,omitempty"`
+	// Server is the product and version that wrote it.
+	Server string `json:"server,omitempty"`
+	// Verification is the last attempt; Proven is the time of the last success.
+	Verification Verification `json:"verification,omitzero"`
 }
 
 // SnapshotRequest is the body of POST /v1/snapshots.

@@ -160,8 +160,7 @@ func (n *Server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeC
 		out.Error = err.Error()
 	}
 	if req.Restore {
-		done, failed := n.cfg.Agent.Prove(ctx)
-		out.Restored, out.Problems, out.Unusable = done, append(out.Problems, failed...), len(failed)
+		out.AddTestRestores(n.cfg.Agent.VerifyNewest(ctx))
 	}
 	out.Took = time.Since(began)
 	return out

@@ -50,7 +50,8 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 	observed := n.observeAll(ctx, s, instances)
 	ports.Wait()
 	for key, o := range observed {
-		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since}
+		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
+			SnapshotFailure: o.SnapshotFailure}
 	}
 
 	out := api.Overview{Cluster: s.Cluster.ID, Leader: s.NodeName(seen.Leader), Stale: stale, Systems: []api.Status{}, Problems: view.Problems(s, health.Problems(s, seen))}

@@ -29,29 +29,10 @@ type Loaded struct {
 func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded, error) {
 	began := time.Now()
 	defer d.stages.Lock(string(t.Stage))()
-	dir, err := t.Stage.path("state")
+	p, written, err := d.unpack(ctx, t, snap)
 	if err != nil {
 		return Loaded{}, err
 	}
-	if !hasWarmCopy(dir) { // all of it will be written
-		if err := d.RoomFor(ctx, t.Stage, snap); err != nil {
-			return Loaded{}, err
-		}
-	}
-	written, err := d.restore(ctx, snap, dir)
-	if err != nil {
-		return Loaded{}, err
-	}
-	if types.Of(t.Instance.Type).HasLogin() { // the agent itself reads the dump of a database on a server
-		if err := onlyFiles(dir); err != nil {
-			return Loaded{}, err
-		}
-	}
-	facts, err := d.readFacts(ctx, t.Stage, snap.Facts)
-	if err != nil {
-		return Loaded{}, err
-	}
-	p := activate.Payload{Dir: dir, Facts: facts, Ownership: snap.Ownership, Server: snap.Server, Schema: snap.Schema}
 	if err := t.Module.Load(ctx, t.Instance, p); err != nil {
 		return Loaded{}, err
 	}
@@ -59,6 +40,33 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 		return Loaded{Replaced: true}, err
 	}
 	return Loaded{Written: written, Took: time.Since(began)}, nil
+}
+
+// unpack writes a stored snapshot into the stage of a target.
+func (d *Store) unpack(ctx context.Context, t Target, snap state.Snapshot) (p activate.Payload, written uint64, err error) {
+	dir, err := t.Stage.path("state")
+	if err != nil {
+		return p, 0, err
+	}
+	if !hasWarmCopy(dir) { // all of it will be written
+		if err := d.RoomFor(ctx, t.Stage, snap); err != nil {
+			return p, 0, err
+		}
+	}
+	written, err = d.restore(ctx, snap, dir)
+	if err != nil {
+		return p, 0, err
+	}
+	if types.Of(t.Instance.Type).HasLogin() { // the agent itself reads the dump of a database on a server
+		if err := onlyFiles(dir); err != nil {
+			return p, 0, err
+		}
+	}
+	facts, err := d.readFacts(ctx, t.Stage, snap.Facts)
+	if err != nil {
+		return p, 0, err
+	}
+	return activate.Payload{Dir: dir, Facts: facts, Ownership: snap.Ownership, Server: snap.Server, Schema: snap.Schema}, written, nil
 }
 
 // onlyFiles refuses links, which could lead to files of this machine, and pipes, which would never end.

@@ -1,0 +1,61 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// A scheduled snapshot is overdue when it is late by its own interval, within these bounds.
+const (
+	leastLateness = 30 * time.Second
+	mostLateness  = 3 * time.Hour
+)
+
+func (e *examination) checkSnapshots(r *state.Instance) {
+	if !r.Managed || r.Obsolete {
+		return
+	}
+	for _, p := range []Problem{e.scheduleProblem(*r), e.verificationProblem(*r)} {
+		if p.Code != "" {
+			p.System, p.Service, p.Node = r.System, r.Service, e.s.NodeName(r.Node)
+			e.add(p)
+		}
+	}
+}
+
+func (e *examination) scheduleProblem(r state.Instance) Problem {
+	due, scheduled := plan.NextSnapshot(e.s, r)
+	if !scheduled {
+		return Problem{}
+	}
+	p := Problem{Since: due, Hint: "isonomia snapshot " + r.Service}
+	every := e.s.Policy(r.System, r.Service).Every
+	late := min(e.seen.Now.Sub(due), e.seen.Now.Sub(r.At)) // it may have slept or been stopped until now
+	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {
+		p.Code, p.Message = SnapshotFailing, withReason("the scheduled snapshots of "+r.Service+" fail", why)
+	} else if late > min(max(every, leastLateness), mostLateness) {
+		p.Code, p.Message = SnapshotOverdue, "the scheduled snapshot of "+r.Service+" is overdue"
+	}
+	return p
+}
+
+func (e *examination) verificationProblem(r state.Instance) Problem {
+	// A bad snapshot stays a problem until a newer one is verified.
+	snap, _ := e.s.NewestSnapshot(r.CustodyKey(), func(snap state.Snapshot) bool { return snap.Bad() || !snap.Proven.IsZero() })
+	if !snap.Bad() {
+		snap, _ = plan.LastJudged(e.s, r.CustodyKey())
+	}
+	v, name := snap.Verification, fmt.Sprintf("snapshot %d of %s", snap.Generation, r.Service)
+	switch {
+	case snap.Bad():
+		return Problem{Code: SnapshotBad, Since: v.At, Message: withReason(name+" cannot be restored", v.Reason), Hint: "isonomia snapshots " + r.Service}
+	case v.Verdict != state.VerdictUntried:
+		return Problem{}
+	case !plan.Verifiable(snap.Type):
+		return Problem{Code: SnapshotUnverifiable, Message: withReason("the snapshots of "+r.Service+" are not verified", v.Reason), Hint: "isonomia snapshots " + r.Service}
+	}
+	return Problem{Code: SnapshotUntried, Since: v.At, Message: withReason(name+" is not verified", v.Reason), Hint: "isonomia check --restore"}
+}

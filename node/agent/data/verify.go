@@ -1,0 +1,122 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+)
+
+const (
+	// A scratch server needs room for itself and its log, and for tables and indexes of about serverGrowth times their dump.
+	serverRoom   = 300 << 20
+	serverGrowth = 2
+	// A test restore leaves a twentieth of the disk to the services, and at most maxHeadroom.
+	maxHeadroom = 1 << 30
+	spaceEvery  = 250 * time.Millisecond
+)
+
+// TestRestore restores a snapshot into a scratch target, all of whose files lie in its stage. An error is the snapshot's
+// fault, unless it is activate.ErrUntried.
+func (d *Store) TestRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go watchSpace(ctx, t.Stage, cancel)
+	err := d.testRestore(ctx, s, t, snap)
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		return untried(context.Cause(ctx))
+	case disk.IsFull(err), runner.Hindered(err), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENOMEM), errors.Is(err, syscall.EROFS):
+		return untried(err)
+	}
+	return err
+}
+
+func untried(err error) error {
+	if errors.Is(err, activate.ErrUntried) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+}
+
+func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
+	server, onServer := t.Module.(activate.TestLoader)
+	if onServer && !runner.CanIsolate() {
+		return untried(errors.New("this agent may not make the namespaces that take the network from a scratch server"))
+	}
+	if snap.Encrypted {
+		if _, err := d.Key(ctx, t.Spec.CustodyKey()); err != nil {
+			return untried(err)
+		}
+	}
+	p, err := d.unpackForTest(ctx, s, t, snap, onServer)
+	switch {
+	case err != nil && slices.ContainsFunc(snap.Holders, func(id string) bool { return id != d.cfg.Node }):
+		return untried(err) // that node's copy may be whole
+	case err != nil:
+		return err
+	case onServer:
+		dir, err := t.Stage.empty("db")
+		if err != nil {
+			return untried(err)
+		}
+		return server.TestLoad(ctx, t.Instance, p, dir)
+	case types.Of(t.Instance.Type).HasLogin(): // Load would reach the real server
+		return untried(fmt.Errorf("type %s has no scratch server", t.Instance.Type))
+	}
+	if err := t.Module.Load(ctx, t.Instance, p); err != nil {
+		return err
+	}
+	return t.Module.Verify(ctx, t.Instance, p)
+}
+
+func (d *Store) unpackForTest(ctx context.Context, s *state.State, t Target, snap state.Snapshot, onServer bool) (activate.Payload, error) {
+	if err := d.Fetch(ctx, s, snap); err != nil {
+		return activate.Payload{}, err
+	}
+	need := d.Room(ctx, snap)
+	if onServer {
+		need += serverGrowth*need + serverRoom
+	}
+	if err := roomForTest(t.Stage, need); err != nil {
+		return activate.Payload{}, err
+	}
+	p, _, err := d.unpack(ctx, t, snap)
+	return p, err
+}
+
+func roomForTest(stage Stage, need int64) error {
+	space, err := disk.SpaceAt(string(stage))
+	if err == nil {
+		err = disk.RoomFor(string(stage), need+min(space.Size/20, maxHeadroom))
+	}
+	if err != nil {
+		return fmt.Errorf("no room for a scratch instance in %s: %w", stage, err)
+	}
+	return nil
+}
+
+// watchSpace ends a test restore before it fills the disk, since the room that it needs is only estimated.
+func watchSpace(ctx context.Context, stage Stage, cancel context.CancelCauseFunc) {
+	t := time.NewTicker(spaceEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		}
+		if err := roomForTest(stage, 0); disk.IsFull(err) {
+			cancel(err)
+		}
+	}
+}

@@ -1,0 +1,153 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// A snapshot with correct checksums may still be unusable. It is verified by a restore into a scratch instance. A node has
+// one at a time, with all its files in one directory.
+
+// verifyDue verifies snapshots as they become due.
+func (a *Agent) verifyDue(ctx context.Context) {
+	a.withScratch(ctx, func() {}) // deletes what a killed agent left
+	ctx = runner.InBackground(ctx)
+	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
+		if _, due := plan.DueVerification(s, r, time.Now()); !due {
+			return
+		}
+		a.withScratch(ctx, func() {
+			s, err := a.cfg.Replica.Read(ctx) // without a quorum the result could not be recorded
+			if err != nil {
+				return
+			}
+			if snap, due := plan.DueVerification(s, s.Instances.At(r.Key), time.Now()); due {
+				a.verify(ctx, s, r, snap)
+			}
+		})
+	})
+}
+
+// VerifyNewest verifies the newest snapshot of each state for which this node is the plan.Verifier.
+func (a *Agent) VerifyNewest(ctx context.Context) (all []api.TestRestore) {
+	for component := range a.cfg.Replica.State().Custody.All() {
+		a.withScratch(ctx, func() {
+			s := a.cfg.Replica.State()
+			snap, ok := s.NewestSnapshot(component, nil)
+			if node, r := plan.Verifier(s, snap); ok && node == a.cfg.Node {
+				all = append(all, api.TestRestore{System: snap.System, Service: snap.Service, Generation: snap.Generation,
+					Unverifiable: unverifiable(r, snap) != nil, Verification: DescribeVerification(s, a.verify(ctx, s, r, snap))})
+			}
+		})
+	}
+	return all
+}
+
+// Prove is VerifyNewest with a line for each snapshot that was restored, and for each that is bad.
+func (a *Agent) Prove(ctx context.Context) (done, failed []string) {
+	var check api.NodeCheck
+	check.AddTestRestores(a.VerifyNewest(ctx))
+	return check.Restored, check.Problems
+}
+
+// DescribeVerification returns a verification as the API shows it.
+func DescribeVerification(s *state.State, v state.Verification) api.Verification {
+	return api.Verification{Verdict: api.Verdict(v.Verdict), Node: s.NodeName(v.Node), At: v.At, Took: v.Took, Reason: v.Reason}
+}
+
+// withScratch waits for the scratch directory, calls f, and deletes the directory.
+func (a *Agent) withScratch(ctx context.Context, f func()) {
+	select {
+	case a.scratch <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	defer func() { <-a.scratch }()
+	f()
+	if err := statedir.Remove(a.instances.dir.scratch()); err != nil {
+		a.cfg.Log.Warn("deleting a scratch instance", "err", err)
+	}
+}
+
+// verify restores a snapshot into a scratch instance of r, and records the result.
+func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) state.Verification {
+	began := time.Now()
+	v := state.Verification{Verdict: state.VerdictRunning, Node: a.cfg.Node, At: began.UTC()}
+	// Another node may have other programs than the service's, so its result is only told.
+	counts := r.Node == a.cfg.Node && s.Version >= state.VerificationVersion
+	if counts && snap.Verification.Verdict == "" {
+		a.Catalogue.recordVerification(ctx, snap, v)
+	}
+	err := a.instances.testRestore(ctx, s, r, snap)
+	v.At, v.Took = time.Now().UTC(), time.Since(began)
+	switch {
+	case err == nil:
+		v.Verdict = state.VerdictVerified
+	case errors.Is(err, activate.ErrUntried):
+		v.Verdict, v.Reason = state.VerdictUntried, briefly(err)
+	default:
+		v.Verdict, v.Reason = state.VerdictBad, briefly(err)
+		a.cfg.emit("snapshot-bad", r.InstanceSpec, "snapshot %d cannot be restored: %v", snap.Generation, err)
+	}
+	if counts && ctx.Err() == nil {
+		a.Catalogue.recordVerification(ctx, snap, v)
+	}
+	return v
+}
+
+// briefly fits an error into State. It keeps both ends: the one says what was done, the other why it failed.
+func briefly(err error) string {
+	const gap, half = " ... ", state.MaxVerificationReason/2 - 3
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	if len(text) > state.MaxVerificationReason {
+		text = text[:half] + gap + text[len(text)-half:]
+	}
+	return strings.ToValidUTF8(text, "")
+}
+
+// unverifiable returns why no node can verify a snapshot, or nil.
+func unverifiable(r state.Instance, snap state.Snapshot) error {
+	switch {
+	case r.Key == "":
+		return errors.New("the service is not deployed")
+	case !plan.Verifiable(r.Spec.Type):
+		return fmt.Errorf("a module of type %s cannot be kept away from the service's data", snap.Type)
+	}
+	return nil
+}
+
+func (i *instances) testRestore(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) error {
+	var t data.Target
+	err := unverifiable(r, snap)
+	if err == nil {
+		t, err = i.scratchTarget(ctx, s, r)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+	}
+	return i.cfg.States.TestRestore(ctx, s, t, snap)
+}
+
+// scratchTarget returns a target like r in the scratch directory. It has a module of its own, whose records lie there too.
+func (i *instances) scratchTarget(ctx context.Context, s *state.State, r state.Instance) (data.Target, error) {
+	dir := i.dir.scratch()
+	in := i.of(s, r.InstanceSpec, 0)
+	in.ID, in.StateDir, in.RunDir, in.Known = in.ID+".scratch", filepath.Join(dir, "restored"), filepath.Join(dir, "run"), false
+	m, err := openModules(paths(dir), i.cfg.Keeper, i.cfg.Secrets, i.cfg.Log).stateful(r.Spec.Type)
+	err = cmp.Or(err, i.checkRights(ctx, s, r), statedir.Remove(dir), os.Mkdir(dir, 0o700))
+	return data.Target{Spec: r.InstanceSpec, Instance: in, Module: m, Stage: data.Stage(dir)}, err
+}
