@@ -30,7 +30,7 @@ func (s server) accounts(ctx context.Context, name string) (grants, error) {
 	all, seen := grants{}, map[string]bool{}
 	for _, r := range rows {
 		g := grant{User: r.Text(0), Host: r.Text(1)}
-		created, err := s.texts(ctx, "SHOW CREATE USER "+account(g.User, g.Host))
+		created, err := s.texts(ctx, showCreateUser+account(g.User, g.Host))
 		if err != nil {
 			return nil, err
 		}
@@ -57,7 +57,7 @@ func (s server) accounts(ctx context.Context, name string) (grants, error) {
 		if seen[r.Text(2)] {
 			continue
 		}
-		created, err := s.texts(ctx, "SHOW CREATE USER "+account(r.Text(0), r.Text(1)))
+		created, err := s.texts(ctx, showCreateUser+account(r.Text(0), r.Text(1)))
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +68,7 @@ func (s server) accounts(ctx context.Context, name string) (grants, error) {
 
 // untrusted reports whether user is an account that the module makes for services or for imported dumps.
 func untrusted(name, user string) bool {
-	return strings.HasPrefix(user, name+types.LoginMark) || user == types.UsersRole(name) || user == name+ownerEnd
+	return strings.HasPrefix(user, name+types.LoginMark) || user == types.UsersRole(name) || isOwner(name, user)
 }
 
 // grant returns statements that create the missing accounts, with their grants withheld until the start.

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,8 @@ const (
 
 	making  = ".making"  // exists while the component's database is being created
 	loading = ".loading" // exists while the component's database is only a scaffold for a load
+
+	marker = ".mark" // has the mark on MySQL
 )
 
 // journal records the progress of an exchange of tables, and describes the replaced state as long as that is kept.
@@ -64,7 +67,7 @@ type component struct {
 func (m *Module) find(ctx context.Context, in activate.Instance) (c *component, err error) {
 	c = &component{server: serverOf(in.Settings), name: databaseOf(in), owner: dbserver.Owner(in)}
 	c.path = filepath.Join(m.dir, "replaced", dbserver.Digest(map[string]string{in.Container + "/" + in.Service: in.StateDir})+".json")
-	if c.there, err = c.databases(ctx, c.name); err != nil {
+	if c.is, c.there, err = c.survey(ctx, c.name); err != nil {
 		return c, fmt.Errorf("find database %q: %w", c.name, err)
 	}
 	known, err := m.Knows(in)
@@ -113,10 +116,10 @@ func (c *component) mark(ctx context.Context) error {
 	if !c.unmarked {
 		return nil
 	}
-	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(SCHEMA_COMMENT) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", literal(c.name)))
+	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(%s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", markComment, literal(c.name)))
 	if err == nil && len(rows) == 1 {
 		comment := strings.TrimSpace(strings.TrimSuffix(rows[0].Text(0), marked(markIn(rows[0].Text(0)))) + " " + marked(c.owner))
-		_, err = c.ask(ctx, fmt.Sprintf("ALTER DATABASE %s COMMENT = %s;", identifier(c.name), literal(comment)))
+		_, err = c.ask(ctx, c.is.setComment(c.name, comment))
 	}
 	if err != nil {
 		return fmt.Errorf("mark database %q: %w", c.name, err)
@@ -265,7 +268,7 @@ func (c *component) moveTables(ctx context.Context, from, to string) error {
 		return err
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "SET SESSION foreign_key_checks = 0, lock_wait_timeout = 20;\nCREATE DATABASE IF NOT EXISTS %s COMMENT = %s;\n", identifier(to), literal(marked(c.owner)))
+	b.WriteString("SET SESSION foreign_key_checks = 0, lock_wait_timeout = 20;\n" + c.created(to))
 	for _, r := range rows {
 		fmt.Fprintf(&b, "RENAME TABLE %s.%s TO %s.%[2]s;\n", identifier(from), identifier(r.Text(0)), identifier(to))
 	}
@@ -309,6 +312,11 @@ func (m *Module) Tidy(ctx context.Context, in activate.Instance) error {
 	return c.tidy(ctx)
 }
 
+// created returns statements that create one of the component's databases if it is missing.
+func (c *component) created(database string) string {
+	return c.is.createDatabase(database, marked(c.owner))
+}
+
 func dropped(name string) string {
 	return fmt.Sprintf("SET SESSION foreign_key_checks = 0; DROP DATABASE IF EXISTS %s;\n", identifier(name))
 }
@@ -334,15 +342,25 @@ func markIn(comment string) string {
 
 // databases returns the marks of the component's existing databases, by suffix.
 func (s server) databases(ctx context.Context, name string) (map[string]string, error) {
-	ends := []string{"", fresh, old, making, loading}
+	_, all, err := s.survey(ctx, name)
+	return all, err
+}
+
+// survey is like databases, and also returns what the server is.
+func (s server) survey(ctx context.Context, name string) (product, map[string]string, error) {
+	ends := []string{"", fresh, old, making, loading, marker}
 	var names []string
 	for _, end := range ends {
 		names = append(names, literal(name+end))
 	}
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), SCHEMA_COMMENT) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);", literal(name), strings.Join(names, ", ")))
+	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY(VERSION());
+		SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), %s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);`, literal(name), markComment, strings.Join(names, ", ")))
+	if err != nil || len(rows) == 0 {
+		return product{}, nil, cmp.Or(err, errNoVersion)
+	}
 	all := map[string]string{}
-	for _, r := range rows {
+	for _, r := range rows[1:] {
 		all[r.Text(0)] = markIn(r.Text(1))
 	}
-	return all, err
+	return productOf(rows[0].Text(0)), all, nil
 }

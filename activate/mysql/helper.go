@@ -35,11 +35,14 @@ func newPassword() string { return rand.Text() + "aA1-" }
 
 // helper creates an account with rights, given in GRANT syntax, and returns a server that connects as it.
 func (s server) helper(ctx context.Context, database string, rights ...string) (_ server, drop func(), err error) {
-	s.as, s.secret = componentOf(database)+helperMark+rand.Text()[:8], newPassword()
+	if s.is, err = s.product(ctx); err != nil {
+		return s, nil, err
+	}
+	s.as, s.secret = s.is.stem(componentOf(database))+helperMark+rand.Text()[:8], newPassword()
 	who := account(s.as, "localhost")
 	statements := fmt.Sprintf("CREATE USER %s IDENTIFIED BY %s;\n", who, literal(s.secret))
 	for _, right := range rights {
-		statements += fmt.Sprintf("GRANT %s TO %s;\n", right, who)
+		statements += fmt.Sprintf("GRANT %s TO %s;\n", s.is.right(right), who)
 	}
 	drop = func() { _, _ = s.ask(context.WithoutCancel(ctx), "DROP USER IF EXISTS "+who+";") } // Delete drops those that are left
 	if _, err := s.ask(ctx, statements); err != nil {

@@ -93,8 +93,7 @@ func (c *component) scaffold(ctx context.Context, p activate.Payload) error {
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (c.whole() || fromElsewhere(p)) {
 		err = nil
 	} else if err == nil {
-		own := literal(marked(c.owner))
-		_, err = c.ask(ctx, fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s COMMENT = %s;\n", identifier(c.name+loading), own)+dropped(c.name)+fmt.Sprintf("CREATE DATABASE %s COMMENT = %s;", identifier(c.name), own))
+		_, err = c.ask(ctx, c.created(c.name+loading)+dropped(c.name)+c.created(c.name))
 		if err == nil {
 			err = c.loadTables(ctx, c.name, p.Dir, tablesFile)
 		}
@@ -110,7 +109,7 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err := c.endSessions(ctx, name, endWithin); err != nil {
 		return nil, err
 	}
-	_, err := c.ask(ctx, dropped(name)+fmt.Sprintf("CREATE DATABASE %s COMMENT = %s;", identifier(name), literal(marked(c.owner))))
+	_, err := c.ask(ctx, dropped(name)+c.created(name))
 	if err != nil {
 		return nil, err
 	}

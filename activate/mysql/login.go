@@ -2,8 +2,6 @@ package mysql
 
 import (
 	"context"
-	"crypto/sha1" //nolint:gosec // what the server's usual way to log in is made of
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -39,11 +37,14 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	if in.Logins == nil {
 		return nil
 	}
+	if err := c.checkLogins(in); err != nil {
+		return err
+	}
 	wanted := map[string][]byte{}
 	for service, password := range in.Logins {
 		wanted[types.Login(c.name, service)] = password
 	}
-	if shared := in.MadePassword(); shared != nil {
+	if shared := in.MadePassword(); shared != nil && c.is.allowsUser(types.UsersRole(c.name)) {
 		wanted[types.UsersRole(c.name)] = shared
 	}
 	had, err := c.loginsThere(ctx, c.name)
@@ -51,22 +52,37 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	var b strings.Builder
+	var revoked []string
 	for user, password := range wanted {
-		fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED VIA mysql_native_password USING %[2]s ACCOUNT UNLOCK;\nGRANT ALL ON %[3]s.* TO %[1]s;\n",
-			account(user, "%"), literal(native(password)), identifier(strings.NewReplacer(`\`, `\\`, "_", `\_`, "%", `\%`).Replace(c.name)))
+		fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s %[2]s ACCOUNT UNLOCK;\nGRANT ALL ON %[3]s.* TO %[1]s;\n",
+			account(user, "%"), c.is.identifiedBy(password), identifier(strings.NewReplacer(`\`, `\\`, "_", `\_`, "%", `\%`).Replace(c.name)))
 	}
 	for user, defines := range had {
 		if wanted[user] != nil {
 			continue
 		}
-		end := "DROP USER IF EXISTS %[1]s;\nKILL USER %[2]s;\n"
+		end := "DROP USER IF EXISTS %[1]s;\n"
 		if defines { // its definitions run with this account's rights
-			end = "ALTER USER %[1]s ACCOUNT LOCK;\nKILL USER %[2]s;\n"
+			end = "ALTER USER %[1]s ACCOUNT LOCK;\n"
 		}
-		fmt.Fprintf(&b, end, account(user, "%"), identifier(user))
+		fmt.Fprintf(&b, end, account(user, "%"))
+		revoked = append(revoked, literal(user))
 	}
-	_, err = c.ask(ctx, b.String())
-	return err
+	if _, err = c.ask(ctx, b.String()); err != nil || len(revoked) == 0 {
+		return err
+	}
+	return c.end(ctx, "SELECT JSON_ARRAY(ID) FROM information_schema.PROCESSLIST WHERE CAST(USER AS BINARY) IN ("+strings.Join(revoked, ", ")+");", in.Spec.StopGrace())
+}
+
+// checkLogins returns an error if the server cannot have an account that a service's URL names.
+func (c component) checkLogins(in activate.Instance) error {
+	for service := range in.Logins {
+		if user := types.Login(c.name, service); !c.is.allowsUser(user) {
+			return fmt.Errorf("the login %q of service %s has more than the %d characters that MySQL allows: shorten the service's name, or the database's with the setting %s",
+				user, service, maxMySQLUser, types.MySQLDatabase)
+		}
+	}
+	return nil
 }
 
 // loginsThere returns the current and former login accounts of services, and whether each is a definer in the database.
@@ -90,11 +106,4 @@ func isLogin(name string) string {
 func definers(name string) string {
 	return fmt.Sprintf(`SELECT DEFINER FROM information_schema.VIEWS WHERE TABLE_SCHEMA = %[1]s UNION SELECT DEFINER FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s UNION
 		SELECT DEFINER FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s UNION SELECT DEFINER FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %[1]s`, literal(name))
-}
-
-// native returns the mysql_native_password hash of a password, so that no statement log contains the password itself.
-func native(password []byte) string {
-	once := sha1.Sum(password)
-	twice := sha1.Sum(once[:])
-	return "*" + strings.ToUpper(hex.EncodeToString(twice[:]))
 }

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +16,34 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 const password = "it's a \"secret\" \\"
 
-// daemon is a MariaDB server of the test's own, on a socket in a directory of its own.
+// onMySQL reports whether the tests' server is Oracle's.
+func onMySQL() bool {
+	return hasProgram(testkit.Programs(), "mysqld") && !hasProgram(testkit.Programs(), "mariadbd")
+}
+
+// byProduct returns the value for the tests' server.
+func byProduct[T any](mariadb, mysql T) T {
+	if onMySQL() {
+		return mysql
+	}
+	return mariadb
+}
+
+// tool returns the path of one of the server's programs, given MariaDB's name for it.
+func tool(name string) string {
+	name = byProduct(name, strings.NewReplacer("mariadb-", "mysql", "mariadb", "mysql").Replace(name))
+	path, _ := runner.Find(name, testkit.Programs())
+	return cmp.Or(path, name)
+}
+
+// daemon is a server of the test's own, on a socket in a directory of its own.
 type daemon struct {
 	dir, program string
 	cmd          *exec.Cmd
@@ -30,8 +53,8 @@ type daemon struct {
 
 func start(t *testing.T) *daemon {
 	t.Helper()
-	d := &daemon{program: statetest.Need(t, "mariadbd")}
-	statetest.Need(t, "mariadb-dump")
+	d := &daemon{program: statetest.Need(t, byProduct("mariadbd", "mysqld"), testkit.Programs())}
+	statetest.Need(t, byProduct("mariadb-dump", "mysqldump"), testkit.Programs())
 	dir, err := os.MkdirTemp("", "my") // a short name: that of a socket has at most 107 bytes
 	if err != nil {
 		t.Fatal(err)
@@ -53,12 +76,13 @@ func start(t *testing.T) *daemon {
 	if err := os.Chmod(dir, 0o755); err != nil { // dependents connect
 		t.Fatal(err)
 	}
-	init := d.command(statetest.Need(t, "mariadb-install-db"), "--no-defaults", "--datadir="+filepath.Join(dir, "data"), "--auth-root-authentication-method=normal", "--skip-test-db", "--tmpdir="+dir)
+	init := d.command(byProduct(tool("mariadb-install-db"), d.program), "--no-defaults", "--datadir="+filepath.Join(dir, "data"), "--tmpdir="+dir)
+	init.Args = append(init.Args, byProduct([]string{"--auth-root-authentication-method=normal", "--skip-test-db"}, []string{"--initialize-insecure", "--innodb-flush-method=nosync"})...)
 	if out, err := init.CombinedOutput(); err != nil {
-		t.Fatalf("mariadb-install-db: %v: %s", err, out)
+		t.Fatalf("%s: %v: %s", init.Path, err, out)
 	}
 	d.run(t, "")
-	if _, err := serverOf(map[string]string{"mysqlSocket": d.socket()}).ask(t.Context(), "SET PASSWORD = PASSWORD("+literal(password)+");"); err != nil {
+	if _, err := serverOf(map[string]string{"mysqlPrograms": testkit.Programs(), "mysqlSocket": d.socket()}).ask(t.Context(), "ALTER USER root@localhost IDENTIFIED BY "+literal(password)+";"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(d.kill)
@@ -68,7 +92,7 @@ func start(t *testing.T) *daemon {
 func (d *daemon) socket() string { return filepath.Join(d.dir, "s") }
 
 func (d *daemon) settings() map[string]string {
-	return map[string]string{"mysqlSocket": d.socket(), "mysqlPassword": password}
+	return map[string]string{"mysqlPrograms": testkit.Programs(), "mysqlSocket": d.socket(), "mysqlPassword": password}
 }
 
 func (d *daemon) command(program string, args ...string) *exec.Cmd {
@@ -82,6 +106,9 @@ func (d *daemon) run(t *testing.T, pw string) {
 	t.Helper()
 	d.cmd = d.command(d.program, "--no-defaults", "--datadir="+filepath.Join(d.dir, "data"), "--socket="+d.socket(), "--skip-networking",
 		"--pid-file="+filepath.Join(d.dir, "pid"), "--innodb-flush-log-at-trx-commit=0", "--tmpdir="+d.dir, "--event-scheduler=ON")
+	if onMySQL() {
+		d.cmd.Args = append(d.cmd.Args, "--mysqlx=OFF", "--sync-binlog=0", "--innodb-flush-method=nosync", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--character-set-server=utf8mb4")
+	}
 	log, err := os.Create(filepath.Join(d.dir, "log"))
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +117,7 @@ func (d *daemon) run(t *testing.T, pw string) {
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.end = statetest.Serve(t, d.cmd)
 	statetest.Await(t, "the server", func() error {
-		_, err := serverOf(map[string]string{"mysqlSocket": d.socket(), "mysqlPassword": pw}).ask(t.Context(), "SELECT JSON_ARRAY(1);")
+		_, err := serverOf(map[string]string{"mysqlPrograms": testkit.Programs(), "mysqlSocket": d.socket(), "mysqlPassword": pw}).ask(t.Context(), "SELECT JSON_ARRAY(1);")
 		return err
 	})
 }
@@ -103,7 +130,7 @@ func (d *daemon) kill() {
 // sql is a client with the account that the package makes, as a dependent is one.
 func (d *daemon) sql(ctx context.Context, in activate.Instance, statements string) (string, error) {
 	o := statetest.Outputs(Type, in)
-	cmd := exec.CommandContext(ctx, "mariadb", "--no-defaults", "--socket="+o["socket"], "--user="+app(in), "--default-character-set=utf8mb4", "--batch", "--raw", "--skip-column-names",
+	cmd := exec.CommandContext(ctx, tool("mariadb"), "--no-defaults", "--socket="+o["socket"], "--user="+app(in), "--default-character-set=utf8mb4", "--batch", "--raw", "--skip-column-names",
 		"--binary-mode", "--database="+o["database"])
 	cmd.Env = []string{"MYSQL_PWD=app"}
 	cmd.Stdin = strings.NewReader(statements)

@@ -1,4 +1,4 @@
-// Package mysql is the module mysql-database: one database on an existing MariaDB server.
+// Package mysql is the module mysql-database: one database on an existing MariaDB or MySQL server.
 //
 // The settings, with their defaults in parentheses:
 //
@@ -26,7 +26,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
-	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -71,13 +70,17 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	s := serverOf(in.Settings)
-	if _, err := runner.Find("mariadb-dump", s.dirs...); err != nil {
+	if _, err := findClient(s.dirs...); err != nil {
 		return err
 	}
 	if _, err := os.Stat(s.socket); err != nil {
 		return nil
 	}
-	if _, err := m.find(ctx, in); errors.As(err, new(*dbserver.ForeignError)) {
+	c, err := m.find(ctx, in)
+	if errors.As(err, new(*dbserver.ForeignError)) {
+		return err
+	}
+	if err := c.checkLogins(in); err != nil {
 		return err
 	}
 	return s.patterns(ctx, n)
@@ -119,14 +122,13 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 // create makes the database if it is absent or incomplete, with its grants withheld. Meanwhile the database NAME.making
 // marks it as incomplete.
 func (m *Module) create(ctx context.Context, in activate.Instance, c *component, files []string) error {
-	own := literal(marked(c.owner))
-	_, err := c.ask(ctx, hide(c.name)+fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s COMMENT = %s;", identifier(c.name+making), own))
+	_, err := c.ask(ctx, hide(c.name)+c.created(c.name+making))
 	if err == nil {
 		// A session of an interrupted creation would otherwise write into this one.
 		err = c.endSessions(ctx, c.name, in.Spec.StopGrace())
 	}
 	if err == nil {
-		_, err = c.ask(ctx, dropped(c.name)+fmt.Sprintf("CREATE DATABASE %s COMMENT = %s;", identifier(c.name), own))
+		_, err = c.ask(ctx, dropped(c.name)+c.created(c.name))
 	}
 	if err == nil {
 		err = dbserver.LoadFiles(files, func(r io.Reader) error { return c.run(ctx, c.name, r) })
@@ -265,8 +267,8 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		if err != nil {
 			return err
 		}
-		accounts := account(c.name+ownerEnd, "localhost")
-		helpers, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM mysql.user WHERE INSTR(User, %s) = 1;", literal(c.name+helperMark)))
+		accounts := account(c.is.stem(c.name)+ownerEnd, "localhost")
+		helpers, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM mysql.user WHERE INSTR(User, %s) = 1;", literal(c.is.stem(c.name)+helperMark)))
 		if err != nil {
 			return err
 		}
@@ -277,7 +279,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 			accounts += ", " + account(user, "%")
 		}
 		_, err = c.ask(ctx, fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s;\n", identifier(c.name+making))+dropped(c.name+fresh)+dropped(c.name+old)+dropped(c.name)+forget(c.name)+
-			dropped(c.name+loading)+dropped(c.name+making)+fmt.Sprintf("DROP USER IF EXISTS %s;\n", accounts))
+			dropped(c.name+loading)+dropped(c.name+marker)+dropped(c.name+making)+fmt.Sprintf("DROP USER IF EXISTS %s;\n", accounts))
 		if err != nil {
 			return fmt.Errorf("drop database %q: %w", c.name, err)
 		}
@@ -291,9 +293,6 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 // Available returns an error if the programs that the module needs are not installed. It ignores the directories that a
 // service's settings name, and does not check for a running server.
 func Available() error {
-	_, err := runner.Find("mariadb")
-	if err == nil {
-		_, err = runner.Find("mariadb-dump")
-	}
+	_, err := findClient()
 	return err
 }

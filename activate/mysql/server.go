@@ -8,31 +8,22 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
-	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-const quiet = "--loose-skip-print-query-on-error" // statements hold data, and digests of passwords
-
-// unhurried lifts the server's timeouts for this session: reading a large table takes long.
-const unhurried = "--init-command=SET SESSION max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0"
-
-// server is how to reach a MariaDB server, from the settings.
+// server is how to reach a server, from the settings.
 type server struct {
 	user, password, socket string
 	dirs                   []string // of its programs
 	as, secret             string   // another account for the client, and its password; "": user
+	is                     product  // zero until the server has been asked
 }
 
 func serverOf(settings map[string]string) server {
@@ -44,7 +35,7 @@ func serverOf(settings map[string]string) server {
 	}
 }
 
-// command runs a program of MariaDB's. The password is in its environment.
+// command runs a client program. The password is in its environment.
 func (s server) command(program string, args ...string) runner.Command {
 	all := []string{"--no-defaults", "--socket=" + s.socket, "--user=" + cmp.Or(s.as, s.user), "--default-character-set=utf8mb4"}
 	var env []string
@@ -61,7 +52,9 @@ func (s server) administrator() server {
 
 // batch is the client for scripts. It sends no files, and in binary mode it runs no commands of its own, whatever a script or a server says.
 func (s server) batch(args ...string) runner.Command {
-	return s.command("mariadb", append([]string{"--batch", "--binary-mode", "--local-infile=0", "--connect-timeout=10", unhurried, quiet, "--max-allowed-packet=1G"}, args...)...)
+	client, _ := findClient(s.dirs...) // running it says that it is missing
+	common := []string{"--batch", "--binary-mode", "--local-infile=0", "--connect-timeout=10", "--init-command=" + unhurried, "--max-allowed-packet=1G"}
+	return s.command(client.name, slices.Concat(common, client.script, args)...)
 }
 
 // ask runs read as the administrator. Its statements must not open a service's views.
@@ -76,7 +69,7 @@ func (s server) read(ctx context.Context, statements string) ([]dbserver.Row, er
 	c.Stdin = strings.NewReader("SET SESSION sql_mode = '';\n" + statements)
 	out, err := runner.Output(ctx, c)
 	if _, gone := os.Stat(s.socket); err != nil && errors.Is(gone, fs.ErrNotExist) {
-		return nil, fmt.Errorf("no MariaDB server answers at %s: is it running?", s.socket)
+		return nil, fmt.Errorf("no MySQL or MariaDB server answers at %s: is it running?", s.socket)
 	}
 	if err != nil {
 		return nil, err
@@ -104,63 +97,10 @@ func (s server) client(database string, args ...string) runner.Command {
 
 // run runs statements from r in database; any error ends them.
 func (s server) run(ctx context.Context, database string, r io.Reader) error {
-	defer s.packets(ctx)()
+	defer s.raise(ctx, largePackets, trustedCreators)()
 	c := s.client(database)
 	c.Stdin = r
 	return runner.Run(ctx, c)
-}
-
-const (
-	maxPacket     = 1 << 30
-	sharePatience = 10 * time.Second // for another process to set the limit back
-)
-
-// raised has, by socket, the number of callers that need large packets and the server's previous limit.
-var raised = struct {
-	sync.Mutex
-	users  map[string]int
-	before map[string]string
-}{users: map[string]int{}, before: map[string]string{}}
-
-// packets raises max_allowed_packet for new sessions until back is called, because a value is larger in a dump than in
-// its table. If the account may not change the limit, it stays as it is.
-func (s server) packets(ctx context.Context) (back func()) {
-	alone, release := share(ctx, filepath.Dir(s.socket))
-	raised.Lock()
-	defer raised.Unlock()
-	raised.users[s.socket]++
-	// Each caller looks, because the first one may have been cancelled, or the server may have restarted since.
-	if rows, err := s.ask(ctx, "SELECT JSON_ARRAY(@@GLOBAL.max_allowed_packet);"); err == nil && len(rows) == 1 && rows[0].Text(0) != strconv.Itoa(maxPacket) {
-		raised.before[s.socket] = rows[0].Text(0)
-		_, _ = s.ask(ctx, fmt.Sprintf("SET GLOBAL max_allowed_packet = %d;", maxPacket))
-	}
-	return func() {
-		raised.Lock()
-		defer raised.Unlock()
-		defer release()
-		if raised.users[s.socket]--; raised.users[s.socket] == 0 && raised.before[s.socket] != "" && alone() {
-			_, _ = s.ask(context.WithoutCancel(ctx), "SET GLOBAL max_allowed_packet = "+raised.before[s.socket]+";")
-			delete(raised.before, s.socket)
-		}
-	}
-}
-
-// share takes a shared lock on the directory of a server's socket, because several agents of a machine may use one server.
-// alone makes the lock exclusive, and reports false if another process has it too. The limit then stays raised until this
-// process has used it again. If the lock is not to be had, the caller goes on as if it were alone.
-func share(ctx context.Context, dir string) (alone func() bool, release func()) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return func() bool { return true }, func() {}
-	}
-	lock := func(how int) bool {
-		return !errors.Is(syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB), syscall.EWOULDBLOCK)
-	}
-	shared := wait.Retry(ctx, sharePatience, 10*time.Millisecond, func() bool { return lock(syscall.LOCK_SH) })
-	return func() bool { return !shared || lock(syscall.LOCK_EX) }, func() {
-		lock(syscall.LOCK_UN) // a child between fork and exec would keep the lock beyond Close
-		f.Close()
-	}
 }
 
 func identifier(s string) string { return "`" + strings.ReplaceAll(s, "`", "``") + "`" }
@@ -221,7 +161,7 @@ func (s server) patterns(ctx context.Context, name string) error {
 func sessions(name, condition string) string {
 	granted := fmt.Sprintf("SELECT User FROM mysql.db WHERE %s IN (%s, %s)", plain("Db"), literal(name), literal(name+suffix))
 	return fmt.Sprintf(`SELECT JSON_ARRAY(ID) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND USER <> 'system user' AND COMMAND NOT IN ('Daemon', 'Binlog Dump')
-	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM mysql.roles_mapping WHERE Role IN (%[2]s))) AND %[3]s;`, literal(name), granted, condition)
+	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM %[4]s WHERE Role IN (%[2]s))) AND %[3]s;`, literal(name), granted, condition, roleMembers)
 }
 
 // endSessions kills the database's sessions and waits until they are gone. A session must be seen twice in a row. A

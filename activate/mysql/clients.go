@@ -1,0 +1,52 @@
+package mysql
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// clientProgram is the command-line client of one product. Either works with both servers.
+type clientProgram struct {
+	name   string
+	script []string // options for running a script
+	closed []string // options for a person who may neither run programs nor read files with it
+}
+
+// clientPrograms has MariaDB's first, because that is also installed under the name of MySQL's.
+var clientPrograms = []clientProgram{
+	{
+		name:   "mariadb",
+		script: []string{"--loose-skip-print-query-on-error"}, // statements hold data, and digests of passwords
+		closed: []string{"--sandbox"},
+	},
+	{
+		name:   "mysql",
+		script: []string{"--comments"}, // it would strip MariaDB's executable comments
+		// It has no sandbox, and ignores its own commands only if it does not prompt.
+		closed: []string{"--batch", "--binary-mode", "--table", "--unbuffered", "--force"},
+	},
+}
+
+// findClient returns the client in the first directory that has one. With an error it returns MariaDB's.
+func findClient(dirs ...string) (clientProgram, error) {
+	for _, dir := range searchPath(dirs) {
+		for _, c := range clientPrograms {
+			if hasProgram(dir, c.name) {
+				return c, nil
+			}
+		}
+	}
+	_, err := runner.Find(clientPrograms[0].name, dirs...)
+	return clientPrograms[0], fmt.Errorf(`%w; nor is "mysql": install either, or name its directory in the setting %s`, err, types.MySQLPrograms)
+}
+
+func searchPath(dirs []string) []string { return slices.Concat(dirs, filepath.SplitList(runner.Path)) }
+
+func hasProgram(dir, name string) bool {
+	path, err := runner.Find(name, dir)
+	return err == nil && path == filepath.Join(dir, name)
+}

@@ -1,0 +1,98 @@
+package mysql
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"unicode/utf8"
+
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// This file has the SQL that differs between MariaDB and MySQL.
+
+// either returns SQL of which each product runs its own part. The parts become executable comments, so they must be
+// constants without a semicolon. MariaDB skips the comments for MySQL 5.7 to 9.
+func either(mariadb, mysql string) string { return "/*M! " + mariadb + " */ /*!80000 " + mysql + " */" }
+
+var (
+	// unhurried lifts the server's timeouts for a session: reading a large table takes long. It repeats the character set,
+	// because a server falls back to its own if it does not know the collation that the other product's client asks for.
+	unhurried = "SET NAMES utf8mb4, " + either(
+		"max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0",
+		"max_execution_time = 0, information_schema_stats_expiry = 0")
+
+	// roleMembers is a table of the accounts (User) that have been granted a Role.
+	roleMembers = either("mysql.roles_mapping", "(SELECT TO_USER AS User, FROM_USER AS Role FROM mysql.role_edges) AS members")
+
+	// markComment is the comment that has the mark of a row of information_schema.SCHEMATA.
+	markComment = either("SCHEMA_COMMENT",
+		"IFNULL((SELECT TABLE_COMMENT FROM information_schema.TABLES WHERE TABLE_SCHEMA = CONCAT(SCHEMA_NAME, '"+marker+"') AND TABLE_NAME = 'mark'), '')")
+
+	// showCreateUser precedes an account. MySQL's password hashes have any bytes.
+	showCreateUser = "SET sql_mode = ''" + either("", ", print_identified_with_as_hex = 1") + ";\nSHOW CREATE USER "
+)
+
+// setComment returns statements that give a database a comment. MySQL has none, so there it is that of the table NAME.mark.mark.
+func (p product) setComment(database, comment string) string {
+	if !p.isMySQL() {
+		return fmt.Sprintf("ALTER DATABASE %s COMMENT = %s;\n", identifier(database), literal(comment))
+	}
+	return fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %[1]s;\nCREATE TABLE IF NOT EXISTS %[1]s.mark (unused INT PRIMARY KEY);\nALTER TABLE %[1]s.mark COMMENT = %[2]s;\n",
+		identifier(database+marker), literal(comment))
+}
+
+// createDatabase returns statements that create a database of a component if it is missing. NAME never exists without its comment.
+func (p product) createDatabase(database, comment string) string {
+	create := "CREATE DATABASE IF NOT EXISTS " + identifier(database)
+	switch {
+	case !p.isMySQL():
+		return create + " COMMENT = " + literal(comment) + ";\n"
+	case database == componentOf(database):
+		return p.setComment(database, comment) + create + ";\n"
+	}
+	return create + ";\n"
+}
+
+// maxMySQLUser is the number of characters that the name of an account may have on MySQL.
+const maxMySQLUser = 32
+
+func (p product) allowsUser(user string) bool {
+	return !p.isMySQL() || utf8.RuneCountInString(user) <= maxMySQLUser
+}
+
+// stem returns what the names of the module's own accounts for a component begin with. It leaves room for 16 more characters.
+func (p product) stem(component string) string {
+	if name := []rune(component); p.isMySQL() && len(name) > maxMySQLUser/2 {
+		sum := sha256.Sum256([]byte(component))
+		return fmt.Sprintf("%s.%x", string(name[:5]), sum[:5]) // no component has a dot in its name
+	}
+	return component
+}
+
+// isOwner reports whether user is the component's owner account on either product.
+func isOwner(component, user string) bool {
+	return user == component+ownerEnd || user == product{name: types.ProductMySQL}.stem(component)+ownerEnd
+}
+
+// toSetDefiner is the right to create objects with another account as their definer.
+const toSetDefiner = "SET USER ON *.*"
+
+// right translates a right from MariaDB's GRANT syntax.
+func (p product) right(right string) string {
+	switch {
+	case !p.isMySQL() || right != toSetDefiner:
+		return right
+	case p.atLeast(8, 2):
+		return "SET_ANY_DEFINER, ALLOW_NONEXISTENT_DEFINER, SYSTEM_USER ON *.*"
+	}
+	return "SET_USER_ID, SYSTEM_USER ON *.*"
+}
+
+// identifiedBy returns the clause that gives a login its password. It has only a hash, so that no statement log contains
+// the password, and no password policy refuses it.
+func (p product) identifiedBy(password []byte) string {
+	if p.isMySQL() {
+		return "IDENTIFIED WITH caching_sha2_password AS " + literal(cachingSHA2(password))
+	}
+	return "IDENTIFIED VIA mysql_native_password USING " + literal(native(password))
+}

@@ -1,0 +1,62 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// product is MariaDB or Oracle's MySQL, in one version.
+type product struct {
+	name    string // types.ProductMariaDB or types.ProductMySQL
+	version string // as 8.4.2
+}
+
+// productOf reads the result of VERSION(), or what a server's program prints for --version.
+func productOf(said string) product {
+	if _, rest, ok := strings.Cut(said, " Ver "); ok { // the program's path precedes it
+		said = rest
+	}
+	p := product{name: types.ProductMySQL, version: types.FindVersion(said)}
+	if strings.Contains(strings.ToLower(said), types.ProductMariaDB) {
+		p.name = types.ProductMariaDB
+	}
+	return p
+}
+
+// String returns the product as activate.Payload.Server has it.
+func (p product) String() string { return p.name + " " + p.version }
+
+func (p product) isMySQL() bool { return p.name == types.ProductMySQL }
+
+// series returns the first two numbers of the version.
+func (p product) series() [2]int {
+	numbers := strings.Split(p.version+".", ".")
+	major, _ := strconv.Atoi(numbers[0])
+	minor, _ := strconv.Atoi(numbers[1])
+	return [2]int{major, minor}
+}
+
+func (p product) atLeast(major, minor int) bool {
+	series := p.series()
+	return slices.Compare(series[:], []int{major, minor}) >= 0
+}
+
+var errNoVersion = errors.New("the server does not say its version")
+
+// product returns what the server is. The server of a component knows that without asking.
+func (s server) product(ctx context.Context) (product, error) {
+	if s.is != (product{}) {
+		return s.is, nil
+	}
+	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(VERSION());")
+	if err != nil || len(rows) != 1 {
+		return product{}, cmp.Or(err, errNoVersion)
+	}
+	return productOf(rows[0].Text(0)), nil
+}
