@@ -114,7 +114,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	p.Policies = changedPolicies(s, system, m.Policies)
 	p.explain(s, now, wanted)
 	p.ExplainPauses(s, nil)
-	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), p.tellUnheld(s), p.tellPasswords(s))
+	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s))
 	return p
 }
 

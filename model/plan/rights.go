@@ -36,6 +36,7 @@ func checkRights(c *composer, s *config.Service, r state.InstanceSpec) {
 	if len(r.Spec.Settings) == 0 || c.in.Adapt {
 		return
 	}
+	checkSQLRights(c, s, r)
 	if why := c.in.deniedRights(s, rights.Of(r.Spec), r.Node); why != "" {
 		c.fail(s.Range, fmt.Sprintf("the settings of service %q ask too much of node %s: it %s", s.Name, c.in.State.NodeName(r.Node), why),
 			"Change the settings, start that agent with the flag, or pin the service to nodes that have it.")

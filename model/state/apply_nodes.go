@@ -56,6 +56,9 @@ func (t *tx) upgrade(c Upgrade) Result {
 	if why := CanUpgrade(t.s, c.Version); why != "" {
 		return refuse(ErrGate, "%s", why)
 	}
+	if !t.s.ConfinesSQL() && c.Version >= sqlRightsVersion {
+		t.s.Cluster.ServerSQL = existingDatabases(t.s)
+	}
 	t.s.Version = c.Version
 	return Result{}
 }

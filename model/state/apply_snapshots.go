@@ -73,6 +73,7 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)
 	}
 	dropCustody(t.s, key)
+	forgetServerSQL(t.s, key)
 	return Result{}
 }
 

@@ -93,6 +93,8 @@ type Cluster struct {
 	Former   []byte   `cbor:"11,keyasint,omitempty"`
 	Recovery Recovery `cbor:"12,keyasint,omitzero"`  // zero: there is no such key
 	Timing   Timing   `cbor:"13,keyasint,omitempty"` // "" = TimingAuto
+	// ServerSQL has the sorted custody keys of the components that are older than Version 7: see KeepsServerSQL.
+	ServerSQL []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
 }
 
 // Node is a member as admitted. Facts that change by themselves (its address, whether gossip hears it) are not in

@@ -67,6 +67,8 @@ var (
 
 	// Adopt lets a service take over a database that already exists.
 	Adopt = Setting{"adopt", ""}
+	// SQLRights says how far the SQL files of a package reach: SQLDatabase or SQLServer.
+	SQLRights = Setting{"sqlRights", ""}
 
 	PostgreSQLDatabase   = Setting{"postgresqlDatabase", ""} // default: the service's name
 	PostgreSQLPassword   = Setting{"postgresqlPassword", ""}
@@ -104,13 +106,13 @@ var table = map[string]Type{
 		Settings: []Setting{FilesetStateDirs, FilesetTargetDir},
 		Outputs:  []Output{{Name: "path", Local: true, Setting: FilesetTargetDir, Below: "files"}}},
 	PostgreSQL: {Stateful: true, Migrates: true, Live: true,
-		Settings: []Setting{Adopt, PostgreSQLDatabase, PostgreSQLPassword, PostgreSQLPort, PostgreSQLPrograms, PostgreSQLRuntimeDir, PostgreSQLUsername},
+		Settings: []Setting{Adopt, PostgreSQLDatabase, PostgreSQLPassword, PostgreSQLPort, PostgreSQLPrograms, PostgreSQLRuntimeDir, PostgreSQLUsername, SQLRights},
 		Outputs: []Output{{Name: "database", Setting: PostgreSQLDatabase}, {Name: "port", Setting: PostgreSQLPort},
 			{Name: "socket", Local: true, Setting: PostgreSQLRuntimeDir}, {Name: "user", Setting: PostgreSQLUsername}, {Name: LoginURL, login: true},
 			{Name: LoginPassword, Optional: true}},
 		login: server{"postgres", PostgreSQLDatabase, PostgreSQLPort}},
 	MySQL: {Stateful: true, Migrates: true, Live: true,
-		Settings: []Setting{Adopt, MySQLDatabase, MySQLPassword, MySQLPort, MySQLPrograms, MySQLSocket, MySQLUsername},
+		Settings: []Setting{Adopt, MySQLDatabase, MySQLPassword, MySQLPort, MySQLPrograms, MySQLSocket, MySQLUsername, SQLRights},
 		Outputs: []Output{{Name: "database", Setting: MySQLDatabase}, {Name: "socket", Local: true, Setting: MySQLSocket}, {Name: LoginURL, login: true},
 			{Name: LoginUser, Optional: true}, {Name: LoginPassword, Optional: true}, {Name: LoginPort, Optional: true}},
 		login: server{"mysql", MySQLDatabase, MySQLPort}},
@@ -166,6 +168,12 @@ type Output struct {
 // LoginURL is the name of the output with a database's connection URL. Each service that uses it gets its own login,
 // for that database only.
 const LoginURL = "url"
+
+// Values of the setting SQLRights.
+const (
+	SQLDatabase = "database"
+	SQLServer   = "server"
+)
 
 // LoginMark separates the database from the service in a login. It is unlikely to occur in other role names.
 const LoginMark = "~"
