@@ -22,7 +22,7 @@ test-long race soak: TOOLS += nginx:nginx-light /usr/bin/gunicorn:gunicorn curl:
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 
-.PHONY: help build test test-long ci check lint race race-quick bench fuzz demo twins soak deps clean
+.PHONY: help build test test-long ci check lint race race-quick bench fuzz demo twins servers soak deps clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -102,8 +102,21 @@ twins: export ISONOMIA_TWINS_FOR ?= 30m
 twins: deps ## services beside their twins under a plain restart loop, through random faults (ISONOMIA_TWINS_FOR=30m)
 	go test -timeout 0 -v -run TestTwins $(TESTFLAGS) ./testcluster
 
+# The servers beside Debian's that docs/DATABASES.md calls tested, as module:conda-forge packages.
+SERVERS ?= postgresql:postgresql=16 postgresql:postgresql=17 postgresql:postgresql=18 \
+  mysql:mysql-server=8.0,mysql-client=8.0 mysql:mysql-server=8.4,mysql-client=8.4 mysql:mysql-server=9,mysql-client=9 \
+  redis:redis-server=8 redis:valkey-server=9
+# The servers run as other users, who may not reach the repository.
+SERVERS_DIR ?= /opt/isonomia-test-servers
+servers: deps ## the tests of the database modules on other servers and versions, which micromamba installs from conda-forge
+	@command -v micromamba >/dev/null || { echo "make servers needs micromamba: https://mamba.readthedocs.io"; exit 1; }
+	@failed=; for server in $(SERVERS); do packages=$${server#*:}; name=$${packages%%,*}; dir=$(SERVERS_DIR)/$${name/=/-}; echo "== $$name"; \
+	  [ -e $$dir/installed ] || { micromamba create -qy -p $$dir --override-channels -c conda-forge $${packages//,/ }; touch $$dir/installed; }; \
+	  ISONOMIA_TEST_PROGRAMS=$$dir/bin go test -timeout 1h $(TESTFLAGS) ./activate/$${server%%:*} || failed+=" $$name"; done; \
+	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
+
 soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86_64:qemu-system-x86
-soak: deps build twins ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
+soak: deps build twins servers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -v -run TestGoInstall ./internal/compat
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestConformance|TestInterruptedLoads|TestAtRandom|TestVersion2' ./activate/... ./node/agent/data
