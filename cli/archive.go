@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/progress"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -155,7 +157,12 @@ func newCheckCommand(c *console) *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+			began := time.Now()
+			stop := showProgress(cmd.Context(), progress.Lines(c.talk(), 0), func(context.Context) string {
+				return fmt.Sprintf("the nodes have been checking for %v", time.Since(began).Round(time.Second))
+			})
 			nodes, err := client.Check(cmd.Context(), req)
+			stop()
 			if err != nil {
 				return err
 			}

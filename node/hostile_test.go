@@ -380,6 +380,7 @@ func (h *hostile) states(generation uint64) {
 			continue
 		}
 		epoch := s.Nodes.At(h.w.id.ID).Epoch
+		h.refused("a verdict on another's snapshot", state.RecordVerification{Key: key, ID: snap.ID, Verification: state.Verification{Verdict: state.VerdictBad, Node: h.w.id.ID, At: time.Now()}})
 		h.refused("a copy that nobody asked for", state.HoldSnapshots{Node: h.w.id.ID, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}})
 		for _, service := range []string{snap.Service, "invented"} {
 			for _, id := range []string{snap.ID, "other"} {

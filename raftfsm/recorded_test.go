@@ -350,6 +350,12 @@ func (s *sim) recordMembers() {
 	s.accept(state.GoAway{ID: "spare", Epoch: 2, Within: time.Minute, At: s.now, Voters: []string{"node01"}}, state.ComeBack{ID: "spare", Epoch: 3},
 		state.SwitchOff{ID: "spare", Epoch: 3}, state.RemoveNode{ID: "spare", At: s.now})
 	holder := s.state.Custody.At(state.CustodyKey(simSystem, "files", "fileset")).Node
+	tried := state.Snapshot{System: simSystem, Service: "files", Container: "fileset", ID: "tried", Node: holder, At: s.now, Server: "redis 7.0.15", Schema: "s"}
+	s.accept(state.TakeSnapshot{Snapshot: tried, Epoch: s.state.Nodes.At(holder).Epoch})
+	tried, _ = s.state.SnapshotByID(state.CustodyKey(simSystem, "files", "fileset"), tried.ID)
+	for _, verdict := range []state.SnapshotVerdict{state.VerdictRunning, state.VerdictBad, state.VerdictUntried, state.VerdictVerified, state.VerdictUntried} {
+		s.accept(state.RecordVerification{Key: tried.Key(), ID: tried.ID, Verification: state.Verification{Verdict: verdict, Node: holder, At: s.now, Took: time.Second}})
+	}
 	s.accept(state.RemoveNode{ID: holder, At: s.now}, state.RemoveNode{ID: holder, At: s.now})
 	s.accept(state.ReplaceKeys{CA: []byte("new"), Sealed: map[string][]byte{"node01": []byte("sealed")}, Gossip: state.GossipKey{Salt: []byte("salt"), Name: []byte("name")}})
 	s.accept(state.Fence{ID: holder, Epoch: s.state.Nodes.At(holder).Epoch})
