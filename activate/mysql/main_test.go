@@ -46,14 +46,15 @@ func tool(name string) string {
 // daemon is a server of the test's own, on a socket in a directory of its own.
 type daemon struct {
 	dir, program string
+	options      []string
 	cmd          *exec.Cmd
 	end          func() // waits until it has ended
 	cred         *syscall.Credential
 }
 
-func start(t *testing.T) *daemon {
+func start(t *testing.T, options ...string) *daemon {
 	t.Helper()
-	d := &daemon{program: statetest.Need(t, byProduct("mariadbd", "mysqld"), testkit.Programs())}
+	d := &daemon{options: options, program: statetest.Need(t, byProduct("mariadbd", "mysqld"), testkit.Programs())}
 	statetest.Need(t, byProduct("mariadb-dump", "mysqldump"), testkit.Programs())
 	dir, err := os.MkdirTemp("", "my") // a short name: that of a socket has at most 107 bytes
 	if err != nil {
@@ -78,6 +79,7 @@ func start(t *testing.T) *daemon {
 	}
 	init := d.command(byProduct(tool("mariadb-install-db"), d.program), "--no-defaults", "--datadir="+filepath.Join(dir, "data"), "--tmpdir="+dir)
 	init.Args = append(init.Args, byProduct([]string{"--auth-root-authentication-method=normal", "--skip-test-db"}, []string{"--initialize-insecure", "--innodb-flush-method=nosync"})...)
+	init.Args = append(init.Args, options...)
 	if out, err := init.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", init.Path, err, out)
 	}
@@ -109,6 +111,7 @@ func (d *daemon) run(t *testing.T, pw string) {
 	if onMySQL() {
 		d.cmd.Args = append(d.cmd.Args, "--mysqlx=OFF", "--sync-binlog=0", "--innodb-flush-method=nosync", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--character-set-server=utf8mb4")
 	}
+	d.cmd.Args = append(d.cmd.Args, d.options...)
 	log, err := os.Create(filepath.Join(d.dir, "log"))
 	if err != nil {
 		t.Fatal(err)

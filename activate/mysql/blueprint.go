@@ -1,0 +1,83 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// blueprint is what a scratch server takes from the real one, because it decides whether a load works.
+type blueprint struct {
+	product
+	base      string   // the directory of the installation
+	adminHost string   // of the administrator's account, which is a definer that no snapshot brings
+	layout    []string // options that must be given when the server's files are made
+	options   []string
+	zones     []string // names of time zones, which events may have
+	databases []string
+}
+
+// The variables that are copied, of both products.
+var (
+	layoutVariables = []string{"aria_block_size", "innodb_page_size", "lower_case_table_names"}
+	loadVariables   = []string{"character_set_collations", "character_set_server", "collation_server", "default_authentication_plugin",
+		"default_storage_engine", "disabled_storage_engines", "div_precision_increment", "enforce_storage_engine", "explicit_defaults_for_timestamp",
+		"innodb_compression_algorithm", "innodb_default_row_format", "innodb_file_per_table", "innodb_strict_mode", "max_allowed_packet",
+		"max_heap_table_size", "old_mode", "partial_revokes", "restrict_fk_on_non_standard_key", "secure_timestamp",
+		"sql_generate_invisible_primary_key", "sql_mode", "sql_require_primary_key", "thread_stack"}
+)
+
+// askBlueprint leaves out the plugins that audit, replicate or fetch keys.
+const askBlueprint = `SELECT JSON_ARRAY('server', VERSION(), @@basedir, SUBSTRING_INDEX(CURRENT_USER(), '@', -1));
+	SELECT DISTINCT JSON_ARRAY('option', CONCAT('--plugin-load-add=', PLUGIN_LIBRARY)) FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE' AND PLUGIN_LIBRARY IS NOT NULL
+		AND (PLUGIN_TYPE IN ('STORAGE ENGINE', 'AUTHENTICATION', 'FTPARSER', 'DATA TYPE', 'FUNCTION') OR PLUGIN_NAME LIKE 'provider%');
+	SELECT JSON_ARRAY('option', CONCAT('--loose-', LOWER(PLUGIN_NAME), '=ON')) FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE' AND LOAD_OPTION = 'ON'
+		AND PLUGIN_NAME IN ('mysql_native_password', 'FEDERATED');
+	SELECT JSON_ARRAY('zone', Name) FROM mysql.time_zone_name;
+	SELECT JSON_ARRAY('database', SCHEMA_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT IN ('mysql', 'information_schema');`
+
+// blueprint asks the server, and changes nothing there.
+func (s server) blueprint(ctx context.Context) (b blueprint, err error) {
+	rows, err := s.ask(ctx, askBlueprint)
+	if err != nil {
+		return b, err
+	}
+	for _, r := range rows {
+		switch r.Text(0) {
+		case "server":
+			b.product, b.base, b.adminHost = productOf(r.Text(1)), r.Text(2), r.Text(3)
+		case "option":
+			b.options = append(b.options, r.Text(1))
+		case "zone":
+			b.zones = append(b.zones, r.Text(1))
+		case "database":
+			b.databases = append(b.databases, r.Text(1))
+		}
+	}
+	lines, err := s.texts(ctx, "SHOW GLOBAL VARIABLES")
+	for _, line := range lines {
+		switch name, value, _ := strings.Cut(line, "\t"); {
+		case slices.Contains(layoutVariables, name):
+			b.layout = append(b.layout, "--"+name+"="+value)
+		case slices.Contains(loadVariables, name) && (value != "" || strings.HasSuffix(name, "_mode")):
+			b.options = append(b.options, "--"+name+"="+value)
+		}
+	}
+	return b, err
+}
+
+// setup returns the statements, one on each line, that a scratch server runs before it takes connections.
+func (b blueprint) setup(admin, password string) string {
+	var sql strings.Builder
+	sql.WriteString("SET NAMES utf8mb4, sql_mode = '';\n")
+	for _, who := range []string{account("root", "localhost"), account(admin, b.adminHost)} {
+		fmt.Fprintf(&sql, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s;\nGRANT ALL ON *.* TO %[1]s WITH GRANT OPTION;\n", who, literal(password))
+	}
+	// No event runs, so each zone may stand for UTC.
+	sql.WriteString("INSERT INTO mysql.time_zone VALUES (1, 'N');\nINSERT INTO mysql.time_zone_transition_type VALUES (1, 0, 0, 0, 'UTC');\n")
+	for _, zone := range b.zones {
+		fmt.Fprintf(&sql, "INSERT INTO mysql.time_zone_name VALUES (%s, 1);\n", literal(zone))
+	}
+	return sql.String()
+}

@@ -1,0 +1,171 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+var _ activate.TestLoader = (*Module)(nil)
+
+// TestLoad implements activate.TestLoader.
+func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
+	like, silent := serverOf(in.Settings).blueprint(ctx)
+	if silent == nil {
+		if err := types.CheckLoad(p.Server, like.String()); err != nil {
+			return err
+		}
+		return like.testLoad(ctx, in, p, dir)
+	}
+	// A snapshot matters most when its server is gone. Then the defaults must do, and a failure proves nothing.
+	if p.Server == "" {
+		return fmt.Errorf("%w: ask the server for its version: %w", activate.ErrUntried, silent)
+	}
+	err := blueprint{product: productOf(p.Server), adminHost: "localhost"}.testLoad(ctx, in, p, dir)
+	if err != nil && !errors.Is(err, activate.ErrUntried) {
+		return fmt.Errorf("%w with the settings of the real server (%w); with the defaults: %w", activate.ErrUntried, silent, err)
+	}
+	return err
+}
+
+func (b blueprint) testLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
+	scratch, err := dbserver.NewScratch(dir, nil)
+	if err != nil {
+		return err
+	}
+	defer scratch.Close()
+	settings := map[string]string{}
+	maps.Copy(settings, in.Settings)
+	settings[types.MySQLSocket.String()], settings[types.MySQLPassword.String()] = filepath.Join(scratch.Sockets, "mysql.sock"), newPassword()
+	in.Settings, in.Known = settings, false
+	s := serverOf(settings)
+	daemon, err := b.install(ctx, scratch, s)
+	if err != nil {
+		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+	}
+	ready := func(ctx context.Context) error {
+		_, err := s.ask(ctx, "")
+		return err
+	}
+	return dbserver.Serve(ctx, daemon, ready, func(ctx context.Context) error {
+		err := New(filepath.Join(dir, "marks")).Load(ctx, in, p)
+		if lack := b.lack(err, databaseOf(in), p); lack != "" {
+			return fmt.Errorf("%w: the scratch server lacks %s: %w", activate.ErrUntried, lack, err)
+		}
+		return err
+	})
+}
+
+// scratchOptions make a server small and fast, and keep it from doing anything by itself.
+func (p product) scratchOptions() []string {
+	both := []string{"--skip-networking", "--skip-log-bin", "--event-scheduler=OFF", "--performance-schema=OFF", "--max-connections=20", "--key-buffer-size=8M",
+		"--innodb-buffer-pool-size=64M", "--innodb-log-buffer-size=4M", "--innodb-doublewrite=0", "--innodb-flush-log-at-trx-commit=0", "--loose-innodb-use-native-aio=0"}
+	if p.isMySQL() {
+		return append(both, "--loose-mysqlx=OFF", "--auto-generate-certs=OFF", "--secure-file-priv=NULL", "--innodb-flush-method=nosync",
+			"--loose-innodb-redo-log-capacity=64M", "--log-error-verbosity=1")
+	}
+	return append(both, "--skip-ssl", "--debug-no-sync", "--innodb-log-file-size=48M", "--aria-pagecache-buffer-size=8M", "--silent-startup")
+}
+
+// install makes the files of a scratch server that will answer as s, and returns the command that runs it.
+func (b blueprint) install(ctx context.Context, scratch *dbserver.Scratch, s server) (runner.Command, error) {
+	if _, err := findClient(s.dirs...); err != nil {
+		return runner.Command{}, err
+	}
+	program, err := b.serverProgram(ctx, scratch, s.dirs)
+	if err != nil {
+		return runner.Command{}, err
+	}
+	base := filepath.Dir(filepath.Dir(program))
+	options := slices.Concat([]string{"--no-defaults", "--datadir=" + filepath.Join(scratch.Dir, "data")}, b.scratchOptions(), b.layout)
+	command := func(more ...string) runner.Command {
+		c := scratch.Command(program, slices.Concat(options, more)...)
+		c.Dirs = append(c.Dirs, filepath.Join(base, "bin"))
+		return c
+	}
+	initialize := command("--initialize-insecure")
+	if !b.isMySQL() {
+		initialize = command("--basedir="+base, "--force", "--skip-test-db", "--auth-root-authentication-method=socket")
+		initialize.Program = "mariadb-install-db"
+		initialize.Dirs = append(initialize.Dirs, filepath.Join(base, "scripts"))
+	}
+	if err := runner.Run(ctx, initialize); err != nil {
+		return runner.Command{}, fmt.Errorf("make a scratch server's files (if AppArmor or SELinux confines %s, let it write below %s): %w", program, scratch.Dir, err)
+	}
+	setup := filepath.Join(scratch.Dir, "setup.sql")
+	err = writeSetup(setup, b.setup(s.user, s.password))
+	return command(append(slices.Clone(b.options), "--socket="+s.socket, "--pid-file=pid", "--init-file="+setup)...), err
+}
+
+// writeSetup makes a file in the scratch server's private directory. It follows no link that was left there.
+func writeSetup(path, statements string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(statements)
+	return errors.Join(err, f.Chmod(0o444), f.Close())
+}
+
+// serverProgram returns the path of a server of the blueprint's product and series, from the real one's installation if possible.
+func (b blueprint) serverProgram(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
+	name := "mariadbd"
+	if b.isMySQL() {
+		name = "mysqld"
+	}
+	var failed error
+	for _, bin := range searchPath(append([]string{filepath.Join(b.base, "bin")}, dirs...)) {
+		for _, dir := range []string{bin, filepath.Join(bin, "../sbin"), filepath.Join(bin, "../libexec")} {
+			if !hasProgram(dir, name) {
+				continue
+			}
+			said, err := runner.Output(ctx, scratch.Command(filepath.Join(dir, name), "--no-defaults", "--version"))
+			if err != nil {
+				failed = err
+			} else if is := productOf(said); is.name == b.name && is.series() == b.series() {
+				return filepath.EvalSymlinks(filepath.Join(dir, name))
+			}
+		}
+	}
+	return "", errors.Join(fmt.Errorf("this node lacks the program %s of %s: install it, or name its directory in the setting %s", name, b.product, types.MySQLPrograms), failed)
+}
+
+var (
+	outOfSpace = regexp.MustCompile(`ERROR (1021|1037|1038|1041|1114|1206) |error 28\b`)
+	// outsideTable matches the options of a table that need more than a server's data directory.
+	outsideTable = regexp.MustCompile("(?im)^\\) .*?(ENCRYPTED`?='?YES|ENCRYPTION='Y'|DATA DIRECTORY|TABLESPACE `[^`]*`|ENGINE=(?:FEDERATED|CONNECT|SPIDER|S3))")
+	cannotMake   = regexp.MustCompile(`ERROR (1|1005|1030|1429|1430|1434|3121|3185|3510) `)
+)
+
+// lack names what the real server has and the scratch server has not, if that explains the error of a load; otherwise "".
+func (b blueprint) lack(err error, database string, p activate.Payload) string {
+	var failed *runner.Error
+	if !errors.As(err, &failed) {
+		return ""
+	}
+	if outOfSpace.MatchString(failed.Stderr) {
+		return "disk space or memory"
+	}
+	for _, other := range b.databases {
+		named := func(form string) bool { return strings.Contains(failed.Stderr, fmt.Sprintf(form, other)) }
+		if !strings.EqualFold(componentOf(other), database) && slices.ContainsFunc([]string{"'%s.", "`%s`.", "FUNCTION %s.", "database '%s'"}, named) {
+			return fmt.Sprintf("database %q, which the snapshot uses", other)
+		}
+	}
+	tables, _ := os.ReadFile(filepath.Join(p.Dir, tablesFile)) // an imported dump has no such file
+	if option := outsideTable.FindSubmatch(tables); option != nil && cannotMake.MatchString(failed.Stderr) {
+		return fmt.Sprintf("what tables with %s need", option[1])
+	}
+	return ""
+}
