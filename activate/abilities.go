@@ -71,6 +71,18 @@ type OutputReader interface {
 	Output(ctx context.Context, in Instance) ([]string, error)
 }
 
+// Salvager is a module that keeps a state which cannot be dumped on its server, when a restore replaces it.
+type Salvager interface {
+	// Distrust has the next Load build the stopped state anew, even if it seems to equal the payload. If damaged is
+	// set, that Load keeps the present state until DropDamaged or Delete. A Dump or a Start undoes both. Distrust
+	// waits for the server.
+	Distrust(ctx context.Context, in Instance, damaged bool) error
+	// Damaged names the damaged states, for people. The present one is among them if Distrust has marked it.
+	Damaged(ctx context.Context, in Instance) ([]string, error)
+	// DropDamaged deletes those that were replaced.
+	DropDamaged(ctx context.Context, in Instance) error
+}
+
 // SettingsFiller is a module that stores settings, with placeholders for their secrets.
 type SettingsFiller interface {
 	// FillSettings gives the module the function that replaces the placeholders.

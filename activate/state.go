@@ -72,6 +72,10 @@ type Payload struct {
 	// Left lists, for people, the files that the payload omits and that are not recreated automatically: "app.sock (a socket)".
 	Left []string
 
+	// Arrives tells Load that the state comes from another node. What this node's server has of an earlier stay,
+	// such as roles, is then out of date.
+	Arrives bool
+
 	// Live says that Dir is the state itself, which may change while it is read. A live payload is good for a warm
 	// copy, never for a snapshot. Dump sets it only if final is false.
 	Live bool

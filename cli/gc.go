@@ -48,7 +48,7 @@ func newGCCommand(c *console) *cobra.Command {
 	systemFlag(cmd, &g.req.System)
 	cmd.Flags().StringSliceVar(&g.req.Services, "service", nil, "look at this `SERVICE` only (repeatable)")
 	cmd.Flags().IntVar(&g.keep, "keep", 0, "delete all but the newest `N` snapshots of each service (default: delete none)")
-	cmd.Flags().BoolVar(&g.req.Strays, "strays", false, "delete stray snapshots, too")
+	cmd.Flags().BoolVar(&g.req.Strays, "strays", false, "delete stray snapshots and damaged databases, too")
 	cmd.Flags().BoolVarP(&g.yes, "yes", "y", false, "do not ask")
 	return cmd
 }

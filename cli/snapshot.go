@@ -299,6 +299,9 @@ func sayRestored(c *console, done api.Restored) {
 	}
 	c.sayf("%s on %s has the data of snapshot %d again (%s), as snapshot %d; it was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
+	if done.SetAside != "" {
+		c.sayf("Damaged data, which are in no snapshot, are set aside as %s. They stay until isonomia gc --strays.", oneLine(done.SetAside))
+	}
 	if done.Safety == 0 {
 		return // there were no earlier data to save
 	}

@@ -24,7 +24,7 @@ const (
 // Marks are settings of a database. The server keeps them when the database is renamed.
 const (
 	markOwner = "isonomia.owner"
-	markHolds = "isonomia.holds" // digest of its verified facts; removed once clients may write
+	markHolds = "isonomia.holds" // digest of its verified facts, or dbserver.Damaged; removed once clients may write
 	markSince = "isonomia.since" // when it was replaced
 )
 
@@ -137,14 +137,16 @@ func (c component) admit(ctx context.Context, name string, use func() error) err
 	return errors.Join(err, closing)
 }
 
-// replace renames the database with the suffix from to NAME.stopped, and the previous one to NAME.old, in one transaction.
+// replace renames the database with the suffix from to NAME.stopped, and the previous one to NAME.old or NAME.damaged, in one transaction.
 func (c component) replace(ctx context.Context, from string) error {
 	there, err := c.databases(ctx, c.name)
 	if err != nil {
 		return err
 	}
 	aside := ""
-	if _, ok := there[stopped]; ok {
+	if d, ok := there[stopped]; d.damaged() {
+		aside = dbserver.DamagedSuffix(maxName+len(stopped)-len(c.name), func(end string) bool { _, taken := there[end]; return taken })
+	} else if ok {
 		aside = old
 		for n := 2; ; n++ {
 			if _, taken := there[aside]; !taken {
@@ -259,8 +261,10 @@ SELECT format('ALTER DATABASE %%I RENAME TO %%I', datname, %[2]s) FROM pg_databa
 `, literal(from), literal(to))
 }
 
+// admits skips a database that an interrupted DROP has left invalid: it takes neither connections nor this statement.
 func admits(name string, yes bool) string {
-	return fmt.Sprintf("ALTER DATABASE %s ALLOW_CONNECTIONS %v;", identifier(name), yes)
+	return fmt.Sprintf("SELECT %s WHERE NOT EXISTS (SELECT FROM pg_database WHERE datname = %s AND datconnlimit = -2) \\gexec\n",
+		literal(fmt.Sprintf("ALTER DATABASE %s ALLOW_CONNECTIONS %v", identifier(name), yes)), literal(name))
 }
 
 func setMark(name, mark, value string) string {

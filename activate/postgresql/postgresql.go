@@ -230,7 +230,7 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 			return &activate.NotGarbageError{Service: in.Service, Reason: "its database is live"}
 		}
 		// The state is dropped last, so that the next Delete finishes an interrupted one.
-		if err := errors.Join(c.discard(ctx, c.name+loading), c.tidy(ctx, time.Now().Add(time.Second))); err != nil {
+		if err := errors.Join(c.discard(ctx, c.name+loading), c.dropDamaged(ctx), c.tidy(ctx, time.Now().Add(time.Second))); err != nil {
 			return fmt.Errorf("drop database %q: %w", c.name, err)
 		}
 		if err := c.discard(ctx, c.name+stopped); err != nil {

@@ -86,7 +86,8 @@ func (s server) run(ctx context.Context, database string, r io.Reader) error {
 func (s server) databases(ctx context.Context, name string) (map[string]database, error) {
 	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT json_build_array(substr(datname, length(%[1]s) + 1), datallowconn, coalesce(c, '')) FROM pg_database d
 		LEFT JOIN pg_db_role_setting s ON setdatabase = d.oid AND setrole = 0 LEFT JOIN unnest(setconfig) c ON c LIKE 'isonomia.%%'
-		WHERE datname IN (%[1]s, %[2]s, %[3]s) OR datname LIKE %[4]s;`, literal(name), literal(name+stopped), literal(name+loading), literal(pattern(name+old)+"%")))
+		WHERE datname IN (%[1]s, %[2]s, %[3]s) OR datname LIKE %[4]s OR starts_with(datname, %[5]s) AND c = %[6]s;`, literal(name), literal(name+stopped), literal(name+loading), literal(pattern(name+old)+"%"),
+		literal(name+dbserver.DamagedStem), literal(markHolds+"="+dbserver.Damaged)))
 	if err != nil {
 		return nil, err
 	}

@@ -155,6 +155,10 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead, prepared string) error 
 	} else if r.CopiesLive() {
 		d, err = a.instances.dumpActive(ctx, s, r)
 	}
+	if isDamage(err) && isRestoring(s, of.System) { // else two damaged states of one program would block each other's restore
+		a.cfg.emit("state-failed", state.InstanceSpec{System: of.System, Service: of.Service, Node: a.cfg.Node}, "no snapshot ahead of generation %d: %v", of.Generation, err)
+		return nil
+	}
 	if err != nil || d.Snapshot.ID == "" {
 		return err
 	}
@@ -184,7 +188,7 @@ func (i *instances) dumpUnsaved(ctx context.Context, s *state.State, of ahead, p
 		case !ok:
 			return d, nil
 		case r.Phase != state.Stopping:
-			return i.dumpReplaced(ctx, s, r)
+			return i.dumpAsFound(ctx, s, r)
 		}
 	}
 	return d, err

@@ -56,8 +56,14 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 				continue
 			}
 			c := api.CollectedState{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: why, Last: last}
-			if !req.DryRun {
-				if err := g.deleteState(ctx, data.Target{Spec: r, Instance: in, Module: mod, Stage: g.instances.stage(r)}); err != nil {
+			damaged := damagedOf(ctx, mod, in)
+			if damaged != "" {
+				c.Why += "; with damaged data: " + damaged
+			}
+			if damaged != "" && !last && !req.Strays {
+				c.Error = "no snapshot has its damaged data: isonomia gc --strays deletes them"
+			} else if !req.DryRun {
+				if err := g.deleteState(ctx, data.Target{Spec: r, Instance: in, Module: mod, Stage: g.instances.stage(r)}, damaged != "" && req.Strays); err != nil {
 					c.Error = err.Error()
 				}
 				c.Deleted = c.Error == ""
@@ -81,6 +87,9 @@ func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.Co
 			if !ok || r.System != req.System || len(req.Services) > 0 && !slices.Contains(req.Services, r.Service) {
 				continue
 			}
+			if req.Strays {
+				out = append(out, g.dropDamaged(ctx, m.Module, in, req.DryRun)...)
+			}
 			left, err := mod.Replaced(ctx, in)
 			if left == "" && err == nil {
 				continue
@@ -97,6 +106,33 @@ func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.Co
 		}
 	}
 	return out
+}
+
+// damagedOf names the damaged data that a module keeps of a component.
+func damagedOf(ctx context.Context, mod activate.Module, in activate.Instance) string {
+	m, ok := mod.(activate.Salvager)
+	if !ok {
+		return ""
+	}
+	names, _ := m.Damaged(ctx, in) // without its server nothing can be deleted either
+	return strings.Join(names, ", ")
+}
+
+// dropDamaged deletes the damaged data that restores of an active service have set aside.
+func (g *Garbage) dropDamaged(ctx context.Context, mod activate.Module, in activate.Instance, dryRun bool) []api.CollectedState {
+	m, ok := mod.(activate.Salvager)
+	damaged := damagedOf(ctx, mod, in)
+	if !ok || damaged == "" {
+		return nil
+	}
+	c := api.CollectedState{Service: in.Service, Container: in.Container, Node: g.cfg.Name, Why: "it was damaged, and a restore replaced it: " + damaged}
+	if !dryRun {
+		if err := m.DropDamaged(ctx, in); err != nil {
+			c.Error = err.Error()
+		}
+		c.Deleted = c.Error == ""
+	}
+	return []api.CollectedState{c}
 }
 
 // leftovers deletes the files that a restore replaced but could not delete, such as append-only files.
@@ -130,8 +166,9 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	return r, err == nil && two && service == in.Service && system != ".."
 }
 
-// deleteState deletes one state, after checking under the lock that it is still garbage.
-func (g *Garbage) deleteState(ctx context.Context, t data.Target) error {
+// deleteState deletes one state, after checking under the lock that it is still garbage. evenDamaged lets it go
+// without a snapshot if it cannot be dumped.
+func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bool) error {
 	defer g.deleting.Lock(t.Spec.CustodyKey())()
 	s, err := g.cfg.Replica.Read(ctx)
 	if err != nil {
@@ -150,8 +187,8 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target) error {
 	}
 	if last {
 		err = g.giveUpState(ctx, s, t)
-	} else {
-		err = g.keepStray(ctx, s, t)
+	} else if err = g.keepStray(ctx, s, t); evenDamaged && isDamage(err) {
+		err = nil
 	}
 	if err != nil {
 		return err

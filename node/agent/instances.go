@@ -324,29 +324,6 @@ func (i *instances) dumpTo(ctx context.Context, s *state.State, r state.Instance
 	return i.cfg.States.DumpTo(ctx, s, t, node)
 }
 
-// dumpReplaced is dump for a state that a snapshot is about to replace. A state too damaged to dump is saved as raw files, in a stray
-// snapshot, so the restore can go on. If the data are gone, it returns no snapshot and no error.
-func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.Instance) (data.Dumped, error) {
-	d, err := i.dump(ctx, s, r, data.Ended)
-	if errors.As(err, new(*activate.LostError)) {
-		return data.Dumped{}, nil
-	}
-	t, noModule := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
-	files, ok := t.Module.(activate.FileState)
-	if err == nil || noModule != nil || !ok {
-		return d, err
-	}
-	if missing, lookErr := files.Missing(t.Instance); lookErr == nil && missing != "" {
-		return data.Dumped{}, nil
-	}
-	raw, rawErr := i.cfg.States.DumpRaw(ctx, s, t, files.Raw)
-	if rawErr != nil {
-		return d, errors.Join(err, rawErr)
-	}
-	raw.Snapshot.Stray, raw.Damage = true, fmt.Sprintf(", as it was found (%v)", err)
-	return raw, nil
-}
-
 // roomOnServer returns an error that is disk.IsFull if the server's disk has no room for size more bytes beside the present state. A server that
 // is not there yet, or whose files cannot be seen from here, has room.
 func (i *instances) roomOnServer(ctx context.Context, s *state.State, r state.InstanceSpec, size int64) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
@@ -122,7 +123,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	if err == nil && wanted == "" {
 		d, err = a.instances.dumpFinal(ctx, s, r)
 	} else if err == nil {
-		d, err = a.instances.dumpReplaced(ctx, s, r)
+		d, err = a.dumpReturning(ctx, s, r, wanted)
 	}
 	if err != nil {
 		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "saving its state", err)
@@ -132,10 +133,17 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	if wanted != "" && snap.ID == "" {
 		snap, _ = s.SnapshotByID(r.CustodyKey(), wanted)
 		snap.Why = "its data were gone; this is the snapshot that it returns to"
+		if d.Damage != "" {
+			snap.Why = "its data were damaged and set aside; this is the snapshot that it returns to"
+		}
 	} else {
 		snap.Why = reconcile.WhySaved(s, r).Snapshot + d.Damage
-		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v",
-			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
+		left := ""
+		if len(d.Left) > 0 {
+			left = "; left out: " + strings.Join(d.Left, ", ")
+		}
+		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v%.500s",
+			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond), left)
 	}
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})

@@ -186,6 +186,9 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	if err == nil {
 		a.own.forgetFailure(r.Key) // of what was wrong with the data of before
 		was := "there was none"
+		if out.SetAside = a.SetAside(ctx, r); out.SetAside != "" {
+			was = "damaged data are kept as " + out.SetAside
+		}
 		if out.Safety > 0 {
 			was = fmt.Sprintf("what it was is generation %d", out.Safety)
 		}
@@ -196,7 +199,7 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 
 // replaceState loads snap, and returns the snapshot generations of the previous and the new state.
 func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (safety, now uint64, err error) {
-	d, err := a.instances.dumpReplaced(ctx, s, r)
+	d, _, err := a.instances.dumpReplaced(ctx, s, r, snap, true)
 	var before state.Snapshot
 	if err == nil && d.Snapshot.ID != "" {
 		d.Snapshot.Why = "before a restore" + d.Damage

@@ -73,6 +73,8 @@ type Restored struct {
 	Pause      time.Duration `json:"pause"` // nanoseconds
 	// MayRunOn names the unreachable node on which the service may still run after a take-over.
 	MayRunOn string `json:"may_run_on,omitempty"`
+	// SetAside names the damaged data that this restore or an earlier one has kept on Node. No snapshot has them.
+	SetAside string `json:"set_aside,omitempty"`
 }
 
 // stateTimeout is that of work whose time grows with the size of a state.

@@ -184,7 +184,7 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 			out.Safety = x.Generation
 		}
 	}
-	out.Pause = pause
+	out.Pause, out.SetAside = pause, n.cfg.Agent.SetAside(ctx, r)
 	return out, nil
 }
 

@@ -25,8 +25,14 @@ type Dumped struct {
 	Fresh    uint64         // bytes that the store did not have
 	Live     bool           // the state may have changed meanwhile: this is a warm copy, not a snapshot
 	Left     []string       // what of the state is in no snapshot, for people
-	Damage   string         // why only the raw files were saved, for people
+	Damage   string         // why nothing or only the raw files were saved, for people
 }
+
+// DumpError is a failure of a module's Dump, as opposed to one of the store.
+type DumpError struct{ Err error }
+
+func (e DumpError) Error() string { return e.Err.Error() }
+func (e DumpError) Unwrap() error { return e.Err }
 
 // Users says what the writers of a state do during a dump.
 type Users int
@@ -59,7 +65,7 @@ func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users,
 	defer d.discard(dir)
 	p, err := t.Module.Dump(ctx, t.Instance, dir, users == Ended)
 	if err != nil {
-		return Dumped{}, err
+		return Dumped{}, DumpError{err}
 	}
 	return d.put(ctx, s, t, p, users, to)
 }

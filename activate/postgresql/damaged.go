@@ -1,0 +1,73 @@
+package postgresql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+)
+
+var _ activate.Salvager = (*Module)(nil)
+
+// Distrust implements activate.Salvager. It opens no session in the database, which may not take any.
+func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged bool) error {
+	if err := awaitServer(ctx, in); err != nil {
+		return err
+	}
+	c, err := m.claim(ctx, in)
+	if err != nil {
+		return err
+	}
+	if !c.has(stopped) {
+		return fmt.Errorf("database %q is absent, or not stopped", c.name)
+	}
+	statements := ""
+	for end, d := range c.there { // replaced states lie on the same disk
+		if d.marks[markHolds] != "" && !d.damaged() {
+			statements += fmt.Sprintf("ALTER DATABASE %s RESET %s;\n", identifier(c.name+end), markHolds)
+		}
+	}
+	if damaged {
+		statements += setMark(c.name+stopped, markHolds, dbserver.Damaged)
+	}
+	_, err = c.ask(ctx, statements)
+	return err
+}
+
+func (d database) damaged() bool { return d.marks[markHolds] == dbserver.Damaged }
+
+// Damaged implements activate.Salvager.
+func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []string, err error) {
+	c, err := m.find(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	for _, end := range slices.Sorted(maps.Keys(c.there)) {
+		if c.there[end].damaged() {
+			names = append(names, fmt.Sprintf("database %q", c.name+end))
+		}
+	}
+	return names, nil
+}
+
+// DropDamaged implements activate.Salvager.
+func (m *Module) DropDamaged(ctx context.Context, in activate.Instance) error {
+	c, err := m.find(ctx, in)
+	if err != nil {
+		return err
+	}
+	return c.dropDamaged(ctx)
+}
+
+func (c component) dropDamaged(ctx context.Context) (err error) {
+	for end, d := range c.there {
+		if d.damaged() && end != stopped && end != "" {
+			err = errors.Join(err, c.discard(ctx, c.name+end))
+		}
+	}
+	return err
+}
