@@ -8,11 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -21,7 +19,20 @@ import (
 // file, and removed once the RDB file has all data. So a stopped state is always one file. A killed server leaves the
 // append-only file, and the next one resumes from it.
 
-const appendDir = "appendonlydir"
+const (
+	appendDir      = "appendonlydir"
+	appendFile     = "appendonly.aof"
+	manifestSuffix = ".manifest"
+	tempPrefix     = "temp-" // of the files that a server has not finished
+)
+
+// appendLog names an append-only file: a directory in the state, and the beginning of the names of its parts.
+type appendLog struct{ dir, file string }
+
+// resume returns the directives that make a server read it.
+func (l appendLog) resume() string {
+	return fmt.Sprintf("appendonly yes\nappenddirname %s\nappendfilename %s\n", quote(l.dir), quote(l.file))
+}
 
 // appends returns an error if the package asks for an append-only file, and the server is too old to say when it is complete.
 func appends(ctx context.Context, in activate.Instance, server string) error {
@@ -33,31 +44,98 @@ func appends(ctx context.Context, in activate.Instance, server string) error {
 	if err != nil {
 		return err
 	}
-	said, err := runner.Output(ctx, runner.Command{Program: server, Args: []string{"--version"}, Dirs: []string{types.RedisPrograms.In(in.Settings)}, User: owner.User(), View: &runner.View{}})
+	said, err := version(ctx, in.Settings, owner.User())
 	if err != nil {
 		return err
 	}
 	var major int
-	if _, version, ok := strings.Cut(said, "v="); ok {
-		_, _ = fmt.Sscanf(version, "%d.", &major) // 0: not known
-	}
+	_, _ = fmt.Sscanf(types.FindVersion(said), "%d.", &major) // 0: not known
 	if major > 0 && major < 7 {
 		return fmt.Errorf("redis %q: its configuration says appendonly yes, which needs Redis 7.0 or newer; %s is %d", in.Service, server, major)
 	}
 	return nil
 }
 
-func appended(in activate.Instance) string {
-	return filepath.Join(statedir.Place(in.StateDir).Live(), appendDir)
+// logsIn returns the complete append-only files in a state, whatever their names, with the time of their last write. A
+// server writes the manifest last.
+func logsIn(dir string) (map[appendLog]time.Time, error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	logs := map[appendLog]time.Time{}
+	for _, sub := range entries {
+		if !sub.IsDir() {
+			continue
+		}
+		parts, err := os.ReadDir(filepath.Join(dir, sub.Name()))
+		if err != nil {
+			return nil, err
+		}
+		for _, part := range parts {
+			if file, ok := strings.CutSuffix(part.Name(), manifestSuffix); ok {
+				if last := lastWrite(parts, file); !last.IsZero() {
+					logs[appendLog{sub.Name(), file}] = last
+				}
+			}
+		}
+	}
+	return logs, err
 }
 
-// hasAppended reports whether a server left an append-only file that is complete: its manifest comes last.
-func hasAppended(in activate.Instance) (bool, error) {
-	_, err := os.Stat(filepath.Join(appended(in), "appendonly.aof.manifest"))
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+// lastWrite returns when a part of an append-only file was last written. It is zero for a temporary manifest, which has no base.
+func lastWrite(parts []fs.DirEntry, file string) (last time.Time) {
+	whole := !strings.HasPrefix(file, tempPrefix)
+	for _, part := range parts {
+		rest, ok := strings.CutPrefix(part.Name(), file+".")
+		whole = whole || ok && strings.Contains(rest, ".base.")
+		if fi, err := part.Info(); ok && err == nil && fi.ModTime().After(last) {
+			last = fi.ModTime()
+		}
 	}
-	return err == nil, err
+	if !whole {
+		return time.Time{}
+	}
+	return last
+}
+
+// currentLog returns the append-only file that may have more than the RDB file in dir; nil if there is none. One that the
+// package does not ask for may be stale, because earlier releases left it behind. It counts unless a save began after its last write.
+func currentLog(dir string, w wishes) (current *appendLog, err error) {
+	logs, err := logsIn(dir)
+	newest := headerOf(dir).began.Add(-time.Second) // the times of files lag behind the clock
+	for log, last := range logs {
+		if w.appendOnly && log == w.log {
+			return &log, err
+		}
+		if !last.Before(newest) {
+			current, newest = &log, last
+		}
+	}
+	return current, err
+}
+
+// dropLogs removes the append-only files of a state whose RDB file has all data. The manifests go first, so that a crash
+// leaves nothing that looks complete.
+func dropLogs(dir string) error {
+	logs, err := logsIn(dir)
+	if len(logs) == 0 || err != nil {
+		return errors.Join(err, os.RemoveAll(filepath.Join(dir, appendDir)))
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for log := range logs {
+		if err := root.Remove(filepath.Join(log.dir, log.file+manifestSuffix)); err != nil {
+			return err
+		}
+	}
+	for log := range logs {
+		err = errors.Join(err, root.RemoveAll(log.dir))
+	}
+	return err
 }
 
 // beginAppending turns on the append-only file of a server that has loaded its RDB file. Writes are paused until the file is complete.
@@ -88,68 +166,22 @@ func (c *conn) beginAppending(ctx context.Context) error {
 	}
 }
 
-// gather saves the data of a killed server's append-only file into the RDB file. It uses a temporary server that no client can reach.
+// gather saves the data of a killed server's append-only file into the RDB file.
 func gather(ctx context.Context, in activate.Instance) error {
-	left, err := hasAppended(in)
-	if err != nil || !left {
-		return errors.Join(err, os.RemoveAll(appended(in)))
-	}
-	live := statedir.Place(in.StateDir).Live()
-	// Connected to by a short name: that of a socket has at most 107 bytes.
-	dir, err := os.Open(live)
+	s := scratch{in, lastWishes(in), statedir.Place(in.StateDir).Live()}
+	log, err := currentLog(s.dir, s.w)
 	if err != nil {
 		return err
 	}
-	defer dir.Close()
-	fi, err := dir.Stat()
-	if err != nil {
-		return err
-	}
-	const socket = "gather.sock"
-	c := runner.Command{Program: "redis-server", Dirs: []string{types.RedisPrograms.In(in.Settings)}, Args: []string{"-"}, Dir: live, View: &runner.View{Write: []string{live}}, Timeout: saveWithin,
-		Stdin: strings.NewReader(fmt.Sprintf("port 0\nunixsocket %s\nunixsocketperm 700\nappendonly yes\nappenddirname %s\nrdbcompression no\ndbfilename %s\nsave \"\"\n", socket, appendDir, rdbFile))}
-	if st, ok := fi.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 {
-		c.User = &runner.User{UID: st.Uid, GID: st.Gid}
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	wait, err := runner.Start(ctx, c)
-	if err != nil {
-		return err
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- wait() }()
-	path := fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), socket)
-	for {
-		again, err := saveAndEnd(ctx, path)
-		if err == nil {
-			break
-		}
-		if !again {
-			return fmt.Errorf("save the append-only file of %q: %w", in.Service, err)
-		}
-		select {
-		case err := <-ended:
-			return fmt.Errorf("read the append-only file of %q: %w", in.Service, errors.Join(err, errors.New("its server ended")))
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-	if err := <-ended; err != nil {
-		return err
-	}
-	return errors.Join(os.RemoveAll(appended(in)), os.RemoveAll(filepath.Join(live, socket)))
+	return s.convert(ctx, log)
 }
 
-// saveAndEnd has a server save and exit. again says that the server is not ready yet.
-func saveAndEnd(ctx context.Context, path string) (again bool, err error) {
-	c, err := dialPlain(ctx, "unix", path)
-	if err != nil {
-		return true, err
+// convert makes the RDB file of log, unless that is nil, and removes all append-only files.
+func (s scratch) convert(ctx context.Context, log *appendLog) error {
+	if log != nil {
+		if _, err := s.load(ctx, log.resume()+"auto-aof-rewrite-percentage 0\n", func(c *conn) error { return c.saved(ctx, "SAVE", true) }); err != nil {
+			return fmt.Errorf("save the append-only file of %q: %w", s.in.Service, err)
+		}
 	}
-	defer c.close()
-	if _, err := c.within(saveWithin, "SAVE"); err != nil {
-		return strings.Contains(err.Error(), "LOADING"), err
-	}
-	_, _ = c.do("SHUTDOWN", "NOSAVE") // the end of the connection is the answer
-	return false, nil
+	return dropLogs(s.dir)
 }

@@ -24,12 +24,7 @@ func emptyDataset() []byte {
 	return binary.LittleEndian.AppendUint64(b, sum(0, b))
 }
 
-func sum(crc uint64, b []byte) uint64 {
-	for _, c := range b {
-		crc = jones[byte(crc)^c] ^ crc>>8
-	}
-	return crc
-}
+func sum(crc uint64, b []byte) uint64 { return ^crc64.Update(^crc, jones, b) }
 
 // examine checks that a dataset is whole: it begins with its version and ends with the checksum of all before it.
 func examine(path string) (map[string]string, error) {
@@ -51,7 +46,7 @@ func check(r io.Reader, size int64) (uint64, error) {
 		return 0, errors.New("it is too short to be an RDB file")
 	}
 	in := bufio.NewReaderSize(r, 1<<16)
-	if magic, err := in.Peek(9); err != nil || !strings.HasPrefix(string(magic), "REDIS") {
+	if magic, err := in.Peek(magicSize); err != nil || !strings.HasPrefix(string(magic), "REDIS") && !strings.HasPrefix(string(magic), "VALKEY") {
 		return 0, errors.New("it does not begin as an RDB file")
 	}
 	var crc uint64

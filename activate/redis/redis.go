@@ -1,13 +1,15 @@
 // Package redis is the module redis: one Redis server for each component, run as a process. Its dataset is the state.
 //
 // The server binds the instance's host and its only port. The setting redisPassword defaults to a password that the cluster generates;
-// dependents get it as the output password. The setting redisPrograms is the first directory in which to look for redis-server.
+// dependents get it as the output password. The setting redisPrograms is the first directory in which to look for redis-server
+// or valkey-server.
 //
 // The *.conf files of the package's root are included in the configuration, in the order of their names. A *.rdb file
 // there is the initial dataset.
 package redis
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -80,7 +82,7 @@ func address(in activate.Instance) (string, error) {
 
 // program returns the instance as a process, whose StateDir is only the live state.
 func program(in activate.Instance) (activate.Instance, error) {
-	server, err := runner.Find("redis-server", types.RedisPrograms.In(in.Settings))
+	server, err := find(serverProgram, in.Settings)
 	if err != nil {
 		return in, err
 	}
@@ -136,30 +138,30 @@ func admits(in activate.Instance) error {
 
 // config returns the server's configuration. The package's comes first: the state's place and the address are ours.
 func config(in activate.Instance, secret string) (string, error) {
-	included, err := registry.PackageFiles(in, ".conf", maxConfig)
+	w, err := wishesOf(in)
 	if err != nil {
 		return "", err
 	}
 	var b strings.Builder
-	// Unless the package says otherwise, a crash of the server loses a minute at most.
-	b.WriteString("save 60 1\n")
-	for _, path := range included {
-		fmt.Fprintf(&b, "include %s\n", quote(path))
+	if !w.saves { // a crash of the server loses a minute at most
+		b.WriteString("save 60 1\n")
+	}
+	for _, d := range w.directives {
+		if d.name != "dir" && d.name != "logfile" { // the server tries these at once, although they are overridden
+			b.WriteString(d.text)
+		}
 	}
 	// A server that writes its title over its environment would lose the mark by which the keeper knows it.
 	b.WriteString("set-proc-title no\ndaemonize no\nsupervised no\nlogfile \"\"\nrdbcompression no\nrdbchecksum yes\nunixsocket \"\"\n")
 	live := statedir.Place(in.StateDir).Live()
 	fmt.Fprintf(&b, "dbfilename %s\ndir %s\n", rdbFile, quote(live))
-	appending := "no"
-	if left, err := hasAppended(in); err != nil {
+	switch log, err := currentLog(live, w); {
+	case err != nil:
 		return "", err
-	} else if left {
-		appending = "yes"
-	}
-	fmt.Fprintf(&b, "appendonly %s\n", appending)
-	w, err := wishesOf(in)
-	if err != nil {
-		return "", err
+	case log != nil:
+		b.WriteString(log.resume())
+	default:
+		b.WriteString("appendonly no\n")
 	}
 	if w.aclFile != "" {
 		fmt.Fprintf(&b, "aclfile %s\n", quote(filepath.Join(live, usersFile)))
@@ -191,6 +193,13 @@ func quote(s string) string {
 
 // initial returns the package's dataset, or "".
 func initial(in activate.Instance) (string, error) {
+	w, err := wishesOf(in)
+	if err != nil {
+		return "", err
+	}
+	if in.Package != "" && w.dataset != rdbFile && isFile(in.Package, w.dataset) {
+		return filepath.Join(in.Package, w.dataset), nil
+	}
 	files, err := registry.PackageFiles(in, ".rdb", maxInitial)
 	if err != nil || len(files) == 0 {
 		return "", err
@@ -202,20 +211,27 @@ func initial(in activate.Instance) (string, error) {
 }
 
 // Create makes the dataset: the package's, or an empty one.
-func (m *Module) Create(_ context.Context, in activate.Instance) error {
-	return m.MakeAbsent(in, func(dir string) error {
-		from, err := initial(in)
-		if err := errors.Join(err, os.Mkdir(dir, 0o700)); err != nil {
-			return err
-		}
+func (m *Module) Create(ctx context.Context, in activate.Instance) error {
+	if there, err := m.Present(in); err != nil || there {
+		return err
+	}
+	w, err := wishesOf(in)
+	if err != nil {
+		return err
+	}
+	// Only a new state is refused: those of earlier releases must go on starting and moving.
+	from, err := initial(in)
+	if err := errors.Join(err, w.checkPlaces(in)); err != nil {
+		return err
+	}
+	if from == "" {
+		return m.Make(in, true, func(dir string) error {
+			return errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, rdbFile), emptyDataset(), 0o600))
+		})
+	}
+	return m.load(ctx, in, activate.Payload{}, func(dir string) error {
 		path := filepath.Join(dir, rdbFile)
-		if from == "" {
-			return os.WriteFile(path, emptyDataset(), 0o600)
-		}
-		if _, err := examine(from); err != nil {
-			return err
-		}
-		return errors.Join(statedir.CopyFile(from, path), os.Chmod(path, 0o600))
+		return cmp.Or(os.Mkdir(dir, 0o700), statedir.CopyFile(from, path), os.Chmod(path, 0o600))
 	})
 }
 
@@ -250,7 +266,8 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 
 // marked returns the instance with only the settings that its mark needs.
 func marked(in activate.Instance, addr string) activate.Instance {
-	settings := map[string]string{addressKey: addr, types.RedisPassword.String(): types.RedisPassword.In(in.Settings)}
+	settings := map[string]string{addressKey: addr, types.RedisPassword.String(): types.RedisPassword.In(in.Settings),
+		types.RedisPrograms.String(): types.RedisPrograms.In(in.Settings)}
 	in.Settings = settings
 	return in
 }
@@ -387,7 +404,7 @@ func (m *Module) end(ctx context.Context, in activate.Instance, addr string) err
 		return nil // no server has run there
 	}
 	if settled {
-		return os.RemoveAll(appended(of))
+		return dropLogs(in.StateDir)
 	}
 	return gather(ctx, of)
 }
@@ -423,7 +440,33 @@ func (m *Module) settle(ctx context.Context, in activate.Instance, addr string) 
 
 // Dump makes a hard link to the RDB file, after a save if the server has unsaved changes.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
-	return m.CopyOut(in, dir, final, func(from string) (map[string]string, error) { return m.dump(ctx, in, from, dir) })
+	var left []string
+	p, err := m.CopyOut(in, dir, final, func(from string) (_ map[string]string, err error) {
+		if left, err = copyOthers(lastWishes(in), from, dir); err != nil {
+			return nil, err
+		}
+		return m.dump(ctx, in, from, dir)
+	})
+	if err != nil {
+		return p, err
+	}
+	if p.Left, p.Server = left, headerOf(dir).server; p.Server == "" { // no server has saved it yet
+		p.Server, _ = version(ctx, in.Settings, runner.Nobody()) // a stopped state needs no program
+	}
+	return p, nil
+}
+
+// copyOthers copies what a server keeps beside its dataset and its users, such as the cluster-config-file.
+func copyOthers(w wishes, from, to string) (left []string, err error) {
+	logs, err := logsIn(from)
+	if err != nil {
+		return nil, err
+	}
+	own := map[string]bool{rdbFile: true, usersFile: true, w.dataset: true, w.log.dir: true, w.log.file: true}
+	for log := range logs {
+		own[log.dir] = true
+	}
+	return statedir.Mirror{Never: func(string) bool { return false }, Leave: func(path string) bool { return own[path] || strings.HasPrefix(path, tempPrefix) }}.Copy(from, to)
 }
 
 func (m *Module) dump(ctx context.Context, in activate.Instance, from, dir string) (map[string]string, error) {
@@ -478,22 +521,6 @@ func examineAll(dir string) (map[string]string, error) {
 	return facts, err
 }
 
-// Load puts the payload's dataset in the place of the state.
-func (m *Module) Load(_ context.Context, in activate.Instance, p activate.Payload) error {
-	return m.Make(in, true, func(dir string) error {
-		if _, err := examineAll(p.Dir); err != nil {
-			return fmt.Errorf("load %q: %w", in.Service, err)
-		}
-		if err := os.Mkdir(dir, 0o700); err != nil {
-			return err
-		}
-		if err := statedir.Take(filepath.Join(p.Dir, usersFile), filepath.Join(dir, usersFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return statedir.Take(filepath.Join(p.Dir, rdbFile), filepath.Join(dir, rdbFile))
-	})
-}
-
 // Delete removes the dataset and the configuration, which may hold a password.
 func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 	if there, err := m.Present(in); err != nil {
@@ -514,10 +541,4 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 // Verify reads the dataset's file again.
 func (m *Module) Verify(_ context.Context, in activate.Instance, p activate.Payload) error {
 	return m.Compare(in, p, func(dir string, _ bool) (map[string]string, error) { return examineAll(dir) })
-}
-
-// Available returns an error if redis-server is not installed. It ignores the directories that a service's settings name.
-func Available() error {
-	_, err := runner.Find("redis-server")
-	return err
 }

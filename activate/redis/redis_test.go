@@ -22,6 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func init() {
@@ -54,7 +55,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	statetest.Need(t, "redis-server")
+	statetest.Need(t, "redis-server", testkit.Programs())
 	dir := t.TempDir()
 	exe, err := os.Executable()
 	if err != nil {
@@ -75,7 +76,7 @@ func newRig(t *testing.T) *rig {
 	pid := os.Getpid()
 	in := activate.Instance{ID: "n1/cache/1", Attempt: 1, Service: "cache", Node: "n1", Container: Type, Type: Type,
 		StateDir: filepath.Join(dir, "state"), RunDir: filepath.Join(dir, "run"), LogDir: filepath.Join(dir, "logs"),
-		Settings: map[string]string{"redisPassword": password},
+		Settings: map[string]string{"redisPassword": password, "redisPrograms": testkit.Programs()},
 		Spec: activate.Spec{Grace: 20 * time.Second, Host: fmt.Sprintf("127.%d.%d.250", 1+pid%250, pid/250%250),
 			Ports: map[string]int{"redis": 20_000 + int(ports.Add(1))}}}
 	if os.Geteuid() == 0 {
@@ -421,7 +422,7 @@ func TestAppendOnly(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(r.in.Package, "a.conf"), []byte(conf), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	r.in.Settings = nil
+	delete(r.in.Settings, "redisPassword")
 	app := func(args ...string) string {
 		t.Helper()
 		out, err := r.cli(t.Context(), "", append([]string{"--user", "app", "--pass", "secret", "--no-auth-warning"}, args...)...)
@@ -429,23 +430,6 @@ func TestAppendOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 		return strings.TrimSpace(out)
-	}
-	kill := func() {
-		t.Helper()
-		list, err := r.Observe(t.Context())
-		if err != nil || len(list) != 1 {
-			t.Fatalf("%+v, %v", list, err)
-		}
-		if err := syscall.Kill(list[0].PID, syscall.SIGKILL); err != nil {
-			t.Fatal(err)
-		}
-		statetest.Await(t, "its end", func() error {
-			list, err := r.Observe(t.Context())
-			if err == nil && (len(list) != 1 || list[0].Exit == nil) {
-				err = fmt.Errorf("%+v", list)
-			}
-			return err
-		})
 	}
 	if err := errors.Join(r.Prepare(t.Context(), r.in), r.Start(t.Context(), r.in)); err != nil {
 		t.Fatal(err)
@@ -457,7 +441,7 @@ func TestAppendOnly(t *testing.T) {
 		t.Errorf("prepared with an old server: %v", err)
 	}
 	app("SET", "one", "1")
-	kill()
+	r.kill(t)
 	r.in.Attempt++
 	if err := r.Start(t.Context(), r.in); err != nil {
 		t.Fatal(err)
@@ -466,7 +450,7 @@ func TestAppendOnly(t *testing.T) {
 		t.Errorf("started again: %q", got)
 	}
 	app("SET", "two", "2")
-	kill()
+	r.kill(t)
 	if err := r.Stop(t.Context(), r.in); err != nil {
 		t.Fatal(err)
 	}
@@ -493,7 +477,8 @@ func TestAppendOnly(t *testing.T) {
 func TestUsersTravel(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.in.Package, r.in.Settings = t.TempDir(), nil
+	r.in.Package = t.TempDir()
+	delete(r.in.Settings, "redisPassword")
 	err := errors.Join(os.WriteFile(filepath.Join(r.in.Package, "a.conf"), []byte("aclfile first.acl\n"), 0o644),
 		os.WriteFile(filepath.Join(r.in.Package, "first.acl"), []byte("user default off\nuser app on >secret ~* &* +@all\n"), 0o644), r.Start(t.Context(), r.in))
 	if err != nil {
@@ -542,4 +527,22 @@ func TestNothingOfRootIsRead(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+func (r *rig) kill(t *testing.T) {
+	t.Helper()
+	list, err := r.Observe(t.Context())
+	if err != nil || len(list) != 1 {
+		t.Fatalf("%+v, %v", list, err)
+	}
+	if err := syscall.Kill(list[0].PID, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	statetest.Await(t, "its end", func() error {
+		list, err := r.Observe(t.Context())
+		if err == nil && (len(list) != 1 || list[0].Exit == nil) {
+			err = fmt.Errorf("%+v", list)
+		}
+		return err
+	})
 }

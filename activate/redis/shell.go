@@ -9,14 +9,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Shell returns the command for redis-cli on the server, as its default user.
+// Shell returns the command for redis-cli or valkey-cli on the server, as its default user.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	addr, err := address(in)
 	if err != nil {
 		return runner.Command{}, err
 	}
+	client, err := find(clientProgram, in.Settings)
+	if err != nil {
+		return runner.Command{}, err
+	}
 	host, port, err := net.SplitHostPort(addr)
-	c := runner.Command{Program: "redis-cli", Args: []string{"-h", host, "-p", port}, Dirs: []string{types.RedisPrograms.In(in.Settings)}}
+	c := runner.Command{Program: client, Args: []string{"-h", host, "-p", port}, Dirs: []string{types.RedisPrograms.In(in.Settings)}}
 	w, err2 := wishesOf(in)
 	if password := w.password(in); password != "" {
 		c.Env = []string{"REDISCLI_AUTH=" + password}

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"bufio"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
@@ -13,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -25,47 +23,78 @@ type wishes struct {
 	aclFile    string            // of the users; in the package, or absolute
 	renamed    map[string]string // commands, to what they are called now
 	admits     bool              // the package configures access control itself
+	saves      bool              // it says when to save
+	dataset    string            // its name for the RDB file
+	log        appendLog         // its names for the append-only file
+	directives []directive       // all of them
 }
 
 // needed are the commands that the module gives to a server.
 var needed = []string{"AUTH", "BGSAVE", "CLIENT", "CONFIG", "INFO", "PING", "SAVE", "SHUTDOWN"}
 
+func wishesIn(in activate.Instance, directives []directive) wishes {
+	w := wishes{renamed: map[string]string{}, dataset: rdbFile, log: appendLog{appendDir, appendFile}, directives: directives}
+	for _, d := range directives {
+		if len(d.args) == 0 {
+			continue
+		}
+		switch value := d.args[0]; d.name {
+		case "protected-mode", "requirepass", "user":
+			w.admits = w.admits || !filepath.IsAbs(d.file) // a file of the machine never took the generated password away
+		case "appendonly":
+			w.appendOnly = strings.EqualFold(value, "yes")
+		case "appenddirname":
+			w.log.dir = value
+		case "appendfilename":
+			w.log.file = value
+		case "dbfilename":
+			w.dataset = value
+		case "save":
+			w.saves = true
+		case "aclfile":
+			w.admits = true
+			if w.aclFile = value; value != "" {
+				w.aclFile = inPackage(in, value)
+			}
+		case "rename-command":
+			if len(d.args) > 1 {
+				w.renamed[strings.ToUpper(value)] = d.args[1]
+			}
+		}
+	}
+	return w
+}
+
+// lastWishes returns those with which the state's last server ran. An instance that only its mark describes has no package.
+func lastWishes(in activate.Instance) wishes {
+	if w, err := wishesOf(in); err == nil && in.Package != "" {
+		return w
+	}
+	text, _ := os.ReadFile(configPath(in)) // without it, the defaults
+	return wishesIn(in, parseConfig("", string(text)))
+}
+
+// checkPlaces refuses a configuration that keeps data outside the state.
+func (w wishes) checkPlaces(in activate.Instance) error {
+	for _, d := range w.directives {
+		if len(d.args) == 0 {
+			continue
+		}
+		path := filepath.Clean(d.args[0])
+		if d.name == "dir" && path != "." || d.name == "cluster-config-file" && !filepath.IsLocal(path) || d.name == "appenddirname" && (path == "." || path == "..") {
+			return fmt.Errorf("redis %q: %s: %s %q cannot be followed, because Isonomia keeps the data in the service's state: remove the line, and bring existing data with isonomia snapshots import",
+				in.Service, d.place(), d.name, d.args[0])
+		}
+	}
+	return nil
+}
+
 func wishesOf(in activate.Instance) (wishes, error) {
-	w := wishes{renamed: map[string]string{}}
-	files, err := registry.PackageFiles(in, ".conf", maxConfig)
+	directives, err := directivesOf(in)
 	if err != nil {
-		return w, err
+		return wishes{}, err
 	}
-	for _, path := range files {
-		b, err := os.ReadFile(path)
-		if err != nil {
-			return w, err
-		}
-		lines := bufio.NewScanner(strings.NewReader(string(b)))
-		lines.Buffer(nil, maxConfig)
-		for lines.Scan() {
-			words := strings.Fields(lines.Text())
-			if len(words) < 2 {
-				continue
-			}
-			value := strings.Trim(words[1], `"'`)
-			switch strings.ToLower(words[0]) {
-			case "protected-mode", "requirepass", "user":
-				w.admits = true
-			case "appendonly":
-				w.appendOnly = strings.EqualFold(value, "yes")
-			case "aclfile":
-				w.admits = true
-				if w.aclFile = value; value != "" && !filepath.IsAbs(value) {
-					w.aclFile = filepath.Join(in.Package, value)
-				}
-			case "rename-command":
-				if len(words) > 2 {
-					w.renamed[strings.ToUpper(value)] = strings.Trim(words[2], `"'`)
-				}
-			}
-		}
-	}
+	w := wishesIn(in, directives)
 	for _, command := range needed {
 		if to, ok := w.renamed[command]; ok && to == "" {
 			return w, fmt.Errorf("redis %q: its configuration disables %s, which is needed to save its dataset: rename the command instead (rename-command %[2]s SOMETHING)", in.Service, command)
@@ -129,6 +158,11 @@ func writeUsers(in activate.Instance, from, secret string) error {
 	if err != nil {
 		return fmt.Errorf("read the users of %q: %w", in.Service, err)
 	}
+	return saveUsers(in, path, b, secret)
+}
+
+// saveUsers writes a file of users, with the module's own one, for the instance's server.
+func saveUsers(in activate.Instance, path string, b []byte, secret string) error {
 	owner, err := statedir.OwnerOf(in.Spec)
 	if err != nil {
 		return err

@@ -1,0 +1,160 @@
+package redis
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/registry"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+)
+
+const (
+	maxIncludes  = 256     // files, each counted as often as it is included
+	maxAllConfig = 4 << 20 // bytes of them together
+)
+
+// directive is a line of a configuration.
+type directive struct {
+	name string // in lower case
+	args []string
+	text string // as written, with its line end
+	file string // relative if it is in the package
+	line int
+}
+
+func (d directive) place() string { return fmt.Sprintf("%s:%d", d.file, d.line) }
+
+var (
+	wordPattern   = regexp.MustCompile(`([^\s"']*)(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)')|(\S+)`)
+	escapePattern = regexp.MustCompile(`\\(x[0-9a-fA-F]{2}|.)`)
+)
+
+// parseConfig splits lines into words as the server does. A malformed line is left for the server to refuse.
+func parseConfig(file, text string) (all []directive) {
+	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		var words []string
+		for _, m := range wordPattern.FindAllStringSubmatch(line, -1) {
+			words = append(words, m[1]+escapePattern.ReplaceAllStringFunc(m[2], unescape)+strings.ReplaceAll(m[3], `\'`, `'`)+m[4])
+		}
+		all = append(all, directive{strings.ToLower(words[0]), words[1:], line + "\n", file, i + 1})
+	}
+	return all
+}
+
+func unescape(sequence string) string {
+	if text, err := strconv.Unquote(`"` + sequence + `"`); err == nil && strings.Contains("xnrtba", sequence[1:2]) {
+		return text
+	}
+	return sequence[1:]
+}
+
+// directivesOf returns the package's configuration, with each include replaced by the files that it names. A *.conf
+// file that another one includes counts only there.
+func directivesOf(in activate.Instance) (all []directive, err error) {
+	files, err := registry.PackageFiles(in, ".conf", maxConfig)
+	if err != nil {
+		return nil, err
+	}
+	r, byFile := configReader{in: in}, map[string][]directive{}
+	for _, path := range files {
+		if byFile[path], err = r.read(path); err != nil {
+			return nil, fmt.Errorf("redis %q: %w", in.Service, err)
+		}
+	}
+	for _, path := range files {
+		if !slices.Contains(r.included, path) {
+			all = append(all, byFile[path]...)
+		}
+	}
+	return all, nil
+}
+
+type configReader struct {
+	in       activate.Instance
+	included []string
+	bytes    int
+}
+
+func (r *configReader) read(path string) (all []directive, err error) {
+	text, err := readConfigFile(r.in, path)
+	if err != nil {
+		return nil, fmt.Errorf("read its configuration %q: %w", path, err)
+	}
+	if r.bytes += len(text); r.bytes > maxAllConfig || len(r.included) > maxIncludes {
+		return nil, fmt.Errorf("its configuration has more than %d includes or %d bytes: does %s include itself?", maxIncludes, maxAllConfig, filepath.Base(path))
+	}
+	for _, d := range parseConfig(strings.TrimPrefix(path, r.in.Package+"/"), text) {
+		if d.name != "include" || len(d.args) != 1 {
+			all = append(all, d)
+			continue
+		}
+		paths := []string{inPackage(r.in, d.args[0])}
+		if strings.ContainsAny(d.args[0], "*?[") {
+			if paths, err = filepath.Glob(paths[0]); err != nil {
+				return nil, fmt.Errorf("%s: %w", d.place(), err)
+			}
+		}
+		for _, path := range paths {
+			r.included = append(r.included, path)
+			more, err := r.read(path)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, more...)
+		}
+	}
+	return all, nil
+}
+
+// inPackage resolves a path of the configuration.
+func inPackage(in activate.Instance, path string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Clean(path)
+	}
+	return filepath.Join(in.Package, path)
+}
+
+// readConfigFile reads a file for the service. The agent can read more than the service, so a file outside the package
+// must be public.
+func readConfigFile(in activate.Instance, path string) (string, error) {
+	path, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return "", err
+	}
+	f, fi, err := statedir.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	opened, err := os.Readlink(fdPath(f)) // a link on the way may have changed
+	switch {
+	case err != nil:
+		return "", err
+	case os.Geteuid() == 0 && !in.Spec.MayBeRoot && !strings.HasPrefix(opened, statedir.RealPath(in.Package)+"/") && (fi.Mode()&0o004 == 0 || !passable(opened)):
+		return "", errors.New("it is not in the package, and not everybody may read it: put it into the package")
+	case fi.Size() > maxConfig:
+		return "", fmt.Errorf("it has more than %d bytes", maxConfig)
+	}
+	b, err := io.ReadAll(io.LimitReader(f, fi.Size())) // so nothing comes of /proc
+	return string(b), err
+}
+
+// passable reports whether everybody may pass the directories above a path.
+func passable(path string) bool {
+	dir := filepath.Dir(path)
+	fi, err := os.Lstat(dir)
+	return err == nil && fi.IsDir() && fi.Mode()&0o001 != 0 && (dir == path || passable(dir))
+}
+
+func fdPath(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }

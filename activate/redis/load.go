@@ -1,0 +1,108 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+)
+
+// Load puts the payload's dataset in the place of the state, once a scratch server has read it.
+func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
+	return m.load(ctx, in, p, func(dir string) error { return statedir.Take(p.Dir, dir) })
+}
+
+func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payload, fill func(dir string) error) error {
+	w, err := wishesOf(in)
+	if err != nil {
+		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+	}
+	return m.Directory.Load(in, p, true, fill, func(dir string) (map[string]string, error) {
+		s := scratch{in, w, dir}
+		if p.Facts == nil {
+			if err := s.normalize(ctx); err != nil {
+				return nil, err
+			}
+		}
+		facts, err := examineAll(dir)
+		if err != nil {
+			return nil, err
+		}
+		return facts, s.try(ctx)
+	})
+}
+
+// normalize makes one RDB file of an imported copy of a server's directory, which may have other names and an append-only file.
+func (s scratch) normalize(ctx context.Context) error {
+	files := os.DirFS(s.dir)
+	name := s.w.dataset
+	if all, _ := fs.Glob(files, "*.rdb"); len(all) == 1 && !isFile(s.dir, name) && !strings.HasPrefix(all[0], tempPrefix) {
+		name = all[0]
+	}
+	if isFile(s.dir, name) {
+		if err := os.Rename(filepath.Join(s.dir, name), filepath.Join(s.dir, rdbFile)); err != nil {
+			return err
+		}
+	}
+	log, err := currentLog(s.dir, s.w)
+	if err != nil {
+		return err
+	}
+	if fi, err := fs.Lstat(files, s.w.log.file); log == nil && err == nil && fi.Size() > 0 && (s.w.appendOnly || !isFile(s.dir, rdbFile)) {
+		log = &s.w.log // a single file, as before version 7
+	}
+	return s.convert(ctx, log)
+}
+
+func isFile(dir, name string) bool {
+	fi, err := os.Lstat(filepath.Join(dir, name))
+	return err == nil && fi.Mode().IsRegular() && filepath.Base(name) == name
+}
+
+// try has a server read the dataset and the users, and compares the number of keys.
+func (s scratch) try(ctx context.Context) error {
+	h := headerOf(s.dir)
+	if free := confine.AvailableMemory(); h.memory > free {
+		return fmt.Errorf("%w: the dataset needs %d MiB of memory, and %d MiB are free", activate.ErrUntried, h.memory>>20, free>>20)
+	}
+	conf := ""
+	if users, err := statedir.ReadFile(filepath.Join(s.dir, usersFile), maxUsers); err == nil && s.w.aclFile != "" {
+		path := filepath.Join(s.dir, scratchUsers)
+		defer os.Remove(path)
+		if err := saveUsers(s.in, path, users, scratchSecret); err != nil {
+			return err
+		}
+		conf = "aclfile " + scratchUsers + "\n"
+	}
+	log, err := s.load(ctx, conf, nil)
+	if err != nil && h.server != "" && !errors.Is(err, activate.ErrUntried) {
+		return fmt.Errorf("%w (%s wrote it; the setting redisPrograms chooses the server)", err, h.server)
+	}
+	if keys, told := keysRead(log); told && keys < h.keys {
+		return fmt.Errorf("the server found %d keys, and the dataset should have at least %d", keys, h.keys)
+	}
+	return err
+}
+
+var countPattern = regexp.MustCompile(`\d+`)
+
+// keysRead returns how many keys a server has loaded, or dropped as expired. INFO does not count the hashes whose fields have
+// all expired, and the log does.
+func keysRead(log string) (keys int64, told bool) {
+	_, rest, told := strings.Cut(log, "Done loading RDB")
+	line, _, _ := strings.Cut(rest, "\n")
+	for _, count := range countPattern.FindAllString(line, -1) {
+		n, _ := strconv.ParseInt(count, 10, 64)
+		keys += n
+	}
+	return keys, told
+}

@@ -1,0 +1,56 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// The endings of programs' names, after the product.
+const (
+	serverProgram = "-server"
+	clientProgram = "-cli"
+)
+
+// find returns the path of Redis's program or else Valkey's. Either in redisPrograms comes before the machine's.
+func find(program string, settings map[string]string) (string, error) {
+	dir := types.RedisPrograms.In(settings)
+	redis, err := runner.Find(types.ProductRedis+program, dir)
+	valkey, noValkey := runner.Find(types.ProductValkey+program, dir)
+	chosen := func(path string) bool { return filepath.Dir(path) == filepath.Clean(dir) }
+	switch {
+	case noValkey == nil && (err != nil || chosen(valkey) && !chosen(redis)):
+		return valkey, nil
+	case err != nil:
+		return "", fmt.Errorf("%w, nor is %q", err, types.ProductValkey+program)
+	}
+	return redis, nil
+}
+
+// version returns the server's product and version, as "valkey 9.0.3"; "" if it does not tell them. The model chooses the
+// program, so it runs as user.
+func version(ctx context.Context, settings map[string]string, user *runner.User) (string, error) {
+	server, err := find(serverProgram, settings)
+	if err != nil {
+		return "", err
+	}
+	said, err := runner.Output(ctx, runner.Command{Program: server, Args: []string{"--version"}, Dirs: []string{types.RedisPrograms.In(settings)}, User: user, View: &runner.View{}})
+	name, number, _ := strings.Cut(said, " v=")
+	switch number = types.FindVersion(number); name {
+	case "Redis server":
+		return types.ProductRedis + " " + number, nil
+	case "Valkey server", "Server": // Valkey 7 has no name
+		return types.ProductValkey + " " + number, nil
+	}
+	return "", err
+}
+
+// Available returns an error if neither Redis nor Valkey is installed. It ignores the directories that a service's settings name.
+func Available() error {
+	_, err := find(serverProgram, nil)
+	return err
+}
