@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/big"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -27,7 +27,7 @@ const (
 	afterFile      = "3-after.sql"
 	propertiesFile = "database.json"
 
-	lockWait = "10min"    // for a table that a schema change or a prepared transaction has locked
+	lockWait = "10s"      // of a worker, should the guard fail to act
 	key      = "isonomia" // of \restrict while dumping: the lines are dropped
 )
 
@@ -49,7 +49,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	}
 	var p activate.Payload
 	err = c.admit(ctx, name, func() (err error) {
-		p, err = dump(ctx, c.server, name, dir)
+		p, err = dump(ctx, c.server, name, dir, lockPatience)
 		return err
 	})
 	if err == nil && name != c.name {
@@ -62,65 +62,13 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	return p, nil
 }
 
-func dump(ctx context.Context, s server, name, dir string) (activate.Payload, error) {
-	d, err := s.dumper(ctx)
-	if err != nil {
-		return activate.Payload{}, err
-	}
-	restrict, err := d.restricts(ctx)
-	if err != nil {
-		return activate.Payload{}, err
-	}
-	t, err := begin(ctx, s, name)
-	if err != nil {
-		return activate.Payload{}, err
-	}
-	objects := newInventory()
-	working, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	var work sync.WaitGroup
-	section := map[string]string{beforeFile: "pre-data", rowsFile: "data", afterFile: "post-data"}
-	var rows int64
-	dumps := func(objects *inventory, files ...string) {
-		work.Go(func() {
-			for _, file := range files {
-				n, err := d.pgDump(working, name, filepath.Join(dir, file), t.snapshot, restrict, objects, section[file])
-				if err != nil {
-					fail(err)
-					return
-				}
-				if file == rowsFile {
-					rows = n
-				}
-			}
-		})
-	}
-	dumps(nil, rowsFile)
-	dumps(objects, beforeFile, afterFile)
-	p, facts, err := t.look()
-	work.Wait()
-	if err := errors.Join(err, context.Cause(working)); err != nil {
-		return activate.Payload{}, errors.Join(err, t.end())
-	}
-	if err := t.finish(facts); err != nil {
-		return activate.Payload{}, err
-	}
-	// There may be more: rows that belong to an extension.
-	if want, _ := strconv.ParseInt(facts["rows"], 10, 64); rows < want {
-		return activate.Payload{}, fmt.Errorf("the dump has %d rows, the database %d", rows, want)
-	}
-	objects.setFacts(facts, d.versions())
-	return activate.Payload{Dir: dir, Facts: facts, Server: "postgresql " + d.release, Schema: objects.schema()},
-		errors.Join(d.checkSyntax(filepath.Join(dir, beforeFile)), d.checkSyntax(filepath.Join(dir, afterFile)), suitHeaders(dir, d.major), p.write(filepath.Join(dir, propertiesFile)))
-}
-
 // fingerprint returns what Dump gives as facts, of a database that nobody writes to.
 func fingerprint(ctx context.Context, s server, name string) (map[string]string, error) {
 	d, err := s.dumper(ctx)
 	if err != nil {
 		return nil, err
 	}
-	t, err := begin(ctx, s, name)
+	t, err := begin(ctx, d.server, name, "")
 	if err != nil {
 		return nil, err
 	}
@@ -131,8 +79,7 @@ func fingerprint(ctx context.Context, s server, name string) (map[string]string,
 		r, w := io.Pipe()
 		c.Stdout = w
 		go func() { w.CloseWithError(runner.Run(ctx, c)) }()
-		_, err := copyDump(io.Discard, r, objects)
-		said <- err
+		said <- copyDump(io.Discard, r, objects.add)
 		r.Close()
 	}()
 	_, facts, err := t.look()
@@ -153,56 +100,67 @@ func (s server) pgDumpCommand(name, snapshot string, sections ...string) runner.
 	return c
 }
 
-// pgDump dumps a section to path, and adds the section's objects to inventory.
-func (s server) pgDump(ctx context.Context, name, path, snapshot string, restrict bool, objects *inventory, section string) (rows int64, err error) {
+// pgDump dumps a section to path, and calls each as copyDump does.
+func (s server) pgDump(ctx context.Context, name, path, snapshot string, restrict bool, each func([]byte, bool), section string) error {
 	c := s.pgDumpCommand(name, snapshot, section)
 	if restrict {
 		c.Args = append(c.Args, "--restrict-key="+key)
 	}
-	err = runner.Into(ctx, c, path, func(w io.Writer, r io.Reader) (err error) {
-		rows, err = copyDump(w, r, objects)
+	if err := runner.Into(ctx, c, path, func(w io.Writer, r io.Reader) error { return copyDump(w, r, each) }); err != nil {
 		return err
-	})
-	if err != nil {
-		return 0, err
 	}
-	return rows, trim(path)
+	return trim(path)
 }
 
-// copyDump copies a dump without the programs' versions in its header, so that equal states give equal dumps. If inventory is not
-// nil, it gets a line for each object and for each grant. Otherwise the dump is the data section, and copyDump counts its rows.
-func copyDump(w io.Writer, r io.Reader, objects *inventory) (rows int64, err error) {
+// copyDump copies a dump without the programs' versions in its header, so that equal states give equal dumps. It calls each
+// with every line; a long one comes in pieces, of which the first is the start.
+func copyDump(w io.Writer, r io.Reader, each func(line []byte, start bool)) error {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
-	copying := false
 	for header, start := true, true; ; {
 		line, err := in.ReadSlice('\n')
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
-			return 0, err
+			return err
 		}
 		header = header && (len(line) == 1 || line[0] == '-' || line[0] == '\\')
 		drops := header && (bytes.HasPrefix(line, []byte(`\restrict `)) || bytes.HasPrefix(line, []byte("-- Dumped ")))
-		switch {
-		case objects != nil:
-			objects.add(line, start)
-		case !start: // the rest of a long line
-		case copying && string(line) == "\\.\n":
-			copying = false
-		case copying:
-			rows++
-		default:
-			copying = bytes.HasPrefix(line, []byte("COPY ")) && bytes.HasSuffix(line, []byte(" FROM stdin;\n"))
-		}
+		each(line, start)
 		if !drops {
 			if _, err := out.Write(line); err != nil {
-				return 0, err
+				return err
 			}
 		}
 		start = err == nil
 	}
-	return rows, out.Flush()
+	return out.Flush()
+}
+
+// dataTally counts what the data section holds.
+type dataTally struct {
+	rows      int64
+	sequences big.Int // the sum of the last values
+	copying   bool
+}
+
+var lastValue = regexp.MustCompile(`', (-?[0-9]+), true\);\n$`)
+
+func (d *dataTally) add(line []byte, start bool) {
+	switch {
+	case d.copying && !start:
+	case d.copying && string(line) == "\\.\n":
+		d.copying = false
+	case d.copying:
+		d.rows++
+	case bytes.HasSuffix(line, []byte(" FROM stdin;\n")): // a name in the COPY may have line breaks
+		d.copying = true
+	case bytes.HasSuffix(line, []byte("true);\n")):
+		if m := lastValue.FindSubmatch(line); m != nil {
+			n, _ := new(big.Int).SetString(string(m[1]), 10) // it is a number
+			d.sequences.Add(&d.sequences, n)
+		}
+	}
 }
 
 const complete = "-- PostgreSQL database dump complete\n--\n"

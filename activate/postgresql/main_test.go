@@ -33,8 +33,14 @@ const password = "it's a \"secret\" \\"
 // start makes a cluster that asks for a password, and runs it until the test ends.
 func start(t *testing.T) *cluster {
 	t.Helper()
+	return startFrom(t, testkit.Programs())
+}
+
+// startFrom is like start, with the server in the directory programs; "": the distribution's.
+func startFrom(t *testing.T, programs string) *cluster {
+	t.Helper()
 	bin := filepath.Dir(statetest.Need(t, "initdb", "/usr/lib/postgresql/*/bin"))
-	bin = cmp.Or(testkit.Programs(), bin)
+	bin = cmp.Or(programs, bin)
 	// A short name: that of a socket has at most 107 bytes.
 	dir, err := os.MkdirTemp("", "pg")
 	if err != nil {

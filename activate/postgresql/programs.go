@@ -84,6 +84,12 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 	if best.client == 0 {
 		return dumper{}, errors.Join(best.lacking(), others)
 	}
+	if best.major >= 14 { // a query ends with its client
+		best.options += " -c client_connection_check_interval=1s"
+	}
+	if best.major >= timeoutSince {
+		best.options += " -c transaction_timeout=0"
+	}
 	return best, nil
 }
 

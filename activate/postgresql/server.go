@@ -19,6 +19,7 @@ type server struct {
 	user, password, port, socket string
 	dirs                         []string     // of its programs
 	by                           *runner.User // the user that runs them; nil: the system user named like user
+	application, options         string       // of its sessions, if they differ from the usual ones
 }
 
 func serverOf(settings map[string]string) server {
@@ -35,9 +36,9 @@ func serverOf(settings map[string]string) server {
 // environment.
 func (s server) command(database, program string, args ...string) runner.Command {
 	env := []string{"PGHOST=" + s.socket, "PGPORT=" + s.port, "PGUSER=" + s.user, "PGDATABASE=" + database, "PGCONNECT_TIMEOUT=10",
-		"PGCLIENTENCODING=UTF8", "PGAPPNAME=isonomia", "PGPASSFILE=/nonexistent", "PGSERVICEFILE=/nonexistent",
+		"PGCLIENTENCODING=UTF8", "PGAPPNAME=" + cmp.Or(s.application, "isonomia"), "PGPASSFILE=/nonexistent", "PGSERVICEFILE=/nonexistent",
 		// These override the database's own settings.
-		"PGOPTIONS=-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off"}
+		"PGOPTIONS=-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off" + s.options}
 	if s.password != "" {
 		env = append(env, "PGPASSWORD="+s.password)
 	}

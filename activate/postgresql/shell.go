@@ -11,7 +11,7 @@ import (
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	s := serverOf(in.Settings)
 	if d, err := s.dumper(context.Background()); err == nil { // else the program will say what is wrong
-		s = d.server
+		s.dirs = d.dirs
 	}
 	return s.command(databaseOf(in), "psql"), nil
 }

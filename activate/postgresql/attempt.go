@@ -1,0 +1,173 @@
+package postgresql
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+)
+
+const (
+	lockPatience = 20 * time.Second // for the locks of one Dump; it holds none meanwhile
+	maxAttempts  = 10
+
+	// With these options a session of the dump finds a deadlock before the application does, and so is the one to fail.
+	yielding = " -c deadlock_timeout=1 -c lock_timeout=" + lockWait + " -c lc_messages=C -c jit=off"
+)
+
+var lockFailure = regexp.MustCompile(`ERROR: +(deadlock detected|canceling statement due to (lock|statement) timeout)`)
+
+// attempt is the state of a dump, which begins again if the application disturbs it.
+type attempt struct {
+	dumper
+	name, dir string
+	restrict  bool          // pg_dump supports \restrict
+	patience  time.Duration // what is left of it
+}
+
+// dump writes one moment of the database called name to dir.
+func dump(ctx context.Context, s server, name, dir string, patience time.Duration) (p activate.Payload, err error) {
+	a := attempt{name: name, dir: dir, patience: patience}
+	if a.dumper, err = s.dumper(ctx); err != nil {
+		return p, err
+	}
+	if a.restrict, err = a.restricts(ctx); err != nil {
+		return p, err
+	}
+	a.options += yielding
+	for n := range maxAttempts {
+		p, err = a.try(ctx, n > 0)
+		failed, _ := errors.AsType[*runner.Error](err)
+		if disturbed := errors.Is(err, errDisturbed) || failed != nil && lockFailure.MatchString(failed.Stderr); !disturbed {
+			return p, err
+		}
+		for _, file := range []string{beforeFile, rowsFile, afterFile} {
+			if err := os.RemoveAll(filepath.Join(dir, file)); err != nil {
+				return p, err
+			}
+		}
+	}
+	return p, fmt.Errorf("%w %d times: %w", activate.ErrBusy, maxAttempts, err)
+}
+
+// reading is what the workers found.
+type reading struct {
+	description *description
+	facts       map[string]string
+	objects     *inventory
+	data        dataTally
+}
+
+func (a *attempt) try(ctx context.Context, strict bool) (activate.Payload, error) {
+	a.application = "isonomia snapshot " + rand.Text()
+	session, err := connect(ctx, a.server, a.name)
+	if err != nil {
+		return activate.Payload{}, err
+	}
+	g := &guard{transaction: session, strict: strict}
+	began := time.Now()
+	err = g.lock(a.patience)
+	a.patience -= time.Since(began)
+	r := reading{objects: newInventory()}
+	if err == nil {
+		err = a.read(ctx, g, &r)
+	}
+	if ended := g.end(); err == nil {
+		err = ended
+	}
+	if err != nil {
+		return activate.Payload{}, err
+	}
+	return a.payload(r)
+}
+
+// read takes the snapshot and runs the workers under the guard's watch.
+func (a *attempt) read(ctx context.Context, g *guard, r *reading) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	t, err := begin(ctx, a.server, a.name, "LOCK "+baton+" IN ACCESS SHARE MODE;\n"+listVersions())
+	if err != nil {
+		return err
+	}
+	defined, done := a.work(ctx, fail, t, r)
+	err = g.cover(t.versions)
+	if err == nil {
+		err = g.watch(ctx, defined)
+	}
+	if err == nil {
+		err = g.release()
+	}
+	if err == nil {
+		err = g.watch(ctx, done)
+	}
+	if err != nil {
+		fail(err)
+		g.dismiss()
+	}
+	<-done
+	if errors.Is(err, errDisturbed) {
+		return err
+	}
+	if changed := g.check(); err == nil || errors.Is(changed, errDisturbed) { // a change also explains a worker's failure
+		return changed
+	}
+	return err
+}
+
+// work starts the workers. It closes defined when they have read all definitions, and done when they and t have ended.
+func (a *attempt) work(ctx context.Context, fail func(error), t *transaction, r *reading) (defined, done chan struct{}) {
+	defined, done = make(chan struct{}), make(chan struct{})
+	report := func(err error) {
+		if err != nil {
+			fail(err)
+		}
+	}
+	section := func(file, section string, each func([]byte, bool)) {
+		report(a.pgDump(ctx, a.name, filepath.Join(a.dir, file), t.snapshot, a.restrict, each, section))
+	}
+	var dumps sync.WaitGroup
+	writing := make(chan struct{}) // pg_dump reads all definitions before it writes, even for the rows alone
+	dumps.Go(func() {
+		writes := sync.OnceFunc(func() { close(writing) })
+		defer writes()
+		section(rowsFile, "data", func(line []byte, start bool) { writes(); r.data.add(line, start) })
+	})
+	dumps.Go(func() {
+		section(beforeFile, "pre-data", r.objects.add)
+		section(afterFile, "post-data", r.objects.add)
+		<-writing
+		close(defined)
+	})
+	go func() {
+		defer close(done)
+		var err error
+		if r.description, r.facts, err = t.look(); err != nil {
+			fail(errors.Join(err, t.end()))
+		}
+		if dumps.Wait(); err == nil {
+			report(t.finish(r.facts, r.data.sequences.String()))
+		}
+	}()
+	return defined, done
+}
+
+// payload checks and completes what the workers wrote.
+func (a *attempt) payload(r reading) (activate.Payload, error) {
+	// There may be more: rows that belong to an extension.
+	if want, _ := strconv.ParseInt(r.facts["rows"], 10, 64); r.data.rows < want {
+		return activate.Payload{}, fmt.Errorf("the dump has %d rows, the database %d", r.data.rows, want)
+	}
+	r.objects.setFacts(r.facts, a.versions())
+	err := errors.Join(a.checkSyntax(filepath.Join(a.dir, beforeFile)), a.checkSyntax(filepath.Join(a.dir, afterFile)),
+		suitHeaders(a.dir, a.major), r.description.write(filepath.Join(a.dir, propertiesFile)))
+	return activate.Payload{Dir: a.dir, Facts: r.facts, Server: "postgresql " + a.release, Schema: r.objects.schema()}, err
+}

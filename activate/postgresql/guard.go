@@ -1,0 +1,240 @@
+package postgresql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+)
+
+const (
+	watchEvery = 50 * time.Millisecond
+	workerWait = time.Second // for a lock that the guard cannot take beforehand, such as that of an index
+)
+
+// errDisturbed ends one attempt at a dump. The next may succeed at once.
+var errDisturbed = errors.New("the dump was disturbed")
+
+// guard is the session that keeps a database's definitions still while the workers, pg_dump and the fingerprint, read them.
+// It takes its locks before the snapshot, because TRUNCATE and rewrites hide a table's rows from older snapshots.
+// DESIGN.md says why it causes no deadlock.
+type guard struct {
+	*transaction
+	strict   bool     // it also locks catalog rows
+	versions []string // of the objects in the snapshot
+	released bool     // the locks forDefinitions
+}
+
+// object is a row of a catalog.
+type object struct {
+	catalog string
+	oid     int64
+	row     bool // the lock in question is on that row, not on the relation that it describes
+}
+
+// find returns the first object that statements print; nil if there is none.
+func (g *guard) find(statements string) (*object, error) {
+	rows, err := g.query(statements)
+	if err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	oid, err := rows[0].Count(1)
+	return &object{rows[0].Text(0), oid, rows[0].Text(2) == "true"}, err
+}
+
+// beginGuard lends plpgsql to a database that has dropped it. The transaction is never committed.
+const beginGuard = `BEGIN; SET LOCAL session_replication_role = replica; SET LOCAL lock_timeout = 500;
+SELECT 'CREATE EXTENSION plpgsql' WHERE NOT EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql') \gexec
+`
+
+// lockRelations returns statements that lock the relations that meet a condition, and print the first one that is not free
+// within wait. LOCK accepts only tables. PREPARE locks the others and runs none of their code. For a view it also locks the
+// view's tables, so pg_relation_size does the waiting. Relations that have gone meanwhile, and broken views, are skipped.
+func lockRelations(condition string, wait time.Duration) string {
+	return fmt.Sprintf(`DO $$ DECLARE r record; BEGIN
+	SET LOCAL guard.busy = '';
+	FOR r IN SELECT oid, relkind FROM pg_class WHERE %s AND relnamespace %s ORDER BY relkind = 'v', oid LOOP BEGIN
+		SET LOCAL lock_timeout = %d;
+		IF r.relkind = 'v' THEN PERFORM pg_relation_size(r.oid); SET LOCAL lock_timeout = 1; END IF;
+		EXECUTE format(CASE WHEN r.relkind IN ('r', 'p') THEN 'LOCK ONLY %%s IN ACCESS SHARE MODE' || CASE current_setting('lock_timeout') WHEN '1ms' THEN ' NOWAIT' ELSE '' END
+			WHEN r.relkind = 'S' THEN 'SELECT pg_sequence_last_value(%%L)' ELSE 'DEALLOCATE ALL; PREPARE locking AS SELECT FROM ONLY %%s' END, r.oid::regclass);
+		SET LOCAL lock_timeout = 500;
+	EXCEPTION WHEN %s THEN PERFORM set_config('guard.busy', r.oid::text, true); RETURN;
+		WHEN syntax_error_or_access_rule_violation OR invalid_schema_name OR object_not_in_prerequisite_state OR internal_error THEN NULL;
+	END; END LOOP; END $$;
+SELECT json_build_array('pg_class', busy) FROM current_setting('guard.busy') busy WHERE busy <> '';
+`, condition, inUserSchema, max(1, wait.Milliseconds()), notGranted)
+}
+
+// notGranted is how a wait for a lock fails. A timeout at the moment of the grant is reported as a cancellation.
+const notGranted = "lock_not_available OR deadlock_detected OR query_canceled"
+
+const (
+	withRows    = "relkind IN ('r', 'p', 'S')"
+	withoutRows = "relkind IN ('v', 'm', 'f')"
+)
+
+// await returns statements that wait for the lock on o alone.
+func (o object) await(wait time.Duration) string {
+	if !o.row {
+		return lockRelations(fmt.Sprintf("oid = %d", o.oid), wait)
+	}
+	return fmt.Sprintf(`DO $$ BEGIN SET LOCAL lock_timeout = %d; PERFORM FROM %s WHERE oid = %d FOR SHARE; SET LOCAL lock_timeout = 500; EXCEPTION WHEN %s THEN END $$;`+"\n",
+		max(1, wait.Milliseconds()), identifier(o.catalog), o.oid, notGranted)
+}
+
+// lock takes all locks or none. If one is not free it releases the others, waits for that one, and tries the others again.
+func (g *guard) lock(patience time.Duration) error {
+	rows, definitions := lockRelations(withRows, 0), lockRelations(withoutRows, 0)
+	if g.strict {
+		rows, definitions = rows+lockCatalogRows(forRows), definitions+lockCatalogRows(forDefinitions)
+	}
+	deadline := time.Now().Add(patience)
+	for first := pinned + beginGuard; ; {
+		busy, err := g.find(first + rows + "SAVEPOINT definitions;\n" + definitions)
+		if err != nil || busy == nil {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return g.locked(activate.ErrBusy, *busy)
+		}
+		first = "ROLLBACK;\n" + beginGuard + busy.await(time.Until(deadline))
+	}
+}
+
+// cover extends the locks to the relations that were created just before the snapshot.
+func (g *guard) cover(versions []string) error {
+	g.versions = versions
+	busy, err := g.find(lockRelations("("+withRows+" OR "+withoutRows+")", 0))
+	if err != nil || busy == nil {
+		return err
+	}
+	return g.locked(errDisturbed, *busy)
+}
+
+// check returns errDisturbed if an object that the workers depend on is no longer as in the snapshot.
+func (g *guard) check() error {
+	o, err := g.find(findChanged(g.versions, !g.released))
+	if err != nil || o == nil {
+		return err
+	}
+	return g.explain(errDisturbed, o.name()+" || ' was changed meanwhile'")
+}
+
+// release lets the application change views and functions again, once the workers have read all definitions.
+func (g *guard) release() error {
+	if err := g.check(); err != nil {
+		return err
+	}
+	g.released = true
+	_, err := g.query("ROLLBACK TO definitions;")
+	return err
+}
+
+// name returns an expression that describes o to a person.
+func (o object) name() string {
+	described := "tableoid, oid"
+	if o.catalog == "pg_enum" {
+		described = "'pg_type'::regclass, enumtypid"
+	}
+	return fmt.Sprintf("coalesce((SELECT pg_describe_object(%s, 0) FROM %s WHERE oid = %d), %s)", described, identifier(o.catalog), o.oid, literal("an entry of "+o.catalog))
+}
+
+// locked returns an error that names o and those who lock it. It omits their queries, which may hold secrets.
+func (g *guard) locked(kind error, o object) error {
+	return g.explain(kind, fmt.Sprintf(`%s || ' is locked by ' || coalesce((SELECT string_agg(who, ' and ') FROM (SELECT DISTINCT granted, CASE WHEN l.pid IS NULL
+	THEN (SELECT format('the prepared transaction %%L', gid) FROM pg_prepared_xacts JOIN pg_locks x ON x.transactionid = transaction WHERE x.virtualtransaction = l.virtualtransaction LIMIT 1)
+	ELSE format('process %%s (user %%L, application %%L, in a transaction for %%s%%s)', l.pid, usename, application_name, date_trunc('second', clock_timestamp() - xact_start),
+		CASE WHEN NOT granted THEN ', waiting for process ' || array_to_string(pg_blocking_pids(l.pid), ', ') END) END AS who
+	FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid) WHERE pid IS DISTINCT FROM pg_backend_pid() AND (granted AND transactionid = (SELECT xmax FROM %s WHERE oid = %d)
+		OR relation = %[3]d AND %s AND mode IN ('AccessExclusiveLock', 'ShareRowExclusiveLock')) ORDER BY granted DESC LIMIT 3) holders), 'other sessions')`,
+		o.name(), identifier(o.catalog), o.oid, inThisDatabase))
+}
+
+const inThisDatabase = "database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+
+// freshActivity makes pg_stat_activity current, which is otherwise read once in a transaction. It prints an empty line.
+const freshActivity = "SELECT pg_stat_clear_snapshot();\n"
+
+// explain returns an error of a kind, with the value of an expression as its reason.
+func (g *guard) explain(kind error, expression string) error {
+	rows, err := g.query(freshActivity + "SELECT json_build_array(" + expression + ");")
+	if err != nil || len(rows) == 0 {
+		return errors.Join(kind, err)
+	}
+	return fmt.Errorf("%w: %s", kind, rows[0].Text(0))
+}
+
+// baton is a catalog that each worker reads before it locks a table, and that applications have little use for.
+const baton = "pg_foreign_table"
+
+// overtake moves workers ahead of the applications that wait for the guard. The server does not know that the guard needs the
+// workers, until the guard asks for a lock that they hold. Its deadlock detector then reorders the queues, and aborts nobody.
+const overtake = `DO $$ BEGIN SET LOCAL lock_timeout = 5; LOCK ` + baton + `; RAISE lock_not_available; EXCEPTION WHEN ` + notGranted + ` THEN END $$;`
+
+const workers = "FROM pg_stat_activity WHERE application_name = current_setting('application_name') AND pid <> pg_backend_pid()"
+
+// listWaiting prints for each waiting worker: its process, the relation, whether it only stands in a queue behind other waiters, and
+// whether its wait, or overtaking, could be part of a true deadlock. It reads pg_locks, which is costly, only if a worker waits.
+const listWaiting = freshActivity + `WITH locks AS MATERIALIZED (TABLE pg_locks), waits AS (SELECT pid, relation FROM locks WHERE NOT granted)
+SELECT json_build_array(pid, coalesce(relation, 0), holders = '{}', EXISTS (SELECT FROM waits a WHERE a.pid = ANY (holders) OR a.pid NOT IN (SELECT pid ` + workers + `)
+	AND a.pid IN (SELECT pid FROM locks WHERE relation = '` + baton + `'::regclass AND ` + inThisDatabase + `)))
+FROM waits w, LATERAL (SELECT ARRAY(SELECT unnest(pg_blocking_pids(w.pid)) EXCEPT SELECT pid FROM waits WHERE relation = w.relation) AS holders) h
+WHERE EXISTS (SELECT ` + workers + ` AND wait_event_type = 'Lock') AND pid IN (SELECT pid ` + workers + `);`
+
+// waiter is a worker that waits for a relation.
+type waiter struct {
+	pid      string
+	relation int64
+}
+
+// watch keeps the workers from waiting, until done is closed or ctx ends.
+func (g *guard) watch(ctx context.Context, done <-chan struct{}) error {
+	var since map[waiter]time.Time
+	for {
+		select {
+		case <-done:
+			return context.Cause(ctx)
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(watchEvery):
+		}
+		rows, err := g.query(listWaiting)
+		if err == nil {
+			since, err = g.unblock(rows, since)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// unblock acts on the answer to listWaiting. It returns since when each worker has waited, or errDisturbed to give way.
+func (g *guard) unblock(waiting []dbserver.Row, before map[waiter]time.Time) (since map[waiter]time.Time, err error) {
+	since, queued := map[waiter]time.Time{}, false
+	for _, row := range waiting {
+		w := waiter{pid: row.Text(0)}
+		if w.relation, err = row.Count(1); err != nil {
+			return nil, err
+		}
+		if since[w] = before[w]; since[w].IsZero() {
+			since[w] = time.Now()
+		}
+		if row.Text(3) == "true" || time.Since(since[w]) > workerWait {
+			return nil, g.locked(errDisturbed, object{catalog: "pg_class", oid: w.relation})
+		}
+		queued = queued || row.Text(2) == "true"
+	}
+	if queued {
+		_, err = g.query(overtake)
+	}
+	return since, err
+}
+
+// dismiss ends the workers' sessions. A session that waits or computes keeps its locks when only its client is killed.
+func (g *guard) dismiss() {
+	_, _ = g.query(freshActivity + "SELECT json_build_array(pg_terminate_backend(pid)) " + workers + ";") // it fails if the server has gone
+}
