@@ -1,0 +1,155 @@
+package snapshotstore
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// maxLinks bounds the symlinks in one path, as Linux does.
+const maxLinks = 40
+
+// PackageFS returns the files of a package without unpacking it, for one goroutine. Symlinks are followed. Read
+// directories with fs.ReadDir.
+func (s *Store) PackageFS(ctx context.Context, root ID) (fs.FS, error) {
+	top, err := s.trees.Root(root, tree.Package)
+	if err != nil {
+		return nil, fmt.Errorf("read package %s: %w", root, err)
+	}
+	return &packageFS{ctx: ctx, store: s, top: top, dirs: map[*tree.Entry][]*tree.Entry{}}, nil
+}
+
+type packageFS struct {
+	ctx   context.Context
+	store *Store
+	top   *tree.Entry
+	dirs  map[*tree.Entry][]*tree.Entry // those that were read, each in name order
+}
+
+func (p *packageFS) entries(dir *tree.Entry) ([]*tree.Entry, error) {
+	all, known := p.dirs[dir]
+	if known || dir.Kind != tree.Dir {
+		return all, nil
+	}
+	for e, err := range p.store.trees.Entries(p.ctx, dir, tree.Package) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, new(*e))
+	}
+	p.dirs[dir] = all
+	return all, nil
+}
+
+func (p *packageFS) find(name string, links int) (*tree.Entry, error) {
+	at := p.top
+	if name == "." {
+		return at, nil
+	}
+	parts := strings.Split(name, "/")
+	for n, part := range parts {
+		all, err := p.entries(at)
+		if err != nil {
+			return nil, err
+		}
+		i, found := slices.BinarySearchFunc(all, part, func(e *tree.Entry, name string) int { return strings.Compare(e.Name, name) })
+		if !found || links > maxLinks {
+			return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
+		}
+		if at = all[i]; at.Kind == tree.Symlink {
+			parts[n] = at.Target // ".." stands only at its beginning: see tree.CheckTarget
+			return p.find(path.Join(parts...), links+1)
+		}
+	}
+	return at, nil
+}
+
+func (p *packageFS) ReadDir(name string) (list []fs.DirEntry, err error) {
+	dir, err := p.find(name, 0)
+	if err != nil {
+		return nil, err
+	}
+	all, err := p.entries(dir)
+	for _, e := range all {
+		list = append(list, fs.FileInfoToDirEntry(entryInfo{e}))
+	}
+	return list, err
+}
+
+func (p *packageFS) Open(name string) (fs.File, error) {
+	e, err := p.find(name, 0)
+	if err != nil {
+		return nil, err
+	}
+	f := &packageFile{entry: e}
+	f.next, f.stop = iter.Pull2(func(yield func([]byte, error) bool) {
+		var chunk []byte
+		for leaf, err := range p.store.trees.Leaves(p.ctx, e, tree.Package) {
+			if err == nil {
+				err = p.store.trees.Chunk(leaf, func(b []byte) error { chunk = append(chunk[:0], b...); return nil })
+			}
+			if !yield(chunk, err) {
+				return
+			}
+		}
+	})
+	return f, nil
+}
+
+type packageFile struct {
+	entry *tree.Entry
+	next  func() ([]byte, error, bool)
+	stop  func()
+	rest  []byte // of the current chunk
+}
+
+func (f *packageFile) Stat() (fs.FileInfo, error) { return entryInfo{f.entry}, nil }
+
+func (f *packageFile) Read(b []byte) (int, error) {
+	for len(f.rest) == 0 {
+		chunk, err, more := f.next()
+		if err != nil {
+			return 0, err
+		}
+		if !more {
+			return 0, io.EOF
+		}
+		f.rest = chunk
+	}
+	n := copy(b, f.rest)
+	f.rest = f.rest[n:]
+	return n, nil
+}
+
+func (f *packageFile) Close() error {
+	f.stop()
+	return nil
+}
+
+type entryInfo struct{ entry *tree.Entry }
+
+func (i entryInfo) Name() string       { return i.entry.Name }
+func (i entryInfo) Size() int64        { return int64(i.entry.Size) }
+func (i entryInfo) ModTime() time.Time { return time.Time{} }
+func (i entryInfo) IsDir() bool        { return i.entry.Kind == tree.Dir }
+func (i entryInfo) Sys() any           { return nil }
+
+func (i entryInfo) Mode() fs.FileMode {
+	mode := fs.FileMode(i.entry.Mode).Perm()
+	switch i.entry.Kind {
+	case tree.Dir:
+		return mode | fs.ModeDir
+	case tree.Symlink:
+		return mode | fs.ModeSymlink
+	default:
+		return mode
+	}
+}
