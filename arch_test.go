@@ -92,7 +92,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/runner":    {nil, []string{"golang.org/x/sys"}},
 	"activate/statedir":  {[]string{"activate", "activate/runner"}, []string{"golang.org/x/sys"}},
 	"activate/registry":  {[]string{"activate", "activate/statedir", "model/migration"}, []string{"golang.org/x/sys"}},
-	"activate/statetest": {[]string{"activate", "model/state", "model/types"}, nil},
+	"activate/statetest": {[]string{"activate", "model/migration", "model/state", "model/types"}, nil},
 	"activate/programs":  {[]string{"activate/runner", "model/types"}, nil},
 	typeModule:           {[]string{"activate", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/dbserver", "activate/runner", "model/migration", "model/types"}, nil},
 	"activate/dbserver":  {[]string{"activate", "activate/runner", "model/types"}, nil},

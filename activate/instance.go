@@ -50,6 +50,9 @@ type Instance struct {
 	RunDir   string            // sockets and temporary files; absolute, recreated at every start
 	LogDir   string            // its output; absolute
 
+	// Schema says how the migrations of a database's package are read.
+	Schema state.Schema `json:"-"`
+
 	// Attempt counts the starts of this instance, from 1. Starting a known attempt again starts nothing new.
 	Attempt int
 	// Epoch is the log index of the claim for this start. External resources can use it as a fencing token.

@@ -117,6 +117,7 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 			fmt.Fprintf(&b, "\n%s\n", strings.Join(fold(summary, width), "\n"))
 		}
 	}
+	b.WriteString(planSQL(plan, p, width))
 	b.WriteString(planPlacements(plan, p, width))
 	return b.String() + renderWarnings(plan.Warnings, p, width)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/migration"
@@ -39,23 +38,18 @@ func (d migrated) Done(ctx context.Context) (all []migration.Done, err error) {
 	return all, err
 }
 
-func (d migrated) Run(ctx context.Context, m migration.Migration, path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
+func (d migrated) Run(ctx context.Context, m migration.Migration, text io.Reader) error {
 	compatible := 0
 	if m.Compatible {
 		compatible = 1
 	}
-	_, err = d.ask(ctx, fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PRIMARY KEY, digest VARCHAR(64) NOT NULL, compatible TINYINT NOT NULL,
+	_, err := d.ask(ctx, fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PRIMARY KEY, digest VARCHAR(64) NOT NULL, compatible TINYINT NOT NULL,
 	begun DATETIME(6) NOT NULL, done DATETIME(6) NULL, error TEXT NOT NULL) ENGINE = InnoDB;
 INSERT INTO %[1]s VALUES (%s, %s, %d, UTC_TIMESTAMP(6), NULL, '');`, d.table(), literal(m.Name), literal(m.Digest), compatible))
 	if err != nil {
 		return err
 	}
-	err = d.run(ctx, d.name, io.MultiReader(f, strings.NewReader(fmt.Sprintf("\n;\nUPDATE %s SET done = UTC_TIMESTAMP(6) WHERE name = %s;\n", d.table(), literal(m.Name)))))
+	err = d.run(ctx, d.name, io.MultiReader(text, strings.NewReader(fmt.Sprintf("\n;\nUPDATE %s SET done = UTC_TIMESTAMP(6) WHERE name = %s;\n", d.table(), literal(m.Name)))))
 	if err == nil {
 		return nil
 	}

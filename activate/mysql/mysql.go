@@ -27,6 +27,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -106,14 +107,10 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	if err := c.lost(in); err != nil {
 		return err
 	}
-	files, err := registry.PackageFiles(in, ".sql", maxSchema)
-	if err != nil {
-		return err
-	}
 	if err := m.Made(in); err != nil {
 		return err
 	}
-	if err := m.create(ctx, in, c, files); err != nil {
+	if err := m.create(ctx, in, c); err != nil {
 		return fmt.Errorf("create database %q: %w", c.name, err)
 	}
 	return nil
@@ -121,7 +118,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 
 // create makes the database if it is absent or incomplete, with its grants withheld. Meanwhile the database NAME.making
 // marks it as incomplete.
-func (m *Module) create(ctx context.Context, in activate.Instance, c *component, files []string) error {
+func (m *Module) create(ctx context.Context, in activate.Instance, c *component) error {
 	_, err := c.ask(ctx, hide(c.name)+c.created(c.name+making))
 	if err == nil {
 		// A session of an interrupted creation would otherwise write into this one.
@@ -131,7 +128,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component,
 		_, err = c.ask(ctx, dropped(c.name)+c.created(c.name))
 	}
 	if err == nil {
-		err = dbserver.LoadFiles(files, func(r io.Reader) error { return c.run(ctx, c.name, r) })
+		err = registry.LoadFirst(in, migration.MySQL, func(r io.Reader) error { return c.run(ctx, c.name, r) })
 	}
 	if err == nil {
 		_, err = c.ask(ctx, hide(c.name))
@@ -190,7 +187,7 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 			return err
 		}
 	}
-	if err := registry.Migrate(ctx, in, migrated{c}); err != nil {
+	if err := registry.RunMigrations(ctx, in, migration.MySQL, migrated{c}); err != nil {
 		return err
 	}
 	if err := m.Activate(in); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -18,7 +17,7 @@ import (
 // migrate runs the package's pending migrations. Before the start, the database has a name that no client knows.
 func (m *Module) migrate(ctx context.Context, in activate.Instance, c component) error {
 	name := c.state()
-	return c.admit(ctx, name, func() error { return registry.Migrate(ctx, in, migrated{c.server, name}) })
+	return c.admit(ctx, name, func() error { return registry.RunMigrations(ctx, in, migration.PostgreSQL, migrated{c.server, name}) })
 }
 
 // migrated runs a database's migrations, and records them in the schema isonomia.
@@ -83,12 +82,7 @@ CREATE TABLE IF NOT EXISTS isonomia.migrations (name text PRIMARY KEY, digest te
 RESET client_min_messages;
 `
 
-func (d migrated) Run(ctx context.Context, m migration.Migration, path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
+func (d migrated) Run(ctx context.Context, m migration.Migration, text io.Reader) error {
 	before := fmt.Sprintf("ALTER DATABASE %s RESET %s;\n%sINSERT INTO isonomia.migrations (name, digest, compatible) VALUES (%s, %s, %v);\nRESET ALL; RESET role;\n",
 		identifier(d.name), markHolds, remember+vet, literal(m.Name), literal(m.Digest), m.Compatible)
 	// This statement has the migration's search path, so each name has its schema.
@@ -96,7 +90,7 @@ func (d migrated) Run(ctx context.Context, m migration.Migration, path string) e
 	if !m.Alone {
 		before, after = "BEGIN;\n"+before, after+"COMMIT;\n"
 	}
-	err = d.run(ctx, d.name, io.MultiReader(strings.NewReader(pinned+before), f, strings.NewReader(after)))
+	err := d.run(ctx, d.name, io.MultiReader(strings.NewReader(pinned+before), text, strings.NewReader(after)))
 	if err == nil || !m.Alone {
 		return err
 	}

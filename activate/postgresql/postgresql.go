@@ -29,6 +29,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -94,12 +95,8 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	if in.Known {
 		return c.lost(in)
 	}
-	files, err := registry.PackageFiles(in, ".sql", maxSchema)
-	if err != nil {
-		return err
-	}
 	return m.make(ctx, in, c, "", func(name string) error {
-		return dbserver.LoadFiles(files, func(r io.Reader) error { return c.run(ctx, name, r) })
+		return registry.LoadFirst(in, migration.PostgreSQL, func(r io.Reader) error { return c.run(ctx, name, r) })
 	})
 }
 

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/migration"
@@ -42,32 +43,95 @@ type Migrated interface {
 	Run(ctx context.Context, m migration.Migration, path string) error
 }
 
-// Migrate runs the migrations of the instance's package that the database has not had yet, in the order of names.
+// Migrate is RunMigrations for a database that reads the files itself, as they are.
 func Migrate(ctx context.Context, in activate.Instance, db Migrated) error {
-	all, paths, err := Migrations(in)
+	_, paths, err := Migrations(in)
 	if err != nil {
 		return err
+	}
+	return RunMigrations(ctx, activate.Instance{Package: in.Package}, "", byPath{db, paths})
+}
+
+type byPath struct {
+	Migrated
+	paths map[string]string
+}
+
+func (d byPath) Run(ctx context.Context, m migration.Migration, _ io.Reader) error {
+	return d.Migrated.Run(ctx, m, d.paths[m.Name])
+}
+
+// Migrator is a database that can run migrations.
+type Migrator interface {
+	// Done returns the migrations that the database has recorded.
+	Done(context.Context) ([]migration.Done, error)
+	// Run runs the text of a migration, and records it in the database.
+	Run(ctx context.Context, m migration.Migration, text io.Reader) error
+}
+
+func sqlOf(in activate.Instance, dialect migration.Dialect) migration.Package {
+	if in.Package == "" {
+		return migration.Package{Dialect: dialect}
+	}
+	return migration.Package{Files: os.DirFS(in.Package), Dialect: dialect}
+}
+
+// LoadFirst calls run with the text of each file that fills a new database. An error names the file.
+func LoadFirst(in activate.Instance, dialect migration.Dialect, run func(io.Reader) error) error {
+	root, err := sqlOf(in, dialect).Root()
+	if err != nil {
+		return fmt.Errorf("read package: %w", err)
+	}
+	files, err := root.Pending(nil)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		text, err := root.Text(f)
+		if err == nil {
+			err = run(strings.NewReader(text))
+		}
+		if err != nil {
+			return fmt.Errorf("load %q: %w", f.Path, err)
+		}
+	}
+	return nil
+}
+
+// RunMigrations runs the migrations of the instance's package that the database has not had yet.
+func RunMigrations(ctx context.Context, in activate.Instance, dialect migration.Dialect, db Migrator) error {
+	folder, err := sqlOf(in, dialect).Migrations(in.Schema)
+	if err != nil {
+		return fmt.Errorf("read package: %w", err)
 	}
 	done, err := db.Done(ctx)
 	if err != nil {
 		return fmt.Errorf("find which migrations have run: %w", err)
 	}
-	todo, err := migration.Pending(done, all)
+	todo, err := folder.Pending(done)
 	if err != nil || len(todo) == 0 {
 		return err
 	}
-	for _, m := range todo {
-		if err := db.Run(ctx, m, paths[m.Name]); err != nil {
-			return fmt.Errorf("migration %s: %w", m.Name, err)
+	for _, f := range todo {
+		text, err := folder.Text(f)
+		if err == nil {
+			err = db.Run(ctx, f.Migration, strings.NewReader(text))
+		}
+		if err != nil {
+			return fmt.Errorf("migration %s: %w", f.Name, err)
 		}
 	}
 	// If a file ends in the middle of a statement, a client silently drops that statement and all after it.
 	if done, err = db.Done(ctx); err != nil {
 		return err
 	}
-	for _, m := range todo {
-		if !slices.ContainsFunc(done, func(d migration.Done) bool { return d.Name == m.Name && d.Finished }) {
-			return fmt.Errorf("migration %s: its last statement does not end: is a quote open?", m.Name)
+	finished := map[string]bool{}
+	for _, d := range done {
+		finished[d.Name] = d.Finished
+	}
+	for _, f := range todo {
+		if !finished[f.Name] {
+			return fmt.Errorf("migration %s: its last statement does not end: is a quote or a transaction open?", f.Name)
 		}
 	}
 	return nil

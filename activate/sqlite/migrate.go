@@ -2,9 +2,11 @@ package sqlite
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
-	"os"
+	"io"
 	"path/filepath"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
@@ -23,22 +25,46 @@ func (m *Module) migrate(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	var read []string
-	if in.Package != "" {
-		read = []string{in.Package}
+	schema, err := json.Marshal(in.Schema)
+	if err != nil {
+		return err
 	}
-	_, err = ask(ctx, dir, owner, runner.View{Read: read}, "migrate", filepath.Join(dir, file), in.Package)
+	_, err = ask(ctx, dir, owner, packageView(in), "migrate", filepath.Join(dir, file), in.Package, string(schema))
 	return err
 }
 
+func packageView(in activate.Instance) runner.View {
+	if in.Package == "" {
+		return runner.View{}
+	}
+	return runner.View{Read: []string{in.Package}}
+}
+
+// fill runs the files of a package's root.
+func (d *database) fill(ctx context.Context, pkg string) error {
+	return registry.LoadFirst(activate.Instance{Package: pkg}, migration.SQLite, func(r io.Reader) error { return d.execFrom(ctx, r) })
+}
+
+func (d *database) execFrom(ctx context.Context, r io.Reader) error {
+	var text strings.Builder
+	if _, err := io.Copy(&text, r); err != nil {
+		return err
+	}
+	return d.exec(ctx, text.String())
+}
+
 // migrate runs the migrations in the child process, which may open the database.
-func migrate(ctx context.Context, path, pkg string) error {
+func migrate(ctx context.Context, path, pkg, schema string) error {
+	in := activate.Instance{Package: pkg}
+	if err := json.Unmarshal([]byte(schema), &in.Schema); err != nil {
+		return err
+	}
 	db, err := open(ctx, path, "rw")
 	if err != nil {
 		return err
 	}
 	defer db.close()
-	if err := registry.Migrate(ctx, activate.Instance{Package: pkg}, migrated{db}); err != nil {
+	if err := registry.RunMigrations(ctx, in, migration.SQLite, migrated{db}); err != nil {
 		return err
 	}
 	return db.close()
@@ -67,9 +93,10 @@ func (d migrated) Done(ctx context.Context) (all []migration.Done, err error) {
 	return all, rows.Err()
 }
 
-func (d migrated) Run(ctx context.Context, m migration.Migration, path string) error {
-	text, err := os.ReadFile(path)
-	if err != nil {
+func (d migrated) Run(ctx context.Context, m migration.Migration, text io.Reader) error {
+	// An earlier file may have switched them on. This one could not undo that in its transaction, and rebuilding a table
+	// would delete the rows that refer to it.
+	if err := d.exec(ctx, "PRAGMA foreign_keys = OFF"); err != nil {
 		return err
 	}
 	steps := []func() error{
@@ -81,7 +108,7 @@ func (d migrated) Run(ctx context.Context, m migration.Migration, path string) e
 			_, err := d.conn.ExecContext(ctx, "INSERT INTO isonomia_migrations (name, digest, compatible) VALUES (?, ?, ?)", m.Name, m.Digest, m.Compatible)
 			return err
 		},
-		func() error { return d.exec(ctx, string(text)) },
+		func() error { return d.execFrom(ctx, text) },
 		func() error {
 			_, err := d.conn.ExecContext(ctx, "UPDATE isonomia_migrations SET done = CURRENT_TIMESTAMP WHERE name = ?", m.Name)
 			return err
@@ -89,6 +116,8 @@ func (d migrated) Run(ctx context.Context, m migration.Migration, path string) e
 	}
 	if !m.Alone {
 		steps = append(append([]func() error{func() error { return d.exec(ctx, "BEGIN IMMEDIATE") }}, steps...), func() error { return d.exec(ctx, "COMMIT") })
+	} else { // this fails if the file left a transaction open, whose work would be lost
+		steps = append(steps, func() error { return d.exec(ctx, "BEGIN; COMMIT") })
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -103,6 +132,7 @@ func (d migrated) failed(ctx context.Context, m migration.Migration, err error) 
 	if !m.Alone {
 		return errors.Join(err, d.exec(ctx, "ROLLBACK"))
 	}
+	_ = d.exec(ctx, "ROLLBACK") // the file's own transaction, if it has one
 	_, noting := d.conn.ExecContext(ctx, "UPDATE isonomia_migrations SET error = ? WHERE name = ?", err.Error(), m.Name)
 	return errors.Join(err, noting)
 }

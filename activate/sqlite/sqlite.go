@@ -54,13 +54,9 @@ func (m *Module) Prepare(_ context.Context, in activate.Instance) error {
 	return err
 }
 
-// Create makes the database and loads the package's *.sql, each file as it is.
+// Create makes the database and loads the package's *.sql.
 func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	return m.MakeAbsent(in, func(dir string) error {
-		files, err := registry.PackageFiles(in, ".sql", maxSchema)
-		if err != nil {
-			return err
-		}
 		owner, err := statedir.OwnerOf(in.Spec)
 		if err != nil {
 			return err
@@ -68,26 +64,20 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		if err := statedir.NewDir(dir, owner); err != nil {
 			return err
 		}
-		_, err = ask(ctx, dir, owner, runner.View{Read: files}, append([]string{"create", filepath.Join(dir, file)}, files...)...)
+		_, err = ask(ctx, dir, owner, packageView(in), "create", filepath.Join(dir, file), in.Package)
 		return err
 	})
 }
 
-// create makes a database and runs scripts on it.
-func create(ctx context.Context, path string, scripts []string) error {
+// create makes a database and fills it from a package.
+func create(ctx context.Context, path, pkg string) error {
 	db, err := open(ctx, path, "rwc")
 	if err != nil {
 		return err
 	}
 	defer db.close()
-	for _, f := range scripts {
-		sql, err := os.ReadFile(f)
-		if err != nil {
-			return err
-		}
-		if err := db.exec(ctx, string(sql)); err != nil {
-			return fmt.Errorf("load %q: %w", f, err)
-		}
+	if err := db.fill(ctx, pkg); err != nil {
+		return err
 	}
 	// Without a table the file would stay empty, and look like a database that was lost. A write transaction makes a page.
 	if err := db.exec(ctx, "BEGIN IMMEDIATE; COMMIT"); err != nil {

@@ -33,16 +33,16 @@ func ask(ctx context.Context, dir string, owner *statedir.Owner, view runner.Vie
 	return facts, nil
 }
 
-// work is the other end of ask: `create PATH SCRIPT...`, `migrate PATH PACKAGE`, `backup FROM TO` or `examine PATH MODE`.
+// work is the other end of ask: `create PATH PACKAGE`, `migrate PATH PACKAGE SCHEMA`, `backup FROM TO` or `examine PATH MODE`.
 func work(args []string) (err error) {
 	ctx, facts := context.Background(), map[string]string{} // the agent ends this process
 	switch args[0] {
 	case "create":
-		err = create(ctx, args[1], args[2:])
+		err = create(ctx, args[1], args[2])
 	case "backup":
 		facts, err = backup(ctx, args[1], args[2])
 	case "migrate":
-		err = migrate(ctx, args[1], args[2])
+		err = migrate(ctx, args[1], args[2], args[3])
 	case "examine":
 		facts, err = examine(ctx, args[1], args[2])
 	default:

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/migration"
 )
 
 // Migrated is a module whose packages may have migrations, and a client of its component.
@@ -43,7 +44,7 @@ func Migrate(t *testing.T, s Migrated) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		in.Package = pkg
+		in.Package, in.Schema.Layout = pkg, migration.ToolLayout
 		return in
 	}
 	start := func(in activate.Instance, says ...string) {
@@ -78,9 +79,18 @@ func Migrate(t *testing.T, s Migrated) {
 	start(s.In, "2.sql", "does not know")
 	start(with("2.sql", "INSERT INTO notes VALUES ('other')"), "2.sql", "was changed since")
 	with("2.sql", "INSERT INTO notes VALUES ('two')")
+	with("2.down.sql", "DROP TABLE notes;")
+	with("2.10.sql", "BEGIN;\nDELETE FROM notes WHERE name = 'two';\nCOMMIT;\n")
+	own := "BEGIN; INSERT INTO notes VALUES ('two'); COMMIT; BEGIN; INSERT INTO notes VALUES ('nine'); COMMIT;"
+	if s.Halves {
+		own = "CREATE PROCEDURE p() BEGIN INSERT INTO notes VALUES ('two'); INSERT INTO notes VALUES ('nine'); END; CALL p(); -- twice"
+	}
+	good = with("2.9.SQL", "\ufeff-- +goose Up\r\n"+own+"\r\n-- +goose Down\r\nDROP TABLE notes;\r\n")
+	start(good)
+	holds("1")
 	bad := "INSERT INTO notes VALUES ('three'); INSERT INTO nowhere VALUES (1);"
 	if !s.Halves {
-		start(with("3.sql", bad), "3.sql", "nowhere")
+		start(with("3.sql", "BEGIN;"+bad+"COMMIT;"), "3.sql", "nowhere")
 		start(good)
 		holds("1")
 	}

@@ -1,14 +1,14 @@
 // Package migration determines which migrations of a database must run, and whether older programs work with the resulting schema.
 //
-// Migrations are the *.sql files in the directory migrations of a database's package. Each runs once, in name order,
-// and in a transaction if the server supports that. Comments at the beginning of a file override the defaults:
+// Migrations are the SQL files in the directory migrations of a database's package, as golang-migrate, Flyway, goose, dbmate
+// and Prisma lay them out. Each runs once, in the order of versions, without its down part, and in a transaction if the
+// server supports that. Comments at the beginning of a file override the defaults:
 //
 //	-- compatible = true      programs for the schema before this file work with the one after it, too
 //	-- transaction = false    the file has statements that cannot be in a transaction
 package migration
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -21,14 +21,15 @@ import (
 const (
 	// Dir is the directory of a package that has the files.
 	Dir = "migrations"
-	// Suffix ends the names of the files. Others are left alone.
+	// Suffix ends the names of the files.
 	Suffix = ".sql"
 	// MaxBytes bounds a file.
 	MaxBytes = 64 << 20
 	// MaxFiles bounds the number of files.
 	MaxFiles = 10_000
 
-	maxReads = 32 // limit on the entries of Schema.Reads
+	maxHeader = 4096 // bytes in which Read looks for options
+	maxReads  = 32   // limit on the entries of Schema.Reads
 )
 
 // Migration is one file.
@@ -44,7 +45,7 @@ func Read(name string, text []byte) (Migration, error) {
 	sum := sha256.Sum256(text)
 	m := Migration{Name: name, Digest: hex.EncodeToString(sum[:8])}
 	number := 0
-	for line := range strings.Lines(string(text[:min(len(text), 4096)])) {
+	for line := range strings.Lines(string(text[:min(len(text), maxHeader)])) {
 		number++
 		line = strings.TrimSpace(line)
 		comment, ok := strings.CutPrefix(line, "--")
@@ -69,22 +70,22 @@ func Read(name string, text []byte) (Migration, error) {
 	return m, nil
 }
 
-// Schema returns the schema that a database has after all migrations, which must be in name order.
-func Schema(all []Migration) state.Schema {
-	var s state.Schema
-	reads := []string{""}
+// Schema returns the schema that a database has after all migrations, which must be in order.
+func Schema(all []Migration) (s state.Schema) {
 	for _, m := range all {
-		sum := sha256.Sum256([]byte(s.ID + "\x00" + m.Name + "\x00" + m.Digest))
-		s.ID, s.Count, s.Last = hex.EncodeToString(sum[:8]), s.Count+1, m.Name
-		if !m.Compatible {
-			reads = nil
-		}
-		reads = append(reads, s.ID)
+		s = after(s, m)
 	}
-	if s.Count > 0 {
-		reads = reads[:len(reads)-1] // itself
-		s.Reads = reads[max(0, len(reads)-maxReads):]
+	return s
+}
+
+// after returns the schema that a migration makes of s.
+func after(s state.Schema, m Migration) state.Schema {
+	if m.Compatible {
+		s.Reads = slices.Concat(s.Reads[max(0, len(s.Reads)-maxReads+1):], []string{s.ID})
+	} else {
+		s.Reads = nil
 	}
+	s.ID, s.Count, s.Last = digest(s.ID, "\x00", m.Name, "\x00", m.Digest), s.Count+1, m.Name
 	return s
 }
 
@@ -133,24 +134,14 @@ type Done struct {
 // Pending returns the migrations of a package that a database has not run yet. It returns an error if the package
 // cannot work with the database.
 func Pending(done []Done, all []Migration) ([]Migration, error) {
-	had := map[string]Done{}
-	for _, d := range done {
-		i := slices.IndexFunc(all, func(m Migration) bool { return m.Name == d.Name })
-		switch {
-		case !d.Finished:
-			return nil, fmt.Errorf("migration %s did not come to its end, and had no transaction: %s; isonomia restore SERVICE brings back the state that was saved before it", d.Name, cmp.Or(d.Error, "it was interrupted"))
-		case i < 0 && !d.Compatible:
-			return nil, fmt.Errorf("the database had migration %s, which this version does not know; deploy one that does, or restore the state from before it", d.Name)
-		case i >= 0 && all[i].Digest != d.Digest:
-			return nil, fmt.Errorf("migration %s has already run, and was changed since; put it back as it was, and write the change into a new file", d.Name)
-		}
-		had[d.Name] = d
-	}
-	var todo []Migration
+	f := Folder{layout: PlainLayout}
 	for _, m := range all {
-		if _, ok := had[m.Name]; !ok {
-			todo = append(todo, m)
-		}
+		f.files = append(f.files, File{Migration: m})
 	}
-	return todo, nil
+	files, err := f.Pending(done)
+	var todo []Migration
+	for _, file := range files {
+		todo = append(todo, file.Migration)
+	}
+	return todo, err
 }

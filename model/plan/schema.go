@@ -59,7 +59,7 @@ func schemaNow(s *state.State, system, service string) state.Schema {
 // schema returns the schema of a service's package; nil if it has no migrations.
 func (in Compose) schema(s *config.Service) *state.Schema {
 	schema, ok := in.Schemas[s.Name]
-	if !ok || schema.Count == 0 || !types.Of(s.Type).Migrates {
+	if !ok || schema.Count == 0 && schema.Layout == migration.PlainLayout || !types.Of(s.Type).Migrates {
 		return nil
 	}
 	schema.First = ""

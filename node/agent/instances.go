@@ -93,6 +93,9 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after
 	}
+	if r.Spec.Schema != nil {
+		in.Schema = *r.Spec.Schema
+	}
 	if r.Spec.Floating {
 		in.Spec.Reserved = func(port int) bool { return len(s.NumberHolders("ports", port, r.Node)) > 0 }
 	}

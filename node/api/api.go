@@ -325,6 +325,8 @@ type Plan struct {
 	Released  []Reservation `json:"released,omitempty"`
 	Warnings  []string      `json:"warnings,omitempty"`
 	Fetch     int64         `json:"fetch_bytes,omitempty"`
+	// SQL says which files of the databases' packages run, and which do not.
+	SQL []SQLPlan `json:"sql,omitempty"`
 	// Placements are the requested explanations.
 	Placements []Placement `json:"placements,omitempty"`
 	// SelfContained says that a large model names no package and no system, and that its parser has no warning. The client

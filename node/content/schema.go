@@ -4,14 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
+// Files fetches a package and returns its files; nil for the package "".
+func (c *Store) Files(ctx context.Context, pkg string) (files fs.FS, err error) {
+	if pkg == "" {
+		return files, nil
+	}
+	if err := c.Fetch(ctx, pkg); err != nil {
+		return nil, err
+	}
+	id, err := snapshotstore.ParseID(pkg)
+	if err != nil {
+		return nil, err
+	}
+	return c.cfg.Objects.PackageFS(ctx, id)
+}
+
 // Schemas returns the database schema that each package's migrations produce, by service. Packages with no schema files
-// are left out.
+// are left out. It reads them as release 85000fe does, for clusters that still have such members.
 func (c *Store) Schemas(ctx context.Context, packages map[string]string) (map[string]state.Schema, error) {
 	schemas, read := map[string]state.Schema{}, map[string]state.Schema{} // by service, and by package, which many may share
 	for _, service := range state.SortedKeys(packages) {

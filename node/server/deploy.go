@@ -334,7 +334,7 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 		return nil, err
 	}
 	req.By = access.Asker(r.Context(), req.By)
-	schemas, err := n.content.Schemas(r.Context(), req.Packages)
+	schemas, err := n.schemasToDeploy(r.Context(), req)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	schemas, err := n.content.Schemas(ctx, req.Packages)
+	schemas, sql, err := n.readSQL(ctx, s, req)
 	if err != nil {
 		return nil, err
 	}
@@ -41,6 +41,9 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	n.confirmPauses(ctx, s, &u.plan)
 	u.plan.Warnings = append(u.plan.Warnings, health.Unstoppable(s, u.plan)...)
 	out := apiPlan(s, u)
+	if out.SQL = sql; req.Kind == state.KindRollback {
+		out.SQL = n.rollbackSQL(ctx, s, u)
+	}
 	out.SelfContained = u.selfContained && req.IsLarge()
 	if len(req.Explain) > 0 {
 		err = explain(s, req, u, &out)

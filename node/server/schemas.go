@@ -1,0 +1,140 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/model/migration"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// deployedPatience is how long a plan waits for the package that a database has now. Its holders may be lost.
+const deployedPatience = 5 * time.Second
+
+// readSQL reads the packages of the databases in a deploy. It returns their schemas by service, and what will run.
+func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanRequest) (schemas map[string]state.Schema, plans []api.SQLPlan, err error) {
+	if len(req.Packages) == 0 {
+		return nil, nil, nil
+	}
+	if err := checkMemory(req.Files, confine.AvailableMemory); err != nil {
+		return nil, nil, err
+	}
+	source := state.Source{Files: req.Files}
+	model, diags := plan.NewEdition(s).Parse(ParseModel, source)
+	if diags.HasErrors() {
+		return nil, nil, nil // composing reports them
+	}
+	for _, tree := range req.Packages { // a plan vouches for all of them
+		if err := n.content.Fetch(ctx, tree); err != nil {
+			return nil, nil, err
+		}
+	}
+	schemas = map[string]state.Schema{}
+	for _, db := range plan.Databases(s, systemOf(req.System), model, req.Packages) {
+		rules := state.Schema{}
+		if s.Version >= migration.ToolVersion {
+			rules = state.Schema{Layout: migration.ToolLayout, Skipped: db.Schema.Skipped}
+		}
+		f, err := n.forecast(ctx, s, db, rules)
+		if err != nil {
+			return nil, nil, fmt.Errorf("the package of %s: %w", db.Service, err)
+		}
+		schemas[db.Service], plans = f.Schema, appendSQL(plans, db.Service, f)
+	}
+	if s.Version < migration.ToolVersion {
+		schemas, err = n.content.Schemas(ctx, req.Packages)
+	}
+	return schemas, plans, err
+}
+
+// schemasToDeploy returns the schemas of the plan that the request is based on.
+func (n *deploys) schemasToDeploy(ctx context.Context, req api.DeployRequest) (schemas map[string]state.Schema, err error) {
+	s := n.fsm.State()
+	if s.Systems.At(systemOf(req.System)).Generation < req.Base { // another node made the plan
+		reading, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(10*time.Second))
+		defer cancel()
+		if s, err = n.fsm.Read(reading); err != nil {
+			return nil, err
+		}
+	}
+	schemas, _, err = n.readSQL(ctx, s, req.PlanRequest)
+	return schemas, err
+}
+
+// rollbackSQL returns what a rollback runs on the databases that keep their data. Nothing here may prevent the rollback.
+func (n *deploys) rollbackSQL(ctx context.Context, s *state.State, u change) (plans []api.SQLPlan) {
+	target, _ := s.Intent(u.plan.System, u.draft.Target)
+	model, diags := plan.StoredModel(ParseModel, s, target)
+	if diags.HasErrors() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, deployedPatience)
+	defer cancel()
+	for _, db := range plan.Databases(s, u.plan.System, model, target.Packages) {
+		restored := slices.ContainsFunc(u.plan.Returns, func(r state.Return) bool { return r.Service == db.Service && !r.Stays })
+		if restored || slices.Contains(target.Excluded, db.Service) {
+			continue
+		}
+		if f, err := n.forecast(ctx, s, db, target.Schemas[db.Service]); err == nil && len(f.Run) > 0 {
+			plans = appendSQL(plans, db.Service, f)
+		}
+	}
+	return plans
+}
+
+func (n *deploys) forecast(ctx context.Context, s *state.State, db plan.Database, rules state.Schema) (f migration.Forecast, err error) {
+	pkg := migration.Package{Dialect: migration.Dialect(db.Type)}
+	if pkg.Files, err = n.content.Files(ctx, db.Package); err != nil {
+		return f, err
+	}
+	had := n.deployedSQL(ctx, db)
+	if had != nil && db.Deployed == db.Package {
+		if f.Schema = db.Schema; db.Schema.Layout == migration.PlainLayout {
+			f.Left, err = had.Waiting()
+		}
+		return f, err
+	}
+	if s.Version < migration.ToolVersion {
+		if err := pkg.CheckPlain(had); err != nil {
+			return f, err
+		}
+	}
+	if had == nil && db.Exists {
+		return pkg.Guess(db.Schema, rules)
+	}
+	return pkg.Forecast(had, rules)
+}
+
+// deployedSQL returns the package that a database has now; nil if there is none to be had.
+func (n *deploys) deployedSQL(ctx context.Context, db plan.Database) *migration.Deployed {
+	fetching, cancel := context.WithTimeout(ctx, deployedPatience)
+	defer cancel()
+	if !db.Known || db.Deployed != "" && n.content.Fetch(fetching, db.Deployed) != nil {
+		return nil
+	}
+	files, err := n.content.Files(ctx, db.Deployed)
+	if err != nil {
+		return nil
+	}
+	return &migration.Deployed{Package: migration.Package{Files: files, Dialect: migration.Dialect(db.Type)}, Schema: db.Schema}
+}
+
+func appendSQL(plans []api.SQLPlan, service string, f migration.Forecast) []api.SQLPlan {
+	if len(f.Run)+len(f.Left) == 0 {
+		return plans
+	}
+	p := api.SQLPlan{Service: service, Run: []api.SQLFile{}, LeftOut: []api.SQLFile{}}
+	for _, r := range f.Run {
+		p.Run = append(p.Run, api.SQLFile{Path: r.Path, Note: strings.Join(r.Notes, "; ")})
+	}
+	for _, o := range f.Left {
+		p.LeftOut = append(p.LeftOut, api.SQLFile{Path: o.Path, Note: string(o.Reason)})
+	}
+	return append(plans, p)
+}
