@@ -1,0 +1,22 @@
+package modeltest
+
+import (
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// AddSnapshot adds a snapshot of a service, taken by its node, and returns it as the catalogue has it.
+func (c *Cluster) AddSnapshot(service string, snap state.Snapshot) state.Snapshot {
+	r := c.Instance(service)
+	snap.System, snap.Service, snap.Container, snap.Node = r.System, r.Service, r.Container, r.Node
+	c.Must(state.TakeSnapshot{Snapshot: snap, Epoch: c.S.Nodes.At(r.Node).Epoch})
+	snap, _ = c.S.NewestSnapshot(r.CustodyKey(), nil)
+	return snap
+}
+
+// Judge records a verification that took a second and ended at Epoch.
+func (c *Cluster) Judge(snap state.Snapshot, verdict state.SnapshotVerdict) {
+	c.Must(state.RecordVerification{Key: snap.Key(), ID: snap.ID,
+		Verification: state.Verification{Verdict: verdict, Node: snap.Node, At: Epoch, Took: time.Second, Reason: "why " + string(verdict)}})
+}
