@@ -44,6 +44,8 @@
 //	                                                43 HoldLeases
 //	                                                44 ExpireLeases
 //	                                                45 RecordVerification
+//	                                                46 FallBack
+//	                                                47 PinSnapshot
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version

@@ -79,6 +79,8 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 	switch {
 	case !held:
 		return "nothing knows of it any more", false
+	case c.Attempt.From == node: // the take-over may yet fail
+		return "", false
 	case c.Node != node && c.From != node && c.Node != "":
 		return fmt.Sprintf("its state is on %s now", s.NodeName(c.Node)), false
 	case c.Node != node && c.From != node: // it is moving from another node

@@ -46,6 +46,7 @@ type layout struct {
 func (c *composer) place() {
 	c.where, c.moved = map[string][]string{}, map[string]string{}
 	c.bind()
+	c.followFallBacks()
 	c.bringHome()
 	c.withholdSpares()
 	l := &layout{composer: c, unitOf: map[string]int{}, domains: map[string]int{}, shared: map[*string][]int{}}
@@ -183,7 +184,7 @@ func (l *layout) weight(s *config.Service) int64 {
 func (l *layout) allow(i int) {
 	u, it := l.units[i], &l.problem.Items[i]
 	lead := u.services[0]
-	allowed := l.candidates(lead)
+	allowed := l.ableToLoad(u, l.candidates(lead))
 	it.Allowed = l.numbers(allowed)
 	var kept int
 	for _, s := range l.in.heaviest(u.services) {
@@ -462,7 +463,7 @@ func (l *layout) together(i int, why string) string {
 func (l *layout) refusalOf(i int, id string) string {
 	u := l.units[i]
 	for _, s := range u.services {
-		if why := cmp.Or(l.refusal(s, id), lackOf(s, l.info[id])); why != "" {
+		if why := cmp.Or(l.refusal(s, id), lackOf(s, l.info[id]), l.cannotLoad(s, id)); why != "" {
 			if len(u.services) > 1 {
 				return s.Name + ": " + why
 			}

@@ -203,10 +203,8 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			if s.Custody.At(r.CustodyKey()).Node == old.Node && r.Managed {
 				c.Reasons = append(c.Reasons, "its state moves with it")
 			}
-			if why, taken := describeTakeOver(s, r, old.Node); taken {
-				c.Reasons = append(c.Reasons, why)
-			} else if old.Spec.Timeline != r.Spec.Timeline {
-				c.Reasons = append(c.Reasons, describeReturn(s, r, p.Returns))
+			if old.Spec.Timeline != r.Spec.Timeline || s.Custody.At(r.CustodyKey()).TakingOver() {
+				c.Reasons = append(c.Reasons, p.describeTimeline(s, *old, r))
 			}
 		}
 		if t := types.Of(r.Spec.Type); !paired && t.HasLogin() {
@@ -335,7 +333,7 @@ func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted 
 	case stays && y.Schema != nil:
 		out = append(out, describeMigrations(a, b))
 	case x.Timeline != y.Timeline:
-		out = append(out, describeReturn(s, b, p.Returns))
+		out = append(out, p.describeTimeline(s, a, b))
 	}
 	if out = append(out, dependencyReasons(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
 		out = []string{"it starts anew"}

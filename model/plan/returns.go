@@ -13,6 +13,15 @@ import (
 // that an operator has changed since, or that a changed service uses directly. Each gets its newest snapshot from the
 // time of the intent or earlier. lack names the services without such a snapshot.
 func ChooseReturns(s *state.State, system string, target state.Intent) (returns []state.Return, lack []string) {
+	snaps, lack := snapshotsAt(s, system, target)
+	for _, snap := range snaps {
+		returns = append(returns, ReturnTo(s, snap))
+	}
+	return returns, lack
+}
+
+// snapshotsAt returns the snapshots of ChooseReturns.
+func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []state.Snapshot, lack []string) {
 	keys, _ := s.Manifest(system, target.Last)
 	touched := touchedSince(s, system, target.Last)
 	for _, k := range keys {
@@ -25,10 +34,10 @@ func ChooseReturns(s *state.State, system string, target state.Intent) (returns 
 			lack = append(lack, r.Service)
 			continue
 		}
-		returns = append(returns, ReturnTo(s, snap))
+		snaps = append(snaps, snap)
 	}
 	slices.Sort(lack)
-	return returns, slices.Compact(lack)
+	return snaps, slices.Compact(lack)
 }
 
 // ReturnTo returns the Return that restores a snapshot in the system's next generation.

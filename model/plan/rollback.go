@@ -73,7 +73,7 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	if diags.HasErrors() {
 		return Manifest{}, diags
 	}
-	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) {
+	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && CheckLoads(s, specs, returns) == nil {
 		return restore(s, in, m, specs, returns), nil
 	}
 	again := composeParsed(s, in, m)

@@ -55,10 +55,12 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	}
 	snap, ok := takeOverFrom(s, key, c, holder)
 	switch age := now.Sub(snap.At); {
+	case !ok && slices.ContainsFunc(s.ComponentSnapshots(key), func(x state.Snapshot) bool { return x.Bad() && state.HeldByOther(s, x, holder) }):
+		return cmd, 0, "its snapshots on other nodes have failed their verification"
 	case !ok:
 		return cmd, 0, "no other node that is up has a snapshot of it"
 	case policy.Every > 0 && age > mayLose(policy, wait):
-		return cmd, 0, fmt.Sprintf("the newest snapshot elsewhere is of %s, older than twice its schedule", snap.At.UTC().Format(time.RFC3339))
+		return cmd, 0, fmt.Sprintf("the newest usable snapshot elsewhere is of %s, older than twice its schedule", snap.At.UTC().Format(time.RFC3339))
 	case !n.Fenced:
 		return cmd, 0, "its node is not fenced yet"
 	}
@@ -71,7 +73,8 @@ func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
 		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))
 }
 
-// takeOverFrom returns the snapshot for a takeover: the wanted one, or else the service's newest own one. Another live node must hold it.
+// takeOverFrom returns the snapshot for a takeover: the wanted one, or else the service's newest own one that is not bad.
+// Another live node must hold it.
 func takeOverFrom(s *state.State, key string, c state.Custody, holder string) (state.Snapshot, bool) {
 	elsewhere := func(snap state.Snapshot) bool { return state.HeldByOther(s, snap, holder) }
 	if c.Wanted != "" {
@@ -79,7 +82,7 @@ func takeOverFrom(s *state.State, key string, c state.Custody, holder string) (s
 			return snap, true
 		}
 	}
-	return s.NewestOwn(key, elsewhere)
+	return s.NewestOwn(key, func(snap state.Snapshot) bool { return !snap.Bad() && elsewhere(snap) })
 }
 
 func heldElsewhere(s *state.State, key, id, holder string) bool {

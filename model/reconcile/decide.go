@@ -120,6 +120,7 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 		return []state.Command{state.Upgrade{Version: state.StateVersion}}, d.next, time.Time{}
 	}
 	d.takeOvers()
+	d.fallBacks()
 	if len(d.cmds) > 0 {
 		return d.cmds, d.next, time.Time{}
 	}
@@ -266,28 +267,30 @@ func (d *decision) takeOvers() {
 }
 
 // wouldRun reports whether the service would be placed on a live node after a takeover. If not, the takeover would give
-// up the writes since the snapshot for nothing. A negative answer is cached until the nodes or the model change.
+// up the writes since the snapshot for nothing.
 func (d *decision) wouldRun(key string, cmd state.TakeOver) bool {
-	sys := d.s.Systems.At(cmd.System)
-	in, ok := d.s.Intent(cmd.System, sys.Intent)
-	if !ok {
-		return false
-	}
-	memo, print := "take over "+key, d.nodesPrint(sys)
-	if d.old.Composed[memo] == print {
-		d.next.Composed[memo] = print
-		return false
-	}
 	then := *d.s
-	then.Custody = then.Custody.Set(key, state.Custody{Snapshot: "taken over"})
-	m, diags := plan.ComposeIntent(d.v.parser(), &then, in)
-	runs := !diags.HasErrors() && slices.ContainsFunc(m.Instances, func(r state.InstanceSpec) bool {
-		return r.Service == cmd.Service && r.Container == cmd.Container && d.s.Nodes.At(r.Node).Takes()
-	})
-	if !runs {
-		d.next.Composed[memo] = print
+	snap := d.s.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot))
+	then.Custody = then.Custody.Set(key, state.Custody{Snapshot: snap.ID})
+	return d.placeOf(&then, key) != ""
+}
+
+// placeOf returns the live node on which a component would be placed in the State then, and could load its data; "" if there
+// is none. That answer is cached until the nodes or the model change.
+func (d *decision) placeOf(then *state.State, key string) string {
+	system, _, _ := state.SplitCustodyKey(key)
+	sys := d.s.Systems.At(system)
+	in, ok := d.s.Intent(system, sys.Intent)
+	memo, print := "take over "+key, d.nodesPrint(sys)
+	if ok && d.old.Composed[memo] != print {
+		m, diags := plan.ComposeIntent(d.v.parser(), then, in)
+		i := slices.IndexFunc(m.Instances, func(r state.InstanceSpec) bool { return r.CustodyKey() == key && then.Nodes.At(r.Node).Takes() })
+		if !diags.HasErrors() && i >= 0 && plan.CheckLoads(then, m.Instances[i:i+1], nil) == nil {
+			return m.Instances[i].Node
+		}
 	}
-	return runs
+	d.next.Composed[memo] = print
+	return ""
 }
 
 func (d *decision) system(name string) {

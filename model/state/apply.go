@@ -131,6 +131,10 @@ func (t *tx) apply(c Command) Result {
 		return t.setRecovery(c)
 	case RecordVerification:
 		return t.recordVerification(c)
+	case FallBack:
+		return t.fallBack(c)
+	case PinSnapshot:
+		return t.pinSnapshot(c)
 	case Configure:
 		return t.configure(c)
 	case SetLeasePolicies:

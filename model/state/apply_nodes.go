@@ -267,7 +267,13 @@ func (t *tx) takeOver(c TakeOver) Result {
 	if snap.ID == held.Wanted {
 		line = held.Next
 	}
-	setCustody(t.s, key, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: line}, c.At)
+	if t.s.Version >= FallBackVersion && snap.ID != held.Wanted { // the failure of a wanted one is its deployment's
+		a := firstAttempt(held, n.ID, snap, c.At)
+		a.Manual, a.Final = c.Manual || c.Forced, c.Exact
+		t.attempt(a, snap, c.At)
+	} else {
+		setCustody(t.s, key, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: line}, c.At)
+	}
 	t.sweep(t.s.ServiceInstances(c.System, c.Service))
 	return Result{Value: line}
 }
@@ -312,7 +318,11 @@ func (t *tx) inherit(node string, at time.Time) {
 		}
 		if c.Wanted != "" && contentHeld(t.s, key, c.Wanted) {
 			setCustody(t.s, key, Custody{Snapshot: c.Wanted, Epoch: t.index, Timeline: c.Next}, at)
-		} else if newest, ok := t.s.NewestOwn(key, func(snap Snapshot) bool { return heldByMember(t.s, snap) }); ok {
+		} else if newest, ok := bestCopy(t.s, key); ok && t.s.Version >= FallBackVersion {
+			a := firstAttempt(c, node, newest, at)
+			a.Manual = true
+			t.attempt(a, newest, at)
+		} else if ok {
 			putCustody(t.s, key, Custody{Snapshot: newest.ID, Epoch: t.index, Timeline: newest.Timeline})
 		} else {
 			dropCustody(t.s, key)

@@ -13,7 +13,7 @@ func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 	snap.Node, snap.At, snap.Holders = r.Node, c.At, []string{r.Node}
 	snap.Timeline, snap.Of = s.Custody.At(r.CustodyKey()).Timeline, dataOf(s, snap.System)
 	if r.Obsolete {
-		snap.Of = r.Last
+		snap.Of, snap.Incidental = r.Last, true
 	}
 	return addSnapshot(s, snap)
 }
@@ -22,6 +22,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	if s.Version >= VerificationVersion {
 		snap = withKnownVerdict(s, snap)
 	}
+	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	counter := snapshotCounter(CustodyKey(snap.System, snap.Service, snap.Container))
 	n := s.Counters.At(counter)
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
@@ -29,6 +30,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 		if s.Version >= VerificationVersion {
 			last.Server, last.Schema = snap.Server, snap.Schema
 		}
+		last.Incidental = last.Incidental && snap.Incidental
 		last.Holders = withHolder(last.Holders, snap.Node)
 		s.Snapshots = s.Snapshots.Set(last.Key(), last)
 		return last
@@ -52,7 +54,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 		return
 	}
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
-	snap.Stray = false
+	snap.Stray, snap.Incidental = false, true
 	snap.Timeline, snap.Of, snap.Before = c.Timeline, s.Systems.At(snap.System).Generation, 0
 	addSnapshot(s, snap)
 }
@@ -140,6 +142,32 @@ func (t *tx) holdSnapshots(c HoldSnapshots) Result {
 		}
 		t.s.Snapshots = t.s.Snapshots.Set(h.Key, snap)
 	}
+	return Result{}
+}
+
+// PinSnapshot keeps a snapshot from being dropped while the node with custody restores it in place. If that node's agent
+// dies, the pin lasts until the next restore or move.
+type PinSnapshot struct {
+	Component string `cbor:"1,keyasint"` // key in State.Custody
+	Node      string `cbor:"2,keyasint"`
+	ID        string `cbor:"3,keyasint"` // "" ends the pin
+}
+
+func (PinSnapshot) command() {}
+
+func (t *tx) pinSnapshot(c PinSnapshot) Result {
+	held := t.s.Custody.At(c.Component)
+	_, kept := t.s.SnapshotByID(c.Component, c.ID)
+	switch {
+	case t.s.Version < FallBackVersion:
+		return refuse(ErrInvalid, "every node must be upgraded first")
+	case held.Node == "" || held.Node != c.Node:
+		return refuse(ErrStale, "the state is not on %s", t.s.NodeName(c.Node))
+	case c.ID != "" && !kept:
+		return refuse(ErrStale, "the snapshot has been dropped")
+	}
+	held.Pinned = c.ID
+	putCustody(t.s, c.Component, held)
 	return Result{}
 }
 

@@ -21,6 +21,9 @@ const (
 	AttrLacks    = "lacks"     // programs that services required and that are missing, separated by commas
 )
 
+// AttrServerVersions lists the node's database servers that deployed models use, each with its product and version; or None.
+const AttrServerVersions = "server_versions"
+
 // AttrKeeper is OldKeeper, or absent. The prefix keeps it apart from attributes that operators have chosen.
 const AttrKeeper = "isonomia_keeper"
 
@@ -36,5 +39,5 @@ const None = "none"
 
 // FactNames returns the sorted names of the attributes that every node detects by itself.
 func FactNames() []string {
-	return []string{AttrAllows, AttrArch, AttrCores, DataAttribute, AttrDisk, AttrDiskFree, AttrDysnomia, AttrImages, AttrLimits, AttrMemory, AttrModules, AttrOS, AttrRoot, AttrServers}
+	return []string{AttrAllows, AttrArch, AttrCores, DataAttribute, AttrDisk, AttrDiskFree, AttrDysnomia, AttrImages, AttrLimits, AttrMemory, AttrModules, AttrOS, AttrRoot, AttrServerVersions, AttrServers}
 }

@@ -131,6 +131,9 @@ type TakeOver struct {
 	At        time.Time `cbor:"7,keyasint"`
 	// Forced says that a person accepts that the service may still run on the node. Since Version 6.
 	Forced bool `cbor:"8,keyasint,omitempty"`
+	// Manual says that a person asked for it, and Exact that they named the snapshot. Since Version 7.
+	Manual bool `cbor:"9,keyasint,omitempty"`
+	Exact  bool `cbor:"10,keyasint,omitempty"`
 }
 
 // Leave takes an empty node out of the cluster until it comes back.
@@ -262,6 +265,8 @@ type Report struct {
 	Alone bool `cbor:"8,keyasint,omitempty"`
 	// ExitCode is the exit code of a manual run that failed.
 	ExitCode int `cbor:"9,keyasint,omitempty"`
+	// Unloadable says that the restore of a take-over failed each time, and that the node found no cause but the snapshot.
+	Unloadable bool `cbor:"10,keyasint,omitempty"`
 }
 
 // Finish gives an intent its outcome.

@@ -66,3 +66,6 @@ const SettingsVersion = 6
 
 // VerificationVersion is the first version of State that has verifications, Snapshot.Server and .Schema, and StatePolicy.Freeze.
 const VerificationVersion = 7
+
+// FallBackVersion is the first version of State that has Custody.Attempt and .Pinned, and Snapshot.Incidental.
+const FallBackVersion = 7

@@ -26,6 +26,10 @@ type Custody struct {
 	// Used says that clients have reached the data since the schema change that began the timeline. An automatic
 	// rollback then no longer restores the old data.
 	Used bool `cbor:"30,keyasint,omitempty"`
+	// Attempt is set from a take-over until the service is active again.
+	Attempt Attempt `cbor:"31,keyasint,omitzero"`
+	// Pinned is the snapshot that Node is restoring in place; "" = none.
+	Pinned string `cbor:"32,keyasint,omitempty"`
 }
 
 // SchemaTimeline returns the timeline for data whose schema changes in a generation.
@@ -90,6 +94,8 @@ type Snapshot struct {
 	Schema string `cbor:"24,keyasint,omitempty"`
 	// Verification is the last attempt. Proven is the time of the last success, unless a failure followed.
 	Verification Verification `cbor:"25,keyasint,omitzero"`
+	// Incidental says that a restore, an upgrade or a move made it, and no person or schedule. Retention counts these apart.
+	Incidental bool `cbor:"30,keyasint,omitempty"`
 }
 
 // Key orders snapshots by component and generation.
@@ -303,8 +309,10 @@ func loadable(s *State, r Instance) string {
 		return "it is " + string(r.Phase)
 	case !r.Managed || c.Snapshot == "":
 		return "no state is on its way"
-	case c.From == r.Node:
+	case c.From == r.Node || c.MayReturnTo(r.Node):
 		return "its state is here"
+	case Abandoned(s, r.InstanceSpec):
+		return "its take-over was given up"
 	case !HolderUp(s, r, c):
 		return "no node that has its state is up"
 	}
@@ -336,6 +344,8 @@ func custodyHere(s *State, r Instance) string {
 	switch {
 	case !ok:
 		return ""
+	case Abandoned(s, r.InstanceSpec):
+		return "its take-over was given up"
 	case c.Node == r.Node && c.Wanted != "":
 		return "its state has to be saved before it returns to a snapshot"
 	case c.Node == r.Node && c.Next != "":
@@ -374,7 +384,7 @@ func Expired(s *State, system, service string, p StatePolicy) []string {
 	var out []string
 	for _, container := range SortedKeys(byContainer) {
 		snaps := slices.DeleteFunc(slices.Clone(byContainer[container]), func(x Snapshot) bool { return x.Stray })
-		stays := p.keeps(snaps)
+		stays := p.Keeps(snaps)
 		proven := lastSnapshot(snaps, func(x Snapshot) bool { return !x.Proven.IsZero() })
 		if proven == 0 {
 			proven = lastSnapshot(snaps, func(x Snapshot) bool { return !x.Checked.IsZero() })
@@ -382,7 +392,7 @@ func Expired(s *State, system, service string, p StatePolicy) []string {
 		stays[proven] = true
 		c := s.Custody.At(CustodyKey(system, service, container))
 		for _, snap := range snaps {
-			if !stays[snap.Generation] && snap.ID != c.Snapshot && snap.ID != c.Wanted {
+			if !stays[snap.Generation] && !c.needs(snap) {
 				out = append(out, snap.Key())
 			}
 		}
@@ -390,9 +400,14 @@ func Expired(s *State, system, service string, p StatePolicy) []string {
 	return out
 }
 
-// keeps returns the generations, of one component and oldest first, that the policy keeps. These are the newest ones, and the
+// needs reports whether a snapshot is being restored, or a take-over may fall back to it.
+func (c Custody) needs(snap Snapshot) bool {
+	return snap.ID == c.Snapshot || snap.ID == c.Wanted || snap.ID == c.Pinned || snap.Generation <= c.Attempt.First
+}
+
+// Keeps returns the generations, of one component and oldest first, that the policy keeps. These are the newest ones, and the
 // newest of each of the last days, weeks (ISO 8601) and months that have any, in UTC.
-func (p StatePolicy) keeps(snaps []Snapshot) map[uint64]bool {
+func (p StatePolicy) Keeps(snaps []Snapshot) map[uint64]bool {
 	out := map[uint64]bool{}
 	for _, snap := range snaps[max(len(snaps)-max(p.Keep, 1), 0):] {
 		out[snap.Generation] = true

@@ -67,6 +67,8 @@ func speaksOf(c Command, node string) bool {
 		return c.Node == node
 	case RecordVerification:
 		return c.Verification.Node == node
+	case PinSnapshot:
+		return c.Node == node
 	case GiveUpState:
 		return c.Node == node
 	case TakeSnapshot:

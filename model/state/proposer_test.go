@@ -32,7 +32,8 @@ func said() map[string]struct {
 		"Upgrade": {state.Upgrade{}, false}, "GoAway": {state.GoAway{ID: w}, true}, "ComeBack": {state.ComeBack{ID: w}, true}, "SwitchOff": {state.SwitchOff{ID: w}, true},
 		"RecordVerification": {state.RecordVerification{Verification: state.Verification{Node: w}}, true},
 		"Configure":          {state.Configure{}, false},
-		"ReplaceKeys":        {state.ReplaceKeys{}, false}, "From": {state.From{Node: w}, false},
+		"FallBack":           {state.FallBack{To: w}, false}, "PinSnapshot": {state.PinSnapshot{Node: w}, true},
+		"ReplaceKeys": {state.ReplaceKeys{}, false}, "From": {state.From{Node: w}, false},
 		"Enrol": {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
 		"SetSecret": {state.SetSecret{}, false}, "RemoveSecret": {state.RemoveSecret{}, false}, "SealSecrets": {state.SealSecrets{}, false}, "SetRecovery": {state.SetRecovery{}, false}, "KeepStateKey": {state.KeepStateKey{}, false},
 	}

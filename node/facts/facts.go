@@ -38,6 +38,7 @@ func Of(dir string, own, announced map[string]string, allowed rights.Allowed) ma
 	allowed.Announce(out)
 	out[state.AttrDysnomia] = cmp.Or(strings.Join(dysnomia.Installed(), ","), state.None)
 	out[state.AttrServers] = cmp.Or(strings.Join(servers(), ","), state.None)
+	out[state.AttrServerVersions] = cmp.Or(announced[state.AttrServerVersions], state.None) // until the agent has asked them
 	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]
 	if total, err := memory(); err == nil {
 		out[state.AttrMemory] = strconv.FormatUint(roundSize(total, sizeDigits), 10)

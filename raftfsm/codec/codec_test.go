@@ -145,6 +145,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.SetRecovery](t)
 	case state.RecordVerification:
 		return draw[state.RecordVerification](t)
+	case state.FallBack:
+		return draw[state.FallBack](t)
+	case state.PinSnapshot:
+		return draw[state.PinSnapshot](t)
 	case state.Configure:
 		return draw[state.Configure](t)
 	case state.SetLeasePolicies:
@@ -169,7 +173,7 @@ func TestKindsArePinned(t *testing.T) {
 		Commit Claims Reports Finish Retry Abort RecordBuild TakeSnapshot HoldSnapshots DropSnapshots
 		GiveUpState DrainNode Fence TakeOver Leave Rejoin Upgrade GoAway ComeBack SwitchOff
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
-		SetLeasePolicies HoldLeases ExpireLeases RecordVerification`)
+		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

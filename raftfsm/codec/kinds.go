@@ -61,6 +61,8 @@ var kinds = []kind{
 	kindOf[state.HoldLeases](43),
 	kindOf[state.ExpireLeases](44),
 	kindOf[state.RecordVerification](45),
+	kindOf[state.FallBack](46),
+	kindOf[state.PinSnapshot](47),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -1,0 +1,96 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Surplus returns the keys of a system's snapshots that may be dropped under the policies of its services, in order.
+// They are among those of state.Expired, which counts all snapshots alike.
+func Surplus(s *state.State, system string, policyOf func(service string) state.StatePolicy) []string {
+	components := map[string]bool{}
+	for _, snap := range s.Snapshots.Prefix(system + "/") {
+		components[state.CustodyKey(system, snap.Service, snap.Container)] = true
+	}
+	var keys []string
+	for _, component := range state.SortedKeys(components) {
+		_, service, container := state.SplitCustodyKey(component)
+		p := policyOf(service)
+		kept := retained(s, component, p)
+		for _, key := range state.Expired(s, system, service, p) {
+			if snap := s.Snapshots.At(key); snap.Container == container && !kept[snap.Generation] {
+				keys = append(keys, key)
+			}
+		}
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+	needed := neededByRollback(s, system)
+	return slices.DeleteFunc(keys, func(key string) bool { return needed[key] })
+}
+
+// retained returns the generations of a component that newer snapshots of another kind must not push out.
+func retained(s *state.State, component string, p state.StatePolicy) map[uint64]bool {
+	good := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Stray || x.Bad() })
+	kept := p.Keeps(slices.DeleteFunc(slices.Clone(good), func(x state.Snapshot) bool { return x.Incidental }))
+	maps.Copy(kept, newestIncidental(good, kept, max(p.Keep, 1)))
+
+	system, service, _ := state.SplitCustodyKey(component)
+	copies := s.Policy(system, service).Copies
+	for _, such := range []func(state.Snapshot) bool{
+		func(x state.Snapshot) bool { return !x.Proven.IsZero() && !x.Incidental && x.Of > 0 }, // a restore or an import may be of older data
+		func(x state.Snapshot) bool { return !x.Proven.IsZero() && len(x.Holders) >= copies },
+		func(x state.Snapshot) bool { return x.Verification.Verdict == state.VerdictRunning },
+		func(x state.Snapshot) bool {
+			return x.Verification.Verdict != "" && x.Verification.Verdict != state.VerdictRunning
+		},
+	} {
+		if snap, ok := s.NewestSnapshot(component, such); ok {
+			kept[snap.Generation] = true
+		}
+	}
+	return kept
+}
+
+// newestIncidental returns the generations of up to n incidental snapshots, with contents that no other kept one has.
+func newestIncidental(snaps []state.Snapshot, kept map[uint64]bool, n int) map[uint64]bool {
+	contents := map[string]bool{}
+	for _, snap := range snaps {
+		contents[snap.ID] = contents[snap.ID] || kept[snap.Generation]
+	}
+	out := map[uint64]bool{}
+	for _, snap := range slices.Backward(snaps) {
+		if snap.Incidental && !contents[snap.ID] && len(out) < n {
+			contents[snap.ID], out[snap.Generation] = true, true
+		}
+	}
+	return out
+}
+
+// neededByRollback returns the keys of the snapshots that the next rollback with state would restore, or the automatic
+// rollback of a deployment under way.
+func neededByRollback(s *state.State, system string) map[string]bool {
+	needed := map[string]bool{}
+	sys := s.Systems.At(system)
+	settled, _ := s.Intent(system, sys.Settled)
+	parent, _ := s.Intent(system, settled.Parent)
+	for _, target := range []state.Intent{parent, settled} {
+		if target.Number == 0 || target.Number == sys.Intent {
+			continue
+		}
+		snaps, _ := snapshotsAt(s, system, target)
+		for _, snap := range snaps {
+			needed[snap.Key()] = true
+		}
+	}
+	specs, _ := IntentInstances(s, settled)
+	for _, back := range UndoReturns(s, specs) {
+		if snap, ok := s.NewestOwn(state.CustodyKey(system, back.Service, back.Container), func(x state.Snapshot) bool { return x.Timeline == back.Timeline }); ok {
+			needed[snap.Key()] = true
+		}
+	}
+	return needed
+}

@@ -1,0 +1,90 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// fallBacks proposes the way on for take-overs that have not succeeded yet. It prefers what loses the least: the old node's
+// data, then the same copy on a second node, then an older copy.
+func (d *decision) fallBacks() {
+	for key := range d.s.Transit.All() {
+		c := d.s.Custody.At(key)
+		if !c.TakingOver() {
+			continue
+		}
+		cmd := state.FallBack{Component: key, Timeline: c.Timeline, At: d.now}
+		if state.CanFallBack(d.s, cmd) == "" && d.handsBack(key, c.Attempt) {
+			d.cmds = append(d.cmds, cmd)
+		} else if next, ok := d.nextAttempt(cmd, c); ok && state.CanFallBack(d.s, next) == "" {
+			d.cmds = append(d.cmds, next)
+		}
+	}
+}
+
+// handsBack reports whether the old node, which is back, should have the state again. A person's decision stands while it can succeed.
+func (d *decision) handsBack(key string, a state.Attempt) bool {
+	if !a.Manual || a.Failed {
+		return true
+	}
+	system, service, _ := state.SplitCustodyKey(key)
+	c := d.s.Custody.At(key)
+	return !slices.ContainsFunc(d.s.ServiceInstances(system, service), func(r state.Instance) bool {
+		return !r.Obsolete && r.Node != a.From && r.Phase != state.Lost && state.HolderUp(d.s, r, c)
+	})
+}
+
+// nextAttempt fills in what cmd should try; ok is false if the present attempt goes on.
+func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.FallBack, ok bool) {
+	a := c.Attempt
+	switch {
+	case a.Final:
+		return cmd, false
+	case a.RejectedBy != "":
+		cmd.Why = fmt.Sprintf("snapshot %d does not load on %s", a.Snapshot, d.s.NodeName(a.RejectedBy))
+		if cmd.To = d.secondNode(cmd.Component, a); cmd.To != "" {
+			cmd.Snapshot = a.Snapshot
+			return cmd, true
+		}
+	case d.copyIsGone(cmd.Component, c.Snapshot):
+		cmd.Why = fmt.Sprintf("no node that is up has snapshot %d", a.Snapshot)
+	default:
+		return cmd, false
+	}
+	if older, found := plan.OlderCopy(d.s, cmd.Component); found {
+		cmd.Snapshot = older.Generation
+		return cmd, true
+	}
+	// If no copy loads, the nodes are likely at fault. Once they are mended, the newest copy must be the one that loads.
+	cmd.Snapshot, cmd.Final, cmd.Why = a.First, true, cmd.Why+", and no older copy may be used"
+	return cmd, a.RejectedBy != "" && a.Snapshot != a.First
+}
+
+// secondNode returns another node to try a rejected copy, because the first may only lack an extension or a locale; "" = none.
+func (d *decision) secondNode(key string, a state.Attempt) string {
+	if a.To != "" {
+		return ""
+	}
+	return d.placeOf(plan.WithNodes(d.s, func(n state.Node) state.Node { n.Draining = true; return n }, a.RejectedBy), key)
+}
+
+// copyIsGone reports whether each holder of a snapshot has lost it, or has been dead for as long as the policy waits for a node.
+func (d *decision) copyIsGone(key, id string) bool {
+	system, service, _ := state.SplitCustodyKey(key)
+	if slices.ContainsFunc(d.s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Phase == state.Restored && r.Snapshot == id }) {
+		return false
+	}
+	patience, gone := plan.HolderPatience(d.s.Policy(system, service)), true
+	for _, snap := range d.s.ComponentSnapshots(key) {
+		for _, holder := range snap.Holders {
+			n, member := d.s.Nodes.Get(holder)
+			if snap.ID == id && member && holder != d.s.Custody.At(key).Attempt.From {
+				gone = n.Fenced && d.fencedFor(n, patience) && gone // asked of each, so that their waits run together
+			}
+		}
+	}
+	return gone
+}
