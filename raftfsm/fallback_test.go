@@ -80,7 +80,7 @@ func (s *sim) recordFallBack() {
 	snap, _ := s.state.NewestSnapshot(simDatabase, nil)
 	home := s.nodes[0].id
 	s.accept(state.PinSnapshot{Component: simDatabase, Node: home, ID: snap.ID}, state.PinSnapshot{Component: simDatabase, Node: home})
-	s.deploy("without db", s.simModel(1, "", ""))
+	s.deploy("without db", s.simModel(2, "", ""))
 	s.await(10 * time.Minute)
 	s.accept(state.GiveUpState{System: simSystem, Service: "db", Container: "process", Node: home, Epoch: s.state.Nodes.At(home).Epoch})
 }

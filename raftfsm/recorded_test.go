@@ -164,6 +164,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordAdjustments()
 	s.recordStopRule()
 	s.recordOutage()
+	s.recordFallBack()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)

@@ -42,6 +42,8 @@ type sim struct {
 	pinned  bool // models say where services with state have to be
 	slept   int  // how often a service went to sleep
 	freed   int  // how often a node gave up the files of one that sleeps
+
+	unloadable func(state.Attempt) bool // which copies of take-overs do not load; nil: all do
 }
 
 // simLate is a message that comes again, long after its sender counted on it.
@@ -410,6 +412,9 @@ func (s *sim) lead() {
 // tookOver notes what is acknowledged on the timelines that begin with a take-over: what the copy held.
 func (s *sim) tookOver(before *state.State, cmds []state.Command, results []state.Result) {
 	for i, c := range cmds {
+		if c, ok := c.(state.FallBack); ok && results[i].Code == state.OK {
+			s.fellBack(before, c)
+		}
 		if c, ok := c.(state.TakeOver); ok && results[i].Code == state.OK {
 			snap := s.state.Snapshots.At(state.SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
 			s.truth[c.Service+" on timeline "+results[i].Value] = s.value(c.Service, snap.ID)
@@ -560,7 +565,8 @@ func (s *sim) perform(n *simNode, b simStep) {
 			s.note("%s: report %s of %s was lost", n.id, phase, r.Key)
 			return
 		}
-		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap}}})
+		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap,
+			Unloadable: phase == state.Failed && s.rejects(st.Custody.At(r.CustodyKey()))}}})
 		s.note("%s: report %s of %s: %+v", n.id, phase, b.step.Instance, res)
 	}
 	switch b.step.Kind {
@@ -617,7 +623,7 @@ func (s *sim) perform(n *simNode, b simStep) {
 		report(state.Saved, "")
 	case reconcile.StepRestore:
 		c := st.Custody.At(r.CustodyKey())
-		if c.Snapshot == "" || s.rng.Float64() < n.flaky {
+		if c.Snapshot == "" || s.rejects(c) || s.rng.Float64() < n.flaky {
 			s.failed(n, r, b.step.Instance, claim)
 			return
 		}
@@ -1040,6 +1046,7 @@ func TestSimulationRepeats(t *testing.T) {
 // simulate takes one random system through all of it.
 func simulate(t *testing.T, seed uint64) *sim {
 	s := newSim(t, seed, 3+int(seed%4))
+	s.unloadable = func(a state.Attempt) bool { return a.Snapshot%2 == 0 }
 	s.deploy("first", s.simModel(4+int(seed%17), "", ""))
 	s.storm(120)
 	s.await(10 * time.Minute)

@@ -46,7 +46,7 @@ func describeAttempt(s *state.State, component string) string {
 	system, service, container := state.SplitCustodyKey(component)
 	text := GoesOnFrom(s, s.Snapshots.At(state.SnapshotKey(system, service, container, a.Snapshot)), a.From)
 	if a.Why != "" {
-		return a.Why + ", so " + text
+		return a.Why + "; " + text
 	}
 	return text
 }

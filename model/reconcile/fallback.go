@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -40,15 +41,19 @@ func (d *decision) handsBack(key string, a state.Attempt) bool {
 // nextAttempt fills in what cmd should try; ok is false if the present attempt goes on.
 func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.FallBack, ok bool) {
 	a := c.Attempt
-	switch {
-	case a.Final:
+	if a.Final {
 		return cmd, false
-	case a.RejectedBy != "":
-		cmd.Why = fmt.Sprintf("snapshot %d does not load on %s", a.Snapshot, d.s.NodeName(a.RejectedBy))
-		if cmd.To = d.secondNode(cmd.Component, a); cmd.To != "" {
-			cmd.Snapshot = a.Snapshot
+	}
+	if failed := cmp.Or(a.RejectedBy, d.failedOn(cmd.Component)); failed != "" && a.To == "" { // it may only lack a server, an extension or a locale
+		without := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Draining = true; return n }, failed)
+		if cmd.To = d.placeOf(without, cmd.Component); cmd.To != "" {
+			cmd.Snapshot, cmd.Why = a.Snapshot, fmt.Sprintf("%s tries what failed on %s", d.s.NodeName(cmd.To), d.s.NodeName(failed))
 			return cmd, true
 		}
+	}
+	switch {
+	case a.RejectedBy != "":
+		cmd.Why = fmt.Sprintf("snapshot %d does not load on %s", a.Snapshot, d.s.NodeName(a.RejectedBy))
 	case d.copyIsGone(cmd.Component, c.Snapshot):
 		cmd.Why = fmt.Sprintf("no node that is up has snapshot %d", a.Snapshot)
 	default:
@@ -63,12 +68,15 @@ func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.Fal
 	return cmd, a.RejectedBy != "" && a.Snapshot != a.First
 }
 
-// secondNode returns another node to try a rejected copy, because the first may only lack an extension or a locale; "" = none.
-func (d *decision) secondNode(key string, a state.Attempt) string {
-	if a.To != "" {
-		return ""
+// failedOn returns the node on which a component's instance has failed; "" = none.
+func (d *decision) failedOn(key string) string {
+	system, service, _ := state.SplitCustodyKey(key)
+	for _, r := range d.s.ServiceInstances(system, service) {
+		if !r.Obsolete && r.Phase == state.Failed {
+			return r.Node
+		}
 	}
-	return d.placeOf(plan.WithNodes(d.s, func(n state.Node) state.Node { n.Draining = true; return n }, a.RejectedBy), key)
+	return ""
 }
 
 // copyIsGone reports whether each holder of a snapshot has lost it, or has been dead for as long as the policy waits for a node.
@@ -81,7 +89,8 @@ func (d *decision) copyIsGone(key, id string) bool {
 	for _, snap := range d.s.ComponentSnapshots(key) {
 		for _, holder := range snap.Holders {
 			n, member := d.s.Nodes.Get(holder)
-			if snap.ID == id && member && holder != d.s.Custody.At(key).Attempt.From {
+			awaited := n.Down && holder == d.s.Custody.At(key).Attempt.From // before the take-over
+			if snap.ID == id && member && !awaited {
 				gone = n.Fenced && d.fencedFor(n, patience) && gone // asked of each, so that their waits run together
 			}
 		}
