@@ -157,7 +157,7 @@ type paths string
 
 func (p paths) module(typ string) string { return filepath.Join(string(p), "modules", typ) }
 func (p paths) run(inst string) string   { return filepath.Join(string(p), "run", inst) }
-func (p paths) scratch() string          { return filepath.Join(string(p), "scratch") }
+func (p paths) scratch() string          { return p.stage(".scratch", "") }
 func (p paths) stage(system, service string) string {
 	return filepath.Join(string(p), "stage", system, service)
 }

@@ -255,7 +255,7 @@ func (i *instances) sweep(ctx context.Context) {
 			i.cfg.Log.Warn(doing, "err", err)
 		}
 	}
-	stages, _ := filepath.Glob(i.dir.stage("*", "*")) // the pattern is good
+	stages, _ := filepath.Glob(i.dir.stage("[^.]*", "*")) // verifyDue empties .scratch
 	for _, dir := range stages {
 		warn("emptying a stage", data.Stage(dir).Sweep())
 	}
