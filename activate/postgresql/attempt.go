@@ -169,5 +169,5 @@ func (a *attempt) payload(r reading) (activate.Payload, error) {
 	r.objects.setFacts(r.facts, a.versions())
 	err := errors.Join(a.checkSyntax(filepath.Join(a.dir, beforeFile)), a.checkSyntax(filepath.Join(a.dir, afterFile)),
 		suitHeaders(a.dir, a.major), r.description.write(filepath.Join(a.dir, propertiesFile)))
-	return activate.Payload{Dir: a.dir, Facts: r.facts, Server: "postgresql " + a.release, Schema: r.objects.schema()}, err
+	return activate.Payload{Dir: a.dir, Facts: r.facts, Server: "postgresql " + a.release, Schema: r.objects.schema(), Left: r.description.leftOut()}, err
 }

@@ -68,7 +68,11 @@ func fromAnArchive(t *testing.T, c *cluster) {
 	}
 }
 
-func TestWithoutRights(t *testing.T) {
+func plainArchive() *archive {
+	return component{name: "db"}.newArchive("", "", &mender{of: &description{}, imported: true}, serverRoles{})
+}
+
+func TestWithoutOwners(t *testing.T) {
 	t.Parallel()
 	const dump = `\restrict abc
 SET search_path = '';
@@ -86,6 +90,8 @@ ALTER TABLE a OWNER TO b;
 $_$
 \.
 GRANT SELECT ON TABLE public.t TO a;
+COMMENT ON TABLE public.t IS 'costs $$';
+CREATE POLICY p ON public.t TO a, "old.user" USING (x = ' TO "old.user" ');
 \unrestrict abc
 `
 	const want = `SET search_path = '';
@@ -99,29 +105,29 @@ ALTER TABLE a OWNER TO b;
 $_$
 \.
 GRANT SELECT ON TABLE public.t TO a;
+COMMENT ON TABLE public.t IS 'costs $$';
+CREATE POLICY p ON public.t TO a, "db.user" USING (x = ' TO "old.user" ');
 `
 	var got strings.Builder
-	if err := withoutRights(&got, strings.NewReader(dump)); err != nil || got.String() != want {
+	if err := rewrite(&got, strings.NewReader(dump), plainArchive().withoutOwners); err != nil || got.String() != want {
 		t.Errorf("%v\n%s", err, got.String())
 	}
 }
 
-// FuzzWithoutRights: a line is left out or stays as it is.
-func FuzzWithoutRights(f *testing.F) {
+// FuzzRewrite: the statements of any dump add up to it, and none upsets a pass over an archive.
+func FuzzRewrite(f *testing.F) {
 	f.Add([]byte("COPY a FROM stdin;\n1\n\\.\nALTER TABLE a OWNER TO b;\n"))
 	f.Add([]byte("$$ \n ALTER TABLE a OWNER TO b;"))
 	f.Fuzz(func(t *testing.T, dump []byte) {
 		var got bytes.Buffer
-		if err := withoutRights(&got, bytes.NewReader(dump)); err != nil {
-			t.Fatal(err)
-		}
-		rest := dump
-		for line := range bytes.Lines(got.Bytes()) {
-			at := bytes.Index(rest, line)
-			if at < 0 {
-				t.Fatalf("%q is new", line)
-			}
-			rest = rest[at+len(line):]
+		a := plainArchive()
+		err := rewrite(&got, bytes.NewReader(dump), func(s dumpStatement) string {
+			a.withoutOwners(s)
+			a.onlyOwners(s)
+			return s.text
+		})
+		if err != nil || !bytes.Equal(got.Bytes(), dump) {
+			t.Fatalf("%q, %v", got.Bytes(), err)
 		}
 	})
 }
@@ -131,7 +137,7 @@ func FuzzSplit(f *testing.F) {
 	f.Add("SET a = 'b';\n-- Name: t; Type: TABLE; Schema: public; Owner: db.user\nCREATE TABLE t (a) REFERENCES \"u\"(a) $x$;\n$x$\n" +
 		"-- Data for Name: t; Type: TABLE DATA; Schema: public; Owner: postgres\nCOPY t FROM stdin;\n'\n\\.\n")
 	f.Fuzz(func(t *testing.T, dump string) {
-		parts, err := split(strings.NewReader(dump))
+		parts, err := split(strings.NewReader(dump), nil)
 		last := parts[len(parts)-1]
 		if err != nil || parts[0].guest+last.guest != "" || last.from > int64(len(dump)) || !slices.IsSortedFunc(parts, func(a, b part) int { return int(a.from - b.from) }) {
 			t.Errorf("%+v, %v", parts, err)

@@ -6,15 +6,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
-	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Files of imported payloads and of those from earlier releases: one plain dump, and the roles.
@@ -33,12 +35,19 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	if c.has("") {
 		return fmt.Errorf("load database %q: it is live", c.name)
 	}
-	if end, ok := c.holding(p.Facts); ok {
+	if end, ok := c.holding(p.Facts); ok && !p.Arrives { // equal facts do not show what has changed elsewhere
 		if end == stopped {
 			return nil
 		}
 		return c.replace(ctx, end)
 	}
+	if err := m.loadAnew(ctx, in, c, p); err != nil {
+		return fmt.Errorf("load database %q: %w", c.name, err)
+	}
+	return nil
+}
+
+func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload) error {
 	d, err := describe(p)
 	if err == nil {
 		err = suitHeaders(p.Dir, firstNumber(d.Server))
@@ -50,60 +59,135 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	if err != nil {
 		return err
 	}
-	has, err := c.names(ctx, "SELECT json_build_array(rolname) FROM pg_roles;")
+	roles, err := c.serverRoles(ctx)
 	if err != nil {
 		return err
 	}
-	for i, r := range d.Roles { // logins are made at the start, for the services that use the database now
-		if fromElsewhere(p) || r.Name == types.UsersRole(c.name) || strings.HasPrefix(r.Name, c.name+types.LoginMark) {
-			d.Roles[i] = role{Name: r.Name}
-		}
+	if fromElsewhere(p) && firstNumber(d.Server) > roles.major {
+		return fmt.Errorf("the archive is from PostgreSQL %.10s, which is newer than this server's version %d", d.Server, roles.major)
 	}
-	if _, err := c.ask(ctx, createRoles(d.Roles, has)); err != nil {
-		return fmt.Errorf("make roles: %w", err)
+	mend := &mender{of: d, imported: fromElsewhere(p)}
+	if mend.versions, err = c.sameVersions(ctx, d); err != nil {
+		return err
 	}
 	_ = c.tidy(ctx, time.Now().Add(time.Second)) // an older replaced state; if it cannot be dropped, there are two
-	err = m.make(ctx, in, c, d.create(tablespaces), func(name string) error {
-		fill := c.fill
-		if fromElsewhere(p) {
-			fill = c.fillForeign
+	return m.make(ctx, in, c, d.create(tablespaces, roles.major), func(name string) error {
+		if !d.Public {
+			if err := c.administer(ctx, name, "DROP SCHEMA public;\n"); err != nil {
+				return err
+			}
 		}
-		if err := fill(ctx, name, p, d); err != nil {
+		if fromElsewhere(p) {
+			if err := c.newArchive(name, p.Dir, mend, roles).fill(ctx, roles, d.sections(nil)); err != nil {
+				return err
+			}
+			_, err := fingerprint(ctx, c.server, name)
 			return err
 		}
-		got, err := fingerprint(ctx, c.server, name)
-		if err == nil {
-			err = dbserver.CompareFacts(p.Facts, got)
+		if _, err := c.ask(ctx, c.putRoles(d, roles, p.Arrives && d.WholeRoles)); err != nil {
+			return fmt.Errorf("make roles: %w", err)
 		}
-		if err == nil && p.Facts != nil {
-			_, err = c.ask(ctx, setMark(name, markHolds, dbserver.Digest(p.Facts)))
+		if err := c.fill(ctx, name, p.Dir, mend, d.sections(tablespaces)); err != nil {
+			return err
 		}
+		if err := c.compare(ctx, name, p.Facts, mend); err != nil {
+			return err
+		}
+		last := setMark(name, markHolds, dbserver.Digest(p.Facts))
+		if p.Arrives {
+			last += c.localSettings(d, roles, name)
+		}
+		_, err := c.ask(ctx, last)
 		return err
 	})
-	if err != nil {
-		return fmt.Errorf("load database %q: %w", c.name, err)
-	}
-	return nil
 }
 
-// describe reads the description of a payload's database.
+// compare compares a loaded database with its facts, apart from what a faithful load may change.
+func (c component) compare(ctx context.Context, name string, facts map[string]string, m *mender) error {
+	got, err := fingerprint(ctx, c.server, name)
+	if err != nil {
+		return err
+	}
+	want, d := maps.Clone(facts), *m.of
+	if m.lenient {
+		delete(want, dbserver.FactSchema)
+	}
+	// Releases up to 85000fe listed settings in any order, and version 16 spells ICU locales anew.
+	if want["properties"] != got["properties"] && want["properties"] == d.digest() {
+		locale, err := c.names(ctx, "SELECT json_build_array(coalesce(j->>'datlocale', j->>'daticulocale', '')) FROM pg_database d, to_jsonb(d) j WHERE datname = "+literal(name)+";")
+		if err != nil {
+			return err
+		}
+		d.Locale = strings.Join(locale, "")
+		d.Settings = slices.SortedStableFunc(slices.Values(d.Settings), func(a, b setting) int { return strings.Compare(a.Role, b.Role) })
+		want["properties"] = d.digest()
+	}
+	return dbserver.CompareFacts(want, got)
+}
+
+// maxDescription is the size limit of propertiesFile.
+const maxDescription = 16 << 20
+
+// describe reads the description of a payload's database, and checks that the payload is whole.
 func describe(p activate.Payload) (*description, error) {
-	b, err := os.ReadFile(filepath.Join(p.Dir, propertiesFile))
+	f, err := os.Open(filepath.Join(p.Dir, propertiesFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		d := &description{Encoding: p.Facts["encoding"], Collate: p.Facts["collate"], CType: p.Facts["ctype"], Public: true}
 		if d.Roles, err = dbserver.ReadList[role](filepath.Join(p.Dir, rolesFile)); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
-		return d, err
-	}
-	var d description
-	if err == nil {
-		err = json.Unmarshal(b, &d)
+		return d, errors.Join(err, d.check(), checkEnd(filepath.Join(p.Dir, plainFile)))
 	}
 	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	var d description
+	if err := json.NewDecoder(io.LimitReader(f, maxDescription)).Decode(&d); err != nil {
 		return nil, fmt.Errorf("read %s of the payload: %w", propertiesFile, err)
 	}
-	return &d, nil
+	if d.Owner != "" && d.role(d.Owner).Name == "" { // releases up to 85000fe omitted the server's first superuser
+		d.Roles = append(d.Roles, role{Name: d.Owner, Stub: true, Attributes: []string{superuser}})
+	}
+	for _, s := range d.sections(nil) {
+		err = errors.Join(err, checkEnd(filepath.Join(p.Dir, s.file)))
+	}
+	return &d, errors.Join(err, d.check())
+}
+
+// check refuses what no server has written: psql would cut a line at a zero byte, and the server a long name.
+func (d *description) check() error {
+	if strings.Contains(fmt.Sprint(*d), "\x00") {
+		return errors.New("the description of the database has a zero byte")
+	}
+	for _, r := range d.Roles {
+		if len(r.Name) > maxRoleName {
+			return fmt.Errorf("the name of role %.63q has more than %d bytes", r.Name, maxRoleName)
+		}
+	}
+	return nil
+}
+
+const dumpTitle = "--\n-- PostgreSQL database dump"
+
+// checkEnd refuses a dump that is empty or was cut off. An archive has no facts that would show it.
+func checkEnd(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	const near = 1 << 16
+	head, err := io.ReadAll(io.NewSectionReader(f, 0, near))
+	if text := strings.TrimSpace(string(head)); err != nil || filepath.Base(path) == plainFile && !strings.HasPrefix(dumpTitle, text[:min(len(text), len(dumpTitle))]) {
+		return err // pg_dump did not write it, so it has no last line
+	}
+	_, _ = f.Seek(-near, io.SeekEnd) // a shorter file is read whole
+	tail, err := io.ReadAll(io.LimitReader(f, near))
+	if err == nil && !strings.Contains(string(tail), dumpTitle+" complete") {
+		err = fmt.Errorf("%s of the payload is not complete: its last line is missing", filepath.Base(path))
+	}
+	return err
 }
 
 func (s server) tablespaces(ctx context.Context) ([]string, error) {
@@ -119,15 +203,17 @@ func (s server) names(ctx context.Context, question string) ([]string, error) {
 	return all, err
 }
 
-// forLoading disables CHECK constraints, so that rows can load in any order, and lets functions search all schemas. The
+// forLoading disables the CHECK constraints of tables and domains, so that rows can load in any order, and lets functions search all schemas. The
 // rows were valid when they were written, and are verified at the end.
 const forLoading = `SET synchronous_commit = off;
+UPDATE pg_catalog.pg_constraint SET contype = 'C' WHERE contype = 'c' AND contypid <> 0 AND connamespace IN (SELECT oid FROM pg_catalog.pg_namespace WHERE ` + users + `);
 UPDATE pg_catalog.pg_class SET relchecks = 0 WHERE relchecks > 0 AND relnamespace IN (SELECT oid FROM pg_catalog.pg_namespace WHERE ` + users + `);
 UPDATE pg_catalog.pg_proc SET proconfig = proconfig || ARRAY['search_path=' || ` + path + ` || ', "isonomia loading"'] WHERE pronamespace IN (SELECT oid FROM pg_catalog.pg_namespace WHERE ` + users + `)
 	AND prolang NOT IN (SELECT oid FROM pg_catalog.pg_language WHERE lanname IN ('internal', 'c')) AND prokind <> 'a' AND coalesce(pg_catalog.array_to_string(proconfig, ' '), '') NOT LIKE '%search_path=%';
 `
 
-const rowsLoaded = `UPDATE pg_catalog.pg_class c SET relchecks = n FROM (SELECT conrelid, count(*) AS n FROM pg_catalog.pg_constraint WHERE contype = 'c' GROUP BY conrelid) k
+const rowsLoaded = `UPDATE pg_catalog.pg_constraint SET contype = 'c' WHERE contype = 'C';
+UPDATE pg_catalog.pg_class c SET relchecks = n FROM (SELECT conrelid, count(*) AS n FROM pg_catalog.pg_constraint WHERE contype = 'c' GROUP BY conrelid) k
 	WHERE conrelid = c.oid AND relchecks <> n AND relnamespace IN (SELECT oid FROM pg_catalog.pg_namespace WHERE ` + users + `);
 `
 
@@ -135,35 +221,38 @@ const allLoaded = `UPDATE pg_catalog.pg_proc SET proconfig = nullif(ARRAY(SELECT
 	WHERE pg_catalog.array_to_string(proconfig, ' ') LIKE '%"isonomia loading"%';
 `
 
-// fill loads a payload into an empty database.
-func (c component) fill(ctx context.Context, name string, p activate.Payload, d *description) (err error) {
-	tablespaces, err := c.tablespaces(ctx)
-	if err != nil {
-		return err
+// section is a file of a payload, and the statements that the administrator runs after it.
+type section struct{ file, then string }
+
+func (d *description) sections(tablespaces []string) []section {
+	if d.Server == "" {
+		return []section{{file: plainFile}}
 	}
+	return []section{{beforeFile, forLoading + d.move(tablespaces, "rp")}, {rowsFile, rowsLoaded}, {afterFile, allLoaded + d.move(tablespaces, "miI")}}
+}
+
+// fill loads a snapshot into an empty database.
+func (c component) fill(ctx context.Context, name, dir string, m *mender, sections []section) (err error) {
 	guard, err := c.restrict(ctx)
 	if err != nil {
 		return err
 	}
-	l := loader{component: c, database: name, guard: guard}
+	l := loader{component: c, database: name, guard: guard, mender: m}
 	defer func() { err = errors.Join(err, l.close(context.WithoutCancel(ctx))) }()
-	if !d.Public {
-		if err := c.administer(ctx, name, "DROP SCHEMA public;\n"); err != nil {
+	for _, s := range sections {
+		if err := l.load(ctx, filepath.Join(dir, s.file), s.then); err != nil {
 			return err
 		}
 	}
-	if d.Server == "" { // of an earlier release
-		return l.load(ctx, filepath.Join(p.Dir, plainFile), "")
+	for _, e := range m.of.Extensions {
+		m.last.WriteString(giveExtension(e.Name, e.Owner))
 	}
-	for _, s := range []struct{ file, then string }{{beforeFile, forLoading + d.move(tablespaces, "rp")}, {rowsFile, rowsLoaded}, {afterFile, allLoaded + d.move(tablespaces, "miI")}} {
-		if err := l.load(ctx, filepath.Join(p.Dir, s.file), s.then); err != nil {
-			return err
-		}
+	if err = l.close(ctx); err == nil && m.last.Len() > 0 {
+		err = c.administer(ctx, name, "SET synchronous_commit = off;\n"+m.last.String())
 	}
-	if err := l.close(ctx); err != nil {
-		return err
+	if err == nil && m.of.Server != "" {
+		_, err = c.ask(ctx, m.of.apply(name))
 	}
-	_, err = c.ask(ctx, d.apply(name))
 	return err
 }
 

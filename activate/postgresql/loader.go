@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -16,6 +17,7 @@ import (
 type loader struct {
 	component
 	database, guard string
+	mender          *mender
 	secret          string  // of the login; "": there is no login
 	login           *server // nil: not tried yet
 }
@@ -32,7 +34,7 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 		return err
 	}
 	defer f.Close()
-	parts, err := split(f)
+	parts, err := split(f, l.mender.of.guests())
 	if err != nil {
 		return err
 	}
@@ -50,7 +52,15 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 				head += "SET ROLE " + identifier(p.guest) + ";\n"
 			}
 		}
-		if err := by.run(ctx, l.database, io.MultiReader(strings.NewReader(head), io.NewSectionReader(f, p.from, to-p.from), strings.NewReader(tail))); err != nil {
+		run := func(r io.Reader) error {
+			return by.run(ctx, l.database, io.MultiReader(strings.NewReader(head), r, strings.NewReader(tail)))
+		}
+		if text := io.NewSectionReader(f, p.from, to-p.from); filepath.Base(path) == rowsFile { // nothing in it needs mending
+			err = run(text)
+		} else {
+			err = rewriting(text, l.mender.mend, run)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -98,12 +98,16 @@ func (c component) dropRole(ctx context.Context, role string) error {
 }
 
 // grants lets a role use all that is in a database. A superuser's tables get no triggers or foreign keys from that role.
-// The server would run these, and the casts that they need, as the table's owner.
+// The server would run these, and the casts that they need, as the table's owner. An extension decides itself who may call
+// its routines: they differ between its versions, and some reach beyond the database.
 func grants(database, role string) string {
 	return fmt.Sprintf(`BEGIN;
 GRANT ALL ON DATABASE %[1]s TO %[2]s;
-SELECT format('GRANT ALL ON %%s %%I TO %%I', what, nspname, %[3]s)
-	FROM pg_namespace, unnest(ARRAY['SCHEMA', 'ALL TABLES IN SCHEMA', 'ALL SEQUENCES IN SCHEMA', 'ALL ROUTINES IN SCHEMA']) what WHERE nspname <> 'isonomia' AND %[4]s \gexec
+WITH n AS (SELECT oid FROM pg_namespace WHERE nspname <> 'isonomia' AND %[4]s), members AS (SELECT classid, objid FROM pg_depend WHERE deptype = 'e')
+SELECT format('GRANT ALL ON %%s %%s TO %%I', kind, string_agg(name, ', '), %[3]s) FROM (SELECT 'SCHEMA', oid::regnamespace::text FROM n
+	UNION ALL SELECT 'ROUTINE', oid::regprocedure::text FROM pg_proc WHERE pronamespace IN (TABLE n) AND (tableoid, oid) NOT IN (TABLE members)
+	UNION ALL SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, oid::regclass::text FROM pg_class WHERE relnamespace IN (TABLE n) AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S')
+		AND NOT (relkind = 'v' AND (tableoid, oid) IN (TABLE members) AND has_table_privilege(%[3]s, oid, 'SELECT'))) o (kind, name) GROUP BY kind \gexec
 SELECT format('REVOKE TRIGGER, REFERENCES ON %%s FROM %%I CASCADE', c.oid::regclass, %[3]s) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner
 	WHERE rolsuper AND relkind IN ('r', 'p', 'v', 'f') AND nspname <> 'isonomia' AND %[4]s \gexec
 COMMIT;

@@ -27,6 +27,20 @@ func isGuest(role string) bool {
 	return strings.HasSuffix(role, types.UsersRole("")) || strings.HasSuffix(role, ownerEnd) || strings.Contains(role, types.LoginMark) || role == databaseOwner
 }
 
+// guests returns the guests that isGuest cannot know by name. Where NAME.owner has been at work, a package or an archive
+// may have acted as any role that is no superuser.
+func (d *description) guests() (names []string) {
+	if !d.WholeRoles || !slices.ContainsFunc(d.Roles, func(r role) bool { return strings.HasSuffix(r.Name, ownerEnd) }) {
+		return nil
+	}
+	for _, r := range d.Roles {
+		if !r.can(superuser) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
 var (
 	// inert kinds of entries have no expressions, and some need an administrator.
 	inert = []string{"ACL", "DEFAULT ACL", "SCHEMA", "TYPE", "SHELL TYPE", "COLLATION", "CONVERSION", "OPERATOR", "OPERATOR CLASS", "OPERATOR FAMILY", "PROCEDURAL LANGUAGE",
@@ -53,8 +67,8 @@ type entry struct {
 }
 
 // loadedBy returns the guest that loads an entry; "" for the administrator. last loaded the previous entry.
-func (e entry) loadedBy(last string) string {
-	if !isGuest(e.owner) || slices.Contains(inert, e.kind) || slices.Contains(attached, e.kind) && last != e.owner ||
+func (e entry) loadedBy(last string, guests []string) string {
+	if !isGuest(e.owner) && !slices.Contains(guests, e.owner) || slices.Contains(inert, e.kind) || slices.Contains(attached, e.kind) && last != e.owner ||
 		privileged.Match(e.bare) || e.kind == "PUBLICATION TABLE" && !strings.Contains(string(e.bare), " WHERE ") {
 		return ""
 	}
@@ -62,11 +76,11 @@ func (e entry) loadedBy(last string) string {
 }
 
 // split cuts what pg_dump wrote into parts. The first and the last are the administrator's, and may be empty.
-func split(r io.Reader) ([]part, error) {
+func split(r io.Reader, guests []string) ([]part, error) {
 	parts, head := []part{{}}, ""
 	size, err := entries(r, func(e entry) {
-		if last := parts[len(parts)-1].guest; e.loadedBy(last) != last {
-			parts = append(parts, part{from: e.from, head: head, guest: e.loadedBy(last)})
+		if last := parts[len(parts)-1].guest; e.loadedBy(last, guests) != last {
+			parts = append(parts, part{from: e.from, head: head, guest: e.loadedBy(last, guests)})
 		}
 		p := &parts[len(parts)-1]
 		if at := referenced.FindSubmatchIndex(e.bare); at != nil {

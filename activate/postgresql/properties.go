@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
-	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // description is the properties of a database, as opposed to its contents: creation options, settings, grants and
@@ -32,6 +31,13 @@ type description struct {
 	Grants     []grant   `json:"grants,omitempty"`
 	Roles      []role    `json:"roles,omitempty"`  // that own or may do something in it, and their members
 	Places     []place   `json:"places,omitempty"` // relations in other tablespaces
+
+	Extensions []extension `json:"extensions,omitempty"`
+	// WholeRoles says that Roles have their attributes, settings and groups. Releases up to 85000fe omitted them.
+	WholeRoles bool `json:"whole_roles,omitempty"`
+
+	administrator string   // who read it from the server
+	left          []string // what a dump omits, apart from the rights of roles
 }
 
 type setting struct {
@@ -46,16 +52,6 @@ type grant struct {
 	Option    bool   `json:"option,omitempty"`
 }
 
-type role struct {
-	Name     string   `json:"name"`
-	Login    bool     `json:"login"`
-	Alone    bool     `json:"alone,omitempty"` // does not inherit
-	Limit    string   `json:"limit,omitempty"`
-	Until    string   `json:"until,omitempty"`
-	Password string   `json:"password,omitempty"` // its digest
-	In       []string `json:"in,omitempty"`       // roles
-}
-
 type place struct {
 	Kind       string `json:"kind"`
 	Schema     string `json:"schema"`
@@ -67,18 +63,15 @@ const properties = `SELECT json_build_array('database', current_setting('server_
 	coalesce(j->>'datlocale', j->>'daticulocale', ''), coalesce(j->>'daticurules', ''), spcname, pg_get_userbyid(datdba), datconnlimit, datistemplate,
 	coalesce(shobj_description(d.oid, 'pg_database'), ''), EXISTS (SELECT FROM pg_namespace WHERE nspname = 'public'))
 	FROM pg_database d JOIN pg_tablespace t ON t.oid = dattablespace, to_jsonb(d) j WHERE datname = current_database();
-SELECT json_build_array('setting', coalesce(rolname, ''), split_part(c, '=', 1), substr(c, strpos(c, '=') + 1)) FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) c
-	WHERE setdatabase = (SELECT oid FROM pg_database WHERE datname = current_database()) AND c NOT LIKE 'isonomia.%' ORDER BY 1::text;
+SELECT json_build_array('setting', coalesce(rolname, ''), split_part(c, '=', 1), substr(c, strpos(c, '=') + 1)) FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) WITH ORDINALITY u (c, n)
+	WHERE setdatabase = (SELECT oid FROM pg_database WHERE datname = current_database()) AND c NOT LIKE 'isonomia.%' ORDER BY rolname NULLS FIRST, n;
 SELECT DISTINCT json_build_array('grant', coalesce(rolname, ''), privilege_type, is_grantable)::text FROM pg_database, aclexplode(coalesce(datacl, acldefault('d', datdba)))
 	LEFT JOIN pg_roles r ON r.oid = grantee WHERE datname = current_database() ORDER BY 1;
-WITH RECURSIVE me AS (SELECT oid FROM pg_database WHERE datname = current_database()), needed (oid) AS (
-	SELECT refobjid FROM pg_shdepend, me WHERE refclassid = 'pg_authid'::regclass AND (dbid = me.oid OR dbid = 0 AND classid = 'pg_database'::regclass AND objid = me.oid)
-	UNION SELECT setrole FROM pg_db_role_setting, me WHERE setdatabase = me.oid
-	UNION SELECT member FROM pg_auth_members m JOIN needed n ON m.roleid = n.oid JOIN pg_roles r ON r.oid = member
-		WHERE NOT starts_with(r.rolname, regexp_replace(current_database(), '[.](stopped|loading)$', '') || '` + types.LoginMark + `'))
-	SELECT json_build_array('role', rolname, rolcanlogin, NOT rolinherit, rolconnlimit, coalesce(rolvaliduntil::text, ''), coalesce(rolpassword, ''),
-		(SELECT coalesce(string_agg(quote_ident(g.rolname), ',' ORDER BY g.rolname), '') FROM pg_auth_members m JOIN pg_roles g ON g.oid = m.roleid WHERE m.member = a.oid AND g.oid IN (SELECT oid FROM needed)))
-	FROM pg_authid a WHERE oid IN (SELECT oid FROM needed) AND rolname NOT LIKE 'pg\_%' ORDER BY rolname;
+` + askRoles + `SELECT json_build_array('extension', extname, extversion, pg_get_userbyid(extowner)) FROM pg_extension WHERE extname <> 'plpgsql' ORDER BY extname;
+SELECT json_build_array('left', what) FROM (SELECT format('replication slot "%s"', slot_name) FROM pg_replication_slots WHERE database = current_database() AND NOT temporary
+	UNION SELECT 'prepared transactions' FROM pg_prepared_xacts WHERE database = current_database()
+	UNION SELECT format('the progress of subscription "%s" (it is restored disabled)', subname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+		WHERE subenabled AND datname = current_database()) l (what) ORDER BY what;
 SELECT json_build_array('place', relkind, nspname, relname, spcname) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_tablespace t ON t.oid = reltablespace
 	WHERE relkind IN ('r', 'p', 'm', 'i', 'I') AND ` + users + ` ORDER BY nspname, relname;
 `
@@ -94,15 +87,40 @@ func (d *description) add(row dbserver.Row) error {
 	case "grant":
 		d.Grants = append(d.Grants, grant{row.Text(1), row.Text(2), row.Text(3) == "true"})
 	case "role":
-		r := role{Name: row.Text(1), Login: row.Text(2) == "true", Alone: row.Text(3) == "true", Limit: row.Text(4), Until: row.Text(5), Password: row.Text(6)}
-		if in := row.Text(7); in != "" {
-			r.In = strings.Split(in, ",")
-		}
-		d.Roles = append(d.Roles, r)
+		return d.addRole(row)
+	case "extension":
+		d.Extensions = append(d.Extensions, extension{row.Text(1), row.Text(2), row.Text(3)})
+	case "left":
+		d.left = append(d.left, row.Text(1))
 	case "place":
 		d.Places = append(d.Places, place{row.Text(1), row.Text(2), row.Text(3), row.Text(4)})
 	}
 	return nil
+}
+
+func (d *description) addRole(row dbserver.Row) error {
+	var r role
+	if err := json.Unmarshal([]byte(row.Text(1)), &r); err != nil {
+		return fmt.Errorf("read a role: %w", err)
+	}
+	d.Roles, d.WholeRoles = append(d.Roles, r), true
+	if row.Text(2) == "true" {
+		d.administrator = r.Name
+	} else if row.Text(3) == "true" {
+		d.left = append(d.left, fmt.Sprintf("the grants of role %q on tablespaces and parameters", r.Name))
+	}
+	return nil
+}
+
+// leftOut returns the value of Payload.Left.
+func (d *description) leftOut() []string {
+	left := slices.Clone(d.left)
+	for _, r := range d.Roles {
+		if rights := d.withheld(r); len(rights) > 0 && r.Name != d.administrator {
+			left = append(left, fmt.Sprintf("%s for role %q (rights over the whole server)", strings.Join(rights, " and "), r.Name))
+		}
+	}
+	return left
 }
 
 func (d *description) write(path string) error {
@@ -117,12 +135,16 @@ func (d *description) write(path string) error {
 func (d *description) digest() string {
 	same := *d
 	same.Server, same.Tablespace, same.Roles, same.Places = "", "", nil, nil
+	same.Extensions, same.WholeRoles = nil, false
 	b, _ := json.Marshal(same) // cannot fail
 	return dbserver.Digest(map[string]string{"": string(b)})
 }
 
-// create returns the options of CREATE DATABASE. tablespaces are the server's.
-func (d *description) create(tablespaces []string) string {
+// providersSince is the version from which a database has a locale provider.
+const providersSince = 15
+
+// create returns the options of CREATE DATABASE. tablespaces and major are the server's.
+func (d *description) create(tablespaces []string, major int) string {
 	var b strings.Builder
 	option := func(name, value string) {
 		if value != "" {
@@ -133,6 +155,10 @@ func (d *description) create(tablespaces []string) string {
 	option("LC_COLLATE", d.Collate)
 	option("LC_CTYPE", d.CType)
 	switch d.Provider {
+	case "c":
+		if major >= providersSince { // the server's default may be another
+			b.WriteString(" LOCALE_PROVIDER libc")
+		}
 	case "i":
 		b.WriteString(" LOCALE_PROVIDER icu")
 		option("ICU_LOCALE", d.Locale)
@@ -166,24 +192,37 @@ func (d *description) move(tablespaces []string, kinds string) string {
 // lists are the settings whose value is a list of names: quoted as one text it would be one name.
 var lists = []string{"local_preload_libraries", "search_path", "session_preload_libraries", "shared_preload_libraries", "temp_tablespaces", "unix_socket_directories"}
 
+// scope returns what ALTER takes for a setting in a database.
+func (s setting) scope(database string) string {
+	if s.Role == "" {
+		return "DATABASE " + identifier(database)
+	}
+	return fmt.Sprintf("ROLE %s IN DATABASE %s", identifier(s.Role), identifier(database))
+}
+
+func (s setting) alter(scope string) string {
+	parts, values := strings.Split(s.Name, "."), []string{s.Value}
+	if names := splitNames(s.Value); len(names) > 0 && slices.Contains(lists, s.Name) {
+		values = names
+	}
+	for i := range parts {
+		parts[i] = identifier(parts[i])
+	}
+	for i := range values {
+		values[i] = literal(values[i])
+	}
+	return fmt.Sprintf("ALTER %s SET %s = %s;\n", scope, strings.Join(parts, "."), strings.Join(values, ", "))
+}
+
 // apply returns statements that give the database called name its settings, comment, owner and grants.
 func (d *description) apply(name string) string {
 	var b strings.Builder
 	on := identifier(name)
 	for _, s := range d.Settings {
-		whose := "DATABASE " + on
-		if s.Role != "" {
-			whose = fmt.Sprintf("ROLE %s IN DATABASE %s", identifier(s.Role), on)
-		}
-		parts := strings.Split(s.Name, ".")
-		for i := range parts {
-			parts[i] = identifier(parts[i])
-		}
-		as := strings.Join(parts, ".")
-		if slices.Contains(lists, s.Name) {
-			fmt.Fprintf(&b, "BEGIN; SELECT json_build_array(set_config(%s, %s, true)); ALTER %s SET %s FROM CURRENT; COMMIT;\n", literal(s.Name), literal(s.Value), whose, as)
+		if s.Name == "search_path" { // keeps its spelling, which the facts cover
+			fmt.Fprintf(&b, "BEGIN; SELECT json_build_array(set_config('search_path', %s, true)); ALTER %s SET search_path FROM CURRENT; COMMIT;\n", literal(s.Value), s.scope(name))
 		} else {
-			fmt.Fprintf(&b, "ALTER %s SET %s = %s;\n", whose, as, literal(s.Value))
+			b.WriteString(s.alter(s.scope(name)))
 		}
 	}
 	fmt.Fprintf(&b, "COMMENT ON DATABASE %s IS %s;\nREVOKE ALL ON DATABASE %[1]s FROM PUBLIC, %[3]s;\nALTER DATABASE %[1]s OWNER TO %[3]s;\nREVOKE ALL ON DATABASE %[1]s FROM %[3]s;\n",
@@ -213,36 +252,4 @@ func privilege(s string) string {
 		}
 		return -1
 	}, s)
-}
-
-// createRoles returns statements that create the roles that are not in has, with their passwords. Their rights outside
-// this database are not included.
-func createRoles(roles []role, has []string) string {
-	var b, in strings.Builder
-	for _, r := range roles {
-		if slices.Contains(has, r.Name) {
-			continue
-		}
-		fmt.Fprintf(&b, "CREATE ROLE %s", identifier(r.Name))
-		if r.Login {
-			b.WriteString(" LOGIN")
-		}
-		if r.Alone {
-			b.WriteString(" NOINHERIT")
-		}
-		if n, err := strconv.Atoi(r.Limit); err == nil && n >= 0 {
-			fmt.Fprintf(&b, " CONNECTION LIMIT %d", n)
-		}
-		if r.Until != "" {
-			fmt.Fprintf(&b, " VALID UNTIL %s", literal(r.Until))
-		}
-		if r.Password != "" {
-			fmt.Fprintf(&b, " PASSWORD %s", literal(r.Password))
-		}
-		b.WriteString(";\n")
-		for _, group := range r.In {
-			fmt.Fprintf(&in, "GRANT %s TO %s;\n", identifier(group), identifier(r.Name))
-		}
-	}
-	return b.String() + in.String()
 }

@@ -1,0 +1,253 @@
+package postgresql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// archive loads an imported payload. Only NAME.owner runs its text. The administrator takes names and values from it.
+type archive struct {
+	component
+	database, dir string
+	mender        *mender
+	source        string   // the name of the exported database; "": not known
+	owners        []string // the roles that may own its objects; NAME.owner is a member of each
+}
+
+// newArchive decides which roles an archive may act as: new ones, and those without rights beyond this database.
+func (c component) newArchive(database, dir string, m *mender, on serverRoles) *archive {
+	a := &archive{component: c, database: database, dir: dir, mender: m, owners: []string{types.UsersRole(c.name)}}
+	for _, g := range m.of.Grants {
+		if name, ok := strings.CutSuffix(g.To, types.UsersRole("")); ok && g.Privilege == "CREATE" {
+			a.source = name
+		}
+	}
+	if name, ok := strings.CutSuffix(m.of.Owner, ownerEnd); ok {
+		a.source = name
+	}
+	for _, r := range m.of.Roles {
+		is, exists := on.has[r.Name]
+		if !isGuest(r.Name) && !r.can(superuser) && !strings.HasPrefix(r.Name, "isonomia_") && (!exists || is.ours && !is.theirs && !is.powerful) {
+			a.owners = append(a.owners, r.Name)
+		}
+	}
+	return a
+}
+
+// renamed returns the role here for one of the source. The module's roles are named after their database.
+func (a *archive) renamed(role string) string {
+	of, _, isLogin := strings.Cut(role, types.LoginMark)
+	here := types.UsersRole(a.name)
+	if name, ok := strings.CutSuffix(role, ownerEnd); ok {
+		of, here = name, a.ownerRole()
+	} else if !isLogin {
+		of = strings.TrimSuffix(role, types.UsersRole(""))
+	}
+	if of == role || a.source != "" && of != a.source {
+		return role
+	}
+	return here
+}
+
+// ownerFor returns the role that gets the objects of a role of the source.
+func (a *archive) ownerFor(role string) string {
+	if role = a.renamed(role); slices.Contains(a.owners, role) {
+		return role
+	}
+	return a.ownerRole()
+}
+
+// putRoles creates the missing roles without any login, and the memberships among the owners.
+func (a *archive) putRoles(ctx context.Context, on serverRoles) error {
+	var create, grant strings.Builder
+	create.WriteString(made(a.ownerRole()) + made(types.UsersRole(a.name)))
+	for _, r := range a.mender.of.Roles {
+		name := a.renamed(r.Name)
+		if _, exists := on.has[name]; !exists && slices.Contains(a.owners[1:], name) { // fails if another load has made it meanwhile
+			fmt.Fprintf(&create, "CREATE ROLE %s;\n", identifier(name))
+		} else {
+			create.WriteString(made(name))
+		}
+		for _, m := range r.memberships() {
+			m.Group, m.Admin = a.renamed(m.Group), false
+			if m.Group != name && slices.Contains(a.owners, name) && slices.Contains(a.owners, m.Group) {
+				grant.WriteString(m.grant(name, on.major))
+			}
+		}
+	}
+	for _, name := range a.owners {
+		fmt.Fprintf(&grant, "GRANT %s TO %s;\n", identifier(name), identifier(a.ownerRole()))
+	}
+	if _, err := a.ask(ctx, beginRoles+create.String()+grant.String()+"COMMIT;\n"); err != nil {
+		return fmt.Errorf("make roles: %w", err)
+	}
+	return nil
+}
+
+// fill loads the archive into its empty database.
+func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) error {
+	guard, err := a.restrict(ctx)
+	if err == nil {
+		err = a.putRoles(ctx, on)
+	}
+	if err == nil {
+		err = a.installExtensions(ctx, filepath.Join(a.dir, sections[0].file))
+	}
+	if err != nil {
+		return err
+	}
+	err = a.asOwner(ctx, a.database, func(own server) error {
+		if guard == "" { // this psql runs a dump's shell commands: not as a user that the server trusts
+			own.by = runner.Nobody()
+		}
+		return a.load(ctx, sections, func(r io.Reader) error {
+			return own.run(ctx, a.database, io.MultiReader(strings.NewReader(guard), r))
+		})
+	})
+	if err != nil || a.mender.of.Server == "" {
+		return err
+	}
+	return a.putProperties(ctx)
+}
+
+// load makes all objects as NAME.owner, and in a second pass gives them to their owners.
+func (a *archive) load(ctx context.Context, sections []section, run func(io.Reader) error) (err error) {
+	pass := func(file string, change func(dumpStatement) string) error {
+		f, err := os.Open(filepath.Join(a.dir, file))
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		return rewriting(f, change, run)
+	}
+	for _, s := range sections {
+		if err := pass(s.file, a.withoutOwners); err != nil {
+			return err
+		}
+		if err := a.administer(ctx, a.database, s.then); err != nil {
+			return err
+		}
+	}
+	// A new owner needs CREATE on the schema.
+	rights := a.loadRole("rights")
+	lend := made(rights) + fmt.Sprintf("SELECT format('GRANT ALL ON SCHEMA %%I TO %s', nspname) FROM pg_namespace WHERE %s \\gexec\n", rights, users)
+	for _, name := range a.owners {
+		lend += fmt.Sprintf("GRANT %s TO %s;\n", rights, identifier(name))
+	}
+	if err := a.administer(ctx, a.database, "BEGIN;\n"+a.mender.last.String()+lend+"COMMIT;\n"); err != nil {
+		return err
+	}
+	for _, s := range sections {
+		if err == nil {
+			err = pass(s.file, a.onlyOwners)
+		}
+	}
+	return errors.Join(err, a.administer(context.WithoutCancel(ctx), a.database, fmt.Sprintf("DROP OWNED BY %[1]s; DROP ROLE %[1]s;\n", rights)))
+}
+
+var (
+	ownership = regexp.MustCompile(`^(ALTER [^;]* OWNER TO |ALTER DEFAULT PRIVILEGES FOR ROLE )([^\s;]+)([^;]*;\s*)$`)
+	// omitted matches what only administrators may run, and \restrict and \unrestrict.
+	omitted      = regexp.MustCompile(`^((COMMENT ON EXTENSION |(RE)?SET SESSION AUTHORIZATION)[^;]*;|\\(un)?restrict .*)\s*$`)
+	createSchema = regexp.MustCompile(`^CREATE SCHEMA (\S+;\s*)$`)
+	grantees     = regexp.MustCompile(`^((?:GRANT|REVOKE|ALTER DEFAULT PRIVILEGES|CREATE POLICY \S+ ON \S+)[^;]*? (?:TO|FROM) )((?:[\w"]+, )*[\w"]+)([ ;](?s:.*))$`)
+	readsNames   = regexp.MustCompile(`^SET (client_encoding|search_path) = [^;]*;\s*$`)
+)
+
+func (a *archive) withoutOwners(s dumpStatement) string {
+	if s.bare == "" {
+		return s.text
+	}
+	if ownership.MatchString(s.bare) || omitted.MatchString(s.bare) {
+		return ""
+	}
+	if f := s.find(createSchema); f != nil { // an extension may be in it already
+		return "CREATE SCHEMA IF NOT EXISTS " + f[1]
+	}
+	return a.mender.mend(a.withGrantees(s))
+}
+
+func (a *archive) onlyOwners(s dumpStatement) string {
+	if readsNames.MatchString(s.bare) {
+		return s.text
+	}
+	f := a.withGrantees(s).find(ownership)
+	if f == nil {
+		return ""
+	}
+	owner := a.ownerFor(unquote(f[2]))
+	if owner == a.ownerRole() && strings.HasSuffix(f[1], " OWNER TO ") || strings.HasPrefix(f[1], "ALTER DATABASE ") {
+		return ""
+	}
+	return f[1] + identifier(owner) + f[3]
+}
+
+// withGrantees renames the roles that a grant or a policy is for.
+func (a *archive) withGrantees(s dumpStatement) dumpStatement {
+	f := s.find(grantees)
+	if f == nil {
+		return s
+	}
+	s.text = f[1] + listedName.ReplaceAllStringFunc(f[2], func(name string) string {
+		if here := a.renamed(unquote(name)); here != unquote(name) {
+			return identifier(here)
+		}
+		return name
+	}) + f[3]
+	s.bare, _ = blank(s.text, "")
+	return s
+}
+
+// askSettable lists the settings that every user may change, and the prefixes that belong to libraries. Other names
+// with a dot are an application's.
+const askSettable = `SELECT json_build_array(lower(name)) FROM (SELECT name FROM pg_settings WHERE context = 'user'
+	UNION SELECT split_part(name, '.', 1) || '.' FROM pg_settings WHERE name LIKE '%.%' UNION SELECT name || '.' FROM pg_available_extensions
+	UNION VALUES ('isonomia.'), ('auto_explain.'), ('plperl.'), ('pltcl.')) s;`
+
+// putProperties gives the database its comment, grants and limit, and the settings that need no rights. Those of roles
+// count in this database alone.
+func (a *archive) putProperties(ctx context.Context) error {
+	known, err := a.names(ctx, askSettable)
+	if err != nil {
+		return err
+	}
+	from := a.mender.of
+	d := description{Owner: a.ownerRole(), Limit: from.Limit, Comment: from.Comment, Grants: []grant{{To: a.ownerRole(), Privilege: "ALL"}}}
+	for _, g := range from.Grants {
+		g.To = a.renamed(g.To)
+		d.Grants = append(d.Grants, g)
+	}
+	var settings []setting
+	for _, r := range from.Roles {
+		for _, s := range r.Settings {
+			settings = append(settings, setting{r.Name, s.Name, s.Value})
+		}
+	}
+	statements := ""
+	for _, s := range append(settings, from.Settings...) {
+		name := strings.ToLower(s.Name)
+		prefix, _, custom := strings.Cut(name, ".")
+		if !slices.Contains(known, name) && (!custom || slices.Contains(known, prefix+".")) {
+			continue
+		}
+		if service, ok := strings.CutPrefix(s.Role, a.source+types.LoginMark); ok {
+			s.Role = types.Login(a.name, service)
+			statements += made(s.Role)
+		} else if s.Role = a.renamed(s.Role); s.Role == a.user {
+			continue
+		}
+		statements += s.alter(s.scope(a.database))
+	}
+	_, err = a.ask(ctx, statements+d.apply(a.database))
+	return err
+}

@@ -1,0 +1,261 @@
+package postgresql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// role is a role that a database needs. Roles belong to the server, so pg_dump omits them.
+type role struct {
+	Name       string       `json:"name"`
+	Login      bool         `json:"login"`
+	Alone      bool         `json:"alone,omitempty"` // does not inherit
+	Limit      string       `json:"limit,omitempty"`
+	Until      string       `json:"until,omitempty"`
+	Password   string       `json:"password,omitempty"` // its digest
+	In         []string     `json:"in,omitempty"`       // Groups for releases up to 85000fe, which wrote them quoted
+	Groups     []membership `json:"groups,omitempty"`
+	Attributes []string     `json:"attributes,omitempty"`
+	Settings   []setting    `json:"settings,omitempty"` // for all databases
+	Comment    string       `json:"comment,omitempty"`
+	Stub       bool         `json:"stub,omitempty"` // it only has to exist: a group without rights here, or the server's first superuser
+}
+
+type membership struct {
+	Group     string `json:"group"`
+	Admin     bool   `json:"admin,omitempty"`
+	NoInherit bool   `json:"no_inherit,omitempty"`
+	NoSet     bool   `json:"no_set,omitempty"`
+}
+
+const (
+	superuser = "SUPERUSER"
+	// optionsSince is the version from which a membership has the options INHERIT and SET.
+	optionsSince = 16
+	maxRoleName  = 63
+)
+
+// A load grants nothing that would give a role the whole server.
+var (
+	carriedAttributes = []string{"BYPASSRLS", "CREATEDB"}
+	withheldGroups    = []string{"pg_execute_server_program", "pg_read_server_files", "pg_write_server_files"}
+)
+
+// askRoles lists the roles that own or may do something in the database, their members, and their groups. A service's
+// login counts only if somebody has changed it.
+const askRoles = `WITH RECURSIVE me AS (SELECT oid, regexp_replace(datname, '[.](stopped|loading)$', '') || '` + types.LoginMark + `' AS logins FROM pg_database WHERE datname = current_database()),
+needed (oid) AS (
+	SELECT refobjid FROM pg_shdepend, me WHERE refclassid = 'pg_authid'::regclass AND (dbid = me.oid OR dbid = 0 AND classid = 'pg_database'::regclass AND objid = me.oid)
+	UNION SELECT setrole FROM pg_db_role_setting, me WHERE setdatabase = me.oid
+	UNION SELECT roleid FROM pg_auth_members, me WHERE pg_get_userbyid(member) = left(logins, -1) || '` + ownerEnd + `' AND pg_get_userbyid(roleid) NOT LIKE 'pg\_%'
+	UNION SELECT member FROM pg_auth_members m JOIN needed n ON m.roleid = n.oid JOIN pg_roles r ON r.oid = member, me
+		WHERE NOT starts_with(rolname, logins) OR cardinality(rolconfig) > 1 OR rolconnlimit >= 0),
+named (oid) AS (TABLE needed UNION SELECT 10::oid UNION SELECT roleid FROM pg_auth_members JOIN named n ON member = n.oid JOIN pg_roles r ON r.oid = member WHERE NOT rolsuper)
+SELECT json_build_array('role', jsonb_build_object('name', rolname, 'stub', stub, 'login', rolcanlogin AND NOT stub, 'alone', NOT rolinherit, 'limit', rolconnlimit::text,
+	'until', rolvaliduntil::text, 'password', CASE WHEN NOT stub AND NOT starts_with(rolname, logins) THEN rolpassword END, 'comment', shobj_description(a.oid, 'pg_authid'),
+	'attributes', array_remove(ARRAY[CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolreplication THEN 'REPLICATION' END,
+		CASE WHEN rolbypassrls THEN 'BYPASSRLS' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END], NULL),
+	'settings', ARRAY(SELECT jsonb_build_object('name', split_part(c, '=', 1), 'value', substr(c, strpos(c, '=') + 1)) FROM pg_db_role_setting, unnest(setconfig) c
+		WHERE setrole = a.oid AND setdatabase = 0 AND NOT stub),
+	'in', ARRAY(SELECT DISTINCT pg_get_userbyid(roleid) FROM pg_auth_members WHERE member = a.oid AND roleid IN (TABLE needed) AND NOT rolsuper ORDER BY 1),
+	'groups', ARRAY(SELECT jsonb_build_object('group', pg_get_userbyid(roleid), 'admin', bool_or(admin_option),
+		'no_inherit', NOT coalesce(bool_or((j->>'inherit_option')::bool), rolinherit), 'no_set', NOT bool_or((j->>'set_option')::bool))
+		FROM pg_auth_members m, to_jsonb(m) j WHERE member = a.oid AND NOT rolsuper GROUP BY roleid ORDER BY pg_get_userbyid(roleid)))::text,
+	rolname = session_user, NOT stub AND EXISTS (SELECT FROM pg_shdepend WHERE refobjid = a.oid AND classid IN ('pg_tablespace'::regclass, to_regclass('pg_parameter_acl'))))
+	FROM pg_authid a, me, LATERAL (SELECT a.oid NOT IN (TABLE needed)) s (stub) WHERE a.oid IN (TABLE named) AND rolname NOT LIKE 'pg\_%' ORDER BY rolname;
+`
+
+func (r role) can(attribute string) bool { return slices.Contains(r.Attributes, attribute) }
+
+func (r role) memberships() (all []membership) {
+	if r.Groups != nil {
+		return r.Groups
+	}
+	for _, group := range splitNames(strings.Join(r.In, ",")) {
+		all = append(all, membership{Group: group, NoInherit: r.Alone})
+	}
+	return all
+}
+
+// role returns the role of a name; the zero role if the database needs none.
+func (d *description) role(name string) role {
+	if at := slices.IndexFunc(d.Roles, func(r role) bool { return r.Name == name }); at >= 0 {
+		return d.Roles[at]
+	}
+	return role{}
+}
+
+// withheld names the rights of a role that a load does not give.
+func (d *description) withheld(r role) (rights []string) {
+	for _, a := range r.Attributes {
+		if !r.Stub && !slices.Contains(carriedAttributes, a) {
+			rights = append(rights, a)
+		}
+	}
+	for _, m := range r.Groups {
+		if g := d.role(m.Group); slices.Contains(withheldGroups, m.Group) || g.can(superuser) || g.Stub && g.can("CREATEROLE") {
+			rights = append(rights, fmt.Sprintf("the rights of %q", m.Group))
+		}
+	}
+	return rights
+}
+
+// serverRole is a role that the server has.
+type serverRole struct {
+	super    bool
+	ours     bool // the component's databases use it, or one of its groups
+	theirs   bool // other databases do
+	powerful bool // it has an attribute or a predefined role, or one of its groups has
+	expires  bool
+	settings []string // NAME=VALUE
+}
+
+// shared reports whether a change of the role may affect more than the component.
+func (r serverRole) shared() bool { return r.super || r.theirs || r.powerful && !r.ours }
+
+// serverRoles are a server's roles by name.
+type serverRoles struct {
+	major int
+	has   map[string]serverRole
+}
+
+const askServerRoles = `WITH RECURSIVE tagged (oid, tag) AS (
+	SELECT refobjid, CASE WHEN datname IN (%s) THEN 'ours' ELSE 'theirs' END FROM pg_shdepend
+		JOIN pg_database d ON d.oid = CASE WHEN classid = 'pg_database'::regclass THEN objid ELSE dbid END WHERE refclassid = 'pg_authid'::regclass
+	UNION SELECT roleid, CASE WHEN rolname = %s THEN 'ours' ELSE 'theirs' END FROM pg_auth_members JOIN pg_roles r ON r.oid = member WHERE rolname LIKE '%%` + ownerEnd + `'
+	UNION SELECT oid, 'powerful' FROM pg_roles WHERE rolsuper OR rolcreaterole OR rolcreatedb OR rolreplication OR rolbypassrls OR rolname LIKE 'pg\_%%'
+	UNION SELECT member, tag FROM pg_auth_members JOIN tagged t ON t.oid = roleid)
+SELECT json_build_array(rolname, rolsuper, (oid, 'ours') IN (TABLE tagged), (oid, 'theirs') IN (TABLE tagged), (oid, 'powerful') IN (TABLE tagged), rolvaliduntil IS NOT NULL,
+	coalesce(array_to_string(rolconfig, E'\n'), ''), current_setting('server_version_num')::int / 10000) FROM pg_roles;`
+
+func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
+	own := []string{literal(c.name + loading)}
+	for end := range c.there {
+		own = append(own, literal(c.name+end))
+	}
+	rows, err := c.ask(ctx, fmt.Sprintf(askServerRoles, strings.Join(own, ", "), literal(c.ownerRole())))
+	all := serverRoles{has: map[string]serverRole{}}
+	for _, r := range rows {
+		is := func(i int) bool { return r.Text(i) == "true" }
+		all.has[r.Text(0)] = serverRole{super: is(1), ours: is(2), theirs: is(3), powerful: is(4), expires: is(5), settings: strings.Split(r.Text(6), "\n")}
+		all.major = firstNumber(r.Text(7))
+	}
+	return all, err
+}
+
+func (c component) ownerRole() string { return c.name + ownerEnd }
+
+// manages reports whether the module itself decides how a role logs in.
+func (c component) manages(role string) bool {
+	return role == types.UsersRole(c.name) || role == c.ownerRole() || strings.HasPrefix(role, c.name+types.LoginMark)
+}
+
+// beginRoles begins a transaction that waits for those of other loads, which may need the same roles.
+const beginRoles = "BEGIN; SET LOCAL client_min_messages = error; DO $$ BEGIN PERFORM pg_advisory_xact_lock(hashtext('isonomia.roles')); END $$;\n"
+
+// putRoles returns a transaction that creates the roles of d that the server lacks. With update, existing roles that
+// nothing else uses become like those of d, too.
+func (c component) putRoles(d *description, on serverRoles, update bool) string {
+	var create, alter, grant strings.Builder
+	for _, r := range d.Roles {
+		is, exists := on.has[r.Name]
+		updated := exists && update && !r.Stub && (c.manages(r.Name) || !is.shared() && !isGuest(r.Name))
+		if !exists {
+			create.WriteString(made(r.Name))
+		}
+		if updated {
+			create.WriteString(r.reset(is))
+		}
+		if !exists || updated {
+			alter.WriteString(r.define(!c.manages(r.Name)))
+		}
+		for _, m := range r.memberships() {
+			group, old := on.has[m.Group]
+			switch {
+			case is.super, group.super, slices.Contains(withheldGroups, m.Group):
+			case exists && old && !updated && (!update || group.shared()):
+			case old && r.Name == c.ownerRole() && group.shared() && !c.manages(m.Group): // a namesake of the package's role
+			default:
+				grant.WriteString(m.grant(r.Name, on.major))
+			}
+		}
+	}
+	return beginRoles + create.String() + alter.String() + grant.String() + "COMMIT;\n"
+}
+
+// reset returns statements that take from an existing role what r does not have.
+func (r role) reset(is serverRole) string {
+	kept := []string{"''"}
+	for _, m := range r.Groups {
+		kept = append(kept, literal(m.Group))
+	}
+	s := fmt.Sprintf(`ALTER ROLE %s RESET ALL;
+SELECT format('REVOKE %%s FROM %%s CASCADE', roleid::regrole, member::regrole) FROM pg_auth_members WHERE pg_get_userbyid(member) = %s AND pg_get_userbyid(roleid) NOT IN (%s) \gexec
+`, identifier(r.Name), literal(r.Name), strings.Join(kept, ", "))
+	if is.expires && r.Until == "" {
+		s += fmt.Sprintf("ALTER ROLE %s VALID UNTIL 'infinity';\n", identifier(r.Name))
+	}
+	return s
+}
+
+// define returns statements that give a role its attributes, settings and comment.
+func (r role) define(withLogin bool) string {
+	flag := func(name string, on bool) string {
+		if on {
+			return " " + name
+		}
+		return " NO" + name
+	}
+	who := "ROLE " + identifier(r.Name)
+	s := "ALTER " + who + flag("INHERIT", !r.Alone)
+	for _, a := range carriedAttributes {
+		s += flag(a, r.can(a))
+	}
+	if n, err := strconv.Atoi(r.Limit); err == nil {
+		s += fmt.Sprintf(" CONNECTION LIMIT %d", n)
+	}
+	if r.Until != "" {
+		s += " VALID UNTIL " + literal(r.Until)
+	}
+	if withLogin {
+		s += flag("LOGIN", r.Login) + " PASSWORD " + literal(r.Password) // an empty one is none
+	}
+	s += fmt.Sprintf(";\nCOMMENT ON %s IS %s;\n", who, literal(r.Comment))
+	for _, set := range r.Settings {
+		s += set.alter(who)
+	}
+	return s
+}
+
+func (m membership) grant(to string, major int) string {
+	s := fmt.Sprintf("GRANT %s TO %s", identifier(m.Group), identifier(to))
+	switch {
+	case major >= optionsSince:
+		s += fmt.Sprintf(" WITH ADMIN %v, INHERIT %v, SET %v", m.Admin, !m.NoInherit, !m.NoSet)
+	case m.Admin:
+		s += " WITH ADMIN OPTION"
+	}
+	return s + ";\n"
+}
+
+// localSettings returns statements that give shared roles their settings in this database alone.
+func (c component) localSettings(d *description, on serverRoles, database string) (statements string) {
+	for _, r := range d.Roles {
+		is := on.has[r.Name]
+		if !is.shared() || is.super || c.manages(r.Name) {
+			continue
+		}
+		for _, s := range r.Settings {
+			overridden := slices.ContainsFunc(d.Settings, func(o setting) bool { return o.Role == r.Name && o.Name == s.Name })
+			if !overridden && !slices.Contains(is.settings, s.Name+"="+s.Value) {
+				statements += s.alter(fmt.Sprintf("ROLE %s IN DATABASE %s", identifier(r.Name), identifier(database)))
+			}
+		}
+	}
+	return statements
+}
