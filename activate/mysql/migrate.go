@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/migration"
 )
 
@@ -14,7 +15,10 @@ import (
 const migrationTable = "isonomia_migrations"
 
 // migrated runs a component's migrations. They have no transaction, because the server commits at each statement that changes the schema.
-type migrated struct{ *component }
+type migrated struct {
+	*component
+	in activate.Instance
+}
 
 func (d migrated) table() string { return identifier(d.name) + "." + identifier(migrationTable) }
 
@@ -49,7 +53,7 @@ INSERT INTO %[1]s VALUES (%s, %s, %d, UTC_TIMESTAMP(6), NULL, '');`, d.table(), 
 	if err != nil {
 		return err
 	}
-	err = d.run(ctx, d.name, io.MultiReader(text, strings.NewReader(fmt.Sprintf("\n;\nUPDATE %s SET done = UTC_TIMESTAMP(6) WHERE name = %s;\n", d.table(), literal(m.Name)))))
+	err = d.runFile(ctx, d.in, io.MultiReader(text, strings.NewReader(fmt.Sprintf("\n;\nUPDATE %s SET done = UTC_TIMESTAMP(6) WHERE name = %s;\n", d.table(), literal(m.Name)))))
 	if err == nil {
 		return nil
 	}

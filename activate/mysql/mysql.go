@@ -8,8 +8,9 @@
 //	mysqlDatabase  the database's name (the service's name)
 //	mysqlPrograms  the first directory in which to look for the client programs
 //	adopt          whether the service takes over a database that exists already
+//	sqlRights      "database" or "server": how far the package's SQL reaches
 //
-// The first start runs the *.sql files of the package's root in the order of their names, as mysqlUsername, in the
+// The first start runs the *.sql files of the package's root in the order of their names, in the
 // database. These files may create accounts for dependent services and grant them rights.
 package mysql
 
@@ -128,7 +129,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component)
 		_, err = c.ask(ctx, dropped(c.name)+c.created(c.name))
 	}
 	if err == nil {
-		err = registry.LoadFirst(in, migration.MySQL, func(r io.Reader) error { return c.run(ctx, c.name, r) })
+		err = registry.LoadFirst(in, migration.MySQL, func(r io.Reader) error { return c.runFile(ctx, in, r) })
 	}
 	if err == nil {
 		_, err = c.ask(ctx, hide(c.name))
@@ -187,7 +188,7 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 			return err
 		}
 	}
-	if err := registry.RunMigrations(ctx, in, migration.MySQL, migrated{c}); err != nil {
+	if err := registry.RunMigrations(ctx, in, migration.MySQL, migrated{c, in}); err != nil {
 		return err
 	}
 	if err := m.Activate(in); err != nil {

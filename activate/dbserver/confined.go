@@ -1,0 +1,13 @@
+package dbserver
+
+import (
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// Confined adds what to do to the error of a package's SQL that lacked rights.
+func Confined(err error, database string) error {
+	return fmt.Errorf("%w; the package's SQL may change only database %q: remove what reaches beyond it (dump one database, without --create or --databases), or write %s = %q in the service's settings",
+		err, database, types.SQLRights, types.SQLServer)
+}

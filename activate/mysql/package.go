@@ -1,0 +1,194 @@
+package mysql
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+)
+
+// accessDenied matches the server's errors for missing rights.
+var accessDenied = regexp.MustCompile(`ERROR (1044|1045|1095|1142|1143|1227|1370|1410|1419|1698) `)
+
+// trustedPackages lets a package create triggers and functions under a binary log of any format.
+var trustedPackages = global{trustedCreators.name, 1, "@@GLOBAL.log_bin"}
+
+// runFile runs the text of a package's SQL file. If it is confined, that is a session of NAME.owner.
+func (c *component) runFile(ctx context.Context, in activate.Instance, text io.Reader) error {
+	if !in.ConfinedSQL {
+		return c.run(ctx, c.name, text)
+	}
+	defer c.raise(ctx, largePackets, trustedPackages)()
+	err := c.asOwner(ctx, c.name, c.name, func(own server) error {
+		// As a definer the owner needs a lasting grant, which is withheld like all others.
+		who := account(own.as, "localhost")
+		lend := fmt.Sprintf("GRANT %s TO %s;\nGRANT %s TO %[2]s WITH GRANT OPTION;\n", allOn(c.name+suffix), who, allOn(c.name))
+		back := fmt.Sprintf("REVOKE GRANT OPTION%s FROM %s;\n", strings.TrimPrefix(allOn(c.name), "ALL"), who)
+		if c.is.isMySQL() { // to drop what the administrator has defined
+			lend, back = lend+"GRANT SYSTEM_USER ON *.* TO "+who+";", back+"REVOKE SYSTEM_USER ON *.* FROM "+who+";"
+		}
+		if _, err := c.ask(ctx, lend); err != nil {
+			return err
+		}
+		err := (&packageSession{owner: own, database: c.name, key: rand.Text()}).run(ctx, text)
+		_, revoking := c.ask(context.WithoutCancel(ctx), back)
+		return errors.Join(err, revoking)
+	})
+	if err != nil && accessDenied.MatchString(err.Error()) {
+		return dbserver.Confined(err, c.name)
+	}
+	return err
+}
+
+// packageSession feeds a file to the owner's client, and has other accounts run some statements in their turn.
+type packageSession struct {
+	owner    server
+	database string
+	key      string        // begins the client's answer to pause
+	feed     *bufio.Writer // the client's stdin
+	paused   chan string   // the answers; closed when the client ends
+	accounts *census       // nil: not asked since the last change
+}
+
+func (s *packageSession) run(ctx context.Context, text io.Reader) error {
+	stdin, feed, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer feed.Close()
+	out, stdout := io.Pipe()
+	c := s.owner.client(s.database, "--unbuffered", "--skip-column-names")
+	c.Stdin, c.Stdout = stdin, stdout
+	wait, err := runner.Start(ctx, c)
+	stdin.Close()
+	if err != nil {
+		return err
+	}
+	s.feed, s.paused = bufio.NewWriter(feed), make(chan string, 1)
+	ended := make(chan error, 1)
+	go func() { ended <- wait(); stdout.Close() }()
+	go s.listen(out)
+	err = s.send(ctx, text)
+	feed.Close()
+	return cmp.Or(<-ended, err)
+}
+
+func (s *packageSession) listen(out io.Reader) {
+	defer close(s.paused)
+	for lines := bufio.NewReader(out); ; {
+		line, _, err := lines.ReadLine()
+		if err != nil {
+			return
+		}
+		if answer, ok := strings.CutPrefix(string(line), s.key); ok && len(s.paused) == 0 {
+			s.paused <- answer
+		}
+	}
+}
+
+func (s *packageSession) send(ctx context.Context, text io.Reader) error {
+	script := splitter{in: bufio.NewReader(text), delimiter: ";", line: 1}
+	for {
+		p, end := script.next()
+		if end != nil && !errors.Is(end, io.EOF) {
+			return end
+		}
+		if err := s.route(ctx, p, script.delimiter); err != nil {
+			before := p.text[:len(p.bare)-len(strings.TrimLeft(p.bare, " "))]
+			return fmt.Errorf("line %d: %w", p.line+strings.Count(before, "\n"), err)
+		}
+		if end != nil {
+			return s.feed.Flush()
+		}
+	}
+}
+
+// route has a piece run by the account that is to run it.
+func (s *packageSession) route(ctx context.Context, p piece, delimiter string) error {
+	changed, delegable := p.delegable(s.database)
+	definer := namesDefiner.FindStringSubmatchIndex(p.bare)
+	if s.accounts == nil && (len(changed) > 0 || definer != nil) {
+		found, err := s.owner.census(ctx, s.database)
+		if err != nil {
+			return err
+		}
+		s.accounts = &found
+	}
+	switch view := altersView.FindStringSubmatchIndex(p.bare); {
+	case delegable:
+		return s.manageAccounts(ctx, p, delimiter, changed)
+	case definer != nil:
+		user, host := unquoted(p.text[definer[4]:definer[5]]), "%"
+		if definer[6] >= 0 {
+			host = unquoted(p.text[definer[6]:definer[7]])
+		}
+		if s.accounts.exists[account(user, host)] && s.accounts.isOwn(user) && !isModuleAccount(user) {
+			return s.define(ctx, p, delimiter)
+		}
+		p.text = p.text[:definer[2]] + "CURRENT_USER " + p.text[definer[3]:]
+	case view != nil: // it would keep its definer, which only an administrator may
+		p.text = p.text[:view[2]] + "DEFINER = CURRENT_USER " + p.text[view[2]:]
+	}
+	_, err := s.feed.WriteString(p.text + p.end)
+	return err
+}
+
+// pause takes the place of p, on as many lines. It waits for the earlier statements and commits them, as p would. It
+// returns a statement that gives another session the settings that a definition keeps.
+func (s *packageSession) pause(p piece, delimiter string) (settings string, err error) {
+	fmt.Fprintf(s.feed, "%sCOMMIT %s SELECT CONCAT('%sSET sql_mode = ', QUOTE(@@sql_mode), ', time_zone = ', QUOTE(@@time_zone), "+
+		"', character_set_client = ', @@character_set_client, ', collation_connection = ', @@collation_connection) LIMIT 1 %[2]s\n",
+		strings.Repeat("\n", strings.Count(p.text, "\n")), delimiter, s.key)
+	if err := s.feed.Flush(); err != nil {
+		return "", err
+	}
+	settings, ok := <-s.paused
+	if !ok {
+		return "", errors.New("the client has ended")
+	}
+	return settings, nil
+}
+
+// lockPatience keeps another session from waiting for ever for a table that the file has locked.
+const lockPatience = "lock_wait_timeout = 60"
+
+func (s *packageSession) manageAccounts(ctx context.Context, p piece, delimiter string, changed []string) error {
+	if _, err := s.pause(p, delimiter); err != nil {
+		return err
+	}
+	for _, user := range changed {
+		if !s.accounts.isOwn(user) {
+			return dbserver.Confined(fmt.Errorf("permission denied to change or grant %q, which is not for this database alone", user), s.database)
+		}
+	}
+	s.accounts = nil
+	c := s.owner.administrator().client(s.database)
+	c.Stdin = strings.NewReader("SET sql_mode = '', " + lockPatience + "; " + p.withoutComments())
+	return runner.Run(ctx, c)
+}
+
+// define creates a view or program whose definer is one of the database's own accounts.
+func (s *packageSession) define(ctx context.Context, p piece, delimiter string) error {
+	settings, err := s.pause(p, delimiter)
+	if err != nil {
+		return err
+	}
+	helper, drop, err := s.owner.helper(ctx, s.database, allOn(s.database), toSetDefiner)
+	if err != nil {
+		return err
+	}
+	defer drop()
+	c := helper.client(s.database)
+	c.Stdin = strings.NewReader(fmt.Sprintf("%s, %s;\nDELIMITER %s\n%s", settings, lockPatience, delimiter, p.text))
+	return runner.Run(ctx, c)
+}

@@ -1,0 +1,126 @@
+package mysql
+
+import (
+	"bufio"
+	"bytes"
+	"regexp"
+	"strings"
+)
+
+// maxPiece bounds the memory for a statement. A longer one comes in several pieces.
+const maxPiece = 1 << 20
+
+// piece is a stretch of a script: a statement with the comments before it, a part of a long one, or a DELIMITER line.
+type piece struct {
+	text string
+	// bare is text in upper-case ASCII of the same length, with spaces for comments and _ between quotes. The contents of
+	// executable comments stay. It is empty unless text is a whole statement.
+	bare        string
+	end         string // the delimiter that follows text, and the line's end if that is next
+	line        int    // on which text begins
+	conditional bool   // it has an executable comment
+}
+
+// splitter cuts a script as the client does.
+type splitter struct {
+	in         *bufio.Reader
+	delimiter  string
+	line       int
+	closer     string // what ends the open quote or comment
+	executable bool   // inside /*! */
+	long       bool   // inside a statement of several pieces
+	text, bare []byte
+}
+
+var (
+	delimiterLine     = regexp.MustCompile(`(?i)^delimiter[ \t]+['"]?([^\s'"]+)`)
+	executableOpening = regexp.MustCompile(`^/\*M?!\d*`)
+)
+
+// next returns the next piece. With the last one it returns io.EOF.
+func (s *splitter) next() (p piece, err error) {
+	const lookAhead = 64
+	s.text, s.bare, p.line = s.text[:0], s.bare[:0], s.line
+	defer func() { p.text = string(s.text); s.line += strings.Count(p.text+p.end, "\n") }()
+	for begun := s.long; len(s.text) < maxPiece; begun = begun || s.bare[len(s.bare)-1] != ' ' {
+		ahead, err := s.in.Peek(lookAhead)
+		switch {
+		case len(ahead) == 0, s.closer == "" && bytes.HasPrefix(ahead, []byte(s.delimiter)):
+			if !s.long {
+				p.bare = string(s.bare)
+			}
+			if s.long = false; len(ahead) == 0 {
+				return p, err
+			}
+			if p.end = s.delimiter; bytes.HasPrefix(ahead, []byte(p.end+"\n")) {
+				p.end += "\n"
+			}
+			_, err = s.in.Discard(len(p.end))
+			return p, err
+		case s.closer != "":
+			s.inside(ahead)
+		case !begun && delimiterLine.Match(ahead):
+			m := delimiterLine.FindSubmatch(ahead)
+			s.delimiter, s.closer = string(m[1]), "\n"
+			s.take(m[0], ' ')
+			return p, nil
+		default:
+			s.outside(ahead)
+			p.conditional = p.conditional || s.executable
+		}
+	}
+	s.long = true
+	return p, nil
+}
+
+// take consumes bytes, which show as mask in the bare text.
+func (s *splitter) take(b []byte, mask byte) {
+	s.text = append(s.text, b...)
+	for range b {
+		s.bare = append(s.bare, mask)
+	}
+	_, _ = s.in.Discard(len(b)) // they are buffered
+}
+
+// inside consumes a bit of a quote or comment.
+func (s *splitter) inside(ahead []byte) {
+	quoted, closes := s.closer != "\n" && s.closer != "*/", bytes.HasPrefix(ahead, []byte(s.closer))
+	switch {
+	case !quoted && closes:
+		s.take(ahead[:len(s.closer)], ' ')
+		s.closer = ""
+	case !quoted:
+		s.take(ahead[:1], ' ')
+	case len(ahead) > 1 && (ahead[0] == '\\' && s.closer != "`" || closes && ahead[1] == ahead[0]):
+		s.take(ahead[:2], '_')
+	case closes:
+		s.take(ahead[:1], ahead[0])
+		s.closer = ""
+	default:
+		s.take(ahead[:1], '_')
+	}
+}
+
+// outside consumes a byte of code, or the opening of a quote or comment.
+func (s *splitter) outside(ahead []byte) {
+	n, c := 1, ahead[0]
+	switch {
+	case c == '\'' || c == '"' || c == '`':
+		s.closer = string(c)
+	case c == '#', bytes.HasPrefix(ahead, []byte("--")) && (len(ahead) == 2 || ahead[2] <= ' ' || !s.long && len(bytes.TrimSpace(s.bare)) == 0):
+		s.closer, c = "\n", ' '
+	case c == '/' && executableOpening.Match(ahead):
+		s.executable, n, c = true, len(executableOpening.Find(ahead)), ' '
+	case bytes.HasPrefix(ahead, []byte("/*")):
+		s.closer, n, c = "*/", 2, ' '
+	case s.executable && bytes.HasPrefix(ahead, []byte("*/")):
+		s.executable, n, c = false, 2, ' '
+	case c >= 'a' && c <= 'z':
+		c -= 'a' - 'A'
+	case c > '~':
+		c = 'X'
+	case c < ' ':
+		c = ' '
+	}
+	s.take(ahead[:n], c)
+}
