@@ -17,12 +17,14 @@ import (
 // migrate runs the package's pending migrations. Before the start, the database has a name that no client knows.
 func (m *Module) migrate(ctx context.Context, in activate.Instance, c component) error {
 	name := c.state()
-	return c.admit(ctx, name, func() error { return registry.RunMigrations(ctx, in, migration.PostgreSQL, migrated{c.server, name}) })
+	return c.admit(ctx, name, func() error {
+		return registry.RunMigrations(ctx, in, migration.PostgreSQL, migrated{c.packageRunner(in), name})
+	})
 }
 
 // migrated runs a database's migrations, and records them in the schema isonomia.
 type migrated struct {
-	server
+	packageRunner
 	name string
 }
 
@@ -83,14 +85,15 @@ RESET client_min_messages;
 `
 
 func (d migrated) Run(ctx context.Context, m migration.Migration, text io.Reader) error {
-	before := fmt.Sprintf("ALTER DATABASE %s RESET %s;\n%sINSERT INTO isonomia.migrations (name, digest, compatible) VALUES (%s, %s, %v);\nRESET ALL; RESET role;\n",
-		identifier(d.name), markHolds, remember+vet, literal(m.Name), literal(m.Digest), m.Compatible)
+	before := d.privileged(fmt.Sprintf("ALTER DATABASE %s RESET %s;\n%sINSERT INTO isonomia.migrations (name, digest, compatible) VALUES (%s, %s, %v);",
+		identifier(d.name), markHolds, remember+vet, literal(m.Name), literal(m.Digest), m.Compatible)) + "\nRESET ALL; RESET role;\n"
 	// This statement has the migration's search path, so each name has its schema.
-	after := fmt.Sprintf("\n;\nSET role = none; UPDATE isonomia.migrations SET done = pg_catalog.clock_timestamp() WHERE name OPERATOR(pg_catalog.=) %s; RESET role;\n", literal(m.Name))
+	done := fmt.Sprintf("UPDATE isonomia.migrations SET done = pg_catalog.clock_timestamp() WHERE name OPERATOR(pg_catalog.=) %s;", literal(m.Name))
+	after := "\n;\nSET role = none; " + d.privileged(done) + " RESET role;\n"
 	if !m.Alone {
 		before, after = "BEGIN;\n"+before, after+"COMMIT;\n"
 	}
-	err := d.run(ctx, d.name, io.MultiReader(strings.NewReader(pinned+before), text, strings.NewReader(after)))
+	err := d.runFile(ctx, d.name, io.MultiReader(strings.NewReader(pinned+before), text, strings.NewReader(after)))
 	if err == nil || !m.Alone {
 		return err
 	}

@@ -9,6 +9,7 @@
 //	postgresqlDatabase    the database's name (the service's name)
 //	postgresqlPrograms    the directory of the client programs (the newest in /usr/lib/postgresql)
 //	adopt                 whether the service takes over a database that exists already
+//	sqlRights             "database" or "server": how far the package's SQL reaches
 //
 // The first start runs the *.sql files of the package's root in the order of their names. Each start runs the pending
 // migrations: see package migration.
@@ -96,7 +97,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		return c.lost(in)
 	}
 	return m.make(ctx, in, c, "", func(name string) error {
-		return registry.LoadFirst(in, migration.PostgreSQL, func(r io.Reader) error { return c.run(ctx, name, r) })
+		return registry.LoadFirst(in, migration.PostgreSQL, func(r io.Reader) error { return c.packageRunner(in).runFile(ctx, name, r) })
 	})
 }
 

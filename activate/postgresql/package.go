@@ -1,0 +1,91 @@
+package postgresql
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+//go:embed package.sql
+var packageFunctions string
+
+// packageRunner runs the SQL files of a package.
+type packageRunner struct {
+	component
+	key delegate // "": they run as the administrator
+}
+
+func (c component) packageRunner(in activate.Instance) packageRunner {
+	if !in.ConfinedSQL {
+		return packageRunner{component: c}
+	}
+	return packageRunner{c, delegate(rand.Text())}
+}
+
+// privileged returns the module's own statements in a form that has the administrator's rights in the session of a file.
+func (p packageRunner) privileged(statements string) string {
+	if p.key == "" {
+		return statements
+	}
+	return "SELECT " + p.key.call("run", p.key.quote(statements), "'{pg_catalog}'") + ";"
+}
+
+// runFile runs a file's text on database. If it is confined, that is one session of NAME.owner.
+func (p packageRunner) runFile(ctx context.Context, database string, text io.Reader) (err error) {
+	if p.key == "" {
+		return p.run(ctx, database, text)
+	}
+	owner, secret := p.name+ownerEnd, rand.Text()
+	defer func() { err = errors.Join(err, p.administer(context.WithoutCancel(ctx), database, p.revoke())) }()
+	if err := p.administer(ctx, database, made(owner)+p.revoke()+p.prepare(database, secret)); err != nil {
+		return fmt.Errorf("prepare role %q: %w", owner, err)
+	}
+	own, err := p.as(ctx, database, owner, secret)
+	if err != nil {
+		return dbserver.Confined(err, p.name)
+	}
+	denied, err := own.runProxied(ctx, database, text, p.key)
+	if denied && err != nil {
+		return dbserver.Confined(err, p.name)
+	}
+	return err
+}
+
+// tablespaceRights grants or revokes the use of the tablespaces that an operator has made.
+const tablespaceRights = `SELECT format('%s CREATE ON TABLESPACE %%I %s %%I', spcname, %s) FROM pg_tablespace WHERE spcname !~ '^pg_' \gexec` + "\n"
+
+// prepare returns statements that let the owner log in and change all of the database. It bypasses row security, or a
+// migration would skip rows in silence.
+func (p packageRunner) prepare(database, password string) string {
+	owner, user := p.name+ownerEnd, types.UsersRole(p.name)
+	functions := strings.NewReplacer("{name}", literal(p.name), "{owner}", literal(owner), "{user}", literal(user),
+		"{digest}", fmt.Sprintf("'%x'", sha256.Sum256([]byte(p.key)))).Replace(packageFunctions)
+	return powerless(owner, password) + made(user) + fmt.Sprintf(tablespaceRights, "GRANT", "TO", literal(owner)) + functions + fmt.Sprintf(`
+SELECT format('GRANT EXECUTE ON FUNCTION %%s TO PUBLIC', oid::regprocedure) %[7]s AND proacl IS NOT NULL \gexec
+ALTER ROLE %[1]s BYPASSRLS; GRANT %[2]s TO %[1]s; ALTER DATABASE %[3]s RESET %[4]s;
+SELECT format(CASE WHEN rolsuper THEN 'ALTER DATABASE %%I OWNER TO %%I' ELSE 'GRANT ALL ON DATABASE %%I TO %%I' END, datname, %[5]s)
+	FROM pg_database JOIN pg_roles r ON r.oid = datdba WHERE datname = current_database() \gexec
+SELECT %[6]s;
+`, identifier(owner), identifier(user), identifier(database), markHolds, literal(owner), p.key.call("take"), fromPackageFunctions)
+}
+
+const fromPackageFunctions = `FROM pg_proc WHERE proname LIKE 'isonomia\_package\_%' AND pronamespace = 'pg_catalog'::regnamespace`
+
+// revoke returns statements that end what only a running file needs. The package's event triggers do not see them.
+func (p packageRunner) revoke() string {
+	owner := p.name + ownerEnd
+	return fmt.Sprintf(`SET session_replication_role = replica; SET synchronous_commit = off; SET client_min_messages = error;
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s;
+ALTER ROLE %s NOLOGIN NOBYPASSRLS PASSWORD NULL;
+SELECT 'DROP FUNCTION ' || oid::regprocedure %s \gexec
+`, literal(owner), identifier(owner), fromPackageFunctions) + fmt.Sprintf(tablespaceRights, "REVOKE", "FROM", literal(owner))
+}
