@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -50,7 +51,15 @@ func (d *database) execFrom(ctx context.Context, r io.Reader) error {
 	if _, err := io.Copy(&text, r); err != nil {
 		return err
 	}
-	return d.exec(ctx, text.String())
+	err := d.exec(ctx, text.String())
+	switch {
+	case err == nil:
+	case strings.Contains(err.Error(), "unable to open database"):
+		return fmt.Errorf("%w; the package's SQL may open only files of the package and of the database's own directory", err)
+	case strings.Contains(err.Error(), `near ".": syntax error`):
+		return fmt.Errorf("%w; if this is a command of the sqlite3 shell, such as .open or .read, write SQL instead", err)
+	}
+	return err
 }
 
 // migrate runs the migrations in the child process, which may open the database.
