@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -37,12 +39,12 @@ func (c component) asOwner(ctx context.Context, name string, work func(own serve
 	return work(own)
 }
 
-// as returns a server that connects to a database as role, by the socket or else by 127.0.0.1.
+// as returns a server that connects to a database as role, by the socket or else by TCP.
 func (s server) as(ctx context.Context, database, role, password string) (server, error) {
 	own := s
 	own.user, own.password, own.by = role, password, runner.LookupUser(s.user)
 	var refused error
-	for _, at := range []string{s.socket, "127.0.0.1"} {
+	for at := range s.addresses(ctx) {
 		own.socket = at
 		err := own.run(ctx, database, strings.NewReader("SELECT 1;\n"))
 		if err == nil {
@@ -50,8 +52,20 @@ func (s server) as(ctx context.Context, database, role, password string) (server
 		}
 		refused = errors.Join(refused, err)
 	}
-	return own, fmt.Errorf("role %q cannot log in with a password, but must load the objects of a service or an archive: let pg_hba.conf allow that (local all all scram-sha-256): %w",
+	return own, fmt.Errorf("role %q cannot log in with a password, but must do so to run the SQL of a package, snapshot or archive: let pg_hba.conf allow that (local all all scram-sha-256): %w",
 		role, refused)
+}
+
+// addresses yields where the server may be reached, the likeliest first.
+func (s server) addresses(ctx context.Context) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if !yield(s.socket) {
+			return
+		}
+		listening, _ := s.names(ctx, `SELECT json_build_array(CASE WHEN a IN ('*', '0.0.0.0') THEN '127.0.0.1' WHEN a = '::' THEN '::1' ELSE a END)
+			FROM regexp_split_to_table(current_setting('listen_addresses'), '[ ,"]+') a WHERE a <> '';`) // if it fails, so has the socket
+		slices.Values(listening)(yield)
+	}
 }
 
 // powerless returns statements that create a role that may log in and has no administrative rights.

@@ -53,7 +53,11 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	} else if verifier := scram(shared, had[users]); verifier != had[users] {
 		statements += powerless(users, verifier)
 	}
-	statements += grants(name, users)
+	author := ""
+	if in.ConfinedSQL && in.Package != "" {
+		author = c.ownerRole()
+	}
+	statements += grants(name, users, author)
 	for service, password := range in.Logins {
 		role := types.Login(c.name, service)
 		if verifier := scram(password, had[role]); verifier != had[role] {
@@ -97,10 +101,11 @@ func (c component) dropRole(ctx context.Context, role string) error {
 	return err
 }
 
-// grants lets a role use all that is in a database. A superuser's tables get no triggers or foreign keys from that role.
+// grants lets a role use all that is in a database. The tables of a superuser, and of author, who runs the package's SQL,
+// get no triggers or foreign keys from that role.
 // The server would run these, and the casts that they need, as the table's owner. An extension decides itself who may call
 // its routines: they differ between its versions, and some reach beyond the database.
-func grants(database, role string) string {
+func grants(database, role, author string) string {
 	return fmt.Sprintf(`BEGIN;
 GRANT ALL ON DATABASE %[1]s TO %[2]s;
 WITH n AS (SELECT oid FROM pg_namespace WHERE nspname <> 'isonomia' AND %[4]s), members AS (SELECT classid, objid FROM pg_depend WHERE deptype = 'e')
@@ -109,9 +114,9 @@ SELECT format('GRANT ALL ON %%s %%s TO %%I', kind, string_agg(name, ', '), %[3]s
 	UNION ALL SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, oid::regclass::text FROM pg_class WHERE relnamespace IN (TABLE n) AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S')
 		AND NOT (relkind = 'v' AND (tableoid, oid) IN (TABLE members) AND has_table_privilege(%[3]s, oid, 'SELECT'))) o (kind, name) GROUP BY kind \gexec
 SELECT format('REVOKE TRIGGER, REFERENCES ON %%s FROM %%I CASCADE', c.oid::regclass, %[3]s) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner
-	WHERE rolsuper AND relkind IN ('r', 'p', 'v', 'f') AND nspname <> 'isonomia' AND %[4]s \gexec
+	WHERE (rolsuper OR rolname = %[5]s) AND relkind IN ('r', 'p', 'v', 'f') AND nspname <> 'isonomia' AND %[4]s \gexec
 COMMIT;
-`, identifier(database), identifier(role), literal(role), users)
+`, identifier(database), identifier(role), literal(role), users, literal(author))
 }
 
 // scram returns the SCRAM verifier of a password (RFC 5802, RFC 7677), so that no statement log contains the password

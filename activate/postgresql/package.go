@@ -44,14 +44,14 @@ func (p packageRunner) runFile(ctx context.Context, database string, text io.Rea
 	if p.key == "" {
 		return p.run(ctx, database, text)
 	}
-	owner, secret := p.name+ownerEnd, rand.Text()
+	owner, secret := p.ownerRole(), rand.Text()
 	defer func() { err = errors.Join(err, p.administer(context.WithoutCancel(ctx), database, p.revoke())) }()
 	if err := p.administer(ctx, database, made(owner)+p.revoke()+p.prepare(database, secret)); err != nil {
 		return fmt.Errorf("prepare role %q: %w", owner, err)
 	}
 	own, err := p.as(ctx, database, owner, secret)
 	if err != nil {
-		return dbserver.Confined(err, p.name)
+		return fmt.Errorf("%w; with %s = %q in the service's settings, the administrator runs the package's SQL", err, types.SQLRights, types.SQLServer)
 	}
 	denied, err := own.runProxied(ctx, database, text, p.key)
 	if denied && err != nil {
@@ -66,7 +66,7 @@ const tablespaceRights = `SELECT format('%s CREATE ON TABLESPACE %%I %s %%I', sp
 // prepare returns statements that let the owner log in and change all of the database. It bypasses row security, or a
 // migration would skip rows in silence.
 func (p packageRunner) prepare(database, password string) string {
-	owner, user := p.name+ownerEnd, types.UsersRole(p.name)
+	owner, user := p.ownerRole(), types.UsersRole(p.name)
 	functions := strings.NewReplacer("{name}", literal(p.name), "{owner}", literal(owner), "{user}", literal(user),
 		"{digest}", fmt.Sprintf("'%x'", sha256.Sum256([]byte(p.key)))).Replace(packageFunctions)
 	return powerless(owner, password) + made(user) + fmt.Sprintf(tablespaceRights, "GRANT", "TO", literal(owner)) + functions + fmt.Sprintf(`
@@ -82,7 +82,7 @@ const fromPackageFunctions = `FROM pg_proc WHERE proname LIKE 'isonomia\_package
 
 // revoke returns statements that end what only a running file needs. The package's event triggers do not see them.
 func (p packageRunner) revoke() string {
-	owner := p.name + ownerEnd
+	owner := p.ownerRole()
 	return fmt.Sprintf(`SET session_replication_role = replica; SET synchronous_commit = off; SET client_min_messages = error;
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s;
 ALTER ROLE %s NOLOGIN NOBYPASSRLS PASSWORD NULL;

@@ -106,6 +106,9 @@ CREATE OR REPLACE FUNCTION f(a int, b int) RETURNS int LANGUAGE sql SECURITY DEF
 	if got := query(stage, changed); got != "2|t|stage.user\n2|t|shop" {
 		t.Errorf("the restored copy has %q", got)
 	}
+	if query(stage, "SELECT has_table_privilege('stage.user', 't', 'TRIGGER')") != "f" {
+		t.Error("a service may put triggers on the package's tables")
+	}
 	if after := query(prod, look); after != before {
 		t.Errorf("production had %q and has %q", before, after)
 	}
@@ -139,7 +142,7 @@ func TestWhatIsNotDelegated(t *testing.T) {
 	}
 }
 
-func FuzzRewrite(f *testing.F) {
+func FuzzDelegate(f *testing.F) {
 	f.Add(prodSQL)
 	f.Add(rolesSQL[strings.Index(rolesSQL, "--"):])
 	f.Add("DO $a$ EXECUTE $$$$ E'' '")
