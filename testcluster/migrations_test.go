@@ -3,9 +3,12 @@
 package testcluster
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // migrating is a model of a SQLite database and what serves its lines.
@@ -71,4 +74,36 @@ func TestMigrations(t *testing.T) {
 	}
 	w.moreWrites(t, 5)
 	w.nothingLost(t)
+}
+
+// TestMigrationLayouts: the plan lists what runs and what does not, and the database gets just that.
+func TestMigrationLayouts(t *testing.T) {
+	c := real(t, 1)
+	files := map[string]string{
+		"services.hcl":             "service \"db\" {\n type = \"sqlite-database\"\n package = \"./db\"\n}\n",
+		"db/SCHEMA.SQL":            "CREATE TABLE a (n INT);",
+		"db/migrations/8.up.sql":   "ALTER TABLE a\nRENAME TO b;\n",
+		"db/migrations/8.down.sql": "DROP TABLE a;",
+	}
+	deployed(t, c.Node(0).DeployDir(writeModel(t, files, nil)))
+	files["db/migrations/8.up.sql"] = "ALTER TABLE a\r\nRENAME TO b;\r\n"
+	files["db/migrations/7/migration.sql"] = "DROP TABLE b;"
+	files["db/migrations/9/migration.sql"] = "BEGIN; ALTER TABLE b RENAME TO c; COMMIT;"
+	files["db/migrations/10.sql"] = "-- migrate:up\nDELETE FROM c;\n-- migrate:down\nDROP TABLE nothing;"
+	dir := writeModel(t, files, nil)
+	deployed(t, cli(t, c.Node(0), "undeploy", "--yes")) // the data stay, and so does what is known of them
+	var plan api.Plan
+	if err := json.Unmarshal([]byte(cli(t, c.Node(0), "plan", "--json", dir).Stdout), &plan); err != nil || len(plan.SQL) != 1 {
+		t.Fatalf("%+v, %v", plan, err)
+	}
+	if sql := plan.SQL[0]; len(sql.Run) != 2 || sql.Run[1].Path != "migrations/10.sql" || len(sql.LeftOut) != 3 {
+		t.Errorf("the plan says %+v", sql)
+	}
+	r := c.Node(0).DeployDir(dir)
+	deployed(t, r)
+	for _, want := range []string{"run migrations/9/migration.sql", "8.down.sql", "db does not get migrations/7/migration.sql"} {
+		if !strings.Contains(r.Stdout+r.Stderr, want) {
+			t.Errorf("no %q in %s", want, r.Stdout+r.Stderr)
+		}
+	}
 }

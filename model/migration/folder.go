@@ -27,6 +27,9 @@ const confSuffix = ".conf"
 // Reason says why a file does not run.
 type Reason string
 
+// TooEarly is the reason for a file that release 85000fe ignored, so that the database may have got its changes otherwise.
+const TooEarly Reason = "sorts before the last applied migration; to run it, give it a later number"
+
 const (
 	isDown      Reason = "down migrations never run"
 	isHidden    Reason = "hidden files never run"
@@ -36,7 +39,6 @@ const (
 	otherEvent  Reason = "a callback for an event that does not occur here"
 	isDuplicate Reason = "another file has the same name or version"
 	isDump      Reason = "dbmate's dump of what the migrations make"
-	tooEarly    Reason = "sorts before the last applied migration; to run it, give it a later number"
 	notBaseline Reason = "only the newest baseline runs, and only before all other migrations"
 	inBaseline  Reason = "the baseline takes its place"
 	onlyNew     Reason = "the package's root only fills a new database"

@@ -146,7 +146,7 @@ func (f *Folder) choose(r record) (run []File, left []Omission) {
 		case version != "" && version <= covered:
 			why = inBaseline
 		case slices.Contains(f.skipped, identity(file.Name)), !isPlain(file.Path) && file.key < r.last:
-			why = tooEarly
+			why = TooEarly
 		}
 		if why == "" {
 			run = append(run, file)

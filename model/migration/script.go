@@ -35,6 +35,13 @@ func annotation(line string) []string {
 
 // isAnnotated ignores quoted text: the rows of a dump may hold migrations.
 func (d Dialect) isAnnotated(text string) bool {
+	possible := false
+	for line := range strings.Lines(text) { // much faster than tokens
+		possible = possible || len(annotation(line)) > 0
+	}
+	if !possible {
+		return false
+	}
 	for t := range d.tokens(text) {
 		if t.comment && len(annotation(t.text)) > 0 {
 			return true

@@ -168,6 +168,9 @@ func (d Dialect) statements(text string) iter.Seq[statement] {
 			if t.comment {
 				continue
 			}
+			if s.end = t.start + len(t.text); s.head == "INSERT " && t.text != ";" { // the bulk of a large file
+				continue
+			}
 			word := "?"
 			if len(t.text) <= maxKeyword && (len(t.text) == 1 || inWord(t.text[len(t.text)-1])) {
 				word = strings.ToUpper(t.text)
@@ -175,7 +178,6 @@ func (d Dialect) statements(text string) iter.Seq[statement] {
 			if s.head == "" {
 				s.start = t.start
 			}
-			s.end = t.start + len(t.text)
 			switch {
 			case d == SQLite && word == "BEGIN" && s.begins("CREATE TRIGGER", "CREATE TEMP TRIGGER", "CREATE TEMPORARY TRIGGER"),
 				d == PostgreSQL && last == "BEGIN" && word == "ATOMIC":

@@ -30,7 +30,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	schemas, sql, err := n.readSQL(ctx, s, req)
+	schemas, sql, err := n.readSQL(r.Context(), s, req)
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +40,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	}
 	n.confirmPauses(ctx, s, &u.plan)
 	u.plan.Warnings = append(u.plan.Warnings, health.Unstoppable(s, u.plan)...)
+	u.plan.Warnings = append(u.plan.Warnings, skippedSQL(sql)...)
 	out := apiPlan(s, u)
 	if out.SQL = sql; req.Kind == state.KindRollback {
 		out.SQL = n.rollbackSQL(ctx, s, u)

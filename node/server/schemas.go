@@ -30,10 +30,8 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 	if diags.HasErrors() {
 		return nil, nil, nil // composing reports them
 	}
-	for _, tree := range req.Packages { // a plan vouches for all of them
-		if err := n.content.Fetch(ctx, tree); err != nil {
-			return nil, nil, err
-		}
+	if err := n.fetchAll(ctx, req.Packages); err != nil {
+		return nil, nil, err
 	}
 	schemas = map[string]state.Schema{}
 	for _, db := range plan.Databases(s, systemOf(req.System), model, req.Packages) {
@@ -51,6 +49,34 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 		schemas, err = n.content.Schemas(ctx, req.Packages)
 	}
 	return schemas, plans, err
+}
+
+// fetchAll makes sure that a plan has its packages.
+func (n *deploys) fetchAll(ctx context.Context, packages map[string]string) error {
+	here := map[string]bool{} // many services may share one
+	for _, service := range state.SortedKeys(packages) {
+		if here[packages[service]] {
+			continue
+		}
+		fetching, cancel := context.WithTimeout(ctx, 10*time.Second+n.fsm.Slack())
+		err := n.content.Fetch(fetching, packages[service])
+		cancel()
+		if err != nil {
+			return fmt.Errorf("the package of %s: %w", service, err)
+		}
+		here[packages[service]] = true
+	}
+	return nil
+}
+
+// skippedSQL warns of migrations that a new database would get, and an existing one does not.
+func skippedSQL(plans []api.SQLPlan) (warnings []string) {
+	for _, p := range plans {
+		if i := slices.IndexFunc(p.LeftOut, func(f api.SQLFile) bool { return f.Note == string(migration.TooEarly) }); i >= 0 {
+			warnings = append(warnings, fmt.Sprintf("%s does not get %s: it %s", p.Service, p.LeftOut[i].Path, migration.TooEarly))
+		}
+	}
+	return warnings
 }
 
 // schemasToDeploy returns the schemas of the plan that the request is based on.
