@@ -83,6 +83,14 @@ type Salvager interface {
 	DropDamaged(ctx context.Context, in Instance) error
 }
 
+// ServerVersioner is a module whose data belong to a server that comes in several versions.
+type ServerVersioner interface {
+	// ServerVersion returns the product and version of the server that the settings name, as in Payload.Server.
+	ServerVersion(ctx context.Context, settings map[string]string) (string, error)
+	// ServerFile returns a file that is made anew when that version changes, such as the server's socket; "" if there is none.
+	ServerFile(settings map[string]string) string
+}
+
 // SettingsFiller is a module that stores settings, with placeholders for their secrets.
 type SettingsFiller interface {
 	// FillSettings gives the module the function that replaces the placeholders.

@@ -42,9 +42,9 @@ func (n *Node) announceLoop(ctx context.Context) error {
 			n.log.Debug("announcing", "err", err)
 			wait.For(ctx, retry.Next())
 		case told:
-			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted, n.address.changed)
+			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed)
 		default:
-			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.keeperStarted, n.address.changed)
+			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed)
 		}
 	}
 	return nil
@@ -61,6 +61,9 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	}
 	if lacks := n.agent.Lacks.Still(ctx, have.Attributes[state.AttrLacks]); lacks != "" {
 		now.Attributes[state.AttrLacks] = lacks
+	}
+	if versions := n.agent.Servers.Attribute(); versions != "" && n.cfg.Attributes[state.AttrServerVersions] == "" {
+		now.Attributes[state.AttrServerVersions] = versions
 	}
 	if !force && slices.Equal(have.Taken, now.Taken) && sick == have.Sick && maps.Equal(have.Attributes, now.Attributes) && have.Host == now.Host && have.Version == now.Version && have.StateMax == now.StateMax {
 		return false, nil

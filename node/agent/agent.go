@@ -93,6 +93,7 @@ type Agent struct {
 	Garbage   *Garbage
 	Lacks     *Lacks
 	Logins    *Logins
+	Servers   *ServerVersions
 	Locks     *UpgradeLocks
 	Crowded   func() bool // reports whether so many steps are under way that their reports may be waiting
 
@@ -131,6 +132,7 @@ func New(cfg Config) *Agent {
 		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	a.schedule.running, a.schedule.failed, a.scratch = map[string]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
+	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	all.wake, a.Crowded = a.wake, all.own.crowded
@@ -143,7 +145,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		return fmt.Errorf("read the leases of this node: %w", err)
 	}
 	var loops sync.WaitGroup
-	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse,
+	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watch,
 		a.takeScheduled, a.verifyDue, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}

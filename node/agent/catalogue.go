@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -19,6 +20,7 @@ type Catalogue struct {
 // that is not of the state in this node's custody.
 func (c Catalogue) Add(ctx context.Context, snap state.Snapshot, foreign bool) (state.Snapshot, bool, error) {
 	before := c.cfg.Replica.State()
+	snap.Incidental = snap.Incidental && before.Version >= state.FallBackVersion
 	res, err := c.cfg.Replica.Propose(ctx, state.TakeSnapshot{Snapshot: snap, Epoch: before.Nodes.At(c.cfg.Node).Epoch, Foreign: foreign})
 	if err == nil {
 		err = res[0].Err()
@@ -85,6 +87,25 @@ func (c Catalogue) recordVerification(ctx context.Context, snap state.Snapshot, 
 		c.cfg.Log.Warn("recording a verification", "service", snap.Service, "generation", snap.Generation, "err", err)
 	}
 }
+
+// pin keeps a snapshot of r's state in the catalogue until unpin is called.
+func (c Catalogue) pin(ctx context.Context, r state.Instance, snap state.Snapshot) (unpin func(), err error) {
+	if c.cfg.Replica.State().Version < state.FallBackVersion {
+		return func() {}, nil
+	}
+	set := func(ctx context.Context, id string) error {
+		ctx, cancel := context.WithTimeout(ctx, pinTimeout)
+		defer cancel()
+		res, err := c.cfg.Replica.Propose(ctx, state.PinSnapshot{Component: r.CustodyKey(), Node: c.cfg.Node, ID: id})
+		if err != nil {
+			return err
+		}
+		return res[0].Err()
+	}
+	return func() { _ = set(context.WithoutCancel(ctx), "") }, set(ctx, snap.ID) // at worst one snapshot more is kept
+}
+
+const pinTimeout = 30 * time.Second
 
 // holdCopies fetches the missing snapshots that this node should hold, and records them in State. It returns how many it fetched.
 func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) {

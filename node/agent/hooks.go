@@ -23,6 +23,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"check rights", a.instances.checkRights},
 		{"park files of its user id", a.instances.parkFormer},
 		{"check", a.instances.check},
+		{"check server", a.instances.checkArrival},
 		{"save ahead", a.saveAhead},
 		{"copy state", a.warm},
 		{"lock what it replaces", a.Locks.lockOld},

@@ -23,7 +23,7 @@ func (a *Agent) keepSnapshots(ctx context.Context) {
 		}
 		s := a.cfg.Replica.State()
 		a.Logins.settle(ctx, s)
-		if sent := a.instances.sentAway.Swap(false); sent || !verified {
+		if sent := a.instances.sentAway.Swap(false); sent || !verified || a.Catalogue.lacksAwaited(ctx, s) {
 			verified = a.Catalogue.verifyHeld(ctx, !sent) == nil
 		}
 		if s.Policies.Len() == 0 && s.Snapshots.Len() == 0 {

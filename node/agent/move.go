@@ -187,9 +187,13 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		err = a.cfg.States.Fetch(ctx, s, snap)
 		f.Missing = err != nil && !disk.IsFull(err) // a node with the snapshot may come back, but a full disk stays full
 	}
+	if err == nil && c.TakingOver() && !slices.Contains(snap.Holders, a.cfg.Node) {
+		a.Catalogue.hold(ctx, snap) // so that the copy does not count as gone if its holders die now
+	}
 	var l data.Loaded
 	if err == nil {
 		l, err = a.instances.load(ctx, s, r, snap)
+		f.Unloadable = err != nil && c.TakingOver() && a.instances.blamesCopy(ctx, s, r, snap, err)
 	}
 	if err == nil {
 		err = a.instances.stage(r.InstanceSpec).EndRestore() // an interrupted restore from the state's last stay here is obsolete

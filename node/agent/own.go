@@ -206,6 +206,7 @@ func (o *own) fail(r state.Instance, f reconcile.Failure) {
 	defer o.mu.Unlock()
 	f.Retry, f.First, f.Attempts, f.At = r.Retry, r.First, max(f.Attempts, 1), time.Now()
 	if old := o.failures[r.Key]; old.Claim == f.Claim && old.Retry == f.Retry && old.First == f.First && old.Missing == f.Missing {
+		f.Unloadable = f.Unloadable && (old.Unloadable || old.Attempts == 0)
 		f.Attempts += old.Attempts
 		if !f.Since.IsZero() && !old.Since.IsZero() {
 			f.Since = old.Since

@@ -172,6 +172,14 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 	}
 	defer done()
 	out := api.Restored{Service: r.Service, Node: s.NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
+	if e := a.instances.checkLoad(ctx, s, r, snap.Server); e != nil {
+		return out, &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
+	}
+	unpin, err := a.Catalogue.pin(ctx, r, snap)
+	if err != nil {
+		return out, err
+	}
+	defer unpin()
 	if err := a.cfg.States.Fetch(ctx, s, snap); err != nil {
 		return out, err
 	}
@@ -202,7 +210,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 	d, _, err := a.instances.dumpReplaced(ctx, s, r, snap, true)
 	var before state.Snapshot
 	if err == nil && d.Snapshot.ID != "" {
-		d.Snapshot.Why = "before a restore" + d.Damage
+		d.Snapshot.Why, d.Snapshot.Incidental = "before a restore"+d.Damage, true
 		before, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
 	}
 	if err != nil {
@@ -221,6 +229,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 	}
 	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
 	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
+	snap.Incidental = true
 	after, _, err := a.Catalogue.Add(ctx, snap, false)
 	return before.Generation, after.Generation, errors.Join(err, stage.EndRestore())
 }

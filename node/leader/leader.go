@@ -185,6 +185,9 @@ func Event(s *state.State, c state.Command) api.Event {
 	case state.TakeOver:
 		snap := s.Snapshots.At(state.SnapshotKey(c.System, c.Service, c.Container, c.Snapshot))
 		return api.Event{Kind: "take-over", System: c.System, Service: c.Service, Message: plan.GoesOnFrom(s, snap, c.Node) + ", which is down"}
+	case state.FallBack:
+		system, service, _ := state.SplitCustodyKey(c.Component)
+		return api.Event{Kind: "take-over", System: system, Service: service, Message: plan.DescribeFallBack(s, c)}
 	case state.MarkUp:
 		return api.Event{Kind: "up", Message: "node " + s.NodeName(c.ID) + " is back"}
 	case state.Upgrade:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -119,13 +120,13 @@ func (l *Leader) trimSnapshots(ctx context.Context) {
 
 // expired returns the keys of the snapshots that are not kept, in order.
 func expired(s *state.State) []string {
-	services := map[[2]string]bool{}
+	systems := map[string]bool{}
 	for _, snap := range s.Snapshots.All() {
-		services[[2]string{snap.System, snap.Service}] = true
+		systems[snap.System] = true
 	}
 	var keys []string
-	for of := range services {
-		keys = append(keys, state.Expired(s, of[0], of[1], s.Policy(of[0], of[1]))...)
+	for system := range systems {
+		keys = append(keys, plan.Surplus(s, system, func(service string) state.StatePolicy { return s.Policy(system, service) })...)
 	}
 	slices.Sort(keys)
 	return keys

@@ -90,6 +90,9 @@ func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft
 	if diags.HasErrors() {
 		return change{}, invalid(diags, d.Source)
 	}
+	if err := checkLoads(s, m.Instances, m.Returns); err != nil && d.Kind == state.KindDeploy {
+		return change{}, err
+	}
 	u := newChange(s, system, m, d)
 	if d.Kind == state.KindDeploy {
 		u.strangers = plan.Strangers(s, system, m)
@@ -162,6 +165,9 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	m, diags := plan.ComposeRollback(s, system, target.Number, returns)
 	if diags.HasErrors() {
 		return change{}, invalid(diags, target.Source)
+	}
+	if err := checkLoads(s, m.Instances, m.Returns); err != nil {
+		return change{}, err
 	}
 	u := newChange(s, system, m, plan.Draft{Kind: state.KindRollback, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
 		Excluded: target.Excluded, Scaled: target.Scaled, Target: target.Number, Origin: target.Origin})

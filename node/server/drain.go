@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -40,7 +41,10 @@ func (n *Server) postDrain(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, node, err := n.memberNow(r.Context(), req.Node)
+	s, node, err := n.memberNow(r.Context(), req.Node)
+	if err == nil && !req.Undo {
+		err = checkDrain(s, node)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -53,6 +57,20 @@ func (n *Server) postDrain(r *http.Request) (any, error) {
 	}
 	n.cfg.Emit(api.Event{Kind: "drain", Message: "node " + node.Name + " " + what})
 	return api.Node{ID: node.ID, Name: node.Name}, nil
+}
+
+// checkDrain refuses to drain a node whose data no other node's server can load.
+func checkDrain(s *state.State, node state.Node) error {
+	then := plan.WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node.ID)
+	for name, sys := range s.Systems.All() {
+		in, _ := s.Intent(name, sys.Intent)
+		m, _ := plan.ComposeIntent(ParseModel, then, in) // the leader reports a model that cannot be composed
+		leaving := slices.DeleteFunc(m.Instances, func(r state.InstanceSpec) bool { return s.Custody.At(r.CustodyKey()).Node != node.ID })
+		if err := checkLoads(then, leaving, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // postLeave takes an empty node out of the cluster.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -89,6 +90,7 @@ func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.Dropp
 		return out, err
 	}
 	drop, undeployed := state.DropSnapshots{}, state.DropSnapshots{Undeployed: true}
+	trimmed := map[string]bool{}
 	for _, service := range snapshotServices(s, req.System) {
 		if len(req.Services) > 0 && !slices.Contains(req.Services, service) {
 			continue
@@ -109,7 +111,11 @@ func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.Dropp
 			}
 			continue
 		}
-		drop.Keys = append(drop.Keys, state.Expired(s, req.System, service, state.StatePolicy{Keep: *req.Keep})...)
+		trimmed[service] = true
+	}
+	if len(trimmed) > 0 {
+		surplus := plan.Surplus(s, req.System, func(string) state.StatePolicy { return state.StatePolicy{Keep: *req.Keep} })
+		drop.Keys = append(drop.Keys, slices.DeleteFunc(surplus, func(key string) bool { return !trimmed[s.Snapshots.At(key).Service] })...)
 	}
 	for _, key := range slices.Concat(drop.Keys, undeployed.Keys) {
 		snap := s.Snapshots.At(key)

@@ -36,7 +36,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	if err != nil {
 		return change{}, err
 	}
-	snap, err := generationOf(s, r.CustodyKey(), name, req.Snapshot)
+	snap, err := snapshotToRestore(s, r, req.Snapshot)
 	if err != nil {
 		return change{}, err
 	}
@@ -57,7 +57,41 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 		}
 	}
 	return newChange(s, system, m, plan.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
-		Origin: in.Origin, Why: fmt.Sprintf("restore %s@%d onto %s", name, snap.Generation, to.Name)}), nil
+		Origin: in.Origin, Why: fmt.Sprintf("restore %s@%d onto %s", name, snap.Generation, to.Name)}), checkLoads(s, m.Instances, m.Returns)
+}
+
+// checkLoads refuses instances whose servers cannot load the data that they would get.
+func checkLoads(s *state.State, instances []state.InstanceSpec, returns []state.Return) error {
+	if e := plan.CheckLoads(s, instances, returns); e != nil {
+		return &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
+	}
+	return nil
+}
+
+// snapshotToRestore is generationOf for a restore. A snapshot that failed its verification must be named by its number.
+func snapshotToRestore(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
+	snap, err := generationOf(s, r.CustodyKey(), r.Service, generation)
+	if err != nil || generation != 0 || !snap.Bad() {
+		return snap, err
+	}
+	command := func(x state.Snapshot) string {
+		return fmt.Sprintf("isonomia restore %s@%d --system %s", r.Service, x.Generation, r.System)
+	}
+	hint := "No snapshot of it is verified. To try this one all the same: " + command(snap)
+	if good, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Proven.IsZero() }); ok {
+		hint = fmt.Sprintf("The newest verified one is %d, of %s: %s", good.Generation, good.At.UTC().Format(time.RFC3339), command(good))
+	}
+	return snap, &api.Error{Code: api.CodeConflict, Hint: hint,
+		Message: fmt.Sprintf("snapshot %d, the newest of %s, failed its verification: %s", snap.Generation, r.Service, snap.Verification.Reason)}
+}
+
+// snapshotToTakeOver returns the named snapshot, or else the newest that a live node has and that is not bad.
+func snapshotToTakeOver(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
+	usable := func(x state.Snapshot) bool { return !x.Bad() && state.HeldByOther(s, x, "") }
+	if snap, ok := s.NewestSnapshot(r.CustodyKey(), usable); ok && generation == 0 {
+		return snap, nil
+	}
+	return snapshotToRestore(s, r, generation)
 }
 
 // stateInstance is the instance of the newest generation that has a service's state, whatever its phase.
@@ -98,7 +132,7 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 	if !member || !holder.Down {
 		return out, false, nil
 	}
-	snap, err := generationOf(s, r.CustodyKey(), r.Service, req.Generation)
+	snap, err := snapshotToTakeOver(s, r, req.Generation)
 	switch {
 	case err != nil:
 		return out, true, err
@@ -110,6 +144,9 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 			Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
 	}
 	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: holder.ID, Epoch: holder.Epoch, Snapshot: snap.Generation, At: time.Now().UTC()}
+	if s.Version >= state.FallBackVersion {
+		cmd.Manual, cmd.Exact = true, req.Generation != 0
+	}
 	if cmd.Forced, err = n.outwaitLease(ctx, r, holder, req.Force); err != nil {
 		return out, true, err
 	}

@@ -210,7 +210,7 @@ func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
 	if out, passed, err := passOn[api.Restored](n, r, inst.Node, "/v1/restore", req); passed {
 		return out, err
 	}
-	snap, err := generationOf(s, inst.CustodyKey(), inst.Service, req.Generation)
+	snap, err := snapshotToRestore(s, inst, req.Generation)
 	if err != nil {
 		return nil, err
 	}

@@ -35,10 +35,16 @@ func (d *Store) TestRestore(ctx context.Context, s *state.State, t Target, snap 
 	case err == nil:
 	case ctx.Err() != nil:
 		return untried(context.Cause(ctx))
-	case disk.IsFull(err), runner.Hindered(err), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENOMEM), errors.Is(err, syscall.EROFS):
+	case Hindered(err):
 		return untried(err)
 	}
 	return err
+}
+
+// Hindered reports whether the error of a load is the machine's fault, and so says nothing about the snapshot.
+func Hindered(err error) bool {
+	causes := []error{activate.ErrUntried, activate.ErrBusy, context.DeadlineExceeded, syscall.EMFILE, syscall.ENOMEM, syscall.EROFS, syscall.EIO}
+	return disk.IsFull(err) || runner.Hindered(err) || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func untried(err error) error {

@@ -1,0 +1,178 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+const (
+	serverFilesEvery = 5 * time.Second  // between looks at the servers' files
+	askServersEvery  = 10 * time.Minute // while a server's file is unchanged
+	askServerTimeout = 15 * time.Second
+)
+
+// ServerVersions tracks the versions of the database servers that deployed models name on this node. They become an
+// attribute of the node, so that no data are sent to a server that cannot load them.
+type ServerVersions struct {
+	instances *instances
+	changed   chan struct{} // capacity 1
+	attribute atomic.Pointer[string]
+}
+
+// Attribute returns the value of state.AttrServerVersions; "" until the servers have been asked.
+func (v *ServerVersions) Attribute() string {
+	if text := v.attribute.Load(); text != nil {
+		return *text
+	}
+	return ""
+}
+
+// Changed returns a channel that signals when Attribute has changed.
+func (v *ServerVersions) Changed() <-chan struct{} { return v.changed }
+
+// watchedServer is a server with its last answer, which holds while the server is down.
+type watchedServer struct {
+	plan.Server
+	version string
+	file    os.FileInfo // as it was at the last question
+	next    time.Time
+	retry   wait.Backoff
+}
+
+func (v *ServerVersions) watch(ctx context.Context) {
+	cfg := v.instances.cfg
+	news, stop := cfg.Replica.Watch()
+	defer stop()
+	var systems state.Table[state.System]
+	var servers map[string]*watchedServer
+	var next time.Time
+	for ; ctx.Err() == nil; wait.Until(ctx, next, news) {
+		if s := cfg.Replica.State(); s.Systems != systems {
+			systems, servers = s.Systems, v.serversIn(s, servers)
+		} else if len(servers) == 0 || time.Now().Before(next) {
+			continue
+		}
+		versions := map[string]string{}
+		for name, server := range servers {
+			v.refresh(ctx, server)
+			versions[name] = server.version
+		}
+		v.publish(plan.FormatServerVersions(versions))
+		if next = time.Now().Add(serverFilesEvery); len(servers) == 0 {
+			next = time.Time{}
+		}
+	}
+}
+
+// serversIn returns the servers to watch by name, with what is known of them.
+func (v *ServerVersions) serversIn(s *state.State, known map[string]*watchedServer) map[string]*watchedServer {
+	self, servers := v.instances.cfg.Node, map[string]*watchedServer{}
+	for name, server := range plan.ServersOn(config.ParseKnown, s, self) {
+		w := known[name]
+		if w == nil || !maps.Equal(w.Settings, server.Settings) {
+			w = &watchedServer{Server: server, version: server.VersionOn(s.Nodes.At(self)), retry: wait.Backoff{First: time.Second, Most: askServersEvery}}
+		}
+		servers[name] = w
+	}
+	return servers
+}
+
+func (v *ServerVersions) publish(text string) {
+	was := cmp.Or(v.Attribute(), state.None)
+	if v.attribute.Store(&text); text != was {
+		select {
+		case v.changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// refresh asks a server again if it has been restarted or replaced, or its last answer is old.
+func (v *ServerVersions) refresh(ctx context.Context, w *watchedServer) {
+	i := v.instances
+	m, ok := i.versioner(w.Type)
+	if !ok {
+		return
+	}
+	if path := m.ServerFile(w.Settings); path != "" {
+		file, err := os.Stat(path)
+		if err != nil {
+			return
+		}
+		if !os.SameFile(file, w.file) || !file.ModTime().Equal(w.file.ModTime()) {
+			w.file, w.next = file, time.Time{}
+			w.retry.Reset()
+		}
+	}
+	if time.Now().Before(w.next) {
+		return
+	}
+	in := activate.Instance{Type: w.Type, Settings: w.Settings}
+	if i.cfg.Secrets != nil {
+		in.Settings = i.cfg.Secrets.Fill(w.System, w.Settings)
+	}
+	version, err := i.serverVersion(ctx, in)
+	if err != nil {
+		i.cfg.Log.Debug("asking a server for its version", "server", w.Name(), "err", err)
+		w.next = time.Now().Add(w.retry.Next())
+		return
+	}
+	w.version, w.next = version, time.Now().Add(askServersEvery)
+}
+
+func (i *instances) versioner(typ string) (v activate.ServerVersioner, ok bool) {
+	if m := i.modules.of(typ); m != nil {
+		v, ok = m.Module.(activate.ServerVersioner)
+	}
+	return v, ok
+}
+
+// serverVersion asks an instance's server, if this node allows its settings. It returns "" for a type without a server.
+func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (string, error) {
+	m, ok := i.versioner(in.Type)
+	if !ok {
+		return "", nil
+	}
+	if err := cmp.Or(i.checkModule(in), checkAccounts(i.cfg.Allowed, state.Spec{Settings: in.Settings})); err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, askServerTimeout)
+	defer cancel()
+	return m.ServerVersion(ctx, in.Settings)
+}
+
+// checkLoad returns why the server of r cannot load data of the server from; nil if it may, or does not answer.
+func (i *instances) checkLoad(ctx context.Context, s *state.State, r state.Instance, from string) *plan.LoadError {
+	if from == "" {
+		return nil
+	}
+	to, _ := i.serverVersion(ctx, i.of(s, r.InstanceSpec, r.Claim))
+	if types.CheckLoad(from, to) == nil {
+		return nil
+	}
+	return &plan.LoadError{Service: r.Service, Node: i.cfg.Name, From: from, To: to}
+}
+
+// checkArrival refuses an instance whose server cannot load the data that it will get. The plan did not know the version
+// if its model was the first to name the server.
+func (i *instances) checkArrival(ctx context.Context, s *state.State, r state.Instance) error {
+	if _, ok := i.versioner(r.Spec.Type); !ok || !r.Managed {
+		return nil
+	}
+	if e := i.checkLoad(ctx, s, r, plan.ArrivesFrom(s, r.CustodyKey(), r.Node)); e != nil {
+		return stays{fmt.Errorf("%w. %s", e, e.Hint())}
+	}
+	return nil
+}
