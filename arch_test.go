@@ -96,7 +96,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/programs":  {[]string{"activate/runner", "model/types"}, nil},
 	typeModule:           {[]string{"activate", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/dbserver", "activate/runner", "model/migration", "model/types"}, nil},
 	"activate/dbserver":  {[]string{"activate", "activate/runner", "model/types"}, nil},
-	"activate/redis":     {[]string{"activate", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/runner", "model/types"}, nil},
+	"activate/redis":     {[]string{"activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/runner", "model/types"}, nil},
 	"activate/sqlite":    {[]string{"activate", "activate/registry", "activate/runner", "activate/statedir", "model/migration", "model/types"}, []string{"modernc.org/sqlite"}},
 	"internal/locks":     {nil, nil},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.
