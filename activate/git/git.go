@@ -461,8 +461,40 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 		}
 		defer root.Close()
 		return scaffold(root)
-	}, func(dir string) (map[string]string, error) { return examine(ctx, in, dir) })
+	}, func(dir string) (map[string]string, error) {
+		if err := readWhole(ctx, in, dir, p.Facts == nil); err != nil {
+			return nil, err
+		}
+		return examine(ctx, in, dir)
+	})
 }
+
+// readWhole finds what a check of connectivity misses: a truncated ref, which git skips, and a truncated file's object.
+// It reads packed commits only if packs is set, because a moving service waits.
+func readWhole(ctx context.Context, in activate.Instance, dir string, packs bool) error {
+	w, err := on(in, dir)
+	if err != nil {
+		return err
+	}
+	if _, err := heldRefs(dir, ""); err != nil {
+		return err
+	}
+	args := []string{"rev-list", "--quiet", "--verify-objects", "--exclude-promisor-objects", "--all"}
+	if !packs {
+		args = append(args, "--unpacked")
+	}
+	said, c := &strings.Builder{}, w.command(args...)
+	c.Stderr = said
+	if err := runner.Run(ctx, c); err != nil {
+		return err
+	}
+	if line := corrupt.FindString(said.String()); line != "" { // it exits with 0 all the same
+		return fmt.Errorf("git rev-list: %s", line)
+	}
+	return nil
+}
+
+var corrupt = regexp.MustCompile(`(?m)^error: .*(corrupt|mismatch).*$`)
 
 // Verify compares the refs, and checks that the objects that they reach exist.
 func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Payload) error {
