@@ -16,13 +16,18 @@ import (
 	"strings"
 
 	driver "modernc.org/sqlite"
+	codes "modernc.org/sqlite/lib"
 )
 
 const (
 	pagesAStep   = 2048    // pages copied between two checks of the context
 	maxTables    = 1000    // tables whose row counts are facts of their own
 	busyMillisec = "30000" // for somebody else's write to end
+
+	immutable = "ro&immutable=1" // a mode of open that makes nothing beside the database
 )
+
+var errDamaged = errors.New("the database is damaged")
 
 // database is one connection: SQLite's transactions and its backup belong to one.
 type database struct {
@@ -75,38 +80,6 @@ func (d *database) text(ctx context.Context, query string) (string, error) {
 	return s, err
 }
 
-// backup copies the database from as one transaction sees it to the new file to, and returns the facts about the copy.
-func backup(ctx context.Context, from, to string) (map[string]string, error) {
-	db, err := open(ctx, from, "rw") // rw: SQLite may have to recover a dead writer's log
-	if err != nil {
-		return nil, err
-	}
-	defer db.close()
-	// The transaction keeps writers from making the copy start again and again. Its first read begins it.
-	if err := db.exec(ctx, "BEGIN"); err != nil {
-		return nil, err
-	}
-	if _, err := db.text(ctx, "SELECT count(*) FROM sqlite_schema"); err != nil {
-		return nil, err
-	}
-	// An empty file is a database without pages. Its copy has one.
-	pages, err := db.text(ctx, "SELECT max(page_count, 1) || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size")
-	if err != nil {
-		return nil, err
-	}
-	if err := db.conn.Raw(func(c any) error { return copyPages(ctx, c, to) }); err != nil {
-		return nil, fmt.Errorf("copy pages: %w", err)
-	}
-	if err := errors.Join(db.exec(ctx, "ROLLBACK"), db.close()); err != nil {
-		return nil, err
-	}
-	facts, err := examine(ctx, to, "ro&immutable=1")
-	if err == nil && facts["size"] != pages {
-		err = fmt.Errorf("the copy has %s, the database %s", facts["size"], pages)
-	}
-	return facts, err
-}
-
 type backuper interface {
 	NewBackup(to string) (*driver.Backup, error)
 }
@@ -134,6 +107,9 @@ func examine(ctx context.Context, path, mode string) (map[string]string, error) 
 	if err := db.checkAll(ctx); err != nil {
 		return nil, err
 	}
+	if err := db.checkLength(ctx, path); err != nil {
+		return nil, err
+	}
 	facts := map[string]string{}
 	if facts["size"], err = db.text(ctx, "SELECT page_count || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size"); err != nil {
 		return nil, err
@@ -149,6 +125,19 @@ func examine(ctx context.Context, path, mode string) (map[string]string, error) 
 	}
 	facts[factPages], err = digestPages(path)
 	return facts, err
+}
+
+// checkLength refuses a file that ends within a page, which SQLite would fill up with zeros.
+func (d *database) checkLength(ctx context.Context, path string) error {
+	var page int64
+	fi, err := os.Lstat(path)
+	if err := errors.Join(err, d.conn.QueryRowContext(ctx, "PRAGMA page_size").Scan(&page)); err != nil {
+		return err
+	}
+	if fi.Size()%page != 0 {
+		return fmt.Errorf("%w: its %d bytes end within a page", errDamaged, fi.Size())
+	}
+	return nil
 }
 
 const factPages = "pages"
@@ -188,7 +177,7 @@ func (d *database) checkAll(ctx context.Context) error {
 func (d *database) check(ctx context.Context, argument string) error {
 	verdict, err := d.text(ctx, "PRAGMA quick_check("+argument+")")
 	if err == nil && strings.HasPrefix(verdict, "*** in database") {
-		err = errors.New(verdict)
+		err = fmt.Errorf("%w: %s", errDamaged, verdict)
 	}
 	if err != nil {
 		return fmt.Errorf("check integrity: %w", err)
@@ -198,9 +187,7 @@ func (d *database) check(ctx context.Context, argument string) error {
 
 // needsApplication reports whether a statement failed for want of a collation, function or module that only the application has. Damage has other codes.
 func needsApplication(err error) bool {
-	const generic = 1 // SQLITE_ERROR
-	var e *driver.Error
-	return errors.As(err, &e) && e.Code()&0xff == generic
+	return hasCode(err, codes.SQLITE_ERROR)
 }
 
 // schema returns the digest of the schema and the names of the ordinary tables.

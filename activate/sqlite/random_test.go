@@ -49,14 +49,38 @@ func statement(m *statetest.Maker) string {
 // TestAtRandom has SQLite's own shell make databases, and say what is in them. It has collations, functions and modules that Isonomia lacks, as applications do.
 func TestAtRandom(t *testing.T) {
 	t.Parallel()
+	r, _ := randomDatabases(t)
+	statetest.AtRandom(t, r)
+}
+
+// TestUnderWrites changes rows and schema during dumps, with and without a write-ahead log.
+func TestUnderWrites(t *testing.T) {
+	t.Parallel()
+	r, shell := randomDatabases(t)
+	run, databases := r.Run, 0
+	r.Run = func(statements []string) {
+		databases++
+		run(append(statements, "PRAGMA journal_mode = "+[]string{"WAL", "DELETE"}[databases%2]))
+	}
+	statetest.UnderWrites(t, r, statetest.Writer{
+		Change: func(m *statetest.Maker) string { return "BEGIN IMMEDIATE;\n" + statement(m) + ";\nCOMMIT;\n" },
+		Apply: func(change string) error {
+			if out, _ := shell(change); strings.Contains(string(out), "is locked") {
+				return fmt.Errorf("%s", out)
+			}
+			return nil
+		}})
+}
+
+func randomDatabases(t *testing.T) (_ statetest.Random, shell func(script string) ([]byte, error)) {
 	statetest.Need(t, "sqlite3")
 	var in activate.Instance
-	shell := func(script string) ([]byte, error) {
+	shell = func(script string) ([]byte, error) {
 		cmd := exec.Command("sqlite3", statetest.Outputs(Type, in)["path"])
-		cmd.Stdin = strings.NewReader(script)
+		cmd.Stdin = strings.NewReader(".timeout 60000\n" + script)
 		return cmd.CombinedOutput()
 	}
-	statetest.AtRandom(t, statetest.Random{Make: statement, Names: []string{"plain", "select", `a"quote`, "it's", "日本", "new\nline", "a.b"},
+	return statetest.Random{Make: statement, Names: []string{"plain", "select", `a"quote`, "it's", "日本", "new\nline", "a.b"},
 		Quote: quote,
 		Begin: func() (activate.Stateful, activate.Instance) {
 			m := New(t.TempDir())
@@ -73,7 +97,7 @@ func TestAtRandom(t *testing.T) {
 				t.Fatalf("%v: %.1000s", err, out)
 			}
 			return string(out)
-		}})
+		}}, shell
 }
 
 // TestOnlyDamageIsRefused: what only its application understands is examined without an error, and a damaged page beside it is still found.

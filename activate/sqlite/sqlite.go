@@ -7,14 +7,9 @@ package sqlite
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
-	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
@@ -100,73 +95,12 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	return m.Open(in)
 }
 
-// Dump copies the database page by page, in one transaction, so that equal pages give equal chunks. It copies other
-// databases in the directory in the same way, and all other files as they are.
-func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
-	var left []string
-	p, err := m.CopyOut(in, dir, final, func(from string) (map[string]string, error) {
-		owner, err := statedir.OwnerAt(from)
-		if err == nil {
-			err = statedir.Share(from, owner) // a client may have replaced the file by one of its own
-		}
-		if err != nil {
-			return nil, err
-		}
-		// Only a database without a package was ever created empty, by release 1ccab31.
-		if info, err := os.Lstat(filepath.Join(from, file)); err == nil && info.Size() == 0 && in.Package != "" {
-			return nil, fmt.Errorf("%s is empty, so its tables are lost: restore a snapshot", file)
-		}
-		others, err := databases(from)
-		if err != nil {
-			return nil, err
-		}
-		beside := statedir.Mirror{Owner: owner, Never: func(string) bool { return false }, Leave: func(path string) bool {
-			return slices.ContainsFunc(append(others, file), func(db string) bool { return path == db || strings.HasPrefix(path, db+"-") })
-		}}
-		if left, err = beside.Copy(from, dir); err != nil {
-			return nil, err
-		}
-		for _, db := range others {
-			if _, err := ask(ctx, from, owner, runner.View{Write: []string{dir}}, "backup", filepath.Join(from, db), filepath.Join(dir, db)); err != nil {
-				return nil, fmt.Errorf("%s: %w", db, err)
-			}
-		}
-		return ask(ctx, from, owner, runner.View{Write: []string{dir}}, "backup", filepath.Join(from, file), filepath.Join(dir, file))
-	})
-	p.Left = left
-	return p, err
-}
-
-// databases returns the other databases in the state's directory, which a client may have created and attached.
-func databases(dir string) (all []string, err error) {
-	err = statedir.Walk(dir, func(e *statedir.Entry) error {
-		if !e.Is(syscall.S_IFREG) || e.Path == file {
-			return nil
-		}
-		f, err := e.Open()
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		begin := make([]byte, len(magic))
-		if n, _ := f.Read(begin); n == len(magic) && string(begin) == magic {
-			all = append(all, e.Path)
-		}
-		return nil
-	})
-	return all, err
-}
-
-// magic is how every database begins that has a page.
-const magic = "SQLite format 3\x00"
-
 // Load replaces the state with the payload's database and its other files.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if fi, err := os.Lstat(filepath.Join(p.Dir, file)); err != nil || !fi.Mode().IsRegular() {
 		return fmt.Errorf("load %q: the snapshot has no file %q: it is not the state of a %s", in.Service, file, Type)
+	} else if p.Facts == nil && fi.Size() == 0 { // SQLite would take it for a new database
+		return fmt.Errorf("load %q: %s in the snapshot is empty", in.Service, file)
 	}
 	return m.Directory.Load(in, p, true, func(dir string) error { return statedir.Take(p.Dir, dir) },
 		func(dir string) (map[string]string, error) { return look(ctx, dir, false, p) })
@@ -179,7 +113,7 @@ func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 
 // look examines the database of a state, for a comparison with a payload.
 func look(ctx context.Context, dir string, live bool, p activate.Payload) (map[string]string, error) {
-	mode := "ro&immutable=1" // nothing is made beside it
+	mode := immutable
 	if live {
 		mode = "ro"
 	}

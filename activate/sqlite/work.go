@@ -22,23 +22,30 @@ const (
 
 // ask runs work in a child process that sees view and may write to dir. It returns the facts.
 func ask(ctx context.Context, dir string, owner *statedir.Owner, view runner.View, args ...string) (facts map[string]string, err error) {
+	return askFor[map[string]string](ctx, dir, owner, view, args...)
+}
+
+func askFor[T any](ctx context.Context, dir string, owner *statedir.Owner, view runner.View, args ...string) (facts T, err error) {
 	view.Write = append(view.Write, dir)
 	out, err := runner.Output(ctx, runner.Command{Program: runner.Self, Args: append([]string{workName}, args...), User: owner.User(), View: &view, Timeout: longTimeout})
 	if err != nil {
-		return nil, err
+		return facts, err
 	}
 	if err := json.Unmarshal([]byte(out), &facts); err != nil {
-		return nil, fmt.Errorf("read facts: %w", err)
+		return facts, fmt.Errorf("read facts: %w", err)
 	}
 	return facts, nil
 }
 
-// work is the other end of ask: `create PATH PACKAGE`, `migrate PATH PACKAGE SCHEMA`, `backup FROM TO` or `examine PATH MODE`.
+// work is the other end of ask: `create PATH PACKAGE`, `migrate PATH PACKAGE SCHEMA`,
+// `copy FROM TO NAME...`, `backup FROM TO` or `examine PATH MODE`.
 func work(args []string) (err error) {
-	ctx, facts := context.Background(), map[string]string{} // the agent ends this process
+	ctx, facts := context.Background(), any(struct{}{}) // the agent ends this process
 	switch args[0] {
 	case "create":
 		err = create(ctx, args[1], args[2])
+	case "copy":
+		facts, err = copyAll(ctx, args[1], args[2], args[3:])
 	case "backup":
 		facts, err = backup(ctx, args[1], args[2])
 	case "migrate":

@@ -1,0 +1,259 @@
+package sqlite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	driver "modernc.org/sqlite"
+	codes "modernc.org/sqlite/lib"
+
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+)
+
+const (
+	togetherWithin = 10 * time.Second // to find a moment at which no database is being written
+	aloneWithin    = 30 * time.Second // for one database's writer to end
+	lockAgain      = time.Millisecond
+	maxTogether    = 256 // databases that are open at once
+)
+
+// copies is the result of copyAll.
+type copies struct {
+	Facts   map[string]string // of the first database
+	Damaged map[int]bool      // others, by their index
+	Busy    string            // if set, why there is no copy
+}
+
+// source is a database to copy.
+type source struct {
+	from, to string
+	main     bool
+	reader   *database
+	gate     *database // holds the write lock while the readers begin
+	wal      bool
+	size     string // as the reader sees it
+	damaged  bool
+}
+
+// copyAll copies the named databases of from to the files 0, 1, ... in to. The first must be sound. Another one has no
+// copy if it has vanished, or if SQLite cannot read it.
+func copyAll(ctx context.Context, from, to string, names []string) (c copies, err error) {
+	var all []*source
+	for i, name := range names {
+		all = append(all, &source{from: filepath.Join(from, name), to: filepath.Join(to, strconv.Itoa(i)), main: i == 0})
+	}
+	for group := range slices.Chunk(all, maxTogether) {
+		if err := copyGroup(ctx, group); isBusy(err) {
+			return copies{Busy: err.Error()}, nil
+		} else if err != nil {
+			return c, err
+		}
+	}
+	c.Damaged = map[int]bool{}
+	for i, s := range all {
+		if s.damaged || !s.main && isDamage(checkFile(ctx, s.to)) {
+			c.Damaged[i] = true
+		}
+	}
+	c.Facts, err = all[0].facts(ctx)
+	return c, err
+}
+
+// backup copies one database. An agent of an earlier release asks for it after its program file was replaced.
+func backup(ctx context.Context, from, to string) (map[string]string, error) {
+	s := &source{from: from, to: to, main: true}
+	if err := copyGroup(ctx, []*source{s}); err != nil {
+		return nil, err
+	}
+	return s.facts(ctx)
+}
+
+// facts examines the copy.
+func (s *source) facts(ctx context.Context) (map[string]string, error) {
+	facts, err := examine(ctx, s.to, immutable)
+	if err == nil && facts["size"] != s.size {
+		err = fmt.Errorf("the copy has %s, the database %s", facts["size"], s.size)
+	}
+	return facts, err
+}
+
+// copyGroup copies databases at one moment or, if the application never lets go of all, each at its own.
+func copyGroup(ctx context.Context, group []*source) error {
+	if len(group) > 1 {
+		if err := copyTogether(ctx, group, togetherWithin); !isBusy(err) {
+			return err
+		}
+	}
+	for one := range slices.Chunk(group, 1) {
+		if err := copyTogether(ctx, one, aloneWithin); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyTogether never waits for a lock while it holds one, so it cannot deadlock with the application.
+func copyTogether(ctx context.Context, group []*source, patience time.Duration) error {
+	defer func() {
+		for _, s := range group {
+			s.close()
+		}
+	}()
+	for end := time.Now().Add(patience); ; time.Sleep(lockAgain) {
+		readable, err := beginAll(ctx, group)
+		if err == nil {
+			return each(ctx, readable, (*source).copy)
+		}
+		if !isBusy(err) || time.Now().After(end) {
+			return err
+		}
+		for _, s := range group {
+			s.reader.rollBack(ctx)
+		}
+	}
+}
+
+// beginAll begins a read transaction on each readable database, and returns those, the ones whose writers wait first.
+// A reader holds a database still unless that has a write-ahead log. Several of these need their write locks for an instant.
+func beginAll(ctx context.Context, group []*source) ([]*source, error) {
+	var held, logged []*source
+	for _, s := range group {
+		switch err := s.connect(ctx); {
+		case err == nil && s.wal:
+			logged = append(logged, s)
+		case err == nil:
+			held = append(held, s)
+		case !s.main && (isDamage(err) || needsApplication(err) || isGone(s.from)):
+			s.damaged = isDamage(err)
+		default:
+			return nil, fmt.Errorf("%s: %w", filepath.Base(s.from), err)
+		}
+	}
+	if len(logged) > 1 {
+		defer func() {
+			for _, s := range logged {
+				s.gate.rollBack(ctx)
+			}
+		}()
+		if err := each(ctx, logged, (*source).holdWriters); err != nil {
+			return nil, err
+		}
+	}
+	readable := append(held, logged...)
+	return readable, each(ctx, readable, (*source).begin)
+}
+
+func each(ctx context.Context, all []*source, do func(*source, context.Context) error) error {
+	for _, s := range all {
+		if err := do(s, ctx); err != nil {
+			return fmt.Errorf("%s: %w", filepath.Base(s.from), err)
+		}
+	}
+	return nil
+}
+
+// connect opens the database and reads its schema, unless it has done so. It leaves no lock.
+func (s *source) connect(ctx context.Context) (err error) {
+	if s.reader != nil {
+		return nil
+	}
+	if s.reader, err = openImpatient(ctx, s.from); err != nil {
+		return err
+	}
+	mode, err := s.reader.text(ctx, "SELECT journal_mode FROM pragma_journal_mode")
+	if s.wal = mode == "wal"; err != nil {
+		s.close()
+	}
+	return err
+}
+
+// openImpatient opens a connection that waits for no lock. It may write, because SQLite may have to recover a dead writer's log.
+func openImpatient(ctx context.Context, path string) (*database, error) {
+	db, err := open(ctx, path, "rw")
+	if err != nil {
+		return nil, err
+	}
+	return db, db.exec(ctx, "PRAGMA busy_timeout = 0")
+}
+
+func (s *source) holdWriters(ctx context.Context) (err error) {
+	if s.gate == nil {
+		if s.gate, err = openImpatient(ctx, s.from); err != nil {
+			return err
+		}
+	}
+	if err := s.gate.exec(ctx, "BEGIN IMMEDIATE"); !hasCode(err, codes.SQLITE_READONLY) {
+		return err
+	}
+	return nil
+}
+
+func (s *source) begin(ctx context.Context) error {
+	return s.reader.exec(ctx, "BEGIN; SELECT count(*) FROM sqlite_schema") // the first read takes the lock
+}
+
+// copy copies what the reader sees, and lets the writers go on.
+func (s *source) copy(ctx context.Context) (err error) {
+	defer s.close()
+	// The online backup writes a new header. Another database may be somebody's upload, so it keeps its bytes unless
+	// pages are in its log. No checkpoint writes under a reader that began with an empty log.
+	if log, err := os.Lstat(s.from + "-wal"); !s.main && (errors.Is(err, fs.ErrNotExist) || err == nil && log.Size() == 0) {
+		if err := statedir.CopyFile(s.from, s.to); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	// An empty file is a database without pages. Its copy has one.
+	if s.size, err = s.reader.text(ctx, "SELECT max(page_count, 1) || ' pages of ' || page_size FROM pragma_page_count, pragma_page_size"); err != nil {
+		return err
+	}
+	return s.reader.conn.Raw(func(c any) error { return copyPages(ctx, c, s.to) })
+}
+
+func (s *source) close() {
+	for _, db := range []*database{s.gate, s.reader} {
+		if db != nil {
+			_ = db.close() // nothing was written
+		}
+	}
+	s.gate, s.reader = nil, nil
+}
+
+// rollBack ends the transaction, if there is a connection and it has one.
+func (d *database) rollBack(ctx context.Context) {
+	if d != nil {
+		_ = d.exec(ctx, "ROLLBACK")
+	}
+}
+
+func checkFile(ctx context.Context, path string) error {
+	db, err := open(ctx, path, immutable)
+	if err != nil {
+		return err
+	}
+	defer db.close()
+	return db.checkAll(ctx)
+}
+
+func hasCode(err error, primary ...int) bool {
+	var e *driver.Error
+	return errors.As(err, &e) && slices.Contains(primary, e.Code()&0xff)
+}
+
+func isBusy(err error) bool { return hasCode(err, codes.SQLITE_BUSY, codes.SQLITE_PROTOCOL) }
+
+func isDamage(err error) bool {
+	return errors.Is(err, errDamaged) || hasCode(err, codes.SQLITE_CORRUPT, codes.SQLITE_NOTADB)
+}
+
+func isGone(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}

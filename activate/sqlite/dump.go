@@ -1,0 +1,161 @@
+package sqlite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+)
+
+// sidecar matches the endings of the files that SQLite itself keeps beside a database.
+var sidecar = regexp.MustCompile(`-(journal|wal|shm|mj[0-9A-F]{9})$`)
+
+// partOf reports whether a path is one of the databases, or a sidecar of one.
+func partOf(databases map[string]bool, path string) bool {
+	return databases[path] || databases[sidecar.ReplaceAllString(path, "")]
+}
+
+// Dump copies all databases in the directory as they are at one moment, page by page, so that equal pages give equal
+// chunks. Then it copies all other files, so that a file is there if a row names it.
+func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
+	var left []string
+	p, err := m.CopyOut(in, dir, final, func(from string) (facts map[string]string, err error) {
+		// Only a database without a package was ever created empty, by release 1ccab31.
+		if info, err := os.Lstat(filepath.Join(from, file)); err == nil && info.Size() == 0 && in.Package != "" {
+			return nil, fmt.Errorf("%s is empty, so its tables are lost: restore a snapshot", file)
+		}
+		facts, left, err = dump(ctx, from, dir)
+		return facts, err
+	})
+	p.Left, p.Schema = left, p.Facts["schema"]
+	return p, err
+}
+
+func dump(ctx context.Context, from, dir string) (facts map[string]string, left []string, err error) {
+	owner, err := statedir.OwnerAt(from)
+	if err != nil {
+		return nil, nil, err
+	}
+	others, err := databases(from)
+	if err != nil {
+		return nil, nil, err
+	}
+	names := append([]string{file}, others...)
+	if err := share(from, owner, names); err != nil {
+		return nil, nil, err
+	}
+	stage, err := os.MkdirTemp(dir, ".copies") // the child must not write where the agent will
+	if err != nil {
+		return nil, nil, err
+	}
+	defer os.RemoveAll(stage)
+	if err := statedir.Lend(stage, from); err != nil {
+		return nil, nil, err
+	}
+	c, err := askFor[copies](ctx, from, owner, runner.View{Write: []string{stage}}, append([]string{"copy", from, stage}, names...)...)
+	if err != nil {
+		return nil, nil, err
+	}
+	if c.Busy != "" {
+		return nil, nil, fmt.Errorf("%w: %s", activate.ErrBusy, c.Busy)
+	}
+	left, err = assemble(from, stage, owner, names, c.Damaged)
+	return c.Facts, left, err
+}
+
+// assemble fills the directory above stage with the copies in stage, and with all other files of from.
+func assemble(from, stage string, owner *statedir.Owner, names []string, damaged map[int]bool) (left []string, err error) {
+	copied := map[string]bool{}
+	for i, name := range names {
+		_, err := os.Lstat(filepath.Join(stage, strconv.Itoa(i)))
+		copied[name] = err == nil
+	}
+	rest := statedir.Mirror{Owner: owner, Never: func(string) bool { return false }, Leave: func(path string) bool { return partOf(copied, path) }}
+	if left, err = rest.Copy(from, filepath.Dir(stage)); err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(filepath.Dir(stage)) // the state's links are there now
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	for i, name := range names {
+		if damaged[i] {
+			left = append(left, "the damaged pages of "+name+" (the file is copied as it is)")
+		}
+		if copied[name] {
+			err = errors.Join(err, root.MkdirAll(filepath.Dir(name), 0o770), root.Rename(filepath.Join(filepath.Base(stage), strconv.Itoa(i)), name))
+		}
+	}
+	return left, err
+}
+
+// share gives the state's group the rights that a client has on its databases, their sidecars and their directories.
+// Even a reader writes beside a database. A file that has another name may not be part of the state, and is skipped.
+func share(dir string, owner *statedir.Owner, names []string) error {
+	if owner == nil {
+		return nil
+	}
+	needed := map[string]bool{}
+	for _, path := range names {
+		for ; path != "."; path = filepath.Dir(path) {
+			needed[path] = true
+		}
+	}
+	return statedir.Walk(dir, func(e *statedir.Entry) error {
+		if !partOf(needed, e.Path) || !e.Is(syscall.S_IFDIR) && (!e.Is(syscall.S_IFREG) || e.Links > 1) {
+			return fs.SkipDir
+		}
+		rights := e.Mode & 0o700 >> 3
+		if int(e.UID) == owner.UID || int(e.GID) == owner.GID && e.Mode&rights == rights {
+			return nil
+		}
+		if e.Is(syscall.S_IFDIR) {
+			rights |= syscall.S_ISGID
+		}
+		f, err := e.Open()
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		return errors.Join(f.Chown(-1, owner.GID), syscall.Fchmod(int(f.Fd()), e.Mode&0o777|rights))
+	})
+}
+
+// databases returns the other databases in the state's directory, which a client may have created and attached.
+func databases(dir string) (all []string, err error) {
+	err = statedir.Walk(dir, func(e *statedir.Entry) error {
+		if !e.Is(syscall.S_IFREG) || e.Path == file {
+			return nil
+		}
+		f, err := e.Open()
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		begin := make([]byte, len(magic))
+		if n, _ := f.Read(begin); n == len(magic) && string(begin) == magic {
+			all = append(all, e.Path)
+		}
+		return nil
+	})
+	return all, err
+}
+
+// magic is how every database begins that has a page.
+const magic = "SQLite format 3\x00"
