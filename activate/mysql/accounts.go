@@ -20,10 +20,11 @@ type grant struct {
 type grants []grant
 
 // accounts returns the accounts, without roles, that have grants on the database or are definers in it.
-func (s server) accounts(ctx context.Context, name string) (grants, error) {
+func (s server) accounts(ctx context.Context, name string, definers []string) (grants, error) {
+	defines := "IFNULL(" + among("CONCAT(User, '@', Host)", definers) + ", FALSE)"
 	// Logins are made at each start, for the services that use the database then.
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE Host <> '' AND %s IN (%s, %s) AND NOT (%s AND CONCAT(User, '@', Host) NOT IN (%s)) AND NOT %s ORDER BY User, Host;",
-		plain("Db"), literal(name), literal(name+suffix), isLogin(name), definers(name), isHelper))
+	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE Host <> '' AND %s IN (%s, %s) AND NOT (%s AND NOT %s) AND NOT %s ORDER BY User, Host;",
+		plain("Db"), literal(name), literal(name+suffix), isLogin(name), defines, isHelper))
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +49,8 @@ func (s server) accounts(ctx context.Context, name string) (grants, error) {
 			}
 		}
 	}
-	define, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, CONCAT(User, '@', Host)) FROM mysql.user WHERE User <> %s AND CONCAT(User, '@', Host) IN (%s) ORDER BY User, Host;",
-		literal(s.user), definers(name)))
+	define, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, CONCAT(User, '@', Host)) FROM mysql.user WHERE User <> %s AND Host <> '' AND %s ORDER BY User, Host;",
+		literal(s.user), defines))
 	if err != nil {
 		return nil, err
 	}

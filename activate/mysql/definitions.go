@@ -1,15 +1,12 @@
 package mysql
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
-	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
 // definitions are all objects of a database other than its tables. They cannot be moved to another database, so they
@@ -17,15 +14,25 @@ import (
 type definitions struct {
 	Charset    string      `json:"charset"`
 	Collation  string      `json:"collation"`
-	Programs   string      `json:"programs"` // triggers and routines, as mariadb-dump prints them
+	Programs   string      `json:"programs"` // triggers and routines, as a script
 	Events     string      `json:"events"`   // likewise
 	Views      []view      `json:"views"`
 	Accounts   grants      `json:"accounts"`
 	Privileges []privilege `json:"privileges"`
-	// Each has what Programs and Events have, one by one. Where it is not nil, those scripts are only for imports and earlier releases.
+	// Each has what Programs and Events have, one by one. Where it is not nil, those scripts are only for earlier releases.
 	Each []program `json:"each"`
 	// Own says that the component's owner account creates the programs, events and views, and is their definer.
 	Own bool `json:"own,omitempty"`
+
+	// Payloads of release 85000fe lack the rest.
+	Name       string            `json:"name,omitempty"`    // of the database that was read
+	Version    string            `json:"version,omitempty"` // of its server, as in the facts
+	Principals []principal       `json:"principals,omitempty"`
+	Texts      map[string]string `json:"texts,omitempty"`    // see moment.texts
+	Defaults   []string          `json:"defaults,omitempty"` // only in the journal: see moment.sequenceDefaults
+
+	definers []string // as information_schema has them
+	left     []string // for activate.Payload.Left
 }
 
 // privilege is a row of one of the server's tables of privileges on parts of a database.
@@ -48,31 +55,53 @@ func (s server) define(ctx context.Context, component, name string) (*definition
 		return nil, err
 	}
 	defer drop()
-	var d definitions
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", literal(name)))
-	if err != nil || len(rows) != 1 {
-		return nil, errors.Join(err, fmt.Errorf("database %q: %d of that name", name, len(rows)))
-	}
-	d.Charset, d.Collation = rows[0].Text(0), rows[0].Text(1)
-	if d.Views, err = s.views(ctx, name); err != nil {
+	q, err := s.connect(ctx, name, longWait)
+	if err != nil {
 		return nil, err
 	}
-	if d.Programs, err = s.structure(ctx, name, d.Views, "--no-create-info", "--triggers", "--routines"); err != nil {
-		return nil, err
+	defer q.close()
+	d := q.unlockable()
+	if d.finish(q, q.names()); q.err != nil {
+		return nil, q.err
 	}
-	if d.Events, err = s.structure(ctx, name, d.Views, "--no-create-info", "--skip-triggers", "--events"); err != nil {
-		return nil, err
+	return d, s.permissions(ctx, component, d)
+}
+
+// unlockable reads the definitions that no lock on a table holds still.
+func (q *session) unlockable() *definitions {
+	d, name := &definitions{Name: q.database}, literal(q.database)
+	rows := q.rows("SELECT JSON_ARRAY(SUBSTRING_INDEX(VERSION(), '.', 2), DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = " + name + ";")
+	if len(rows) != 1 {
+		q.fail(fmt.Errorf("database %q: %d of that name", q.database, len(rows)))
+		return d
 	}
-	if d.Each, err = s.programs(ctx, name); err != nil {
-		return nil, err
+	d.Version, d.Charset, d.Collation = rows[0].Text(0), rows[0].Text(1), rows[0].Text(2)
+	d.Views, d.Each = q.views(), q.programs(fmt.Sprintf(listOthers, name))
+	return d
+}
+
+// finish adds the triggers of tables to the result of unlockable, and the fields that follow from the others.
+func (d *definitions) finish(q *session, tables []string) {
+	d.Each = append(q.programs(fmt.Sprintf(listTriggers, literal(q.database), among("EVENT_OBJECT_TABLE", tables))), d.Each...)
+	d.Programs, d.Events = d.scriptOf(d.Each, false, asInDumps), d.scriptOf(d.Each, true, asInDumps)
+	for _, p := range d.Each {
+		d.definers = append(d.definers, p.definer)
 	}
-	err = s.permissions(ctx, component, &d)
-	return &d, err
+	for _, v := range d.Views {
+		if d.definers = append(d.definers, v.Definer); v.Broken {
+			d.left = append(d.left, fmt.Sprintf("what view %q refers to (the view is broken)", v.Name))
+		}
+	}
+	slices.Sort(d.definers)
+	d.definers = slices.Compact(d.definers)
+	if q.maria && q.text("SELECT 0 /*M!100602 + 1 */;") != "1" { // too old to create them one by one
+		d.Each = nil
+	}
 }
 
 // permissions reads the accounts and privileges of a component's database into d, withheld or not.
 func (s server) permissions(ctx context.Context, component string, d *definitions) (err error) {
-	if d.Accounts, err = s.accounts(ctx, component); err != nil {
+	if d.Accounts, err = s.accounts(ctx, component, d.definers); err != nil {
 		return err
 	}
 	var b strings.Builder
@@ -88,7 +117,10 @@ func (s server) permissions(ctx context.Context, component string, d *definition
 		}
 		d.Privileges = append(d.Privileges, p)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return s.principals(ctx, component, d)
 }
 
 // digest returns a hash of the privileges, which must be equal after a load.
@@ -107,36 +139,6 @@ func (d *definitions) digest() string {
 	return dbserver.Digest(map[string]string{"": strings.Join(all, "\n")})
 }
 
-// structure returns mariadb-dump's output for a database, without rows and views. A broken view would make it fail.
-func (s server) structure(ctx context.Context, name string, without []view, options ...string) (string, error) {
-	args := append([]string{"--no-data", "--single-transaction", "--skip-lock-tables", "--skip-dump-date", "--no-tablespaces", "--max-allowed-packet=1G"}, options...)
-	for _, v := range without {
-		args = append(args, "--ignore-table="+name+"."+v.Name)
-	}
-	c := s.command("mariadb-dump", append(args, "--", name)...)
-	var out bytes.Buffer
-	c.Stdout, c.Timeout = &out, dbserver.LoadTimeout
-	if err := runner.Run(ctx, c); err != nil {
-		return "", err
-	}
-	const complete = "-- Dump completed\n"
-	text, ended := strings.CutSuffix(out.String(), complete)
-	if !ended {
-		return "", errors.New("the dump is not complete: its last line is missing")
-	}
-	var b strings.Builder // drop the header with the programs' versions, so that equal states give equal dumps
-	for header := true; text != ""; {
-		line, rest, _ := strings.Cut(text, "\n")
-		header = header && (line == "" || strings.HasPrefix(line, "--") || strings.HasPrefix(line, "/*M!999999"))
-		if !header {
-			break
-		}
-		text = rest
-	}
-	b.WriteString(text)
-	return b.String(), nil
-}
-
 // dropAll drops all definitions that are in a database.
 func (s server) dropAll(ctx context.Context, name string) error {
 	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s;
@@ -148,7 +150,7 @@ func (s server) dropAll(ctx context.Context, name string) error {
 	}
 	var b strings.Builder
 	for _, r := range rows {
-		fmt.Fprintf(&b, "DROP %s IF EXISTS %s.%s;\n", r.Text(0), identifier(name), identifier(r.Text(1)))
+		b.WriteString(forKind(r.Text(0), fmt.Sprintf("DROP %s IF EXISTS %s.%s;\n", r.Text(0), identifier(name), identifier(r.Text(1)))))
 	}
 	_, err = s.ask(ctx, b.String())
 	return err
@@ -164,10 +166,40 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 			return err
 		}
 	}
-	if err := s.run(ctx, name, strings.NewReader(d.script(false))); err != nil {
+	if err := s.alterDefaults(ctx, name, d.Defaults); err != nil {
 		return err
 	}
-	return s.makeViews(ctx, name, d.Views)
+	maker, dropMaker, err := s.viewMaker(ctx, name, d.Views)
+	if err != nil {
+		return err
+	}
+	defer dropMaker()
+	// The server refuses a view whose function has a definer without rights, and those are withheld. So at first the
+	// functions belong to the account that makes the views.
+	first, again := *d, []program{}
+	first.Each = slices.Clone(d.Each)
+	for i, p := range d.Each {
+		if ts, kind := p.head(); maker.as != s.as && ts.is(kind, "FUNCTION") && kind+1 < len(ts) {
+			first.Each[i].Create = definedBy(p.Create, account(maker.as, "localhost"))
+			drop := p
+			drop.Create = []byte("DROP FUNCTION " + ts[kind+1].text)
+			again = append(again, drop, p)
+		}
+	}
+	if err := s.runText(ctx, name, first.script(false)); err != nil {
+		return err
+	}
+	if err := maker.makeViews(ctx, name, d.Views); err != nil {
+		return err
+	}
+	return s.runText(ctx, name, d.scriptOf(again, false, alone))
+}
+
+func (s server) runText(ctx context.Context, database, script string) error {
+	if script == "" {
+		return nil
+	}
+	return s.run(ctx, database, strings.NewReader(script))
 }
 
 // open creates the accounts and grants of the component's database, and leaves grants and events withheld.
@@ -188,7 +220,10 @@ func (d *definitions) open(ctx context.Context, s server, name string) error {
 		b.WriteString(");\n")
 	}
 	_, err := s.ask(ctx, hide(name)+forget(name)+d.Accounts.grant(name)+b.String()+"FLUSH PRIVILEGES;\n")
-	return err
+	if err != nil {
+		return err
+	}
+	return d.admit(ctx, s, name)
 }
 
 // events enables or withholds the events of a database. Their definers stay the same.
@@ -206,14 +241,21 @@ func (s server) eventsWhere(ctx context.Context, name string, happen bool, condi
 	if happen {
 		from, to = "SLAVESIDE_DISABLED", "ENABLE"
 	}
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_NAME, DEFINER) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %s AND STATUS = '%s' AND %s;", literal(name), from, condition))
+	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_NAME, DEFINER, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %s AND STATUS = '%s' AND %s;", literal(name), from, condition))
 	if err != nil || len(rows) == 0 {
 		return err
 	}
 	var b strings.Builder
 	for _, r := range rows {
-		at := strings.LastIndexByte(r.Text(1), '@')
-		fmt.Fprintf(&b, "ALTER DEFINER = %s EVENT %s.%s %s;\n", account(r.Text(1)[:max(at, 0)], r.Text(1)[at+1:]), identifier(name), identifier(r.Text(0)), to)
+		// ALTER EVENT records the session's character set and collations as those of the event's body.
+		alter, charset := fmt.Sprintf("ALTER DEFINER = %s EVENT %s %s", definerOf(r.Text(1)).grantee(), identifier(r.Text(0)), to), r.Text(2)
+		if !readsAlike(alter, charset) {
+			alter = fmt.Sprintf("EXECUTE IMMEDIATE CAST(CONVERT(_utf8mb4 x'%x' USING %s) AS BINARY)", alter, identifier(charset))
+		}
+		fmt.Fprintf(&b, "USE %s;\nSET character_set_client = %s, collation_connection = %s;\n%s;\nSET NAMES utf8mb4;\n", identifier(name), literal(charset), literal(r.Text(3)), alter)
+		if !s.is.isMySQL() {
+			fmt.Fprintf(&b, "UPDATE mysql.event SET db_collation = %s WHERE db = %s AND name = %s;\n", literal(r.Text(4)), literal(name), literal(r.Text(0)))
+		}
 	}
 	_, err = s.ask(ctx, b.String())
 	return err

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 )
 
 // A payload's files.
@@ -20,16 +19,16 @@ const (
 	definitionsFile = "definitions.json"
 )
 
-// Dump reads all rows and the sums of their hashes in one transaction, and saves the tables' structure and the definitions.
+// Dump saves the definitions, the rows and the sums of their hashes, all as of one moment.
 func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
-	facts, err := m.dump(ctx, in, dir, final)
+	p, err := m.dump(ctx, in, dir, final)
 	if err != nil {
 		return activate.Payload{}, fmt.Errorf("dump database %q: %w", databaseOf(in), err)
 	}
-	return activate.Payload{Dir: dir, Facts: facts}, nil
+	return *p, nil
 }
 
-func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, final bool) (map[string]string, error) {
+func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, final bool) (*activate.Payload, error) {
 	c, err := m.find(ctx, in)
 	if err == nil && !c.before { // a database that is not adopted yet is only read
 		c, err = m.claim(ctx, in)
@@ -44,58 +43,54 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err != nil || !c.whole() || final && live {
 		return nil, errors.Join(err, errors.New("it is absent, not complete, or not stopped"))
 	}
-	reader, drop, err := c.reader(ctx, c.name)
+	at, facts, err := c.saveRows(ctx, filepath.Join(dir, rowsFile))
 	if err != nil {
 		return nil, err
 	}
-	defer drop()
-	before, err := reader.schema(ctx, c.name)
-	if err != nil {
+	d := at.definitions
+	if err := c.permissions(ctx, c.name, d); err != nil {
 		return nil, err
 	}
-	d, err := reader.define(ctx, c.name, c.name)
-	if err != nil {
-		return nil, err
-	}
-	structure, err := reader.structure(ctx, c.name, d.Views, "--skip-triggers")
-	if err != nil {
-		return nil, err
-	}
-	tables, err := reader.tables(ctx, c.name)
-	if err != nil {
-		return nil, err
-	}
-	f, err := os.OpenFile(filepath.Join(dir, rowsFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	facts, err := reader.say(ctx, c.name, tables, f)
-	if err := errors.Join(err, f.Close()); err != nil {
-		return nil, err
-	}
-	if err := reader.describe(ctx, c.name, facts); err != nil {
-		return nil, err
-	}
-	if facts[dbserver.FactSchema] != before {
-		return nil, errors.New("its tables were changed while it was dumped: try again")
-	}
+	d.Texts = at.texts()
 	facts["grants"] = d.digest()
 	b, err := json.MarshalIndent(d, "", "\t")
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(os.WriteFile(filepath.Join(dir, tablesFile), []byte(structure), 0o600), os.WriteFile(filepath.Join(dir, definitionsFile), append(b, '\n'), 0o600))
+	err = errors.Join(os.WriteFile(filepath.Join(dir, tablesFile), []byte(at.structure), 0o600), os.WriteFile(filepath.Join(dir, definitionsFile), append(b, '\n'), 0o600))
 	if err != nil {
 		return nil, err
 	}
+	p := &activate.Payload{Dir: dir, Facts: facts, Server: c.is.String(), Schema: at.digest(), Left: d.left}
 	if c.before {
-		return facts, nil // other clients may write to it
+		return p, nil // other clients may write to it
 	}
 	if !live {
-		c.journal.Holds = dbserver.Digest(facts)
+		c.journal.Holds = identity(*p)
 		err = c.save()
 	} else if !c.journal.Since.IsZero() && time.Since(c.journal.Since) > keepOld {
 		_ = c.tidy(ctx) // the next dump tries again
 	}
-	return facts, err
+	return p, err
+}
+
+// saveRows holds the database while it writes the rows to a new file.
+func (c *component) saveRows(ctx context.Context, path string) (*moment, map[string]string, error) {
+	reader, drop, err := c.reader(ctx, c.name)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer drop()
+	defer c.packets(ctx)()
+	at, err := reader.hold(ctx, c.name, maxAttempts, briefWait)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer at.close()
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, nil, err
+	}
+	facts, err := at.read(f)
+	return at, facts, errors.Join(err, f.Close())
 }

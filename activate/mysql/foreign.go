@@ -1,15 +1,12 @@
 package mysql
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -44,43 +41,27 @@ func (s server) asOwner(ctx context.Context, component, name string, work func(o
 // fillForeign loads an imported payload into the empty database called name. It then reads the definitions back from
 // the server, so that the administrator never runs imported text.
 func (c *component) fillForeign(ctx context.Context, name string, p activate.Payload) (*definitions, error) {
-	var said definitions
 	files := []string{tablesFile, rowsFile}
-	b, err := os.ReadFile(filepath.Join(p.Dir, definitionsFile))
+	said, err := readDefinitions(p.Dir, c.name)
 	if errors.Is(err, fs.ErrNotExist) {
-		files, err = []string{plainFile}, nil
-	} else if err == nil {
-		err = json.Unmarshal(b, &said)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read %s of the payload: %w", definitionsFile, err)
-	}
-	if said.Charset != "" {
-		if _, err := c.ask(ctx, fmt.Sprintf("ALTER DATABASE %s CHARACTER SET %s COLLATE %s;", identifier(name), literal(said.Charset), literal(said.Collation))); err != nil {
-			return nil, err
-		}
+		said, files = &definitions{}, []string{plainFile}
+	} else if err != nil {
+		return nil, err
 	}
 	err = c.asOwner(ctx, c.name, name, func(own server) error {
 		for _, file := range files {
-			f, err := os.Open(filepath.Join(p.Dir, file))
-			if err == nil {
-				err = own.runForeign(ctx, name, f)
-				f.Close()
-			}
-			if err != nil {
+			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), func(line []byte) []byte { return loadable(withoutDefiner(line), said.Name) }); err != nil {
 				return err
 			}
 		}
-		if err := own.runForeign(ctx, name, strings.NewReader(said.Programs)); err != nil {
+		if files[0] == plainFile {
+			return nil
+		}
+		said.disown(own.as)
+		if err := said.put(ctx, own, name); err != nil {
 			return err
 		}
-		for i := range said.Views {
-			said.Views[i].Definer = own.as + "@localhost"
-		}
-		if err := own.makeViews(ctx, name, said.Views); err != nil {
-			return err
-		}
-		return own.runForeign(ctx, name, strings.NewReader(said.Events))
+		return own.runText(ctx, name, said.script(true))
 	})
 	if err != nil {
 		return nil, err
@@ -95,34 +76,30 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	return d, nil
 }
 
-// runForeign is like run, but removes the DEFINER clauses of the dump.
-func (s server) runForeign(ctx context.Context, database string, dump io.Reader) error {
-	r, w := io.Pipe()
-	defer r.Close() // so that copying ends with the client
-	go func() { w.CloseWithError(withoutDefiners(w, dump)) }()
-	return s.run(ctx, database, r)
+// disown makes the account that creates the views and programs their definer.
+func (d *definitions) disown(user string) {
+	for i, v := range d.Views {
+		d.Views[i].Definer, d.Views[i].Create = user+"@localhost", definedBy(v.Create, currentUser)
+	}
+	for i, p := range d.Each {
+		d.Each[i].Create = definedBy(p.Create, currentUser)
+	}
+	for _, script := range []*string{&d.Programs, &d.Events} {
+		var b strings.Builder
+		_ = withoutDefiners(&b, strings.NewReader(*script)) // neither can fail
+		*script = b.String()
+	}
 }
 
 // definer matches a DEFINER clause as mariadb-dump and mysqldump write it.
 var definer = regexp.MustCompile("(?i)\\bDEFINER\\s*=\\s*`(?:[^`]|``)*`@`(?:[^`]|``)*`")
 
 // withoutDefiners copies a dump. Only lines that define something are looked at: rows stay as they are.
-func withoutDefiners(w io.Writer, r io.Reader) error {
-	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
-	for start := true; ; {
-		line, err := in.ReadSlice('\n')
-		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, bufio.ErrBufferFull) {
-			return err
-		}
-		if start && (bytes.HasPrefix(line, []byte("/*!5")) || bytes.HasPrefix(line, []byte("CREATE "))) {
-			line = definer.ReplaceAll(line, nil)
-		}
-		if _, err := out.Write(line); err != nil {
-			return err
-		}
-		if errors.Is(err, io.EOF) {
-			return out.Flush()
-		}
-		start = err == nil
+func withoutDefiners(w io.Writer, r io.Reader) error { return editLines(w, r, withoutDefiner) }
+
+func withoutDefiner(line []byte) []byte {
+	if bytes.HasPrefix(line, []byte("/*!5")) || bytes.HasPrefix(line, []byte("CREATE ")) {
+		return definer.ReplaceAll(line, nil)
 	}
+	return line
 }

@@ -18,7 +18,7 @@ const helperMark = ".helper." // in a helper's name, between the component's dat
 const isHelper = "User LIKE '%" + helperMark + "%'"
 
 // toRead lacks EXECUTE, so no function runs for a reader. These rights are global, so that a Stop does not withhold them.
-const toRead = "SELECT, SHOW VIEW, TRIGGER, EVENT ON *.*"
+const toRead = "SELECT, SHOW VIEW, TRIGGER, EVENT, LOCK TABLES ON *.*"
 
 func allOn(database string) string {
 	return "ALL ON " + identifier(strings.NewReplacer("_", `\_`, "%", `\%`).Replace(database)) + ".*"
@@ -60,8 +60,8 @@ func (s server) reader(ctx context.Context, database string) (_ server, drop fun
 	return s.helper(ctx, database, toRead)
 }
 
-// loadTables has a helper run files of the payload in dir, which make tables and rows.
-func (s server) loadTables(ctx context.Context, database, dir string, files ...string) error {
+// loadTables has a helper make the tables and rows of the payload in dir, which is a dump of the database source.
+func (s server) loadTables(ctx context.Context, database, dir, source string) error {
 	rights, err := s.sequenceRights(ctx, dir)
 	if err != nil {
 		return err
@@ -71,13 +71,8 @@ func (s server) loadTables(ctx context.Context, database, dir string, files ...s
 		return err
 	}
 	defer drop()
-	for _, file := range files {
-		f, err := os.Open(filepath.Join(dir, file))
-		if err == nil {
-			err = s.run(ctx, database, f)
-			f.Close()
-		}
-		if err != nil {
+	for _, file := range []string{tablesFile, rowsFile} {
+		if err := s.loadFile(ctx, database, filepath.Join(dir, file), func(line []byte) []byte { return loadable(line, source) }); err != nil {
 			return err
 		}
 	}

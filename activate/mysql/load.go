@@ -1,12 +1,11 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -39,7 +38,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	if err != nil {
 		return err
 	}
-	want, j := dbserver.Digest(p.Facts), &c.journal
+	want, j := identity(p), &c.journal
 	if p.Facts != nil && c.whole() && j.Holds == want {
 		return nil
 	}
@@ -49,7 +48,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	if p.Facts != nil && c.whole() && j.Old != nil && j.Was == want && c.has(old) {
 		j.New, j.Next, j.Phase = j.Old, want, toNew
 	} else {
-		if err := c.scaffold(ctx, p); err != nil {
+		if err := c.markLoading(ctx, p); err != nil {
 			return err
 		}
 		if j.New, err = c.fill(ctx, p); err != nil {
@@ -74,7 +73,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 		if j.Old, err = c.define(ctx, c.name, c.name); err != nil {
 			return err
 		}
-	case j.Phase == toOld: // the database is at most a scaffold
+	case j.Phase == toOld: // the database is absent or incomplete
 		if _, err := c.ask(ctx, dropped(c.name)); err != nil {
 			return err
 		}
@@ -86,19 +85,13 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	return c.move(ctx)
 }
 
-// scaffold creates the payload's tables, without rows, if there is no state. A column's default may use a sequence by its qualified name,
-// so that sequence must exist in the component's database. Meanwhile the database NAME.loading marks the scaffold as incomplete.
-func (c *component) scaffold(ctx context.Context, p activate.Payload) error {
-	_, err := os.Stat(filepath.Join(p.Dir, tablesFile))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && (c.whole() || fromElsewhere(p)) {
-		err = nil
-	} else if err == nil {
-		_, err = c.ask(ctx, c.created(c.name+loading)+dropped(c.name)+c.created(c.name))
-		if err == nil {
-			err = c.loadTables(ctx, c.name, p.Dir, tablesFile)
-		}
-		c.there[loading] = c.owner
+// markLoading creates NAME.loading if there is no state. After a load that fails, Start then refuses to create an empty one.
+func (c *component) markLoading(ctx context.Context, p activate.Payload) error {
+	if c.whole() || fromElsewhere(p) {
+		return nil
 	}
+	c.there[loading] = c.owner
+	_, err := c.ask(ctx, c.created(c.name+loading))
 	return err
 }
 
@@ -121,31 +114,28 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err != nil {
 		return nil, err
 	}
-	got, err := c.look(ctx, name)
+	loaded, got, err := c.look(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	got["grants"] = d.digest()
-	return d, dbserver.CompareFacts(p.Facts, got)
+	if err := errors.Join(dbserver.CompareFacts(p.Facts, got), d.verify(loaded)); err != nil {
+		return nil, err
+	}
+	off, on := loaded.sequenceDefaults()
+	d.Defaults = on
+	return d, c.alterDefaults(ctx, name, off)
 }
 
 func (c *component) fillWith(ctx context.Context, name string, p activate.Payload) (*definitions, error) {
-	load := func(file string) error {
-		f, err := os.Open(filepath.Join(p.Dir, file))
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		return c.run(ctx, name, f)
-	}
-	b, err := os.ReadFile(filepath.Join(p.Dir, definitionsFile))
+	d, err := readDefinitions(p.Dir, c.name)
 	if errors.Is(err, fs.ErrNotExist) { // from an earlier release, or imported
 		if charset := p.Facts["charset"]; charset != "" {
 			if _, err := c.ask(ctx, fmt.Sprintf("ALTER DATABASE %s CHARACTER SET %s COLLATE %s;", identifier(name), literal(charset), literal(p.Facts["collation"]))); err != nil {
 				return nil, err
 			}
 		}
-		if err := load(plainFile); err != nil {
+		if err := c.loadFile(ctx, name, filepath.Join(p.Dir, plainFile), func(line []byte) []byte { return loadable(line, c.name) }); err != nil {
 			return nil, err
 		}
 		d, err := c.define(ctx, name, name)
@@ -157,17 +147,16 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 		}
 		return d, err
 	}
-	var d definitions
-	if err == nil {
-		err = json.Unmarshal(b, &d)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("read %s of the payload: %w", definitionsFile, err)
-	}
-	if err := c.loadTables(ctx, name, p.Dir, tablesFile, rowsFile); err != nil {
 		return nil, err
 	}
-	return &d, d.put(ctx, c.server, name)
+	if err := c.loadTables(ctx, name, p.Dir, cmp.Or(d.Name, c.name)); err != nil {
+		return nil, err
+	}
+	if err := d.put(ctx, c.server, name); err != nil {
+		return nil, err
+	}
+	return d, c.runText(ctx, name, d.scriptOf(d.Each, true, alone)) // to be verified; they are withheld
 }
 
 // Verify compares the database with the payload's facts, unless Load did so and no client has written since.
@@ -179,13 +168,13 @@ func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 	if !c.whole() {
 		return fmt.Errorf("verify database %q: it is not there, or not complete", c.name)
 	}
-	if p.Facts == nil || c.journal.Holds == dbserver.Digest(p.Facts) {
+	if p.Facts == nil || c.journal.Holds == identity(p) {
 		return nil
 	}
-	got, err := c.look(ctx, c.name)
+	loaded, got, err := c.look(ctx, c.name)
 	if err == nil {
-		var d definitions
-		err = c.permissions(ctx, c.name, &d)
+		d := loaded.definitions
+		err = c.permissions(ctx, c.name, d)
 		got["grants"] = d.digest()
 	}
 	if err != nil {

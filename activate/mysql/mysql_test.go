@@ -92,26 +92,26 @@ func largeValue(t *testing.T, d *daemon) {
 		"SET GLOBAL max_allowed_packet = 16777216;"); err != nil {
 		t.Fatal(err)
 	}
-	tables, err := s.tables(t.Context(), "large_value")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var out bytes.Buffer
-	unraised := s.batch("--raw", "--skip-column-names")
-	unraised.Stdin, unraised.Stdout = strings.NewReader(script("large_value", tables, true)), &out
-	if err := runner.Run(t.Context(), unraised); err != nil {
-		t.Fatal(err)
+	read := func() (map[string]string, error) {
+		at, err := s.hold(t.Context(), "large_value", 1, longWait)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer at.close()
+		return at.read(&out)
 	}
-	if _, err := statements(&out, io.Discard, tables, true); err == nil || !strings.Contains(err.Error(), "max_allowed_packet") {
+	if _, err := read(); err == nil || !strings.Contains(err.Error(), "max_allowed_packet") {
 		t.Errorf("a dump with NULL in the value's place: %v", err)
 	}
 
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	defer s.packets(cancelled)()
+	defer s.packets(t.Context())()
 	out.Reset()
 	const sum = "133922607300571879" // as in snapshots of earlier releases
-	if facts, err := s.say(t.Context(), "large_value", tables, &out); err != nil || out.Len() < 9000000 || facts["data.t"] != sum {
+	if facts, err := read(); err != nil || out.Len() < 9000000 || facts["data.t"] != sum {
 		t.Errorf("beside a caller that was cancelled, the dump has %d bytes and the facts %v: %v", out.Len(), facts, err)
 	}
 }
@@ -236,28 +236,33 @@ func dumpUnderWrites(t *testing.T, d *daemon) {
 	}
 }
 
-// badTools replaces mariadb-dump by programs that fail in ways that a pipe would hide.
+// withSessions returns an instance whose sessions run a script instead of the client, which it has as $client.
+func withSessions(t *testing.T, d *daemon, in activate.Instance, script string) activate.Instance {
+	client := tool("mariadb")
+	in.Settings = d.settings()
+	in.Settings["mysqlPrograms"] = t.TempDir()
+	statetest.Program(t, in.Settings["mysqlPrograms"], filepath.Base(client), "client="+client+`; case "$*" in *--unbuffered*) ;; *) exec $client "$@";; esac; `+script)
+	return in
+}
+
+// badTools replaces the client by programs that fail in ways that a pipe would hide.
 func badTools(t *testing.T, d *daemon) {
 	in, m := d.instance(t, "tools"), New(t.TempDir())
 	if err := m.Start(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
-	real := statetest.Need(t, "mariadb-dump")
+	const real = "$client"
 	for name, script := range map[string]string{
 		"fails":      `echo connection refused >&2; exit 1`,
 		"empty":      `exit 0`,
-		"truncated":  real + ` "$@" | head -c 700; exit 0`,
-		"in a line":  real + ` "$@" | head -c -3; exit 0`,
-		"last lines": real + ` "$@" | head -n -3; exit 0`,
+		"truncated":  real + ` "$@" | sed -u '/^(/,$d'; exit 0`,
+		"in a line":  real + ` "$@" | sed -u 's/^\[end$/[e/'; exit 0`,
+		"last lines": real + ` "$@" | sed -u '/^\[end$/d'; exit 0`,
 		"fails late": real + ` "$@"; exit 1`,
 		"garbage":    `head -c 100000 /dev/urandom; exit 0`,
 		"killed":     real + ` "$@"; kill -9 $$`,
 	} {
-		dir := t.TempDir()
-		statetest.Program(t, dir, "mariadb-dump", script)
-		bad := in
-		bad.Settings = d.settings()
-		bad.Settings["mysqlPrograms"] = dir
+		bad := withSessions(t, d, in, script)
 		if p, err := m.Dump(t.Context(), bad, t.TempDir(), false); err == nil {
 			t.Errorf("%s: dumped: %+v", name, p)
 		} else {
@@ -638,14 +643,10 @@ func crash(t *testing.T, d *daemon) {
 	if _, err := d.sql(t.Context(), in, "CREATE TABLE big AS SELECT REPEAT('x', 1000) AS t FROM seq_1_to_20000;"); err != nil {
 		t.Fatal(err)
 	}
-	// mariadb-dump says what it has to say once the server is gone.
-	dir := t.TempDir()
-	client := " --no-defaults --socket=" + d.socket() + " --user=root --password=" + strconv.Quote(password) + " "
-	statetest.Program(t, dir, "mariadb-dump", `all=$(`+statetest.Need(t, "mariadb-dump")+` "$@"); mariadb`+client+`-e 'CREATE TABLE crash.dumped (a INT)'; while mariadb-admin`+client+`ping >/dev/null 2>&1; do sleep 0.02; done; echo "$all"`)
-	in.Settings["mysqlPrograms"] = dir
+	slow := withSessions(t, d, in, `sed -u 's/^COMMIT;/DO SLEEP(77);/' | $client "$@"`)
 	ended := make(chan error)
 	go func() {
-		p, err := m.Dump(t.Context(), in, t.TempDir(), false)
+		p, err := m.Dump(t.Context(), slow, t.TempDir(), false)
 		if err == nil {
 			err = fmt.Errorf("dumped: %+v", p)
 		} else {
@@ -654,7 +655,7 @@ func crash(t *testing.T, d *daemon) {
 		}
 		ended <- err
 	}()
-	statetest.Await(t, "mariadb-dump", func() error { _, err := d.sql(t.Context(), in, "SELECT a FROM dumped;"); return err })
+	d.awaitStatement(t, "DO SLEEP(77)")
 	d.kill()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -682,7 +683,7 @@ func TestStatements(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	facts, err := statements(strings.NewReader(sample), &out, sampled, true)
-	want := forRows + "INSERT INTO `t``x` (`a`, `b`) VALUES\n(\t1\t,\t'a;\\n[b'\t)\n,(\t2\t,\tNULL\t)\n;\nDO SETVAL(`s`, 5, 0);\n"
+	want := forRows + "INSERT INTO `t``x` (`a`, `b`) VALUES\n(\t1\t,\t'a;\\n[b'\t)\n,(\t2\t,\tNULL\t)\n;\nALTER SEQUENCE `s` RESTART 5;\n"
 	if err != nil || facts["rows"] != "2" || facts["tables"] != "1" || facts["data.t`x"] != "17" || out.String() != want {
 		t.Errorf("%v, %v, %q", facts, err, out.String())
 	}

@@ -1,12 +1,11 @@
 package mysql
 
 import (
-	"context"
+	"encoding/hex"
 	"fmt"
+	"regexp"
 	"strings"
-
-	"github.com/isonomia-mesh/isonomia/activate/dbserver"
-	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"unicode/utf8"
 )
 
 // program is a trigger, a routine or an event. In a script, its body could end the statement early and add others.
@@ -17,55 +16,107 @@ type program struct {
 	Charset   string `json:"charset"`
 	Collation string `json:"collation"`
 	Database  string `json:"database"` // the database's collation when the program was made
+
+	title, definer string // known only when it was read from a server
 }
 
-// programs returns the programs of a database, in an order in which they can be created. It returns nil if the server
-// is too old to create them one by one.
-func (s server) programs(ctx context.Context, name string) ([]program, error) {
-	rows, err := s.read(ctx, fmt.Sprintf(`SELECT JSON_ARRAY(0 /*M!100602 + 1 */);
-		SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s ORDER BY ACTION_ORDER, BINARY TRIGGER_NAME;
-		SELECT JSON_ARRAY(type, name) FROM mysql.proc WHERE db = %[1]s ORDER BY type, name;
-		SELECT JSON_ARRAY('EVENT', name) FROM mysql.event WHERE db = %[1]s ORDER BY name;`, literal(name)))
-	if err != nil || len(rows) == 0 || rows[0].Text(0) != "1" {
-		return nil, err
-	}
-	rows = rows[1:]
-	var in, out strings.Builder
-	in.WriteString("SET character_set_results = binary;\n")
+// Queries for the kind, name and definer of programs, and whether a routine has a comment. They can be created in this order.
+const (
+	listTriggers = "SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME, DEFINER) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %s AND %s ORDER BY ACTION_ORDER, CAST(TRIGGER_NAME AS BINARY);"
+	listOthers   = `SELECT JSON_ARRAY(ROUTINE_TYPE, ROUTINE_NAME, DEFINER, SIGN(LENGTH(ROUTINE_COMMENT))) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s ORDER BY ROUTINE_TYPE, ROUTINE_NAME;
+		SELECT JSON_ARRAY('EVENT', EVENT_NAME, DEFINER) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %[1]s ORDER BY EVENT_NAME;`
+)
+
+// The parts of a routine that SHOW CREATE prints in UTF-8, whatever the character set of the rest.
+var (
+	routineComment = regexp.MustCompile(`\n    COMMENT '.*`)
+	routineResult  = regexp.MustCompile(`\) RETURNS? .*`)
+)
+
+// programs returns the programs that a query lists.
+func (q *session) programs(list string) []program {
+	rows := q.rows(list)
+	var scripts []string
 	for _, r := range rows {
-		mode := ""
-		if strings.HasPrefix(r.Text(0), "PACKAGE") {
-			mode = "ORACLE" // no other mode knows packages
+		scripts = append(scripts, forKind(r.Text(0), "SHOW CREATE "+r.Text(0)+" "+identifier(r.Text(1))+";\n"))
+	}
+	all := []program{}
+	for i, answer := range q.each(scripts...) {
+		kind, name := rows[i].Text(0), rows[i].Text(1)
+		p := program{title: fmt.Sprintf("%s %q", strings.ToLower(kind), name), definer: rows[i].Text(2)}
+		var f []string
+		switch kind {
+		case "TRIGGER":
+			f = q.fields(answer, name, 1, 4)
+		case "EVENT":
+			f = q.fields(answer, name, 2, 3)
+			p.Zone = f[1]
+			f = append(f[:1], f[2:]...)
+			if ts := tokenize(f[1], ""); ts.index("DO") < len(ts) {
+				f[1] = q.encode(f[1], []int{0, ts[ts.index("DO")].at}, f[2])
+			}
+		default:
+			if f = q.fields(answer, name, 1, 3); rows[i].Text(3) == "1" {
+				f[1] = q.encode(f[1], routineComment.FindStringIndex(f[1]), f[2])
+			}
+			if kind == "FUNCTION" {
+				f[1] = q.encode(f[1], routineResult.FindStringIndex(f[1]), f[2])
+			}
 		}
-		fmt.Fprintf(&in, "SET sql_mode = '%s';\nSHOW CREATE %s %s;\n", mode, r.Text(0), identifier(r.Text(1)))
+		p.Mode, p.Create, p.Charset, p.Collation, p.Database = f[0], []byte(f[1]), f[2], f[3], f[4]
+		all = append(all, p.movable())
 	}
-	c := s.client(name, "--skip-column-names")
-	c.Stdin, c.Stdout = strings.NewReader(in.String()), &out
-	if err := runner.Run(ctx, c); err != nil {
-		return nil, err
-	}
-	return programsIn(out.String(), rows)
+	return all
 }
 
-var unescaped = strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t", `\0`, "\x00")
-
-// programsIn reads the client's answers to SHOW CREATE: one line for each kind and name that was asked for.
-func programsIn(answer string, asked []dbserver.Row) ([]program, error) {
-	all := []program{}
-	for _, r := range asked {
-		var line, zone string
-		line, answer, _ = strings.Cut(answer, "\n")
-		f := strings.Split(line, "\t")
-		if r.Text(0) == "EVENT" && len(f) > 2 {
-			zone = f[2]
-			f = append(f[:2], f[3:]...)
-		}
-		if len(f) < 6 || !strings.HasPrefix(f[2], "CREATE ") {
-			return nil, fmt.Errorf("unexpected answer to SHOW CREATE %s %q: %.100q", r.Text(0), r.Text(1), line)
-		}
-		all = append(all, program{Create: []byte(unescaped.Replace(f[2])), Mode: f[1], Zone: zone, Charset: f[3], Collation: f[4], Database: f[5]})
+// forKind wraps a statement about a kind of program. Only one sql_mode knows packages.
+func forKind(kind, statement string) string {
+	if strings.HasPrefix(kind, "PACKAGE") {
+		return "SET sql_mode = 'ORACLE';\n" + statement + "SET sql_mode = '';\n"
 	}
-	return all, nil
+	return statement
+}
+
+// encode converts a span of text from UTF-8 to a character set.
+func (q *session) encode(text string, span []int, charset string) string {
+	if span == nil || readsAlike(text[span[0]:span[1]], charset) {
+		return text
+	}
+	b, err := hex.DecodeString(q.text(fmt.Sprintf("SELECT HEX(CONVERT(_utf8mb4 x'%x' USING %s));", text[span[0]:span[1]], identifier(charset))))
+	q.fail(err)
+	return text[:span[0]] + string(b) + text[span[1]:]
+}
+
+// readsAlike reports whether text needs no conversion from UTF-8 to a client's character set.
+func readsAlike(text, charset string) bool {
+	return strings.HasPrefix(charset, "utf8") || !utf8.ValidString(text) || utf8.RuneCountInString(text) == len(text)
+}
+
+// head returns the program's tokens, and the position of the keyword for its kind.
+func (p program) head() (tokens, int) {
+	ts := tokenize(string(p.Create), p.Mode)
+	return ts, ts.index("TRIGGER", "EVENT", "FUNCTION", "PROCEDURE", "PACKAGE")
+}
+
+// movable returns the program in a form that can be created in any database, where it does not start to run. A trigger
+// loses the database before its name and its table, and an enabled event is withheld.
+func (p program) movable() program {
+	create := string(p.Create)
+	switch ts, kind := p.head(); {
+	case ts.is(kind, "TRIGGER"):
+		for i := ts.index("EACH") - 2; i > kind+1; i-- {
+			if ts.is(i, ".") {
+				create = create[:ts[i-1].at] + identifier(ts[i+1].name()) + create[ts[i+1].at+len(ts[i+1].text):]
+				i -= 2
+			}
+		}
+	case ts.is(kind, "EVENT"):
+		if i := ts.index("PRESERVE") + 1; ts.is(i, "ENABLE") {
+			create = create[:ts[i].at] + "DISABLE ON SLAVE" + create[ts[i].at+len("ENABLE"):]
+		}
+	}
+	p.Create = []byte(create)
+	return p
 }
 
 // script returns the statements that make the events in the current database, or the other programs.
@@ -76,15 +127,19 @@ func (d *definitions) script(events bool) string {
 	case d.Each == nil:
 		return d.Programs
 	}
+	return d.scriptOf(d.Each, events, alone)
+}
+
+func (d *definitions) scriptOf(programs []program, events bool, wrap func(statement string) string) string {
 	var b strings.Builder
-	for _, p := range d.Each {
+	for _, p := range programs {
 		if events != (p.Zone != "") {
 			continue
 		}
 		if events {
 			fmt.Fprintf(&b, "SET time_zone = %s;\n", literal(p.Zone))
 		}
-		create := alone(string(p.Create))
+		create := wrap(string(p.Create))
 		if p.Database != d.Collation {
 			create = fmt.Sprintf("ALTER DATABASE COLLATE %s;\n%sALTER DATABASE COLLATE %s;\n", literal(p.Database), create, literal(d.Collation))
 		}
@@ -95,3 +150,6 @@ func (d *definitions) script(events bool) string {
 
 // alone wraps a statement so that the client cannot split it, and the server runs it as exactly one statement or refuses it.
 func alone(statement string) string { return fmt.Sprintf("EXECUTE IMMEDIATE x'%x';\n", statement) }
+
+// asInDumps wraps a statement as dump programs do.
+func asInDumps(statement string) string { return "DELIMITER ;;\n" + statement + "\n;;\nDELIMITER ;\n" }

@@ -66,7 +66,11 @@ func makeTable(m *statetest.Maker) string {
 
 // atRandom restores databases made at random.
 func atRandom(t *testing.T, d *daemon) {
-	statetest.AtRandom(t, statetest.Random{Make: statement, Names: names, Quote: identifier, Said: func() string { return d.said(t) },
+	statetest.AtRandom(t, d.random(t))
+}
+
+func (d *daemon) random(t *testing.T) statetest.Random {
+	return statetest.Random{Make: statement, Names: names, Quote: identifier, Said: func() string { return d.said(t) },
 		Begin: func() (activate.Stateful, activate.Instance) {
 			in, m := d.instance(t, "random"), New(t.TempDir())
 			if err := m.Start(t.Context(), in); err != nil {
@@ -76,7 +80,7 @@ func atRandom(t *testing.T, d *daemon) {
 		},
 		Run: func(statements []string) {
 			_ = d.client(t, "SET sql_mode = '';\n"+strings.Join(statements, ";\n")+";\n", "mariadb", "--force", "--binary-mode", "random") // what does not fit fails
-		}})
+		}}
 }
 
 // said is the database as the server's own programs have it: its definitions and values, and a sum

@@ -157,11 +157,11 @@ func (s server) patterns(ctx context.Context, name string) error {
 }
 
 // sessions returns a query for the sessions that meet condition and could still commit to the database. These use the
-// database, or belong to an account with a grant on it, directly or through a role.
+// database, or belong to an account with a grant on it, directly or through a role. The administrator has each role that it made.
 func sessions(name, condition string) string {
 	granted := fmt.Sprintf("SELECT User FROM mysql.db WHERE %s IN (%s, %s)", plain("Db"), literal(name), literal(name+suffix))
 	return fmt.Sprintf(`SELECT JSON_ARRAY(ID) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND USER <> 'system user' AND COMMAND NOT IN ('Daemon', 'Binlog Dump')
-	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM %[4]s WHERE Role IN (%[2]s))) AND %[3]s;`, literal(name), granted, condition, roleMembers)
+	AND (DB = %s OR USER IN (%s) OR USER IN (SELECT User FROM %[4]s WHERE Role IN (%[2]s) AND User <> SUBSTRING_INDEX(USER(), '@', 1))) AND %[3]s;`, literal(name), granted, condition, roleMembers)
 }
 
 // endSessions kills the database's sessions and waits until they are gone. A session must be seen twice in a row. A

@@ -1,10 +1,13 @@
 package mysql
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,49 +23,89 @@ type view struct {
 	Security  string `json:"security"`
 	Algorithm string `json:"algorithm"`
 	Collation string `json:"collation"` // of texts in it
+
+	// Create is the exact statement, in Charset. Query has lost the characters that utf8mb3 lacks, and is used only without it.
+	Create  []byte `json:"create,omitempty"`
+	Charset string `json:"charset,omitempty"`
+	Broken  bool   `json:"broken,omitempty"` // it refers to something that does not exist
 }
 
-func (s server) views(ctx context.Context, name string) ([]view, error) {
-	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY(TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION, DEFINER, SECURITY_TYPE, ALGORITHM, COLLATION_CONNECTION)
-		FROM information_schema.VIEWS WHERE TABLE_SCHEMA = %s ORDER BY TABLE_NAME;`, literal(name)))
-	var all []view
-	for _, r := range rows {
-		all = append(all, view{r.Text(0), unqualified(r.Text(1), name), r.Text(2), r.Text(3), r.Text(4), r.Text(5), r.Text(6)})
+func (q *session) views() (all []view) {
+	var scripts []string
+	for _, r := range q.rows(`SELECT JSON_ARRAY(TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION, DEFINER, SECURITY_TYPE, ` + either("ALGORITHM", "'UNDEFINED'") + `, COLLATION_CONNECTION)
+		FROM information_schema.VIEWS WHERE TABLE_SCHEMA = ` + literal(q.database) + " ORDER BY CAST(TABLE_NAME AS BINARY);") {
+		all = append(all, view{Name: r.Text(0), Query: requalified(r.Text(1), "", q.database, ""), Check: r.Text(2), Definer: r.Text(3), Security: r.Text(4), Algorithm: r.Text(5), Collation: r.Text(6)})
+		show := "SHOW CREATE VIEW " + identifier(r.Text(0)) + ";"
+		if q.maria { // some views are too broken to be shown
+			show = compound("DECLARE EXIT HANDLER FOR 1205, 1213 RESIGNAL; DECLARE EXIT HANDLER FOR SQLEXCEPTION DO 0; " + show)
+		}
+		// Only a statement that uses a table clears the warnings.
+		scripts = append(scripts, "SELECT 1 FROM information_schema.ENGINES LIMIT 0;\n"+show, "SHOW WARNINGS;")
 	}
-	return all, err
+	answers := q.each(scripts...)
+	for i := range len(answers) / 2 {
+		v, shown := &all[i], answers[2*i]
+		if v.Broken = shown == "" || strings.Contains(answers[2*i+1], "Warning\t1356\t"); shown != "" {
+			f := q.fields(shown, v.Name, 0, 2)
+			v.Create, v.Charset = []byte(requalified(f[0], "", q.database, "")), f[1]
+		}
+	}
+	return all
 }
 
-// quoted matches the string literals and the dotted names in a query, as the server writes them.
-var quoted = regexp.MustCompile(`(?s)'(?:[^'\\]|\\.)*'|` + "(?:`[^`]*`\\.?)+")
-
-// unqualified removes the database from the start of the names in a query. Removing it elsewhere could turn a string into code.
-func unqualified(query, database string) string {
-	return quoted.ReplaceAllStringFunc(query, func(s string) string { return strings.TrimPrefix(s, identifier(database)+".") })
-}
-
-func (v view) create() string {
-	at := strings.LastIndexByte(v.Definer, '@')
+func (v view) statement() []byte {
+	if v.Create != nil {
+		return v.Create
+	}
 	check := ""
 	if v.Check != "" && v.Check != "NONE" {
 		check = " WITH " + v.Check + " CHECK OPTION"
 	}
-	return "SET collation_connection = " + literal(v.Collation) + ";\n" + alone(fmt.Sprintf("CREATE ALGORITHM=%s DEFINER=%s SQL SECURITY %s VIEW %s AS %s%s",
-		v.Algorithm, account(v.Definer[:max(at, 0)], v.Definer[at+1:]), v.Security, identifier(v.Name), v.Query, check))
+	return fmt.Appendf(nil, "CREATE ALGORITHM=%s DEFINER=%s SQL SECURITY %s VIEW %s AS %s%s", v.Algorithm, definerOf(v.Definer).grantee(), v.Security, identifier(v.Name), v.Query, check)
 }
 
-const maxStandIns = 1000 // things that broken views lack
+// script runs a statement under the settings with which the server reads the view's text.
+func (v view) script(statement []byte) string {
+	return fmt.Sprintf("SET sql_mode = 0, character_set_client = %s, collation_connection = %s;\n", literal(cmp.Or(v.Charset, "utf8mb4")), literal(v.Collation)) + alone(string(statement))
+}
+
+// currentUser as a definer is the account that runs the statement.
+const currentUser = "CURRENT_USER"
+
+// draft returns a script that creates the view for the account that runs it.
+func (v view) draft() string { return v.script(definedBy(v.statement(), currentUser)) }
+
+// placeholder returns a broken view that has v's statement as a string. It replaces a broken view that no stand-in can help.
+func (v view) placeholder() view {
+	query := "SELECT " + literal(strings.ToValidUTF8(string(v.statement()), "?")) + " AS was FROM " + neverThere
+	return view{Name: v.Name, Query: query, Definer: v.Definer, Security: v.Security, Algorithm: "UNDEFINED", Collation: "utf8mb4_bin"}
+}
+
+const (
+	neverThere  = "isonomia_broken_view" // a table
+	maxStandIns = 1000                   // things that broken views lack
+)
+
+// viewMaker returns a helper, unless s is confined already or there are no views. Creating a view runs its functions.
+// A function cannot create objects, so it cannot abuse the right to set a definer.
+func (s server) viewMaker(ctx context.Context, name string, views []view) (_ server, drop func(), err error) {
+	if s.as != "" || len(views) == 0 {
+		return s, func() {}, nil
+	}
+	return s.helper(ctx, name, allOn(name), toSetDefiner)
+}
 
 // makeViews creates views, retrying until their dependencies exist. A broken view gets temporary stand-ins for its
 // missing tables, columns and functions. Afterwards it is as broken as before.
-func (s server) makeViews(ctx context.Context, name string, left []view) (err error) {
-	if s.as == "" && len(left) > 0 {
-		// Creating a view runs its functions. A function cannot create objects, so it cannot abuse SET USER.
-		var drop func()
-		if s, drop, err = s.helper(ctx, name, allOn(name), "SET USER ON *.*"); err != nil {
-			return err
-		}
-		defer drop()
+//
+// The server refuses a view over another whose definer has no rights yet. So all begin as drafts, and get their definers
+// in the reverse order.
+func (s server) makeViews(ctx context.Context, name string, views []view) (err error) {
+	s, dropMaker, err := s.viewMaker(ctx, name, views)
+	if err != nil {
+		return err
 	}
+	defer dropMaker()
 	lacks := standIns{tables: map[string]bool{}, columns: map[string]bool{}, functions: map[string]int{}}
 	defer func() {
 		if drop := lacks.drop(); drop != "" {
@@ -70,40 +113,48 @@ func (s server) makeViews(ctx context.Context, name string, left []view) (err er
 			err = errors.Join(err, dropping)
 		}
 	}()
-	for range maxStandIns {
-		if len(left) == 0 {
-			return nil
+	var finals []string
+	for left, n := slices.Clone(views), 0; len(left) > 0; n++ {
+		if n == maxStandIns {
+			return fmt.Errorf("make view %q: it lacks more than %d things", left[0].Name, maxStandIns)
 		}
-		var b strings.Builder
-		for _, v := range left {
-			b.WriteString(v.create())
-		}
-		c := s.client(name, "--force")
-		c.Stdin = strings.NewReader(b.String())
-		_ = runner.Run(ctx, c) // the missing views are found below
-		made, err := s.views(ctx, name)
+		definers, err := s.draftViews(ctx, name, left)
 		if err != nil {
 			return err
 		}
-		there := map[string]bool{}
-		for _, v := range made {
-			there[v.Name] = true
-		}
 		var missing []view
 		for _, v := range left {
-			if !there[v.Name] {
+			if definer, made := definers[v.Name]; !made {
 				missing = append(missing, v)
+			} else if definer != v.Definer {
+				finals = append(finals, v.script(bytes.Replace(v.statement(), []byte("CREATE"), []byte("CREATE OR REPLACE"), 1)))
 			}
 		}
 		if len(missing) < len(left) {
 			left = missing
-			continue
-		}
-		if err := lacks.provide(ctx, s, name, left); err != nil {
+		} else if err := lacks.provide(ctx, s, name, left); err != nil {
 			return err
 		}
 	}
-	return fmt.Errorf("make view %q: it lacks more than %d things", left[0].Name, maxStandIns)
+	slices.Reverse(finals)
+	return s.runText(ctx, name, strings.Join(finals, ""))
+}
+
+// draftViews tries to create each view, and returns the definers of all that exist.
+func (s server) draftViews(ctx context.Context, name string, views []view) (map[string]string, error) {
+	var b strings.Builder
+	for _, v := range views {
+		b.WriteString(v.draft())
+	}
+	c := s.client(name, "--force")
+	c.Stdin = strings.NewReader(b.String())
+	_ = runner.Run(ctx, c) // the caller sees which are missing
+	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(TABLE_NAME, DEFINER) FROM information_schema.VIEWS WHERE TABLE_SCHEMA = "+literal(name)+";")
+	definers := map[string]string{}
+	for _, r := range rows {
+		definers[r.Text(0)] = r.Text(1)
+	}
+	return definers, err
 }
 
 // standIns are the temporary objects that broken views need while they are created.
@@ -114,7 +165,7 @@ type standIns struct {
 
 // The server's messages about something that a view lacks.
 var (
-	lacksTable    = regexp.MustCompile(`ERROR 1146 .*Table '(?:[^']*?\.)?([^'.]*)' doesn't exist`)
+	lacksTable    = regexp.MustCompile(`ERROR 1146 .*Table '(.*)' doesn't exist`)
 	lacksColumn   = regexp.MustCompile(`ERROR 1054 .*Unknown column '(?:[^']*\.)?([^'.]*)' in`)
 	lacksFunction = regexp.MustCompile(`ERROR 1305 .*FUNCTION (?:.*\.)?(\S+) does not exist`)
 	lacksRight    = regexp.MustCompile(`ERROR (1044|1142|1143|1356|1370) `)
@@ -138,40 +189,53 @@ func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
 	return err == nil && len(rows) == 0
 }
 
-// provide creates a stand-in for one missing table, column or function of the views.
+// provide creates a stand-in for one missing table, column or function of the views, or replaces one with its placeholder.
 func (l standIns) provide(ctx context.Context, s server, name string, views []view) error {
-	isView := map[string]bool{}
-	for _, v := range views {
-		isView[v.Name] = true
-	}
 	var last error
-	for _, v := range views {
-		last = s.run(ctx, name, strings.NewReader(v.create()))
+	for i, v := range views {
+		last = s.runText(ctx, name, v.draft())
 		if last != nil && lacksRight.MatchString(last.Error()) && s.mayReachOut(ctx, name, v) {
-			last = s.administrator().run(ctx, name, strings.NewReader(v.create()))
+			last = s.administrator().runText(ctx, name, v.script(v.statement()))
 		}
 		if last == nil {
 			return nil
 		}
 		said := last.Error()
-		if m := lacksTable.FindStringSubmatch(said); m != nil {
-			if isView[m[1]] {
-				continue // its turn comes
-			}
-			l.tables[m[1]] = true
-		} else if m := lacksColumn.FindStringSubmatch(said); m != nil && !l.columns[m[1]] {
-			l.columns[m[1]] = true
-		} else if m := lacksFunction.FindStringSubmatch(said); m != nil {
-			l.functions[strings.Trim(m[1], "`")] = 0
-		} else if m := lacksArgument.FindStringSubmatch(said); m != nil {
-			l.functions[strings.Trim(m[1], "`")], _ = strconv.Atoi(m[2])
-		} else {
-			return fmt.Errorf("make view %q: %w", v.Name, last)
+		if m := lacksTable.FindStringSubmatch(said); m != nil && slices.ContainsFunc(views, func(o view) bool { return m[1] == name+"."+o.Name }) {
+			continue // its turn comes
 		}
-		_, err := s.ask(ctx, "USE "+identifier(name)+";\n"+l.drop()+l.create())
-		return err
+		switch {
+		case l.add(said, name):
+			_, err := s.ask(ctx, "USE "+identifier(name)+";\n"+l.drop()+l.create())
+			return err
+		case v.Broken, lacksArgument.MatchString(said), v.Create == nil && lacksColumn.MatchString(said):
+			views[i] = v.placeholder()
+			return nil
+		}
+		return fmt.Errorf("make view %q: %w", v.Name, last)
 	}
 	return fmt.Errorf("make view %q: %w", views[0].Name, last)
+}
+
+// add notes the stand-in that the server's error asks for. It reports false if no new one in the database can help.
+func (l standIns) add(said, database string) (added bool) {
+	if m := lacksTable.FindStringSubmatch(said); m != nil {
+		if table, own := strings.CutPrefix(m[1], database+"."); own {
+			added, l.tables[table] = !l.tables[table], true
+		}
+	} else if m := lacksColumn.FindStringSubmatch(said); m != nil {
+		added, l.columns[m[1]] = !l.columns[m[1]], true
+	} else if m := lacksFunction.FindStringSubmatch(said); m != nil {
+		if _, has := l.functions[strings.Trim(m[1], "`")]; !has {
+			added, l.functions[strings.Trim(m[1], "`")] = true, 0
+		}
+	} else if m := lacksArgument.FindStringSubmatch(said); m != nil {
+		if n, has := l.functions[strings.Trim(m[1], "`")]; has && n == 0 {
+			l.functions[strings.Trim(m[1], "`")], _ = strconv.Atoi(m[2])
+			added = true
+		}
+	}
+	return added
 }
 
 func (l standIns) create() string {
@@ -188,7 +252,7 @@ func (l standIns) create() string {
 		for i := range args {
 			args[i] = fmt.Sprintf("a%d INT", i)
 		}
-		fmt.Fprintf(&b, "CREATE FUNCTION %s (%s) RETURNS INT RETURN 1;\n", identifier(function), strings.Join(args, ", "))
+		fmt.Fprintf(&b, "CREATE FUNCTION %s (%s) RETURNS INT DETERMINISTIC RETURN 1;\n", identifier(function), strings.Join(args, ", "))
 	}
 	return b.String()
 }

@@ -1,0 +1,206 @@
+package mysql
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+)
+
+// identity is equal for payloads of equal states. The facts alone leave out the texts of views and programs.
+func identity(p activate.Payload) string { return dbserver.Digest(p.Facts) + p.Schema }
+
+// readDefinitions returns a payload's definitions, for a database that will be called name.
+func readDefinitions(dir, name string) (*definitions, error) {
+	var d definitions
+	b, err := os.ReadFile(filepath.Join(dir, definitionsFile))
+	if err == nil {
+		err = json.Unmarshal(b, &d)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s of the payload: %w", definitionsFile, err)
+	}
+	d.Defaults = nil
+	for i, p := range d.Each {
+		if p = p.movable(); d.Name != "" && d.Name != name {
+			p.Create = []byte(requalified(string(p.Create), p.Mode, d.Name, name))
+		}
+		d.Each[i] = p
+	}
+	return &d, nil
+}
+
+// sequenceCall matches the start of a call that names a sequence with its database.
+var sequenceCall = regexp.MustCompile("\\b((?:next|last|set)val\\()(`(?:[^`]|``)*`)\\.")
+
+// loadable edits a line of a dump of the database source; "" is any. Defaults use the sequences beside their table, and the
+// sql_mode of earlier releases and of dump programs becomes lax enough.
+func loadable(line []byte, source string) []byte {
+	switch {
+	case bytes.HasPrefix(line, []byte("  `")):
+		return sequenceCall.ReplaceAllFunc(line, func(call []byte) []byte {
+			if m := sequenceCall.FindSubmatch(call); source == "" || string(m[2]) == identifier(source) {
+				return m[1]
+			}
+			return call
+		})
+	case bytes.HasPrefix(line, []byte("SET SESSION sql_mode")), bytes.HasPrefix(line, []byte("/*!40101 SET @OLD_SQL_MODE")):
+		return bytes.Replace(line, []byte("'NO_AUTO_VALUE_ON_ZERO'"), []byte(literal(laxMode)), 1)
+	}
+	return line
+}
+
+// loadFile runs a file of a payload under lax settings, with each line edited.
+func (s server) loadFile(ctx context.Context, database, path string, edit func(line []byte) []byte) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	r, w := io.Pipe()
+	defer r.Close() // so that copying ends with the client
+	go func() { w.CloseWithError(editLines(w, f, edit)) }()
+	return s.run(ctx, database, io.MultiReader(strings.NewReader(lax), r))
+}
+
+// editLines copies text. Of a very long line, only the start is edited.
+func editLines(w io.Writer, r io.Reader, edit func(line []byte) []byte) error {
+	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
+	for start := true; ; {
+		line, err := in.ReadSlice('\n')
+		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, bufio.ErrBufferFull) {
+			return err
+		}
+		if start {
+			line = edit(line)
+		}
+		if _, err := out.Write(line); err != nil {
+			return err
+		}
+		if errors.Is(err, io.EOF) {
+			return out.Flush()
+		}
+		start = err == nil
+	}
+}
+
+// sequenceDefaults returns statements that take off the defaults which use the database's own sequences, and others that put
+// them on again. The server stores a sequence's database in the default, so it would not follow when the tables move.
+func (m *moment) sequenceDefaults() (off, on []string) {
+	for _, t := range m.tables {
+		for _, c := range t.declared {
+			if local := requalified(c.fallback, "", m.definitions.Name, ""); local != c.fallback {
+				alter := "ALTER TABLE " + identifier(t.name) + " ALTER " + identifier(c.name)
+				off, on = append(off, alter+" DROP DEFAULT"), append(on, alter+" SET DEFAULT ("+local+")")
+			}
+		}
+	}
+	return off, on
+}
+
+// alterDefaults has a helper run statements of sequenceDefaults.
+func (s server) alterDefaults(ctx context.Context, name string, statements []string) error {
+	if len(statements) == 0 {
+		return nil
+	}
+	s, drop, err := s.helper(ctx, name, allOn(name))
+	if err != nil {
+		return err
+	}
+	defer drop()
+	script := lax + "SET system_versioning_alter_history = KEEP;\n"
+	for _, statement := range statements {
+		script += alone(statement)
+	}
+	return s.run(ctx, name, strings.NewReader(script))
+}
+
+// counter matches the next value of a table's AUTO_INCREMENT column.
+var counter = regexp.MustCompile(`(\n\) ENGINE=\w+) AUTO_INCREMENT=\d+`)
+
+// digest returns a hash of all definitions, without counters and grants.
+func (m *moment) digest() string {
+	d := m.definitions
+	all := map[string]string{"collation": d.Collation, "programs": d.Programs, "events": d.Events}
+	for _, t := range m.tables {
+		all["table "+t.name] = counter.ReplaceAllString(t.create, "$1")
+	}
+	for _, v := range d.Views {
+		all["view "+v.Name] = v.script(v.statement())
+	}
+	return dbserver.Digest(all)
+}
+
+// texts returns a hash for each table and view, of what a wrong character set or sql_mode would change in it.
+func (m *moment) texts() map[string]string {
+	all := map[string]string{}
+	add := func(kind, name string, parts ...string) {
+		all[fmt.Sprintf("%s %q", kind, name)] = dbserver.Digest(map[string]string{"": fmt.Sprintf("%q", parts)})
+	}
+	for _, t := range m.tables {
+		add("table", t.name, literals(t.create))
+	}
+	for _, v := range m.definitions.Views {
+		if !v.Broken && v.Create != nil {
+			add("view", v.Name, literals(string(v.Create)), v.Charset, v.Collation, v.Definer, v.Security, v.Check)
+		}
+	}
+	return all
+}
+
+// verify compares the definitions of a payload with those that a load has made of them. Another version of the server may
+// print them differently. The fact schema covers what is missing.
+func (d *definitions) verify(loaded *moment) error {
+	if d.Version != loaded.definitions.Version {
+		return nil
+	}
+	var changed []string
+	got := loaded.texts()
+	for _, name := range slices.Sorted(maps.Keys(got)) {
+		if cmp.Or(d.Texts[name], got[name]) != got[name] {
+			changed = append(changed, name)
+		}
+	}
+	wanted := map[string]bool{}
+	for _, p := range d.Each {
+		wanted[p.essence()] = true
+	}
+	for _, p := range loaded.definitions.Each {
+		if d.Each != nil && !wanted[p.essence()] {
+			changed = append(changed, p.title)
+		}
+	}
+	if len(changed) > 0 {
+		return fmt.Errorf("the server changed the definition of %.500s when it was loaded", strings.Join(changed, ", "))
+	}
+	return nil
+}
+
+// essence returns what must be equal after a load. An event's schedule is left out: the server disables one whose time has passed.
+func (p program) essence() string {
+	ts, _ := p.head()
+	from, to := 0, 0
+	if p.Zone != "" {
+		from, to = ts.index("SCHEDULE"), ts.index("COMMENT", "DO")
+	}
+	parts := []string{p.Mode, p.Zone, p.Charset, p.Collation, p.Database}
+	for i, t := range ts {
+		if i < from || i >= to {
+			parts = append(parts, t.name())
+		}
+	}
+	return strings.Join(parts, "\x00")
+}

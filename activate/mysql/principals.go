@@ -1,0 +1,259 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// principal is an account or role whose rights on the database are more than a grant in definitions.Accounts. A role of
+// MariaDB has no host. Privileges is set only for roles.
+type principal struct {
+	grant
+	Global  []string `json:"global,omitempty"`  // a definer's privileges on all databases
+	Roles   []string `json:"roles,omitempty"`   // those of its roles that have rights on the database
+	Default string   `json:"default,omitempty"` // one of Roles
+}
+
+const allPrivileges = "ALL PRIVILEGES"
+
+// databasePrivileges can be granted on one database.
+var databasePrivileges = []string{allPrivileges, "SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "DROP", "REFERENCES", "INDEX", "ALTER", "CREATE TEMPORARY TABLES",
+	"LOCK TABLES", "EXECUTE", "CREATE VIEW", "SHOW VIEW", "CREATE ROUTINE", "ALTER ROUTINE", "EVENT", "TRIGGER", "DELETE HISTORY"}
+
+// grantee quotes an account or a role.
+func (g grant) grantee() string {
+	if g.Host == "" {
+		return identifier(g.User)
+	}
+	return account(g.User, g.Host)
+}
+
+// definerOf splits a definer as information_schema has it.
+func definerOf(definer string) grant {
+	at := strings.LastIndexByte(definer, '@')
+	return grant{User: definer[:max(at, 0)], Host: definer[at+1:]}
+}
+
+// held is what SHOW GRANTS says of an account or role. That of a role includes the roles that it has.
+type held struct {
+	global      []string
+	own         string   // its own privileges on the database
+	elsewhere   []string // other databases on which it has rights
+	defaultRole string
+}
+
+var (
+	grantLine   = regexp.MustCompile(`^GRANT (.+?) ON (?:[A-Z ]+ )?(\*|` + namePattern + `)\.(\*|` + namePattern + `) TO (` + namePattern + `)`)
+	defaultLine = regexp.MustCompile(`^SET DEFAULT ROLE (` + namePattern + `)`)
+)
+
+func (s server) heldBy(ctx context.Context, g grant, database string) (h held, err error) {
+	lines, err := s.texts(ctx, "SHOW GRANTS FOR "+g.grantee())
+	for _, line := range lines {
+		if m := defaultLine.FindStringSubmatch(line); m != nil {
+			h.defaultRole = token{text: m[1]}.name()
+		}
+		m := grantLine.FindStringSubmatch(line)
+		if m == nil || m[1] == "USAGE" {
+			continue
+		}
+		switch on := componentOf(strings.ReplaceAll(token{text: m[2]}.name(), `\`, "")); {
+		case m[2] == "*":
+			h.global = append(h.global, strings.Split(m[1], ", ")...)
+		case on != database:
+			h.elsewhere = append(h.elsewhere, on)
+		case m[3] == "*" && token{text: m[4]}.name() == g.User:
+			h.own = m[1]
+		}
+	}
+	return h, err
+}
+
+// directory has the server's accounts and roles, each with the roles that it has been granted.
+type directory map[grant][]string
+
+func (s server) directory(ctx context.Context) (directory, error) {
+	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(User, Host, '') FROM mysql.user /*M! UNION ALL SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping */;")
+	all := directory{}
+	for _, r := range rows {
+		who := grant{User: r.Text(0), Host: r.Text(1)}
+		all[who] = slices.DeleteFunc(append(all[who], r.Text(2)), func(role string) bool { return role == "" })
+	}
+	return all, err
+}
+
+// principals adds to d the roles with rights on the database, their members, the accounts with rights on its parts, and the
+// definers with global rights. It notes the rights of definers that a snapshot does not carry.
+func (s server) principals(ctx context.Context, database string, d *definitions) error {
+	known, err := s.directory(ctx)
+	if err != nil {
+		return err
+	}
+	roles, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM mysql.db WHERE Host = '' AND %s IN (%s, %s);", plain("Db"), literal(database), literal(database+suffix)))
+	if err != nil {
+		return err
+	}
+	wanted := map[grant]bool{} // true: it is wanted even without global rights
+	for _, definer := range d.definers {
+		wanted[definerOf(definer)] = definerOf(definer).Host == ""
+	}
+	var add func(grant)
+	add = func(who grant) {
+		wanted[who] = true
+		for member, has := range known {
+			if who.Host == "" && !wanted[member] && member.User != s.user && slices.Contains(has, who.User) {
+				add(member)
+			}
+		}
+	}
+	for _, r := range roles {
+		add(grant{User: r.Text(0)})
+	}
+	for _, p := range d.Privileges {
+		add(grant{Host: p.Values[0], User: p.Values[1]})
+	}
+	for _, who := range slices.SortedFunc(maps.Keys(wanted), func(a, b grant) int { return strings.Compare(a.grantee(), b.grantee()) }) {
+		has, exists := known[who]
+		if !exists {
+			continue
+		}
+		has = slices.DeleteFunc(slices.Sorted(slices.Values(has)), func(role string) bool { return !wanted[grant{User: role}] || who.User == s.user })
+		p, err := s.principal(ctx, database, d, principal{grant: who, Roles: has})
+		if err != nil {
+			return err
+		}
+		if wanted[who] || p.Global != nil {
+			d.Principals = append(d.Principals, p)
+		}
+	}
+	return nil
+}
+
+// principal completes p, which has its name and roles.
+func (s server) principal(ctx context.Context, database string, d *definitions, p principal) (principal, error) {
+	h, err := s.heldBy(ctx, p.grant, database)
+	if err != nil {
+		return p, err
+	}
+	if slices.Contains(p.Roles, h.defaultRole) {
+		p.Default = h.defaultRole
+	}
+	if slices.Contains(d.definers, p.User+"@"+p.Host) {
+		p.Global = h.global
+		if h.global != nil && p.User != s.user {
+			d.left = append(d.left, fmt.Sprintf("the global rights of definer %s (another server grants them on this database only)", p.grantee()))
+		}
+		for _, other := range slices.Compact(slices.Sorted(slices.Values(h.elsewhere))) {
+			d.left = append(d.left, fmt.Sprintf("the rights of definer %s on database %q", p.grantee(), other))
+		}
+	}
+	if p.Host == "" {
+		p.Privileges = h.own
+	} else if p.User != s.user && !untrusted(database, p.User) {
+		var created []string
+		created, err = s.texts(ctx, showCreateUser+p.grantee())
+		p.Create = strings.Join(created, "\n")
+	}
+	return p, err
+}
+
+// admit creates the missing principals and gives them their rights, withheld. None of them gains a right outside the database.
+func (d *definitions) admit(ctx context.Context, s server, database string) error {
+	if len(d.Principals) == 0 {
+		return nil
+	}
+	known, err := s.directory(ctx)
+	if err != nil {
+		return err
+	}
+	var b strings.Builder
+	now := map[string]held{}
+	for _, p := range d.Principals {
+		switch _, exists := known[grant{User: p.User, Host: p.Host}]; {
+		case exists:
+			if now[p.grantee()], err = s.heldBy(ctx, p.grant, database); err != nil {
+				return err
+			}
+		case p.User == s.user && p.Host == "localhost": // it would take the administrator's place at each login
+			return fmt.Errorf("the definer %s does not exist on this server: create it with the password and rights of the administrator", p.grantee())
+		default:
+			b.WriteString(p.created())
+		}
+		has := now[p.grantee()].global
+		lacks := slices.DeleteFunc(slices.Clone(p.Global), func(right string) bool {
+			return slices.Contains(has, right) || slices.Contains(has, allPrivileges) || !slices.Contains(databasePrivileges, right)
+		})
+		for _, rights := range append(lacks, p.Privileges) {
+			b.WriteString(p.granted(rights, database))
+		}
+	}
+	for _, p := range d.Principals {
+		for _, role := range p.Roles {
+			switch h := now[identifier(role)]; {
+			case slices.Contains(known[grant{User: p.User, Host: p.Host}], role):
+			case h.global != nil || h.elsewhere != nil: // here the role opens more than this database
+				b.WriteString(d.inherited(p.grant, role, database, map[string]bool{}))
+			default: // GRANT would need the role's admin option
+				fmt.Fprintf(&b, "REPLACE INTO mysql.roles_mapping VALUES (%s, %s, %s, 'N');\nFLUSH PRIVILEGES;\n", literal(p.Host), literal(p.User), literal(role))
+				if current := now[p.grantee()].defaultRole; role == p.Default && current == "" {
+					fmt.Fprintf(&b, "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.default_role', %s) WHERE Host = %s AND User = %s;\n", literal(role), literal(p.Host), literal(p.User))
+				} else if role == p.Default && current != role { // an account has only one default role
+					b.WriteString(d.inherited(p.grant, role, database, map[string]bool{}))
+				}
+			}
+		}
+	}
+	if b.Len() > 0 {
+		_, err = s.ask(ctx, b.String()+"FLUSH PRIVILEGES;\n")
+	}
+	return err
+}
+
+// created returns the statement that creates a principal. An account whose password is not in the snapshot is locked.
+func (p principal) created() string {
+	switch rest, ok := strings.CutPrefix(p.Create, "CREATE USER "); {
+	case ok:
+		return "CREATE USER IF NOT EXISTS " + rest + ";\n"
+	case p.Host != "":
+		return "CREATE USER IF NOT EXISTS " + p.grantee() + " IDENTIFIED BY " + literal(newPassword()) + " ACCOUNT LOCK;\n"
+	case p.User == "PUBLIC":
+		return "GRANT USAGE ON *.* TO PUBLIC;\n"
+	}
+	return "CREATE ROLE IF NOT EXISTS " + p.grantee() + ";\n"
+}
+
+// granted returns a statement that grants privileges on the database, withheld.
+func (g grant) granted(privileges, database string) string {
+	if privileges == "" {
+		return ""
+	}
+	return "GRANT " + privileges + strings.TrimPrefix(allOn(database+suffix), "ALL") + " TO " + g.grantee() + ";\n"
+}
+
+// inherited returns statements that grant a member directly what a role may do in the database.
+func (d *definitions) inherited(member grant, role, database string, seen map[string]bool) string {
+	at := slices.IndexFunc(d.Principals, func(p principal) bool { return p.User == role && p.Host == "" })
+	if at < 0 || seen[role] {
+		return ""
+	}
+	seen[role] = true
+	statements := member.granted(d.Principals[at].Privileges, database)
+	for _, table := range slices.Sorted(maps.Keys(partly)) {
+		var merged []string
+		for _, column := range partly[table] {
+			if strings.HasSuffix(column, "_priv") {
+				merged = append(merged, fmt.Sprintf("%[1]s.%[2]s = %[1]s.%[2]s | r.%[2]s", table, column))
+			}
+		}
+		statements += fmt.Sprintf("INSERT INTO %[1]s (Host, User, Db, %[2]s) SELECT %[3]s, %[4]s, Db, %[2]s FROM %[1]s r WHERE Host = '' AND User = %[5]s AND Db = %[6]s ON DUPLICATE KEY UPDATE %[7]s;\n",
+			table, strings.Join(partly[table][2:], ", "), literal(member.Host), literal(member.User), literal(role), literal(database+suffix), strings.Join(merged, ", "))
+	}
+	for _, inner := range d.Principals[at].Roles {
+		statements += d.inherited(member, inner, database, seen)
+	}
+	return statements
+}

@@ -1,0 +1,186 @@
+package mysql
+
+import (
+	"cmp"
+	"fmt"
+	"math/bits"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// table is a table or a sequence of a database.
+type table struct {
+	name      string
+	sequence  bool
+	versioned bool     // its history is part of it
+	period    bool     // it declares its own ROW START and ROW END columns
+	needsLock bool     // a transaction's snapshot does not cover it
+	borrowed  bool     // its rows belong to other tables
+	heap      int64    // bytes that it has in the MEMORY engine
+	columns   []string // those that can be written, quoted
+	values    []string // for each column, an expression that prints its value as a literal
+	key       []string // columns of the primary key, quoted
+	declared  []column
+	create    string
+}
+
+// column is a column as information_schema has it.
+type column struct{ name, kind, fullType, fallback string }
+
+// lax are the settings under which a server takes back every table and row that it can have.
+const lax = "SET SESSION sql_mode = '" + laxMode + "', time_zone = '+00:00', autocommit = 1, foreign_key_checks = 0 /*M! , innodb_strict_mode = 0 */;\n"
+
+const (
+	laxMode   = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES"
+	forTables = "SET NAMES utf8mb4 /*M!100904 , explicit_defaults_for_timestamp = 1 */ /*!80000 , explicit_defaults_for_timestamp = 1 */;\n" + lax
+)
+
+func needsLock(kind, engine string) bool { return engine != "InnoDB" && kind != "SEQUENCE" }
+
+// names returns the sorted names of the tables and views. It opens none of them.
+func (q *session) names() (all []string) {
+	for _, r := range q.rows("SELECT JSON_ARRAY(TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = " + literal(q.database) + ";") {
+		all = append(all, r.Text(0))
+	}
+	slices.Sort(all)
+	return all
+}
+
+// among returns an SQL condition: the column has one of the values.
+func among(column string, values []string) string {
+	list := []string{"NULL"}
+	for _, v := range values {
+		list = append(list, literal(v))
+	}
+	return "CAST(" + column + " AS BINARY) IN (" + strings.Join(list, ", ") + ")"
+}
+
+// tables returns the tables among names: first those that need a lock, and then by name.
+func (q *session) tables(names []string) []table {
+	rows := q.rows(fmt.Sprintf(`SELECT JSON_ARRAY('table', TABLE_NAME, TABLE_TYPE, ENGINE, DATA_LENGTH + INDEX_LENGTH) FROM information_schema.TABLES WHERE %[1]s AND TABLE_TYPE <> 'VIEW' ORDER BY ENGINE = 'InnoDB' OR TABLE_TYPE = 'SEQUENCE', CAST(TABLE_NAME AS BINARY);
+		SELECT JSON_ARRAY('column', TABLE_NAME, COLUMN_NAME, CAST(DATA_TYPE AS CHAR), CAST(COLUMN_TYPE AS CHAR), CAST(IFNULL(COLUMN_DEFAULT, 'NULL') AS CHAR), CAST(IFNULL(GENERATION_EXPRESSION, '') AS CHAR)) FROM information_schema.COLUMNS WHERE %[1]s ORDER BY ORDINAL_POSITION;
+		SELECT JSON_ARRAY('key', TABLE_NAME, COLUMN_NAME) FROM information_schema.STATISTICS WHERE %[1]s AND INDEX_NAME = 'PRIMARY' ORDER BY SEQ_IN_INDEX;`,
+		"TABLE_SCHEMA = "+literal(q.database)+" AND "+among("TABLE_NAME", names)))
+	var all []table
+	at := map[string]int{}
+	for _, r := range rows {
+		i, ok := at[r.Text(1)]
+		switch {
+		case r.Text(0) == "table":
+			kind, engine := r.Text(2), r.Text(3)
+			t := table{name: r.Text(1), versioned: kind == "SYSTEM VERSIONED", sequence: kind == "SEQUENCE", needsLock: needsLock(kind, engine),
+				borrowed: slices.Contains([]string{"MRG_MYISAM", "FEDERATED", "SPIDER"}, strings.ToUpper(engine))}
+			if engine == "MEMORY" {
+				t.heap, _ = r.Count(4)
+			}
+			at[t.name], all = len(all), append(all, t)
+		case !ok: // a view
+		case r.Text(0) == "column":
+			q.fail(all[i].declare(column{r.Text(2), r.Text(3), r.Text(4), r.Text(5)}, r.Text(6)))
+		default:
+			all[i].key = append(all[i].key, identifier(r.Text(2)))
+		}
+	}
+	for i := range all {
+		t := &all[i]
+		if len(t.declared) == 0 {
+			q.fail(&busyError{t.name, fmt.Sprintf("the server does not list the columns of table %q", t.name)})
+		}
+		if t.versioned && !t.period {
+			t.add("row_start", "timestamp")
+			t.add("row_end", "timestamp")
+		}
+	}
+	return all
+}
+
+// declare adds a column, which an expression may generate.
+func (t *table) declare(c column, expression string) error {
+	t.declared = append(t.declared, c)
+	period := expression == "ROW START" || expression == "ROW END"
+	if period && c.kind == "bigint" {
+		return fmt.Errorf("table %q has its history by transactions, not by time: it cannot be copied", t.name)
+	}
+	if t.period = t.period || period; period || expression == "" {
+		t.add(c.name, c.kind)
+	}
+	return nil
+}
+
+// source returns what follows FROM in a query for the table's own rows.
+func (t table) source() string {
+	switch {
+	case t.borrowed:
+		return identifier(t.name) + " WHERE FALSE"
+	case t.versioned:
+		return identifier(t.name) + " FOR SYSTEM_TIME ALL"
+	}
+	return identifier(t.name)
+}
+
+// room returns a statement after which a MEMORY table is created large enough for its rows.
+func (t table) room() string {
+	if t.heap == 0 {
+		return ""
+	}
+	const usual = 16 << 20
+	return fmt.Sprintf("SET SESSION max_heap_table_size = GREATEST(@@GLOBAL.max_heap_table_size, %d);\n", max(usual, int64(2)<<bits.Len64(uint64(t.heap))))
+}
+
+// showTable returns the statement that creates a table. SHOW CREATE TABLE rounds the default of a FLOAT. In other defaults and in the
+// members of an ENUM or SET it prints "?" for each character that utf8mb3 lacks. So these values are queried.
+func (q *session) showTable(t table) string {
+	if t.sequence {
+		return q.fields(q.text("SHOW CREATE SEQUENCE "+identifier(t.name)+";"), t.name, 0, 0)[0]
+	}
+	create := q.fields(q.text("SHOW CREATE TABLE "+identifier(t.name)+";"), t.name, 0, 0)[0]
+	for _, c := range t.declared {
+		start := "\n  " + identifier(c.name) + " "
+		head, rest, found := strings.Cut(create, start+c.fullType)
+		if !found {
+			continue
+		}
+		if at := literalDefault.FindStringSubmatchIndex(rest); at != nil {
+			printed := rest[at[2]:at[3]]
+			rest = rest[:at[2]] + cmp.Or(q.exactDefault(t, c, printed), printed) + rest[at[3]:]
+		}
+		create = head + start + q.exactType(t, c) + rest
+	}
+	return create
+}
+
+// literalDefault matches a column's line after the type, if its default is a string or a number.
+var literalDefault = regexp.MustCompile(`^[^'(\n]* DEFAULT (` + stringPattern + `|-?\d[\d.e+-]*)`)
+
+// exactDefault returns a column's default as a literal; "" if printed is exact.
+func (q *session) exactDefault(t table, c column, printed string) string {
+	value := "DEFAULT(t." + identifier(c.name) + ")"
+	switch {
+	case c.kind == "float" && !strings.Contains(c.fullType, "("):
+		value += " + 0e0"
+	case strings.Contains(printed, "?") && slices.Contains([]string{"char", "varchar", "enum", "set"}, c.kind):
+		value = "CONCAT('x''', HEX(" + value + "), '''')"
+	default:
+		return ""
+	}
+	exact := q.text(fmt.Sprintf("SELECT %s FROM (SELECT 1) one LEFT JOIN (SELECT %s FROM %s LIMIT 0) t ON FALSE;", value, identifier(c.name), identifier(t.name)))
+	return strings.TrimPrefix(exact, "NULL")
+}
+
+func (q *session) exactType(t table, c column) string {
+	if !q.maria || !strings.Contains(c.fullType, "?") {
+		return c.fullType
+	}
+	n := uint64(0)
+	return stringLiteral.ReplaceAllStringFunc(c.fullType, func(member string) string {
+		if n++; !strings.Contains(member, "?") {
+			return member
+		}
+		value := n
+		if c.kind == "set" {
+			value = 1 << (n - 1)
+		}
+		return "x'" + q.text(compound(fmt.Sprintf("DECLARE v TYPE OF %s.%s DEFAULT %d; SELECT HEX(v);", identifier(t.name), identifier(c.name), value))) + "'"
+	})
+}
