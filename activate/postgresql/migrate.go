@@ -18,7 +18,11 @@ import (
 func (m *Module) migrate(ctx context.Context, in activate.Instance, c component) error {
 	name := c.state()
 	return c.admit(ctx, name, func() error {
-		return registry.RunMigrations(ctx, in, migration.PostgreSQL, migrated{c.packageRunner(in), name})
+		files := c.packageRunner(in)
+		if err := files.rejoin(ctx, name); err != nil {
+			return err
+		}
+		return registry.RunMigrations(ctx, in, migration.PostgreSQL, migrated{files, name})
 	})
 }
 

@@ -60,11 +60,26 @@ func (p packageRunner) runFile(ctx context.Context, database string, text io.Rea
 	return err
 }
 
+// rejoin makes the owner a member of the database's other owners again, whose tables its views and routines may use. A
+// load leaves out the roles that other databases share.
+func (p packageRunner) rejoin(ctx context.Context, database string) error {
+	if p.key == "" {
+		return nil
+	}
+	missing, err := p.ask(ctx, fmt.Sprintf(`WITH owners AS (SELECT * FROM pg_roles WHERE NOT rolsuper AND oid IN
+		(SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid WHERE datname = %s AND deptype = 'o'))
+	SELECT json_build_array(other.rolname) FROM owners own, owners other WHERE own.rolname = %s AND NOT pg_has_role(own.oid, other.oid, 'MEMBER');`, literal(database), literal(p.ownerRole())))
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	return p.runFile(ctx, database, strings.NewReader(""))
+}
+
 // tablespaceRights grants or revokes the use of the tablespaces that an operator has made.
 const tablespaceRights = `SELECT format('%s CREATE ON TABLESPACE %%I %s %%I', spcname, %s) FROM pg_tablespace WHERE spcname !~ '^pg_' \gexec` + "\n"
 
-// prepare returns statements that let the owner log in and change all of the database. It bypasses row security, or a
-// migration would skip rows in silence.
+// prepare returns statements that let the owner log in and change all of the database. It bypasses row security, or its
+// migrations and views would skip rows in silence.
 func (p packageRunner) prepare(database, password string) string {
 	owner, user := p.ownerRole(), types.UsersRole(p.name)
 	functions := strings.NewReplacer("{name}", literal(p.name), "{owner}", literal(owner), "{user}", literal(user),
@@ -85,7 +100,7 @@ func (p packageRunner) revoke() string {
 	owner := p.ownerRole()
 	return fmt.Sprintf(`SET session_replication_role = replica; SET synchronous_commit = off; SET client_min_messages = error;
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s;
-ALTER ROLE %s NOLOGIN NOBYPASSRLS PASSWORD NULL;
+ALTER ROLE %s NOLOGIN PASSWORD NULL;
 SELECT 'DROP FUNCTION ' || oid::regprocedure %s \gexec
 `, literal(owner), identifier(owner), fromPackageFunctions) + fmt.Sprintf(tablespaceRights, "REVOKE", "FROM", literal(owner))
 }

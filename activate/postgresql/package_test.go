@@ -17,7 +17,8 @@ CREATE TYPE mood AS ENUM ('fine'); CREATE TYPE pair AS (a int, b int); CREATE DO
 CREATE TABLE t (id serial PRIMARY KEY, n positive, name citext); INSERT INTO t (n) VALUES (1);
 CREATE TABLE parts (n int GENERATED ALWAYS AS IDENTITY) PARTITION BY RANGE (n); CREATE TABLE part PARTITION OF parts DEFAULT;
 CREATE TABLE shops AS SELECT 1 AS n; ALTER TABLE shops OWNER TO shop;
-CREATE MATERIALIZED VIEW v AS TABLE shops;
+ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+CREATE VIEW joined AS SELECT n FROM shops JOIN t USING (n); CREATE MATERIALIZED VIEW v AS TABLE joined;
 CREATE FUNCTION f(a int, b int) RETURNS int LANGUAGE sql SECURITY DEFINER AS 'SELECT 1';
 CREATE FUNCTION hashes() RETURNS bigint LANGUAGE sql SECURITY DEFINER AS 'SELECT count(*) FROM pg_authid';
 CREATE FUNCTION noted() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'; CREATE EVENT TRIGGER notes ON ddl_command_end EXECUTE FUNCTION noted();
@@ -101,8 +102,12 @@ CREATE OR REPLACE FUNCTION f(a int, b int) RETURNS int LANGUAGE sql SECURITY DEF
 	p, err := m.Dump(ctx, stage, t.TempDir(), true)
 	succeed(t, err, m.Delete(ctx, stage))
 	query(prod, "DROP ROLE web, readers, editors")
-	addSQL(t, stage, "migrations/1.sql", changes+"ALTER TABLE web.w ADD m int; ALTER ROLE web PASSWORD 'new';")
 	succeed(t, m.Load(ctx, stage, p), m.Start(ctx, stage))
+	if got := query(stage, "TABLE joined; TABLE v"); got != "1\n1" {
+		t.Errorf("the restored views have %q", got)
+	}
+	addSQL(t, stage, "migrations/1.sql", changes+"ALTER TABLE web.w ADD m int; ALTER ROLE web PASSWORD 'new';")
+	succeed(t, m.Start(ctx, stage))
 	if got := query(stage, changed); got != "2|t|stage.user\n2|t|shop" {
 		t.Errorf("the restored copy has %q", got)
 	}
