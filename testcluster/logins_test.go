@@ -37,6 +37,18 @@ service %q {
 }
 `
 
+// lateJob connects with the parts of the URL.
+const lateJob = `
+service "late" {
+  type       = "job"
+  depends_on = ["books"]
+  run {
+    command = ["psql", "-Xw", "-h", dep.books.host, "-p", dep.books.port, "-U", dep.books.user, "-c", "INSERT INTO book VALUES ('Emma', 1815)", dep.books.database]
+    env     = { PGPASSWORD = dep.books.password }
+  }
+}
+`
+
 // TestLogins: each service has a login to the database that it uses, and they share what they make. They come and go, and the database goes on.
 func TestLogins(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb")
@@ -54,7 +66,7 @@ func TestLogins(t *testing.T) {
 	model := func(text string) string { return writeModel(t, map[string]string{"services.hcl": text}, nil) }
 	deployed(t, n.DeployDir(model(first)))
 	before := where(t, c, "books")
-	deployed(t, n.DeployDir(model(first+use("late", `"books"`, "INSERT INTO book VALUES ('Emma', 1815)"))))
+	deployed(t, n.DeployDir(model(first+lateJob)))
 	if now := where(t, c, "books"); now.Row != before.Row || now.Since != before.Since {
 		t.Errorf("the database was restarted for one more user: %+v, %+v", before, now)
 	}
