@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -70,5 +69,5 @@ func WhySaved(s *state.State, r state.Instance) SaveReason {
 	case !r.Obsolete && r.OnDemand != nil && r.OnDemand.Stored:
 		return SaveReason{"it falls asleep", "it sleeps"}
 	}
-	return SaveReason{"it is replaced", fmt.Sprintf("ahead of generation %d", s.Systems.At(r.System).Generation)}
+	return SaveReason{"it is replaced", WhyAhead(s, r.CustodyKey(), s.Systems.At(r.System).Generation)}
 }

@@ -155,14 +155,14 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead, prepared string) error 
 	} else if r.CopiesLive() {
 		d, err = a.instances.dumpActive(ctx, s, r)
 	}
-	if isDamage(err) && isRestoring(s, of.System) { // else two damaged states of one program would block each other's restore
+	if isDamage(err) && reconcile.IsRestoring(s, of.System) { // else two damaged states of one program would block each other's restore
 		a.cfg.emit("state-failed", state.InstanceSpec{System: of.System, Service: of.Service, Node: a.cfg.Node}, "no snapshot ahead of generation %d: %v", of.Generation, err)
 		return nil
 	}
 	if err != nil || d.Snapshot.ID == "" {
 		return err
 	}
-	d.Snapshot.Why, d.Snapshot.Before = fmt.Sprintf("ahead of generation %d%s", of.Generation, d.Damage), of.Generation
+	d.Snapshot.Why, d.Snapshot.Before = reconcile.WhyAhead(s, key, of.Generation)+d.Damage, of.Generation
 	_, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
 	return err
 }

@@ -130,13 +130,3 @@ func (a *Agent) SetAside(ctx context.Context, r state.Instance) string {
 	}
 	return strings.Join(names, ", ")
 }
-
-// isRestoring reports whether the data of some service of a system are returning to a snapshot.
-func isRestoring(s *state.State, system string) bool {
-	for _, r := range s.SystemInstances(system) {
-		if r.Managed && s.Custody.At(r.CustodyKey()).Wanted != "" {
-			return true
-		}
-	}
-	return false
-}

@@ -71,6 +71,9 @@ func checkLoads(s *state.State, instances []state.InstanceSpec, returns []state.
 // snapshotToRestore is generationOf for a restore. A snapshot that failed its verification must be named by its number.
 func snapshotToRestore(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
 	snap, err := generationOf(s, r.CustodyKey(), r.Service, generation)
+	if meant, ok := reconcile.NewestToRestore(s, r.CustodyKey()); ok && generation == 0 {
+		snap = meant
+	}
 	if err != nil || generation != 0 || !snap.Bad() {
 		return snap, err
 	}

@@ -1,0 +1,36 @@
+package reconcile
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// whyBesideRestore is the Why of a snapshot that was taken because a restore restarts a program: of the program's own
+// state, or of another database that it uses.
+const whyBesideRestore = "ahead of another service's restore"
+
+// IsRestoring reports whether the data of some service of a system are returning to a snapshot.
+func IsRestoring(s *state.State, system string) bool {
+	for _, r := range s.SystemInstances(system) {
+		if r.Managed && s.Custody.At(r.CustodyKey()).Wanted != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// WhyAhead returns the Why of a component's snapshot ahead of a generation.
+func WhyAhead(s *state.State, component string, generation uint64) string {
+	if system, _, _ := state.SplitCustodyKey(component); s.Custody.At(component).Wanted == "" && IsRestoring(s, system) {
+		return whyBesideRestore
+	}
+	return fmt.Sprintf("ahead of generation %d", generation)
+}
+
+// NewestToRestore returns the snapshot that a restore without a number means. It skips those that the restores of other
+// services took: otherwise only the first of several restores would change anything.
+func NewestToRestore(s *state.State, component string) (state.Snapshot, bool) {
+	return s.NewestSnapshot(component, func(x state.Snapshot) bool { return !x.Incidental || !strings.HasPrefix(x.Why, whyBesideRestore) })
+}
