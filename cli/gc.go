@@ -30,7 +30,8 @@ func newGCCommand(c *console) *cobra.Command {
 			"away from, and the data of services that are not deployed any more, of which a last snapshot is kept. You see first what\n" +
 			"would be deleted.\n\n" +
 			"With --keep N, all but the newest N snapshots of each service are deleted, too. The newest snapshot of a deployed\n" +
-			"service is never deleted. --keep 0 deletes all snapshots of services that are not deployed any more.\n\n" +
+			"service is never deleted, nor the newest verified one, nor one that a rollback needs. Those that restores, upgrades\n" +
+			"and moves made are counted apart. --keep 0 deletes all snapshots of services that are not deployed any more.\n\n" +
 			"If an old copy has data that are in no snapshot, they are first saved as a stray snapshot. --strays deletes stray\n" +
 			"snapshots.\n\n" +
 			"Without --service, unused packages and build outputs of all systems are deleted, too, and their space is free at once.\n" +

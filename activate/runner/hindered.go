@@ -26,7 +26,7 @@ func Hindered(err error) bool {
 	if !errors.As(run.Err, &exit) {
 		return errors.Is(run.Err, errTimeout) || errors.As(run.Err, new(syscall.Errno))
 	}
-	for _, lack := range []string{"no space left on device", "disk quota exceeded", "disk is full", "cannot allocate memory", "out of memory"} {
+	for _, lack := range []string{"no space left on device", "disk quota exceeded", "disk is full", "' is full", "cannot allocate memory", "out of memory"} {
 		if strings.Contains(strings.ToLower(run.Stderr), lack) {
 			return true
 		}

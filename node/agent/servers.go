@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -172,7 +173,7 @@ func (i *instances) checkArrival(ctx context.Context, s *state.State, r state.In
 		return nil
 	}
 	if e := i.checkLoad(ctx, s, r, plan.ArrivesFrom(s, r.CustodyKey(), r.Node)); e != nil {
-		return stays{fmt.Errorf("%w. %s", e, e.Hint())}
+		return stays{fmt.Errorf("%w. %s", e, strings.TrimSuffix(e.Hint(), "."))}
 	}
 	return nil
 }

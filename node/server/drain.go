@@ -62,11 +62,8 @@ func (n *Server) postDrain(r *http.Request) (any, error) {
 // checkDrain refuses to drain a node whose data no other node's server can load.
 func checkDrain(s *state.State, node state.Node) error {
 	then := plan.WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node.ID)
-	for name, sys := range s.Systems.All() {
-		in, _ := s.Intent(name, sys.Intent)
-		m, _ := plan.ComposeIntent(ParseModel, then, in) // the leader reports a model that cannot be composed
-		leaving := slices.DeleteFunc(m.Instances, func(r state.InstanceSpec) bool { return s.Custody.At(r.CustodyKey()).Node != node.ID })
-		if err := checkLoads(then, leaving, nil); err != nil {
+	for system := range s.Systems.All() {
+		if err := checkAdaptation(then, system, func(component string) bool { return s.Custody.At(component).Node == node.ID }); err != nil {
 			return err
 		}
 	}

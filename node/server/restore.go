@@ -68,6 +68,13 @@ func checkLoads(s *state.State, instances []state.InstanceSpec, returns []state.
 	return nil
 }
 
+// checkAdaptation is checkLoads for the places that the leader would give some components in the State then.
+func checkAdaptation(then *state.State, system string, concerns func(component string) bool) error {
+	in, _ := then.Intent(system, then.Systems.At(system).Intent)
+	m, _ := plan.ComposeIntent(ParseModel, then, in) // the leader reports a model that cannot be composed
+	return checkLoads(then, slices.DeleteFunc(m.Instances, func(r state.InstanceSpec) bool { return !concerns(r.CustodyKey()) }), nil)
+}
+
 // snapshotToRestore is generationOf for a restore. A snapshot that failed its verification must be named by its number.
 func snapshotToRestore(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
 	snap, err := generationOf(s, r.CustodyKey(), r.Service, generation)
@@ -145,6 +152,11 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRe
 	case !holder.Fenced:
 		return out, true, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", r.Service, holder.Name),
 			Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
+	}
+	then := *s
+	then.Custody = s.Custody.Set(r.CustodyKey(), state.Custody{Snapshot: snap.ID})
+	if err := checkAdaptation(&then, r.System, func(component string) bool { return component == r.CustodyKey() }); err != nil {
+		return out, true, err
 	}
 	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: holder.ID, Epoch: holder.Epoch, Snapshot: snap.Generation, At: time.Now().UTC()}
 	if s.Version >= state.FallBackVersion {

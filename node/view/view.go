@@ -126,7 +126,7 @@ func waitsForNode(s *state.State, r state.Instance) string {
 	}
 	_, wait, why := plan.TakeOverOf(s, r.CustodyKey(), time.Now())
 	if why == "" {
-		return fmt.Sprintf("its state is taken over from a copy once the node has been fenced for %v", wait)
+		return fmt.Sprintf("its state is taken over from a copy once the node has been fenced for %v, if another node can load and run it", wait)
 	}
 	return "its state waits for the node: " + why
 }
