@@ -27,9 +27,10 @@ type definitions struct {
 	// Payloads of release 85000fe lack the rest.
 	Name       string            `json:"name,omitempty"`    // of the database that was read
 	Version    string            `json:"version,omitempty"` // of its server, as in the facts
+	Server     string            `json:"server,omitempty"`  // as activate.Payload has it
 	Principals []principal       `json:"principals,omitempty"`
-	Texts      map[string]string `json:"texts,omitempty"`    // see moment.texts
-	Defaults   []string          `json:"defaults,omitempty"` // only in the journal: see moment.sequenceDefaults
+	Texts      map[string]string `json:"texts,omitempty"` // see moment.texts
+	Links      []string          `json:"links,omitempty"` // only in the journal: see moment.links
 
 	definers []string // as information_schema has them
 	left     []string // for activate.Payload.Left
@@ -166,7 +167,7 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 			return err
 		}
 	}
-	if err := s.alterDefaults(ctx, name, d.Defaults); err != nil {
+	if err := s.relink(ctx, name, d.Links); err != nil {
 		return err
 	}
 	maker, dropMaker, err := s.viewMaker(ctx, name, d.Views)
@@ -174,13 +175,13 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 		return err
 	}
 	defer dropMaker()
-	// The server refuses a view whose function has a definer without rights, and those are withheld. So at first the
-	// functions belong to the account that makes the views.
+	// The server refuses a view whose function has a definer without rights, or uses what is not there yet. So at first the
+	// functions are empty, and belong to the account that makes the views.
 	first, again := *d, []program{}
 	first.Each = slices.Clone(d.Each)
 	for i, p := range d.Each {
-		if ts, kind := p.head(); maker.as != s.as && ts.is(kind, "FUNCTION") && kind+1 < len(ts) {
-			first.Each[i].Create = definedBy(p.Create, account(maker.as, "localhost"))
+		if ts, kind := p.head(); len(d.Views) > 0 && ts.is(kind, "FUNCTION") && kind+1 < len(ts) {
+			first.Each[i].Create = definedBy(p.emptied(), account(maker.as, "localhost"))
 			drop := p
 			drop.Create = []byte("DROP FUNCTION " + ts[kind+1].text)
 			again = append(again, drop, p)
@@ -259,4 +260,18 @@ func (s server) eventsWhere(ctx context.Context, name string, happen bool, condi
 	}
 	_, err = s.ask(ctx, b.String())
 	return err
+}
+
+// emptied returns the statement for a function of the same signature that returns NULL. An aggregate keeps its body.
+func (p program) emptied() []byte {
+	ts, kind := p.head()
+	result, body := ts.index("RETURNS", "RETURN"), "RETURN NULL"
+	if result == len(ts) || ts.is(kind-1, "AGGREGATE") || !ts.is(result-1, ")") {
+		return p.Create
+	}
+	if ts.is(result, "RETURN") { // sql_mode ORACLE
+		body = "AS BEGIN RETURN NULL; END"
+	}
+	line, _, _ := strings.Cut(string(p.Create[ts[result].at:]), "\n")
+	return fmt.Appendf(nil, "%s%s DETERMINISTIC %s", p.Create[:ts[result].at], line, body)
 }

@@ -51,13 +51,13 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err := c.permissions(ctx, c.name, d); err != nil {
 		return nil, err
 	}
-	d.Texts = at.texts()
+	d.Texts, d.Server = at.texts(), c.is.String()
 	facts["grants"] = d.digest()
 	b, err := json.MarshalIndent(d, "", "\t")
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(os.WriteFile(filepath.Join(dir, tablesFile), []byte(at.structure), 0o600), os.WriteFile(filepath.Join(dir, definitionsFile), append(b, '\n'), 0o600))
+	err = errors.Join(os.WriteFile(filepath.Join(dir, tablesFile), []byte(at.structure+endMark), 0o600), os.WriteFile(filepath.Join(dir, definitionsFile), append(b, '\n'), 0o600))
 	if err != nil {
 		return nil, err
 	}
@@ -92,5 +92,8 @@ func (c *component) saveRows(ctx context.Context, path string) (*moment, map[str
 		return nil, nil, err
 	}
 	facts, err := at.read(f)
+	if err == nil {
+		_, err = f.WriteString(endMark)
+	}
 	return at, facts, errors.Join(err, f.Close())
 }

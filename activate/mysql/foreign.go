@@ -48,6 +48,9 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	} else if err != nil {
 		return nil, err
 	}
+	if err := checkArchive(p.Dir, files, said, c.is); err != nil {
+		return nil, err
+	}
 	err = c.asOwner(ctx, c.name, name, func(own server) error {
 		for _, file := range files {
 			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), func(line []byte) []byte { return loadable(withoutDefiner(line), said.Name) }); err != nil {

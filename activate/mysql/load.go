@@ -122,9 +122,9 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err := errors.Join(dbserver.CompareFacts(p.Facts, got), d.verify(loaded)); err != nil {
 		return nil, err
 	}
-	off, on := loaded.sequenceDefaults()
-	d.Defaults = on
-	return d, c.alterDefaults(ctx, name, off)
+	off, on := loaded.links()
+	d.Links = on
+	return d, c.relink(ctx, name, off)
 }
 
 func (c *component) fillWith(ctx context.Context, name string, p activate.Payload) (*definitions, error) {
@@ -152,6 +152,13 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 	}
 	if err := c.loadTables(ctx, name, p.Dir, cmp.Or(d.Name, c.name)); err != nil {
 		return nil, err
+	}
+	for _, role := range d.Principals { // the server takes a definer that is no known role for an account
+		if role.Host == "" {
+			if _, err := c.ask(ctx, role.created()); err != nil {
+				return nil, err
+			}
+		}
 	}
 	if err := d.put(ctx, c.server, name); err != nil {
 		return nil, err

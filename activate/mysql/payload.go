@@ -33,7 +33,7 @@ func readDefinitions(dir, name string) (*definitions, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s of the payload: %w", definitionsFile, err)
 	}
-	d.Defaults = nil
+	d.Links = nil
 	for i, p := range d.Each {
 		if p = p.movable(); d.Name != "" && d.Name != name {
 			p.Create = []byte(requalified(string(p.Create), p.Mode, d.Name, name))
@@ -73,7 +73,7 @@ func (s server) loadFile(ctx context.Context, database, path string, edit func(l
 	r, w := io.Pipe()
 	defer r.Close() // so that copying ends with the client
 	go func() { w.CloseWithError(editLines(w, f, edit)) }()
-	return s.run(ctx, database, io.MultiReader(strings.NewReader(lax), r))
+	return s.run(ctx, database, io.MultiReader(strings.NewReader(forTables), r))
 }
 
 // editLines copies text. Of a very long line, only the start is edited.
@@ -97,22 +97,37 @@ func editLines(w io.Writer, r io.Reader, edit func(line []byte) []byte) error {
 	}
 }
 
-// sequenceDefaults returns statements that take off the defaults which use the database's own sequences, and others that put
-// them on again. The server stores a sequence's database in the default, so it would not follow when the tables move.
-func (m *moment) sequenceDefaults() (off, on []string) {
+var (
+	foreignKey   = regexp.MustCompile(`(?m)^  (CONSTRAINT (` + namePattern + `) FOREIGN KEY .* REFERENCES (` + namePattern + `) \(.*?),?$`)
+	floatDefault = regexp.MustCompile(`(?m)^  (` + namePattern + `) float [^'(\n]*DEFAULT (-?\d[\d.e+-]*)`)
+)
+
+// links returns statements to run before the tables move to another database, and others for afterwards. Two things would
+// keep pointing to this one: a default that uses its sequence, and a foreign key to a table that does not exist.
+func (m *moment) links() (off, on []string) {
+	names := m.names()
 	for _, t := range m.tables {
+		alter := "ALTER TABLE " + identifier(t.name) + " "
+		for _, f := range floatDefault.FindAllStringSubmatch(t.create, -1) { // each ALTER TABLE rounds them
+			alter += "ALTER " + f[1] + " SET DEFAULT " + f[2] + ", "
+		}
 		for _, c := range t.declared {
 			if local := requalified(c.fallback, "", m.definitions.Name, ""); local != c.fallback {
-				alter := "ALTER TABLE " + identifier(t.name) + " ALTER " + identifier(c.name)
-				off, on = append(off, alter+" DROP DEFAULT"), append(on, alter+" SET DEFAULT ("+local+")")
+				column := alter + "ALTER " + identifier(c.name)
+				off, on = append(off, column+" DROP DEFAULT"), append(on, column+" SET DEFAULT ("+local+")")
+			}
+		}
+		for _, key := range foreignKey.FindAllStringSubmatch(t.create, -1) {
+			if m.snapshot.maria && !slices.Contains(names, token{text: key[3]}.name()) {
+				on = append(on, alter+"DROP FOREIGN KEY IF EXISTS "+key[2], alter+"ADD "+key[1])
 			}
 		}
 	}
 	return off, on
 }
 
-// alterDefaults has a helper run statements of sequenceDefaults.
-func (s server) alterDefaults(ctx context.Context, name string, statements []string) error {
+// relink has a helper run statements of links.
+func (s server) relink(ctx context.Context, name string, statements []string) error {
 	if len(statements) == 0 {
 		return nil
 	}
@@ -121,7 +136,7 @@ func (s server) alterDefaults(ctx context.Context, name string, statements []str
 		return err
 	}
 	defer drop()
-	script := lax + "SET system_versioning_alter_history = KEEP;\n"
+	script := forTables + "SET system_versioning_alter_history = KEEP, check_constraint_checks = 0;\n"
 	for _, statement := range statements {
 		script += alone(statement)
 	}

@@ -1,7 +1,9 @@
 package mysql
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -24,8 +26,13 @@ func oddDatabase(t *testing.T, d *daemon) {
 	want := d.admin(t, "odd", oddAnswers)
 	same := func(after string, on *daemon, database string) {
 		t.Helper()
-		if got := on.admin(t, database, oddAnswers); got != want {
-			t.Errorf("after %s:\n%s\nwant:\n%s", after, got, want)
+		got := on.admin(t, database, oddAnswers)
+		for line := range strings.Lines(want) {
+			if !strings.HasPrefix(got, line) {
+				t.Errorf("after %s:\n%.*s\nwant:\n%s", after, len(line), got, line)
+				return
+			}
+			got = got[len(line):]
 		}
 	}
 	p, err := m.Dump(ctx, in, t.TempDir(), false)
@@ -47,6 +54,10 @@ func oddDatabase(t *testing.T, d *daemon) {
 	other.admin(t, "mysql", `SET GLOBAL sql_mode = 'TRADITIONAL,ANSI_QUOTES,NO_BACKSLASH_ESCAPES', GLOBAL explicit_defaults_for_timestamp = 0, GLOBAL time_zone = '-07:00';
 		CREATE ROLE everywhere; GRANT SELECT ON *.* TO everywhere`)
 	in, m = other.instance(t, "renamed"), New(t.TempDir())
+	cut := changed(t, p, rowsFile, func(s string) string { return s[:strings.LastIndex(s, "INSERT INTO")] })
+	if err := m.Load(ctx, in, activate.Payload{Dir: cut.Dir}); err == nil || !strings.Contains(err.Error(), "cut short") {
+		t.Errorf("an import without its last statements: %v", err)
+	}
 	succeed(t, m.Load(ctx, in, activate.Payload{Dir: p.Dir}), m.Start(ctx, in))
 	same("an import", other, "renamed")
 
@@ -70,6 +81,22 @@ func oddDatabase(t *testing.T, d *daemon) {
 	}
 }
 
+func TestCheckArchive(t *testing.T) {
+	t.Parallel()
+	const begin, end, table = "/*!40111 SET @OLD_SQL_NOTES=@@SQL_NOTES */;\n", "/*!40111 SET SQL_NOTES=@OLD_SQL_NOTES */;\n", "CREATE TABLE t (i INT);\n"
+	for dump, want := range map[string]string{
+		table: "<nil>", begin + end: "<nil>", "-- Server version\t8.4.2\n" + table: "<nil>",
+		"": "no statements", "-- MariaDB dump\n--\n": "no statements", begin + table: "cut short",
+		"-- Server version\t11.4.2-MariaDB\n" + table: "do not load",
+	} {
+		dir := t.TempDir()
+		succeed(t, os.WriteFile(filepath.Join(dir, plainFile), []byte(dump), 0o600))
+		if err := checkArchive(dir, []string{plainFile}, &definitions{}, productOf("10.11.6-MariaDB")); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: %v, want %s", dump, err, want)
+		}
+	}
+}
+
 func TestRequalified(t *testing.T) {
 	t.Parallel()
 	for _, marked := range []string{ // § is the database
@@ -89,6 +116,7 @@ func FuzzStatementText(f *testing.F) {
 	f.Add("CREATE EVENT e ON SCHEDULE AT '1' ON COMPLETION PRESERVE ENABLE DO CALL db.p()")
 	f.Fuzz(func(t *testing.T, s string) {
 		program{Create: definedBy([]byte(s), currentUser), Zone: "SYSTEM"}.movable().essence()
+		program{Create: []byte(s)}.emptied()
 		if got := requalified(s, "", "db", ""); len(got) > len(s) || !strings.Contains(s, "db") && got != s {
 			t.Errorf("%q became %q", s, got)
 		}

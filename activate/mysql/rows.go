@@ -29,8 +29,8 @@ func (t *table) add(column, typ string) {
 	case "bit", "enum", "set":
 		t.values = append(t.values, "IFNULL(CAST("+c+" + 0 AS CHAR), 'NULL')")
 	case "geometry", "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection":
-		// ADD COLUMN ... NOT NULL leaves empty values, which no literal can write.
-		t.values = append(t.values, "IF(LENGTH("+c+") = 0, 'DEFAULT', "+quotedBytes(c)+")")
+		// ADD COLUMN ... NOT NULL leaves empty values, which no literal can write. In an INSERT, the column's name does.
+		t.values = append(t.values, "IF(LENGTH("+c+") = 0, "+literal(c)+", "+quotedBytes(c)+")")
 	default:
 		t.values = append(t.values, quotedBytes(c))
 	}

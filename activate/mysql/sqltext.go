@@ -11,12 +11,13 @@ import (
 const (
 	stringPattern = `'(?:[^'\\]|\\(?s:.)|'')*'`
 	namePattern   = "(?:`(?:[^`]|``)*`|" + `"(?:[^"]|"")*"|[\w$[:^ascii:]]+)`
-	otherTokens   = `|/\*(?s:.)*?\*/|(?:#|--[ \t]).*|` + namePattern + `|\S`
+	otherTokens   = `|/\*(?s:.)*?\*/|(?:#|--[ \t]).*|--\r?\n|` + namePattern + `|\S`
 )
 
 var (
 	stringLiteral = regexp.MustCompile(stringPattern)
 	withEscapes   = regexp.MustCompile(stringPattern + `|"(?:[^"\\]|\\(?s:.)|"")*"` + otherTokens)
+	ansiQuotes    = regexp.MustCompile(stringPattern + otherTokens)
 	noEscapes     = regexp.MustCompile(`'(?:[^']|'')*'` + otherTokens)
 	definerClause = regexp.MustCompile(`DEFINER=` + namePattern + `(?:@` + namePattern + `)?`)
 )
@@ -34,6 +35,8 @@ func tokenize(statement, mode string) (all tokens) {
 	pattern := withEscapes
 	if strings.Contains(mode, "NO_BACKSLASH_ESCAPES") {
 		pattern = noEscapes
+	} else if strings.Contains(mode, "ANSI_QUOTES") {
+		pattern = ansiQuotes
 	}
 	for _, at := range pattern.FindAllStringIndex(statement, -1) {
 		if s := statement[at[0]:at[1]]; s[0] != '#' && !strings.HasPrefix(s, "--") && !strings.HasPrefix(s, "/*") {

@@ -1,0 +1,67 @@
+package mysql
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// An imported payload has no facts, and a script that is cut between two statements runs without an error. So its files
+// are checked for the signs of completeness that they have.
+
+// Dump programs, which release 85000fe used for the tables too, save this setting in their first lines and restore it in their last.
+const dumpBegins, dumpEnds = "SET @OLD_SQL_NOTES=", "SET SQL_NOTES=@OLD_SQL_NOTES"
+
+// endMark is the last line of both scripts in a payload whose definitions name their server.
+const endMark = "DO 'end of dump';\n"
+
+const edgeBytes = 8 << 10
+
+var dumpedServer = regexp.MustCompile(`(?m)^-- Server version\s+(?:5\.5\.5-)?(.*)`)
+
+// checkArchive returns an error if a script of an imported payload is missing, empty, cut short, or from a newer server.
+func checkArchive(dir string, files []string, d *definitions, onto product) error {
+	from := d.Server
+	for _, file := range files {
+		head, tail, err := edges(filepath.Join(dir, file))
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return fmt.Errorf("the archive is not complete: it needs %s, or all of %s, %s and %s", plainFile, tablesFile, rowsFile, definitionsFile)
+		case err != nil:
+			return err
+		case len(head) < edgeBytes && len(tokenize(head, "")) == 0 && !strings.Contains(tail, dumpEnds):
+			return fmt.Errorf("%s in the archive has no statements: export the database again", file)
+		case strings.Contains(head, dumpBegins) && !strings.Contains(tail, dumpEnds),
+			file == rowsFile && !strings.HasSuffix(strings.TrimSpace(tail), ";"),
+			d.Server != "" && !strings.Contains(tail, endMark):
+			return fmt.Errorf("%s in the archive is cut short: export the database again", file)
+		}
+		if m := dumpedServer.FindStringSubmatch(head); m != nil {
+			from = productOf(m[1]).String()
+		}
+	}
+	if !strings.HasPrefix(from, onto.name) { // an import is the way from one product to the other
+		return nil
+	}
+	return types.CheckLoad(from, onto.String())
+}
+
+// edges returns the start and the end of a file.
+func edges(path string) (head, tail string, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", "", err
+	}
+	defer f.Close()
+	size, err := f.Seek(0, io.SeekEnd)
+	first, errFirst := io.ReadAll(io.NewSectionReader(f, 0, edgeBytes))
+	last, errLast := io.ReadAll(io.NewSectionReader(f, max(0, size-edgeBytes), edgeBytes))
+	return string(first), string(last), errors.Join(err, errFirst, errLast)
+}
