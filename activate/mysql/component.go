@@ -37,6 +37,7 @@ type journal struct {
 	Next  string       `json:"next,omitempty"`  // Holds of the incoming state
 	Old   *definitions `json:"old,omitempty"`   // nil: there was none
 	New   *definitions `json:"new,omitempty"`
+	Aside string       `json:"aside,omitempty"` // the suffix for a damaged state
 }
 
 // phase is a step in the exchange of a component's tables. Each can be repeated after an interruption.
@@ -45,6 +46,7 @@ type phase string
 const (
 	toNew     phase = "to new"      // the old tables move to NAME.new, to be used again
 	toOld     phase = "to old"      // the current tables move to NAME.old
+	toDamaged phase = "to damaged"  // or to NAME.damaged; this is never undone
 	fromNew   phase = "from new"    // the tables of NAME.new move to NAME
 	backToNew phase = "back to new" // undo: they move back to NAME.new
 	fromOld   phase = "from old"    // undo: the tables of NAME.old move back to NAME
@@ -202,6 +204,8 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 			return "", err
 		}
 		return fromNew, c.moveTables(ctx, c.name, c.name+old)
+	case toDamaged:
+		return fromNew, c.setAside(ctx)
 	case fromNew:
 		if err := c.dropAll(ctx, c.name+fresh); err != nil {
 			return "", err

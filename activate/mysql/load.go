@@ -69,6 +69,10 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	}
 	j.Old = nil
 	switch {
+	case c.whole() && j.Phase == toOld && c.isDamaged(ctx):
+		if err := c.planAside(ctx); err != nil {
+			return err
+		}
 	case c.whole():
 		if j.Old, err = c.define(ctx, c.name, c.name); err != nil {
 			return err

@@ -261,6 +261,9 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		if err != nil {
 			return err
 		}
+		if err := c.dropDamaged(ctx); err != nil {
+			return fmt.Errorf("drop database %q: %w", c.name, err)
+		}
 		logins, err := c.loginsThere(ctx, c.name)
 		if err != nil {
 			return err
