@@ -46,6 +46,9 @@ func (w *watcher) follow(ctx context.Context, timeout time.Duration) (api.WatchE
 		stopKind: "stopping", startKind: "starting", scaleKind: "scaling"}[w.kind])
 	stop := showTransfers(ctx, show, w.client, w.system)
 	last, err := w.stream(ctx, show, bar)
+	if w.track.movedData && err == nil {
+		w.showUnsaved(ctx, show, started)
+	}
 	stop()
 	bar.End()
 	show.Close()
@@ -63,6 +66,21 @@ func (w *watcher) follow(ctx context.Context, timeout time.Duration) (api.WatchE
 		return last, w.adjustment(last.Status, w.now().Sub(started))
 	}
 	return last, w.verdict(last, w.now().Sub(started))
+}
+
+// showUnsaved tells of data that the deployment left in no snapshot. isonomia events has the same, so it waits little.
+func (w *watcher) showUnsaved(ctx context.Context, show progress.Display, since time.Time) {
+	const patience, tail = 2 * time.Second, 1000
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for e, err := range w.client.Events(ctx, api.EventQuery{Tail: tail}) {
+		if err != nil {
+			return
+		}
+		if e.System == w.system && e.At.After(since) && (e.Kind == api.EventSetAside || e.Kind == api.EventLeftOut) {
+			show.Line(fmt.Sprintf("  %s on %s: %s", oneLine(e.Service), oneLine(e.Node), oneLine(e.Message)))
+		}
+	}
 }
 
 // stream reads events until the last one, and reconnects when the connection breaks.
@@ -185,6 +203,8 @@ type tracker struct {
 	brief  bool // omit lines for normal starts and stops, which the progress bar shows
 	rows   map[string]api.Instance
 	failed *api.Instance // the newest that gave up; it may be gone from the status by the time the verdict is known
+
+	movedData bool // a state was seen to be saved or restored
 }
 
 // observe returns a line for each instance whose phase changed. In the first status it skips instances that are active,
@@ -196,6 +216,7 @@ func (t *tracker) observe(s api.Status, p painter) []string {
 		// Not the generation: an unchanged instance is the same in the next one.
 		key := in.Row + "\x00" + in.Service + "\x00" + in.Node
 		rows[key] = in
+		t.movedData = t.movedData || in.Phase == "saving" || in.Phase == "restoring"
 		before, known := t.rows[key]
 		changed := before.Phase != in.Phase || before.Attempts != in.Attempts
 		quiet := t.brief && underWay(in) || in.Phase == "planned" || in.Phase == "prepared" || first && (in.Phase == "active" || in.Phase == "sleeping" || in.Phase == "done" || in.Phase == "stopped")

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
@@ -138,12 +139,11 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		}
 	} else {
 		snap.Why = reconcile.WhySaved(s, r).Snapshot + d.Damage
-		left := ""
-		if len(d.Left) > 0 {
-			left = "; left out: " + strings.Join(d.Left, ", ")
+		if len(d.Left) > 0 && state.MustMove(s, r.InstanceSpec) {
+			a.cfg.emit(api.EventLeftOut, r.InstanceSpec, "it moves without %.500s", strings.Join(d.Left, ", "))
 		}
-		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v%.500s",
-			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond), left)
+		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v",
+			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
 	}
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})

@@ -77,6 +77,12 @@ type Restored struct {
 	SetAside string `json:"set_aside,omitempty"`
 }
 
+// Kinds of events about data that are in no snapshot.
+const (
+	EventSetAside = "set-aside" // a restore keeps a damaged database on its server
+	EventLeftOut  = "left-out"  // a state moves without some of its parts
+)
+
 // stateTimeout is that of work whose time grows with the size of a state.
 const stateTimeout = noTimeout
 
