@@ -23,7 +23,7 @@ const (
 	old   = ".old" // the tables of the state that was replaced
 
 	making  = ".making"  // exists while the component's database is being created
-	loading = ".loading" // exists while the component's database is only a scaffold for a load
+	loading = ".loading" // exists while a load has not yet made the component's database
 
 	marker = ".mark" // has the mark on MySQL
 )
