@@ -13,7 +13,8 @@ import (
 // workplace has the objects that changes name, beside the random tables.
 const workplace = `CREATE SCHEMA work; CREATE TABLE work.log (id serial, k int) PARTITION BY LIST (k);
 CREATE TABLE work.log0 PARTITION OF work.log FOR VALUES IN (0); CREATE TABLE work.log1 PARTITION OF work.log FOR VALUES IN (1); INSERT INTO work.log (k) VALUES (0), (1);
-CREATE MATERIALIZED VIEW work.total AS SELECT count(*) FROM work.log; CREATE FUNCTION work.f(a int DEFAULT 0) RETURNS int RETURN a; CREATE VIEW work.v AS SELECT work.f() AS a;
+CREATE TABLE work.sales (); CREATE MATERIALIZED VIEW work.total AS SELECT count(*) FROM work.sales;
+CREATE FUNCTION work.f(a int DEFAULT 0) RETURNS int RETURN a; CREATE VIEW work.v AS SELECT work.f() AS a;
 CREATE TYPE work.color AS ENUM ('red'); CREATE TABLE work.paint AS SELECT 'red'::work.color AS c; CREATE SEQUENCE work.s;
 CREATE SCHEMA blue; CREATE SCHEMA green; CREATE TABLE blue.t AS SELECT 1 AS i; CREATE TABLE green.t AS SELECT 2 AS i`
 
@@ -30,6 +31,7 @@ var changes = []string{
 	"ALTER TABLE <table> RENAME TO <new>; ALTER TABLE <other> RENAME TO <table>; ALTER TABLE <new> RENAME TO <other>",
 	"ALTER TABLE work.log DETACH PARTITION work.log1",
 	"ALTER TABLE work.log ATTACH PARTITION work.log1 FOR VALUES IN (1)",
+	"INSERT INTO work.sales DEFAULT VALUES; REFRESH MATERIALIZED VIEW work.total", // a restore computes it, so it must be fresh
 	"ALTER SEQUENCE work.s INCREMENT <n> RESTART; SELECT nextval('work.s')",
 	"CREATE OR REPLACE FUNCTION work.f(a int DEFAULT <n>) RETURNS int RETURN a + <n>",
 	"DROP FUNCTION work.f CASCADE; CREATE FUNCTION work.f(a int DEFAULT 0) RETURNS int RETURN <n>",
@@ -41,12 +43,11 @@ var changes = []string{
 // change is a transaction that changes rows and definitions. Its statements fail singly if they do not fit.
 func change(m *statetest.Maker) string {
 	var b strings.Builder
-	for range 1 + m.IntN(6) {
+	for range statetest.Pick(m, 0, 1, 1, 2, 6) { // small ones often commit during the dump; large ones wait for it
 		names := strings.NewReplacer("<table>", m.Table(), "<other>", m.Table(), "<new>", m.Name(), "<n>", fmt.Sprint(m.IntN(1000)))
 		b.WriteString(names.Replace(statetest.Pick(m, changes...)) + ";\n")
 	}
-	// A restore computes materialized views, so only a fresh one can be compared.
-	return "BEGIN;\n" + b.String() + statement(m) + ";\nINSERT INTO work.log (k) VALUES (0); REFRESH MATERIALIZED VIEW work.total; COMMIT;\n"
+	return "BEGIN;\n" + b.String() + statement(m) + ";\nINSERT INTO work.log (k) VALUES (0); COMMIT;\n"
 }
 
 // Sequences may be ahead of the snapshot, but not behind its rows.
