@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
@@ -84,7 +85,7 @@ func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.In
 		if down := m.Distrust(ctx, in, true); down != nil {
 			return d, false, errors.Join(err, down)
 		}
-		i.cfg.emit("set-aside", r.InstanceSpec, "its present data cannot be dumped, and stay on their server until isonomia gc --strays: %v", err)
+		i.cfg.emit(api.EventSetAside, r.InstanceSpec, "its present data cannot be dumped, and stay on their server until isonomia gc --strays: %v", err)
 		return data.Dumped{Damage: err.Error()}, true, nil
 	}
 	// Facts show neither a damaged index nor the body of a function.
@@ -113,7 +114,7 @@ func (a *Agent) dumpReturning(ctx context.Context, s *state.State, r state.Insta
 		return d, fmt.Errorf("replace it with snapshot %d: %w", by.Generation, err)
 	}
 	if names := a.SetAside(ctx, r); d.Damage != "" && names != "" {
-		a.cfg.emit("set-aside", r.InstanceSpec, "its damaged data are kept as %s", names)
+		a.cfg.emit(api.EventSetAside, r.InstanceSpec, "its damaged data are kept as %s", names)
 	}
 	return d, nil
 }

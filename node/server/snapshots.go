@@ -189,8 +189,16 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 		return nil, err
 	}
 	req.System = systemOf(req.System)
+	wait.Retry(r.Context(), startPatience, 50*time.Millisecond, func() bool {
+		inst, err := stateInstance(n.fsm.State(), req.System, req.Service)
+		return err != nil || inst.Halted != "" || n.fsm.State().Nodes.At(inst.Node).Down ||
+			!slices.Contains([]state.Phase{state.Planned, state.Prepared, state.Starting}, inst.Phase)
+	})
 	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r, req) })
 }
+
+// startPatience is how long a restore waits for a start to succeed or fail. A service with damaged data starts again and again.
+const startPatience = 10 * time.Second
 
 func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
