@@ -71,6 +71,12 @@ func (a *archive) ownerFor(role string) string {
 func (a *archive) putRoles(ctx context.Context, on serverRoles) error {
 	var create, grant strings.Builder
 	create.WriteString(made(a.ownerRole()) + made(types.UsersRole(a.name)))
+	for name, is := range on.has { // a package may act as more roles; Start gives those back
+		if is.shared() && !a.manages(name) {
+			fmt.Fprintf(&create, "SELECT format('REVOKE %%s FROM %%s', roleid::regrole, member::regrole) FROM pg_auth_members WHERE (pg_get_userbyid(roleid), pg_get_userbyid(member)) = (%s, %s) \\gexec\n",
+				literal(name), literal(a.ownerRole()))
+		}
+	}
 	for _, r := range a.mender.of.Roles {
 		name := a.renamed(r.Name)
 		if _, exists := on.has[name]; !exists && slices.Contains(a.owners[1:], name) { // fails if another load has made it meanwhile
@@ -114,6 +120,10 @@ func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) 
 			return own.run(ctx, a.database, io.MultiReader(strings.NewReader(guard), r))
 		})
 	})
+	if on.has[a.ownerRole()].bypasses { // for the package's views; it cannot log in any more
+		_, back := a.ask(context.WithoutCancel(ctx), "ALTER ROLE "+identifier(a.ownerRole())+" NOLOGIN BYPASSRLS;")
+		err = errors.Join(err, back)
+	}
 	if err != nil || a.mender.of.Server == "" {
 		return err
 	}
@@ -159,6 +169,7 @@ var (
 	ownership = regexp.MustCompile(`^(ALTER [^;]* OWNER TO |ALTER DEFAULT PRIVILEGES FOR ROLE )([^\s;]+)([^;]*;\s*)$`)
 	// omitted matches what only administrators may run, and \restrict and \unrestrict.
 	omitted      = regexp.MustCompile(`^((COMMENT ON EXTENSION |(RE)?SET SESSION AUTHORIZATION)[^;]*;|\\(un)?restrict .*)\s*$`)
+	publishesAll = regexp.MustCompile(`^(CREATE PUBLICATION (\S+)) FOR ALL TABLES( WITH [^;]*;\s*)$`)
 	createSchema = regexp.MustCompile(`^CREATE SCHEMA (\S+;\s*)$`)
 	grantees     = regexp.MustCompile(`^((?:GRANT|REVOKE|ALTER DEFAULT PRIVILEGES|CREATE POLICY \S+ ON \S+)[^;]*? (?:TO|FROM) )((?:[\w"]+, )*[\w"]+)([ ;](?s:.*))$`)
 	readsNames   = regexp.MustCompile(`^SET (client_encoding|search_path) = [^;]*;\s*$`)
@@ -173,6 +184,10 @@ func (a *archive) withoutOwners(s dumpStatement) string {
 	}
 	if f := s.find(createSchema); f != nil { // an extension may be in it already
 		return "CREATE SCHEMA IF NOT EXISTS " + f[1]
+	}
+	if f := s.find(publishesAll); f != nil { // needs a superuser, but runs no code
+		fmt.Fprintf(&a.mender.last, "UPDATE pg_publication SET puballtables = true WHERE pubname = %s;\n", a.mender.text(unquote(f[2])))
+		return f[1] + f[3]
 	}
 	return a.mender.mend(a.withGrantees(s))
 }

@@ -132,12 +132,12 @@ func ofEarlierRelease(t *testing.T, from, to *cluster) {
 
 func importsWorking(t *testing.T, from, to *cluster) {
 	m, in, service, admin := from.used(t, "exported")
-	succeed(t, service(ownObjects), admin(unloadable+`CREATE SCHEMA ext; CREATE EXTENSION earthdistance SCHEMA ext CASCADE; CREATE EXTENSION dblink;
+	succeed(t, service(ownObjects), admin(unloadable+`CREATE SCHEMA ext; CREATE EXTENSION earthdistance SCHEMA ext CASCADE; CREATE EXTENSION dblink; CREATE PUBLICATION everything FOR ALL TABLES;
 		CREATE ROLE i_web LOGIN CREATEDB PASSWORD 'x' IN ROLE pg_monitor; CREATE TABLE webs (); ALTER TABLE webs OWNER TO i_web; ALTER ROLE i_web SET search_path = ext;
 		CREATE ROLE neighbour; CREATE TABLE theirs (); ALTER TABLE theirs OWNER TO neighbour; ALTER DATABASE exported SET log_statement = 'none';`), m.SetLogins(t.Context(), in))
 	p := activate.Payload{Dir: dumpOf(t, m, in).Dir}
 	n, there, _, admin := to.used(t, "imported")
-	succeed(t, admin("CREATE ROLE neighbour; GRANT CONNECT ON DATABASE postgres TO neighbour"), n.Stop(t.Context(), there))
+	succeed(t, admin(`CREATE ROLE neighbour; GRANT CONNECT ON DATABASE postgres TO neighbour; CREATE ROLE "imported.owner" BYPASSRLS IN ROLE neighbour`), n.Stop(t.Context(), there))
 	if err := n.Load(t.Context(), there, p); !errors.Is(err, refusedExtensionError{"dblink"}) {
 		t.Fatalf("loaded: %v", err)
 	}
@@ -147,6 +147,7 @@ func importsWorking(t *testing.T, from, to *cluster) {
 	to.expect(t, "imported", `SELECT tableowner FROM pg_tables WHERE tablename IN ('theirs', 'webs') ORDER BY tablename;
 		SELECT rolcanlogin OR rolcreatedb OR pg_has_role(oid, 'pg_monitor', 'MEMBER') OR rolpassword IS NOT NULL, setconfig FROM pg_authid JOIN pg_db_role_setting ON setrole = oid WHERE rolname = 'i_web' LIMIT 1;
 		SELECT source, to_regrole('"exported.user"') FROM pg_settings WHERE name = 'log_statement'`, "imported.owner\ni_web\nf|{search_path=ext}\ndefault|")
+	to.expect(t, "imported", "SELECT puballtables, rolbypassrls, pg_has_role(rolname, 'neighbour', 'MEMBER') FROM pg_publication, pg_roles WHERE rolname = 'imported.owner'", "t|t|f")
 	succeed(t, os.Truncate(filepath.Join(p.Dir, afterFile), 0), n.Stop(t.Context(), there))
 	if err := n.Load(t.Context(), there, p); err == nil || !strings.Contains(err.Error(), "not complete") {
 		t.Errorf("an archive that was cut off: %v", err)

@@ -112,6 +112,7 @@ type serverRole struct {
 	theirs   bool // other databases do
 	powerful bool // it has an attribute or a predefined role, or one of its groups has
 	expires  bool
+	bypasses bool     // row security
 	settings []string // NAME=VALUE
 }
 
@@ -131,7 +132,7 @@ const askServerRoles = `WITH RECURSIVE tagged (oid, tag) AS (
 	UNION SELECT oid, 'powerful' FROM pg_roles WHERE rolsuper OR rolcreaterole OR rolcreatedb OR rolreplication OR rolbypassrls OR rolname LIKE 'pg\_%%'
 	UNION SELECT member, tag FROM pg_auth_members JOIN tagged t ON t.oid = roleid)
 SELECT json_build_array(rolname, rolsuper, (oid, 'ours') IN (TABLE tagged), (oid, 'theirs') IN (TABLE tagged), (oid, 'powerful') IN (TABLE tagged), rolvaliduntil IS NOT NULL,
-	coalesce(array_to_string(rolconfig, E'\n'), ''), current_setting('server_version_num')::int / 10000) FROM pg_roles;`
+	coalesce(array_to_string(rolconfig, E'\n'), ''), current_setting('server_version_num')::int / 10000, rolbypassrls) FROM pg_roles;`
 
 func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
 	own := []string{literal(c.name + loading)}
@@ -142,7 +143,7 @@ func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
 	all := serverRoles{has: map[string]serverRole{}}
 	for _, r := range rows {
 		is := func(i int) bool { return r.Text(i) == "true" }
-		all.has[r.Text(0)] = serverRole{super: is(1), ours: is(2), theirs: is(3), powerful: is(4), expires: is(5), settings: strings.Split(r.Text(6), "\n")}
+		all.has[r.Text(0)] = serverRole{super: is(1), ours: is(2), theirs: is(3), powerful: is(4), expires: is(5), bypasses: is(8), settings: strings.Split(r.Text(6), "\n")}
 		all.major = firstNumber(r.Text(7))
 	}
 	return all, err
@@ -178,8 +179,11 @@ func (c component) putRoles(d *description, on serverRoles, update bool) string 
 			group, old := on.has[m.Group]
 			switch {
 			case is.super, group.super, slices.Contains(withheldGroups, m.Group):
+			case r.Name == c.ownerRole() && group.shared(): // its views need the group, which may be a namesake here
+				if m.Admin = false; !group.powerful {
+					grant.WriteString(m.grant(r.Name, on.major))
+				}
 			case exists && old && !updated && (!update || group.shared()):
-			case old && r.Name == c.ownerRole() && group.shared() && !c.manages(m.Group): // a namesake of the package's role
 			default:
 				grant.WriteString(m.grant(r.Name, on.major))
 			}
