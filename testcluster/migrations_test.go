@@ -82,9 +82,13 @@ func TestMigrationLayouts(t *testing.T) {
 	files := map[string]string{
 		"services.hcl":             "service \"db\" {\n type = \"sqlite-database\"\n package = \"./db\"\n}\n",
 		"db/SCHEMA.SQL":            "CREATE TABLE a (n INT);",
-		"db/migrations/8.up.sql":   "ALTER TABLE a\nRENAME TO b;\n",
+		"db/migrations/8.up.sql":   "ALTER TABEL a;",
 		"db/migrations/8.down.sql": "DROP TABLE a;",
 	}
+	if r := c.Node(0).DeployDir(writeModel(t, files, nil)); r.Code != 4 {
+		t.Fatalf("with a misspelled migration: exit %d, %s", r.Code, r.Stderr)
+	}
+	files["db/migrations/8.up.sql"] = "ALTER TABLE a\nRENAME TO b;\n"
 	deployed(t, c.Node(0).DeployDir(writeModel(t, files, nil)))
 	files["db/migrations/8.up.sql"] = "ALTER TABLE a\r\nRENAME TO b;\r\n"
 	files["db/migrations/7/migration.sql"] = "DROP TABLE b;"

@@ -22,6 +22,15 @@ func (m *Module) migrate(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
+	if !in.Known { // a first deployment that failed has left it, and given up its uid
+		owner, err := statedir.OwnerOf(in.Spec)
+		if err == nil {
+			err = statedir.GiveIfForeign(dir, owner)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	owner, err := statedir.OwnerAt(dir)
 	if err != nil {
 		return err

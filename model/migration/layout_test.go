@@ -223,6 +223,7 @@ func TestScripts(t *testing.T) {
 		{SQLite, "a '\n-- +goose Down\n';\n-- migrate: down to ten rows\nb;", same, false},
 		{SQLite, "BEGIN TRANSACTION; CREATE TRIGGER t BEGIN a; END; COMMIT; -- x", "CREATE TRIGGER t BEGIN a; END; -- x", false},
 		{SQLite, "PRAGMA foreign_keys = off; begin; a; end;", same, true},
+		{SQLite, "BEGIN; a COMMIT;", "a COMMIT;", false},
 		{SQLite, "COMMIT; VACUUM; BEGIN;", same, false},
 		{SQLite, "PRAGMA journal_mode=WAL;", same, true},
 		{PostgreSQL, "BEGIN; a; COMMIT; BEGIN; b; COMMIT;", same, true},

@@ -114,10 +114,14 @@ func (d Dialect) fitTransaction(s script) script {
 			s.alone = true
 		}
 	}
+	plain := first.begins("BEGIN", "START") && !first.has("ISOLATION", "READ")
+	lines := func(st statement) string { return strings.Repeat("\n", strings.Count(s.text[st.start:st.end], "\n")) }
 	switch {
-	case s.alone || controls == 0 || inherits || open:
-	case controls == 2 && first.begins("BEGIN", "START") && !first.has("ISOLATION", "READ") && last.begins("COMMIT", "END"):
-		lines := func(st statement) string { return strings.Repeat("\n", strings.Count(s.text[st.start:st.end], "\n")) }
+	case s.alone || controls == 0 || inherits:
+	case controls == 1 && plain: // a syntax error may hide its COMMIT: the server should report that one
+		s.text = s.text[:first.start] + lines(first) + s.text[first.end:]
+	case open:
+	case controls == 2 && plain && last.begins("COMMIT", "END"):
 		s.text = s.text[:first.start] + lines(first) + s.text[first.end:last.start] + lines(last) + s.text[last.end:]
 	default:
 		s.alone = true
