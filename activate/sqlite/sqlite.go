@@ -59,19 +59,19 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		if err := statedir.NewDir(dir, owner); err != nil {
 			return err
 		}
-		_, err = ask(ctx, dir, owner, packageView(in), "create", filepath.Join(dir, file), in.Package)
+		_, err = ask(ctx, dir, owner, packageView(in), "fill", filepath.Join(dir, file), in.Package)
 		return err
 	})
 }
 
-// create makes a database and fills it from a package.
-func create(ctx context.Context, path, pkg string) error {
+// create makes a database and fills it.
+func create(ctx context.Context, path string, fill func(*database) error) error {
 	db, err := open(ctx, path, "rwc")
 	if err != nil {
 		return err
 	}
 	defer db.close()
-	if err := db.fill(ctx, pkg); err != nil {
+	if err := fill(db); err != nil {
 		return err
 	}
 	// Without a table the file would stay empty, and look like a database that was lost. A write transaction makes a page.

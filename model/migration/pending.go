@@ -58,7 +58,7 @@ func (r record) has(file File) bool { return r.runs[identity(file.Name)] > 0 }
 func (f *Folder) Pending(done []Done) ([]File, error) {
 	for _, d := range done {
 		if !d.Finished {
-			return nil, fmt.Errorf("migration %s did not come to its end, and had no transaction: %s; isonomia restore SERVICE brings back the state that was saved before it", d.Name, cmp.Or(d.Error, "it was interrupted"))
+			return nil, fmt.Errorf("migration %s did not come to its end, and had no transaction: %s; isonomia restore SERVICE brings back the state that was saved before it; after a failed first deployment, isonomia gc deletes the database", d.Name, cmp.Or(d.Error, "it was interrupted"))
 		}
 	}
 	r := newRecord(done)
