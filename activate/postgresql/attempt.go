@@ -94,7 +94,7 @@ func (a *attempt) try(ctx context.Context, strict bool) (activate.Payload, error
 func (a *attempt) read(ctx context.Context, g *guard, r *reading) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	t, err := begin(ctx, a.server, a.name, "LOCK "+baton+" IN ACCESS SHARE MODE;\n"+listVersions())
+	t, err := a.snapshot(ctx, fail, g)
 	if err != nil {
 		return err
 	}
@@ -121,6 +121,25 @@ func (a *attempt) read(ctx context.Context, g *guard, r *reading) error {
 		return changed
 	}
 	return err
+}
+
+// snapshot begins the transaction of the fingerprint, under the guard's watch.
+func (a *attempt) snapshot(ctx context.Context, fail func(error), g *guard) (t *transaction, err error) {
+	begun := make(chan struct{})
+	go func() {
+		defer close(begun)
+		t, err = begin(ctx, a.server, a.name, "LOCK "+baton+" IN ACCESS SHARE MODE;\n"+listVersions())
+	}()
+	cause := g.watch(ctx, begun)
+	if cause == nil {
+		return t, err
+	}
+	fail(cause)
+	g.dismiss()
+	if <-begun; t != nil {
+		_ = t.end() // it was killed
+	}
+	return nil, cause
 }
 
 // work starts the workers. It closes defined when they have read all definitions, and done when they and t have ended.

@@ -22,6 +22,7 @@ func TestDump_Long(t *testing.T) {
 	c := start(t)
 	t.Run("restless", func(t *testing.T) { t.Parallel(); restless(t, c) })
 	t.Run("gives way", func(t *testing.T) { t.Parallel(); givesWay(t, c) })
+	t.Run("vacuum", func(t *testing.T) { t.Parallel(); vacuumFull(t, c) })
 	t.Run("odd", func(t *testing.T) { t.Parallel(); oddDatabase(t, c) })
 	t.Run("clients", func(t *testing.T) { t.Parallel(); otherClients(t, c) })
 	t.Run("features", func(t *testing.T) { t.Parallel(); newFeatures(t, c) })
@@ -152,14 +153,32 @@ func givesWay(t *testing.T, c *cluster) {
 		succeed(t, run("BEGIN;"+holds))
 		dir, ended := t.TempDir(), make(chan error, 1)
 		go func() { _, err := m.Dump(t.Context(), in, dir, false); ended <- err }()
-		statetest.Await(t, "the dump to wait", func() error {
-			if c.answer(t, in, "SELECT pid FROM pg_stat_activity WHERE datname = 'busy' AND wait_event_type = 'Lock'") == "" {
-				return errors.New("nobody waits")
-			}
-			return nil
-		})
+		c.awaitRow(t, in, "SELECT pid FROM pg_stat_activity WHERE datname = 'busy' AND wait_event_type = 'Lock'")
 		succeed(t, run(wants+"COMMIT;"), <-ended)
 	}
+}
+
+// vacuumFull rewrites a catalog after the guard has read it, and before pg_dump connects.
+func vacuumFull(t *testing.T, c *cluster) {
+	m, in := c.withSchema(t, "vacuumed", "CREATE TABLE done ()")
+	dir := c.programs(t)
+	statetest.Program(t, dir, "pg_dump", `test $# = 1 || until test "$(`+c.bin+`/psql -XAtc 'SELECT count(*) FROM done')" = 1; do sleep 0.1; done; exec `+c.bin+`/pg_dump "$@"`)
+	in.Settings["postgresqlPrograms"] = dir
+	to, ended := t.TempDir(), make(chan error, 1)
+	go func() { _, err := m.Dump(t.Context(), in, to, false); ended <- err }()
+	c.awaitRow(t, in, "SELECT pid FROM pg_locks WHERE relation = '"+baton+"'::regclass AND "+inThisDatabase)
+	c.answer(t, in, "SET lock_timeout = '1min'; VACUUM FULL pg_class; INSERT INTO done DEFAULT VALUES")
+	succeed(t, <-ended)
+}
+
+func (c *cluster) awaitRow(t *testing.T, in activate.Instance, query string) {
+	t.Helper()
+	statetest.Await(t, query, func() error {
+		if c.answer(t, in, query) == "" {
+			return errors.New("no row")
+		}
+		return nil
+	})
 }
 
 // oddDatabase has objects that are hard to lock or to count.

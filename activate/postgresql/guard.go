@@ -179,11 +179,15 @@ const workers = "FROM pg_stat_activity WHERE application_name = current_setting(
 
 // listWaiting prints for each waiting worker: its process, the relation, whether it only stands in a queue behind other waiters, and
 // whether its wait, or overtaking, could be part of a true deadlock. It reads pg_locks, which is costly, only if a worker waits.
-const listWaiting = freshActivity + `WITH locks AS MATERIALIZED (TABLE pg_locks), waits AS (SELECT pid, relation FROM locks WHERE NOT granted)
+const listWaiting = `WITH locks AS MATERIALIZED (TABLE pg_locks), waits AS (SELECT pid, relation FROM locks WHERE NOT granted)
 SELECT json_build_array(pid, coalesce(relation, 0), holders = '{}', EXISTS (SELECT FROM waits a WHERE a.pid = ANY (holders) OR a.pid NOT IN (SELECT pid ` + workers + `)
 	AND a.pid IN (SELECT pid FROM locks WHERE relation = '` + baton + `'::regclass AND ` + inThisDatabase + `)))
 FROM waits w, LATERAL (SELECT ARRAY(SELECT unnest(pg_blocking_pids(w.pid)) EXCEPT SELECT pid FROM waits WHERE relation = w.relation) AS holders) h
 WHERE EXISTS (SELECT ` + workers + ` AND wait_event_type = 'Lock') AND pid IN (SELECT pid ` + workers + `);`
+
+// wantedCatalog prints a catalog for which VACUUM FULL or REINDEX waits on the dump. Meanwhile nobody can connect, not even a worker.
+const wantedCatalog = freshActivity + `SELECT json_build_array('pg_class', relation) FROM pg_locks WHERE EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'relation')
+	AND CASE WHEN NOT granted AND mode = 'AccessExclusiveLock' AND relation < 16384 THEN pg_blocking_pids(pid) && (ARRAY(SELECT pid ` + workers + `) || pg_backend_pid()) END;`
 
 // waiter is a worker that waits for a relation.
 type waiter struct {
@@ -201,6 +205,13 @@ func (g *guard) watch(ctx context.Context, done <-chan struct{}) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(watchEvery):
+		}
+		wanted, err := g.find(wantedCatalog)
+		if err != nil {
+			return err
+		}
+		if wanted != nil {
+			return g.locked(errDisturbed, *wanted)
 		}
 		rows, err := g.query(listWaiting)
 		if err == nil {
