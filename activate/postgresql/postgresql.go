@@ -7,7 +7,7 @@
 //	postgresqlPort        the server's port (5432)
 //	postgresqlRuntimeDir  the directory of the server's socket (/var/run/postgresql)
 //	postgresqlDatabase    the database's name (the service's name)
-//	postgresqlPrograms    the directory of the client programs (the newest in /usr/lib/postgresql)
+//	postgresqlPrograms    the directory of the client programs (the distribution's, of the server's version)
 //	adopt                 whether the service takes over a database that exists already
 //	sqlRights             "database" or "server": how far the package's SQL reaches
 //
