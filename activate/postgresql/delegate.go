@@ -31,6 +31,7 @@ func syntax(pattern string) *regexp.Regexp {
 const verbs = `(CREATE|ALTER|DROP|COMMENT|GRANT|REVOKE|SET|RESET|REASSIGN|DO|EXECUTE)\b`
 
 var (
+	inserts        = syntax(`(?i)^\s*INSERT`)
 	statementStart = syntax(`^\s*` + verbs)
 	blockStart     = syntax(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + verbs)
 
@@ -53,7 +54,7 @@ var (
 
 // rewrite returns a query in which the statements that need help ask for it.
 func (d delegate) rewrite(query string) string {
-	if strings.HasPrefix(query, "INSERT") || !statementStart.MatchString(mask(query)) { // most of a dump is INSERTs
+	if inserts.MatchString(query) || !statementStart.MatchString(mask(query)) { // most of a dump is INSERTs
 		return query
 	}
 	return eachStatement(query, statementStart, func(text, bare string) string {
