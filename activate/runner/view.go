@@ -183,8 +183,9 @@ func (v *View) pieces() (all []piece, err error) {
 		if err != nil {
 			return all, err
 		}
-		p.link = ""
-		all = append(all, p)
+		if p.link == "" { // a link of the system is there already, and has no descriptor
+			all = append(all, p)
+		}
 	}
 	for at, real := range v.Lent {
 		fd, err := unix.Openat2(unix.AT_FDCWD, real, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
