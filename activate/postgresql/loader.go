@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -60,11 +61,26 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 		} else {
 			err = rewriting(text, l.mender.mend, run)
 		}
+		if err == nil && p.guest != "" && len(p.parents) > 0 {
+			err = l.administer(ctx, l.database, l.setParentsOwner(p, recordedOwner))
+		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// recordedOwner is the owner of table c that pg_shdepend knows. It omits the first superuser and the predefined roles.
+const recordedOwner = `(SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid WHERE datname = current_database() AND (classid, objid, deptype) = (c.tableoid, c.oid, 'o'))`
+
+// setParentsOwner lends a part its parent tables, or takes them back: only their owner may give them children. It
+// changes pg_class alone, because ALTER TABLE would rewrite their grants. A superuser's tables are never lent.
+func (l *loader) setParentsOwner(p part, owner string) (statements string) {
+	for _, name := range slices.Compact(slices.Clone(p.parents)) {
+		statements += fmt.Sprintf("UPDATE pg_class c SET relowner = %s WHERE oid = to_regclass(%s) AND %s IN (SELECT oid FROM pg_roles WHERE NOT rolsuper);\n", owner, l.mender.text(name), recordedOwner)
+	}
+	return statements
 }
 
 // lend grants a role the rights that a guest needs to recreate its objects. The dump's own grants come later, or were revoked.
@@ -90,6 +106,7 @@ func (l *loader) invite(ctx context.Context, p part) (server, error) {
 		s += fmt.Sprintf("GRANT %s TO %s; GRANT %[2]s TO %s;\n", rights, guest, login)
 	}
 	s += "DO " + literal(fmt.Sprintf(lend, literal(guest), rights, users)) + ";\n"
+	s += l.setParentsOwner(p, literal(guest)+"::regrole")
 	for _, need := range p.needs {
 		s += fmt.Sprintf("GRANT %s TO %s;\n", need, rights)
 	}

@@ -13,10 +13,11 @@ import (
 
 // part is a stretch of a dump that one session loads.
 type part struct {
-	from  int64    // the next part's from is its end
-	head  string   // the settings that the dump has made before
-	guest string   // the role that loads it; "": the administrator
-	needs []string // rights that it needs on other roles' objects, in GRANT syntax
+	from    int64    // the next part's from is its end
+	head    string   // the settings that the dump has made before
+	guest   string   // the role that loads it; "": the administrator
+	needs   []string // rights that it needs on other roles' objects, in GRANT syntax
+	parents []string // tables that its own inherit from or are partitions of
 }
 
 // databaseOwner is the server's role for the owner of the database. An archive can give its objects to that role.
@@ -45,7 +46,7 @@ var (
 	// inert kinds of entries have no expressions, and some need an administrator.
 	inert = []string{"ACL", "DEFAULT ACL", "SCHEMA", "TYPE", "SHELL TYPE", "COLLATION", "CONVERSION", "OPERATOR", "OPERATOR CLASS", "OPERATOR FAMILY", "PROCEDURAL LANGUAGE",
 		"TEXT SEARCH CONFIGURATION", "TEXT SEARCH DICTIONARY", "SERVER", "USER MAPPING", "PUBLICATION", "PUBLICATION TABLES IN SCHEMA", "SUBSCRIPTION", "SECURITY LABEL",
-		"SEQUENCE SET", "BLOB", "BLOBS", "BLOB METADATA"}
+		"INDEX ATTACH", "SEQUENCE SET", "BLOB", "BLOBS", "BLOB METADATA"}
 	// attached kinds are inert too. They stay in their owner's session, which saves two sessions for each table.
 	attached = []string{"COMMENT", "SEQUENCE", "SEQUENCE OWNED BY", "ROW SECURITY"}
 
@@ -55,6 +56,8 @@ var (
 	// These are matched with the bare text of an entry.
 	privileged = regexp.MustCompile(`\n    LANGUAGE ((c|internal|pl\w+u)\b|.* LEAKPROOF)`) // only a superuser has made such a function
 	referenced = regexp.MustCompile(`\) REFERENCES ([^(]+)\(`)
+	inherited  = regexp.MustCompile(`\nINHERITS \([^)]+\)|\nALTER TABLE ONLY \S+ ATTACH PARTITION `)
+	qualified  = regexp.MustCompile(`[\w"]+\.[\w"]+`)
 	served     = regexp.MustCompile(`\nSERVER ([^;\n]+)`)
 	defaults   = regexp.MustCompile(`(?m)^SET default_.*;\n`)
 )
@@ -88,6 +91,11 @@ func split(r io.Reader, guests []string) ([]part, error) {
 		}
 		if at := served.FindSubmatchIndex(e.bare); at != nil {
 			p.needs = append(p.needs, "USAGE ON FOREIGN SERVER "+string(e.text[at[2]:at[3]]))
+		}
+		if at := inherited.FindIndex(e.bare); at != nil {
+			for _, name := range qualified.FindAllIndex(e.bare[at[0]:at[1]], -1) {
+				p.parents = append(p.parents, string(e.text[at[0]+name[0]:at[0]+name[1]]))
+			}
 		}
 		if e.from == 0 {
 			head = string(e.text)

@@ -133,7 +133,8 @@ func ofEarlierRelease(t *testing.T, from, to *cluster) {
 func importsWorking(t *testing.T, from, to *cluster) {
 	m, in, service, admin := from.used(t, "exported")
 	succeed(t, service(ownObjects), admin(unloadable+`CREATE SCHEMA ext; CREATE EXTENSION earthdistance SCHEMA ext CASCADE; CREATE EXTENSION dblink; CREATE PUBLICATION everything FOR ALL TABLES;
-		CREATE ROLE i_web LOGIN CREATEDB PASSWORD 'x' IN ROLE pg_monitor; CREATE TABLE webs (); ALTER TABLE webs OWNER TO i_web; ALTER ROLE i_web SET search_path = ext;
+		CREATE ROLE i_web LOGIN CREATEDB PASSWORD 'x' IN ROLE pg_monitor; CREATE TABLE webs (); ALTER TABLE webs OWNER TO i_web;
+		CREATE TABLE "el der" (); ALTER TABLE webs INHERIT "el der"; ALTER TABLE p1 OWNER TO i_web; ALTER ROLE i_web SET search_path = ext;
 		CREATE ROLE neighbour; CREATE TABLE theirs (); ALTER TABLE theirs OWNER TO neighbour; ALTER DATABASE exported SET log_statement = 'none';`), m.SetLogins(t.Context(), in))
 	p := activate.Payload{Dir: dumpOf(t, m, in).Dir}
 	n, there, _, admin := to.used(t, "imported")
