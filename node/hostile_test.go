@@ -391,8 +391,8 @@ func (h *hostile) states(generation uint64) {
 					Snapshot: state.Snapshot{System: snap.System, Service: service, Container: snap.Container, ID: id, Node: h.w.id.ID, Stray: true}})
 			}
 		}
-		component, _ := json.Marshal(state.CustodyKey(snap.System, snap.Service, snap.Container))
-		if _, err := h.w.peers.Call(h.ctx, h.to.id.ID, http.MethodPost, "/state-key", component); api.CodeOf(err) != api.CodeDenied {
+		body, _ := json.Marshal(component)
+		if _, err := h.w.peers.Call(h.ctx, h.to.id.ID, http.MethodPost, "/state-key", body); api.CodeOf(err) != api.CodeDenied {
 			h.t.Errorf("the key of others' snapshots: %v", err)
 		}
 		if err := h.w.content.Fetch(h.ctx, snap.ID); err == nil {
