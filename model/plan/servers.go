@@ -58,7 +58,7 @@ func ServerOf(r state.InstanceSpec) Server { return Server{r.System, r.Spec.Type
 func hasServer(typ string) bool { return types.ServerSettings(typ) != nil }
 
 // ServersOn returns the servers that the deployed services use on a node, or would use after a move there, by name.
-func ServersOn(parse config.Parser, s *state.State, node string) map[string]Server {
+func ServersOn(s *state.State, node string) map[string]Server {
 	used, possible, systems := map[string]Server{}, map[string]Server{}, map[string]bool{}
 	for key := range s.Policies.All() {
 		for _, r := range s.ServiceInstances(state.SplitLeaseKey(key)) {
@@ -71,7 +71,7 @@ func ServersOn(parse config.Parser, s *state.State, node string) map[string]Serv
 	}
 	for _, system := range state.SortedKeys(systems) {
 		in, _ := s.Intent(system, s.Systems.At(system).Intent)
-		m, diags := StoredModel(parse, s, in)
+		m, diags := StoredModel(config.ParseKnown, s, in)
 		if diags.HasErrors() {
 			continue
 		}

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -27,7 +26,7 @@ func onServers(t *testing.T, n2, n3 string) (c *modeltest.Cluster, model string)
 	c.Run(model)
 	for name, version := range versions {
 		n, server := c.S.Nodes.At("id-"+name), "postgresql-database at /run/"+name+":5433"
-		if servers := plan.ServersOn(config.ParseKnown, c.S, n.ID); len(servers) != 1 || servers[server].Type == "" {
+		if servers := plan.ServersOn(c.S, n.ID); len(servers) != 1 || servers[server].Type == "" {
 			t.Fatalf("%s would ask %v", name, servers)
 		}
 		text := plan.FormatServerVersions(map[string]string{server: "postgresql " + version, types.PostgreSQL: "postgresql 9.6"})

@@ -12,7 +12,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -80,7 +79,7 @@ func (v *ServerVersions) watch(ctx context.Context) {
 // serversIn returns the servers to watch by name, with what is known of them.
 func (v *ServerVersions) serversIn(s *state.State, known map[string]*watchedServer) map[string]*watchedServer {
 	self, servers := v.instances.cfg.Node, map[string]*watchedServer{}
-	for name, server := range plan.ServersOn(config.ParseKnown, s, self) {
+	for name, server := range plan.ServersOn(s, self) {
 		w := known[name]
 		if w == nil || !maps.Equal(w.Settings, server.Settings) {
 			w = &watchedServer{Server: server, version: server.VersionOn(s.Nodes.At(self)), retry: wait.Backoff{First: time.Second, Most: askServersEvery}}
