@@ -1,10 +1,12 @@
 package mysql
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
 )
 
@@ -28,10 +30,24 @@ func change(m *statetest.Maker) string {
 		statetest.Pick(m, fmt.Sprintf("CREATE PROCEDURE passing() SELECT %d", n), "DROP PROCEDURE passing"))
 }
 
+// slowDump dumps through a client that pauses between tables, as if they were large. So several changes fall into each dump.
+type slowDump struct {
+	activate.Stateful
+	in activate.Instance
+}
+
+func (s slowDump) Dump(ctx context.Context, _ activate.Instance, dir string, final bool) (activate.Payload, error) {
+	return s.Stateful.Dump(ctx, s.in, dir, final)
+}
+
 // underChanges dumps random databases while their rows and schemas change.
 func underChanges(t *testing.T, d *daemon) {
 	r := d.random(t)
-	fill := r.Run
+	begin, fill := r.Begin, r.Run
+	r.Begin = func() (activate.Stateful, activate.Instance) {
+		m, in := begin()
+		return slowDump{m, withSessions(t, d, in, `sed -uE "s/^SELECT '\(.* FROM .*(a_innodb|b_myisam)/DO SLEEP(0.25); &/" | { $client "$@" || kill 0; }`)}, in
+	}
 	r.Run = func(statements []string) {
 		for name, engine := range map[string]string{"a_innodb": "InnoDB", "b_myisam": "MyISAM", "c_aria": byProduct("Aria", "MyISAM"), "d_memory": "MEMORY", "z_innodb": "InnoDB"} {
 			statements = append(statements, fmt.Sprintf("CREATE TABLE %s (c0 INT) ENGINE=%s SELECT %d AS c0", name, engine, name[0]))
