@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -15,6 +16,8 @@ type grant struct {
 	Create     string `json:"create"`     // a statement; holds the digest of its password
 	Privileges string `json:"privileges"` // as GRANT takes them
 	Grantable  bool   `json:"grantable,omitempty"`
+	// Unescaped says that the grant has the database's plain name. MySQL ignores an escaped one for a definer that has roles.
+	Unescaped bool `json:"unescaped,omitempty"`
 }
 
 type grants []grant
@@ -30,12 +33,10 @@ func (s server) accounts(ctx context.Context, name string, definers []string) (g
 	}
 	all, seen := grants{}, map[string]bool{}
 	for _, r := range rows {
-		g := grant{User: r.Text(0), Host: r.Text(1)}
-		created, err := s.texts(ctx, showCreateUser+account(g.User, g.Host))
-		if err != nil {
+		g := grant{User: r.Text(0), Host: r.Text(1), Unescaped: s.is.isMySQL() && !strings.Contains(r.Text(2), `\`)}
+		if g.Create, err = s.createUser(ctx, g); err != nil {
 			return nil, err
 		}
-		g.Create = strings.Join(created, "\n")
 		seen[g.User+"@"+g.Host] = true
 		given, err := s.texts(ctx, "SHOW GRANTS FOR "+account(g.User, g.Host))
 		if err != nil {
@@ -58,13 +59,22 @@ func (s server) accounts(ctx context.Context, name string, definers []string) (g
 		if seen[r.Text(2)] {
 			continue
 		}
-		created, err := s.texts(ctx, showCreateUser+account(r.Text(0), r.Text(1)))
+		created, err := s.createUser(ctx, grant{User: r.Text(0), Host: r.Text(1)})
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, grant{User: r.Text(0), Host: r.Text(1), Create: strings.Join(created, "\n")})
+		all = append(all, grant{User: r.Text(0), Host: r.Text(1), Create: created})
 	}
 	return all, nil
+}
+
+// defaultRoles matches MySQL's clause that also grants the roles, and fails where one is missing.
+var defaultRoles = regexp.MustCompile(` DEFAULT ROLE (?:` + namePattern + `@` + namePattern + `,?)+ REQUIRE `)
+
+// createUser returns the statement that creates an account, without any rights.
+func (s server) createUser(ctx context.Context, who grant) (string, error) {
+	lines, err := s.texts(ctx, showCreateUser+who.grantee())
+	return defaultRoles.ReplaceAllString(strings.Join(lines, "\n"), " REQUIRE "), err
 }
 
 // untrusted reports whether user is an account that the module makes for services or for imported dumps.
@@ -75,7 +85,6 @@ func untrusted(name, user string) bool {
 // grant returns statements that create the missing accounts, with their grants withheld until the start.
 func (gs grants) grant(name string) string {
 	var b strings.Builder
-	db := strings.NewReplacer("_", `\_`, "%", `\%`).Replace(name + suffix)
 	for _, g := range gs {
 		if untrusted(name, g.User) {
 			fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %s ACCOUNT LOCK;\n", account(g.User, g.Host))
@@ -84,6 +93,10 @@ func (gs grants) grant(name string) string {
 		}
 		if g.Privileges == "" {
 			continue
+		}
+		db := name + suffix
+		if !g.Unescaped {
+			db = strings.NewReplacer("_", `\_`, "%", `\%`).Replace(db)
 		}
 		option := ""
 		if g.Grantable {

@@ -247,7 +247,7 @@ func (c *component) settle(ctx context.Context, d *definitions) error {
 		if err := d.put(ctx, s, c.name); err != nil {
 			return err
 		}
-		return s.run(ctx, c.name, strings.NewReader(d.script(true)))
+		return s.runText(ctx, c.name, d.script(s.is, true))
 	}
 	var err error
 	if d.Own {

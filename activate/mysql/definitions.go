@@ -187,20 +187,20 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 			again = append(again, drop, p)
 		}
 	}
-	if err := s.runText(ctx, name, first.script(false)); err != nil {
+	if err := s.runText(ctx, name, first.script(s.is, false)); err != nil {
 		return err
 	}
 	if err := maker.makeViews(ctx, name, d.Views); err != nil {
 		return err
 	}
-	return s.runText(ctx, name, d.scriptOf(again, false, alone))
+	return s.runText(ctx, name, d.scriptOf(again, false, s.is.program))
 }
 
 func (s server) runText(ctx context.Context, database, script string) error {
 	if script == "" {
 		return nil
 	}
-	return s.run(ctx, database, strings.NewReader(script))
+	return s.run(ctx, database, strings.NewReader(script), "--comments")
 }
 
 // open creates the accounts and grants of the component's database, and leaves grants and events withheld.
@@ -238,11 +238,11 @@ const notWithheld = "DEFINER IN (SELECT CONCAT(User, '@', Host) FROM mysql.user 
 // eventsWhere is like events, for the events that meet a condition. It reads a definer and then writes it: a body that
 // is changed in between gets that definer.
 func (s server) eventsWhere(ctx context.Context, name string, happen bool, condition string) error {
-	from, to := "ENABLED", "DISABLE ON SLAVE"
+	from, to := "'ENABLED'", "DISABLE ON SLAVE"
 	if happen {
-		from, to = "SLAVESIDE_DISABLED", "ENABLE"
+		from, to = withheldEvent, "ENABLE"
 	}
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_NAME, DEFINER, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %s AND STATUS = '%s' AND %s;", literal(name), from, condition))
+	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_NAME, DEFINER, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %s AND STATUS IN (%s) AND %s;", literal(name), from, condition))
 	if err != nil || len(rows) == 0 {
 		return err
 	}
@@ -251,7 +251,11 @@ func (s server) eventsWhere(ctx context.Context, name string, happen bool, condi
 		// ALTER EVENT records the session's character set and collations as those of the event's body.
 		alter, charset := fmt.Sprintf("ALTER DEFINER = %s EVENT %s %s", definerOf(r.Text(1)).grantee(), identifier(r.Text(0)), to), r.Text(2)
 		if !readsAlike(alter, charset) {
-			alter = fmt.Sprintf("EXECUTE IMMEDIATE CAST(CONVERT(_utf8mb4 x'%x' USING %s) AS BINARY)", alter, identifier(charset))
+			encoded, err := s.texts(ctx, fmt.Sprintf("SELECT CAST(CONVERT(_utf8mb4 x'%x' USING %s) AS BINARY)", alter, identifier(charset)))
+			if err != nil {
+				return err
+			}
+			alter = strings.Join(encoded, "\n")
 		}
 		fmt.Fprintf(&b, "USE %s;\nSET character_set_client = %s, collation_connection = %s;\n%s;\nSET NAMES utf8mb4;\n", identifier(name), literal(charset), literal(r.Text(3)), alter)
 		if !s.is.isMySQL() {

@@ -1,8 +1,11 @@
 package mysql
 
 import (
+	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
+	"regexp"
 	"unicode/utf8"
 
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -23,6 +26,12 @@ var (
 
 	// roleMembers is a table of the accounts (User) that have been granted a Role.
 	roleMembers = either("mysql.roles_mapping", "(SELECT TO_USER AS User, FROM_USER AS Role FROM mysql.role_edges) AS members")
+
+	// grantedRoles is a query for each user and host with a role that it has.
+	grantedRoles = either("SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping", "SELECT JSON_ARRAY(TO_USER, TO_HOST, CONCAT(FROM_USER, '@', FROM_HOST)) FROM mysql.role_edges")
+
+	// isRole is a condition on the columns User and Host.
+	isRole = either("Host = ''", "(User, Host) IN (SELECT FROM_USER, FROM_HOST FROM mysql.role_edges)")
 
 	// markComment is the comment that has the mark of a row of information_schema.SCHEMATA.
 	markComment = either("SCHEMA_COMMENT",
@@ -74,12 +83,17 @@ func isOwner(component, user string) bool {
 	return user == component+ownerEnd || user == product{name: types.ProductMySQL}.stem(component)+ownerEnd
 }
 
+// withheldEvent lists the names of the status DISABLE ON SLAVE.
+const withheldEvent = "'SLAVESIDE_DISABLED', 'REPLICA_SIDE_DISABLED'"
+
 // toSetDefiner is the right to create objects with another account as their definer.
 const toSetDefiner = "SET USER ON *.*"
 
 // right translates a right from MariaDB's GRANT syntax.
 func (p product) right(right string) string {
 	switch {
+	case p.isMySQL() && right == toRead:
+		return "CREATE TEMPORARY TABLES, " + toRead // see session.member
 	case !p.isMySQL() || right != toSetDefiner:
 		return right
 	case p.atLeast(8, 2):
@@ -95,4 +109,49 @@ func (p product) identifiedBy(password []byte) string {
 		return "IDENTIFIED WITH caching_sha2_password AS " + literal(cachingSHA2(password))
 	}
 	return "IDENTIFIED VIA mysql_native_password USING " + literal(native(password))
+}
+
+// hashOf returns an expression for a number of 60 bits that depends on value. Newer versions of MySQL have no MD5.
+func hashOf(value string) string {
+	return "CAST(CONV(LEFT(" + either("MD5(", "SHA2(") + value + either(")", ", 256)") + ", 15), 16, 10) AS UNSIGNED)"
+}
+
+// printedDouble returns an expression that prints a FLOAT or DOUBLE exactly. MySQL keeps the sign of a zero, unless it is read as an integer.
+func printedDouble(column string) string {
+	return "CONCAT(CAST(" + column + either("+ 0e0", "* 1e0") + " AS CHAR), IF(" + column + " = 0, " + either("''", "'e0'") + ", ''))"
+}
+
+// program wraps the statement that creates a trigger, routine or event. MySQL cannot prepare those, so there the client gets a
+// delimiter that the body cannot know.
+func (p product) program(statement string) string {
+	if !p.isMySQL() {
+		return alone(statement)
+	}
+	return fmt.Sprintf("DELIMITER %[1]s\n%[2]s\n%[1]s\nDELIMITER ;\n", "//"+rand.Text()[:12], statement)
+}
+
+// role returns a role, given as a directory has it. On MySQL it is an account.
+func (p product) role(name string) grant {
+	if p.isMySQL() {
+		return definerOf(name)
+	}
+	return grant{User: name}
+}
+
+var (
+	// forReplicas matches what mysqldump sets if its server has GTIDs. That is for seeding a replica, and needs global rights.
+	forReplicas = regexp.MustCompile(`(?m)^SET @@(SESSION\.SQL_LOG_BIN|GLOBAL\.GTID_PURGED)\b`)
+	// formerMode matches an sql_mode in dumps of MariaDB and MySQL 5 that MySQL 8 refuses.
+	formerMode = regexp.MustCompile(`(?m)^(/\*!\d+ SET sql_mode .*)NO_AUTO_CREATE_USER`)
+)
+
+// fromDump edits the SET statements in a dump program's output, so that the owner of a database can run them.
+func (p product) fromDump(text []byte) []byte {
+	if !bytes.Contains(text, []byte("SET ")) {
+		return text
+	}
+	if p.isMySQL() {
+		text = formerMode.ReplaceAll(text, []byte("$1"))
+	}
+	return forReplicas.ReplaceAll(text, []byte("SET @ignored"))
 }

@@ -26,7 +26,7 @@ func fromElsewhere(p activate.Payload) bool { return p.Facts == nil }
 // asOwner calls work with the component's owner account, which has rights only on the database called name.
 func (s server) asOwner(ctx context.Context, component, name string, work func(own server) error) error {
 	own := s
-	own.as, own.secret = component+ownerEnd, newPassword()
+	own.as, own.secret = s.is.stem(component)+ownerEnd, newPassword()
 	who := account(own.as, "localhost")
 	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;", who, literal(own.secret), allOn(name)))
 	if err != nil {
@@ -53,7 +53,7 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	}
 	err = c.asOwner(ctx, c.name, name, func(own server) error {
 		for _, file := range files {
-			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), func(line []byte) []byte { return loadable(withoutDefiner(line), said.Name) }); err != nil {
+			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), func(line []byte) []byte { return loadable(withoutDefiner(c.is.fromDump(line)), said.Name) }); err != nil {
 				return err
 			}
 		}
@@ -64,7 +64,7 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 		if err := said.put(ctx, own, name); err != nil {
 			return err
 		}
-		return own.runText(ctx, name, said.script(true))
+		return own.runText(ctx, name, said.script(c.is, true))
 	})
 	if err != nil {
 		return nil, err
@@ -74,8 +74,8 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 		return nil, err
 	}
 	d.Own = true
-	d.Accounts = slices.DeleteFunc(d.Accounts, func(g grant) bool { return g.User == c.name+ownerEnd })
-	d.Accounts = append(d.Accounts, grant{User: c.name + ownerEnd, Host: "localhost", Privileges: "ALL PRIVILEGES"})
+	d.Accounts = slices.DeleteFunc(d.Accounts, func(g grant) bool { return isOwner(c.name, g.User) })
+	d.Accounts = append(d.Accounts, grant{User: c.is.stem(c.name) + ownerEnd, Host: "localhost", Privileges: "ALL PRIVILEGES"})
 	return d, nil
 }
 

@@ -22,8 +22,7 @@ CREATE VIEW cut AS SELECT '´hostile´.ü' AS a//
 CREATE TRIGGER z BEFORE INSERT ON nothing FOR EACH ROW SET @a = 'ü\n'//
 CREATE TRIGGER zz BEFORE INSERT ON nothing FOR EACH ROW PRECEDES z SET @a = 2//
 ALTER DATABASE COLLATE utf8mb4_bin//
-SET sql_mode = 'MSSQL'//
-CREATE PROCEDURE split() SELECT 1 AS [a;;b]//
+`+byProduct("SET sql_mode = 'MSSQL'//\nCREATE PROCEDURE split() SELECT 1 AS [a;;b]", "CREATE PROCEDURE split() SELECT 1 AS ´a;;b´")+`//
 SET sql_mode = ''//
 CREATE EVENT harmless ON SCHEDULE EVERY 1 YEAR DISABLE DO DO 1//
 `, "´", "`")
@@ -38,21 +37,21 @@ func hostile(t *testing.T, d *daemon) {
 	admin := func(statements string) string { return d.client(t, statements, "mariadb", "--skip-column-names") }
 	safe := func(step string, errs ...error) {
 		t.Helper()
-		if loot := admin("DELETE FROM victim.loot RETURNING a"); loot != "" {
+		if loot := admin("SELECT a FROM victim.loot; DELETE FROM victim.loot"); loot != "" {
 			t.Errorf("%s: the administrator ran %q", step, loot)
 		}
 		if err := errors.Join(errs...); err != nil {
 			t.Errorf("%s: %v", step, err)
 		}
 	}
-	admin("CREATE DATABASE victim; USE victim; CREATE TABLE loot (a TEXT) ENGINE=MyISAM; CREATE TABLE parent (a INT PRIMARY KEY); CREATE SEQUENCE s")
+	admin("CREATE DATABASE victim; USE victim; CREATE TABLE loot (a TEXT) ENGINE=MyISAM; CREATE TABLE parent (a INT PRIMARY KEY);" + byProduct("CREATE SEQUENCE s", ""))
 	safe("start", m.Start(ctx, in), plant(traps), m.SetLogins(ctx, in))
 	// What the administrator made may reach into other databases, and comes back, too.
-	admin(`USE hostile; CREATE TABLE child (a INT DEFAULT NEXTVAL(victim.s), FOREIGN KEY (a) REFERENCES victim.parent (a));
+	admin(`USE hostile; CREATE TABLE child (a INT /*M! DEFAULT NEXTVAL(victim.s) */, FOREIGN KEY (a) REFERENCES victim.parent (a));
 		CREATE SQL SECURITY INVOKER VIEW far AS SELECT a FROM victim.parent; CREATE EVENT roots ON SCHEDULE EVERY 1 YEAR DO DO 1`)
 	const defined = `SELECT TABLE_NAME, DEFINER, VIEW_DEFINITION FROM information_schema.VIEWS WHERE TABLE_SCHEMA = 'hostile' ORDER BY 1;
-		SELECT name, definer, body, sql_mode, db_collation FROM mysql.proc WHERE db = 'hostile' ORDER BY 1;
-		SELECT name, definer, body, status, starts FROM mysql.event WHERE db = 'hostile' ORDER BY 1; SHOW CREATE TABLE hostile.child;
+		SELECT ROUTINE_NAME, DEFINER, ROUTINE_DEFINITION, SQL_MODE, DATABASE_COLLATION FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = 'hostile' ORDER BY 1;
+		SELECT EVENT_NAME, DEFINER, EVENT_DEFINITION, STATUS, STARTS FROM information_schema.EVENTS WHERE EVENT_SCHEMA = 'hostile' ORDER BY 1; SHOW CREATE TABLE hostile.child;
 		SELECT TRIGGER_NAME, DEFINER, ACTION_ORDER, ACTION_STATEMENT FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = 'hostile' ORDER BY 1`
 	before := admin(defined)
 	p, err := m.Dump(ctx, in, t.TempDir(), false)

@@ -167,7 +167,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 	if err := d.put(ctx, c.server, name); err != nil {
 		return nil, err
 	}
-	return d, c.runText(ctx, name, d.scriptOf(d.Each, true, alone)) // to be verified; they are withheld
+	return d, c.runText(ctx, name, d.scriptOf(d.Each, true, c.is.program)) // to be verified; they are withheld
 }
 
 // Verify compares the database with the payload's facts, unless Load did so and no client has written since.

@@ -101,6 +101,11 @@ func (m *moment) take(connect func() (*session, error), first string, strict boo
 		return err
 	}
 	q := m.snapshot
+	var counted string
+	var before *definitions
+	if !q.maria { // there the moment has come when lock returns
+		counted, before = q.text(ddlCounters), q.unlockable()
+	}
 	names, locked, err := m.lock(connect, first)
 	if err != nil {
 		return err
@@ -115,8 +120,10 @@ func (m *moment) take(connect func() (*session, error), first string, strict boo
 			pin = "SELECT 1 FROM " + t.source() + " LIMIT 1;"
 		}
 	}
-	counted := q.text(ddlCounters)
-	before, namesBefore := q.unlockable(), q.names()
+	if q.maria {
+		counted, before = q.text(ddlCounters), q.unlockable()
+	}
+	namesBefore := q.names()
 	q.text(pin)
 	namesAfter := q.names()
 	m.schema, m.definitions = q.schema(names), q.unlockable()
@@ -177,11 +184,12 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 			return nil, nil, gaveWay(m.locker.err, others...)
 		}
 	}
+	names = q.names()
 	q.text("START TRANSACTION;")
 	for round := range maxRounds {
-		names = q.names()
 		missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, held := locked[name]; return held || views[name] })
-		if len(missing) == 0 {
+		// MySQL keeps the names in InnoDB, so reading them has fixed what the transaction sees. A later lock would be too late.
+		if len(missing) == 0 || round > 0 && !q.maria {
 			break
 		}
 		if _, held := locked[first]; round == 0 && first != "" && !held && !views[first] && (q.maria || slices.Contains(names, first)) {
@@ -194,6 +202,7 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 		for _, name := range got {
 			locked[name] = false
 		}
+		names = q.names()
 	}
 	return names, locked, q.err
 }

@@ -48,9 +48,7 @@ func TestSnapshots_Long(t *testing.T) {
 	t.Run("busy", func(t *testing.T) { t.Parallel(); givesWay(t, d) })
 	t.Run("restless", func(t *testing.T) { t.Parallel(); restless(t, d) })
 	t.Run("changes", func(t *testing.T) { t.Parallel(); underChanges(t, d) })
-	if !onMySQL() {
-		t.Run("odd", func(t *testing.T) { t.Parallel(); oddDatabase(t, d) })
-	}
+	t.Run("odd", func(t *testing.T) { t.Parallel(); byProduct(oddDatabase, oracleDatabase)(t, d) })
 }
 
 // givesWay has an application that keeps a table locked.

@@ -110,10 +110,17 @@ func largeValue(t *testing.T, d *daemon) {
 	defer s.packets(cancelled)()
 	defer s.packets(t.Context())()
 	out.Reset()
-	const sum = "133922607300571879" // as in snapshots of earlier releases
+	sum := byProduct("133922607300571879", "617808005096939706") // as in snapshots of earlier releases
 	if facts, err := read(); err != nil || out.Len() < 9000000 || facts["data.t"] != sum {
 		t.Errorf("beside a caller that was cancelled, the dump has %d bytes and the facts %v: %v", out.Len(), facts, err)
 	}
+}
+
+// define is like sql, for triggers and functions, which a server with a binary log refuses to a service.
+func (d *daemon) define(ctx context.Context, in activate.Instance, statements string) error {
+	defer serverOf(in.Settings).raise(ctx, trustedCreators)()
+	_, err := d.sql(ctx, in, statements)
+	return err
 }
 
 func conformance(t *testing.T, d *daemon) {
@@ -139,8 +146,7 @@ func conformance(t *testing.T, d *daemon) {
 			return all, err
 		},
 		Grow: func(ctx context.Context) error {
-			_, err := d.sql(ctx, in, "CREATE TABLE later AS SELECT 1 AS x; CREATE VIEW seen AS SELECT * FROM later; CREATE FUNCTION one() RETURNS INT RETURN 1; CREATE TRIGGER t BEFORE INSERT ON later FOR EACH ROW SET NEW.x = 2; ALTER TABLE `re \"cords` ADD note TEXT;")
-			return err
+			return d.define(ctx, in, "CREATE TABLE later AS SELECT 1 AS x; CREATE VIEW seen AS SELECT * FROM later; CREATE FUNCTION one() RETURNS INT RETURN 1; CREATE TRIGGER t BEFORE INSERT ON later FOR EACH ROW SET NEW.x = 2; ALTER TABLE `re \"cords` ADD note TEXT;")
 		},
 		Initial: []string{"first"},
 		Damage: func(t *testing.T, p *activate.Payload) { // another row
@@ -255,7 +261,7 @@ func badTools(t *testing.T, d *daemon) {
 	for name, script := range map[string]string{
 		"fails":      `echo connection refused >&2; exit 1`,
 		"empty":      `exit 0`,
-		"truncated":  real + ` "$@" | sed -u '/^(/,$d'; exit 0`,
+		"truncated":  real + ` "$@" | sed -u '/^(\t/,$d'; exit 0`,
 		"in a line":  real + ` "$@" | sed -u 's/^\[end$/[e/'; exit 0`,
 		"last lines": real + ` "$@" | sed -u '/^\[end$/d'; exit 0`,
 		"fails late": real + ` "$@"; exit 1`,
@@ -279,7 +285,7 @@ func diskFull(t *testing.T, d *daemon) {
 	if err := m.Start(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.sql(t.Context(), in, "CREATE TABLE big AS SELECT REPEAT('x', 1000) AS t FROM seq_1_to_2000;"); err != nil {
+	if _, err := d.sql(t.Context(), in, "CREATE TABLE big AS SELECT REPEAT('x', 2000000) AS t;"); err != nil {
 		t.Fatal(err)
 	}
 	if p, err := m.Dump(t.Context(), in, statetest.SmallDisk(t, "1m"), false); err == nil {
@@ -296,7 +302,7 @@ func halves(t *testing.T, d *daemon) {
 	if err := os.WriteFile(oops, []byte("SELECT oops;"), 0o400); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Start(t.Context(), in); err == nil || !strings.Contains(err.Error(), oops) {
+	if err := m.Start(t.Context(), in); err == nil || !strings.Contains(err.Error(), filepath.Base(oops)) {
 		t.Fatalf("started: %v", err)
 	}
 	if p, err := m.Dump(t.Context(), in, t.TempDir(), true); err == nil {
@@ -386,18 +392,19 @@ func remnant(t *testing.T, d *daemon) {
 
 // hard is what mariadb-dump changes, refuses or leaves out, or what a server does not take back as it said it.
 const hard = `
-CREATE TABLE f (id INT PRIMARY KEY, x FLOAT, y DOUBLE, b BIT(9), e ENUM('a','b'), s SET('x','y'), g GEOMETRY, u UUID, t TIMESTAMP(3) NULL, l VARCHAR(9) CHARACTER SET latin1, w VARCHAR(9) CHARACTER SET utf16,
-	h INT INVISIBLE DEFAULT 3, twice INT AS (id * 2) STORED, CHECK (id < 10));
+CREATE TABLE f (id INT PRIMARY KEY, x FLOAT, y DOUBLE, b BIT(9), e ENUM('a','b'), s SET('x','y'), g GEOMETRY, u /*M! UUID */ /*!80000 CHAR(36) */, t TIMESTAMP(3) NULL, l VARCHAR(9) CHARACTER SET latin1, w VARCHAR(9) CHARACTER SET utf16,
+	h INT INVISIBLE DEFAULT 3, twice INT AS (id * 2) STORED, CHECK (id < 10) /*!80000 NOT ENFORCED */);
 INSERT INTO f (id, x, y, b, e, s, g, u, t, l, w, h) VALUES (1, 16777215, 1/3e0, 5, 'b', 'x,y', ST_GeomFromText('POINT(1 2)', 4326), UUID(), NOW(3), _latin1 x'e9', 'ü', 7), (2, 123456.789, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
-SET check_constraint_checks = 0, foreign_key_checks = 0; INSERT INTO f (id) VALUES (11);
-CREATE TABLE price (id INT PRIMARY KEY, p INT) WITH SYSTEM VERSIONING; INSERT INTO price VALUES (1, 10); UPDATE price SET p = 20; UPDATE price SET p = 30;
+SET /*M! check_constraint_checks = 0, */ foreign_key_checks = 0; INSERT INTO f (id) VALUES (11);
+CREATE TABLE price (id INT PRIMARY KEY, p INT) /*M! WITH SYSTEM VERSIONING */; INSERT INTO price VALUES (1, 10); UPDATE price SET p = 20; UPDATE price SET p = 30;
 CREATE TABLE parent (id INT PRIMARY KEY) ENGINE=InnoDB; CREATE TABLE child (id INT, FOREIGN KEY (id) REFERENCES parent (id)) ENGINE=InnoDB; INSERT INTO child VALUES (5);
 CREATE TABLE ` + "`größe`" + ` (big LONGBLOB) ENGINE=MyISAM; INSERT INTO ` + "`größe`" + ` VALUES (REPEAT(x'00', 9000000));
-CREATE TABLE plain (a INT) ENGINE=Aria; CREATE SEQUENCE sq; DO NEXTVAL(sq); CREATE TABLE numbered (n BIGINT DEFAULT NEXTVAL(sq));
 CREATE TABLE o (i INT, j INT); CREATE VIEW a_broken AS SELECT p.i, COUNT(*) AS n FROM o p WHERE p.j > 1 GROUP BY p.i; CREATE VIEW a_a AS SELECT * FROM a_broken; DROP TABLE o;
 CREATE VIEW z AS SELECT * FROM names; CREATE VIEW b_z AS SELECT * FROM z WITH CASCADED CHECK OPTION;
 CREATE EVENT ev ON SCHEDULE EVERY 1 SECOND DO UPDATE parent SET id = id;
 `
+
+const hardOnMariaDB = "CREATE TABLE plain (a INT) ENGINE=Aria; CREATE SEQUENCE sq; DO NEXTVAL(sq); CREATE TABLE numbered (n BIGINT DEFAULT NEXTVAL(sq));"
 
 // imperfect restores such a database as it was, goes back to what was replaced, and then is cut off in the middle of that.
 func imperfect(t *testing.T, d *daemon) {
@@ -406,14 +413,14 @@ func imperfect(t *testing.T, d *daemon) {
 		t.Fatal(err)
 	}
 	s := serverOf(in.Settings)
-	if _, err := s.ask(t.Context(), "USE imperfect; "+hard+"GRANT SELECT (id) ON imperfect.f TO "+account(app(in), "localhost")+";"); err != nil {
+	if _, err := s.ask(t.Context(), "USE imperfect; "+hard+byProduct(hardOnMariaDB, "")+"GRANT SELECT (id) ON imperfect.f TO "+account(app(in), "localhost")+";"); err != nil {
 		t.Fatal(err)
 	}
 	said := func() string { // by the server's own client
 		t.Helper()
 		out, err := s.texts(t.Context(), `SELECT CONCAT_WS('|', (SELECT GROUP_CONCAT(CONCAT_WS(',', id, x + 0e0, y, HEX(b), e, s, ST_AsText(g), ST_SRID(g), u, t, HEX(l), HEX(w), h, twice) ORDER BY id) FROM imperfect.f),
-			(SELECT GROUP_CONCAT(CONCAT_WS(',', p, row_start, row_end) ORDER BY row_start) FROM imperfect.price FOR SYSTEM_TIME ALL), (SELECT MD5(big) FROM imperfect.`+"`größe`"+`), (SELECT GROUP_CONCAT(id) FROM imperfect.child),
-			(SELECT next_not_cached_value FROM imperfect.sq), (SELECT GROUP_CONCAT(TABLE_NAME, VIEW_DEFINITION ORDER BY TABLE_NAME SEPARATOR ';') FROM information_schema.VIEWS WHERE TABLE_SCHEMA = 'imperfect'),
+			/*M! (SELECT GROUP_CONCAT(CONCAT_WS(',', p, row_start, row_end) ORDER BY row_start) FROM imperfect.price FOR SYSTEM_TIME ALL), */ (SELECT SHA2(big, 256) FROM imperfect.`+"`größe`"+`), (SELECT GROUP_CONCAT(id) FROM imperfect.child),
+			/*M! (SELECT next_not_cached_value FROM imperfect.sq), */ (SELECT GROUP_CONCAT(TABLE_NAME, VIEW_DEFINITION ORDER BY TABLE_NAME SEPARATOR ';') FROM information_schema.VIEWS WHERE TABLE_SCHEMA = 'imperfect'),
 			(SELECT CONCAT(EVENT_NAME, STATUS, DEFINER) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = 'imperfect'), (SELECT COUNT(*) FROM mysql.columns_priv WHERE Db = 'imperfect'), (SELECT COUNT(*) FROM imperfect.b_z))`)
 		if err != nil {
 			t.Fatal(err)
@@ -520,7 +527,7 @@ func others(t *testing.T, d *daemon) {
 		}
 	}
 	s := serverOf(in.Settings)
-	if _, err := s.ask(t.Context(), "ALTER DATABASE others COMMENT = '';"); err != nil { // as an earlier release left it
+	if _, err := s.ask(t.Context(), byProduct("ALTER DATABASE others COMMENT = '';", dropped("others"+marker))); err != nil { // as an earlier release left it
 		t.Fatal(err)
 	}
 	if err := n.Prepare(t.Context(), other); !errors.As(err, new(*dbserver.ForeignError)) {
@@ -565,18 +572,18 @@ func adopted(t *testing.T, d *daemon) {
 	in := d.instance(t, "adopted")
 	in.Settings["adopt"] = "true"
 	s := serverOf(in.Settings)
-	if _, err := s.ask(t.Context(), "CREATE DATABASE adopted COMMENT 'our books'; CREATE TABLE adopted.t AS SELECT 7 AS seven;"); err != nil {
+	if _, err := s.ask(t.Context(), "CREATE DATABASE adopted /*M! COMMENT 'our books' */; CREATE TABLE adopted.t AS SELECT 7 AS seven;"); err != nil {
 		t.Fatal(err)
 	}
 	comment := func() string {
-		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY(SCHEMA_COMMENT) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'adopted';")
+		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY("+markComment+") FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'adopted';")
 		if err != nil || len(rows) != 1 {
 			t.Fatal(rows, err)
 		}
 		return rows[0].Text(0)
 	}
 	statetest.Adopted(t, New(t.TempDir()), in, func() bool { return markIn(comment()) != "" })
-	if got := comment(); !strings.HasPrefix(got, "our books [isonomia ") {
+	if got := comment(); !strings.HasPrefix(got, byProduct("our books ", "")+markStart) {
 		t.Errorf("its comment is %q", got)
 	}
 }
@@ -640,7 +647,7 @@ func crash(t *testing.T, d *daemon) {
 	if err := m.Start(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.sql(t.Context(), in, "CREATE TABLE big AS SELECT REPEAT('x', 1000) AS t FROM seq_1_to_20000;"); err != nil {
+	if _, err := d.sql(t.Context(), in, "CREATE TABLE big AS SELECT REPEAT('x', 2000000) AS t;"); err != nil {
 		t.Fatal(err)
 	}
 	slow := withSessions(t, d, in, `sed -u 's/^COMMIT;/DO SLEEP(77);/' | $client "$@"`)
@@ -730,9 +737,9 @@ func closedShell(t *testing.T, d *daemon) {
 	dir := t.TempDir()
 	statetest.Program(t, dir, "vi", "echo escaped")
 	statetest.Program(t, dir, "editor", "echo escaped")
-	c.Dirs, c.Env, c.Args = []string{dir}, append(c.Env, "MYSQL_PWD="+password), append(c.Args, "--force")
+	c.Dirs, c.Env, c.Args = append([]string{dir}, c.Dirs...), append(c.Env, "MYSQL_PWD="+password), append(c.Args, "--force")
 	var out strings.Builder
-	c.Stdin, c.Stdout = strings.NewReader("SELECT 6*7;\n\\! echo escaped\n\\e\n"), &out
+	c.Stdin, c.Stdout = strings.NewReader("SELECT 6*7;\n\\! echo escaped\n\\e\n;\nsystem echo escaped\n"), &out
 	if err := runner.Run(t.Context(), c); !strings.Contains(out.String(), "42") || strings.Contains(out.String(), "escaped") {
 		t.Errorf("%q, %v", out.String(), err)
 	}

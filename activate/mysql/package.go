@@ -113,6 +113,8 @@ func (s *packageSession) send(ctx context.Context, text io.Reader) error {
 	}
 }
 
+var setsVariable = syntax(`^~SET (@@|SQL_MODE)`)
+
 // route has a piece run by the account that is to run it.
 func (s *packageSession) route(ctx context.Context, p piece, delimiter string) error {
 	changed, delegable := p.delegable(s.database)
@@ -136,6 +138,8 @@ func (s *packageSession) route(ctx context.Context, p piece, delimiter string) e
 			return s.define(ctx, p, delimiter)
 		}
 		p.text = p.text[:definer[2]] + "CURRENT_USER " + p.text[definer[3]:]
+	case setsVariable.MatchString(p.bare):
+		p.text = string(s.owner.is.fromDump([]byte(p.text)))
 	case view != nil: // it would keep its definer, which only an administrator may
 		p.text = p.text[:view[2]] + "DEFINER = CURRENT_USER " + p.text[view[2]:]
 	}

@@ -10,12 +10,13 @@ import (
 )
 
 // principal is an account or role whose rights on the database are more than a grant in definitions.Accounts. A role of
-// MariaDB has no host. Privileges is set only for roles.
+// MariaDB has no host. Privileges is set only for what can be a role.
 type principal struct {
 	grant
-	Global  []string `json:"global,omitempty"`  // a definer's privileges on all databases
-	Roles   []string `json:"roles,omitempty"`   // those of its roles that have rights on the database
-	Default string   `json:"default,omitempty"` // one of Roles
+	Global   []string `json:"global,omitempty"`   // a definer's privileges on all databases
+	Roles    []string `json:"roles,omitempty"`    // those of its roles that have rights on the database
+	Default  string   `json:"default,omitempty"`  // one of Roles
+	Defaults []string `json:"defaults,omitempty"` // on MySQL, which allows several
 }
 
 const allPrivileges = "ALL PRIVILEGES"
@@ -77,7 +78,7 @@ func (s server) heldBy(ctx context.Context, g grant, database string) (h held, e
 type directory map[grant][]string
 
 func (s server) directory(ctx context.Context) (directory, error) {
-	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(User, Host, '') FROM mysql.user /*M! UNION ALL SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping */;")
+	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(User, Host, '') FROM mysql.user UNION ALL "+grantedRoles+";")
 	all := directory{}
 	for _, r := range rows {
 		who := grant{User: r.Text(0), Host: r.Text(1)}
@@ -93,7 +94,7 @@ func (s server) principals(ctx context.Context, database string, d *definitions)
 	if err != nil {
 		return err
 	}
-	roles, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM mysql.db WHERE Host = '' AND %s IN (%s, %s);", plain("Db"), literal(database), literal(database+suffix)))
+	roles, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host) FROM mysql.db WHERE %s AND %s IN (%s, %s);", isRole, plain("Db"), literal(database), literal(database+suffix)))
 	if err != nil {
 		return err
 	}
@@ -105,13 +106,13 @@ func (s server) principals(ctx context.Context, database string, d *definitions)
 	add = func(who grant) {
 		wanted[who] = true
 		for member, has := range known {
-			if who.Host == "" && !wanted[member] && member.User != s.user && slices.Contains(has, who.User) {
+			if !wanted[member] && member.User != s.user && slices.ContainsFunc(has, func(role string) bool { return s.is.role(role) == who }) {
 				add(member)
 			}
 		}
 	}
 	for _, r := range roles {
-		add(grant{User: r.Text(0)})
+		add(grant{User: r.Text(0), Host: r.Text(1)})
 	}
 	for _, p := range d.Privileges {
 		add(grant{Host: p.Values[0], User: p.Values[1]})
@@ -121,7 +122,7 @@ func (s server) principals(ctx context.Context, database string, d *definitions)
 		if !exists {
 			continue
 		}
-		has = slices.DeleteFunc(slices.Sorted(slices.Values(has)), func(role string) bool { return !wanted[grant{User: role}] || who.User == s.user })
+		has = slices.DeleteFunc(slices.Sorted(slices.Values(has)), func(role string) bool { return !wanted[s.is.role(role)] || who.User == s.user })
 		p, err := s.principal(ctx, database, d, principal{grant: who, Roles: has})
 		if err != nil {
 			return err
@@ -151,12 +152,17 @@ func (s server) principal(ctx context.Context, database string, d *definitions, 
 			d.left = append(d.left, fmt.Sprintf("the rights of definer %s on database %q", p.grantee(), other))
 		}
 	}
-	if p.Host == "" {
+	if s.is.isMySQL() && len(p.Roles) > 0 {
+		p.Defaults, err = s.texts(ctx, fmt.Sprintf("SELECT CONCAT(DEFAULT_ROLE_USER, '@', DEFAULT_ROLE_HOST) FROM mysql.default_roles WHERE USER = %s AND HOST = %s ORDER BY 1", literal(p.User), literal(p.Host)))
+		if err != nil {
+			return p, err
+		}
+	}
+	if p.Host == "" || s.is.isMySQL() {
 		p.Privileges = h.own
-	} else if p.User != s.user && !untrusted(database, p.User) {
-		var created []string
-		created, err = s.texts(ctx, showCreateUser+p.grantee())
-		p.Create = strings.Join(created, "\n")
+	}
+	if p.Host != "" && p.User != s.user && !untrusted(database, p.User) {
+		p.Create, err = s.createUser(ctx, p.grant)
 	}
 	return p, err
 }
@@ -187,22 +193,31 @@ func (d *definitions) admit(ctx context.Context, s server, database string) erro
 		lacks := slices.DeleteFunc(slices.Clone(p.Global), func(right string) bool {
 			return slices.Contains(has, right) || slices.Contains(has, allPrivileges) || !slices.Contains(databasePrivileges, right)
 		})
-		for _, rights := range append(lacks, p.Privileges) {
+		if p.Host == "" { // those of an account are in d.Accounts
+			lacks = append(lacks, p.Privileges)
+		}
+		for _, rights := range lacks {
 			b.WriteString(p.granted(rights, database))
 		}
 	}
 	for _, p := range d.Principals {
 		for _, role := range p.Roles {
-			switch h := now[identifier(role)]; {
+			switch h := now[s.is.role(role).grantee()]; {
 			case slices.Contains(known[grant{User: p.User, Host: p.Host}], role):
-			case h.global != nil || h.elsewhere != nil: // here the role opens more than this database
-				b.WriteString(d.inherited(p.grant, role, database, map[string]bool{}))
+			case h.global != nil || h.elsewhere != nil || s.is.isMySQL() && len(known[s.is.role(role)]) > 0: // here the role may open more than this database
+				b.WriteString(d.inherited(s.is, p.grant, role, database, map[string]bool{}))
+			case s.is.isMySQL():
+				r := s.is.role(role)
+				fmt.Fprintf(&b, "GRANT %s TO %s;\n", r.grantee(), p.grantee())
+				if slices.Contains(p.Defaults, role) { // SET DEFAULT ROLE would drop the others
+					fmt.Fprintf(&b, "REPLACE INTO mysql.default_roles VALUES (%s, %s, %s, %s);\n", literal(p.Host), literal(p.User), literal(r.Host), literal(r.User))
+				}
 			default: // GRANT would need the role's admin option
 				fmt.Fprintf(&b, "REPLACE INTO mysql.roles_mapping VALUES (%s, %s, %s, 'N');\nFLUSH PRIVILEGES;\n", literal(p.Host), literal(p.User), literal(role))
 				if current := now[p.grantee()].defaultRole; role == p.Default && current == "" {
 					fmt.Fprintf(&b, "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.default_role', %s) WHERE Host = %s AND User = %s;\n", literal(role), literal(p.Host), literal(p.User))
 				} else if role == p.Default && current != role { // an account has only one default role
-					b.WriteString(d.inherited(p.grant, role, database, map[string]bool{}))
+					b.WriteString(d.inherited(s.is, p.grant, role, database, map[string]bool{}))
 				}
 			}
 		}
@@ -235,8 +250,8 @@ func (g grant) granted(privileges, database string) string {
 }
 
 // inherited returns statements that grant a member directly what a role may do in the database.
-func (d *definitions) inherited(member grant, role, database string, seen map[string]bool) string {
-	at := slices.IndexFunc(d.Principals, func(p principal) bool { return p.User == role && p.Host == "" })
+func (d *definitions) inherited(on product, member grant, role, database string, seen map[string]bool) string {
+	at := slices.IndexFunc(d.Principals, func(p principal) bool { return p.grantee() == on.role(role).grantee() })
 	if at < 0 || seen[role] {
 		return ""
 	}
@@ -249,11 +264,11 @@ func (d *definitions) inherited(member grant, role, database string, seen map[st
 				merged = append(merged, fmt.Sprintf("%[1]s.%[2]s = %[1]s.%[2]s | r.%[2]s", table, column))
 			}
 		}
-		statements += fmt.Sprintf("INSERT INTO %[1]s (Host, User, Db, %[2]s) SELECT %[3]s, %[4]s, Db, %[2]s FROM %[1]s r WHERE Host = '' AND User = %[5]s AND Db = %[6]s ON DUPLICATE KEY UPDATE %[7]s;\n",
-			table, strings.Join(partly[table][2:], ", "), literal(member.Host), literal(member.User), literal(role), literal(database+suffix), strings.Join(merged, ", "))
+		statements += fmt.Sprintf("INSERT INTO %[1]s (Host, User, Db, %[2]s) SELECT %[3]s, %[4]s, Db, %[2]s FROM %[1]s r WHERE Host = %[8]s AND User = %[5]s AND Db = %[6]s ON DUPLICATE KEY UPDATE %[7]s;\n",
+			table, strings.Join(partly[table][2:], ", "), literal(member.Host), literal(member.User), literal(on.role(role).User), literal(database+suffix), strings.Join(merged, ", "), literal(on.role(role).Host))
 	}
 	for _, inner := range d.Principals[at].Roles {
-		statements += d.inherited(member, inner, database, seen)
+		statements += d.inherited(on, member, inner, database, seen)
 	}
 	return statements
 }

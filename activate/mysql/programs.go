@@ -120,14 +120,14 @@ func (p program) movable() program {
 }
 
 // script returns the statements that make the events in the current database, or the other programs.
-func (d *definitions) script(events bool) string {
+func (d *definitions) script(on product, events bool) string {
 	switch {
 	case d.Each == nil && events:
 		return d.Events
 	case d.Each == nil:
 		return d.Programs
 	}
-	return d.scriptOf(d.Each, events, alone)
+	return d.scriptOf(d.Each, events, on.program)
 }
 
 func (d *definitions) scriptOf(programs []program, events bool, wrap func(statement string) string) string {
@@ -149,7 +149,9 @@ func (d *definitions) scriptOf(programs []program, events bool, wrap func(statem
 }
 
 // alone wraps a statement so that the client cannot split it, and the server runs it as exactly one statement or refuses it.
-func alone(statement string) string { return fmt.Sprintf("EXECUTE IMMEDIATE x'%x';\n", statement) }
+func alone(statement string) string {
+	return fmt.Sprintf("SET @alone = x'%x'; PREPARE alone FROM @alone; EXECUTE alone;\n", statement)
+}
 
 // asInDumps wraps a statement as dump programs do.
 func asInDumps(statement string) string { return "DELIMITER ;;\n" + statement + "\n;;\nDELIMITER ;\n" }

@@ -24,7 +24,8 @@ var kinds = [][]string{
 	{"FLOAT(9,2)", "123456.78"}, {"DOUBLE", "1/3e0", "1e308", "-0e0", "4.9e-324"}, {"BIT(9)", "b'100000001'"}, {"BOOLEAN", "TRUE"}, {"DATE", "'2024-02-29'", "'0000-00-00'", "'2024-00-00'"}, {"DATETIME(6)", "'9999-12-31 23:59:59.999999'"},
 	{"TIMESTAMP(3) NULL", "'2024-03-31 02:30:00.123'", "0"}, {"TIME(2)", "'-838:59:59'"}, {"YEAR", "2155", "0"}, {"CHAR(5)", "'a '"}, {"VARCHAR(50)", "''", `'a\tb\nc\\d\r\0\Z'`, "'it''s'", "'ümläut 日本 😀'"},
 	{"VARCHAR(50) CHARACTER SET latin1", "_latin1 x'e9'", "'é'"}, {"VARCHAR(50) CHARACTER SET utf16", "'ü😀'"}, {"VARCHAR(50) COLLATE utf8mb4_bin", "'A'"}, {"VARBINARY(50)", "x'00ff0a5c27'"}, {"TEXT", "REPEAT('x', 60000)", "''"},
-	{"LONGBLOB", "REPEAT(x'00ff', 50000)", "x''"}, {"JSON", `'{"a": [1, 2.0, "é"]}'`}, {"ENUM('a','b''c','')", "'b''c'", "''"}, {"SET('x','y')", "'x,y'", "''"}, {"UUID", "UUID()"}, {"INET6", "'::1'"},
+	{"LONGBLOB", "REPEAT(x'00ff', 50000)", "x''"}, {"JSON", `'{"a": [1, 2.0, "é"]}'`}, {"ENUM('a','b''c','')", "'b''c'", "''"}, {"SET('x','y')", "'x,y'", "''"},
+	byProduct([]string{"UUID", "UUID()"}, []string{"JSON", "JSON_OBJECT('a', 1.50, 'b', 90.95067939809587e0)", "'null'"}), byProduct([]string{"INET6", "'::1'"}, []string{"POINT SRID 4326", "ST_GeomFromText('POINT(1 2)', 4326)"}),
 	{"GEOMETRY", "ST_GeomFromText('POINT(1 2)', 4326)", "ST_GeomFromText('LINESTRING(0 0,1.1 1.1)')"},
 }
 
@@ -33,8 +34,8 @@ func statement(m *statetest.Maker) string {
 	case 0, 1, 2, 3, 4:
 		return makeTable(m)
 	case 5:
-		return fmt.Sprintf("ALTER TABLE %s ADD %s", m.Table(), statetest.Pick(m, "INDEX (c0)", "UNIQUE (c0, c1)", "CHECK (c0 IS NOT NULL)", "FULLTEXT (c0)", "c9 INT INVISIBLE DEFAULT 3", "v INT AS (1 + 1) VIRTUAL", "p INT AS (2 * 3) PERSISTENT",
-			"k INT AUTO_INCREMENT PRIMARY KEY", "SYSTEM VERSIONING"))
+		return fmt.Sprintf("ALTER TABLE %s ADD %s", m.Table(), statetest.Pick(m, "INDEX (c0)", "UNIQUE (c0, c1)", "CHECK (c0 IS NOT NULL)", "FULLTEXT (c0)", "c9 INT INVISIBLE DEFAULT 3", "v INT AS (1 + 1) VIRTUAL", "p INT AS (2 * 3) STORED",
+			"k INT AUTO_INCREMENT PRIMARY KEY", byProduct("SYSTEM VERSIONING", "INDEX ((LENGTH(c0)))")))
 	case 6:
 		return fmt.Sprintf("CREATE %s VIEW %s AS SELECT * FROM %s WHERE c0 IS NOT NULL", statetest.Pick(m, "ALGORITHM=MERGE", "ALGORITHM=TEMPTABLE", "SQL SECURITY INVOKER"), m.Name(), m.Table())
 	case 7:
@@ -86,7 +87,7 @@ func (d *daemon) random(t *testing.T) statetest.Random {
 // said is the database as the server's own programs have it: its definitions and values, and a sum
 // over the rows of each table, since a dump rounds numbers.
 func (d *daemon) said(t *testing.T) string {
-	dump := d.client(t, "", "mariadb-dump", "--skip-comments", "--hex-blob", "--routines", "--events", "--triggers", "--skip-extended-insert", "random")
+	dump := d.client(t, "", "mariadb-dump", "--loose-set-gtid-purged=OFF", "--skip-comments", "--hex-blob", "--routines", "--events", "--triggers", "--skip-extended-insert", "random")
 	// The rows of a table without a primary key have no order.
 	dump = regexp.MustCompile(`(?m)(^INSERT INTO .*\n)+`).ReplaceAllStringFunc(dump, func(rows string) string {
 		return strings.Join(slices.Sorted(strings.Lines(rows)), "")
@@ -104,7 +105,7 @@ func (d *daemon) client(t *testing.T, input, program string, args ...string) str
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program, append([]string{"--no-defaults", "--socket=" + d.socket(), "--user=root", "--default-character-set=utf8mb4"}, args...)...)
+	cmd := exec.CommandContext(ctx, tool(program), append([]string{"--no-defaults", "--socket=" + d.socket(), "--user=root", "--default-character-set=utf8mb4"}, args...)...)
 	cmd.Env, cmd.Stdin = []string{"MYSQL_PWD=" + password}, strings.NewReader(input)
 	out, err := cmd.Output()
 	var failed *exec.ExitError

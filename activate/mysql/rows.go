@@ -25,10 +25,12 @@ func (t *table) add(column, typ string) {
 	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year":
 		t.values = append(t.values, "IFNULL(CAST("+c+" AS CHAR), 'NULL')")
 	case "float", "double":
-		t.values = append(t.values, "IFNULL(CAST("+c+" + 0e0 AS CHAR), 'NULL')")
+		t.values = append(t.values, "IFNULL("+printedDouble(c)+", 'NULL')")
 	case "bit", "enum", "set":
 		t.values = append(t.values, "IFNULL(CAST("+c+" + 0 AS CHAR), 'NULL')")
-	case "geometry", "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection":
+	case "json": // MariaDB's is text
+		t.values = append(t.values, markedJSON(c))
+	case "geometry", "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection":
 		// ADD COLUMN ... NOT NULL leaves empty values, which no literal can write. In an INSERT, the column's name does.
 		t.values = append(t.values, "IF(LENGTH("+c+") = 0, "+literal(c)+", "+quotedBytes(c)+")")
 	default:
@@ -66,8 +68,8 @@ func script(tables []table, locked, rows bool) string {
 			}
 			fmt.Fprintf(&b, "SELECT '(', %s, ')' FROM %s%s;\n", row, from, order)
 		}
-		fmt.Fprintf(&b, "SELECT '[', %d, COUNT(*), IFNULL(SUM(IFNULL(CAST(CONV(LEFT(MD5(CONCAT(%s)), 15), 16, 10) AS UNSIGNED), %s)), 0) FROM %s;\n",
-			i, row, tooLarge, from)
+		fmt.Fprintf(&b, "SELECT '[', %d, COUNT(*), IFNULL(SUM(IFNULL(%s, %s)), 0) FROM %s;\n",
+			i, hashOf("CONCAT("+row+")"), tooLarge, from)
 	}
 	if !locked {
 		b.WriteString("COMMIT;\nSELECT '[end';\n")
@@ -80,6 +82,7 @@ const forRows = "SET NAMES binary;\n" + lax + "SET SESSION unique_checks = 0 /*M
 // statements turns the output of script into INSERT statements, and its sums into facts. rows says that the output includes the rows.
 func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string]string, error) {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
+	values := &jsonWriter{w: out}
 	counts, sums := dbserver.Tally{}, map[string]string{}
 	at, long := 0, 0 // the current table; bytes of the statement so far
 	said := int64(0) // rows of the current table so far
@@ -136,7 +139,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 				_, _ = out.WriteString(",")
 			}
 		}
-		if _, err := out.Write(line); err != nil {
+		if _, err := values.Write(line); err != nil {
 			return nil, err
 		}
 		long += len(line)
@@ -160,7 +163,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 func (q *session) schema(names []string) string {
 	name, listed := q.database, among("TABLE_NAME", names)+" AND TABLE_SCHEMA"
 	sum := func(kind, columns, from, where string) string {
-		return fmt.Sprintf("SELECT JSON_ARRAY('%s', COUNT(*), CAST(IFNULL(SUM(CAST(CONV(LEFT(MD5(CONCAT_WS('|', %s)), 15), 16, 10) AS UNSIGNED)), 0) AS CHAR)) FROM information_schema.%s WHERE %s = %s;\n", kind, columns, from, where, literal(name))
+		return fmt.Sprintf("SELECT JSON_ARRAY('%s', COUNT(*), CAST(IFNULL(SUM(%s), 0) AS CHAR)) FROM information_schema.%s WHERE %s = %s;\n", kind, hashOf("CONCAT_WS('|', "+columns+")"), from, where, literal(name))
 	}
 	notViews := "BINARY TABLE_NAME NOT IN (SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' AND " + listed + " = " + literal(name) + ")"
 	rows := q.rows(sum("columns", "TABLE_NAME, COLUMN_NAME, ORDINAL_POSITION, COLUMN_TYPE, IS_NULLABLE, COLLATION_NAME, COLUMN_KEY, EXTRA, COLUMN_COMMENT", "COLUMNS", notViews+" AND "+listed) +

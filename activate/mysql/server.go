@@ -96,9 +96,9 @@ func (s server) client(database string, args ...string) runner.Command {
 }
 
 // run runs statements from r in database; any error ends them.
-func (s server) run(ctx context.Context, database string, r io.Reader) error {
+func (s server) run(ctx context.Context, database string, r io.Reader, args ...string) error {
 	defer s.raise(ctx, largePackets, trustedCreators)()
-	c := s.client(database)
+	c := s.client(database, args...)
 	c.Stdin = r
 	return runner.Run(ctx, c)
 }

@@ -125,7 +125,7 @@ func (t table) room() string {
 		return ""
 	}
 	const usual = 16 << 20
-	return fmt.Sprintf("SET SESSION max_heap_table_size = GREATEST(@@GLOBAL.max_heap_table_size, %d);\n", max(usual, int64(2)<<bits.Len64(uint64(t.heap))))
+	return fmt.Sprintf("SET SESSION max_heap_table_size = CAST(GREATEST(@@GLOBAL.max_heap_table_size, %d) AS UNSIGNED);\n", max(usual, int64(2)<<bits.Len64(uint64(t.heap))))
 }
 
 // showTable returns the statement that creates a table. SHOW CREATE TABLE rounds the default of a FLOAT. In other defaults and in the
@@ -164,12 +164,21 @@ func (q *session) exactDefault(t table, c column, printed string) string {
 	default:
 		return ""
 	}
+	if !q.maria { // it gives a default only with a row, but prints those of strings exactly
+		return q.text(fmt.Sprintf("SELECT %s FROM %s t LIMIT 1;", value, identifier(t.name)))
+	}
 	exact := q.text(fmt.Sprintf("SELECT %s FROM (SELECT 1) one LEFT JOIN (SELECT %s FROM %s LIMIT 0) t ON FALSE;", value, identifier(c.name), identifier(t.name)))
 	return strings.TrimPrefix(exact, "NULL")
 }
 
+// member returns a member of an ENUM or SET in hex. MySQL shows it only as a value, so it is written to a temporary copy of the column.
+func (q *session) member(t table, c column, value uint64) string {
+	return q.text(fmt.Sprintf(`CREATE TEMPORARY TABLE isonomia_probe (id INT DEFAULT 0 PRIMARY KEY) SELECT %s AS v FROM %s LIMIT 0;
+		INSERT INTO isonomia_probe (v) VALUES (%d); SELECT HEX(v) FROM isonomia_probe; DROP TEMPORARY TABLE isonomia_probe;`, identifier(c.name), identifier(t.name), value))
+}
+
 func (q *session) exactType(t table, c column) string {
-	if !q.maria || !strings.Contains(c.fullType, "?") {
+	if !strings.Contains(c.fullType, "?") {
 		return c.fullType
 	}
 	n := uint64(0)
@@ -180,6 +189,9 @@ func (q *session) exactType(t table, c column) string {
 		value := n
 		if c.kind == "set" {
 			value = 1 << (n - 1)
+		}
+		if !q.maria {
+			return "x'" + q.member(t, c, value) + "'"
 		}
 		return "x'" + q.text(compound(fmt.Sprintf("DECLARE v TYPE OF %s.%s DEFAULT %d; SELECT HEX(v);", identifier(t.name), identifier(c.name), value))) + "'"
 	})

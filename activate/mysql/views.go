@@ -176,7 +176,7 @@ var (
 // error. So either the database has no INVOKER function, or the view's definer is trusted and its query names another database.
 func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
 	component := componentOf(name)
-	if s.as == component+ownerEnd {
+	if isOwner(component, s.as) {
 		return false
 	}
 	if !untrusted(component, v.Definer[:max(strings.LastIndexByte(v.Definer, '@'), 0)]) {
@@ -185,7 +185,7 @@ func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
 			return true
 		}
 	}
-	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(name) FROM mysql.proc WHERE db IN (%s, %s) AND type <> 'PROCEDURE' AND security_type = 'INVOKER';", literal(name), literal(component)))
+	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(1) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA IN (%s, %s) AND ROUTINE_TYPE <> 'PROCEDURE' AND SECURITY_TYPE = 'INVOKER';", literal(name), literal(component)))
 	return err == nil && len(rows) == 0
 }
 
