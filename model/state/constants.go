@@ -69,3 +69,6 @@ const VerificationVersion = 7
 
 // FallBackVersion is the first version of State that has Custody.Attempt and .Pinned, and Snapshot.Incidental.
 const FallBackVersion = 7
+
+// sqlRightsVersion is the version of State since which a package's SQL is confined to its database.
+const sqlRightsVersion = 7

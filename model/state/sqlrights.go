@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// sqlRightsVersion is the version of State since which a package's SQL is confined to its database.
-const sqlRightsVersion = 7
-
 // ConfinesSQL reports whether all members can confine a package's SQL to its database.
 func (s *State) ConfinesSQL() bool { return s.Version >= sqlRightsVersion }
 
