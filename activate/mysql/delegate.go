@@ -98,6 +98,9 @@ func isModuleAccount(user string) bool {
 	return strings.Contains(user, types.LoginMark) || strings.Contains(user, helperMark) || strings.HasSuffix(user, ownerEnd) || strings.HasSuffix(user, types.UsersRole(""))
 }
 
+// databaseGrants is a table of each User with rights in a Db.
+const databaseGrants = "(SELECT User, Db FROM mysql.db UNION SELECT User, Db FROM mysql.tables_priv UNION SELECT User, Db FROM mysql.procs_priv) g"
+
 // census is the accounts of a server, as one database sees them.
 type census struct {
 	database string
@@ -115,9 +118,8 @@ func (s server) census(ctx context.Context, database string) (census, error) {
 	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('exists', User, Host) FROM mysql.user;
 SELECT JSON_ARRAY('outside', User) FROM mysql.user WHERE 'Y' IN (Select_priv, Insert_priv, Update_priv, Delete_priv, Create_priv, Drop_priv, Alter_priv, Execute_priv, File_priv, Super_priv, Create_user_priv)
 	OR HEX(CONCAT('''', User, '''@''', Host, '''')) IN (SELECT HEX(GRANTEE) FROM information_schema.USER_PRIVILEGES WHERE PRIVILEGE_TYPE <> 'USAGE');
-SELECT JSON_ARRAY('outside', User) FROM (SELECT User, Db FROM mysql.db UNION SELECT User, Db FROM mysql.tables_priv UNION SELECT User, Db FROM mysql.procs_priv) g
-	WHERE SUBSTRING_INDEX(%s, '.', 1) <> %s;
-SELECT JSON_ARRAY('member', User, Role) FROM %s;`, plain("Db"), literal(database), roleMembers))
+SELECT JSON_ARRAY('outside', User) FROM %s WHERE SUBSTRING_INDEX(%s, '.', 1) <> %s;
+SELECT JSON_ARRAY('member', User, Role) FROM %s;`, databaseGrants, plain("Db"), literal(database), roleMembers))
 	c := census{database, map[string]bool{}, map[string]bool{}}
 	for known := -1; known < len(c.outside); { // until all members of members are found
 		known = len(c.outside)

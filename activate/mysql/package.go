@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -40,7 +41,7 @@ func (c *component) runFile(ctx context.Context, in activate.Instance, text io.R
 		if _, err := c.ask(ctx, lend); err != nil {
 			return err
 		}
-		err := (&packageSession{owner: own, database: c.name, key: rand.Text()}).run(ctx, text)
+		err := (&packageSession{owner: own, database: c.name, migrates: c.whole(), key: rand.Text()}).run(ctx, text)
 		_, revoking := c.ask(context.WithoutCancel(ctx), back)
 		return errors.Join(err, revoking)
 	})
@@ -54,6 +55,7 @@ func (c *component) runFile(ctx context.Context, in activate.Instance, text io.R
 type packageSession struct {
 	owner    server
 	database string
+	migrates bool          // the file is a migration
 	key      string        // begins the client's answer to pause
 	feed     *bufio.Writer // the client's stdin
 	paused   chan string   // the answers; closed when the client ends
@@ -178,7 +180,29 @@ func (s *packageSession) manageAccounts(ctx context.Context, p piece, delimiter 
 	s.accounts = nil
 	c := s.owner.administrator().client(s.database)
 	c.Stdin = strings.NewReader("SET sql_mode = '', " + lockPatience + "; " + p.withoutComments())
+	if on := grantsOn.FindString(p.bare); on != "" && s.migrates {
+		return s.withGrantsOf(ctx, p.users(len(on)), func() error { return runner.Run(ctx, c) })
+	}
 	return runner.Run(ctx, c)
+}
+
+// withGrantsOf puts the withheld grants of users in place while change runs. Otherwise the start would undo the change.
+func (s *packageSession) withGrantsOf(ctx context.Context, users []string, change func() error) error {
+	rows, err := s.owner.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM %s WHERE %s = %s;", databaseGrants, plain("Db"), literal(s.database+suffix)))
+	if err != nil {
+		return err
+	}
+	users = slices.DeleteFunc(users, func(user string) bool {
+		return user == s.owner.as || !slices.ContainsFunc(rows, func(r dbserver.Row) bool { return r.Text(0) == user })
+	})
+	if len(users) == 0 {
+		return change()
+	}
+	if _, err = s.owner.ask(ctx, move(s.database, suffix, "", users...)); err == nil {
+		err = change()
+	}
+	_, hiding := s.owner.ask(context.WithoutCancel(ctx), move(s.database, "", suffix, users...))
+	return errors.Join(err, hiding)
 }
 
 // define creates a view or program whose definer is one of the database's own accounts.

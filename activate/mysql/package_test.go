@@ -92,9 +92,9 @@ func TestPackageSQLStaysInItsDatabase_Long(t *testing.T) {
 
 	// What the administrator made earlier can be changed.
 	prod.ConfinedSQL = true
-	addSQL(t, prod, "migrations/1.sql", "ALTER TABLE t ADD m int DEFAULT 7; ALTER VIEW v AS SELECT m FROM t; DROP TRIGGER logs; DROP FUNCTION f;")
+	addSQL(t, prod, "migrations/1.sql", "ALTER TABLE t ADD m int DEFAULT 7; ALTER VIEW v AS SELECT m FROM t; DROP TRIGGER logs; DROP FUNCTION f; REVOKE DELETE ON prod.* FROM clerks;")
 	succeed(t, m.Stop(ctx, prod), m.Start(ctx, prod))
-	if got := query("SELECT SUM(m) FROM prod.v"); got != "14" {
+	if got := query("SELECT SUM(m) FROM prod.v; SELECT Db, Select_priv, Delete_priv FROM mysql.db WHERE User = 'clerks'"); got != "14\nprod\tY\tN" {
 		t.Errorf("after the migration: %q", got)
 	}
 }

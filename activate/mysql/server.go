@@ -125,15 +125,26 @@ func hide(name string) string { return move(name, "", suffix) }
 // show returns statements that restore the withheld grants.
 func show(name string) string { return move(name, suffix, "") }
 
-func move(name, from, to string) string {
+// move moves the grants of some users, or else of all.
+func move(name, from, to string, users ...string) string {
 	var b strings.Builder
-	match := func(column string) string { return plain(column) + " = " + literal(name+from) }
+	match := func(table string) string {
+		on := plain(table+"Db") + " = " + literal(name+from)
+		if len(users) == 0 {
+			return on
+		}
+		var list []string
+		for _, user := range users {
+			list = append(list, literal(user))
+		}
+		return on + " AND " + table + "User IN (" + strings.Join(list, ", ") + ")"
+	}
 	stem := fmt.Sprintf("LEFT(Db, CHAR_LENGTH(Db) - %d)", len(from))
 	// Grants that were made meanwhile are dropped: the moved ones count.
 	fmt.Fprintf(&b, "DELETE a FROM mysql.db a JOIN mysql.db b ON a.User = b.User AND a.Host = b.Host AND a.Db = CONCAT(%s, %s) WHERE %s;\n",
-		strings.ReplaceAll(stem, "Db", "b.Db"), literal(to), match("b.Db"))
+		strings.ReplaceAll(stem, "Db", "b.Db"), literal(to), match("b."))
 	for _, table := range []string{"db", "tables_priv", "columns_priv", "procs_priv"} {
-		fmt.Fprintf(&b, "UPDATE mysql.%s SET Db = CONCAT(%s, %s) WHERE %s;\n", table, stem, literal(to), match("Db"))
+		fmt.Fprintf(&b, "UPDATE mysql.%s SET Db = CONCAT(%s, %s) WHERE %s;\n", table, stem, literal(to), match(""))
 	}
 	return b.String() + "FLUSH PRIVILEGES;\n"
 }
