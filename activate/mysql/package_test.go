@@ -44,7 +44,7 @@ func TestPackageSQLStaysInItsDatabase_Long(t *testing.T) {
 	}
 	dump := func(args ...string) string {
 		t.Helper()
-		out, err := runner.Output(ctx, admin.command(tool("mariadb-dump"), slices.Concat(byProduct(nil, []string{"--set-gtid-purged=OFF"}), []string{"--routines"}, args)...))
+		out, err := runner.Output(ctx, admin.command(tool("mariadb-dump"), slices.Concat([]string{"--routines"}, args)...))
 		succeed(t, err)
 		return out
 	}
