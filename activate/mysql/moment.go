@@ -103,7 +103,7 @@ func (m *moment) take(connect func() (*session, error), first string, strict boo
 	q := m.snapshot
 	var counted string
 	var before *definitions
-	if !q.maria { // there the moment has come when lock returns
+	if !q.maria { // there the first query after lock fixes the moment
 		counted, before = q.text(ddlCounters), q.unlockable()
 	}
 	names, locked, err := m.lock(connect, first)
@@ -167,6 +167,13 @@ func oddOne(a, b []string) string {
 // lock locks every table, beginning with first. It returns the names of tables and views, and for each table whether locker has it.
 func (m *moment) lock(connect func() (*session, error), first string) (names []string, locked map[string]bool, err error) {
 	q := m.snapshot
+lister := q
+if !q.maria { // MySQL keeps the names in InnoDB, so reading them would fix what the transaction sees
+if lister, err = connect(); err != nil {
+return nil, nil, err
+}
+defer lister.close()
+}
 	views, others, err := q.awaitTables()
 	if err != nil {
 		return nil, nil, err
@@ -184,17 +191,16 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 			return nil, nil, gaveWay(m.locker.err, others...)
 		}
 	}
-	names = q.names()
 	q.text("START TRANSACTION;")
 	for round := range maxRounds {
+names = lister.names()
 		missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, held := locked[name]; return held || views[name] })
-		// MySQL keeps the names in InnoDB, so reading them has fixed what the transaction sees. A later lock would be too late.
-		if len(missing) == 0 || round > 0 && !q.maria {
+if len(missing) == 0 {
 			break
 		}
 		if _, held := locked[first]; round == 0 && first != "" && !held && !views[first] && (q.maria || slices.Contains(names, first)) {
 			missing = slices.Insert(missing, 0, first)
-		}
+}
 		got, err := q.open(missing, round == 0)
 		if err != nil {
 			return nil, nil, err
@@ -202,9 +208,8 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 		for _, name := range got {
 			locked[name] = false
 		}
-		names = q.names()
 	}
-	return names, locked, q.err
+	return names, locked, cmp.Or(q.err, lister.err)
 }
 
 // awaitTables waits until each table has been free, while it holds no lock. It returns the views, and the tables that need locker.
@@ -215,10 +220,12 @@ func (q *session) awaitTables() (views map[string]bool, others []string, err err
 		if views[name] = len(rows) > 0 && rows[0].Text(0) == "VIEW"; views[name] {
 			continue
 		}
-		there, err := q.open([]string{name}, true)
-		if err != nil {
-			return nil, nil, err
-		}
+there := []string{name}
+if q.maria { // on MySQL each table that has just been dropped would end the attempt
+if there, err = q.open(there, true); err != nil {
+return nil, nil, err
+}
+}
 		if len(rows) > 0 && needsLock(rows[0].Text(0), rows[0].Text(1)) {
 			others = append(others, there...)
 		}
