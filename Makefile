@@ -119,7 +119,7 @@ soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86
 soak: deps build twins servers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -v -run TestGoInstall ./internal/compat
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm
-	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestConformance|TestInterruptedLoads|TestAtRandom|TestVersion2' ./activate/... ./node/agent/data
+	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestDump|TestSnapshots|TestUnderWrites|TestConformance|TestInterruptedLoads|TestAtRandom|TestVersion2' ./activate/... ./node/agent/data
 	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestStateMovesThroughDeaths|TestBadDump|TestUpgradeOfStoppedServers|TestPartitions|TestPausedHost|TestKillRounds|TestReconstruct|TestNobodyNotices|TestSleepCycles|TestImagesOfDocker|TestAgentMemory|TestSoak' ./testcluster
 
 demo: build ## a three-node cluster here: StaffTracker, leader killed, upgraded through another node
