@@ -2,12 +2,16 @@ package mysql
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
 	"regexp"
+	"strings"
 	"unicode/utf8"
 
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -154,4 +158,29 @@ func (p product) fromDump(text []byte) []byte {
 		text = formerMode.ReplaceAll(text, []byte("$1"))
 	}
 	return forReplicas.ReplaceAll(text, []byte("SET @ignored"))
+}
+
+// askSessions is like ask, for a query of the columns ID, USER, DB and COMMAND of information_schema.PROCESSLIST. On MySQL 9
+// that table fails while any session's statement has a character that utf8mb3 lacks, so its rows come from SHOW PROCESSLIST.
+func (s server) askSessions(ctx context.Context, query string) ([]dbserver.Row, error) {
+	if !s.is.isMySQL() {
+		return s.ask(ctx, query)
+	}
+	var out strings.Builder
+	c := s.administrator().batch("--skip-column-names")
+	c.Stdin, c.Stdout = strings.NewReader("SELECT CONNECTION_ID(); SHOW PROCESSLIST;"), &out
+	if err := runner.Run(ctx, c); err != nil {
+		return nil, err
+	}
+	own, list, _ := strings.Cut(out.String(), "\n")
+	text := func(escaped string) string { return "'" + strings.ReplaceAll(escaped, "'", "''") + "'" }
+	var rows []string
+	for line := range strings.Lines(list) {
+		if f := strings.Split(line, "\t"); len(f) > 4 && f[0] != own {
+			rows = append(rows, fmt.Sprintf("JSON_ARRAY(%s, %s, NULLIF(%s, 'NULL' COLLATE utf8mb4_bin), %s)", f[0], text(f[1]), text(f[3]), text(f[4])))
+		}
+	}
+	const name = "VARCHAR(64) CHARACTER SET utf8mb3"
+	table := fmt.Sprintf("JSON_TABLE(JSON_ARRAY(%s), '$[*]' COLUMNS (ID BIGINT PATH '$[0]', USER %[2]s PATH '$[1]', DB %[2]s PATH '$[2]', COMMAND %[2]s PATH '$[3]')) AS list", strings.Join(rows, ", "), name)
+	return s.ask(ctx, strings.Replace(query, "information_schema.PROCESSLIST", table, 1))
 }

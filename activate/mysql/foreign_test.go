@@ -17,7 +17,7 @@ func fromAnArchive(t *testing.T, d *daemon) {
 	if err := m.Start(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
-	const more = "CREATE TABLE mine AS SELECT 1 AS x; CREATE TRIGGER sets BEFORE INSERT ON mine FOR EACH ROW SET NEW.x = 2; CREATE FUNCTION who() RETURNS TEXT NO SQL SQL SECURITY DEFINER RETURN CURRENT_USER();"
+	const more = "CREATE TABLE mine AS SELECT 1 AS x; CREATE TRIGGER setter BEFORE INSERT ON mine FOR EACH ROW SET NEW.x = 2; CREATE FUNCTION who() RETURNS TEXT NO SQL SQL SECURITY DEFINER RETURN CURRENT_USER();"
 	if err := d.define(t.Context(), in, more); err != nil {
 		t.Fatal(err)
 	}

@@ -61,7 +61,7 @@ func hostile(t *testing.T, d *daemon) {
 	racing, client := in, statetest.Need(t, "mariadb")
 	racing.Settings = d.settings()
 	racing.Settings["mysqlPrograms"] = t.TempDir()
-	session := "SELECT 'event' FROM information_schema.PROCESSLIST WHERE INFO = 'DO SLEEP(99)'"
+	session := "SELECT 'event' FROM " + byProduct("information_schema.PROCESSLIST", "performance_schema.processlist") + " WHERE INFO = 'DO SLEEP(99)'"
 	statetest.Program(t, racing.Settings["mysqlPrograms"], "mariadb", `all=$(cat); case "$all" in *"ALTER DEFINER"*roots*) `+client+` "$@" -e "INSERT INTO victim.loot `+session+`"; `+
 		client+` --no-defaults -S `+d.socket()+` -u `+service.as+` -pweb -e 'ALTER EVENT hostile.roots DO DO 666' >&2;; esac; printf %s "$all" | `+client+` "$@"`)
 	ended := make(chan error, 1)
@@ -108,6 +108,9 @@ func hostile(t *testing.T, d *daemon) {
 
 // feigned has a function which pretends that its view needs the administrator.
 func feigned(t *testing.T, d *daemon) {
+	if onMySQL() { // it does not run the function when it creates the view
+		return
+	}
 	d.client(t, `CREATE DATABASE feigned; USE feigned;
 DELIMITER //
 CREATE FUNCTION f() RETURNS INT DETERMINISTIC SQL SECURITY INVOKER BEGIN

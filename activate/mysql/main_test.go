@@ -88,6 +88,12 @@ func start(t *testing.T, options ...string) *daemon {
 		t.Fatal(err)
 	}
 	t.Cleanup(d.kill)
+	t.Cleanup(func() {
+		log, _ := os.ReadFile(filepath.Join(dir, "log"))
+		if _, crash, ok := strings.Cut(string(log), "got signal"); ok {
+			t.Logf("the server crashed with signal%s", crash)
+		}
+	})
 	return d
 }
 

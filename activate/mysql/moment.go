@@ -167,13 +167,13 @@ func oddOne(a, b []string) string {
 // lock locks every table, beginning with first. It returns the names of tables and views, and for each table whether locker has it.
 func (m *moment) lock(connect func() (*session, error), first string) (names []string, locked map[string]bool, err error) {
 	q := m.snapshot
-lister := q
-if !q.maria { // MySQL keeps the names in InnoDB, so reading them would fix what the transaction sees
-if lister, err = connect(); err != nil {
-return nil, nil, err
-}
-defer lister.close()
-}
+	lister := q
+	if !q.maria { // MySQL keeps the names in InnoDB, so reading them would fix what the transaction sees
+		if lister, err = connect(); err != nil {
+			return nil, nil, err
+		}
+		defer lister.close()
+	}
 	views, others, err := q.awaitTables()
 	if err != nil {
 		return nil, nil, err
@@ -193,14 +193,14 @@ defer lister.close()
 	}
 	q.text("START TRANSACTION;")
 	for round := range maxRounds {
-names = lister.names()
+		names = lister.names()
 		missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, held := locked[name]; return held || views[name] })
-if len(missing) == 0 {
+		if len(missing) == 0 {
 			break
 		}
 		if _, held := locked[first]; round == 0 && first != "" && !held && !views[first] && (q.maria || slices.Contains(names, first)) {
 			missing = slices.Insert(missing, 0, first)
-}
+		}
 		got, err := q.open(missing, round == 0)
 		if err != nil {
 			return nil, nil, err
@@ -220,12 +220,12 @@ func (q *session) awaitTables() (views map[string]bool, others []string, err err
 		if views[name] = len(rows) > 0 && rows[0].Text(0) == "VIEW"; views[name] {
 			continue
 		}
-there := []string{name}
-if q.maria { // on MySQL each table that has just been dropped would end the attempt
-if there, err = q.open(there, true); err != nil {
-return nil, nil, err
-}
-}
+		there := []string{name}
+		if q.maria { // on MySQL each table that has just been dropped would end the attempt
+			if there, err = q.open(there, true); err != nil {
+				return nil, nil, err
+			}
+		}
 		if len(rows) > 0 && needsLock(rows[0].Text(0), rows[0].Text(1)) {
 			others = append(others, there...)
 		}

@@ -24,7 +24,7 @@ func (d *daemon) admin(t *testing.T, database, statements string) string {
 func (d *daemon) awaitStatement(t *testing.T, statement string) {
 	t.Helper()
 	statetest.Await(t, statement, func() error {
-		if d.admin(t, "mysql", "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO = "+literal(statement)) == "" {
+		if !strings.Contains(d.admin(t, "mysql", "SHOW FULL PROCESSLIST"), "\t"+statement) {
 			return errors.New("no session runs it")
 		}
 		return nil

@@ -175,17 +175,10 @@ func stopEndsSessions(t *testing.T, d *daemon) {
 	}
 	ended := make(chan error)
 	go func() {
-		_, err := d.sql(t.Context(), in, "USE information_schema; BEGIN; INSERT INTO sessions.`re \"cords` (name) VALUES ('lost'); SELECT SLEEP(100); COMMIT;")
+		_, err := d.sql(t.Context(), in, "USE information_schema; BEGIN; INSERT INTO sessions.`re \"cords` (name) VALUES ('lost'); SELECT SLEEP(100), '😀'; COMMIT;")
 		ended <- err
 	}()
-	s := serverOf(in.Settings)
-	statetest.Await(t, "the session", func() error {
-		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY(COUNT(*)) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'SELECT SLEEP(100)%';")
-		if err != nil || rows[0].Text(0) != "1" {
-			return fmt.Errorf("%v, %w", rows, err)
-		}
-		return nil
-	})
+	d.awaitStatement(t, "SELECT SLEEP(100)")
 	if err := m.Stop(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
@@ -375,13 +368,7 @@ func remnant(t *testing.T, d *daemon) {
 	go func() {
 		ended <- s.run(t.Context(), "remnant.new", strings.NewReader("SELECT SLEEP(2);\nINSERT INTO `re \"cords` (name) VALUES ('late');\n"))
 	}()
-	statetest.Await(t, "the session", func() error {
-		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY(COUNT(*)) FROM information_schema.PROCESSLIST WHERE INFO LIKE 'SELECT SLEEP(2)%';")
-		if err != nil || rows[0].Text(0) != "1" {
-			return fmt.Errorf("%v, %w", rows, err)
-		}
-		return nil
-	})
+	d.awaitStatement(t, "SELECT SLEEP(2)")
 	if err := m.Load(t.Context(), in, p); err == nil || !strings.Contains(err.Error(), "rows: 1, not 1 ") || strings.Contains(err.Error(), "rows.") {
 		t.Errorf("loaded with what the session wrote: %v", err)
 	}

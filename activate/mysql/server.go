@@ -187,7 +187,7 @@ func (s server) end(ctx context.Context, query string, patience time.Duration) e
 	var seen []dbserver.Row
 	killed := false
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		rows, err := s.ask(ctx, query)
+		rows, err := s.askSessions(ctx, query)
 		if err != nil || len(rows) == 0 {
 			return err
 		}
