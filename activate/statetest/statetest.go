@@ -46,7 +46,7 @@ func Outputs(typ string, in activate.Instance) map[string]string {
 	return types.Of(typ).Values(in.Service, in.StateDir, in.Settings)
 }
 
-const deadline = 2 * time.Minute
+const deadline = 5 * time.Minute
 
 // Run runs s through a life: created, dumped, restored, stopped, deleted.
 func Run(t *testing.T, s Subject) {

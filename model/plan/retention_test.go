@@ -51,7 +51,8 @@ func TestRetention(t *testing.T) {
 		c := modeltest.NewCluster(t, 1)
 		c.Upgrade()
 		c.Run(modeltest.Service("db", "state {}"))
-		if addSnapshots(c, taken); keepTwo(c) != want || keepTwo(c) != want {
+		addSnapshots(c, taken)
+		if first, again := keepTwo(c), keepTwo(c); first != want || again != want {
 			t.Errorf("of %s it keeps %s, want %s", taken, keepTwo(c), want)
 		}
 	}
