@@ -46,6 +46,9 @@ func (r release) reads(writer release) bool {
 	if format := writer.rdbFormat(); format > 0 {
 		return format <= r.rdbFormat() && (r.product == writer.product || format <= lastSharedRDB)
 	}
+	if r.product == ProductMySQL && r.major == writer.major && r.minor < writer.minor { // each series has syntax of its own
+		return false
+	}
 	return r.product == writer.product && r.major >= writer.major
 }
 
