@@ -70,5 +70,11 @@ const VerificationVersion = 7
 // FallBackVersion is the first version of State that has Custody.Attempt and .Pinned, and Snapshot.Incidental.
 const FallBackVersion = 7
 
+// KeysVersion is the first version of State in which a removal replaces the keys of snapshots, and a recovery key is confirmed.
+const KeysVersion = 7
+
+// maxRotatedStateKeys replaces MaxStateKeys since KeysVersion.
+const maxRotatedStateKeys = 10000
+
 // sqlRightsVersion is the version of State since which a package's SQL is confined to its database.
 const sqlRightsVersion = 7

@@ -39,6 +39,30 @@ type Recovery struct {
 	Recipient string `cbor:"1,keyasint"`           // the public key
 	Sealed    []byte `cbor:"2,keyasint"`           // the CA's key, encrypted with it
 	Node      string `cbor:"3,keyasint,omitempty"` // id of the node that wrote the private key down when it was made; "" = none did
+
+	// The other fields exist since KeysVersion.
+
+	// Signer is the key that signs backups, encrypted for managers. It is derived from the recovery key.
+	Signer []byte `cbor:"4,keyasint,omitempty" json:",omitempty"`
+	// Confirmed is when a person last proved to have the key.
+	Confirmed time.Time `cbor:"5,keyasint,omitzero" json:",omitzero"`
+	// Replaced is the key that the cluster replaced by itself. It may be the only one that a person has, so it opens new
+	// backups until this one is confirmed.
+	Replaced ReplacedRecovery `cbor:"6,keyasint,omitzero" json:",omitzero"`
+}
+
+// ReplacedRecovery has these fields of an earlier Recovery.
+type ReplacedRecovery struct {
+	Recipient string `cbor:"1,keyasint"`
+	Signer    []byte `cbor:"2,keyasint,omitempty"`
+}
+
+// At returns r without the fields that a version of State lacks.
+func (r Recovery) At(version int) Recovery {
+	if version < KeysVersion {
+		return Recovery{Recipient: r.Recipient, Sealed: r.Sealed, Node: r.Node}
+	}
+	return r
 }
 
 // SetRecovery gives the cluster another recovery key.
@@ -82,6 +106,7 @@ func (t *tx) removeNode(c RemoveNode) Result {
 	if t.s.Version >= 3 {
 		expose(t.s, n)
 		forgetReader(t.s, n.ID)
+		exposeStateKeys(t.s, n)
 		forgetStateReader(t.s, n.ID)
 	}
 	if t.s.Version < 3 || n.Fenced && !AwaitsExpiry(t.s, n.ID) {

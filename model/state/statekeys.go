@@ -8,6 +8,8 @@ import (
 // StateKeys encrypt the snapshots of one component. The last key encrypts new snapshots; the others decrypt older ones.
 type StateKeys struct {
 	Keys []StateKey `cbor:"1,keyasint"`
+	// Exposed says that a removed node knows the last key, so that the next snapshot needs a new one. Since KeysVersion.
+	Exposed bool `cbor:"2,keyasint,omitempty" json:",omitempty"`
 }
 
 // ReadBy reports whether a node was given one of the keys.
@@ -32,12 +34,12 @@ func (KeepStateKey) command() {}
 
 func (t *tx) keepStateKey(c KeepStateKey) Result {
 	keys := slices.Clone(t.s.Keys.At(c.Component).Keys)
-	newest := uint64(len(keys))
+	newest, exposed := uint64(len(keys)), t.s.Keys.At(c.Component).Exposed
 	switch {
 	case t.s.Version < 3:
 		return refuse(ErrInvalid, "every node must be upgraded first")
-	case c.Key.Number == newest+1 && newest < MaxStateKeys:
-		keys = append(keys, c.Key)
+	case c.Key.Number == newest+1 && len(keys) < stateKeysLimit(t.s):
+		keys, exposed = append(keys, c.Key), false
 	case c.Key.Number == 0 || c.Key.Number > newest:
 		return refuse(ErrStale, "the snapshots of %s have %d keys", c.Component, newest)
 	default:
@@ -49,8 +51,28 @@ func (t *tx) keepStateKey(c KeepStateKey) Result {
 		maps.Copy(readers, c.Key.Readers)
 		key.Readers = readers
 	}
-	t.s.Keys = t.s.Keys.Set(c.Component, StateKeys{keys})
+	t.s.Keys = t.s.Keys.Set(c.Component, StateKeys{Keys: keys, Exposed: exposed})
 	return Result{}
+}
+
+func stateKeysLimit(s *State) int {
+	if s.Version < KeysVersion {
+		return MaxStateKeys
+	}
+	return maxRotatedStateKeys
+}
+
+// exposeStateKeys marks the keys in use that a removed node knows. A manager could read them all.
+func exposeStateKeys(s *State, n Node) {
+	if s.Version < KeysVersion {
+		return
+	}
+	for component, have := range s.Keys.All() {
+		if count := len(have.Keys); count > 0 && count < maxRotatedStateKeys && (n.Server || have.Keys[count-1].Readers[n.ID] != nil) {
+			have.Exposed = true
+			s.Keys = s.Keys.Set(component, have)
+		}
+	}
 }
 
 // forgetStateReader takes the keys of a removed node away.
@@ -64,7 +86,7 @@ func forgetStateReader(s *State, node string) {
 			}
 		}
 		if changed {
-			s.Keys = s.Keys.Set(component, StateKeys{keys})
+			s.Keys = s.Keys.Set(component, StateKeys{Keys: keys, Exposed: have.Exposed})
 		}
 	}
 }

@@ -38,6 +38,8 @@ type Removal struct {
 	States []RemovedState `json:"states"` // that it has
 	// Secrets lists the secrets that the node could read, as SYSTEM/NAME. They should be changed.
 	Secrets []string `json:"secrets"`
+	// RecoveryKey says that the recovery key has been on the node, and so is replaced.
+	RecoveryKey bool `json:"recovery_key,omitempty"`
 }
 
 // RemovedState is a state that was on a removed node, and the snapshot from which it goes on.

@@ -64,6 +64,22 @@ func (c *Client) NewRecoveryKey(ctx context.Context) (RecoveryKey, error) {
 	return call[RecoveryKey](ctx, c, changeTimeout, http.MethodPost, "/v1/recovery-key", struct{}{})
 }
 
+// ConfirmRecoveryRequest is the body of POST /v1/recovery-key/confirm.
+type ConfirmRecoveryRequest struct {
+	RecoveryKey string `json:"recovery_key"` // the text of its file
+}
+
+// RecoveryConfirmation is the answer to POST /v1/recovery-key/confirm.
+type RecoveryConfirmation struct {
+	PublicKey string `json:"public_key"`
+	Index     uint64 `json:"index"`
+}
+
+// ConfirmRecoveryKey proves that the caller has the cluster's recovery key.
+func (c *Client) ConfirmRecoveryKey(ctx context.Context, req ConfirmRecoveryRequest) (RecoveryConfirmation, error) {
+	return call[RecoveryConfirmation](ctx, c, changeTimeout, http.MethodPost, "/v1/recovery-key/confirm", req)
+}
+
 // Secrets lists the secrets of a system, without their values.
 func (c *Client) Secrets(ctx context.Context, system string) ([]Secret, error) {
 	return call[[]Secret](ctx, c, queryTimeout, http.MethodGet, "/v1/secrets?"+url.Values{"system": {system}}.Encode(), nil)

@@ -41,6 +41,8 @@ type Config struct {
 	UseKeys func(keys ...[32]byte) error // has the store of this node read snapshots with them
 	// Recovery makes a recovery key, and the text for the operator to keep.
 	Recovery func(state.Cluster) (text []byte, r state.Recovery, err error)
+	// RecoveryOf returns the record of a recovery key that exists.
+	RecoveryOf func(state.Cluster, trust.RecoveryKey) (state.Recovery, error)
 }
 
 // Vault decrypts the secrets that this node may read. On the leader it also changes secrets.
@@ -49,7 +51,8 @@ type Vault struct {
 
 	needed memo.Last[state.Table[state.InstanceSpec], bool] // of needSecrets
 
-	granting sync.Mutex // held while the leader lets a node read snapshots
+	recovering sync.Mutex // a confirmation must not bring back a key that was replaced meanwhile
+	granting   sync.Mutex // held while the leader lets a node read snapshots
 
 	using  sync.Mutex // guards what follows
 	used   state.Table[state.StateKeys]
@@ -197,20 +200,6 @@ func (v *Vault) Reveal(_ context.Context, req api.SecretRequest) (out api.Secret
 	out = api.SecretValue{System: req.System, Name: req.Name, Version: version.Number}
 	out.Value, err = v.reveal(s, req.System, req.Name, version)
 	return out, err
-}
-
-// NewRecovery replaces the recovery key. Only the leader can.
-func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKey, err error) {
-	c := v.cfg.Replica.State().Cluster
-	text, recovery, err := v.cfg.Recovery(c)
-	if err != nil {
-		return out, err
-	}
-	res, err := v.cfg.Replica.Propose(ctx, state.SetRecovery{Recovery: recovery, CA: c.CA})
-	if err != nil {
-		return out, err
-	}
-	return api.RecoveryKey{Text: string(text), Index: res[0].Index}, res[0].Err()
 }
 
 // needSecrets reports whether any spec uses a secret. Specs change only with a generation, so the answer saves a scan after each log entry.

@@ -29,7 +29,7 @@ func (v *Vault) Key(ctx context.Context, component string) (*[32]byte, error) {
 		return nil, nil
 	}
 	unread := func(k state.StateKey) bool { return k.Readers[v.cfg.Identity.ID] == nil }
-	if keys := s.Keys.At(component).Keys; len(keys) == 0 || slices.ContainsFunc(keys, unread) {
+	if have := s.Keys.At(component); len(have.Keys) == 0 || have.Exposed || slices.ContainsFunc(have.Keys, unread) {
 		index, err := v.cfg.AskKey(ctx, component)
 		if err == nil {
 			s, err = v.cfg.Replica.Wait(ctx, index)
@@ -98,7 +98,7 @@ func (v *Vault) Use(s *state.State) error {
 }
 
 // Grant gives a node access to the snapshots of a component. It creates a new key if managers cannot read the newest
-// one. It works only on the leader, and returns the log index of the change.
+// one, or a removed node knows it. It works only on the leader, and returns the log index of the change.
 func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64, err error) {
 	v.granting.Lock()
 	defer v.granting.Unlock()
@@ -127,7 +127,10 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 		}
 		cmds = append(cmds, state.KeepStateKey{Component: component, Key: state.StateKey{Number: k.Number, Readers: map[string][]byte{node: sealed}}})
 	}
-	if !readable {
+	if !readable || s.Keys.At(component).Exposed {
+		if s.Cluster.Exposed == state.ExposedAuthority { // the caller asks again after this code
+			return 0, &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are not replaced yet"}
+		}
 		next, err := newStateKey(managers[0], sealTo, node, component, uint64(len(keys))+1)
 		if err != nil {
 			return 0, err

@@ -102,6 +102,8 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"POST /v1/check":           handle(n.postCheck),
 			"POST /v1/recovery-key":    handle(n.door.postRecoveryKey),
 			"GET /v1/audit":            n.streams.merge("/v1/audit", n.streams.audit),
+
+			"POST /v1/recovery-key/confirm": handle(asked(n.door.confirmRecoveryKey)),
 		},
 	}
 }

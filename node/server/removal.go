@@ -37,7 +37,8 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, state.SecretsKnownTo(s, node.ID)...)}
+	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, state.SecretsKnownTo(s, node.ID)...),
+		RecoveryKey: s.Cluster.Recovery.Node == node.ID}
 	if err := n.mayRemove(s, node); err != nil || req.DryRun {
 		return out, err
 	}

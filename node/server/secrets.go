@@ -69,6 +69,14 @@ func (n vaultDoor) postRecoveryKey(r *http.Request) (any, error) {
 	return out, err
 }
 
+func (n vaultDoor) confirmRecoveryKey(ctx context.Context, req api.ConfirmRecoveryRequest) (api.RecoveryConfirmation, error) {
+	out, err := fromLeader(ctx, n, "/v1/recovery-key/confirm", req, n.vault.ConfirmRecovery)
+	if err == nil {
+		awaitIndex(ctx, n.fsm, out.Index)
+	}
+	return out, err
+}
+
 // askKey has the leader let this node read the snapshots of a component.
 func (n vaultDoor) askKey(ctx context.Context, component string) (uint64, error) {
 	return fromLeader(ctx, n, "/state-key", component, func(ctx context.Context, component string) (uint64, error) {

@@ -94,6 +94,7 @@ func (u *Upkeep) OwnCA(c state.Cluster, recoveryKey string) (_ state.Cluster, re
 		return c, false, err
 	}
 	c.CA, c.Sealed, c.Former = ca.Cert.Raw, sealed, nil
+	c.Recovery.Confirmed = time.Time{} // nobody had it at hand, and its Signer is lost with the managers' keys
 	if c.Recovery.Recipient != "" {
 		if c.Recovery.Sealed, err = sealToRecovery(ca, c.Recovery.Recipient); err != nil {
 			return c, false, err

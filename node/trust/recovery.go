@@ -29,13 +29,18 @@ func NewRecovery(ca *mesh.CA) (text []byte, r state.Recovery, err error) {
 	if err != nil {
 		return nil, r, err
 	}
-	r.Recipient = key.Recipient().String()
-	if r.Sealed, err = sealToRecovery(ca, r.Recipient); err != nil {
+	held, err := recoveryKeyOf(key)
+	if err == nil {
+		r, err = held.record(ca)
+	}
+	if err != nil {
 		return nil, r, err
 	}
 	return fmt.Appendf(nil, `# The recovery key of the Isonomia cluster %.8s, made at %s.
 # It opens the secrets of the cluster when all managers are lost:
 #     isonomia recover --recovery-key-file FILE
+# It also opens the backups on a remote, whose URL and login you should keep with it:
+#     isonomia recover --from URL --recovery-key-file FILE
 # Keep it outside of the cluster, for example in a password manager or a safe. Whoever has it and one machine can read all secrets.
 # public key: %s
 %s
@@ -108,8 +113,11 @@ func (u *Upkeep) recoveryFor(s *state.State, next *mesh.CA) (r state.Recovery, e
 	if err != nil {
 		return r, err
 	}
-	r.Node = u.cfg.Identity.ID
-	return r, durable.WriteFile(u.cfg.RecoveryFile, text, 0o600)
+	was := s.Cluster.Recovery
+	if r.Node, r.Replaced = u.cfg.Identity.ID, was.Replaced; r.Replaced.Recipient == "" {
+		r.Replaced = state.ReplacedRecovery{Recipient: was.Recipient, Signer: was.Signer}
+	}
+	return r.At(s.Version), durable.WriteFile(u.cfg.RecoveryFile, text, 0o600)
 }
 
 // AnotherRecovery creates a recovery key to replace the current one, if any. It works only on the leader.

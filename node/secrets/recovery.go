@@ -1,0 +1,81 @@
+package secrets
+
+import (
+	"context"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+)
+
+// NewRecovery replaces the recovery key. Only the leader can.
+func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKey, err error) {
+	out.Index, err = v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) {
+		text, r, err := v.cfg.Recovery(s.Cluster)
+		out.Text = string(text)
+		return r, err
+	})
+	return out, err
+}
+
+// ConfirmRecovery records that a person has the recovery key. Only the leader can.
+func (v *Vault) ConfirmRecovery(ctx context.Context, req api.ConfirmRecoveryRequest) (out api.RecoveryConfirmation, err error) {
+	key, err := trust.ParseRecoveryKey(req.RecoveryKey)
+	if err != nil {
+		return out, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "The file needs a line that begins with AGE-SECRET-KEY-1."}
+	}
+	out.Index, err = v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) {
+		if err := mayConfirm(s, key); err != nil {
+			return state.Recovery{}, err
+		}
+		out.PublicKey = key.Recipient
+		return v.confirmed(s, key)
+	})
+	return out, err
+}
+
+// AdoptRecovery makes a key that a person has just given the recovery key. Only a raft server can.
+func (v *Vault) AdoptRecovery(ctx context.Context, key trust.RecoveryKey) error {
+	_, err := v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) { return v.confirmed(s, key) })
+	return err
+}
+
+func mayConfirm(s *state.State, key trust.RecoveryKey) error {
+	const makeNew = "Make a new key: isonomia recovery-key FILE"
+	switch r := s.Cluster.Recovery; {
+	case s.Version < state.KeysVersion:
+		return &api.Error{Code: api.CodeConflict, Message: "a node has a release that cannot record this", Hint: "Upgrade every node first."}
+	case r.Recipient == "":
+		return &api.Error{Code: api.CodeConflict, Message: "this cluster has no recovery key", Hint: makeNew}
+	case key.Recipient == r.Replaced.Recipient:
+		return &api.Error{Code: api.CodeUsage, Message: "that recovery key was replaced, because it had been on a node that was removed", Hint: makeNew}
+	case key.Recipient != r.Recipient:
+		return &api.Error{Code: api.CodeUsage, Message: "that is not this cluster's recovery key, whose public half is " + r.Recipient, Hint: "Is it lost? " + makeNew}
+	}
+	return nil
+}
+
+func (v *Vault) confirmed(s *state.State, key trust.RecoveryKey) (state.Recovery, error) {
+	r, err := v.cfg.RecoveryOf(s.Cluster, key)
+	r.Confirmed = time.Now().UTC()
+	if was := s.Cluster.Recovery; was.Recipient == r.Recipient {
+		r.Node = was.Node // even a deleted file may be read from its disk
+	}
+	return r, err
+}
+
+func (v *Vault) setRecovery(ctx context.Context, next func(*state.State) (state.Recovery, error)) (index uint64, err error) {
+	v.recovering.Lock()
+	defer v.recovering.Unlock()
+	s := v.cfg.Replica.State()
+	r, err := next(s)
+	if err != nil {
+		return 0, err
+	}
+	res, err := v.cfg.Replica.Propose(ctx, state.SetRecovery{Recovery: r.At(s.Version), CA: s.Cluster.CA})
+	if err != nil {
+		return 0, err
+	}
+	return res[0].Index, res[0].Err()
+}

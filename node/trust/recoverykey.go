@@ -1,0 +1,102 @@
+package trust
+
+import (
+	"crypto/ed25519"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"filippo.io/age"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Anybody can encrypt to the public half of a recovery key, so backups are signed too. The signing key is derived from the
+// recovery key: the one line that a person keeps both opens a backup and proves who wrote it.
+
+// signerPurpose is part of the format of remotes.
+const signerPurpose = "isonomia signer of backups"
+
+// RecoveryKey is the key that a person keeps.
+type RecoveryKey struct {
+	Identity  age.Identity
+	Recipient string
+	Signer    ed25519.PrivateKey
+}
+
+// RecoveryRecipient is what managers know of a RecoveryKey. Signer is nil for a key of an earlier release, until a person confirms it.
+type RecoveryRecipient struct {
+	Recipient string
+	Signer    ed25519.PrivateKey
+}
+
+// ParseRecoveryKey reads the file of one recovery key.
+func ParseRecoveryKey(text string) (RecoveryKey, error) {
+	keys, err := parseRecoveryKey(text)
+	if err != nil {
+		return RecoveryKey{}, fmt.Errorf("that is no recovery key: %w", err)
+	}
+	key, ok := keys[0].(*age.X25519Identity)
+	if !ok || len(keys) > 1 {
+		return RecoveryKey{}, errors.New("the file must have one recovery key, and no other key")
+	}
+	return recoveryKeyOf(key)
+}
+
+func recoveryKeyOf(key *age.X25519Identity) (RecoveryKey, error) {
+	seed, err := hkdf.Key(sha256.New, []byte(key.String()), nil, signerPurpose, ed25519.SeedSize)
+	if err != nil {
+		return RecoveryKey{}, err
+	}
+	return RecoveryKey{Identity: key, Recipient: key.Recipient().String(), Signer: ed25519.NewKeyFromSeed(seed)}, nil
+}
+
+// record returns what State keeps of the key.
+func (k RecoveryKey) record(ca *mesh.CA) (state.Recovery, error) {
+	r := state.Recovery{Recipient: k.Recipient}
+	managers, err := managersKey(ca)
+	if err == nil {
+		r.Signer, err = Encrypt(managers, k.Signer.Seed(), signerPurpose)
+	}
+	if err == nil {
+		r.Sealed, err = sealToRecovery(ca, k.Recipient)
+	}
+	return r, err
+}
+
+// RecoveryOf returns the record that makes a key the cluster's recovery key. It needs the CA's key.
+func (u *Upkeep) RecoveryOf(c state.Cluster, key RecoveryKey) (state.Recovery, error) {
+	ca, err := u.openCA(c)
+	if err != nil {
+		return state.Recovery{}, err
+	}
+	return key.record(ca)
+}
+
+// RecoveryRecipients returns the keys that must open a new backup, the present one first. It needs the CA's key.
+func (u *Upkeep) RecoveryRecipients(c state.Cluster) ([]RecoveryRecipient, error) {
+	r := c.Recovery
+	if r.Recipient == "" {
+		return nil, errors.New("this cluster has no recovery key, which backups need: make one with isonomia recovery-key FILE")
+	}
+	managers, err := u.ManagersKeys(c)
+	if err != nil {
+		return nil, err
+	}
+	all := []RecoveryRecipient{{Recipient: r.Recipient, Signer: openSigner(managers, r.Signer)}}
+	if r.Replaced.Recipient != "" {
+		all = append(all, RecoveryRecipient{Recipient: r.Replaced.Recipient, Signer: openSigner(managers, r.Replaced.Signer)})
+	}
+	return all, nil
+}
+
+func openSigner(managers [][]byte, sealed []byte) ed25519.PrivateKey {
+	for _, key := range managers {
+		if seed, err := Decrypt(key, sealed, signerPurpose); err == nil && len(seed) == ed25519.SeedSize {
+			return ed25519.NewKeyFromSeed(seed)
+		}
+	}
+	return nil
+}
