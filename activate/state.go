@@ -87,6 +87,14 @@ var ErrBusy = errors.New("the snapshot gave way to the application")
 // ErrUntried is wrapped by the error of a load that says nothing about its payload: this node lacks a program, space or memory.
 var ErrUntried = errors.New("could not try")
 
+// Untried returns err wrapped in ErrUntried, unless it is nil or wraps it already.
+func Untried(err error) error {
+	if err == nil || errors.Is(err, ErrUntried) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrUntried, err)
+}
+
 // NotGarbageError says that a state was not deleted, because it is in use or this module never managed it.
 type NotGarbageError struct {
 	Service string

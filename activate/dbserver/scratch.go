@@ -41,7 +41,7 @@ func NewScratch(dir string, user *runner.User) (_ *Scratch, err error) {
 	}
 	if err != nil {
 		s.Close()
-		return nil, fmt.Errorf("%w: %w", activate.ErrUntried, err)
+		return nil, activate.Untried(err)
 	}
 	return s, nil
 }
@@ -76,7 +76,7 @@ func Serve(ctx context.Context, server runner.Command, ready, use func(context.C
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+		return activate.Untried(err)
 	}
 	err := use(ctx)
 	if err != nil && ready(ctx) != nil {

@@ -88,7 +88,7 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 	data := filepath.Join(scratch.Dir, "data")
 	initdb := append([]string{"--pgdata=" + data, "--username=" + live.user, "--auth=trust", "--no-sync", "--locale=C"}, like.initdb...)
 	if err := runner.Run(ctx, scratch.Command(filepath.Join(bin, "initdb"), initdb...)); err != nil {
-		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+		return activate.Untried(err)
 	}
 
 	settings := map[string]string{}

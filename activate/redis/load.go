@@ -24,7 +24,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payload, fill func(dir string) error) error {
 	w, err := wishesOf(in)
 	if err != nil {
-		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+		return activate.Untried(err)
 	}
 	return m.Directory.Load(in, p, true, fill, func(dir string) (map[string]string, error) {
 		s := scratch{in, w, dir}

@@ -45,12 +45,12 @@ func (s scratch) load(ctx context.Context, conf string, use func(*conn) error) (
 		return log, nil
 	}
 	err = fmt.Errorf("%w%s", err, complaints(log))
-	if !runner.Hindered(err) && !strings.Contains(log, "Out Of Memory") && !strings.Contains(log, "No space left") {
+	if !runner.Hindered(err) && !runner.ReportsShortage(log) {
 		if _, without := s.run(ctx, "dbfilename temp-absent.rdb\n", nil); without == nil {
 			return "", fmt.Errorf("the server cannot read the dataset: %w", err)
 		}
 	}
-	return "", fmt.Errorf("%w: %w", activate.ErrUntried, err)
+	return "", activate.Untried(err)
 }
 
 func (s scratch) command(conf string) (runner.Command, error) {

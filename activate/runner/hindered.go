@@ -3,6 +3,7 @@ package runner
 import (
 	"errors"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -26,11 +27,13 @@ func Hindered(err error) bool {
 	if !errors.As(run.Err, &exit) {
 		return errors.Is(run.Err, errTimeout) || errors.As(run.Err, new(syscall.Errno))
 	}
-	for _, lack := range []string{"no space left on device", "disk quota exceeded", "disk is full", "' is full", "cannot allocate memory", "out of memory"} {
-		if strings.Contains(strings.ToLower(run.Stderr), lack) {
-			return true
-		}
-	}
 	status, _ := exit.Sys().(syscall.WaitStatus)
-	return status.Signal() == syscall.SIGKILL || exit.ExitCode() == exitNotExecutable || exit.ExitCode() == exitNotFound
+	return ReportsShortage(run.Stderr) || status.Signal() == syscall.SIGKILL || exit.ExitCode() == exitNotExecutable || exit.ExitCode() == exitNotFound
+}
+
+// ReportsShortage reports whether a program's output says that it ran out of space or memory.
+func ReportsShortage(output string) bool {
+	output = strings.ToLower(output)
+	phrases := []string{"no space left on device", "disk quota exceeded", "disk is full", "' is full", "cannot allocate memory", "out of memory"}
+	return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(output, phrase) })
 }

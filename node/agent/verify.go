@@ -137,7 +137,7 @@ func (i *instances) testRestore(ctx context.Context, s *state.State, r state.Ins
 		t, err = i.scratchTarget(ctx, s, r)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+		return activate.Untried(err)
 	}
 	return i.cfg.States.TestRestore(ctx, s, t, snap)
 }

@@ -34,9 +34,9 @@ func (d *Store) TestRestore(ctx context.Context, s *state.State, t Target, snap 
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
-		return untried(context.Cause(ctx))
+		return activate.Untried(context.Cause(ctx))
 	case Hindered(err):
-		return untried(err)
+		return activate.Untried(err)
 	}
 	return err
 }
@@ -47,37 +47,30 @@ func Hindered(err error) bool {
 	return disk.IsFull(err) || runner.Hindered(err) || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
-func untried(err error) error {
-	if errors.Is(err, activate.ErrUntried) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", activate.ErrUntried, err)
-}
-
 func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
 	server, onServer := t.Module.(activate.TestLoader)
 	if onServer && !runner.CanIsolate() {
-		return untried(errors.New("this agent may not make the namespaces that take the network from a scratch server"))
+		return activate.Untried(errors.New("this agent may not make the namespaces that take the network from a scratch server"))
 	}
 	if snap.Encrypted {
 		if _, err := d.Key(ctx, t.Spec.CustodyKey()); err != nil {
-			return untried(err)
+			return activate.Untried(err)
 		}
 	}
 	p, err := d.unpackForTest(ctx, s, t, snap, onServer)
 	switch {
 	case err != nil && slices.ContainsFunc(snap.Holders, func(id string) bool { return id != d.cfg.Node }):
-		return untried(err) // that node's copy may be whole
+		return activate.Untried(err) // that node's copy may be whole
 	case err != nil:
 		return err
 	case onServer:
 		dir, err := t.Stage.empty("db")
 		if err != nil {
-			return untried(err)
+			return activate.Untried(err)
 		}
 		return server.TestLoad(ctx, t.Instance, p, dir)
 	case types.Of(t.Instance.Type).HasLogin(): // Load would reach the real server
-		return untried(fmt.Errorf("type %s has no scratch server", t.Instance.Type))
+		return activate.Untried(fmt.Errorf("type %s has no scratch server", t.Instance.Type))
 	}
 	if err := t.Module.Load(ctx, t.Instance, p); err != nil {
 		return err
