@@ -159,10 +159,10 @@ func (n *Server) checkStore(ctx context.Context, req api.CheckRequest) api.NodeC
 	if err != nil {
 		out.Error = err.Error()
 	}
+	out.Took = time.Since(began) // each test restore has a time of its own
 	if req.Restore {
 		out.AddTestRestores(n.cfg.Agent.VerifyNewest(ctx))
 	}
-	out.Took = time.Since(began)
 	return out
 }
 
