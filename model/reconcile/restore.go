@@ -2,14 +2,9 @@ package reconcile
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-// whyBesideRestore is the Why of a snapshot that was taken because a restore restarts a program: of the program's own
-// state, or of another database that it uses.
-const whyBesideRestore = "ahead of another service's restore"
 
 // IsRestoring reports whether the data of some service of a system are returning to a snapshot.
 func IsRestoring(s *state.State, system string) bool {
@@ -21,10 +16,16 @@ func IsRestoring(s *state.State, system string) bool {
 	return false
 }
 
+// IsBystander reports whether a snapshot of a component that is taken now is a state.Snapshot.Bystander.
+func IsBystander(s *state.State, component string) bool {
+	system, _, _ := state.SplitCustodyKey(component)
+	return s.Custody.At(component).Wanted == "" && IsRestoring(s, system)
+}
+
 // WhyAhead returns the Why of a component's snapshot ahead of a generation.
 func WhyAhead(s *state.State, component string, generation uint64) string {
-	if system, _, _ := state.SplitCustodyKey(component); s.Custody.At(component).Wanted == "" && IsRestoring(s, system) {
-		return whyBesideRestore
+	if IsBystander(s, component) {
+		return "ahead of another service's restore"
 	}
 	return fmt.Sprintf("ahead of generation %d", generation)
 }
@@ -32,5 +33,5 @@ func WhyAhead(s *state.State, component string, generation uint64) string {
 // NewestToRestore returns the snapshot that a restore without a number means. It skips those that the restores of other
 // services took: otherwise only the first of several restores would change anything.
 func NewestToRestore(s *state.State, component string) (state.Snapshot, bool) {
-	return s.NewestSnapshot(component, func(x state.Snapshot) bool { return !x.Incidental || !strings.HasPrefix(x.Why, whyBesideRestore) })
+	return s.NewestSnapshot(component, func(x state.Snapshot) bool { return !x.Bystander })
 }

@@ -23,6 +23,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 		snap = withKnownVerdict(s, snap)
 	}
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
+	snap.Bystander = snap.Bystander && snap.Incidental
 	counter := snapshotCounter(CustodyKey(snap.System, snap.Service, snap.Container))
 	n := s.Counters.At(counter)
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
@@ -30,7 +31,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 		if s.Version >= VerificationVersion {
 			last.Server, last.Schema = snap.Server, snap.Schema
 		}
-		last.Incidental = last.Incidental && snap.Incidental
+		last.Incidental, last.Bystander = last.Incidental && snap.Incidental, last.Bystander && snap.Bystander
 		last.Holders = withHolder(last.Holders, snap.Node)
 		s.Snapshots = s.Snapshots.Set(last.Key(), last)
 		return last
@@ -54,7 +55,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 		return
 	}
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
-	snap.Stray, snap.Incidental = false, true
+	snap.Stray, snap.Incidental, snap.Bystander = false, true, false
 	snap.Timeline, snap.Of, snap.Before = c.Timeline, s.Systems.At(snap.System).Generation, 0
 	addSnapshot(s, snap)
 }

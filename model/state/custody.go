@@ -96,6 +96,8 @@ type Snapshot struct {
 	Verification Verification `cbor:"25,keyasint,omitzero"`
 	// Incidental says that a restore, an upgrade or a move made it, and no person or schedule. Retention counts these apart.
 	Incidental bool `cbor:"30,keyasint,omitempty"`
+	// Bystander says that it is incidental to the restore of another service, which restarted a program that uses this state.
+	Bystander bool `cbor:"39,keyasint,omitempty"`
 }
 
 // Key orders snapshots by component and generation.

@@ -163,6 +163,7 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead, prepared string) error 
 		return err
 	}
 	d.Snapshot.Why, d.Snapshot.Before = reconcile.WhyAhead(s, key, of.Generation)+d.Damage, of.Generation
+	d.Snapshot.Bystander = reconcile.IsBystander(s, key)
 	_, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
 	return err
 }

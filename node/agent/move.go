@@ -145,6 +145,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		a.cfg.emit("saved", r.InstanceSpec, "its state, %d bytes in %d files, %d of them new, in %v",
 			snap.Size, snap.Files, d.Fresh, time.Since(began).Round(time.Millisecond))
 	}
+	snap.Bystander = reconcile.IsBystander(s, r.CustodyKey())
 	a.own.forgetFailure(r.Key)
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &snap})
 }

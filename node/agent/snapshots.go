@@ -229,7 +229,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 	}
 	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
 	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
-	snap.Incidental = true
+	snap.Incidental, snap.Bystander = true, false
 	after, _, err := a.Catalogue.Add(ctx, snap, false)
 	return before.Generation, after.Generation, errors.Join(err, stage.EndRestore())
 }
