@@ -374,6 +374,10 @@ func (h *hostile) protocols() {
 
 // states says that the worker has copies of a state, and asks for what those need who have.
 func (h *hostile) states(generation uint64) {
+	h.refused("a remote of its own", state.SetRemote{Config: state.RemoteConfig{Name: "mine", URL: "file:///mine"}})
+	for _, c := range []state.Command{state.RemoveRemote{Name: "far"}, state.ClaimRemote{Name: "far"}, state.RequestTask{Name: "far", Task: state.TaskPrune}, state.RecordTask{Name: "far"}} {
+		h.refused("work on a remote", c)
+	}
 	s := h.to.fsm.State()
 	for key, snap := range s.Snapshots.All() {
 		if snap.Service != "theirs" {

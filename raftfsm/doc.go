@@ -46,6 +46,11 @@
 //	                                                45 RecordVerification
 //	                                                46 FallBack
 //	                                                47 PinSnapshot
+//	                                                48 SetRemote
+//	                                                49 RemoveRemote
+//	                                                50 ClaimRemote
+//	                                                51 RequestTask
+//	                                                52 RecordTask
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -72,6 +77,7 @@
 //	3 tokens         7 instances      11 builds        15 snapshots
 //	4 systems        8 specs          12 custody       16 policies
 //	17 people       18 secrets       19 keys          20 leases
+//	21 remotes      22 offsite
 //
 // # Forwarded proposal, and its reply
 //

@@ -259,6 +259,18 @@ func (s *sim) accept(cmds ...state.Command) {
 	}
 }
 
+// recordRemote adds a remote, fails twice to back up all of a system, and removes the remote.
+func (s *sim) recordRemote() {
+	s.accept(state.SetRemote{Config: state.RemoteConfig{Name: "far", URL: "file:///far", Secret: []byte("sealed"), Since: s.now}})
+	s.accept(state.ClaimRemote{Name: "far", Revision: s.state.Remotes.At("far").Revision}, state.RequestTask{Name: "far", Task: state.TaskBackup})
+	for _, at := range []time.Time{s.now, s.now.Add(time.Minute)} {
+		s.accept(state.RecordTask{Name: "far", Claim: s.state.Remotes.At("far").Claim, Task: state.TaskBackup, Backup: state.BackupRecord{ID: "b", At: at},
+			Record: state.TaskRecord{Index: s.state.Index, At: at, Failure: state.RemoteFailure{Cause: state.CauseSource, Since: at}},
+			Copies: map[string]state.OffsiteCopy{"a/b/c": {ID: "tree", Generation: 1, Taken: at}, "a/gone/c": {}}})
+	}
+	s.accept(state.RemoveRemote{Name: "far"})
+}
+
 // recordStopRule gives a running service a lock.
 func (s *sim) recordStopRule() {
 	for i, update := range []string{"", `lock = ["ask"]`} {
@@ -357,6 +369,7 @@ func (s *sim) recordMembers() {
 	for _, verdict := range []state.SnapshotVerdict{state.VerdictRunning, state.VerdictBad, state.VerdictUntried, state.VerdictVerified, state.VerdictUntried} {
 		s.accept(state.RecordVerification{Key: tried.Key(), ID: tried.ID, Verification: state.Verification{Verdict: verdict, Node: holder, At: s.now, Took: time.Second}})
 	}
+	s.recordRemote()
 	s.accept(state.RemoveNode{ID: holder, At: s.now}, state.RemoveNode{ID: holder, At: s.now})
 	s.accept(state.ReplaceKeys{CA: []byte("new"), Sealed: map[string][]byte{"node01": []byte("sealed")}, Gossip: state.GossipKey{Salt: []byte("salt"), Name: []byte("name")}})
 	s.accept(state.Fence{ID: holder, Epoch: s.state.Nodes.At(holder).Epoch})

@@ -551,6 +551,9 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 	if s.State != nil && s.State.Freeze && c.in.State.Version < state.VerificationVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q has freeze, which not all nodes support yet", s.Name), upgradeHint)
 	}
+	if s.State != nil && s.State.NotOffsite && c.in.State.Version < state.RemotesVersion {
+		c.fail(s.Range, fmt.Sprintf("service %q has offsite, which not all nodes support yet", s.Name), upgradeHint)
+	}
 	if h := s.Health; h != nil {
 		sp.Health = &state.HealthSpec{HTTP: h.HTTP, TCP: h.TCP, Command: c.strings(h.Command, sc), Port: h.Port,
 			Interval: h.Interval, Timeout: h.Timeout, RestartAfter: h.RestartAfter}

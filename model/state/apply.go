@@ -143,6 +143,16 @@ func (t *tx) apply(c Command) Result {
 		return t.holdLeases(c)
 	case ExpireLeases:
 		return t.expireLeases(c)
+	case SetRemote:
+		return t.setRemote(c)
+	case RemoveRemote:
+		return t.removeRemote(c)
+	case ClaimRemote:
+		return t.claimRemote(c)
+	case RequestTask:
+		return t.requestTask(c)
+	case RecordTask:
+		return t.recordTask(c)
 	case KeepStateKey:
 		return t.keepStateKey(c)
 	}

@@ -35,6 +35,8 @@ type StatePolicy struct {
 	TakeOver time.Duration `cbor:"9,keyasint,omitempty"`
 	// Freeze says that a program is paused for a snapshot, and not restarted.
 	Freeze bool `cbor:"10,keyasint,omitempty"`
+	// NotOffsite keeps the state out of backups.
+	NotOffsite bool `cbor:"20,keyasint,omitempty"`
 }
 
 // DefaultKeep is how many snapshots are kept by default. It is not part of the log format: Apply gets the number in a command.

@@ -40,6 +40,8 @@ type State struct {
 	Leases       Table[Lease]       // by LeaseKey: of exclusive services, since Version 6
 	Secrets      Table[Secret]      // by SecretKey(system, name)
 	Keys         Table[StateKeys]   // by system/service/container: the keys that encrypt its snapshots
+	Remotes      Table[Remote]      // by name, since Version 7
+	Offsite      Table[OffsiteCopy] // by OffsiteKey
 	Pending      Table[Pending]     // by proposal id: begun, not committed
 	Proposals    Table[Proposal]    // by proposal id: the last MaxProposals results
 

@@ -149,6 +149,16 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.FallBack](t)
 	case state.PinSnapshot:
 		return draw[state.PinSnapshot](t)
+	case state.SetRemote:
+		return draw[state.SetRemote](t)
+	case state.RemoveRemote:
+		return draw[state.RemoveRemote](t)
+	case state.ClaimRemote:
+		return draw[state.ClaimRemote](t)
+	case state.RequestTask:
+		return draw[state.RequestTask](t)
+	case state.RecordTask:
+		return draw[state.RecordTask](t)
 	case state.Configure:
 		return draw[state.Configure](t)
 	case state.SetLeasePolicies:
@@ -173,7 +183,8 @@ func TestKindsArePinned(t *testing.T) {
 		Commit Claims Reports Finish Retry Abort RecordBuild TakeSnapshot HoldSnapshots DropSnapshots
 		GiveUpState DrainNode Fence TakeOver Leave Rejoin Upgrade GoAway ComeBack SwitchOff
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
-		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot`)
+		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
+		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -187,7 +198,7 @@ func TestKindsArePinned(t *testing.T) {
 func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
-		custody pending proposals snapshots policies people secrets keys leases`)
+		custody pending proposals snapshots policies people secrets keys leases remotes offsite`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

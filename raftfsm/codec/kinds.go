@@ -63,6 +63,11 @@ var kinds = []kind{
 	kindOf[state.RecordVerification](45),
 	kindOf[state.FallBack](46),
 	kindOf[state.PinSnapshot](47),
+	kindOf[state.SetRemote](48),
+	kindOf[state.RemoveRemote](49),
+	kindOf[state.ClaimRemote](50),
+	kindOf[state.RequestTask](51),
+	kindOf[state.RecordTask](52),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -37,6 +37,8 @@ var tables = []table{
 	tableOf(18, "secrets", func(s *state.State) *state.Table[state.Secret] { return &s.Secrets }),
 	tableOf(19, "keys", func(s *state.State) *state.Table[state.StateKeys] { return &s.Keys }),
 	tableOf(20, "leases", func(s *state.State) *state.Table[state.Lease] { return &s.Leases }),
+	tableOf(21, "remotes", func(s *state.State) *state.Table[state.Remote] { return &s.Remotes }),
+	tableOf(22, "offsite", func(s *state.State) *state.Table[state.OffsiteCopy] { return &s.Offsite }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

@@ -121,6 +121,7 @@ var Blocks = byName(
 		{"keep_weekly", "the same for weeks", `4`, "0"},
 		{"keep_monthly", "the same for months", `12`, "0"},
 		{"freeze", "pause a program for a snapshot, instead of restarting it", `true`, "`false`"},
+		{"offsite", "`false`: keep the data out of backups on remotes", `false`, "`true`"},
 		{"at_upgrade", "take a snapshot before an upgrade that could damage the data", `false`, "`true`"},
 		{"take_over", "how long to wait for a dead node before the service continues from a copy; `\"never\"`: for ever", `"30s"`, "`\"2m\"` with copies and a schedule, else never"},
 	}},
