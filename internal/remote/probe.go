@@ -1,0 +1,82 @@
+package remote
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"time"
+)
+
+// ProbePrefix begins the names of Probe's scratch objects. Users of a Store ignore what is below it.
+const ProbePrefix = "probe/"
+
+const (
+	probeSize     = 70_000 // more than a chunk of a signed upload, and than an SFTP packet
+	probeTimeout  = 15 * time.Second
+	probeRetryFor = 3 * time.Second // somebody is waiting
+)
+
+// Report is what Probe has found.
+type Report struct {
+	Versioned  bool     `json:"versioned"`          // the bucket keeps what is overwritten or deleted
+	ObjectLock bool     `json:"object_lock"`        // Options.Lock was given, and a lock held
+	Warnings   []string `json:"warnings,omitempty"` // for the person who adds the remote
+}
+
+// Probe makes the directory or bucket if it is absent, and tries on scratch objects all that backups need. With
+// Options.Lock it fails unless a lock really holds.
+func Probe(ctx context.Context, u URL, login Login, options Options) (Report, error) {
+	options.Create, options.UploadRate, options.DownloadRate = true, 0, 0
+	options.Timeout, options.RetryFor = cmp.Or(options.Timeout, probeTimeout), cmp.Or(options.RetryFor, probeRetryFor)
+	s, err := open(ctx, u, login, options)
+	if err != nil {
+		return Report{}, err
+	}
+	defer s.Close()
+	p := &probe{store: s, name: ProbePrefix + rand.Text(), data: make([]byte, probeSize)}
+	_, _ = rand.Read(p.data) // never fails
+	if err := p.run(ctx); err != nil {
+		return Report{}, fmt.Errorf("probe %s: %w", u, err)
+	}
+	return p.report, nil
+}
+
+type probe struct {
+	*store
+	name   string
+	data   []byte
+	report Report
+}
+
+func (p *probe) run(ctx context.Context) error {
+	if err := p.Put(ctx, p.name, p.data); err != nil {
+		return err
+	}
+	return cmp.Or(p.readBack(ctx), p.Delete(ctx, p.name))
+}
+
+// readBack lists the scratch object, and reads it whole and in part.
+func (p *probe) readBack(ctx context.Context) error {
+	listed, err := p.List(ctx, p.name)
+	if err != nil {
+		return err
+	}
+	if len(listed) != 1 {
+		return fmt.Errorf("%s was written, but the remote does not list it", p.name)
+	}
+	if listed[0].Size != probeSize {
+		return fmt.Errorf("the remote changes data: %d bytes were written, and it lists %d", probeSize, listed[0].Size)
+	}
+	for _, r := range []struct{ offset, length int64 }{{0, 2 * probeSize}, {probeSize / 2, 100}} {
+		got, err := p.Get(ctx, p.name, r.offset, r.length)
+		if err != nil {
+			return err
+		}
+		if !bytes.Equal(got, p.data[r.offset:min(r.offset+r.length, probeSize)]) {
+			return fmt.Errorf("the remote changes data: what was read from offset %d differs from what was written", r.offset)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,71 @@
+// Package remote stores named, immutable objects in an S3 bucket, on an SFTP server or in a directory. It knows nothing
+// of their contents. DESIGN.md has the rules of each backend.
+package remote
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// Store is an open remote. It is safe for concurrent use, and retries what may succeed later.
+//
+// A name is a path of letters, digits, '.', '_' and '-', in which no element begins with a dot. A name stands for one
+// content for ever: in a bucket with versions every method acts on its oldest version, and ignores delete markers.
+// Somebody who has the login could take a name before its writer does, so new names must not be predictable.
+type Store interface {
+	// Put stores an object whole and durably. It may be repeated with the same data, and does not keep data.
+	Put(ctx context.Context, name string, data []byte) error
+	// Get returns length bytes from offset, or fewer where the object ends. To read a whole object, give the largest
+	// size that it may have: memory is taken only for what is there.
+	Get(ctx context.Context, name string, offset, length int64) ([]byte, error)
+	// List returns the objects whose names begin with prefix, at any depth, sorted by name.
+	List(ctx context.Context, prefix string) ([]Object, error)
+	// Delete removes an object with all its versions, or returns ErrLocked. An absent object is no error.
+	Delete(ctx context.Context, name string) error
+	// ExtendLock locks an object at least until the given time. Without Options.Lock it does nothing.
+	ExtendLock(ctx context.Context, name string, until time.Time) error
+	// Close releases the connections.
+	Close() error
+}
+
+// Object is an entry of a listing.
+type Object struct {
+	Name     string
+	Size     int64
+	Modified time.Time // by the remote's clock
+	Hidden   bool      // another program has deleted or overwritten it; only the bucket's versions still have it
+}
+
+// Options are the settings of a Store. The zero value is valid.
+type Options struct {
+	// Create makes the directory or bucket if it is absent. It is for adding a remote: at any other time an absent
+	// one is ErrMissing.
+	Create bool
+	// ReadOnly makes Put, Delete and ExtendLock return ErrReadOnly.
+	ReadOnly bool
+	// Lock is how long each new object is locked, in compliance mode. Set it only after Probe has passed with it:
+	// some providers destroy an object when they are asked to lock it.
+	Lock time.Duration
+	// UploadRate and DownloadRate are in bytes per second, for all calls together; 0: no limit.
+	UploadRate, DownloadRate int64
+	// Timeout ends a try that makes no progress for so long, and doubles for the next; 0: 30 s.
+	Timeout time.Duration
+	// RetryFor is how long a call is retried after its first failure; 0: a minute; negative: not at all.
+	RetryFor time.Duration
+}
+
+// The causes of failures, for errors.Is. Only ErrUnavailable is retried.
+var (
+	ErrNotFound    = errors.New("no such object")
+	ErrMissing     = errors.New("the remote is missing")
+	ErrLogin       = errors.New("wrong login")
+	ErrDenied      = errors.New("permission denied")
+	ErrFull        = errors.New("the remote is full")
+	ErrUnavailable = errors.New("the remote is unavailable")
+	ErrClockSkew   = errors.New("the clocks of this machine and the remote differ")
+	ErrUntrusted   = errors.New("the server is not trusted")
+	ErrLocked      = errors.New("the object is locked")
+	ErrReadOnly    = errors.New("the remote is read-only")
+	ErrUnsupported = errors.New("not supported by the remote")
+)
