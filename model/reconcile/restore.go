@@ -19,7 +19,7 @@ func IsRestoring(s *state.State, system string) bool {
 // IsBystander reports whether a snapshot of a component that is taken now is a state.Snapshot.Bystander.
 func IsBystander(s *state.State, component string) bool {
 	system, _, _ := state.SplitCustodyKey(component)
-	return s.Custody.At(component).Wanted == "" && IsRestoring(s, system)
+	return s.Version >= state.FallBackVersion && s.Custody.At(component).Wanted == "" && IsRestoring(s, system)
 }
 
 // WhyAhead returns the Why of a component's snapshot ahead of a generation.
