@@ -89,16 +89,18 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/config/internal/eval": {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.
-	"activate/runner":    {nil, []string{"golang.org/x/sys"}},
-	"activate/statedir":  {[]string{"activate", "activate/runner"}, []string{"golang.org/x/sys"}},
-	"activate/registry":  {[]string{"activate", "activate/statedir", "model/migration"}, []string{"golang.org/x/sys"}},
-	"activate/statetest": {[]string{"activate", "model/migration", "model/state", "model/types"}, nil},
-	"activate/programs":  {[]string{"activate/runner", "model/types"}, nil},
-	typeModule:           {[]string{"activate", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/dbserver", "activate/runner", "model/migration", "model/types"}, nil},
-	"activate/dbserver":  {[]string{"activate", "activate/runner", "model/types"}, nil},
-	"activate/redis":     {[]string{"activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/runner", "model/types"}, nil},
-	"activate/sqlite":    {[]string{"activate", "activate/registry", "activate/runner", "activate/statedir", "model/migration", "model/types"}, []string{"modernc.org/sqlite"}},
-	"internal/locks":     {nil, nil},
+	"activate/runner":     {nil, []string{"golang.org/x/sys"}},
+	"activate/statedir":   {[]string{"activate", "activate/runner"}, []string{"golang.org/x/sys"}},
+	"activate/registry":   {[]string{"activate", "activate/statedir", "model/migration"}, []string{"golang.org/x/sys"}},
+	"activate/statetest":  {[]string{"activate", "model/migration", "model/state", "model/types"}, nil},
+	"activate/programs":   {[]string{"activate/runner", "model/types"}, nil},
+	typeModule:            {[]string{"activate", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/dbserver", "activate/runner", "model/migration", "model/types"}, nil},
+	"activate/dbserver":   {[]string{"activate", "activate/runner", "model/types"}, nil},
+	"activate/redis":      {[]string{"activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir", "activate/process", "activate/runner", "model/types"}, nil},
+	"activate/sqlite":     {[]string{"activate", "activate/registry", "activate/runner", "activate/statedir", "model/migration", "model/types"}, []string{"modernc.org/sqlite"}},
+	"internal/repository": {[]string{"snapshotstore", "snapshotstore/tree"}, []string{"filippo.io/age", "github.com/fxamacker/cbor", "github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sync"}},
+
+	"internal/locks": {nil, nil},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.
 	"snapshotstore": {[]string{"snapshotstore/archive", "snapshotstore/directory", "snapshotstore/disk", "snapshotstore/scancache", "snapshotstore/tree"},
 		[]string{"github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sys"}},
