@@ -51,6 +51,7 @@
 //	                                                50 ClaimRemote
 //	                                                51 RequestTask
 //	                                                52 RecordTask
+//	                                                53 RecordDrills
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -78,6 +79,7 @@
 //	4 systems        8 specs          12 custody       16 policies
 //	17 people       18 secrets       19 keys          20 leases
 //	21 remotes      22 offsite
+//	23 drills
 //
 // # Forwarded proposal, and its reply
 //

@@ -370,6 +370,8 @@ func (s *sim) recordMembers() {
 		s.accept(state.RecordVerification{Key: tried.Key(), ID: tried.ID, Verification: state.Verification{Verdict: verdict, Node: holder, At: s.now, Took: time.Second}})
 	}
 	s.recordRemote()
+	s.accept(state.RecordDrills{Component: state.CustodyKey(simSystem, "files", "fileset"), Drills: state.Drills{Peak: state.Amounts{"bytes": 1},
+		Remotes: map[string]state.RemoteDrills{"far": {Last: state.Drill{Verdict: state.DrillPassed, At: s.now, Backup: "b", Restore: time.Second}}}}})
 	s.accept(state.RemoveNode{ID: holder, At: s.now}, state.RemoveNode{ID: holder, At: s.now})
 	s.accept(state.ReplaceKeys{CA: []byte("new"), Sealed: map[string][]byte{"node01": []byte("sealed")}, Gossip: state.GossipKey{Salt: []byte("salt"), Name: []byte("name")}})
 	s.accept(state.Fence{ID: holder, Epoch: s.state.Nodes.At(holder).Epoch})

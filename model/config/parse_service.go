@@ -616,6 +616,7 @@ func (p *parser) state(d *serviceDecl, b block) {
 	if a := c.has("take_over"); a != nil && d.State.TakeOver > 0 && d.State.Copies < 2 {
 		p.rep.fail(a.nameAt, "Write copies = 2, so that another node has a copy, and every = \"1h\" or the like, so that it is not old.", "take_over needs copies on other nodes")
 	}
+	p.drill(d.State, c)
 	d.stateAt = b.at
 }
 

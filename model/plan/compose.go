@@ -548,6 +548,9 @@ func (c *composer) spec(s *config.Service, node string) state.Spec {
 			c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
 		}
 	}
+	if s.State != nil && (s.State.Drill > 0 || s.State.Verify != "") {
+		c.needsVersion7(s, "drills")
+	}
 	if s.State != nil && s.State.Freeze && c.in.State.Version < state.VerificationVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q has freeze, which not all nodes support yet", s.Name), upgradeHint)
 	}

@@ -131,6 +131,8 @@ func (t *tx) apply(c Command) Result {
 		return t.setRecovery(c)
 	case RecordVerification:
 		return t.recordVerification(c)
+	case RecordDrills:
+		return t.recordDrills(c)
 	case FallBack:
 		return t.fallBack(c)
 	case PinSnapshot:

@@ -76,6 +76,7 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)
 	}
 	dropCustody(t.s, key)
+	t.s.Drills = t.s.Drills.Delete(key)
 	forgetServerSQL(t.s, key)
 	return Result{}
 }

@@ -24,6 +24,7 @@ const (
 	MaxTaken       = 64    // entries of Node.Taken
 	MaxStrays      = 20    // stray snapshots of one component; more are refused
 	MaxSecrets     = 1000  // more are refused
+	MaxAmounts     = 1024  // of one drill; more are refused
 
 	MaxSecretVersions = 20       // of one secret that are remembered
 	MaxSecret         = 32 << 10 // bytes of a value
@@ -78,3 +79,6 @@ const maxRotatedStateKeys = 10000
 
 // sqlRightsVersion is the version of State since which a package's SQL is confined to its database.
 const sqlRightsVersion = 7
+
+// DrillVersion is the first version of State that has drills.
+const DrillVersion = 7

@@ -35,6 +35,9 @@ type StatePolicy struct {
 	TakeOver time.Duration `cbor:"9,keyasint,omitempty"`
 	// Freeze says that a program is paused for a snapshot, and not restarted.
 	Freeze bool `cbor:"10,keyasint,omitempty"`
+	// Drill is the time between two drills; 0 means only when asked. Verify is the command that tests the data in a drill.
+	Drill  time.Duration `cbor:"20,keyasint,omitempty" json:",omitempty"`
+	Verify Argv          `cbor:"21,keyasint,omitempty" json:",omitempty"`
 	// NotOffsite keeps the state out of backups.
 	NotOffsite bool `cbor:"20,keyasint,omitempty"`
 }

@@ -31,6 +31,7 @@ func said() map[string]struct {
 		"Fence": {state.Fence{ID: w}, false}, "TakeOver": {state.TakeOver{Node: w}, false}, "Leave": {state.Leave{ID: w}, true}, "Rejoin": {state.Rejoin{ID: w}, true},
 		"Upgrade": {state.Upgrade{}, false}, "GoAway": {state.GoAway{ID: w}, true}, "ComeBack": {state.ComeBack{ID: w}, true}, "SwitchOff": {state.SwitchOff{ID: w}, true},
 		"RecordVerification": {state.RecordVerification{Verification: state.Verification{Node: w}}, true},
+		"RecordDrills":       {state.RecordDrills{}, false},
 		"Configure":          {state.Configure{}, false},
 		"FallBack":           {state.FallBack{To: w}, false}, "PinSnapshot": {state.PinSnapshot{Node: w}, true},
 		"ReplaceKeys": {state.ReplaceKeys{}, false}, "From": {state.From{Node: w}, false},

@@ -40,6 +40,7 @@ type State struct {
 	Leases       Table[Lease]       // by LeaseKey: of exclusive services, since Version 6
 	Secrets      Table[Secret]      // by SecretKey(system, name)
 	Keys         Table[StateKeys]   // by system/service/container: the keys that encrypt its snapshots
+	Drills       Table[Drills]      // by system/service/container, since Version 7
 	Remotes      Table[Remote]      // by name, since Version 7
 	Offsite      Table[OffsiteCopy] // by OffsiteKey
 	Pending      Table[Pending]     // by proposal id: begun, not committed

@@ -145,6 +145,8 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.SetRecovery](t)
 	case state.RecordVerification:
 		return draw[state.RecordVerification](t)
+	case state.RecordDrills:
+		return draw[state.RecordDrills](t)
 	case state.FallBack:
 		return draw[state.FallBack](t)
 	case state.PinSnapshot:
@@ -184,7 +186,7 @@ func TestKindsArePinned(t *testing.T) {
 		GiveUpState DrainNode Fence TakeOver Leave Rejoin Upgrade GoAway ComeBack SwitchOff
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
-		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask`)
+		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -198,7 +200,7 @@ func TestKindsArePinned(t *testing.T) {
 func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
-		custody pending proposals snapshots policies people secrets keys leases remotes offsite`)
+		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

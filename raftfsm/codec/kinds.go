@@ -68,6 +68,7 @@ var kinds = []kind{
 	kindOf[state.ClaimRemote](50),
 	kindOf[state.RequestTask](51),
 	kindOf[state.RecordTask](52),
+	kindOf[state.RecordDrills](53),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -39,6 +39,7 @@ var tables = []table{
 	tableOf(20, "leases", func(s *state.State) *state.Table[state.Lease] { return &s.Leases }),
 	tableOf(21, "remotes", func(s *state.State) *state.Table[state.Remote] { return &s.Remotes }),
 	tableOf(22, "offsite", func(s *state.State) *state.Table[state.OffsiteCopy] { return &s.Offsite }),
+	tableOf(23, "drills", func(s *state.State) *state.Table[state.Drills] { return &s.Drills }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

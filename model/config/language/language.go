@@ -124,6 +124,8 @@ var Blocks = byName(
 		{"offsite", "`false`: keep the data out of backups on remotes", `false`, "`true`"},
 		{"at_upgrade", "take a snapshot before an upgrade that could damage the data", `false`, "`true`"},
 		{"take_over", "how long to wait for a dead node before the service continues from a copy; `\"never\"`: for ever", `"30s"`, "`\"2m\"` with copies and a schedule, else never"},
+		{"drill", "bring the service back from each remote for a test, each time this has passed", `"24h"`, "never"},
+		{"verify", "a command that tests the data in a drill; it must exit with 0", `["bin/check"]`, "none"},
 	}},
 	Block{Name: "resources", Any: Attribute{"ATTRIBUTE", "how much of this node attribute one instance needs", `"512MiB"`, "nothing"}},
 	Block{Name: "constraint", Attributes: []Attribute{

@@ -1,0 +1,37 @@
+package config
+
+import (
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// maxVerify bounds the bytes of a verify command.
+const maxVerify = 16 << 10
+
+// drill reads the attributes of a state block that are about drills.
+func (p *parser) drill(policy *state.StatePolicy, c content) {
+	policy.Drill = max(p.read.orNever(c.has("drill"), time.Second, 366*24*time.Hour, 0), 0)
+	if a := c.has("drill"); policy.Drill > 0 && !policy.Managed {
+		p.rep.fail(a.nameAt, "Remove drill, or managed = false.", "a drill needs snapshots, and this state is not managed")
+	}
+	a := c.has("verify")
+	if a == nil {
+		return
+	}
+	before := p.rep.count()
+	var words []string
+	for _, word := range p.read.stringsOf(a, nil) {
+		words = append(words, word.text)
+	}
+	switch all := strings.Join(words, " "); {
+	case p.rep.count() > before:
+	case len(words) == 0 || words[0] == "":
+		p.rep.fail(a.expr.Range(), `Write verify = ["bin/check"].`, "verify names no program")
+	case len(all) > maxVerify || strings.ContainsRune(all, 0):
+		p.rep.fail(a.expr.Range(), "Put the script into the package.", "verify has more than %d KB, or a zero byte", maxVerify>>10)
+	default:
+		policy.Verify = state.ArgvOf(words)
+	}
+}
