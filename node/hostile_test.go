@@ -388,6 +388,8 @@ func (h *hostile) states(generation uint64) {
 		component := state.CustodyKey(snap.System, snap.Service, snap.Container)
 		h.refused("a pin on another's snapshot", state.PinSnapshot{Component: component, Node: h.w.id.ID, ID: snap.ID})
 		h.refused("the result of a drill", state.RecordDrills{Component: component})
+		h.refused("a receiver", state.ConfigureAlerts{SetReceiver: &state.Receiver{Name: "mine"}})
+		h.refused("an alert", state.RecordAlerts{Set: []state.Alert{{ID: "a"}}})
 		h.refused("a fall-back", state.FallBack{Component: component, Snapshot: snap.Generation, To: h.w.id.ID})
 		h.refused("a copy that nobody asked for", state.HoldSnapshots{Node: h.w.id.ID, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}})
 		for _, service := range []string{snap.Service, "invented"} {

@@ -52,6 +52,8 @@
 //	                                                51 RequestTask
 //	                                                52 RecordTask
 //	                                                53 RecordDrills
+//	                                                54 ConfigureAlerts
+//	                                                55 RecordAlerts
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -80,6 +82,7 @@
 //	17 people       18 secrets       19 keys          20 leases
 //	21 remotes      22 offsite
 //	23 drills
+//	24 receivers    25 silences      26 alerts
 //
 // # Forwarded proposal, and its reply
 //

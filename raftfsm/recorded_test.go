@@ -386,6 +386,13 @@ func (s *sim) recordMembers() {
 	s.accept(set, state.RemoveSecret{System: simSystem, Name: "db"}, state.SetRecovery{Recovery: state.Recovery{Recipient: "age", Sealed: []byte("sealed")}, CA: s.state.Cluster.CA},
 		state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Managers: []byte("m")}}, state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Readers: map[string][]byte{"n": []byte("s")}}})
 	s.accept(state.Configure{Timing: state.TimingWAN})
+	ops := state.ConfigureAlerts{SetReceiver: &state.Receiver{Name: "ops", Kind: state.ReceiverMail, Box: []byte("box"), At: s.now}}
+	s.accept(ops, state.RecordAlerts{Set: []state.Alert{{ID: "a", Fired: s.now, Deliveries: map[string]state.Delivery{"ops": state.DeliveryDone}}},
+		Failures: map[string]state.ReceiverFailure{"ops": {Reason: "refused", Since: s.now}}})
+	for _, c := range []state.ConfigureAlerts{{Mute: "ops"}, {Unmute: "ops"}, ops, {AddSilence: state.Silence{ID: "s", At: s.now, Until: s.now.Add(time.Hour)}},
+		{EndSilence: "s"}, {Timing: state.AlertTiming{Check: time.Second, Repeat: time.Hour}}, {RemoveReceiver: "ops"}} {
+		s.accept(c)
+	}
 	node := s.state.Nodes.At("node01")
 	s.accept(state.From{Node: node.ID}, state.UpdateNode{ID: node.ID, Host: node.Host, Attributes: node.Attributes, Version: node.Version, StateMax: node.StateMax})
 }

@@ -137,6 +137,10 @@ func (t *tx) apply(c Command) Result {
 		return t.fallBack(c)
 	case PinSnapshot:
 		return t.pinSnapshot(c)
+	case ConfigureAlerts:
+		return t.configureAlerts(c)
+	case RecordAlerts:
+		return t.recordAlerts(c)
 	case Configure:
 		return t.configure(c)
 	case SetLeasePolicies:

@@ -82,3 +82,13 @@ const sqlRightsVersion = 7
 
 // DrillVersion is the first version of State that has drills.
 const DrillVersion = 7
+
+// AlertsVersion is the first version of State that has receivers, silences and alerts.
+const AlertsVersion = 7
+
+// Limits of the tables for alerts. More are refused.
+const (
+	MaxReceivers = 32
+	MaxSilences  = 1000
+	MaxAlerts    = 5000
+)

@@ -46,6 +46,10 @@ type State struct {
 	Pending      Table[Pending]     // by proposal id: begun, not committed
 	Proposals    Table[Proposal]    // by proposal id: the last MaxProposals results
 
+	Receivers Table[Receiver] // by name
+	Silences  Table[Silence]  // by id
+	Alerts    Table[Alert]    // by id; empty without receivers
+
 	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey
 	Dependents Table[struct{}] // index: see InstanceSpec.DependentKeys
@@ -98,6 +102,8 @@ type Cluster struct {
 	Timing   Timing   `cbor:"13,keyasint,omitempty"` // "" = TimingAuto
 	// ServerSQL has the sorted custody keys of the components that are older than Version 7: see KeepsServerSQL.
 	ServerSQL []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
+
+	AlertTiming AlertTiming `cbor:"15,keyasint,omitzero" json:",omitzero"`
 }
 
 // Node is a member as admitted. Facts that change by themselves (its address, whether gossip hears it) are not in

@@ -30,6 +30,9 @@ func drawState(t *rapid.T) *state.State {
 	fill(t, &s.Proposals, nil)
 	fill(t, &s.People, nil)
 	fill(t, &s.Secrets, nil)
+	fill(t, &s.Receivers, nil)
+	fill(t, &s.Silences, nil)
+	fill(t, &s.Alerts, nil)
 	fill(t, &s.Keys, nil)
 	state.Reindex(s)
 	return s

@@ -161,6 +161,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.RequestTask](t)
 	case state.RecordTask:
 		return draw[state.RecordTask](t)
+	case state.ConfigureAlerts:
+		return draw[state.ConfigureAlerts](t)
+	case state.RecordAlerts:
+		return draw[state.RecordAlerts](t)
 	case state.Configure:
 		return draw[state.Configure](t)
 	case state.SetLeasePolicies:
@@ -186,7 +190,7 @@ func TestKindsArePinned(t *testing.T) {
 		GiveUpState DrainNode Fence TakeOver Leave Rejoin Upgrade GoAway ComeBack SwitchOff
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
-		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills`)
+		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

@@ -69,6 +69,8 @@ var kinds = []kind{
 	kindOf[state.RequestTask](51),
 	kindOf[state.RecordTask](52),
 	kindOf[state.RecordDrills](53),
+	kindOf[state.ConfigureAlerts](54),
+	kindOf[state.RecordAlerts](55),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -40,6 +40,9 @@ var tables = []table{
 	tableOf(21, "remotes", func(s *state.State) *state.Table[state.Remote] { return &s.Remotes }),
 	tableOf(22, "offsite", func(s *state.State) *state.Table[state.OffsiteCopy] { return &s.Offsite }),
 	tableOf(23, "drills", func(s *state.State) *state.Table[state.Drills] { return &s.Drills }),
+	tableOf(24, "receivers", func(s *state.State) *state.Table[state.Receiver] { return &s.Receivers }),
+	tableOf(25, "silences", func(s *state.State) *state.Table[state.Silence] { return &s.Silences }),
+	tableOf(26, "alerts", func(s *state.State) *state.Table[state.Alert] { return &s.Alerts }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {
