@@ -33,7 +33,7 @@ func StoredModel(parse config.Parser, s *state.State, in state.Intent) (*config.
 	if len(in.Source.Files) == 0 {
 		return &config.Model{}, nil
 	}
-	parse = orDeployed(parse)
+	parse = transplanting(orDeployed(parse), in.Source.Transplant)
 	current, diags := parse(in.Source)
 	had := firstEditionInstances(s, in)
 	if len(had) == 0 {

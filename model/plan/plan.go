@@ -432,6 +432,8 @@ type Draft struct {
 	Ending   state.Outcome
 	Reason   string
 	Failed   state.Fault
+	// Recovered are the states that a generation of state.KindRecover brings along.
+	Recovered []state.RecoveredState
 }
 
 // PartBytes bounds a Part's encoding.
@@ -441,7 +443,7 @@ const PartBytes = 256 << 10
 func (p Plan) Commands(pr Draft) []state.Command {
 	begin := state.Begin{Proposal: pr.ID, System: p.System, Base: p.Base, Kind: pr.Kind, Excluded: pr.Excluded,
 		Target: pr.Target, Intent: pr.Intent, By: pr.By, Why: pr.Why, At: pr.At, Origin: pr.Origin, Digest: p.Digest,
-		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled}
+		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant}
 	s := splitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.changes(p)
 	for _, name := range state.SortedKeys(pr.Source.Files) {
@@ -459,6 +461,10 @@ func (p Plan) Commands(pr Draft) []state.Command {
 	}
 	for _, name := range state.SortedKeys(p.Policies) {
 		s.policy(name, p.Policies[name])
+	}
+	for _, r := range pr.Recovered {
+		s.room(encodedSize(r))
+		s.cur.Recovered = append(s.cur.Recovered, r)
 	}
 	for _, r := range p.Returns {
 		s.room(encodedSize(r))

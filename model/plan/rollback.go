@@ -53,7 +53,8 @@ func ComposeIntent(parse config.Parser, s *state.State, in state.Intent) (Manife
 
 // composeParsed returns the Compose that adapts an intent to the present nodes.
 func composeParsed(s *state.State, in state.Intent, m *config.Model) Compose {
-	return Compose{State: s, System: in.System, Model: m, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled, Adapt: true}
+	return Compose{State: s, System: in.System, Model: m, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled, Adapt: true,
+		Halt: stoppedUnplaced(s, in)}
 }
 
 // ComposeRollback returns the manifest of a settled intent. It has exactly the old instances if all their nodes are up,

@@ -69,6 +69,9 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 
 // GoesOnFrom returns a text that says from which snapshot a service continues, and that later writes are on the given node only.
 func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
+	if node == "" {
+		return fmt.Sprintf("its state goes on from snapshot %d of the backup, of %s", snap.Generation, snap.At.UTC().Format(time.RFC3339))
+	}
 	return fmt.Sprintf("its state goes on from snapshot %d, of %s: what was written after that is on %s only",
 		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))
 }

@@ -77,7 +77,7 @@ func (t *tx) commit(c Commit) Result {
 	if len(p.Parts) != c.Parts {
 		return refuse(ErrInvalid, "%d of %d parts arrived", len(p.Parts), c.Parts)
 	}
-	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p)); why != "" {
+	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p), overwrites(t.s, p)); why != "" {
 		t.s.Pending = t.s.Pending.Delete(c.Proposal)
 		return refuse(ErrStale, "%s", why)
 	}
@@ -125,6 +125,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	sys.Name, sys.Generation, sys.Moves = b.System, b.Base+1, b.Moves
 	intent := intentOf(t.s, p, &sys)
 	t.s.Systems = t.s.Systems.Set(sys.Name, sys)
+	recoverSystem(t.s, p)
 	g := Generation{System: b.System, Number: sys.Generation, Base: b.Base, Intent: intent.Number, Kind: b.Kind,
 		By: b.By, Why: b.Why, At: b.At, Digest: b.Digest}
 	g.Opened = opensAtOnce(t.s, g)
@@ -214,6 +215,9 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 	sys.Intent++
 	in := Intent{System: b.System, Number: sys.Intent, Kind: b.Kind, Excluded: b.Excluded,
 		Target: b.Target, By: b.By, Why: b.Why, At: b.At, Outcome: Running, Origin: b.Origin, Scaled: b.Scaled}
+	if s.Version >= RecoverVersion {
+		in.Source.Transplant = b.Transplant
+	}
 	in.Source.Files, in.Packages = map[string][]byte{}, map[string]string{}
 	for _, part := range p.Parts {
 		maps.Copy(in.Packages, part.Packages)

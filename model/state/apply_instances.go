@@ -64,6 +64,9 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 		if n, ok := s.Nodes.Get(spec.Node); !ok || n.Down {
 			r.Phase, r.Reason = Lost, "node "+s.NodeName(spec.Node)+" is down"
 		}
+		if spec.Job && isRecovery(s, g.Kind) {
+			r.Phase, r.Reason = Done, ""
+		}
 	}
 	putInstance(s, r)
 	s.Specs = s.Specs.Set(r.Key, r.InstanceSpec)

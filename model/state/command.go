@@ -184,6 +184,8 @@ type Begin struct {
 	Moves    int       `cbor:"17,keyasint,omitempty"`
 	// Scaled becomes Intent.Scaled. For a generation of an existing intent, nil keeps the old value.
 	Scaled map[string]int `cbor:"18,keyasint,omitempty"`
+	// Transplant is that of the new intent's Source.
+	Transplant *Transplant `cbor:"19,keyasint,omitempty" json:",omitempty"`
 }
 
 // Part carries the instances that change, reservations and source files of a begun generation, at most plan.PartBytes.
@@ -206,6 +208,8 @@ type Part struct {
 	Demands   []Demand               `cbor:"15,keyasint,omitempty"`
 	StopRules []StopRule             `cbor:"16,keyasint,omitempty"` // since Version 4
 	Schemas   map[string]Schema      `cbor:"30,keyasint,omitempty"` // see Intent
+	// Recovered counts only in a generation of KindRecover.
+	Recovered []RecoveredState `cbor:"31,keyasint,omitempty" json:",omitempty"`
 }
 
 // Halt stops an instance that stays in the generation, or starts it again, in the name of the generation's author.

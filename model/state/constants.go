@@ -77,6 +77,9 @@ const KeysVersion = 7
 // maxRotatedStateKeys replaces MaxStateKeys since KeysVersion.
 const maxRotatedStateKeys = 10000
 
+// RecoverVersion is the first version of State that has KindRecover.
+const RecoverVersion = 7
+
 // sqlRightsVersion is the version of State since which a package's SQL is confined to its database.
 const sqlRightsVersion = 7
 

@@ -6,6 +6,8 @@ import "time"
 // alone. A deploy request carries the Source itself, never a path.
 type Source struct {
 	Files map[string][]byte `cbor:"1,keyasint" json:"files"` // by slash-separated name relative to the model's directory
+	// Transplant is set if the model came from the backup of another cluster. Since Version 7.
+	Transplant *Transplant `cbor:"2,keyasint,omitempty" json:"transplant,omitempty"`
 }
 
 // PortAssign says how a port gets its number.

@@ -1,0 +1,334 @@
+package plan
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// Recovery plans the first generation of a system that comes from the backup of another cluster.
+type Recovery struct {
+	State, Old *state.State // of this cluster, and of the backup
+	System     string
+	Backup     string            // its id
+	Snapshots  []state.Snapshot  // that the backup has
+	Nodes      map[string]string // as MapNodes returns them
+	Holder     string            // id of the node that fetches the snapshots
+	// AllowEmpty starts services whose data are not in the backup. Otherwise they are stopped, with their dependents.
+	AllowEmpty bool
+	Parse      config.Parser
+	At         time.Time
+}
+
+// RecoveryPlan is the result of a Recovery.
+type RecoveryPlan struct {
+	Plan     Plan
+	Draft    Draft // without its ID and author
+	Services []RecoveredService
+	Warnings []string
+}
+
+// RecoveredService says what becomes of a service.
+type RecoveredService struct {
+	Name, Type string
+	Nodes      []string // ids
+	Stopped    bool
+	Snapshot   *state.Snapshot // the data that it gets; nil: none
+	NoData     bool            // it had managed state, which the backup lacks
+	Unplaced   bool
+	Notes      []string
+}
+
+// recoverer holds a Recovery while it is planned.
+type recoverer struct {
+	Recovery
+	intent   state.Intent
+	model    *config.Model // as it was written
+	fit      state.Transplant
+	compose  Compose
+	services map[string]*RecoveredService
+}
+
+// Run plans the recovery.
+func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
+	c := &recoverer{Recovery: r, intent: RecoveredIntent(r.Old, r.System, r.Snapshots), services: map[string]*RecoveredService{}}
+	c.fit, c.intent.Source.Transplant = r.transplant(c.intent.Source.Transplant), nil
+	var diags config.Diagnostics
+	if c.model, diags = StoredModel(r.Parse, r.Old, c.intent); diags.HasErrors() {
+		return RecoveryPlan{}, diags
+	}
+	for _, s := range c.model.Services {
+		if !slices.Contains(c.intent.Excluded, s.Name) {
+			c.services[s.Name] = &RecoveredService{Name: s.Name, Type: s.Type}
+		}
+	}
+	states := c.states()
+	old, _ := IntentInstances(r.Old, c.intent)
+	c.compose = composeParsed(r.State.WithRecovered(states, r.At), c.intent, nil)
+	c.compose.Prefer, c.compose.Halt, c.compose.Restart = r.preferred(old), c.halts(), &Restart{Services: c.doneJobs()}
+	c.waive()
+	c.scaleDown()
+	c.compose.Model = transplanted(c.model, c.fit)
+	m, diags := c.compose.Run()
+	if diags.HasErrors() {
+		return RecoveryPlan{}, diags
+	}
+	c.describe(m, old)
+	in := c.intent
+	in.Source.Transplant = &c.fit
+	out := RecoveryPlan{Plan: Diff(c.compose.State, r.System, m), Warnings: c.warnings(m),
+		Draft: Draft{Kind: state.KindRecover, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: c.compose.Scaled,
+			Recovered: states, Origin: r.Holder, At: r.At, Why: fmt.Sprintf("generation %d of backup %s", in.Last, r.Backup)}}
+	for _, s := range SortedValues(c.services) {
+		out.Services = append(out.Services, *s)
+	}
+	return out, nil
+}
+
+// RecoveredIntent returns the intent that a recovery brings back: the settled one, unless a deployment under way may have
+// changed the data of the snapshots.
+func RecoveredIntent(old *state.State, system string, snaps []state.Snapshot) state.Intent {
+	sys := old.Systems.At(system)
+	in, ok := old.Intent(system, sys.Settled)
+	if !ok || slices.ContainsFunc(snaps, func(x state.Snapshot) bool { return x.System == system && x.Of > in.Last }) {
+		in, _ = old.Intent(system, sys.Intent)
+	}
+	in.System = system
+	return in
+}
+
+// UsableSnapshots returns those of a component's snapshots that may stand for its data, the best one last. Bad ones count
+// only if all are bad. Strays, and imports that nobody has restored, never do.
+func UsableSnapshots(snaps []state.Snapshot, component string) (usable []state.Snapshot) {
+	for _, x := range snaps {
+		if state.CustodyKey(x.System, x.Service, x.Container) == component && !x.Stray && x.Of > 0 {
+			usable = append(usable, x)
+		}
+	}
+	slices.SortFunc(usable, func(a, b state.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
+	if good := slices.DeleteFunc(slices.Clone(usable), state.Snapshot.Bad); len(good) > 0 {
+		return good
+	}
+	return usable
+}
+
+func (s *RecoveredService) note(format string, args ...any) {
+	s.Notes = append(s.Notes, fmt.Sprintf(format, args...))
+}
+
+// states chooses the snapshots. Those of undeployed services come too, so that deploying one finds its data as it would have.
+func (c *recoverer) states() (states []state.RecoveredState) {
+	components := map[string]bool{}
+	for key := range c.Old.Custody.Prefix(c.System + "/") {
+		components[key] = true
+	}
+	for _, s := range c.services {
+		components[state.CustodyKey(c.System, s.Name, s.Type)] = true
+	}
+	for _, key := range state.SortedKeys(components) {
+		_, _, typ := state.SplitCustodyKey(key)
+		r := state.RecoveredState{Component: key, ServerSQL: types.Of(typ).Migrates && c.Old.KeepsServerSQL(key)}
+		if c.Old.Custody.Has(key) {
+			r.Snapshots = UsableSnapshots(c.Snapshots, key)
+			for i := range r.Snapshots {
+				x := &r.Snapshots[i]
+				x.Node, x.Holders, x.Of, x.Before, x.Timeline, x.Incidental, x.Why = c.Holder, []string{c.Holder}, 1, 0, "", false, "from backup "+c.Backup
+			}
+			c.describeData(r)
+		}
+		if r.ServerSQL || len(r.Snapshots) > 0 {
+			states = append(states, r)
+		}
+	}
+	return states
+}
+
+func (c *recoverer) describeData(r state.RecoveredState) {
+	_, name, typ := state.SplitCustodyKey(r.Component)
+	s := c.services[name]
+	if s == nil || s.Type != typ || !isManaged(c.model.Service(name)) {
+		return
+	}
+	if s.NoData = len(r.Snapshots) == 0; s.NoData {
+		s.note("the backup has none of its data")
+		return
+	}
+	s.Snapshot = &r.Snapshots[len(r.Snapshots)-1]
+	for _, x := range c.Snapshots {
+		if x.System == c.System && x.Service == name && x.Bad() && x.Generation >= s.Snapshot.Generation {
+			s.note("snapshot %d failed its verification: %s", x.Generation, x.Verification.Reason)
+		}
+	}
+}
+
+// halts returns the services that were stopped or have no sound data, with their dependents.
+func (c *recoverer) halts() map[string]bool {
+	var causes []string
+	for name, s := range c.services {
+		wasStopped := slices.ContainsFunc(c.Old.ServiceInstances(c.System, name), func(r state.Instance) bool { return !r.Obsolete && r.Halted != "" })
+		if wasStopped || s.NoData && !c.AllowEmpty || s.Snapshot != nil && s.Snapshot.Bad() {
+			causes = append(causes, name)
+		}
+	}
+	halt := map[string]bool{}
+	for _, name := range dependents(c.model, causes) {
+		if s := c.services[name]; s != nil {
+			halt[name], s.Stopped = true, true
+		}
+	}
+	return halt
+}
+
+// doneJobs returns the jobs that had run. The others are left out, as in a rollback.
+func (c *recoverer) doneJobs() (done []string) {
+	for _, job := range SortedValues(c.services) {
+		if job.Type != types.Job {
+			continue
+		}
+		runs := c.Old.ServiceInstances(c.System, job.Name)
+		i := slices.IndexFunc(runs, func(r state.Instance) bool { return r.Phase == state.Done })
+		if i < 0 {
+			job.note("it was not done, and runs only by hand")
+			continue
+		}
+		done = append(done, job.Name)
+		for _, name := range SortedValues(c.model.Service(job.Name).DependsOn) {
+			if s := c.services[name]; s != nil && s.Snapshot != nil && s.Snapshot.At.Before(runs[i].At) {
+				job.note("the snapshot of %s is from before its last run: run it by hand if that matters", name)
+			}
+		}
+	}
+	return done
+}
+
+// placed returns the composer that has placed the services under these waivers.
+func (c *recoverer) placed(waived []state.Waiver, explain ...string) *composer {
+	in, fit := c.compose, c.fit
+	fit.Waived = waived
+	in.Model, in.Explain = transplanted(c.model, fit), explain
+	trial := in.composer()
+	trial.recall()
+	trial.place()
+	return trial
+}
+
+func (c *recoverer) unplaced(waived []state.Waiver) []string {
+	where := c.placed(waived).where
+	return slices.DeleteFunc(state.SortedKeys(c.services), func(name string) bool { return len(where[name]) > 0 })
+}
+
+// maxWaiverTrials bounds the placements that are tried to find out which waivers are needed.
+const maxWaiverTrials = 200
+
+// waive gives up the rules that leave a service without any node. It keeps as many as it can, and limits of resources first.
+func (c *recoverer) waive() {
+	unplaced := c.unplaced(nil)
+	if len(unplaced) == 0 {
+		return
+	}
+	waived := c.rulesAbout(unplaced)
+	least := len(c.unplaced(waived))
+	if least >= len(unplaced) {
+		return
+	}
+	for _, w := range waived[:min(len(waived), maxWaiverTrials)] {
+		if fewer := slices.DeleteFunc(slices.Clone(waived), func(x state.Waiver) bool { return x == w }); len(c.unplaced(fewer)) <= least {
+			waived = fewer
+		}
+	}
+	c.fit.Waived = waived
+	for _, w := range waived {
+		c.services[w.Service].note("its %s cannot be met here, and is ignored", w.Rule)
+	}
+}
+
+// rulesAbout returns a waiver for each rule that concerns one of the services.
+func (c *recoverer) rulesAbout(services []string) (all []state.Waiver) {
+	concerned := func(name string) bool { return slices.Contains(services, name) }
+	for _, name := range state.SortedKeys(c.services) {
+		s, own := c.model.Service(name), concerned(name)
+		has := map[state.PlacementRule]bool{
+			state.RuleResources:    own && len(s.Needs) > 0,
+			state.RulePin:          own && len(c.model.Distribution.Pin[name]) > 0,
+			state.RuleConstraint:   own && len(s.Constraints)+len(s.Distinct) > 0,
+			state.RuleAntiAffinity: slices.ContainsFunc(s.Apart, func(a config.AntiAffinity) bool { return own || slices.ContainsFunc(a.Services, concerned) }),
+		}
+		for _, rule := range []state.PlacementRule{state.RuleResources, state.RuleAntiAffinity, state.RuleConstraint, state.RulePin} {
+			if has[rule] {
+				all = append(all, state.Waiver{Service: name, Rule: rule})
+			}
+		}
+	}
+	return all
+}
+
+// scaleDown asks for no more instances than fit. Otherwise restores and undeploys, which need all to fit, would be refused.
+func (c *recoverer) scaleDown() {
+	trial := c.placed(c.fit.Waived)
+	for _, s := range trial.services {
+		if n := len(trial.where[s.Name]); n > 0 && n < s.Instances {
+			c.compose.Scaled = WithCount(c.compose.Scaled, s.Name, n)
+			c.services[s.Name].note("it is scaled from %d instances to %d", s.Instances, n)
+		}
+	}
+}
+
+// describe completes the services with their places, or the reasons why they have none.
+func (c *recoverer) describe(m Manifest, old []state.InstanceSpec) {
+	had := map[string][]int{}
+	for _, r := range old {
+		had[r.Service] = slices.AppendSeq(had[r.Service], maps.Values(r.Spec.Ports))
+	}
+	for _, r := range m.Instances {
+		s := c.services[r.Service]
+		s.Nodes = append(s.Nodes, r.Node)
+		for _, port := range state.SortedKeys(r.Spec.Ports) {
+			if n := r.Spec.Ports[port]; !slices.Contains(had[r.Service], n) {
+				s.note("its port %s on %s gets another number, %d", port, c.State.NodeName(r.Node), n)
+			}
+		}
+		if t := types.Of(s.Type); !r.Managed && t.Migrates && len(s.Nodes) == 1 {
+			s.note("its state is not managed, so no backup has it")
+		}
+	}
+	for _, p := range c.placed(c.fit.Waived, c.unplaced(c.fit.Waived)...).explained {
+		s := c.services[p.Service]
+		s.Unplaced = true
+		if s.Stopped {
+			c.fit.Stopped = append(c.fit.Stopped, s.Name)
+		}
+		if len(p.On) > 0 {
+			s.note("it waits for a service that has no node")
+			continue
+		}
+		for _, n := range p.Not[:min(len(p.Not), maxObstacles)] {
+			s.note("not on %s: %s", c.State.NodeName(n.Node), n.Why)
+		}
+	}
+}
+
+func (c *recoverer) warnings(m Manifest) (all []string) {
+	if sys := c.Old.Systems.At(c.System); sys.Settled != sys.Intent {
+		all = append(all, fmt.Sprintf("a deployment was under way; generation %d comes back", c.intent.Last))
+	}
+	if e := CheckLoads(c.compose.State, m.Instances, nil); e != nil {
+		all = append(all, e.Error())
+	}
+	for _, node := range state.SortedKeys(c.fit.Attributes) {
+		for _, name := range state.SortedKeys(c.fit.Attributes[node]) {
+			all = append(all, fmt.Sprintf("%s counts as having %s = %q, like the node that it replaces", node, name, c.fit.Attributes[node][name]))
+		}
+	}
+	renames := slices.ContainsFunc(state.SortedKeys(c.Nodes), func(name string) bool { return c.Nodes[name] != name })
+	if renames && slices.ContainsFunc(SortedValues(c.intent.Source.Files), func(text []byte) bool { return bytes.Contains(text, []byte("node.name")) }) {
+		all = append(all, "the model reads node.name, which gives the new names")
+	}
+	return all
+}
