@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -25,11 +26,16 @@ type Report struct {
 	Warnings   []string `json:"warnings,omitempty"` // for the person who adds the remote
 }
 
-// Probe makes the directory or bucket if it is absent, and tries on scratch objects all that backups need. With
+func (r *Report) warn(text string) { r.Warnings = append(r.Warnings, text) }
+
+// Probe makes the directory or bucket if it is absent, and tries on a scratch object all that backups need. With
 // Options.Lock it fails unless a lock really holds.
 func Probe(ctx context.Context, u URL, login Login, options Options) (Report, error) {
 	options.Create, options.UploadRate, options.DownloadRate = true, 0, 0
 	options.Timeout, options.RetryFor = cmp.Or(options.Timeout, probeTimeout), cmp.Or(options.RetryFor, probeRetryFor)
+	if options.Lock > 0 {
+		options.Lock = probeLock
+	}
 	s, err := open(ctx, u, login, options)
 	if err != nil {
 		return Report{}, err
@@ -50,11 +56,52 @@ type probe struct {
 	report Report
 }
 
-func (p *probe) run(ctx context.Context) error {
+func (p *probe) run(ctx context.Context) (err error) {
+	b, isBucket := p.backend.(*bucket)
+	if isBucket {
+		if p.report, err = retry(ctx, p.store, b.checkSettings); err != nil {
+			return err
+		}
+	}
+	p.deleteLeftovers(ctx)
 	if err := p.Put(ctx, p.name, p.data); err != nil {
 		return err
 	}
-	return cmp.Or(p.readBack(ctx), p.Delete(ctx, p.name))
+	if err := p.readBack(ctx); err != nil || p.options.Lock <= 0 {
+		return cmp.Or(err, p.checkDelete(ctx))
+	}
+	if err := p.checkLock(ctx, b); err != nil {
+		return fmt.Errorf("object lock does not hold: %w", err)
+	}
+	p.report.ObjectLock = true
+	return nil
+}
+
+// deleteLeftovers deletes what earlier probes had locked. If it fails, they only waste space.
+func (p *probe) deleteLeftovers(ctx context.Context) {
+	objects, _ := p.List(ctx, ProbePrefix)
+	for _, o := range objects {
+		if o.Size == probeSize && time.Since(o.Modified) > 2*probeLock {
+			_ = p.Delete(ctx, o.Name)
+		}
+	}
+}
+
+func (p *probe) checkDelete(ctx context.Context) error {
+	switch err := p.Delete(ctx, p.name); {
+	case errors.Is(err, ErrLocked):
+		p.report.warn("the bucket locks new objects by itself; unless the remote is added with object lock, nothing extends the locks of old objects that new backups use")
+		return nil
+	case errors.Is(err, ErrDenied):
+		p.report.warn("the login may not delete, so old backups cannot be pruned")
+		return nil
+	case err != nil:
+		return err
+	}
+	if _, err := p.Get(ctx, p.name, 0, 1); !errors.Is(err, ErrNotFound) {
+		return cmp.Or(err, fmt.Errorf("%s was deleted, but is still there", p.name))
+	}
+	return nil
 }
 
 // readBack lists the scratch object, and reads it whole and in part.

@@ -13,9 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// step is the most bytes that pass a rate limit at once.
-const step = 32 << 10
-
 var errStalled = errors.New("no progress")
 
 // try is one attempt at an operation. Its context ends if progress is not called for a while.
@@ -76,7 +73,7 @@ func newLimiter(bytesPerSecond int64) *rate.Limiter {
 	if bytesPerSecond <= 0 {
 		return nil
 	}
-	return rate.NewLimiter(rate.Limit(bytesPerSecond), int(max(step, bytesPerSecond/20)))
+	return rate.NewLimiter(rate.Limit(bytesPerSecond), int(max(1, bytesPerSecond/20)))
 }
 
 // upload lends the data of a Put to its tries, which may outlive it.
@@ -112,6 +109,9 @@ type meteredReader struct {
 }
 
 func (r meteredReader) Read(p []byte) (int, error) {
+	if r.limit != nil {
+		p = p[:min(len(p), r.limit.Burst())] // servers end a request that is silent for long
+	}
 	n, err := r.source.Read(p)
 	if ended := r.try.moved(r.limit, n); ended != nil {
 		return 0, ended

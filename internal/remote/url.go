@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/url"
 	"path"
 	"slices"
@@ -150,7 +151,7 @@ func parseS3(parsed *url.URL) (URL, error) {
 			return URL{}, errors.New("it names two servers; write s3://BUCKET/PREFIX?endpoint=https://HOST")
 		}
 		if !explicit {
-			protocol = "https"
+			protocol = defaultProtocol(parsed.Hostname())
 		}
 		var err error
 		if u.Endpoint, err = ParseEndpoint(protocol + "://" + parsed.Host); err != nil {
@@ -162,6 +163,13 @@ func parseS3(parsed *url.URL) (URL, error) {
 		return URL{}, errors.New("it needs a bucket of 3 to 63 letters, digits, dots and hyphens: s3://BUCKET/PREFIX or s3://HOST:PORT/BUCKET/PREFIX")
 	}
 	return u, nil
+}
+
+func defaultProtocol(host string) string {
+	if host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return "http"
+	}
+	return "https"
 }
 
 func (u *URL) setParameters(query string) error {
@@ -202,13 +210,13 @@ func (u *URL) setParameter(key, value string) (err error) {
 	return err
 }
 
-// ParseEndpoint reads the address of an S3 server for URL.Endpoint. Without a protocol it is https.
+// ParseEndpoint reads the address of an S3 server for URL.Endpoint. Without a protocol it is https, and http on loopback.
 func ParseEndpoint(text string) (string, error) {
 	if strings.Contains(text, "@") {
 		return "", errSecretInURL
 	}
 	if !strings.Contains(text, "://") {
-		text = "https://" + text
+		text = defaultProtocol((&url.URL{Host: text}).Hostname()) + "://" + text
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || !validHost(u) || strings.Trim(u.Path, "/")+u.RawQuery+u.Fragment != "" {

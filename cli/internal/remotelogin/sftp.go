@@ -1,0 +1,146 @@
+package remotelogin
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/crypto/ssh/knownhosts"
+
+	"github.com/isonomia-mesh/isonomia/internal/remote"
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
+)
+
+// readSFTP takes no key from ~/.ssh unasked: the cluster would keep a person's own key.
+func (f *Flags) readSFTP(u remote.URL, getenv func(string) string) (login remote.Login, err error) {
+	if u.User == "" {
+		return login, errors.New("an SFTP remote needs a user: sftp://USER@HOST/PATH")
+	}
+	login.Password = getenv("ISONOMIA_SFTP_PASSWORD")
+	if f.passwordFile != "" {
+		text, err := readSecret("--password-file", f.passwordFile)
+		if err != nil {
+			return login, err
+		}
+		if login.Password = strings.TrimRight(text, "\r\n"); login.Password == "" || strings.ContainsAny(login.Password, "\r\n") {
+			return login, fmt.Errorf("--password-file: %s must have one line, the password", f.passwordFile)
+		}
+	}
+	if f.sshKeyFile != "" {
+		login.PrivateKey, err = readKey(f.sshKeyFile)
+	} else if login.Password == "" {
+		err = errors.New("an SFTP remote needs a login: give --ssh-key-file FILE or --password-file FILE")
+	}
+	return login, err
+}
+
+// readSecret does not repeat the name of a file that cannot be opened: it may be the secret itself.
+func readSecret(flag, file string) (string, error) {
+	text, err := textfile.ReadFile(file, maxFile)
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		err = failed.Err
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", flag, err)
+	}
+	return string(text), nil
+}
+
+func readKey(file string) (string, error) {
+	text, err := readSecret("--ssh-key-file", file)
+	if err != nil {
+		return "", err
+	}
+	_, err = ssh.ParsePrivateKey([]byte(text))
+	if _, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
+		return "", fmt.Errorf("--ssh-key-file: %s has a passphrase; make a key for backups alone: ssh-keygen -t ed25519 -N '' -f backup-key", file)
+	} else if err != nil {
+		return "", fmt.Errorf("--ssh-key-file: %s is not a private key in OpenSSH or PEM form (give the file without .pub): %w", file, err)
+	}
+	return text, nil
+}
+
+// pin returns the fingerprints that the server may have from now on.
+func (f *Flags) pin(ctx context.Context, u remote.URL, home string, notices io.Writer) (pins []string, _ error) {
+	for _, text := range f.hostKeys {
+		pin, err := parseHostKey(text)
+		if err != nil {
+			return nil, err
+		}
+		pins = append(pins, pin)
+	}
+	if len(pins) > 0 {
+		return pins, nil
+	}
+	files := []string{"/etc/ssh/ssh_known_hosts"}
+	if home != "" {
+		files = append(files, filepath.Join(home, ".ssh", "known_hosts"))
+	}
+	for _, file := range files {
+		known, err := knownKeys(file, u.SSHAddress())
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("%w; mend the file, or give the server's fingerprint with --host-key", err)
+		}
+		pins = append(pins, known...)
+	}
+	if len(pins) > 0 {
+		return pins, nil
+	}
+	shown, err := remote.ScanHostKey(ctx, u)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s for its host key: %w; if only the cluster can reach it, give --host-key", u.Host, err)
+	}
+	fmt.Fprintf(notices, "%s is not in known_hosts; trusting its host key %s\n", u.Host, shown)
+	return []string{shown}, nil
+}
+
+// parseHostKey takes a fingerprint, or a line of ssh-keygen -l, of ssh-keyscan or of a .pub file.
+func parseHostKey(text string) (string, error) {
+	for word := range strings.FieldsSeq(text) {
+		word = strings.TrimRight(word, "=.")
+		encoded, isFingerprint := strings.CutPrefix(word, "SHA256:")
+		raw, err := base64.RawStdEncoding.DecodeString(encoded)
+		if err == nil && isFingerprint && len(raw) == sha256.Size {
+			return word, nil
+		}
+		if key, err := ssh.ParsePublicKey(raw); err == nil {
+			return ssh.FingerprintSHA256(key), nil
+		}
+	}
+	return "", errors.New("--host-key must be a fingerprint, SHA256:...; on the server this prints it: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
+}
+
+// knownKeys returns the fingerprints that a known_hosts file has for an address.
+func knownKeys(file, address string) (pins []string, _ error) {
+	check, err := knownhosts.New(file)
+	if err != nil {
+		return nil, err
+	}
+	// The library names a host's keys only when it refuses another.
+	other, err := ssh.NewPublicKey(make(ed25519.PublicKey, ed25519.PublicKeySize))
+	if err != nil {
+		return nil, err
+	}
+	refusal, ok := errors.AsType[*knownhosts.KeyError](check(address, &net.TCPAddr{}, other))
+	if !ok {
+		return nil, nil
+	}
+	for _, known := range refusal.Want {
+		if err = check(address, &net.TCPAddr{}, known.Key); err == nil { // not revoked
+			pins = append(pins, ssh.FingerprintSHA256(known.Key))
+		}
+	}
+	if len(pins) == 0 && err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return pins, nil
+}

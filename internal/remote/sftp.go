@@ -1,0 +1,118 @@
+package remote
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+
+	"github.com/pkg/sftp"
+)
+
+const (
+	sftpPacket   = 32 << 10 // what every server takes
+	sftpInFlight = 64       // packets of one transfer that await their answer
+	nearlyFull   = 1 << 20  // free bytes
+)
+
+// sftpFiles is the file system of an SFTP server. It syncs where the server has OpenSSH's extension for that.
+type sftpFiles struct{ client *sftp.Client }
+
+func (s sftpFiles) canSync() bool {
+	_, ok := s.client.HasExtension("fsync@openssh.com")
+	return ok
+}
+
+func (s sftpFiles) writeFile(name string, content io.Reader) error {
+	f, err := s.client.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
+	if err == nil {
+		if _, err = f.ReadFromWithConcurrency(content, sftpInFlight); err == nil && s.canSync() {
+			err = f.Sync()
+		}
+		err = cmp.Or(err, f.Close())
+	}
+	return s.writeError(name, err)
+}
+
+// writeError finds the cause: the protocol says only "failure" for a full disk.
+func (s sftpFiles) writeError(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	dir := path.Dir(name)
+	if _, vague := errors.AsType[*sftp.StatusError](err); !vague {
+		return fmt.Errorf("in %s: %w", dir, err)
+	}
+	if disk, statErr := s.client.StatVFS(dir); statErr == nil && (disk.Blocks > 0 && disk.Bavail*disk.Frsize < nearlyFull || disk.Files > 0 && disk.Favail == 0) {
+		return fmt.Errorf("%w: no space is left in %s", ErrFull, dir)
+	}
+	return fmt.Errorf("in %s: %w; the disk or the user's quota may be full, or the disk read-only", dir, err)
+}
+
+func (s sftpFiles) readRange(t *try, name string, offset, length int64) ([]byte, error) {
+	// Neither the size nor closing costs a round trip of its own.
+	var info fs.FileInfo
+	stat := make(chan error, 1)
+	go func() {
+		var err error
+		info, err = s.client.Stat(name)
+		stat <- err
+	}()
+	f, err := s.client.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { go f.Close() }()
+	if err := <-stat; err != nil {
+		return nil, err
+	}
+	return readParts(t, f, offset, min(length, info.Size()-offset), sftpPacket, sftpInFlight)
+}
+
+func (s sftpFiles) readDir(t *try, name string) ([]fs.FileInfo, error) {
+	return s.client.ReadDirContext(t.ctx, name)
+}
+
+func (s sftpFiles) mkdir(name string) error {
+	err := s.client.Mkdir(name)
+	if err == nil {
+		return nil
+	}
+	if info, statErr := s.client.Stat(name); statErr == nil && info.IsDir() {
+		return fs.ErrExist
+	}
+	if _, statErr := s.client.Stat(path.Dir(name)); errors.Is(statErr, fs.ErrNotExist) {
+		err = statErr
+	}
+	return s.writeError(name, err)
+}
+
+// syncDir does its best: the protocol does not promise that a directory can be opened as a file.
+func (s sftpFiles) syncDir(name string) error {
+	if !s.canSync() {
+		return nil
+	}
+	if dir, err := s.client.Open(name); err == nil {
+		_ = dir.Sync()
+		go dir.Close()
+	}
+	return nil
+}
+
+func (s sftpFiles) rename(from, to string) error {
+	if _, ok := s.client.HasExtension("posix-rename@openssh.com"); ok {
+		return s.client.PosixRename(from, to)
+	}
+	err := s.client.Rename(from, to)
+	if err != nil { // a plain rename replaces nothing, but a name has only one content
+		if _, statErr := s.client.Stat(to); statErr == nil {
+			return s.remove(from)
+		}
+	}
+	return err
+}
+
+func (s sftpFiles) remove(name string) error { return s.client.Remove(name) }
