@@ -28,6 +28,8 @@ type StateOptions struct {
 	// Key encrypts the snapshot and names its objects. If it is nil, the snapshot is not encrypted, and the store's
 	// first key names the objects. Only snapshots with the same key share objects.
 	Key *[32]byte
+	// Salvage has PutState go on past I/O errors: see directory.ScanOptions.
+	Salvage bool
 }
 
 // StateInfo describes a snapshot.
@@ -81,7 +83,7 @@ func (s *Store) putState(ctx context.Context, dir string, opts StateOptions) (in
 	if err != nil {
 		return info, err
 	}
-	scan := directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Log: s.log,
+	scan := directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, Log: s.log,
 		Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
 	if !opts.NoCache {
 		cache := s.openCache("state", opts.Name, key)

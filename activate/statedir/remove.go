@@ -21,7 +21,7 @@ func Discard(path string) error {
 	fi, err := os.Lstat(path)
 	small := true
 	if err == nil && fi.IsDir() {
-		small, err = isSmall(path)
+		small, _ = isSmall(path) // what cannot be read must go all the same
 	}
 	if err == nil && (!small || os.RemoveAll(path) != nil) {
 		var aside string

@@ -50,6 +50,9 @@ type ScanOptions struct {
 	Log   *slog.Logger
 	// Skip reports whether to leave out an entry, with all below it. rel is its path from the top. It may be nil.
 	Skip func(rel string, isDir bool) bool
+	// Salvage takes what a damaged disk still gives. Unreadable blocks become zeros, unreadable entries are left out, and
+	// Scanned.Left names both.
+	Salvage bool
 }
 
 // Scanned is the result of a scan.
@@ -134,6 +137,7 @@ type item struct {
 	racy    bool            // the next scan must read it again
 	content tree.ID         // of a directory
 	cached  uint64          // of a directory: its records in the next cache
+	damage  error           // why a salvage lacks all or a part of it
 	err     error
 }
 
@@ -146,6 +150,13 @@ func (s *scan) change() error {
 	return nil
 }
 
+// leave notes something that the snapshot lacks.
+func (s *scan) leave(what string) {
+	if s.skipped++; len(s.left) < maxLeft {
+		s.left = append(s.left, what)
+	}
+}
+
 // dir scans an open directory and all beneath it, and completes its entry x.
 func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.Dir) error {
 	if depth > s.opts.Limits.Depth {
@@ -156,7 +167,9 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 		return &tree.EntryError{Path: rel, Err: err}
 	}
 	names, err := s.names(f, rel)
-	if err != nil {
+	if s.salvages(err) {
+		s.leave(fmt.Sprintf("entries of %s (%v)", rel, cause(err)))
+	} else if err != nil {
 		return tree.At(rel, err)
 	}
 	d := &scanDir{scan: s, f: f, rel: rel, depth: depth, known: known,
@@ -190,6 +203,10 @@ func (s *scan) names(f *os.File, rel string) ([]string, error) {
 		if err == io.EOF {
 			slices.Sort(names)
 			return names, nil
+		}
+		if s.salvages(err) {
+			slices.Sort(names)
+			return names, err
 		}
 		if err == nil {
 			err = s.ctx.Err()
@@ -240,6 +257,9 @@ func (d *scanDir) window(names []string) error {
 		if x.err != nil {
 			return tree.At(tree.Join(d.rel, x.Name), x.err)
 		}
+		if x.damage != nil {
+			d.leaveDamaged(x)
+		}
 		if err := d.add(x); err != nil {
 			return err
 		}
@@ -263,6 +283,8 @@ func (d *scanDir) look(x *item) error {
 			return nil
 		}
 		err = d.lookKind(rel, x)
+	} else {
+		err = d.unlessSalvaged(x, err)
 	}
 	if isGone(err) { // removed or replaced since the directory was listed
 		x.gone = true
@@ -287,13 +309,12 @@ func (d *scanDir) lookKind(rel string, x *item) (err error) {
 			x.Mode = tree.ModeSymlink
 			return tree.CheckTarget(x.Target, d.depth)
 		}
+		err = d.unlessSalvaged(x, err)
 	case d.isPackage:
 		return ErrSpecialFile
 	case x.Kind != tree.Fifo:
 		x.gone = true
-		if d.skipped++; len(d.left) < maxLeft {
-			d.left = append(d.left, rel+x.stat.leftAs)
-		}
+		d.leave(rel + x.stat.leftAs)
 		d.opts.Log.Warn("left out of the snapshot: neither file, directory, symlink nor fifo", "path", rel)
 	}
 	x.Mode, x.Meta = x.stat.mode, x.stat.meta()
@@ -311,13 +332,16 @@ func (s *scan) meta(e *tree.Entry, st *fileStat, f *os.File) (err error) {
 	}
 	e.Mode, e.Meta = st.mode, st.meta()
 	e.Xattrs, err = readXattrs(f)
+	if s.salvages(err) { // the content matters more
+		return nil
+	}
 	return err
 }
 
 func (d *scanDir) child(rel string, x *item) error {
 	sub, err := openDirAt(d.f, x.Name)
 	if err != nil {
-		return err
+		return d.unlessSalvaged(x, err)
 	}
 	defer sub.Close()
 	if err := d.meta(&x.Entry, &x.stat, sub); err != nil {
@@ -385,7 +409,7 @@ func (d *scanDir) file(x *item) error {
 		return d.change()
 	}
 	if err != nil {
-		return err
+		return d.unlessSalvaged(x, err)
 	}
 	defer f.Close()
 	for try := 1; ; try++ {
@@ -415,7 +439,7 @@ func (d *scanDir) readFile(f *os.File, x *item) (same bool, err error) {
 	}
 	out := d.objects.File()
 	defer out.Close()
-	err = d.content(f, &before, out)
+	err = d.content(f, d.reader(f, x), &before, out)
 	if err == nil {
 		err = out.Finish(&x.Entry)
 	}
@@ -424,12 +448,12 @@ func (d *scanDir) readFile(f *os.File, x *item) (same bool, err error) {
 	}
 	after, err := statFile(f)
 	same = err == nil && x.Size == before.size && after.same(&before)
-	x.racy = !same || !before.ctime.Before(d.settled) || !before.mtime.Before(d.settled)
+	x.racy = !same || x.damage != nil || !before.ctime.Before(d.settled) || !before.mtime.Before(d.settled)
 	return same, err
 }
 
 // content writes the bytes of a file to out, up to the size in st. In a snapshot it does not read holes.
-func (d *scanDir) content(f *os.File, st *fileStat, out *tree.FileWriter) error {
+func (d *scanDir) content(f *os.File, from io.ReaderAt, st *fileStat, out *tree.FileWriter) error {
 	dataEnd := st.size
 	if st.sparse && !d.isPackage {
 		dataEnd = 0
@@ -447,7 +471,7 @@ func (d *scanDir) content(f *os.File, st *fileStat, out *tree.FileWriter) error 
 				continue
 			}
 		}
-		n, err := out.Add(io.NewSectionReader(f, int64(at), int64(dataEnd-at)), dataEnd-at)
+		n, err := out.Add(io.NewSectionReader(from, int64(at), int64(dataEnd-at)), dataEnd-at)
 		d.read.Add(uint64(n))
 		if err == io.EOF { // the file has become shorter
 			return nil
