@@ -55,6 +55,7 @@ func (d Dialect) upParts(text string) (s script) {
 	if !d.isAnnotated(text) {
 		return script{text: text}
 	}
+	makeRoom(len(text))
 	var b strings.Builder
 	b.Grow(len(text))
 	up, from := true, 0
@@ -114,6 +115,7 @@ func (d Dialect) fitTransaction(s script) script {
 			s.alone = true
 		}
 	}
+	makeRoom(len(s.text))
 	plain := first.begins("BEGIN", "START") && !first.has("ISOLATION", "READ")
 	lines := func(st statement) string { return strings.Repeat("\n", strings.Count(s.text[st.start:st.end], "\n")) }
 	switch {
@@ -154,5 +156,6 @@ func delimit(text string) string {
 	if !compound {
 		return text
 	}
+	makeRoom(len(text))
 	return "DELIMITER " + wholeText + "\n" + text[:end] + "\n" + wholeText + "\nDELIMITER ;\n" + text[end:]
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"runtime/debug"
 	"strings"
 	"unicode/utf16"
 )
@@ -34,10 +35,21 @@ func readFile(fsys fs.FS, name string) (string, error) {
 			return "", fmt.Errorf("unpack: %w", err)
 		}
 	}
+	makeRoom(int(size))
 	var b strings.Builder
 	b.Grow(int(size))
 	_, err = copyFile(&b, fsys, name)
 	return b.String(), err
+}
+
+// largeText is the size from which a dead copy of a text matters.
+const largeText = 8 << 20
+
+// makeRoom precedes a copy of a text. The collector lets the heap double, so it would keep the previous copies.
+func makeRoom(size int) {
+	if size >= largeText {
+		debug.FreeOSMemory()
+	}
 }
 
 func copyFile(w io.Writer, fsys fs.FS, name string) (int64, error) {
@@ -112,7 +124,8 @@ func digest(parts ...string) string {
 
 // digests returns what a database may have recorded for a text: release 85000fe took the bytes as they were checked out.
 func digests(raw string) []string {
-	lf := withLF(decode(raw))
+	asItIs, lf := digest(raw), withLF(decode(raw))
+	makeRoom(len(lf))
 	crlf := strings.ReplaceAll(lf, "\n", "\r\n")
-	return []string{digest(raw), digest(lf), digest(crlf), digest(byteOrderMark, lf), digest(byteOrderMark, crlf)}
+	return []string{asItIs, digest(lf), digest(crlf), digest(byteOrderMark, lf), digest(byteOrderMark, crlf)}
 }
