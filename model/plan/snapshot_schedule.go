@@ -22,3 +22,9 @@ func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bo
 	}
 	return last.At.Add(every), r.Phase == state.Active || r.Phase == state.Sleeping && (!ok || last.At.Before(r.At))
 }
+
+// SnapshotIsDue reports whether a time of NextSnapshot has come. So has one that only a wrong clock can have given:
+// otherwise the schedule would rest until then.
+func SnapshotIsDue(due time.Time, every time.Duration, now time.Time) bool {
+	return !now.Before(due) || due.Sub(now) > every+time.Minute
+}

@@ -41,13 +41,14 @@ func (a *Agent) takeScheduled(ctx context.Context) {
 	defer taking.Wait()
 	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
 		due, scheduled := plan.NextSnapshot(s, r)
-		if !scheduled || time.Now().Before(due) || !a.schedule.begin(s, r.Key, due) {
+		every := s.Policy(r.System, r.Service).Every
+		if !scheduled || !plan.SnapshotIsDue(due, every, time.Now()) || !a.schedule.begin(s, r.Key, due) {
 			return
 		}
 		ahead, done := context.WithTimeout(ctx, headStart)
 		taking.Go(func() {
 			defer done()
-			a.schedule.end(r.Key, a.takeDue(ctx, r, due, s.Policy(r.System, r.Service).Every))
+			a.schedule.end(r.Key, a.takeDue(ctx, r, due, every))
 		})
 		<-ahead.Done()
 	})
