@@ -76,6 +76,11 @@ type Payload struct {
 	// such as roles, is then out of date.
 	Arrives bool
 
+	// Omit, unless it is nil, lets Load go on without derived data that cannot be computed again, such as the rows of a
+	// materialized view. It is told what is missing, and why. Salvage extends that to indexes and constraints.
+	Omit    func(what string)
+	Salvage bool
+
 	// Live says that Dir is the state itself, which may change while it is read. A live payload is good for a warm
 	// copy, never for a snapshot. Dump sets it only if final is false.
 	Live bool

@@ -35,3 +35,14 @@ func WhyAhead(s *state.State, component string, generation uint64) string {
 func NewestToRestore(s *state.State, component string) (state.Snapshot, bool) {
 	return s.NewestSnapshot(component, func(x state.Snapshot) bool { return !x.Bystander })
 }
+
+// MayOmit says what a load of a snapshot on a node may go without, if it cannot be built from the rows. A move omits
+// nothing, because its failure leaves the state whole. Indexes and constraints go only from a snapshot that is known
+// to be bad, and never in an automatic take-over.
+func MayOmit(s *state.State, node string, snap state.Snapshot) (derivedData, constraints bool) {
+	c := s.Custody.At(state.CustodyKey(snap.System, snap.Service, snap.Container))
+	if from, member := s.Nodes.Get(c.From); member && !from.Down && c.From != node {
+		return false, false
+	}
+	return true, snap.Bad() && (!c.TakingOver() || c.Attempt.Manual)
+}

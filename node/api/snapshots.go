@@ -75,12 +75,14 @@ type Restored struct {
 	MayRunOn string `json:"may_run_on,omitempty"`
 	// SetAside names the damaged data that this restore or an earlier one has kept on Node. No snapshot has them.
 	SetAside string `json:"set_aside,omitempty"`
+	// Omitted names the derived objects that could not be built from the restored rows, each with the reason.
+	Omitted string `json:"omitted,omitempty"`
 }
 
 // Kinds of events about data that are in no snapshot.
 const (
 	EventSetAside = "set-aside" // a restore keeps a damaged database on its server
-	EventLeftOut  = "left-out"  // a state moves without some of its parts
+	EventLeftOut  = "left-out"  // a state moves or is restored without some of its parts
 )
 
 // stateTimeout is that of work whose time grows with the size of a state.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -43,7 +44,7 @@ func (t TestRestore) String() string {
 	}
 	switch t.Verdict {
 	case VerdictVerified:
-		return fmt.Sprintf("%s can be restored: it took %v", name, t.Took.Round(time.Millisecond))
+		return strings.TrimSuffix(fmt.Sprintf("%s can be restored: it took %v; %s", name, t.Took.Round(time.Millisecond), t.Reason), "; ")
 	case VerdictBad:
 		return name + " cannot be restored: " + t.Reason
 	default:

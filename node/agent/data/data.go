@@ -67,6 +67,9 @@ type Target struct {
 	Instance activate.Instance // Spec as Module knows it
 	Module   activate.Stateful
 	Stage    Stage
+	// Omit and Salvage are those of activate.Payload.
+	Omit    func(what string)
+	Salvage bool
 }
 
 // UseKey gives the store the cluster's key and the snapshot keys, once State has them.

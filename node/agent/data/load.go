@@ -67,7 +67,7 @@ func (d *Store) unpack(ctx context.Context, t Target, snap state.Snapshot) (p ac
 		return p, 0, err
 	}
 	return activate.Payload{Dir: dir, Facts: facts, Ownership: snap.Ownership, Server: snap.Server, Schema: snap.Schema,
-		Arrives: snap.Node != d.cfg.Node && !t.Instance.Known}, written, nil
+		Arrives: snap.Node != d.cfg.Node && !t.Instance.Known, Omit: t.Omit, Salvage: t.Salvage}, written, nil
 }
 
 // onlyFiles refuses links, which could lead to files of this machine, and pipes, which would never end.
