@@ -49,6 +49,8 @@ type Options struct {
 	Lock time.Duration
 	// UploadRate and DownloadRate are in bytes per second, for all calls together; 0: no limit.
 	UploadRate, DownloadRate int64
+	// Throttle, if set, is called before each n bytes of an upload, and may wait. It is for a rate that changes.
+	Throttle func(ctx context.Context, n int) error
 	// Timeout ends a try that makes no progress for so long, and doubles for the next; 0: 30 s.
 	Timeout time.Duration
 	// RetryFor is how long a call is retried after its first failure; 0: a minute; negative: not at all.

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -47,7 +45,7 @@ type locker interface {
 type store struct {
 	backend  backend
 	options  Options
-	up, down *rate.Limiter
+	up, down limit
 }
 
 // Open returns the remote at u. It contacts the remote only for Options.Create; ctx is not kept.
@@ -67,7 +65,7 @@ func open(ctx context.Context, u URL, login Login, options Options) (*store, err
 	if _, ok := b.(locker); !ok && options.Lock > 0 {
 		return nil, fmt.Errorf("object lock is %w: it needs an S3 bucket", ErrUnsupported)
 	}
-	s := &store{backend: b, options: options, up: newLimiter(options.UploadRate), down: newLimiter(options.DownloadRate)}
+	s := &store{backend: b, options: options, up: newLimit(options.UploadRate, options.Throttle), down: newLimit(options.DownloadRate, nil)}
 	if options.Create {
 		if err := s.change(ctx, b.create); err != nil {
 			s.Close()

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -13,14 +15,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
+// throttleStep is the most bytes for which Options.Throttle is asked at once.
+const throttleStep = 32 << 10
+
 var errStalled = errors.New("no progress")
 
 // try is one attempt at an operation. Its context ends if progress is not called for a while.
 type try struct {
 	ctx      context.Context
-	up, down *rate.Limiter
+	up, down limit
 	timeout  time.Duration
 	watchdog *time.Timer
+	waiting  atomic.Bool // for a limit
 }
 
 // runTry returns when the try's context ends even if op does not: nothing interrupts a call to a dead NFS server.
@@ -31,7 +37,11 @@ func runTry[T any](ctx context.Context, s *store, timeout time.Duration, op func
 	tryCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	t := &try{ctx: tryCtx, up: s.up, down: s.down, timeout: timeout}
-	t.watchdog = time.AfterFunc(timeout, func() { cancel(errStalled) })
+	t.watchdog = time.AfterFunc(timeout, func() {
+		if !t.waiting.Load() {
+			cancel(errStalled)
+		}
+	})
 	defer t.watchdog.Stop()
 
 	var result T
@@ -56,24 +66,43 @@ func runTry[T any](ctx context.Context, s *store, timeout time.Duration, op func
 
 func (t *try) progress() { t.watchdog.Reset(t.timeout) }
 
-// moved counts n bytes as progress, and waits for the rate limit. That wait is no stall.
-func (t *try) moved(limit *rate.Limiter, n int) error {
-	for ; limit != nil && n > 0 && t.ctx.Err() == nil; n -= limit.Burst() {
-		if delay := limit.ReserveN(time.Now(), min(n, limit.Burst())).Delay(); delay > 0 {
-			t.watchdog.Reset(delay + t.timeout)
-			wait.For(t.ctx, delay)
-		}
-	}
-	t.progress()
-	return t.ctx.Err()
+// moved counts n bytes as progress, and waits for the limit. That wait is no stall.
+func (t *try) moved(l limit, n int) error {
+	t.waiting.Store(true)
+	defer t.waiting.Store(false)
+	defer t.progress()
+	return l.wait(t.ctx, n)
 }
 
-// newLimiter returns nil for no limit. Its burst covers the time by which a sleep may be late.
-func newLimiter(bytesPerSecond int64) *rate.Limiter {
-	if bytesPerSecond <= 0 {
-		return nil
+// limit slows the transfers in one direction.
+type limit struct {
+	rate     *rate.Limiter                    // or nil
+	throttle func(context.Context, int) error // or nil
+	step     int                              // bytes to read at once: servers end a request that is silent for long
+}
+
+func newLimit(bytesPerSecond int64, throttle func(context.Context, int) error) limit {
+	l := limit{throttle: throttle, step: math.MaxInt}
+	if bytesPerSecond > 0 {
+		l.step = int(max(1, bytesPerSecond/20)) // as the burst it covers the time by which a sleep may be late
+		l.rate = rate.NewLimiter(rate.Limit(bytesPerSecond), l.step)
 	}
-	return rate.NewLimiter(rate.Limit(bytesPerSecond), int(max(1, bytesPerSecond/20)))
+	if throttle != nil {
+		l.step = min(l.step, throttleStep)
+	}
+	return l
+}
+
+func (l limit) wait(ctx context.Context, n int) error {
+	for rest := n; l.rate != nil && rest > 0 && ctx.Err() == nil; rest -= l.step {
+		if delay := l.rate.ReserveN(time.Now(), min(rest, l.step)).Delay(); delay > 0 {
+			wait.For(ctx, delay)
+		}
+	}
+	if l.throttle != nil && n > 0 && ctx.Err() == nil {
+		return l.throttle(ctx, n)
+	}
+	return ctx.Err()
 }
 
 // upload lends the data of a Put to its tries, which may outlive it.
@@ -105,14 +134,11 @@ func (u *upload) reader() io.Reader { return io.NewSectionReader(u, 0, u.size) }
 type meteredReader struct {
 	source io.Reader
 	try    *try
-	limit  *rate.Limiter
+	limit  limit
 }
 
 func (r meteredReader) Read(p []byte) (int, error) {
-	if r.limit != nil {
-		p = p[:min(len(p), r.limit.Burst())] // servers end a request that is silent for long
-	}
-	n, err := r.source.Read(p)
+	n, err := r.source.Read(p[:min(len(p), r.limit.step)])
 	if ended := r.try.moved(r.limit, n); ended != nil {
 		return 0, ended
 	}
