@@ -111,11 +111,16 @@ func (a *Agent) renewLease(ctx context.Context) error {
 	if err := a.RenewKeeper(ctx, LeaseUntil(until)); err != nil {
 		return err
 	}
+	a.gainLease(until)
+	return nil
+}
+
+// gainLease notes a lease, from the leader or from the keeper, and wakes the instances that wait for one.
+func (a *Agent) gainLease(until time.Duration) {
 	held := a.leased().Leased
 	if a.lease.set(until); !held {
 		a.wake()
 	}
-	return nil
 }
 
 // flushLog commits an empty entry before the first lease since the machine's boot. A SwitchOff from before may still

@@ -87,7 +87,7 @@ func (a *Agent) shareLease(ctx context.Context, keepers time.Duration) error {
 			return err
 		}
 	}
-	a.lease.set(max(latest, min(keepers, keeper.Boottime()+reconcile.LeaseTTL))) // the lease of an absence is about to be cut
+	a.gainLease(max(latest, min(keepers, keeper.Boottime()+reconcile.LeaseTTL))) // the lease of an absence is about to be cut
 	return nil
 }
 

@@ -1,0 +1,19 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+)
+
+// The renewals that follow find the lease held, and wake nobody.
+func TestLeaseFromTheKeeperWakesTheLoop(t *testing.T) {
+	a := &Agent{changed: make(chan struct{}, 1)}
+	if err := a.shareLease(t.Context(), keeper.Boottime()+time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	if len(a.changed) == 0 {
+		t.Error("an instance that waits for the lease is not started")
+	}
+}
