@@ -296,8 +296,8 @@ func newRemoveCommand(c *console) *cobra.Command {
 				for _, s := range look.States {
 					fmt.Fprintln(c.talk(), oneLine(removedState(s, c.now())))
 				}
-				if len(look.Secrets) > 0 {
-					fmt.Fprintln(c.talk(), oneLine(exposedSecrets(look)))
+				for _, line := range exposures(look) {
+					fmt.Fprintln(c.talk(), oneLine(line))
 				}
 				if err := c.confirm(ctx, removeQuestion(look)); err != nil {
 					return err
@@ -314,8 +314,8 @@ func newRemoveCommand(c *console) *cobra.Command {
 			for _, s := range done.States {
 				c.sayf("%s", oneLine(removedState(s, c.now())))
 			}
-			if len(done.Secrets) > 0 {
-				c.sayf("%s", oneLine(exposedSecrets(done)))
+			for _, line := range exposures(done) {
+				c.sayf("%s", oneLine(line))
 			}
 			return nil
 		}),
@@ -329,6 +329,17 @@ func removeQuestion(r api.Removal) string {
 		return fmt.Sprintf("%s is up. Cut it off now, for ever?", oneLine(r.Node))
 	}
 	return fmt.Sprintf("Remove %s for ever?", oneLine(r.Node))
+}
+
+// exposures returns what the operator must replace, because a removed node knows it.
+func exposures(r api.Removal) (lines []string) {
+	if len(r.Secrets) > 0 {
+		lines = append(lines, exposedSecrets(r))
+	}
+	if r.RecoveryKey {
+		lines = append(lines, fmt.Sprintf("the recovery key has been on %s, so it is replaced. Make a new one, and keep it outside the cluster: isonomia recovery-key FILE", r.Node))
+	}
+	return lines
 }
 
 // exposedSecrets returns a warning about the secrets that a removed node could read.

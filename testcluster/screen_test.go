@@ -42,6 +42,8 @@ func TestScreenTellsTheTruth(t *testing.T) {
 	}
 	m := Model{Services: []Service{{Name: "web", Instances: "3", Modes: []string{"print=1"}}}}
 	deployed(t, n1.Deploy(m, "--system", "shop"))
+	awaitProblems("recovery_key_unconfirmed")
+	deployed(t, cli(t, c.Node(0), "recovery-key", filepath.Join(t.TempDir(), "kept")))
 	awaitProblems()
 	shows("whatif down n3", "The quorum would hold")
 	shows("whatif down n2 n3", "The quorum would be lost", "it keeps serving")

@@ -1,45 +1,78 @@
 package secrets
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// RecoveryKey returns the command isonomia recovery-key, which replaces the cluster's recovery key.
+// RecoveryKey returns the command isonomia recovery-key, which replaces or confirms the cluster's recovery key.
 func RecoveryKey(c Console) *cobra.Command {
-	return &cobra.Command{
+	var confirm bool
+	cmd := &cobra.Command{
 		Use:   "recovery-key FILE",
-		Short: "Make a new key that decrypts secrets when no manager is left",
-		Long: "Make a new recovery key and write it to a new file. Keep the file outside the cluster. The key decrypts the cluster's secrets when all managers are lost:\n" +
-			"see isonomia recover. The previous recovery key stops working.\n\n" +
-			"The first node of a cluster writes one into its data directory, as recovery.key. You need this command only if that key was lost, or seen by others.",
-		Example: "  isonomia recovery-key /media/usb/recovery.key",
+		Short: "Make or confirm the key that opens secrets and backups",
+		Long: "Make a new recovery key and write it to a new file. Keep the file outside the cluster. The key opens the cluster's secrets and backups when all managers are lost:\n" +
+			"see isonomia recover. The previous recovery key then opens only the backups that exist already.\n\n" +
+			"The first node of a cluster writes one into its data directory, as recovery.key. To keep that key, move it to a safe place, and give your copy with --confirm.",
+		Example: "  isonomia recovery-key /media/usb/recovery.key\n  isonomia recovery-key --confirm /media/usb/recovery.key",
 		Args:    c.Exact(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := c.Client()
 			if err != nil {
 				return err
 			}
-			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // first: creating the new key invalidates the old one
-			if err != nil {
-				return &api.Error{Code: api.CodeUsage, Message: err.Error()}
+			act, done := makeRecoveryKey, "The recovery key is in %s. Keep it outside of the cluster.\n"
+			if confirm {
+				act, done = confirmRecoveryKey, "%s is the recovery key of this cluster. Keep it outside of the cluster.\n"
 			}
-			key, err := client.NewRecoveryKey(cmd.Context())
-			if err == nil {
-				_, err = f.WriteString(key.Text)
-				err = errors.Join(err, f.Sync())
+			if err := act(cmd.Context(), client, args[0]); err != nil {
+				return err
 			}
-			if err = errors.Join(err, f.Close()); err != nil {
-				return errors.Join(err, os.Remove(args[0]))
-			}
-			return c.Answer(map[string]string{"file": args[0]}, func() string {
-				return fmt.Sprintf("The recovery key is in %s. Keep it outside of the cluster.\n", args[0])
-			})
+			return c.Answer(map[string]string{"file": args[0]}, func() string { return fmt.Sprintf(done, args[0]) })
 		},
 	}
+	cmd.Flags().BoolVar(&confirm, "confirm", false, "make no key: check that FILE is the present one, and record that you have it")
+	return cmd
+}
+
+func makeRecoveryKey(ctx context.Context, client *api.Client, path string) error {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // first: creating the new key invalidates the old one
+	if err != nil {
+		return &api.Error{Code: api.CodeUsage, Message: err.Error()}
+	}
+	key, err := client.NewRecoveryKey(ctx)
+	if err == nil {
+		_, err = f.WriteString(key.Text)
+		err = errors.Join(err, f.Sync())
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	_ = confirmRecoveryKey(ctx, client, path) // the key is valid anyway: an older release cannot record this, and otherwise status asks for it
+	return nil
+}
+
+func confirmRecoveryKey(ctx context.Context, client *api.Client, path string) error {
+	text, err := textfile.ReadFile(path, textfile.MaxSetting)
+	if err != nil {
+		return &api.Error{Code: api.CodeUsage, Message: "read the recovery key: " + err.Error(), Hint: "If it is lost, make a new one: isonomia recovery-key FILE"}
+	}
+	if inDataDirectory(path) {
+		return &api.Error{Code: api.CodeUsage, Message: path + " is in a node's data directory, and would be lost with it", Hint: "Move it outside the cluster, and give that file."}
+	}
+	_, err = client.ConfirmRecoveryKey(ctx, api.ConfirmRecoveryRequest{RecoveryKey: string(text)})
+	return err
+}
+
+func inDataDirectory(path string) bool {
+	_, err := os.Stat(filepath.Join(filepath.Dir(path), "journal.state"))
+	return err == nil
 }

@@ -39,6 +39,9 @@ const (
 	SnapshotBad          Code = "snapshot_bad"
 	SnapshotUntried      Code = "snapshot_untried"
 	SnapshotUnverifiable Code = "snapshot_unverifiable"
+
+	RecoveryKeyUnconfirmed Code = "recovery_key_unconfirmed"
+	RecoveryKeyReplaced    Code = "recovery_key_replaced"
 )
 
 // Severity says how urgent a problem is.
@@ -59,6 +62,7 @@ var severities = map[Code]Severity{
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
+	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
 
 // Problem is one thing that is wrong.
@@ -113,6 +117,7 @@ type Instance struct {
 func Problems(s *state.State, seen Observations) []Problem {
 	e := &examination{s: s.Still(), seen: seen}
 	e.checkQuorum()
+	e.checkRecoveryKey()
 	for _, n := range s.Nodes.All() {
 		e.checkNode(n)
 	}
@@ -134,6 +139,6 @@ type examination struct {
 }
 
 func (e *examination) add(p Problem) {
-	p.Severity = severities[p.Code]
+	p.Severity = cmp.Or(p.Severity, severities[p.Code])
 	e.found = append(e.found, p)
 }

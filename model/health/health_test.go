@@ -23,6 +23,7 @@ func newScene(t *testing.T, model string) *scene {
 	c := modeltest.NewCluster(t, 3)
 	c.Upgrade()
 	c.Run(model)
+	c.S.Cluster.Recovery.Confirmed = modeltest.Epoch
 	return &scene{c, Observations{Now: modeltest.Epoch, Self: "id-n1", Leader: "id-n1", Voters: []string{"id-n1", "id-n2", "id-n3"},
 		Nodes: map[string]Node{}, Instances: map[string]Instance{}}}
 }

@@ -89,7 +89,7 @@ func (i *instances) dumpReplaced(ctx context.Context, s *state.State, r state.In
 		return data.Dumped{Damage: err.Error()}, true, nil
 	}
 	// Facts show neither a damaged index nor the body of a function.
-	if err == nil && by.Facts != "" && d.Snapshot.Facts == by.Facts && (requested || d.Snapshot.ID != by.ID) {
+	if err == nil && (requested || d.Snapshot.ID != by.ID) && i.cfg.States.SameFacts(ctx, i.stage(r.InstanceSpec), d.Snapshot, by) {
 		return d, true, m.Distrust(ctx, in, false)
 	}
 	return d, false, err

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"time"
@@ -162,6 +163,25 @@ func (d *Store) putFacts(ctx context.Context, t Target, facts map[string]string,
 	}
 	info, err := d.keep(ctx, to, t.Spec.CustodyKey(), dir, snapshotstore.StateOptions{NoCache: true, Known: known, Quiet: true, Key: key})
 	return info.Root.String(), err
+}
+
+// SameFacts reports whether two snapshots may have equal facts. Their ids cannot tell, for those change with the key.
+func (d *Store) SameFacts(ctx context.Context, stage Stage, a, b state.Snapshot) bool {
+	if a.Facts == "" || b.Facts == "" {
+		return false
+	}
+	defer d.stages.Lock(string(stage))()
+	var facts [2]map[string]string
+	for i, snap := range []state.Snapshot{a, b} {
+		err := d.fetchFacts(ctx, snap)
+		if err == nil {
+			facts[i], err = d.readFacts(ctx, stage, snap.Facts)
+		}
+		if err != nil {
+			return true
+		}
+	}
+	return maps.Equal(facts[0], facts[1])
 }
 
 func (d *Store) readFacts(ctx context.Context, stage Stage, root string) (map[string]string, error) {

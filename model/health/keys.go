@@ -1,0 +1,26 @@
+package health
+
+import "github.com/isonomia-mesh/isonomia/model/state"
+
+// checkRecoveryKey tells of a key that may be lost with the site. That is only worth knowing until backups depend on the
+// key, or the cluster has replaced the one that its operator relies on.
+func (e *examination) checkRecoveryKey() {
+	r := e.s.Cluster.Recovery
+	if e.s.Version < state.KeysVersion || !r.Confirmed.IsZero() {
+		return
+	}
+	const makeNew = "isonomia recovery-key new-recovery.key"
+	p := Problem{Code: RecoveryKeyUnconfirmed, Message: "nobody has confirmed to have the recovery key, which opens backups", Hint: "isonomia recovery-key --confirm recovery.key"}
+	switch {
+	case r.Recipient == "":
+		p.Message, p.Hint = "this cluster has no recovery key, which backups need", makeNew
+	case r.Replaced.Recipient != "":
+		p.Code, p.Message, p.Hint = RecoveryKeyReplaced, "your recovery key was replaced, because it had been on a node that was removed: make a new one, and keep it outside the cluster", makeNew
+	case e.s.IsMember(r.Node):
+		p.Message += ": move recovery.key from the data directory of " + e.s.NodeName(r.Node) + " to a safe place"
+	}
+	if e.s.Remotes.Len() > 0 {
+		p.Severity = Warning
+	}
+	e.add(p)
+}

@@ -1,0 +1,52 @@
+package secrets
+
+import (
+	"context"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestRemovalReplacesStateKeys(t *testing.T) {
+	const component = "shop/db/sqlite-database"
+	for name, test := range map[string]struct{ manager, reads, replaced bool }{
+		"a worker without the key": {},
+		"a worker with it":         {reads: true, replaced: true},
+		"a manager":                {manager: true, replaced: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			id, err := mesh.LoadIdentity(t.TempDir())
+			if err != nil {
+				t.Fatal(err)
+			}
+			s := &state.State{Version: state.KeysVersion, Cluster: state.Cluster{ID: "cluster"}}
+			s.Nodes = s.Nodes.Set(id.ID, state.Node{ID: id.ID, Server: true, SealKey: id.SealPub}).Set("gone", state.Node{ID: "gone", Server: test.manager})
+			r := &replica{s: s}
+			var v *Vault
+			v = New(Config{Identity: id, Replica: r, UseKeys: func(...[32]byte) error { return nil },
+				Keys:   func(state.Cluster) ([][]byte, error) { return [][]byte{make([]byte, 32)}, nil },
+				AskKey: func(ctx context.Context, component string) (uint64, error) { return v.Grant(ctx, id.ID, component) }})
+			key := func() [32]byte {
+				k, err := v.Key(t.Context(), component)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return *k
+			}
+			before := key()
+			if test.reads {
+				r.s.Keys.At(component).Keys[0].Readers["gone"] = []byte("sealed")
+			}
+			r.s, _ = state.Apply(r.s, r.s.Index+1, []state.Command{state.RemoveNode{ID: "gone"}})
+			if _, err := v.Key(t.Context(), component); test.manager && err == nil {
+				t.Error("a new key is encrypted with one that the removed manager knows")
+			}
+			r.s.Cluster.Exposed = ""
+			after := key()
+			if (after != before) != test.replaced || key() != after || v.All(component)[0] != before {
+				t.Errorf("%d keys, replaced: %v", len(v.All(component)), after != before)
+			}
+		})
+	}
+}
