@@ -147,3 +147,26 @@ func TestEncryptedStates(t *testing.T) {
 		t.Errorf("with the key: %v, %v", whole, err)
 	}
 }
+
+func TestDiffAcrossKeys(t *testing.T) {
+	t.Parallel()
+	s, err := Open(t.TempDir(), Options{})
+	check(t, err)
+	t.Cleanup(func() { _ = s.Close() })
+	dir := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(dir, "same"), bytes.Repeat([]byte("row"), tree.MaxObject), 0o600))
+	put := func(version byte) ID {
+		check(t, os.WriteFile(filepath.Join(dir, "changed"), []byte{version}, 0o600))
+		info, err := s.PutState(t.Context(), dir, StateOptions{Key: &[32]byte{version}, Quiet: true})
+		check(t, err)
+		return info.Root
+	}
+	var changed []string
+	check(t, s.DiffState(t.Context(), put(1), put(2), func(c Change) error {
+		changed = append(changed, c.Path)
+		return nil
+	}))
+	if !slices.Equal(changed, []string{"changed"}) {
+		t.Errorf("changed: %v", changed)
+	}
+}

@@ -1,6 +1,8 @@
 package tree
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"io/fs"
 	"iter"
@@ -55,7 +57,11 @@ func (d *differ) both(path string, a, b *Entry, depth int) error {
 		}
 		return d.one(path, b, false, depth)
 	}
-	if !sameEntry(a, b) {
+	same, err := d.sameEntry(a, b)
+	if err != nil {
+		return err
+	}
+	if !same {
 		if err := d.each(Change{path, a, b}); err != nil {
 			return err
 		}
@@ -67,9 +73,39 @@ func (d *differ) both(path string, a, b *Entry, depth int) error {
 }
 
 // sameEntry compares entries without their times, and directories without what is in them.
-func sameEntry(a, b *Entry) bool {
-	return a.Mode == b.Mode && a.UID == b.UID && a.GID == b.GID && slices.Equal(a.Xattrs, b.Xattrs) &&
-		a.Target == b.Target && SameContent(a, b)
+func (d *differ) sameEntry(a, b *Entry) (bool, error) {
+	if a.Mode != b.Mode || a.UID != b.UID || a.GID != b.GID || !slices.Equal(a.Xattrs, b.Xattrs) || a.Target != b.Target || a.Size != b.Size {
+		return false, nil
+	}
+	if SameContent(a, b) {
+		return true, nil
+	}
+	next, stop := iter.Pull2(d.r.Leaves(d.ctx, b, Snapshot))
+	defer stop()
+	for old, errA := range d.r.Leaves(d.ctx, a, Snapshot) {
+		now, errB, _ := next()
+		if err := cmp.Or(errA, errB); err != nil {
+			return false, err
+		}
+		if same, err := d.sameLeaf(old, now); !same {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// sameLeaf reads chunks whose IDs differ: under another key, equal files have the same chunks with other IDs.
+func (d *differ) sameLeaf(a, b Leaf) (same bool, err error) {
+	if a == b || a.Bytes != b.Bytes || a.ID == (ID{}) || b.ID == (ID{}) {
+		return a == b, nil
+	}
+	err = d.r.Chunk(a, func(old []byte) error {
+		return d.r.Chunk(b, func(now []byte) error {
+			same = bytes.Equal(old, now)
+			return nil
+		})
+	})
+	return same, err
 }
 
 // SameContent reports whether two files have the same content, by its IDs.
