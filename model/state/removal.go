@@ -43,7 +43,7 @@ type Recovery struct {
 	// The other fields exist since KeysVersion.
 
 	// Signer is the key that signs backups, encrypted for managers. It is derived from the recovery key.
-	Signer []byte `cbor:"4,keyasint,omitempty" json:",omitempty"`
+	Signer []byte `cbor:"4,keyasint,omitzero" json:",omitempty"`
 	// Confirmed is when a person last proved to have the key.
 	Confirmed time.Time `cbor:"5,keyasint,omitzero" json:",omitzero"`
 	// Replaced is the key that the cluster replaced by itself. It may be the only one that a person has, so it opens new
@@ -54,7 +54,7 @@ type Recovery struct {
 // ReplacedRecovery has these fields of an earlier Recovery.
 type ReplacedRecovery struct {
 	Recipient string `cbor:"1,keyasint"`
-	Signer    []byte `cbor:"2,keyasint,omitempty"`
+	Signer    []byte `cbor:"2,keyasint"`
 }
 
 // At returns r without the fields that a version of State lacks.
