@@ -154,7 +154,8 @@ func (b *bucket) list(t *try, prefix string) (objects []Object, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	entries, err := b.entries(t, prefix, versioned)
+	// SeaweedFS loses entries between pages if the prefix ends within a name.
+	entries, err := b.entries(t, prefix[:strings.LastIndex(prefix, "/")+1], versioned)
 	for name, all := range entries {
 		if oldest, ok := all.oldest(); ok {
 			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, Hidden: all.hides(oldest)})
