@@ -13,7 +13,7 @@ BIN := bin/isonomia
 # Programs that tests use on real machines: network namespaces, packet filter, system call faults, and the servers and
 # tools whose state is kept. Each as program:package, or /path:package.
 TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux pgrep:procps \
-  initdb:postgresql mariadbd:mariadb-server-core mariadb-dump:mariadb-client git:git sqlite3:sqlite3 svnadmin:subversion redis-server:redis-server python3:python3 setcap:libcap2-bin setfacl:acl getfattr:attr systemctl:systemd
+  initdb:postgresql mariadbd:mariadb-server-core mariadb-dump:mariadb-client git:git sqlite3:sqlite3 svnadmin:subversion redis-server:redis-server python3:python3 setcap:libcap2-bin setfacl:acl getfattr:attr systemctl:systemd sshd:openssh-server
 
 # What examples/shop runs.
 PYTHON := /usr/lib/python3/dist-packages
@@ -22,7 +22,7 @@ test-long race soak: TOOLS += nginx:nginx-light /usr/bin/gunicorn:gunicorn curl:
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 
-.PHONY: help build test test-long ci check lint race race-quick bench fuzz demo twins servers soak deps clean
+.PHONY: help build test test-long ci check lint race race-quick bench fuzz demo twins servers s3-servers soak deps clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -114,6 +114,17 @@ servers: deps ## the tests of the database modules on other servers and versions
 	  [ -e $$dir/installed ] || { micromamba create -qy -p $$dir --override-channels -c conda-forge $${packages//,/ }; touch $$dir/installed; }; \
 	  ISONOMIA_TEST_PROGRAMS=$$dir/bin go test -timeout 1h $(TESTFLAGS) ./activate/$${server%%:*} || failed+=" $$name"; done; \
 	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
+
+# Debian has no S3 server.
+S3_SERVERS := seaweedfs=4.18 rclone=1.73.3
+export ISONOMIA_TEST_S3_SERVERS ?= $(SERVERS_DIR)/s3
+test-long race soak bench: s3-servers
+s3-servers: ## install SeaweedFS and rclone from conda-forge, for the long tests of remotes
+	@dir=$(ISONOMIA_TEST_S3_SERVERS); if grep -qsxF '$(S3_SERVERS)' $$dir/installed; then :; \
+	elif command -v micromamba >/dev/null && micromamba create -qy -p $$dir --override-channels -c conda-forge $(S3_SERVERS); then \
+	  echo '$(S3_SERVERS)' >$$dir/installed; \
+	else echo "missing: $(S3_SERVERS) (install micromamba, https://mamba.readthedocs.io; it must be able to write to" \
+	  "ISONOMIA_TEST_S3_SERVERS=$$dir); tests that need them are skipped, and fail on CI"; fi
 
 soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86_64:qemu-system-x86
 soak: deps build twins servers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)

@@ -88,6 +88,10 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/internal/tunnel":       {nil, nil},
 	"model/config/internal/eval": {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 
+	"internal/remote":            {nil, []string{"github.com/minio/minio-go", "github.com/pkg/sftp", "golang.org/x/crypto", "golang.org/x/sync", "golang.org/x/time"}},
+	"internal/remote/remotetest": {nil, []string{"github.com/johannesboyne/gofakes3", "github.com/minio/minio-go", "golang.org/x/crypto"}},
+	"cli/internal/remotelogin":   {nil, []string{"github.com/spf13/pflag", "golang.org/x/crypto"}},
+
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.
 	"activate/runner":     {nil, []string{"golang.org/x/sys"}},
 	"activate/statedir":   {[]string{"activate", "activate/runner"}, []string{"golang.org/x/sys"}},
