@@ -49,6 +49,9 @@ type FetchOptions struct {
 	// Progress is called now and then with the plain bytes of the tree's files that are here, and their total. That is 0
 	// until it is known. Optional.
 	Progress func(done, total int64)
+	// Patient is for sources that have timeouts of their own and share one line. A silent one is not dropped, and no
+	// other is asked for the same objects meanwhile.
+	Patient bool
 }
 
 // Fetch copies a whole tree into the store. It asks the first few sources in parallel, and further ones only if those
@@ -72,7 +75,7 @@ func (s *Store) Fetch(ctx context.Context, root ID, sources []Source, opts Fetch
 	f.walk.near = newNearby(s, root, append(s.latest.of(opts.Name), opts.Older...))
 	var wg sync.WaitGroup
 	for i, src := range sources {
-		p := &peer{src: src, bit: i, batches: make(chan []Want, 1)}
+		p := &peer{src: src, bit: i, patient: opts.Patient, batches: make(chan []Want, 1)}
 		p.deltas, _ = src.(DeltaSource)
 		f.peers = append(f.peers, p)
 		wg.Go(func() {
@@ -120,11 +123,12 @@ type wanted struct {
 	tried map[int]bool // peers that do not have it
 }
 
-// peer is a source and its request. The goroutine of the source uses only batches and deltas.
+// peer is a source and its request. The goroutine of the source uses only batches, deltas and patient.
 type peer struct {
 	src      Source
 	deltas   DeltaSource // nil if the source can not send deltas
 	bit      int
+	patient  bool
 	batches  chan []Want
 	asked    []ID // nil if it is idle
 	since    time.Time
@@ -221,7 +225,7 @@ func (f *fetch) hedge() {
 		return
 	}
 	for _, p := range f.peers {
-		if p.asked == nil || p.hedged || time.Since(p.since) < f.s.opts.hedgeAfter {
+		if p.asked == nil || p.hedged || p.patient || time.Since(p.since) < f.s.opts.hedgeAfter {
 			continue
 		}
 		p.hedged = true
@@ -362,7 +366,11 @@ func (p *peer) request(ctx context.Context, s *Store, wants []Want) fetchResult 
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stall := time.AfterFunc(s.opts.frameTimeout, func() { cancel(ErrStalled) })
+	stall := time.AfterFunc(s.opts.frameTimeout, func() {
+		if !p.patient {
+			cancel(ErrStalled)
+		}
+	})
 	defer stall.Stop()
 	res.err = p.readFrames(ctx, s, wants, &res, func() { stall.Reset(s.opts.frameTimeout) })
 	if cause := context.Cause(ctx); res.err != nil && cause != nil {

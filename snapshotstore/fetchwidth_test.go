@@ -1,6 +1,7 @@
 package snapshotstore
 
 import (
+	"bytes"
 	"io"
 	"strconv"
 	"testing"
@@ -41,4 +42,20 @@ func TestFetchPassesSilentSources(t *testing.T) {
 	to := newStore(t, Options{hedgeAfter: time.Millisecond, frameTimeout: time.Hour})
 	check(t, to.Fetch(t.Context(), root, append(sources, &storeSource{name: "good", store: full}), FetchOptions{}))
 	mustHave(t, to, root, true)
+}
+
+func TestPatientFetchWaitsAndAsksOnce(t *testing.T) {
+	t.Parallel()
+	full := newStore(t, Options{})
+	root := putTree(t, full, sample(t)).Root
+	slow := func(_ []ID, stream []byte) (io.Reader, error) {
+		time.Sleep(20 * time.Millisecond)
+		return bytes.NewReader(stream), nil
+	}
+	a, b := &storeSource{name: "a", store: full, spoil: slow}, &storeSource{name: "b", store: full, spoil: slow}
+	to := newStore(t, Options{hedgeAfter: time.Millisecond, frameTimeout: time.Millisecond})
+	check(t, to.Fetch(t.Context(), root, []Source{a, b}, FetchOptions{Patient: true}))
+	if a.asked+b.asked != full.Stats().Objects {
+		t.Errorf("asked for %d + %d of %d objects", a.asked, b.asked, full.Stats().Objects)
+	}
 }

@@ -27,6 +27,11 @@ func (s *Store) GetRaw(id ID) ([]byte, error) {
 	return stored, err
 }
 
+// ReadObject returns the results of both GetRaw and Get. They may share memory with in.
+func (s *Store) ReadObject(id ID, in *tree.Scratch) (stored, plain []byte, err error) {
+	return s.packs.read(id, in)
+}
+
 // read reads and verifies one object. It retries if the pack was renamed or removed after the index lookup.
 func (ps *packs) read(id ID, in *tree.Scratch) (stored, plain []byte, err error) {
 	for range 10 {

@@ -212,13 +212,24 @@ func (s *Store) Put(naming Naming, plain []byte) (ID, error) {
 // If the object does not match id, PutRaw stores nothing and returns a *CorruptError. It returns ErrNoKey if it lacks
 // the key to check.
 func (s *Store) PutRaw(id ID, stored []byte) error {
-	if _, err := s.packs.verify(id, stored, nil); errors.Is(err, ErrNoKey) {
+	in := tree.NewScratch()
+	defer in.Release()
+	if _, err := s.VerifyObject(id, stored, in); errors.Is(err, ErrNoKey) {
 		return fmt.Errorf("put object %s: %w", id, err)
 	} else if err != nil {
-		return &CorruptError{ID: id, Reason: err.Error()}
+		return err
 	}
 	_, err := s.packs.append(id, stored)
 	return err
+}
+
+// VerifyObject checks an object as PutRaw does, but stores nothing. The plain bytes may share memory with stored or in.
+func (s *Store) VerifyObject(id ID, stored []byte, in *tree.Scratch) (plain []byte, err error) {
+	plain, err = s.packs.verify(id, stored, in)
+	if err != nil && !errors.Is(err, ErrNoKey) {
+		return nil, &CorruptError{ID: id, Reason: err.Error()}
+	}
+	return plain, err
 }
 
 // Flush returns when everything that was put before is on disk.

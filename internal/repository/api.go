@@ -53,7 +53,14 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 	return Unlocked{}, errors.ErrUnsupported
 }
 
+// PutLock returns remote.Options.Lock for a period.
+func PutLock(period time.Duration) time.Duration { return period + period/4 }
+
+// AsOf hides what was written after a time.
+func AsOf(store remote.Store, t time.Time) remote.Store { return store }
+
 type Options struct {
+	Lock     time.Duration
 	ReadOnly bool          // otherwise a read that finds a damaged pack marks it on the remote, which is safe from any node
 	Grace    time.Duration // between marking and deleting; default a day
 	Now      func() time.Time
@@ -190,6 +197,6 @@ func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult,
 }
 
 // ExtendLocks keeps all that is in use locked for the period. Call it after each backup: it costs one request unless it is due.
-func (r *Repository) ExtendLocks(ctx context.Context, period time.Duration) (extended int, err error) {
+func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extended int, err error) {
 	return 0, errors.ErrUnsupported
 }

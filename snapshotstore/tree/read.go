@@ -154,9 +154,8 @@ func (r *Reader) eachLeaf(ctx context.Context, c Child, at *uint64, yield func(L
 
 // Chunk calls use with the bytes of a leaf that is no hole. They are valid until use returns.
 func (r *Reader) Chunk(l Leaf, use func(plain []byte) error) error {
-	in := scratches.Get().(*Scratch)
-	defer scratches.Put(in)
-	in.used = 0
+	in := NewScratch()
+	defer in.Release()
 	plain, err := r.Get(l.ID, in)
 	if err != nil {
 		return err

@@ -11,6 +11,16 @@ type Scratch struct {
 
 var scratches = sync.Pool{New: func() any { return new(Scratch) }}
 
+// NewScratch returns an empty Scratch from a pool.
+func NewScratch() *Scratch {
+	s := scratches.Get().(*Scratch)
+	s.used = 0
+	return s
+}
+
+// Release returns the Scratch to the pool. What was taken from it must not be used any more.
+func (s *Scratch) Release() { scratches.Put(s) }
+
 // Take returns n bytes, which may have any content.
 func (s *Scratch) Take(n int) []byte {
 	if s == nil || s.used+n > len(s.room) {
