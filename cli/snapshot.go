@@ -299,6 +299,9 @@ func sayRestored(c *console, done api.Restored) {
 	}
 	c.sayf("%s on %s has the data of snapshot %d again (%s), as snapshot %d; it was stopped for %v.", oneLine(done.Service), oneLine(done.Node),
 		done.Generation, byteSize(done.Size), done.Now, done.Pause.Round(time.Millisecond))
+	if done.Omitted != "" {
+		c.sayf("All tables are back, but this could not be built from them: %s. Mend the cause, and build it again.", oneLine(done.Omitted))
+	}
 	if done.SetAside != "" {
 		c.sayf("Damaged data, which are in no snapshot, are set aside as %s. They stay until isonomia gc --strays.", oneLine(done.SetAside))
 	}

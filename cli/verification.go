@@ -24,7 +24,7 @@ func verifiedCell(s api.Snapshot, p painter) cell {
 	}
 }
 
-// verificationNotes says why the newest verification of each service did not succeed. list is sorted newest first.
+// verificationNotes says why the newest verification of each service did not succeed, or what it omitted. list is sorted newest first.
 func verificationNotes(list []api.Snapshot) string {
 	var notes strings.Builder
 	told := map[string]bool{}

@@ -144,6 +144,9 @@ func (a *archive) load(ctx context.Context, sections []section, run func(io.Read
 		if err := pass(s.file, a.withoutOwners); err != nil {
 			return err
 		}
+		if err := a.mender.again.finish(ctx, a.server, a.database, run); err != nil {
+			return err
+		}
 		if err := a.administer(ctx, a.database, s.then); err != nil {
 			return err
 		}

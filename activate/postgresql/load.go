@@ -11,12 +11,14 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
 // Files of imported payloads and of those from earlier releases: one plain dump, and the roles.
@@ -41,13 +43,32 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 		}
 		return c.replace(ctx, end)
 	}
-	if err := m.loadAnew(ctx, in, c, p); err != nil {
-		return fmt.Errorf("load database %q: %w", c.name, err)
+	mend := &mender{imported: fromElsewhere(p), omit: p.Omit != nil, salvage: p.Omit != nil && p.Salvage}
+	if mend.omit {
+		c.notices = &mend.omitted
+	}
+	if err := m.loadAnew(ctx, in, c, p, mend); err != nil {
+		return fmt.Errorf("load database %q: %w", c.name, blameServer(err))
+	}
+	for _, what := range mend.omitted.all {
+		p.Omit(what)
 	}
 	return nil
 }
 
-func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload) error {
+// notInstalled matches the errors of a server whose machine lacks a locale, an extension or a file for text search.
+var notInstalled = regexp.MustCompile(`ERROR: +(invalid (LC_\w+ )?locale name|could not create locale|collation "pg_catalog\..* does not exist|ICU is not supported|` +
+	`extension ".*" is not available|could not (open (extension control|dictionary|affix|stop-word|synonym|thesaurus) file|load library|access file "\$libdir))`)
+
+// blameServer marks the error of a load that says nothing about its payload.
+func blameServer(err error) error {
+	if failed, ok := errors.AsType[*runner.Error](err); ok && notInstalled.MatchString(failed.Stderr) {
+		return activate.Untried(fmt.Errorf("%w; install that on the server's machine, as on the source's", err))
+	}
+	return err
+}
+
+func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload, mend *mender) error {
 	d, err := describe(p)
 	if err == nil {
 		err = suitHeaders(p.Dir, firstNumber(d.Server))
@@ -66,12 +87,15 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 	if fromElsewhere(p) && firstNumber(d.Server) > roles.major {
 		return fmt.Errorf("the archive is from PostgreSQL %.10s, which is newer than this server's version %d", d.Server, roles.major)
 	}
-	mend := &mender{of: d, imported: fromElsewhere(p)}
+	mend.of = d
 	if mend.versions, err = c.sameVersions(ctx, d); err != nil {
 		return err
 	}
 	_ = c.tidy(ctx, time.Now().Add(time.Second)) // an older replaced state; if it cannot be dropped, there are two
 	return m.make(ctx, in, c, d.create(tablespaces, roles.major), func(name string) error {
+		if err := c.importCollations(ctx, name, p.Dir, d); err != nil {
+			return err
+		}
 		if !d.Public {
 			if err := c.administer(ctx, name, "DROP SCHEMA public;\n"); err != nil {
 				return err
@@ -102,6 +126,30 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 	})
 }
 
+var systemCollation = regexp.MustCompile(`COLLATE pg_catalog\."?[a-z]{2,3}[_-]`)
+
+// importCollations gives a database the locales that were installed after initdb, if its dump names any.
+func (c component) importCollations(ctx context.Context, name, dir string, d *description) error {
+	named := false
+	for _, s := range d.sections(nil) {
+		if s.file == rowsFile {
+			continue
+		}
+		f, err := os.Open(filepath.Join(dir, s.file))
+		if err != nil {
+			return err
+		}
+		err = copyDump(io.Discard, f, func(line []byte, _ bool) { named = named || systemCollation.Match(line) })
+		if err := errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+	}
+	if named {
+		_ = c.administer(ctx, name, "SELECT pg_import_system_collations('pg_catalog');\n") // the load names one that is missing
+	}
+	return nil
+}
+
 // compare compares a loaded database with its facts, apart from what a faithful load may change.
 func (c component) compare(ctx context.Context, name string, facts map[string]string, m *mender) error {
 	got, err := fingerprint(ctx, c.server, name)
@@ -109,7 +157,7 @@ func (c component) compare(ctx context.Context, name string, facts map[string]st
 		return err
 	}
 	want, d := maps.Clone(facts), *m.of
-	if m.lenient {
+	if m.lenient || len(m.omitted.all) > 0 {
 		delete(want, dbserver.FactSchema)
 	}
 	// Releases up to 85000fe listed settings in any order, and version 16 spells ICU locales anew.

@@ -61,6 +61,9 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 		} else {
 			err = rewriting(text, l.mender.mend, run)
 		}
+		if tail = ""; err == nil {
+			err = l.mender.again.finish(ctx, l.server, l.database, run)
+		}
 		if err == nil && p.guest != "" && len(p.parents) > 0 {
 			err = l.administer(ctx, l.database, l.setParentsOwner(p, recordedOwner))
 		}

@@ -12,12 +12,16 @@ type mender struct {
 	of       *description
 	versions map[string]string // of the extensions that this server has in the source's version
 	imported bool              // the administrator runs none of its text
+	// omit and salvage say what the load may go without, as in activate.Payload.
+	omit, salvage bool
 
 	encoding string // of the dump
 	owner    string // of the current entry
 	// lenient says that an extension's objects may differ from the source's, so grants on missing ones are skipped.
 	lenient bool
 	last    strings.Builder // for the administrator, after all else
+	again   secondTry
+	omitted omissions
 }
 
 var (
@@ -47,22 +51,25 @@ func (m *mender) mend(s dumpStatement) string {
 		m.lenient = true
 	}
 	if f := s.find(foreignKey); f != nil && !unchecked.MatchString(s.bare) {
-		fmt.Fprintf(&m.last, markValid, m.text(f[2]), m.text(f[3]))
-		return f[1] + " NOT VALID;\n"
+		fmt.Fprintf(&m.last, markValid, "to_regclass("+m.text(f[2])+")", m.text(f[3]))
+		return m.salvaged(s, f[1]+" NOT VALID;\n")
+	}
+	if text, ok := m.mendPartitionedKey(s); ok {
+		return text
 	}
 	switch {
 	case m.lenient && grantOnMember.MatchString(s.bare):
 		return unless("undefined_function OR undefined_table OR undefined_column OR insufficient_privilege", "EXECUTE "+m.text(s.text))
-	case strings.HasPrefix(s.bare, "REFRESH MATERIALIZED VIEW "):
+	case refreshes.MatchString(s.bare):
 		return m.refresh(s)
-	case m.imported:
-		return s.text
+	case m.imported, constraining.MatchString(s.bare):
+		return m.salvaged(s, s.text)
 	}
 	return m.administrative(s)
 }
 
 // markValid gives a foreign key the source's flag. Rows that were written with triggers off may violate it there, too.
-const markValid = `WITH RECURSIVE k (id) AS (SELECT oid FROM pg_constraint WHERE conrelid = to_regclass(%s) AND conname = (parse_ident(%s))[1] AND contype = 'f'
+const markValid = `WITH RECURSIVE k (id) AS (SELECT oid FROM pg_constraint WHERE conrelid IN (%s) AND conname = (parse_ident(%s))[1] AND contype = 'f'
 	UNION SELECT oid FROM pg_constraint JOIN k ON conparentid = id) UPDATE pg_constraint SET convalidated = true WHERE oid = ANY (ARRAY(TABLE k));
 `
 
@@ -72,7 +79,7 @@ func (m *mender) administrative(s dumpStatement) string {
 	if owned == nil && !late {
 		return s.text
 	}
-	text := "DO $$ BEGIN EXECUTE " + m.text(s.text) + "; END $$;\n"
+	text := m.execute(s.text)
 	if owned != nil {
 		text = m.whileSuperuser(unquote(owned[1]), s)
 	}
@@ -91,10 +98,19 @@ func (m *mender) refresh(s dumpStatement) string {
 			text += unless("insufficient_privilege", fmt.Sprintf("PERFORM pg_catalog.set_config(%s, %s, false)", encoded(set.Name, "UTF8"), encoded(set.Value, "UTF8")))
 		}
 	}
+	compute := s.text
 	if !m.imported && !isGuest(m.owner) && m.of.role(m.owner).can(superuser) {
-		return text + m.whileSuperuser(m.owner, s)
+		compute = m.whileSuperuser(m.owner, s)
 	}
-	return text + s.text
+	if m.omit {
+		compute = m.optional("the rows of materialized view "+s.find(refreshes)[1], compute)
+	}
+	return text + compute
+}
+
+// execute returns a statement of the dump for a session of any encoding.
+func (m *mender) execute(text string) string {
+	return "DO $$ BEGIN EXECUTE " + m.text(text) + "; END $$;\n"
 }
 
 // whileSuperuser runs a statement that needs a role to be a superuser. No other session sees it as one.

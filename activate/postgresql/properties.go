@@ -184,7 +184,7 @@ func (d *description) move(tablespaces []string, kinds string) string {
 		if what == "" {
 			what = "TABLE"
 		}
-		fmt.Fprintf(&b, "ALTER %s %s.%s SET TABLESPACE %s;\n", what, identifier(p.Schema), identifier(p.Name), identifier(p.Tablespace))
+		fmt.Fprintf(&b, "ALTER %s IF EXISTS %s.%s SET TABLESPACE %s;\n", what, identifier(p.Schema), identifier(p.Name), identifier(p.Tablespace))
 	}
 	return b.String()
 }

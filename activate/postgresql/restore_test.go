@@ -21,6 +21,8 @@ func TestRestores_Long(t *testing.T) {
 		t.Run("move", func(t *testing.T) { t.Parallel(); movesWhole(t, from, to) })
 		t.Run("earlier release", func(t *testing.T) { t.Parallel(); ofEarlierRelease(t, from, to) })
 		t.Run("import", func(t *testing.T) { t.Parallel(); importsWorking(t, from, to) })
+		t.Run("partitions", func(t *testing.T) { t.Parallel(); violatedPartitions(t, from, to) })
+		t.Run("derived", func(t *testing.T) { t.Parallel(); omitsDerived(t, from, to) })
 	})
 	t.Run("damage", func(t *testing.T) { overDamage(t, to) })
 }

@@ -20,6 +20,7 @@ type server struct {
 	dirs                         []string     // of its programs
 	by                           *runner.User // the user that runs them; nil: the system user named like user
 	application, options         string       // of its sessions, if they differ from the usual ones
+	notices                      io.Writer    // gets the stderr of run; may be nil
 }
 
 func serverOf(settings map[string]string) server {
@@ -79,7 +80,7 @@ func (s server) ask(ctx context.Context, statements string) ([]dbserver.Row, err
 // run runs statements from r on database.
 func (s server) run(ctx context.Context, database string, r io.Reader) error {
 	c := s.psql(database)
-	c.Stdin, c.Timeout = r, dbserver.LoadTimeout
+	c.Stdin, c.Stderr, c.Timeout = r, s.notices, dbserver.LoadTimeout
 	return runner.Run(ctx, c)
 }
 

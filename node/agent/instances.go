@@ -37,6 +37,7 @@ type instances struct {
 	lastActive memo.Last[state.Table[state.Instance], []string]
 	lastTraits memo.Last[state.Table[state.InstanceSpec], traits]
 	sentAway   atomic.Bool // State has this node as the holder of a snapshot that went to another one
+	incomplete sync.Map    // incompleteLoad by custody key
 
 	owners wait.Coalesced[map[int][]stateName] // shares one scan of the state directories among concurrent preparations
 
@@ -354,7 +355,13 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 	if err != nil {
 		return data.Loaded{}, err
 	}
-	return i.cfg.States.Load(ctx, t, snap)
+	var omitted omissions
+	if derivedData, constraints := reconcile.MayOmit(s, i.cfg.Node, snap); derivedData {
+		t.Omit, t.Salvage = omitted.add, constraints
+	}
+	l, err := i.cfg.States.Load(ctx, t, snap)
+	i.noteOmitted(r, omitted)
+	return l, err
 }
 
 // finishRestore finishes a restore that was under way when the agent died. Without one it does nothing.

@@ -187,12 +187,14 @@ func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapsh
 		return out, fmt.Errorf("there is no room for generation %d of %s beside its present data: %w", snap.Generation, r.Service, err)
 	}
 	a.cfg.States.LayOut(ctx, a.instances.stage(r.InstanceSpec), snap)
+	began := time.Now()
 	out.Pause, err = a.whileStopped(ctx, r, func(ctx context.Context) (err error) {
 		out.Safety, out.Now, err = a.replaceState(ctx, s, r, snap)
 		return err
 	})
 	if err == nil {
 		a.own.forgetFailure(r.Key) // of what was wrong with the data of before
+		out.Omitted = a.Omitted(r, began)
 		was := "there was none"
 		if out.SetAside = a.SetAside(ctx, r); out.SetAside != "" {
 			was = "damaged data are kept as " + out.SetAside

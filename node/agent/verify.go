@@ -92,9 +92,12 @@ func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, sn
 	if counts && snap.Verification.Verdict == "" {
 		a.Catalogue.recordVerification(ctx, snap, v)
 	}
-	err := a.instances.testRestore(ctx, s, r, snap)
+	var omitted omissions
+	err := a.instances.testRestore(ctx, s, r, snap, omitted.add)
 	v.At, v.Took = time.Now().UTC(), time.Since(began)
 	switch {
+	case err == nil && len(omitted) > 0:
+		v.Verdict, v.Reason = state.VerdictVerified, briefly(fmt.Errorf("the scratch instance lacked %s", &omitted))
 	case err == nil:
 		v.Verdict = state.VerdictVerified
 	case errors.Is(err, activate.ErrUntried):
@@ -130,7 +133,7 @@ func unverifiable(r state.Instance, snap state.Snapshot) error {
 	return nil
 }
 
-func (i *instances) testRestore(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) error {
+func (i *instances) testRestore(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot, omit func(string)) error {
 	var t data.Target
 	err := unverifiable(r, snap)
 	if err == nil {
@@ -139,6 +142,7 @@ func (i *instances) testRestore(ctx context.Context, s *state.State, r state.Ins
 	if err != nil {
 		return activate.Untried(err)
 	}
+	t.Omit = omit
 	return i.cfg.States.TestRestore(ctx, s, t, snap)
 }
 

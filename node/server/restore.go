@@ -236,7 +236,7 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 			out.Safety = x.Generation
 		}
 	}
-	out.Pause, out.SetAside = pause, n.cfg.Agent.SetAside(ctx, r)
+	out.Pause, out.SetAside, out.Omitted = pause, n.cfg.Agent.SetAside(ctx, r), n.cfg.Agent.Omitted(r, began)
 	return out, nil
 }
 
