@@ -133,7 +133,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/internal/backup": {[]string{"model/health", "model/plan", "model/state", "node/api", "node/secrets", "node/trust", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/time"}},
 	"node/trust":           {[]string{"mesh", "model/state", "node/peer"}, []string{"github.com/fxamacker/cbor", "filippo.io/age"}},
 	"node/secrets":         {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
-	"node/agent/data":      {[]string{"activate", "activate/runner", "model/state", "model/types", "snapshotstore", "node/disk"}, nil},
+	"node/agent/data":      {[]string{"activate", "activate/runner", "model/state", "model/types", "snapshotstore", "snapshotstore/directory", "node/disk"}, nil},
 	"node/agent/reports":   {[]string{"model/state"}, nil},
 	"node/agent":           {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/api", "node/disk", "node/peer"}, nil},
 	"node/server":          {[]string{"activate/confine", "activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor"}},

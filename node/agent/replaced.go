@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -27,15 +28,25 @@ func (i *instances) dumpAsFound(ctx context.Context, s *state.State, r state.Ins
 	}
 	t, noModule := i.target(r.InstanceSpec, i.of(s, r.InstanceSpec, r.Claim))
 	files, ok := t.Module.(activate.FileState)
-	if err == nil || noModule != nil || !ok {
+	asFound := func(in activate.Instance) (activate.Payload, error) {
+		return activate.Payload{Dir: in.StateDir, Ownership: true}, nil
+	}
+	switch {
+	case err == nil || noModule != nil:
+		return d, err
+	case ok && isGone(files, t.Instance):
+		return data.Dumped{}, nil
+	case ok:
+		asFound = files.Raw
+	case !types.Runs(r.Spec.Type) || !data.IsUnreadable(err):
 		return d, err
 	}
-	if isGone(files, t.Instance) {
-		return data.Dumped{}, nil
-	}
-	raw, rawErr := i.cfg.States.DumpRaw(ctx, s, t, files.Raw)
+	raw, rawErr := i.cfg.States.DumpRaw(ctx, s, t, asFound)
 	if rawErr != nil {
 		return d, errors.Join(err, rawErr)
+	}
+	if len(raw.Left) > 0 {
+		i.cfg.emit(api.EventLeftOut, r.InstanceSpec, "its damaged data are saved without %.500s", strings.Join(raw.Left, ", "))
 	}
 	raw.Snapshot.Stray, raw.Damage = true, fmt.Sprintf(", as it was found (%v)", err)
 	return raw, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 )
 
 const (
@@ -34,6 +35,9 @@ type DumpError struct{ Err error }
 
 func (e DumpError) Error() string { return e.Err.Error() }
 func (e DumpError) Unwrap() error { return e.Err }
+
+// IsUnreadable reports whether a dump failed because of a damaged disk or file system.
+func IsUnreadable(err error) bool { return directory.IsUnreadable(err) }
 
 // Users says what the writers of a state do during a dump.
 type Users int
@@ -68,10 +72,10 @@ func (d *Store) dump(ctx context.Context, s *state.State, t Target, users Users,
 	if err != nil {
 		return Dumped{}, DumpError{err}
 	}
-	return d.put(ctx, s, t, p, users, to)
+	return d.put(ctx, s, t, p, users, to, false)
 }
 
-// DumpRaw puts the state of a target that is stopped into the store as raw gives it.
+// DumpRaw puts the state of a target that is stopped into the store as raw gives it, as far as its disk can read it.
 func (d *Store) DumpRaw(ctx context.Context, s *state.State, t Target, raw func(activate.Instance) (activate.Payload, error)) (Dumped, error) {
 	d.UseKey(s)
 	defer d.stages.Lock(string(t.Stage))()
@@ -79,7 +83,7 @@ func (d *Store) DumpRaw(ctx context.Context, s *state.State, t Target, raw func(
 	if err != nil {
 		return Dumped{}, err
 	}
-	return d.put(ctx, s, t, p, Ended, "")
+	return d.put(ctx, s, t, p, Ended, "", true)
 }
 
 // keep puts a directory of a component into the store of a node; "": this one.
@@ -111,14 +115,14 @@ func (d *Store) Taken(component string) bool {
 }
 
 // put puts a payload into the store of a node; "": this one.
-func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, to string) (Dumped, error) {
+func (d *Store) put(ctx context.Context, s *state.State, t Target, p activate.Payload, users Users, to string, salvage bool) (Dumped, error) {
 	r, final := t.Spec, users == Ended
 	known, knownFacts := knownRoots(s, r.CustodyKey())
 	key, err := d.Key(ctx, r.CustodyKey())
 	if err != nil {
 		return Dumped{}, err
 	}
-	info, err := d.keep(ctx, to, r.CustodyKey(), p.Dir, snapshotstore.StateOptions{Name: r.CustodyKey(), Known: known, Quiet: final, Key: key})
+	info, err := d.keep(ctx, to, r.CustodyKey(), p.Dir, snapshotstore.StateOptions{Name: r.CustodyKey(), Known: known, Quiet: final, Key: key, Salvage: salvage})
 	if err != nil {
 		return Dumped{}, err
 	}
