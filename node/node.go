@@ -369,7 +369,7 @@ func (n *Node) serve(told context.Context) error {
 	g, ctx := errgroup.WithContext(life)
 	run := func(f func(context.Context) error) { g.Go(func() error { return f(ctx) }) }
 	start := fresh.Begin()
-	run(func(ctx context.Context) error { start.Follow(ctx, n.fsm, n.id.ID); return nil })
+	run(func(ctx context.Context) error { start.FollowUntil(ctx, n.fsm, n.id.ID, n.votersComplete); return nil })
 	run(func(ctx context.Context) error { return n.api.Run(ctx, n.socket, start) })
 	run(n.agent.Run)
 	run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })

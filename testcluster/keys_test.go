@@ -40,7 +40,6 @@ func TestKeysAfterARemoval_Long(t *testing.T) {
 	deployed(t, cli(t, n, "recovery-key", "--confirm", kept))
 	awaitKeyProblem("")
 
-	c.AwaitVoters(3)
 	first.PowerOff()
 	var removal Result
 	Await(t, "the removal", smokeTimeout, func() error {

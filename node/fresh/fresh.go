@@ -34,10 +34,18 @@ func Begin() Start { return Start{make(chan struct{})} }
 
 // Follow waits until State has caught up, or for patience, and then ends the Start. Call it once.
 func (s Start) Follow(ctx context.Context, r Replica, node string) {
+	s.FollowUntil(ctx, r, node, func() bool { return true })
+}
+
+// FollowUntil is Follow that also waits for a condition, within the same patience.
+func (s Start) FollowUntil(ctx context.Context, r Replica, node string, ready func() bool) {
 	defer close(s.over)
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	_, _ = Read(ctx, r, func(id string) bool { return id == node })
+	for ctx.Err() == nil && !ready() {
+		wait.For(ctx, look/10)
+	}
 }
 
 // Hold returns a handler that delays requests until the Start is over. /v1/version is not delayed.

@@ -88,3 +88,16 @@ func TestReadAwaitsTheVersion(t *testing.T) {
 		}
 	})
 }
+
+func TestStartAwaitsACondition(t *testing.T) {
+	t.Parallel()
+	for ready, want := range map[time.Duration]time.Duration{time.Second: time.Second, time.Hour: patience} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			Begin().FollowUntil(t.Context(), slow{}, "n1", func() bool { return time.Since(began) >= ready })
+			if took := time.Since(began); took != want {
+				t.Errorf("ready after %v: over after %v", ready, took)
+			}
+		})
+	}
+}
