@@ -1,0 +1,130 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// BackupRef is what the name of a backup's record tells.
+type BackupRef struct {
+	ID       string    // 16 hexadecimal digits
+	Sequence uint32    // orders backups, whatever the clocks of their writers say
+	Time     time.Time // of the commit: UTC, in whole seconds
+}
+
+func (b BackupRef) name() string {
+	return fmt.Sprintf("%s%010d-%s-%s", backupsDir, b.Sequence, b.Time.UTC().Format(timeLayout), b.ID)
+}
+
+func newestFirst(a, b BackupRef) int {
+	return cmp.Or(cmp.Compare(b.Sequence, a.Sequence), b.Time.Compare(a.Time), cmp.Compare(b.ID, a.ID))
+}
+
+// without compares by name, because a caller's times may have another location.
+func without(refs, drop []BackupRef) []BackupRef {
+	names := set[string]{}
+	for _, ref := range drop {
+		names[ref.name()] = true
+	}
+	return slices.DeleteFunc(slices.Clone(refs), func(ref BackupRef) bool { return names[ref.name()] })
+}
+
+// Backup is the record that is written last. It depends on no other backup.
+type Backup struct {
+	BackupRef
+	Writer string
+	Items  []Item
+}
+
+// Item is a part of a backup.
+type Item struct {
+	Scope Scope
+	Roots []snapshotstore.ID
+	Meta  []byte // the caller's
+}
+
+type backupDocument struct {
+	Sequence uint32         `cbor:"1,keyasint"`
+	Time     int64          `cbor:"2,keyasint"`
+	Writer   string         `cbor:"3,keyasint"`
+	Items    []itemDocument `cbor:"4,keyasint"`
+}
+
+type itemDocument struct {
+	Scope Scope              `cbor:"1,keyasint"`
+	Roots []snapshotstore.ID `cbor:"2,keyasint,omitempty"`
+	Meta  []byte             `cbor:"3,keyasint,omitempty"`
+}
+
+func (b Backup) document() backupDocument {
+	doc := backupDocument{Sequence: b.Sequence, Time: b.Time.Unix(), Writer: b.Writer}
+	for _, item := range b.Items {
+		doc.Items = append(doc.Items, itemDocument(item))
+	}
+	return doc
+}
+
+type scopedRoot struct {
+	scope Scope
+	root  snapshotstore.ID
+}
+
+func rootsOf(items []Item) (roots []scopedRoot) {
+	for _, item := range items {
+		for _, root := range item.Roots {
+			roots = append(roots, scopedRoot{item.Scope, root})
+		}
+	}
+	return roots
+}
+
+// Backups lists the backups, newest first. It does not read them, so it does not prove them authentic.
+func (r *Repository) Backups(ctx context.Context) ([]BackupRef, error) {
+	l, err := list(ctx, r.remote, backupsDir)
+	if err != nil {
+		return nil, err
+	}
+	return l.backups, nil
+}
+
+// Backup reads a record.
+func (r *Repository) Backup(ctx context.Context, ref BackupRef) (Backup, error) {
+	if _, ok := parseBackupName(ref.name()); !ok {
+		return Backup{}, fmt.Errorf("%.40q is not the ID of a backup", ref.ID)
+	}
+	var doc backupDocument
+	if err := r.getDocument(ctx, ref.name(), backupEnvelope, &doc); err != nil {
+		return Backup{}, err
+	}
+	if doc.Sequence != ref.Sequence || doc.Time != ref.Time.Unix() {
+		return Backup{}, fmt.Errorf("%s: %w: it was written under another name", ref.name(), ErrDamaged)
+	}
+	b := Backup{BackupRef: ref, Writer: doc.Writer}
+	for _, item := range doc.Items {
+		b.Items = append(b.Items, Item(item))
+	}
+	return b, nil
+}
+
+// Newest returns the newest backup whose record is readable. The caller should show why newer ones were skipped.
+func (r *Repository) Newest(ctx context.Context) (b Backup, skipped []error, err error) {
+	refs, err := r.Backups(ctx)
+	if err != nil {
+		return Backup{}, nil, err
+	}
+	for _, ref := range refs {
+		if b, err = r.Backup(ctx, ref); !isUnreadable(err) {
+			return b, skipped, err
+		}
+		skipped = append(skipped, err)
+	}
+	if len(skipped) > 0 {
+		return Backup{}, skipped, fmt.Errorf("no backup can be read: %w", skipped[0])
+	}
+	return Backup{}, nil, ErrEmpty
+}

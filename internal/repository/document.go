@@ -1,0 +1,84 @@
+package repository
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/bits"
+	"sync"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/klauspost/compress/zstd"
+)
+
+const (
+	maxDocument = 32 << 20 // before compression
+	minPadded   = 4 << 10
+	lengthSize  = 4
+)
+
+// The options of these are constant, so they cannot fail.
+var (
+	compressor = sync.OnceValue(func() *zstd.Encoder {
+		return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10)))
+	})
+	decompressor = sync.OnceValue(func() *zstd.Decoder {
+		return must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxDocument)))
+	})
+	decoder = sync.OnceValue(func() cbor.DecMode {
+		return must(cbor.DecOptions{MaxArrayElements: 1 << 20, UTF8: cbor.UTF8DecodeInvalid}.DecMode())
+	})
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// padded rounds a length up by the rule Padmé, which leaves only a few of its bits visible.
+func padded(n int) int {
+	n = max(n, minPadded)
+	exponent := bits.Len(uint(n)) - 1
+	mask := 1<<(exponent-bits.Len(uint(exponent))) - 1
+	return (n + mask) &^ mask
+}
+
+// appendDocument appends padding, the compressed document and its length.
+func appendDocument(body []byte, document any) ([]byte, error) {
+	encoded, err := cbor.Marshal(document)
+	if err != nil {
+		return nil, err
+	}
+	if len(encoded) > maxDocument {
+		return nil, fmt.Errorf("a record of %d bytes exceeds the limit of %d", len(encoded), maxDocument)
+	}
+	tail := compressor().EncodeAll(encoded, nil)
+	tail = binary.BigEndian.AppendUint32(tail, uint32(len(tail)))
+	size := len(body) + len(tail)
+	return append(append(body, make([]byte, padded(size)-size)...), tail...), nil
+}
+
+// documentSize returns how many bytes at the end of an object's plain text parseDocument needs.
+func documentSize(end []byte) int {
+	if len(end) < lengthSize {
+		return lengthSize
+	}
+	return lengthSize + int(min(binary.BigEndian.Uint32(end[len(end)-lengthSize:]), maxObject))
+}
+
+// parseDocument ignores unknown fields.
+func parseDocument(plain []byte, into any) error {
+	size := documentSize(plain)
+	if size > len(plain) {
+		return fmt.Errorf("%w: it is shorter than its document", ErrDamaged)
+	}
+	encoded, err := decompressor().DecodeAll(plain[len(plain)-size:len(plain)-lengthSize], nil)
+	if err == nil {
+		err = decoder().Unmarshal(encoded, into)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return nil
+}
