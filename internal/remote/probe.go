@@ -46,6 +46,9 @@ func Probe(ctx context.Context, u URL, login Login, options Options) (Report, er
 	if err := p.run(ctx); err != nil {
 		return Report{}, fmt.Errorf("probe %s: %w", u, err)
 	}
+	if login.SessionToken != "" {
+		p.report.warn("the login has a session token; backups stop when it expires")
+	}
 	return p.report, nil
 }
 

@@ -33,7 +33,7 @@ type bucket struct {
 	oldest      sync.Map             // name → ID of its oldest version
 }
 
-func newBucket(u URL, login Login, lock time.Duration) (*bucket, error) {
+func newBucket(u URL, login Login, options Options) (*bucket, error) {
 	if login.AccessKey == "" || login.SecretKey == "" {
 		return nil, fmt.Errorf("%w: S3 needs an access key and its secret", ErrLogin)
 	}
@@ -41,7 +41,7 @@ func newBucket(u URL, login Login, lock time.Duration) (*bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bucket{url: u, prefix: strings.TrimPrefix(u.Path+"/", "/"), lock: lock}
+	b := &bucket{url: u, prefix: strings.TrimPrefix(u.Path+"/", "/"), lock: options.Lock}
 	// HTTP/1 only: parallel transfers get a TCP window each, and a stalled one takes its connection with it.
 	b.transport = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
@@ -51,11 +51,15 @@ func newBucket(u URL, login Login, lock time.Duration) (*bucket, error) {
 		IdleConnTimeout:     15 * time.Second,
 		DisableCompression:  true,
 	}
+	var transport http.RoundTripper = b.transport
+	if options.RetryFor >= 0 {
+		transport = repeater{transport}
+	}
 	protocol, host, _ := strings.Cut(cmp.Or(u.Endpoint, awsEndpoint), "://")
 	b.client, err = minio.New(host, &minio.Options{
 		Creds:        credentials.NewStaticV4(login.AccessKey, login.SecretKey, login.SessionToken),
 		Secure:       protocol == "https",
-		Transport:    b.transport,
+		Transport:    transport,
 		Region:       u.Region,
 		BucketLookup: map[Addressing]minio.BucketLookupType{PathStyle: minio.BucketLookupPath, HostStyle: minio.BucketLookupDNS}[u.Addressing],
 		MaxRetries:   1, // counts tries; store retries

@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"crypto/tls"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"net/http"
@@ -94,4 +95,10 @@ func (b *bucket) advice(cause error, answer minio.ErrorResponse) string {
 // refused reports whether the server has understood a request and said no.
 func refused(err error) bool {
 	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnsupported) || errors.Is(err, errRefused)
+}
+
+// otherDocument reports whether the server has answered with another document: some list the bucket for a query that they do not know.
+func otherDocument(err error) bool {
+	_, ok := errors.AsType[xml.UnmarshalError](err)
+	return ok
 }

@@ -3,7 +3,6 @@ package remote
 import (
 	"cmp"
 	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"strings"
@@ -29,18 +28,12 @@ func (b *bucket) checkSettings(t *try) (report Report, err error) {
 	switch err = b.explain(err); {
 	case err == nil:
 		return report, checkRules(config.Rules, b.prefix)
-	case errors.Is(err, ErrUnavailable) && !notRules(err):
+	case errors.Is(err, ErrUnavailable) && !otherDocument(err):
 		return report, err
 	case errors.Is(err, ErrDenied):
 		report.warn("the login may not read the bucket's lifecycle rules; make sure that none expires objects, because new backups use old ones")
 	}
 	return report, nil
-}
-
-// notRules reports whether the server has answered with another document: some list the bucket for a query that they do not know.
-func notRules(err error) bool {
-	_, ok := errors.AsType[xml.UnmarshalError](err)
-	return ok
 }
 
 // checkRules refuses a rule that would take away objects below prefix.

@@ -46,10 +46,10 @@ func (b *bucket) versioned(t *try) (bool, error) {
 		_, err = b.entries(t, ProbePrefix, true)
 		versioned = err == nil
 	}
-	if errors.Is(err, ErrDenied) {
+	if refused(err) || otherDocument(err) {
 		_, err = b.entries(t, ProbePrefix, false) // a login that may do nothing today tells nothing about the bucket
 	}
-	if err != nil && !errors.Is(err, ErrUnsupported) {
+	if err != nil {
 		return false, err
 	}
 	b.hasVersions.Store(&versioned)

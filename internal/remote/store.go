@@ -78,7 +78,7 @@ func open(ctx context.Context, u URL, login Login, options Options) (*store, err
 func newBackend(u URL, login Login, options Options) (backend, error) {
 	switch u.Scheme {
 	case S3:
-		return newBucket(u, login, options.Lock)
+		return newBucket(u, login, options)
 	case SFTP:
 		return newSFTP(u, login)
 	case Directory:

@@ -64,22 +64,22 @@ func MemoryS3(t testing.TB) Server {
 	return s3At(server.Listener.Addr().String())
 }
 
-// SeaweedFS has versions and object lock. It is only for long tests and benchmarks.
+// SeaweedFS has versions and object lock. It is only for long tests and benchmarks. In its first 15 s it stores
+// objects in one bucket only, and lets the others wait.
 func SeaweedFS(t testing.TB) Server {
 	t.Helper()
-	dir, port := t.TempDir(), reservePort(t)
-	args := []string{"-logtostderr", "server", "-ip=" + loopback, "-dir=.", "-s3", "-s3.port=" + port, "-s3.port.iceberg=0",
+	dir, port := t.TempDir(), ""
+	args := []string{"-logtostderr", "server", "-ip=" + loopback, "-dir=.", "-s3", "-s3.port.iceberg=0",
 		"-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=1024", "-volume.max=200", "-volume.minFreeSpace=0",
 		"-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"}
-	for _, flag := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
-		args = append(args, "-"+flag+"="+reservePort(t))
+	for _, part := range []string{"master", "volume", "filer", "s3"} {
+		port = reservePort(t) // the last is that of S3
+		grpc := reservePort(t)
+		args = append(args, "-"+part+".port="+port, "-"+part+".port.grpc="+grpc)
+		t.Cleanup(func() { os.Remove("/tmp/seaweedfs-" + part + "-grpc-" + grpc + ".sock") }) // no flag moves it
 	}
 	s := s3At(loopback + ":" + port)
 	start(t, dir, port, s.Env, condaProgram("weed"), args...)
-	// It listens before it can store.
-	warm := s
-	warm.URL.Bucket = "warm-up"
-	must(t, warm.Open(t, remote.Options{RetryFor: startTimeout}).Put(t.Context(), "object", make([]byte, 1<<16)))
 	return s
 }
 
