@@ -86,6 +86,8 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/process":         {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
 
 	"node/internal/tunnel":       {nil, nil},
+	"node/internal/sandbox":      {[]string{"activate/runner"}, []string{"golang.org/x/sys"}},
+	"node/internal/drill":        {[]string{"model/plan", "model/state", "raftfsm", "snapshotstore", "node/api", "node/internal/backup", "node/peer", "node/secrets"}, nil},
 	"model/config/internal/eval": {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 
 	"internal/remote":            {nil, []string{"github.com/minio/minio-go", "github.com/pkg/sftp", "golang.org/x/crypto", "golang.org/x/sync", "golang.org/x/time"}},
@@ -135,7 +137,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/secrets":         {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/agent/data":      {[]string{"activate", "activate/runner", "model/state", "model/types", "snapshotstore", "snapshotstore/directory", "node/disk"}, nil},
 	"node/agent/reports":   {[]string{"model/state"}, nil},
-	"node/agent":           {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/api", "node/disk", "node/peer"}, nil},
+	"node/agent":           {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/internal/drill", "node/internal/sandbox", "snapshotstore", "node/api", "node/disk", "node/peer"}, nil},
 	"node/server":          {[]string{"activate/confine", "activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor"}},
 
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
@@ -309,6 +311,8 @@ func TestWorkHasAUser(t *testing.T) {
 		"activate/systemd":              "needs a node that allows root",
 		"activate/statedir/statedir.go": "the machine's cp keeps owners",
 		"activate/redis/shell.go":       "the agent chooses the user of a shell",
+		"node/internal/sandbox":         "this program, which gives each service of a drill its user",
+		"node/agent/drill_inside.go":    "the keeper of a drill",
 	}
 	for _, p := range list(t) {
 		name := strings.TrimPrefix(p.ImportPath, module)

@@ -14,10 +14,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-var _ activate.TestLoader = (*Module)(nil)
+var _ interface {
+	activate.StandIn
+	activate.TestLoader
+} = (*Module)(nil)
 
 // scratchOptions make a server small and fast. A crash ends it, so that it is not blamed on the snapshot.
-var scratchOptions = []string{"--listen_addresses=", "--shared_buffers=32MB", "--maintenance_work_mem=32MB", "--max_connections=20",
+var scratchOptions = []string{"--listen_addresses=", "--shared_buffers=32MB", "--maintenance_work_mem=32MB", "--max_connections=100",
 	"--fsync=off", "--full_page_writes=off", "--wal_level=minimal", "--max_wal_senders=0", "--min_wal_size=32MB", "--max_wal_size=128MB",
 	"--autovacuum=off", "--jit=off", "--max_parallel_workers=0", "--max_worker_processes=0", "--restart_after_crash=off", "--log_min_messages=fatal", "--log_min_error_statement=panic"}
 
@@ -27,21 +30,21 @@ type blueprint struct {
 	initdb, options []string
 }
 
-// The lock table has the size of the real server's, though there are fewer connections.
+// The lock table has the size of the real server's, though there may be fewer connections.
 const askBlueprint = `SELECT json_build_array(current_setting('server_version_num')::int / 10000, (SELECT setting FROM pg_config WHERE name = 'BINDIR'),
 	pg_encoding_to_char(encoding), datcollate, datctype, current_setting('shared_preload_libraries'),
-	current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int / 20 + 1)) FROM pg_database WHERE datname = 'template0';`
+	current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int / 100 + 1)) FROM pg_database WHERE datname = 'template0';`
 
 // blueprintFor asks the server. If that does not answer, as on the day when it matters most, the payload's version counts.
-func (s server) blueprintFor(ctx context.Context, p activate.Payload) (blueprint, error) {
+func (s server) blueprintFor(ctx context.Context, version string) (blueprint, error) {
 	rows, err := s.ask(ctx, askBlueprint)
 	if err == nil && len(rows) == 1 {
 		r := rows[0]
 		return blueprint{major: r.Text(0), bin: r.Text(1), initdb: []string{"--encoding=" + r.Text(2), "--lc-collate=" + r.Text(3), "--lc-ctype=" + r.Text(4)},
 			options: []string{"--shared_preload_libraries=" + r.Text(5), "--max_locks_per_transaction=" + r.Text(6)}}, nil
 	}
-	if major := majorIn(p.Server); major != "" {
-		return blueprint{major: major, initdb: []string{"--encoding=UTF8"}, options: []string{"--max_locks_per_transaction=1024"}}, nil
+	if major := majorIn(version); major != "" {
+		return blueprint{major: major, initdb: []string{"--encoding=UTF8"}, options: []string{"--max_locks_per_transaction=256"}}, nil
 	}
 	return blueprint{}, fmt.Errorf("%w: ask the server for its version: %w", activate.ErrUntried, err)
 }
@@ -68,12 +71,20 @@ func (b blueprint) serverPrograms(ctx context.Context, scratch *dbserver.Scratch
 
 // TestLoad implements activate.TestLoader.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
+	return m.ServeScratch(ctx, in, p.Server, dir, func(ctx context.Context, settings map[string]string) error {
+		in.Settings, in.Known = settings, false
+		return New(filepath.Join(dir, "marks")).Load(ctx, in, p)
+	})
+}
+
+// ServeScratch implements activate.StandIn.
+func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
 	live := serverOf(in.Settings)
-	like, err := live.blueprintFor(ctx, p)
+	like, err := live.blueprintFor(ctx, version)
 	if err != nil {
 		return err
 	}
-	if err := types.CheckLoad(p.Server, "postgresql "+like.major); err != nil {
+	if err := types.CheckLoad(version, "postgresql "+like.major); err != nil {
 		return err
 	}
 	scratch, err := dbserver.NewScratch(dir, runner.LookupUser(live.user))
@@ -95,13 +106,12 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 	maps.Copy(settings, in.Settings)
 	settings[types.PostgreSQLRuntimeDir.String()] = scratch.Sockets
 	delete(settings, types.PostgreSQLPassword.String())
-	in.Settings, in.Known = settings, false
 	postgres := scratch.Command(filepath.Join(bin, "postgres"), slices.Concat([]string{"-D", data, "-k", `"` + scratch.Sockets + `"`, "-p", live.port}, scratchOptions, like.options)...)
 	ready := func(ctx context.Context) error {
 		_, err := serverOf(settings).ask(ctx, "")
 		return err
 	}
-	err = dbserver.Serve(ctx, postgres, ready, func(ctx context.Context) error { return New(filepath.Join(dir, "marks")).Load(ctx, in, p) })
+	err = dbserver.Serve(ctx, postgres, ready, func(ctx context.Context) error { return use(ctx, settings) })
 	if err != nil && like.bin == "" {
 		return fmt.Errorf("%w with the settings of the real server, which does not answer: %w", activate.ErrUntried, err)
 	}

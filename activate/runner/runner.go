@@ -56,6 +56,8 @@ type Command struct {
 	Closed bool
 	// Isolated takes the network from the program, and ends all its children with it, if CanIsolate.
 	Isolated bool
+	// SetsUp gives an Isolated program mounts and a host name of its own too, and the right to set all that up.
+	SetsUp bool
 }
 
 // User is the user and groups that a program runs as.
@@ -281,6 +283,9 @@ func prepare(ctx context.Context, c Command) (*exec.Cmd, *tail, context.CancelFu
 	}
 	if c.Isolated && CanIsolate() {
 		isolate(cmd.SysProcAttr)
+		if c.SetsUp {
+			letSetUp(cmd.SysProcAttr)
+		}
 	}
 	cmd.Cancel = func() error {
 		t.cause = context.Cause(ctx)

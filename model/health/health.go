@@ -40,6 +40,11 @@ const (
 	SnapshotUntried      Code = "snapshot_untried"
 	SnapshotUnverifiable Code = "snapshot_unverifiable"
 
+	DrillFailed  Code = "drill_failed"
+	DrillUntried Code = "drill_untried"
+	DrillOverdue Code = "drill_overdue"
+	DataShrunk   Code = "data_shrunk"
+
 	RecoveryKeyUnconfirmed Code = "recovery_key_unconfirmed"
 	RecoveryKeyReplaced    Code = "recovery_key_replaced"
 )
@@ -62,6 +67,7 @@ var severities = map[Code]Severity{
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
+	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
 
@@ -72,6 +78,7 @@ type Problem struct {
 	System   string // "" if it concerns the cluster
 	Service  string
 	Node     string    // name
+	Subject  string    // what else tells it from others, such as the name of a remote
 	Since    time.Time // zero if unknown
 	Message  string
 	Hint     string // a command, without --system: package hint adds that

@@ -60,6 +60,10 @@ func (i *instances) withoutSecrets(s *state.State, r state.InstanceSpec, text st
 		return text
 	}
 	values, _ := i.cfg.Secrets.Open(s, r)
+	return redact(text, values)
+}
+
+func redact(text string, values map[string][]byte) string {
 	for _, name := range state.SortedKeys(values) {
 		if value := strings.TrimSpace(string(values[name])); len(value) >= shortSecret {
 			for _, form := range state.TextForms(value) {

@@ -7,16 +7,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/drill"
 )
 
 // A snapshot with correct checksums may still be unusable. It is verified by a restore into a scratch instance. A node has
@@ -78,9 +79,18 @@ func (a *Agent) withScratch(ctx context.Context, f func()) {
 	}
 	defer func() { <-a.scratch }()
 	f()
-	if err := statedir.Remove(a.instances.dir.scratch()); err != nil {
+	if err := a.instances.removeScratch(); err != nil {
 		a.cfg.Log.Warn("deleting a scratch instance", "err", err)
 	}
+}
+
+func (i *instances) removeScratch() error {
+	keeper.RemoveGroups(i.dir.drilled())
+	return statedir.Remove(i.dir.scratch())
+}
+
+func (i *instances) newScratch() error {
+	return cmp.Or(i.removeScratch(), os.Mkdir(i.dir.scratch(), 0o700))
 }
 
 // verify restores a snapshot into a scratch instance of r, and records the result.
@@ -112,15 +122,7 @@ func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, sn
 	return v
 }
 
-// briefly fits an error into State. It keeps both ends: the one says what was done, the other why it failed.
-func briefly(err error) string {
-	const gap, half = " ... ", state.MaxVerificationReason/2 - 3
-	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	if len(text) > state.MaxVerificationReason {
-		text = text[:half] + gap + text[len(text)-half:]
-	}
-	return strings.ToValidUTF8(text, "")
-}
+func briefly(err error) string { return drill.Brief(err.Error()) }
 
 // unverifiable returns why no node can verify a snapshot, or nil.
 func unverifiable(r state.Instance, snap state.Snapshot) error {
@@ -152,6 +154,6 @@ func (i *instances) scratchTarget(ctx context.Context, s *state.State, r state.I
 	in := i.of(s, r.InstanceSpec, 0)
 	in.ID, in.StateDir, in.RunDir, in.Known = in.ID+".scratch", filepath.Join(dir, "restored"), filepath.Join(dir, "run"), false
 	m, err := openModules(paths(dir), i.cfg.Keeper, i.cfg.Secrets, i.cfg.Log).stateful(r.Spec.Type)
-	err = cmp.Or(err, i.checkRights(ctx, s, r), statedir.Remove(dir), os.Mkdir(dir, 0o700))
+	err = cmp.Or(err, i.checkRights(ctx, s, r), i.newScratch())
 	return data.Target{Spec: r.InstanceSpec, Instance: in, Module: m, Stage: data.Stage(dir)}, err
 }

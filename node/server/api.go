@@ -78,6 +78,8 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"POST /v1/abort":            handle(n.deploys.postAbort),
 			"POST /v1/snapshots":        handle(n.postSnapshot),
 			"POST /v1/restore":          handle(n.postRestore),
+			"POST /v1/drills":           n.postDrill,
+			"POST /v1/drills/accept":    handle(n.postAcceptShrink),
 			"GET /v1/snapshots/archive": n.getArchive,
 			"GET /v1/snapshots/diff":    handle(n.getDiff),
 			"PUT /v1/snapshots/archive": handle(n.putArchive),

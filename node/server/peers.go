@@ -47,6 +47,7 @@ import (
 //	POST /logins         make the logins to a database          (where it is active)
 //	POST /lock           ask an instance whether it may be replaced  (where it is active)
 //	POST /ahead          take a snapshot of a service's state ahead of an upgrade  (where it is active)
+//	POST /drill          see package drill                      (any, for managers)
 //	*    /v1/...         the public API, passed on for a user of another node
 //
 // On blob streams:
@@ -54,6 +55,7 @@ import (
 //	GET  /journal        the newest State that the node knows to be committed
 //	GET  /tail           the State that its raft log leads to   (raft servers, without a leader)
 //	POST /objects, /deltas   see package content
+//	POST /drill-objects  see package drill
 //	POST /state          take the state of a service that is to come here  (from the node that has it)
 
 // servePeers answers RPC and blob streams until ctx ends.
@@ -136,6 +138,7 @@ func (n *Server) peerRoutes() http.Handler {
 	mux.HandleFunc("POST /ahead", n.only(access.OfUser, agent.ServiceOf, n.cfg.Agent.HandleAhead))
 	mux.HandleFunc("POST /lock", n.only(access.OfHolder, agent.ServiceOf, n.cfg.Agent.Locks.Handle))
 	mux.HandleFunc("POST /warm", n.only(access.OfHolder, agent.WarmOf, n.cfg.Agent.HandleWarm))
+	mux.HandleFunc("POST /drill", n.obeyDrill)
 	mux.Handle("/v1/", n.handler())
 	return mux
 }
@@ -162,6 +165,7 @@ func (n *Server) blobRoutes() http.Handler {
 	mux.HandleFunc("GET /journal", n.sendState(n.cfg.Rebuild.HandleJournal))
 	mux.HandleFunc("GET /tail", n.sendState(n.cfg.Rebuild.HandleTail))
 	mux.HandleFunc("POST /state", n.takeObjects)
+	mux.HandleFunc("POST /drill-objects", n.lendObjects)
 	return mux
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/drill"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
@@ -75,6 +76,7 @@ type Server struct {
 	wanted  *wantedCache
 	members *members
 	deploys *deploys
+	drills  *drill.Service
 	streams *streams
 	door    vaultDoor
 	fsm     *raftfsm.Node
@@ -93,6 +95,8 @@ func New(cfg Config) *Server {
 		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
+	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
+		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
 	return n
 }
 
@@ -103,6 +107,7 @@ func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start
 	g.Go(func() error { return n.servePeers(ctx) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })
+	g.Go(func() error { n.fsm.Lead(ctx, n.drills.Lead); return nil })
 	return g.Wait()
 }
 

@@ -27,10 +27,19 @@ const (
 // TestRestore restores a snapshot into a scratch target, all of whose files lie in its stage. An error is the snapshot's
 // fault, unless it is activate.ErrUntried.
 func (d *Store) TestRestore(ctx context.Context, s *state.State, t Target, snap state.Snapshot) error {
+	return t.Stage.Try(ctx, 0, func(ctx context.Context) error { return d.testRestore(ctx, s, t, snap) })
+}
+
+// Try runs a test in a scratch stage if there is room for need bytes, and ends it before it fills the disk. What is the
+// machine's fault becomes activate.ErrUntried.
+func (s Stage) Try(ctx context.Context, need int64, test func(context.Context) error) error {
+	if err := roomForTest(s, need); err != nil {
+		return activate.Untried(err)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go watchSpace(ctx, t.Stage, cancel)
-	err := d.testRestore(ctx, s, t, snap)
+	go watchSpace(ctx, s, cancel)
+	err := test(ctx)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
@@ -82,15 +91,18 @@ func (d *Store) unpackForTest(ctx context.Context, s *state.State, t Target, sna
 	if err := d.Fetch(ctx, s, snap); err != nil {
 		return activate.Payload{}, err
 	}
-	need := d.Room(ctx, snap)
-	if onServer {
-		need += serverGrowth*need + serverRoom
-	}
-	if err := roomForTest(t.Stage, need); err != nil {
+	if err := roomForTest(t.Stage, scratchRoom(d.Room(ctx, snap), onServer)); err != nil {
 		return activate.Payload{}, err
 	}
 	p, _, err := d.unpack(ctx, t, snap)
 	return p, err
+}
+
+func scratchRoom(files int64, onServer bool) int64 {
+	if onServer {
+		return files + serverGrowth*files + serverRoom
+	}
+	return files
 }
 
 func roomForTest(stage Stage, need int64) error {

@@ -1,0 +1,37 @@
+package keeper
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+)
+
+// A drill has a keeper of its own, which is killed with all its services.
+
+// scratchWeights are a tenth of the usual share of the processor, by the file of a control group that takes them.
+var scratchWeights = map[string]string{"cpu.weight": "10", "cpu.shares": "102"}
+
+// Yield gives the keeper's later starts the niceness of the caller, and a small share of a busy processor. The keeper must
+// lead its process group.
+func (c *Client) Yield() {
+	if raw, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil {
+		_ = unix.Setpriority(unix.PRIO_PGRP, c.PID(), 20-raw)
+	}
+	for _, root := range notedGroups(c.dir) {
+		for file, weight := range scratchWeights {
+			_ = os.WriteFile(filepath.Join(root, file), []byte(weight), 0) // a group has one of them at most
+		}
+	}
+}
+
+// RemoveGroups removes the control groups that the killed keeper of dir has left.
+func RemoveGroups(dir string) { confine.Remove(notedGroups(dir)) }
+
+func notedGroups(dir string) []string {
+	note, _ := os.ReadFile(cgroupNote(dir)) // without it there are none
+	return strings.FieldsFunc(string(note), func(r rune) bool { return r == '\n' })
+}

@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newDrillCommand(c *console) *cobra.Command {
+	var req api.DrillRequest
+	var accept bool
+	cmd := &cobra.Command{
+		Use:   "drill SERVICE",
+		Short: "Test that a service comes back from a remote",
+		Long: "Fetch a service's newest backup from a remote, restore it, and start the service on it, with scratch copies of its\n" +
+			"dependencies and cut off from production. Then run its health check and the verify command of its state block, and\n" +
+			"compare the amount of its data with earlier drills. The running service is not touched.\n\n" +
+			"The exit code is 1 if the drill failed, could not be tried, or found that the data have shrunk. A drill that has\n" +
+			"begun goes on without this command, and isonomia events has its result.",
+		Example:           "  isonomia drill db\n  isonomia drill db --random --remote offsite\n  isonomia drill db --accept-shrink",
+		Args:              between(1, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			req.Service = args[0]
+			if accept {
+				return c.acceptShrink(cmd.Context(), client, req)
+			}
+			result, err := c.followDrill(cmd.Context(), client, req)
+			if err != nil {
+				return err
+			}
+			return c.showDrill(result)
+		}),
+	}
+	systemFlag(cmd, &req.System)
+	cmd.Flags().BoolVar(&req.Random, "random", false, "take any backup of the service, and not the newest")
+	cmd.Flags().StringVar(&req.Remote, "remote", "", "`NAME` of the remote (default: one whose drill did not pass, or was longest ago)")
+	cmd.Flags().StringVar(&req.Node, "node", "", "run it on this `NODE` (default: another than the service's, if one can)")
+	cmd.Flags().BoolVar(&accept, "accept-shrink", false, "run no drill, but accept the loss of data that the last one found")
+	for _, flag := range []string{"random", "remote", "node"} {
+		cmd.MarkFlagsMutuallyExclusive("accept-shrink", flag)
+	}
+	return cmd
+}
+
+// followDrill prints each step, and now and then how far a long one is.
+func (c *console) followDrill(ctx context.Context, client *api.Client, req api.DrillRequest) (result api.Drill, _ error) {
+	step, shown := "", time.Time{}
+	for ev, err := range client.Drill(ctx, req) {
+		switch {
+		case err != nil:
+			return result, err
+		case ev.Result != nil:
+			result = *ev.Result
+		case ev.Step != step:
+			step, shown = ev.Step, time.Now()
+			c.sayf("  %s", oneLine(step))
+		case ev.Total > 0 && time.Since(shown) >= progressEvery:
+			shown = time.Now()
+			c.sayf("  %s: %s of %s", oneLine(step), byteSize(ev.Done), byteSize(ev.Total))
+		}
+	}
+	return result, nil
+}
+
+func (c *console) showDrill(d api.Drill) error {
+	if !c.json {
+		for _, note := range d.Notes {
+			c.warn(oneLine(note))
+		}
+		for line := range strings.SplitSeq("The "+d.String(), "\n") {
+			c.sayf("%s", oneLine(line))
+		}
+		if d.Verdict == api.DrillShrunk {
+			c.sayf("If that is wanted: isonomia drill %s --accept-shrink", oneLine(d.Service))
+		}
+	} else if err := c.printJSON(d); err != nil {
+		return err
+	}
+	if d.Verdict != api.DrillPassed {
+		return exitStatus(1)
+	}
+	return nil
+}
+
+func (c *console) acceptShrink(ctx context.Context, client *api.Client, req api.DrillRequest) error {
+	accepted, err := client.AcceptShrink(ctx, req)
+	switch {
+	case err != nil:
+		return err
+	case c.json:
+		return c.printJSON(accepted)
+	case accepted.Shrink == "":
+		c.sayf("No drill has found that the data of %s have shrunk.", oneLine(req.Service))
+	default:
+		c.sayf("Accepted for %s: %s.", oneLine(req.Service), oneLine(accepted.Shrink))
+	}
+	return nil
+}

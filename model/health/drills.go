@@ -1,0 +1,57 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// leastDrillLateness leaves time for the drills of other services.
+const leastDrillLateness = 10 * time.Minute
+
+func (e *examination) checkDrills(r state.InstanceSpec) {
+	record, every := e.s.Drills.At(r.CustodyKey()), e.s.Policy(r.System, r.Service).Drill
+	add := func(p Problem) {
+		p.System, p.Service = r.System, r.Service
+		e.add(p)
+	}
+	from := func(remote string, code Code, since time.Time, what, reason string) {
+		add(Problem{Code: code, Subject: remote, Since: since, Hint: "isonomia drill " + r.Service + " --remote " + remote,
+			Message: withReason(fmt.Sprintf("the drill of %s from remote %s %s", r.Service, remote, what), reason)})
+	}
+	if shrink := plan.Shrink(record); shrink != "" {
+		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" have shrunk", shrink), Hint: "isonomia drill " + r.Service})
+	}
+	for name, at := range record.Remotes {
+		if at.Judged.Verdict == state.DrillFailed && e.s.Remotes.Has(name) {
+			from(name, DrillFailed, at.Judged.At, "failed", at.Judged.Reason)
+		}
+	}
+	scheduled := plan.ScheduledDrills(e.s, r, e.seen.Now)
+	if every > 0 && len(scheduled) == 0 {
+		add(Problem{Code: DrillUntried, Message: "the drill of " + r.Service + " could not be tried: no remote gets its backups", Hint: "isonomia backup status"})
+	}
+	for _, d := range scheduled {
+		last := record.Remotes[d.Remote].Last
+		switch late := e.seen.Now.Sub(d.Due) - last.Took; {
+		case last.Verdict == state.DrillUntried:
+			from(d.Remote, DrillUntried, last.At, "could not be tried", last.Reason)
+		case late > min(max(every, leastDrillLateness), mostLateness):
+			from(d.Remote, DrillOverdue, d.Due, "is overdue", e.whyNotDrilled(d))
+		}
+	}
+}
+
+func (e *examination) whyNotDrilled(d plan.ScheduledDrill) string {
+	if !e.s.Offsite.Has(state.OffsiteKey(d.Remote, d.Subject.CustodyKey())) {
+		return "the remote has no copy yet"
+	}
+	for _, other := range e.s.Drills.All() {
+		if other.Begun.Attempts > 0 {
+			return "a drill has been running since " + other.Begun.At.Format(time.RFC3339)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,90 @@
+package agent
+
+import (
+	"context"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/splice"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+)
+
+const localHost = "127.0.0.1"
+
+// route leads the addresses that a service has in production to the member of a drill.
+func (c *scratchSite) route(ctx context.Context, m drill.Member, in activate.Instance) error {
+	if server, ok := c.module(m).(activate.StandIn); ok && c.StandIns[serverKey(m.Spec)] != nil {
+		routeToStandIn(ctx, m, in, server)
+	}
+	if in.Spec.Floating {
+		p, _ := c.running(ctx, m, in) // one that has ended answers nowhere
+		for name, port := range p.Ports {
+			address := keeper.Address{Host: in.Spec.Host, Port: in.Spec.Ports[name], Path: in.Spec.Sockets[name], Targets: []keeper.Target{{ID: p.Start, Port: port}}}
+			if err := c.agent.cfg.Keeper.SetAddress(ctx, address); err != nil {
+				return err
+			}
+		}
+	}
+	for _, place := range m.Places {
+		for name, port := range place.Ports {
+			for _, host := range place.Hosts {
+				if host != in.Spec.Host {
+					forward(ctx, hostPort(host, port), hostPort(in.Spec.Host, in.Spec.Ports[name]))
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func routeToStandIn(ctx context.Context, m drill.Member, in activate.Instance, server activate.StandIn) {
+	typ, socket := types.Of(in.Type), server.ServerFile(in.Settings)
+	for _, host := range append(slices.Clone(m.Places[0].Hosts), localHost) {
+		forward(ctx, net.JoinHostPort(host, typ.Port(in.Settings)), socket)
+	}
+	if usual := server.ServerFile(settingsOf(m)); filepath.IsAbs(usual) {
+		if info, err := os.Lstat(usual); err == nil && info.Mode().Type() == fs.ModeSocket {
+			_ = os.Remove(usual) // the dead likeness of the machine's
+		}
+		if os.MkdirAll(filepath.Dir(usual), 0o755) == nil && forward(ctx, usual, socket) {
+			_ = os.Chmod(usual, 0o666)
+		}
+	}
+	if in.Type != types.MySQL {
+		return
+	}
+	// A first login to MySQL differs between TCP and a socket, so it cannot pass from one to the other. Later ones can.
+	for service, password := range in.Logins {
+		user := types.Login(typ.Database(in.Service, in.Settings), service)
+		_, _ = server.ServerVersion(ctx, overlaid(in.Settings, map[string]string{types.MySQLUsername.String(): user, types.MySQLPassword.String(): string(password)}))
+	}
+}
+
+func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
+
+// forward passes connections on for the rest of the process. It does nothing if the address is taken, as by a program
+// that listens on all hosts. An address is a path, or a host and a port.
+func forward(ctx context.Context, from, to string) bool {
+	network := map[bool]string{true: "unix", false: "tcp"}
+	l, err := new(net.ListenConfig).Listen(ctx, network[filepath.IsAbs(from)], from)
+	if err != nil {
+		return false
+	}
+	go func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			if server, err := new(net.Dialer).DialContext(ctx, network[filepath.IsAbs(to)], to); err == nil {
+				go splice.Join(ctx, client, server)
+			} else {
+				splice.Reset(client)
+			}
+		}
+	}()
+	return true
+}

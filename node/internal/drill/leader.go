@@ -1,0 +1,254 @@
+package drill
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+const (
+	// maxAttempts bounds the repetitions of a drill that may be what kills its leaders.
+	maxAttempts = 3
+	lookPause   = time.Second // between two looks at a State that keeps changing
+	maxEvents   = 64          // that wait for a slow client
+)
+
+// Config is what a Service needs.
+type Config struct {
+	Node         string // id
+	Replica      *raftfsm.Node
+	Peers        *peer.Client
+	Store        *snapshotstore.Store
+	ManagersKeys func(state.Cluster) ([][]byte, error)
+	Run          Runner
+	Emit         func(api.Event)
+	Log          *slog.Logger
+}
+
+// Service runs one drill at a time while this node leads, and the leader's orders otherwise.
+type Service struct {
+	cfg       Config
+	requests  chan request
+	lent      atomic.Pointer[loan]
+	recording sync.Mutex // held from reading a record until its successor is applied
+}
+
+// request is a drill to run.
+type request struct {
+	subject state.InstanceSpec
+	begun   state.BegunDrill
+	node    string              // id; "": any
+	steps   chan api.DrillEvent // nil if nobody waits
+	last    chan api.DrillEvent // capacity 1
+}
+
+func (r request) tell(ev api.DrillEvent) {
+	select {
+	case r.steps <- ev:
+	default:
+	}
+}
+
+// New returns a Service.
+func New(cfg Config) *Service { return &Service{cfg: cfg, requests: make(chan request)} }
+
+// Lead runs the drills that are asked for, were interrupted or are due, until ctx ends.
+func (d *Service) Lead(ctx context.Context, _ uint64) {
+	changed, stop := d.cfg.Replica.Watch()
+	defer stop()
+	look, wake := time.NewTimer(lookPause), changed
+	defer look.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case req := <-d.requests:
+			req.last <- d.conduct(ctx, req)
+			look.Reset(lookPause)
+		case <-wake:
+			wake = nil
+			look.Reset(lookPause)
+		case <-look.C:
+			wake = changed
+			req, due, ok := next(d.cfg.Replica.State(), time.Now())
+			if ok && !due.After(time.Now()) {
+				d.conduct(ctx, req)
+			}
+			if ok {
+				look.Reset(max(time.Until(due), lookPause))
+			}
+		}
+	}
+}
+
+// next returns a drill that was interrupted, or else the next one of the schedule.
+func next(s *state.State, now time.Time) (_ request, due time.Time, ok bool) {
+	for component, record := range s.Drills.All() {
+		if record.Begun.Attempts > 0 && s.Custody.Has(component) {
+			var r state.InstanceSpec
+			r.System, r.Service, r.Container = state.SplitCustodyKey(component)
+			return request{subject: r, begun: record.Begun}, now, true
+		}
+	}
+	scheduled, ok := plan.NextDrill(s, now)
+	return request{subject: scheduled.Subject, begun: state.BegunDrill{Remote: scheduled.Remote}}, scheduled.Due, ok
+}
+
+// Drill runs a drill on the leader, and tells its steps and its result. Once begun, it outlasts ctx.
+func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(api.DrillEvent)) error {
+	req, err := requestFor(d.cfg.Replica.State(), asked)
+	if err != nil {
+		return err
+	}
+	queue := d.requests
+	for ctx.Err() == nil {
+		select {
+		case queue <- req:
+			queue = nil
+		case ev := <-req.steps:
+			tell(ev)
+		case ev := <-req.last:
+			for len(req.steps) > 0 {
+				tell(<-req.steps)
+			}
+			tell(ev)
+			return nil
+		case <-time.After(lookPause):
+			if queue != nil && !d.cfg.Replica.IsLeader() {
+				return peer.ErrNoLeader
+			} else if queue != nil {
+				tell(api.DrillEvent{Step: "waiting for another drill"})
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+func subjectOf(s *state.State, asked api.DrillRequest) (state.InstanceSpec, error) {
+	r, ok := plan.DrillSubject(s, asked.System, asked.Service)
+	if !ok {
+		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " has no managed state, so it has no backups", Hint: "Drill a service that isonomia backup status lists."}
+	}
+	return r, nil
+}
+
+func requestFor(s *state.State, asked api.DrillRequest) (request, error) {
+	subject, err := subjectOf(s, asked)
+	remotes := byNeed(s, subject.CustodyKey())
+	node, known := s.NodeByName(asked.Node)
+	switch {
+	case err != nil:
+	case len(remotes) == 0:
+		err = &api.Error{Code: api.CodeConflict, Message: "a drill restores from a remote, and there is none",
+			Hint: "Add one: isonomia backup remote add NAME URL. isonomia check --restore verifies the snapshots in the cluster."}
+	case asked.Remote != "" && !s.Remotes.Has(asked.Remote):
+		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no remote %q", asked.Remote), Hint: "The remotes are: " + strings.Join(remotes, ", ") + "."}
+	case asked.Node != "" && !known:
+		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %q", asked.Node), Hint: "See isonomia members."}
+	default:
+		return request{subject: subject, node: node.ID, begun: state.BegunDrill{Remote: cmp.Or(asked.Remote, remotes[0]), Random: asked.Random},
+			steps: make(chan api.DrillEvent, maxEvents), last: make(chan api.DrillEvent, 1)}, nil
+	}
+	return request{}, err
+}
+
+// byNeed returns the remotes: first those with a copy whose last drill did not pass, then by the age of that drill.
+func byNeed(s *state.State, component string) []string {
+	drills := s.Drills.At(component).Remotes
+	rank := func(name string) int {
+		copied := s.Offsite.Has(state.OffsiteKey(name, component))
+		return slices.Index([]bool{copied && drills[name].Last.Verdict != state.DrillPassed, copied, true}, true)
+	}
+	return slices.SortedFunc(maps.Keys(maps.Collect(s.Remotes.All())), func(a, b string) int {
+		return cmp.Or(rank(a)-rank(b), drills[a].Last.At.Compare(drills[b].Last.At), cmp.Compare(a, b))
+	})
+}
+
+// Accept ends the problem of shrunk data. Only the leader can.
+func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.AcceptedShrink, error) {
+	out := api.AcceptedShrink{System: asked.System, Service: asked.Service}
+	r, err := subjectOf(d.cfg.Replica.State(), asked)
+	if err != nil {
+		return out, err
+	}
+	err = d.record(ctx, r.CustodyKey(), func(record *state.Drills) {
+		if out.Shrink = plan.Shrink(*record); out.Shrink != "" {
+			*record = plan.AcceptShrink(*record)
+		}
+	})
+	return out, err
+}
+
+// conduct runs a drill between two entries of the log, and returns its last event.
+func (d *Service) conduct(ctx context.Context, req request) api.DrillEvent {
+	req.begun.At, req.begun.Attempts = time.Now().UTC(), req.begun.Attempts+1
+	a := &attempt{Service: d, request: req, began: time.Now()}
+	err := a.recordBegun(ctx)
+	if err == nil {
+		a.run(ctx)
+		err = ctx.Err()
+	}
+	if err == nil {
+		err = d.record(ctx, req.subject.CustodyKey(), a.enter)
+	}
+	if err != nil {
+		d.cfg.Log.Warn("recording a drill", "service", req.subject.Service, "err", err)
+		if !errors.As(err, new(*state.ResultError)) {
+			return api.DrillEvent{Error: &api.Error{Code: api.CodeNoQuorum, Message: "the drill has lost its leader", Hint: "The next leader repeats it: see isonomia events."}}
+		}
+		return api.DrillEvent{Error: &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "See isonomia status."}}
+	}
+	result := a.describe()
+	d.cfg.Emit(api.Event{Kind: "drill-" + string(result.Verdict), System: result.System, Service: result.Service,
+		Message: strings.Join(append([]string{"the " + result.String()}, result.Notes...), "; ")})
+	return api.DrillEvent{Result: &result}
+}
+
+func (d *Service) record(ctx context.Context, component string, change func(*state.Drills)) error {
+	d.recording.Lock()
+	defer d.recording.Unlock()
+	s := d.cfg.Replica.State()
+	record := s.Drills.At(component)
+	change(&record)
+	record.Remotes = maps.Clone(record.Remotes)
+	maps.DeleteFunc(record.Remotes, func(name string, _ state.RemoteDrills) bool { return !s.Remotes.Has(name) })
+	return d.propose(ctx, state.RecordDrills{Component: component, Drills: record})
+}
+
+func (d *Service) propose(ctx context.Context, c state.Command) error {
+	res, err := d.cfg.Replica.Propose(ctx, c)
+	if err != nil {
+		return err
+	}
+	_, err = d.cfg.Replica.Wait(ctx, res[0].Index)
+	return cmp.Or(res[0].Err(), err)
+}
+
+// whileUp returns a context that ends when a node is marked down.
+func (d *Service) whileUp(ctx context.Context, node string) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		for ; ctx.Err() == nil; wait.For(ctx, lookPause) {
+			if s := d.cfg.Replica.State(); s.Nodes.At(node).Down || !s.IsMember(node) {
+				cancel(errors.New("it went down"))
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}

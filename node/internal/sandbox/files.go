@@ -1,0 +1,231 @@
+package sandbox
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// memoryOptions bound what a sandbox may write outside its shared directories, which is kept in memory.
+const memoryOptions = "size=512m,mode=0755"
+
+var (
+	// replaced are the directories that a sandbox does not get through an overlay.
+	replaced = []string{"/dev", "/proc", "/sys"}
+	// skippedTypes begin the names of file systems that appear empty: they may hang, or are the roots of containers.
+	skippedTypes = []string{"autofs", "ceph", "cifs", "fuse", "nfs", "nsfs", "overlay", "smb"}
+	devices      = []string{"null", "zero", "full", "random", "urandom"}
+	deviceLinks  = map[string]string{"fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2", "ptmx": "pts/ptmx"}
+)
+
+// root is the new root directory while it is made, relative to Spec.Dir.
+const root = "root"
+
+// changeRoot replaces the root directory of this mount namespace.
+func changeRoot(spec Spec) error {
+	if err := mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+		return err
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	shared, trees := append(slices.Clone(spec.Shared), Shared{self, program}), []int{}
+	for _, s := range shared {
+		tree, err := unix.OpenTree(unix.AT_FDCWD, s.From, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+		if err != nil {
+			return &fs.PathError{Op: "share", Path: s.From, Err: err}
+		}
+		trees = append(trees, tree)
+	}
+	if err := makeRoot(spec.Dir); err != nil {
+		return err
+	}
+	if err := pivot(); err != nil {
+		return fmt.Errorf("leave the machine's root directory: %w", err)
+	}
+	for i, s := range shared { // only now can no path lead to the machine
+		if err := attach(trees[i], s.At); err != nil {
+			return &fs.PathError{Op: "share", Path: s.At, Err: err}
+		}
+	}
+	return nil
+}
+
+func makeRoot(dir string) error {
+	table, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(mount("tmpfs", dir, "tmpfs", 0, memoryOptions), os.Chdir(dir)); err != nil {
+		return err
+	}
+	if err := cmp.Or(os.Mkdir(root, 0o755), mount(root, root, "", unix.MS_BIND, "")); err != nil {
+		return err
+	}
+	m := mirror{types: mountTypes(string(table))}
+	m.showEntries("/")
+	if programs, _ := os.ReadDir(root + "/usr"); len(programs) == 0 {
+		return errors.Join(errors.New("the machine's programs cannot be shown through an overlay"), m.failed)
+	}
+	return cmp.Or(makeDevices(), mount("proc", root+"/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
+		mount("/sys", root+"/sys", "", unix.MS_BIND|unix.MS_REC, ""), readOnly(root+"/sys")) // control groups stay writable, for limits
+}
+
+// mountTypes returns the types of file systems by mount point, from the text of /proc/self/mounts.
+func mountTypes(table string) map[string]string {
+	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+	types := map[string]string{}
+	for line := range strings.Lines(table) {
+		if f := strings.Split(line, " "); len(f) > 2 {
+			types[unescape.Replace(f[1])] = f[2]
+		}
+	}
+	return types
+}
+
+// mirror shows the machine's files below root. What it cannot show is missing there.
+type mirror struct {
+	types  map[string]string
+	layers int
+	failed error // of the last overlay that could not be mounted
+}
+
+func (m *mirror) showEntries(dir string) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		m.show(filepath.Join(dir, e.Name()))
+	}
+}
+
+func (m *mirror) show(path string) {
+	skipped := func(prefix string) bool { return strings.HasPrefix(m.types[path], prefix) }
+	if slices.Contains(replaced, path) || slices.ContainsFunc(skippedTypes, skipped) && path != "/usr" && path != "/etc" {
+		_ = os.Mkdir(root+path, 0o755)
+		return
+	}
+	var st unix.Stat_t
+	if unix.Lstat(path, &st) != nil {
+		return
+	}
+	switch st.Mode & unix.S_IFMT {
+	case unix.S_IFLNK:
+		if target, err := os.Readlink(path); err == nil {
+			_ = os.Symlink(target, root+path)
+		}
+	case unix.S_IFREG:
+		if bindFile(path) == nil && readOnly(root+path) != nil {
+			_ = unix.Unmount(root+path, unix.MNT_DETACH)
+		}
+	case unix.S_IFDIR:
+		m.showDir(path, st)
+	}
+}
+
+func (m *mirror) showDir(dir string, st unix.Stat_t) {
+	makeDirLike(root+dir, st)
+	switch below, err := m.mountsBelow(dir), m.overlay(dir, st); {
+	case err == nil:
+		for _, path := range below {
+			m.show(path)
+		}
+	case len(below) > 0: // without root, the kernel refuses an overlay that would uncover what a mount hides
+		m.showEntries(dir)
+	default:
+		m.failed = err
+	}
+}
+
+// mountsBelow returns the mount points below dir that lie below no other of them.
+func (m *mirror) mountsBelow(dir string) (points []string) {
+	for point := range m.types {
+		above := filepath.Dir(point)
+		for len(above) > len(dir) && m.types[above] == "" {
+			above = filepath.Dir(above)
+		}
+		if above == dir {
+			points = append(points, point)
+		}
+	}
+	return points
+}
+
+func (m *mirror) overlay(dir string, st unix.Stat_t) error {
+	lower, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0) // so that no name has to be quoted
+	if err != nil {
+		return err
+	}
+	defer unix.Close(lower)
+	m.layers++
+	upper, work := "upper"+strconv.Itoa(m.layers), "work"+strconv.Itoa(m.layers)
+	makeDirLike(upper, st)
+	options := fmt.Sprintf("lowerdir=/proc/self/fd/%d,upperdir=%s,workdir=%s", lower, upper, work)
+	if os.Geteuid() != 0 {
+		options += ",userxattr"
+	}
+	return cmp.Or(os.Mkdir(work, 0o700), mount("overlay", root+dir, "overlay", unix.MS_NOSUID|unix.MS_NODEV, options))
+}
+
+func makeDirLike(dir string, st unix.Stat_t) {
+	if os.Mkdir(dir, 0o700) == nil {
+		_ = os.Chown(dir, int(st.Uid), int(st.Gid)) // only root can
+		_ = unix.Chmod(dir, st.Mode&^unix.S_IFMT)
+	}
+}
+
+func makeDevices() (err error) {
+	const dev = root + "/dev/"
+	for _, name := range devices {
+		err = errors.Join(err, bindFile("/dev/"+name))
+	}
+	for name, target := range deviceLinks {
+		err = errors.Join(err, os.Symlink(target, dev+name))
+	}
+	return errors.Join(err, os.Mkdir(dev+"shm", 0o700), unix.Chmod(dev+"shm", 0o1777),
+		os.Mkdir(dev+"pts", 0o755), mount("devpts", dev+"pts", "devpts", 0, "newinstance,ptmxmode=0666"))
+}
+
+func bindFile(path string) error {
+	_ = unix.Mknod(root+path, unix.S_IFREG, 0) // an overlay may show it already
+	return mount(path, root+path, "", unix.MS_BIND, "")
+}
+
+func readOnly(point string) error {
+	return os.NewSyscallError("mount_setattr", unix.MountSetattr(unix.AT_FDCWD, point, 0, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}))
+}
+
+func mount(from, at, typ string, flags uintptr, options string) error {
+	if err := unix.Mount(from, at, typ, flags, options); err != nil {
+		return &fs.PathError{Op: "mount " + from + " at", Path: strings.TrimPrefix(at, root), Err: err}
+	}
+	return nil
+}
+
+func pivot() error {
+	if err := unix.Chdir(root); err != nil {
+		return err
+	}
+	if err := unix.PivotRoot(".", "."); err != nil {
+		return err
+	}
+	return cmp.Or(unix.Unmount(".", unix.MNT_DETACH), unix.Chdir("/"))
+}
+
+// attach mounts a detached directory, or the program.
+func attach(tree int, at string) error {
+	var err error
+	if at == program {
+		err = cmp.Or(os.MkdirAll(Own, 0o755), os.WriteFile(at, nil, 0o600))
+	} else {
+		err = os.MkdirAll(at, 0o755)
+	}
+	return cmp.Or(err, unix.MoveMount(tree, "", unix.AT_FDCWD, at, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS))
+}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+func (n *Server) drillRequest(r *http.Request) (api.DrillRequest, error) {
+	req, err := decode[api.DrillRequest](r)
+	if err != nil {
+		return req, err
+	}
+	req.System = systemOf(req.System)
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err == nil {
+		_, err = deployed(s, req.System, []string{req.Service}, "")
+	}
+	return req, err
+}
+
+// postDrill streams a drill from the leader.
+func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
+	req, err := n.drillRequest(r)
+	switch leader := n.fsm.Leader(); {
+	case err != nil:
+		writeError(w, err)
+	case leader == n.id.ID:
+		n.leadDrill(r.Context(), w, req)
+	case leader == "" || access.Node(r.Context()) != "":
+		writeError(w, peer.ErrNoLeader)
+	default:
+		body, _ := json.Marshal(req) // it has only strings and a flag
+		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+		n.passTo(leader, w, r)
+	}
+}
+
+func (n *Server) leadDrill(ctx context.Context, w http.ResponseWriter, req api.DrillRequest) {
+	out, begun := newLines(w), false
+	err := n.drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(ev) })
+	if err != nil && begun {
+		_ = out.send(api.DrillEvent{Error: asError(err)})
+	} else if err != nil {
+		writeError(w, err)
+	}
+}
+
+func (n *Server) postAcceptShrink(r *http.Request) (any, error) {
+	req, err := n.drillRequest(r)
+	if err != nil {
+		return nil, err
+	}
+	return fromLeader(r.Context(), n.door, "/v1/drills/accept", req, n.drills.Accept)
+}
+
+// obeyDrill runs the leader's order, for as long as the leader listens.
+func (n *Server) obeyDrill(w http.ResponseWriter, r *http.Request) {
+	var order drill.Order
+	err := access.OfManager(r.Context(), n.fsm.State())
+	if err == nil {
+		order, err = decode[drill.Order](r)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	out := newLines(w)
+	report := n.drills.Obey(r.Context(), access.Node(r.Context()), order, func(m drill.Message) { _ = out.send(m) })
+	_ = out.send(drill.Message{Report: &report})
+}
+
+func (n *Server) lendObjects(w http.ResponseWriter, r *http.Request) {
+	var frames io.ReadCloser
+	req, err := decode[drill.ObjectsRequest](r)
+	if err == nil {
+		frames, err = n.drills.Lend(r.Context(), access.Node(r.Context()), req)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	defer frames.Close()
+	_, _ = io.Copy(w, frames) // a stream that broke off lacks its end frame
+}
