@@ -140,6 +140,8 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/agent":           {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/internal/drill", "node/internal/sandbox", "snapshotstore", "node/api", "node/disk", "node/peer"}, nil},
 	"node/server":          {[]string{"activate/confine", "activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor"}},
 
+	"node/internal/recovery": {[]string{"model/config", "model/plan", "model/state", "node/api", "node/internal/alerts", "node/internal/backup", "node/secrets", "node/trust", "raftfsm/codec", "snapshotstore"}, nil},
+
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
 		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor"}},
 	"cli/source":                {[]string{"cli/internal/ignore", "cli/pack", "cli/words", "model/config", "model/image", "model/types", "model/suggest", "model/state", "node/api"}, nil},
