@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/migration"
@@ -87,11 +86,7 @@ func LoadFirst(in activate.Instance, dialect migration.Dialect, run func(io.Read
 		return err
 	}
 	for _, f := range files {
-		text, err := root.Text(f)
-		if err == nil {
-			err = run(strings.NewReader(text))
-		}
-		if err != nil {
+		if err := root.Stream(f, run); err != nil {
 			return fmt.Errorf("load %q: %w", f.Path, err)
 		}
 	}
@@ -113,11 +108,7 @@ func RunMigrations(ctx context.Context, in activate.Instance, dialect migration.
 		return err
 	}
 	for _, f := range todo {
-		text, err := folder.Text(f)
-		if err == nil {
-			err = db.Run(ctx, f.Migration, strings.NewReader(text))
-		}
-		if err != nil {
+		if err := folder.Stream(f, func(text io.Reader) error { return db.Run(ctx, f.Migration, text) }); err != nil {
 			return fmt.Errorf("migration %s: %w", f.Name, err)
 		}
 	}

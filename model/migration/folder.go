@@ -2,8 +2,10 @@ package migration
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path"
 	"slices"
@@ -323,4 +325,22 @@ func (f *Folder) Text(file File) (string, error) {
 		text = delimit(text)
 	}
 	return text, err
+}
+
+// Stream calls run with the Text of a file. One that needs no change is not held in memory meanwhile.
+func (f *Folder) Stream(file File, run func(io.Reader) error) error {
+	text, err := f.Text(file)
+	if err != nil {
+		return err
+	}
+	size, stored := len(text), sha256.New()
+	if size < largeText {
+		return run(strings.NewReader(text))
+	}
+	if _, err := copyFile(stored, f.pkg.Files, file.Path); err != nil || shortSum(stored) != digest(text) {
+		makeRoom(size)
+		return run(strings.NewReader(text))
+	}
+	makeRoom(size)
+	return withFile(f.pkg.Files, file.Path, run)
 }

@@ -1,12 +1,14 @@
 package migration
 
 import (
+	"bufio"
 	"compress/gzip"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"runtime/debug"
@@ -52,23 +54,31 @@ func makeRoom(size int) {
 	}
 }
 
-func copyFile(w io.Writer, fsys fs.FS, name string) (int64, error) {
-	f, err := fsys.Open(name)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	var r io.Reader = f
-	if _, packed := cutSuffixFold(name, gzipSuffix); packed {
-		if r, err = gzip.NewReader(f); err != nil {
-			return 0, err
-		}
-	}
-	n, err := io.Copy(w, io.LimitReader(r, MaxBytes+1))
+func copyFile(w io.Writer, fsys fs.FS, name string) (n int64, err error) {
+	err = withFile(fsys, name, func(r io.Reader) (err error) {
+		n, err = io.Copy(w, io.LimitReader(r, MaxBytes+1))
+		return err
+	})
 	if n > MaxBytes {
 		err = errTooLarge
 	}
 	return n, err
+}
+
+// withFile calls use with the unpacked content of a file.
+func withFile(fsys fs.FS, name string, use func(io.Reader) error) error {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	var r io.Reader = bufio.NewReader(f) // a client program must not inherit the descriptor
+	if _, packed := cutSuffixFold(name, gzipSuffix); packed {
+		if r, err = gzip.NewReader(r); err != nil {
+			return err
+		}
+	}
+	return use(r)
 }
 
 // decode undoes what an editor or a checkout does to a text. Mixed line ends stay, because some of them may be data.
@@ -119,8 +129,10 @@ func digest(parts ...string) string {
 			text = text[n:]
 		}
 	}
-	return hex.EncodeToString(h.Sum(nil)[:8])
+	return shortSum(h)
 }
+
+func shortSum(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:8]) }
 
 // digests returns what a database may have recorded for a text: release 85000fe took the bytes as they were checked out.
 func digests(raw string) []string {
