@@ -40,6 +40,12 @@ const (
 	SnapshotUntried      Code = "snapshot_untried"
 	SnapshotUnverifiable Code = "snapshot_unverifiable"
 
+	BackupFailing      Code = "backup_failing"
+	BackupTooOld       Code = "backup_too_old"
+	RemoteDamaged      Code = "remote_damaged"
+	RemoteReadOnly     Code = "remote_read_only"
+	RemoteLoginExposed Code = "remote_login_exposed"
+
 	DrillFailed  Code = "drill_failed"
 	DrillUntried Code = "drill_untried"
 	DrillOverdue Code = "drill_overdue"
@@ -67,6 +73,7 @@ var severities = map[Code]Severity{
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
+	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
@@ -132,6 +139,9 @@ func Problems(s *state.State, seen Observations) []Problem {
 		e.checkSystem(system, wanted)
 	}
 	e.checkSharedPorts()
+	for _, r := range s.Remotes.All() {
+		e.checkRemote(r)
+	}
 	slices.SortFunc(e.found, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(slices.Index(byUrgency, a.Severity), slices.Index(byUrgency, b.Severity)), cmp.Compare(a.System, b.System),
 			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))

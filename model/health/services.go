@@ -34,6 +34,7 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 		}
 		e.checkInstance(r)
 		e.checkSnapshots(r)
+		e.checkOffsite(r)
 	}
 	for name := range services {
 		e.checkService(system, name, wanted)

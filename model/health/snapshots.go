@@ -32,7 +32,7 @@ func (e *examination) scheduleProblem(r state.Instance) Problem {
 		return Problem{}
 	}
 	p := Problem{Since: due, Hint: "isonomia snapshot " + r.Service}
-	every := e.s.Policy(r.System, r.Service).Every
+	every := plan.SnapshotInterval(e.s, r.System, r.Service)
 	late := min(e.seen.Now.Sub(due), e.seen.Now.Sub(r.At)) // it may have slept or been stopped until now
 	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {
 		p.Code, p.Message = SnapshotFailing, withReason("the scheduled snapshots of "+r.Service+" fail", why)

@@ -6,13 +6,39 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
+// The first snapshot for a backup is taken so long after the service or the remote is there. Where it interrupts a
+// program, the operator gets time to change the model.
+const (
+	backupNotice       = 30 * time.Second
+	interruptionNotice = 10 * time.Minute
+)
+
+// SnapshotInterval returns the time between a service's scheduled snapshots; 0 if it has none.
+func SnapshotInterval(s *state.State, system, service string) time.Duration {
+	every := s.Policy(system, service).Every
+	if _, backedUp := backedUpSince(s, system, service); backedUp && every == 0 {
+		return BackupEvery
+	}
+	return every
+}
+
+// backedUpSince returns since when a remote takes a service's snapshots.
+func backedUpSince(s *state.State, system, service string) (since time.Time, ok bool) {
+	for _, r := range s.Remotes.Refs("") {
+		if r.Writable() && (!ok || r.Since.Before(since)) {
+			since, ok = r.Since, true
+		}
+	}
+	return since, ok && !s.Policy(system, service).NotOffsite
+}
+
 // NextSnapshot returns when the schedule asks for a snapshot of an instance's state. It asks for none while the instance
 // cannot have written since the last one.
 func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bool) {
 	if !r.Managed || r.Obsolete {
 		return time.Time{}, false
 	}
-	every := s.Policy(r.System, r.Service).Every
+	every := SnapshotInterval(s, r.System, r.Service)
 	if every == 0 || s.Custody.At(r.CustodyKey()).Node != r.Node {
 		return time.Time{}, false
 	}
@@ -20,7 +46,20 @@ func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bo
 	if !ok {
 		last.At = r.At
 	}
-	return last.At.Add(every), r.Phase == state.Active || r.Phase == state.Sleeping && (!ok || last.At.Before(r.At))
+	due = last.At.Add(every)
+	if since, backedUp := backedUpSince(s, r.System, r.Service); backedUp {
+		notice := backupNotice
+		if !r.CopiesLive() {
+			notice = interruptionNotice
+		}
+		if first := r.At.Add(notice); !ok && first.Before(due) {
+			due = first
+		}
+		if s.Policy(r.System, r.Service).Every == 0 {
+			due = later(due, since.Add(notice))
+		}
+	}
+	return due, r.Phase == state.Active || r.Phase == state.Sleeping && (!ok || last.At.Before(r.At))
 }
 
 // SnapshotIsDue reports whether a time of NextSnapshot has come. So has one that only a wrong clock can have given:

@@ -95,3 +95,9 @@ const (
 	MaxSilences  = 1000
 	MaxAlerts    = 5000
 )
+
+// RemotesVersion is the first version of State that has remotes and StatePolicy.NotOffsite.
+const RemotesVersion = 7
+
+// MaxRemotes is how many remotes a cluster may have; more are refused.
+const MaxRemotes = 16

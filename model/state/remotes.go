@@ -30,10 +30,10 @@ type RemoteConfig struct {
 	Since    time.Time      `cbor:"8,keyasint"`           // when it was added, or ReadOnly last changed
 	// Owner is the name under which this cluster writes. It is random, because a recovered cluster has its original's id.
 	Owner string `cbor:"9,keyasint,omitempty"`
-	// KeysCA and LoginCA name the CA of the time when the newest key was made and the login was set. Removing a manager
-	// replaces the CA, so under another CA a former manager knows them.
-	KeysCA  string `cbor:"10,keyasint,omitempty"`
-	LoginCA string `cbor:"11,keyasint,omitempty"` // "" = there is no login
+	// KeyHolders is the result of plan.KeyHolders when the newest key was made.
+	KeyHolders string `cbor:"10,keyasint,omitempty"`
+	// LoginCA is the result of plan.Managers when the login was set; "" = there is none.
+	LoginCA string `cbor:"11,keyasint,omitempty"`
 }
 
 // Writable reports whether this cluster makes backups on the remote.
@@ -54,17 +54,18 @@ type RemoteTask string
 
 // Values of RemoteTask.
 const (
-	TaskBackup   RemoteTask = "backup"
-	TaskPrune    RemoteTask = "prune"
-	TaskCheck    RemoteTask = "check"     // whether all that the backups need is there
-	TaskReadData RemoteTask = "read-data" // a check that also reads every byte
+	TaskBackup       RemoteTask = "backup"
+	TaskPrune        RemoteTask = "prune"
+	TaskCheck        RemoteTask = "check"         // whether all that the backups need is there
+	TaskReadData     RemoteTask = "read-data"     // a check that also reads every byte
+	TaskPruneDamaged RemoteTask = "prune-damaged" // a prune that also drops the backups that are not whole
 )
 
 // Valid reports whether t is one of the values above.
 func (t RemoteTask) Valid() bool { return t.Writes() || t == TaskCheck || t == TaskReadData }
 
 // Writes reports whether the task needs a writable remote.
-func (t RemoteTask) Writes() bool { return t == TaskBackup || t == TaskPrune }
+func (t RemoteTask) Writes() bool { return t == TaskBackup || t == TaskPrune || t == TaskPruneDamaged }
 
 // TaskRecord is the last attempt at a task.
 type TaskRecord struct {
@@ -92,6 +93,7 @@ const (
 	CauseUnavailable FailureCause = "unavailable"
 	CauseMissing     FailureCause = "missing" // the place holds no backups any more
 	CauseDamaged     FailureCause = "damaged"
+	CauseLost        FailureCause = "lost"   // older backups are damaged, and the newest is whole
 	CauseKeys        FailureCause = "keys"   // the cluster cannot open the remote's keys
 	CauseSource      FailureCause = "source" // the cluster could not read a part of its own data
 	CauseOther       FailureCause = "other"
@@ -255,9 +257,3 @@ func (r Remote) withTask(task RemoteTask, record TaskRecord) Remote {
 	tasks[task], r.Tasks = record, tasks
 	return r
 }
-
-// RemotesVersion is the first version of State that has remotes and StatePolicy.NotOffsite.
-const RemotesVersion = 7
-
-// MaxRemotes is how many remotes a cluster may have; more are refused.
-const MaxRemotes = 16

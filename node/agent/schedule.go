@@ -41,7 +41,7 @@ func (a *Agent) takeScheduled(ctx context.Context) {
 	defer taking.Wait()
 	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
 		due, scheduled := plan.NextSnapshot(s, r)
-		every := s.Policy(r.System, r.Service).Every
+		every := plan.SnapshotInterval(s, r.System, r.Service)
 		if !scheduled || !plan.SnapshotIsDue(due, every, time.Now()) || !a.schedule.begin(s, r.Key, due) {
 			return
 		}

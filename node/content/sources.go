@@ -29,6 +29,11 @@ func (c *Store) sources(only string) []snapshotstore.Source {
 	return out
 }
 
+// Sources returns those of the given nodes that are up, except this one, as sources of objects. nil stands for all.
+func (c *Store) Sources(nodes []string) []snapshotstore.Source {
+	return slices.DeleteFunc(c.sources(""), func(from snapshotstore.Source) bool { return nodes != nil && !slices.Contains(nodes, from.(source).id) })
+}
+
 // likelyFirst orders nodes so that few are asked in vain, which costs a handshake each: a few of self's zone; the leader
 // and the voters, which hold what is deployed; the rest of the zone; all others.
 func likelyFirst(s *state.State, ids []string, self, leader string, servers []raftfsm.Server) []string {

@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -62,8 +63,13 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"POST /v1/whatif":        handle(n.postWhatIf),
 			"POST /v1/sequence":      n.postSequence, // each step needs its own right
 			"GET /v1/watch":          n.getWatch,
+
+			"GET /v1/backup/status":   n.known.query(n.getBackupStatus),
+			"GET /v1/backup/remotes":  n.known.query(n.getRemotes),
+			"GET /v1/backup/progress": handle(n.getBackupProgress),
 		},
 		access.See: {
+			"GET /v1/backups": handle(n.getBackups),
 			"GET /v1/people":  n.known.query(n.getPeople),
 			"GET /v1/secrets": n.known.query(n.getSecrets),
 			"GET /v1/logs":    n.streams.getLogs,
@@ -106,6 +112,13 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"GET /v1/audit":            n.streams.merge("/v1/audit", n.streams.audit),
 
 			"POST /v1/recovery-key/confirm": handle(asked(n.door.confirmRecoveryKey)),
+
+			"POST /v1/backup/remotes":          n.changeRemote((*backup.Manager).Add),
+			"POST /v1/backup/remotes/set":      n.changeRemote((*backup.Manager).Set),
+			"DELETE /v1/backup/remotes/{name}": handle(n.deleteRemote),
+			"POST /v1/backup/run":              n.postBackupTask(state.TaskBackup),
+			"POST /v1/backup/prune":            n.postBackupTask(state.TaskPrune),
+			"POST /v1/backup/check":            n.postBackupTask(state.TaskCheck),
 		},
 	}
 }

@@ -36,6 +36,7 @@ import (
 //	POST /plan           the plan of a large model              (leader, for managers)
 //	POST /shun           accept a node no more for a while      (voters)
 //	POST /reach          probe a node that the leader does not hear  (any, for managers)
+//	POST /shares-remote  whether it sees the directory of a remote  (managers)
 //	GET  /observed       what runs on that node                 (any)
 //	GET  /unanswered     shared ports that it cannot answer     (any)
 //	POST /with-files     which of these instances have files    (any)
@@ -116,6 +117,7 @@ func (n *Server) peerRoutes() http.Handler {
 	mux.HandleFunc("GET /gossip", n.handleBytes(n.cfg.Upkeep.HandleKeys))
 	mux.HandleFunc("POST /handover", n.handleBytes(n.ofManager(n.handleHandover)))
 	mux.HandleFunc("POST /reach", n.handleBytes(n.ofManager(n.handleReach)))
+	mux.HandleFunc("POST /shares-remote", n.handleBytes(n.ofManager(n.handleSharesRemote)))
 	mux.HandleFunc("POST /shun", n.handleBytes(n.ofManager(n.handleShun)))
 	mux.HandleFunc("GET /observed", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
 		return json.Marshal(n.cfg.Agent.Observed())

@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/drill"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -79,6 +80,7 @@ type Server struct {
 	drills  *drill.Service
 	streams *streams
 	door    vaultDoor
+	backups *backup.Manager
 	fsm     *raftfsm.Node
 	id      *mesh.Identity
 
@@ -97,6 +99,7 @@ func New(cfg Config) *Server {
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
 		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
+	n.backups = n.newBackups()
 	return n
 }
 
@@ -108,6 +111,7 @@ func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })
 	g.Go(func() error { n.fsm.Lead(ctx, n.drills.Lead); return nil })
+	g.Go(func() error { n.fsm.Lead(ctx, n.backups.Lead); return nil })
 	return g.Wait()
 }
 

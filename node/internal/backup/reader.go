@@ -40,10 +40,14 @@ func Open(ctx context.Context, cfg state.RemoteConfig, managers [][]byte) (*Read
 	if err != nil {
 		return nil, err
 	}
-	if r.repo, err = repository.Open(ctx, r.store, r.creds.Ring, repository.Options{ReadOnly: !cfg.Writable()}); err != nil {
+	if r.repo, err = repository.Open(ctx, r.store, r.creds.Ring, repositoryOptions(cfg)); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
+}
+
+func repositoryOptions(cfg state.RemoteConfig) repository.Options {
+	return repository.Options{ReadOnly: !cfg.Writable(), Lock: cfg.Lock}
 }
 
 // dial returns a Reader without its repository.
@@ -56,7 +60,7 @@ func dial(ctx context.Context, cfg state.RemoteConfig, managers [][]byte, opts r
 		return nil, err
 	}
 	r.ManagersKeys = joinKeys(managers, r.creds.Inherited)
-	opts.ReadOnly, opts.Lock, opts.UploadRate, opts.RetryFor = !cfg.Writable(), cfg.Lock, cfg.Rate, retryFor
+	opts.ReadOnly, opts.Lock, opts.UploadRate, opts.RetryFor = !cfg.Writable(), repository.PutLock(cfg.Lock), cfg.Rate, retryFor
 	r.store, err = remote.Open(ctx, r.url, r.creds.Login, opts)
 	return r, err
 }

@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newBackupCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backup",
+		Short: "Back up the cluster to places outside of it",
+		Long: "A remote is an S3 bucket, an SFTP server or a directory. Once there is one, the cluster backs itself up there: its\n" +
+			"deployments, secrets, packages and all managed state, encrypted. See docs/BACKUP.md.",
+		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n  isonomia backup run\n  isonomia backup status",
+		Args:    subcommandOnly,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newRemoteCommand(c), newBackupRunCommand(c), newBackupStatusCommand(c), newBackupListCommand(c), newBackupCheckCommand(c), newBackupPruneCommand(c))
+	return cmd
+}
+
+func newBackupRunCommand(c *console) *cobra.Command {
+	var req api.BackupRequest
+	cmd := backupTaskCommand(c, api.BackupRun, &req, &cobra.Command{
+		Short: "Take snapshots now, and wait until the remotes have them",
+		Long: "Take a snapshot of every managed state, and make a backup on every writable remote. Programs with a state block\n" +
+			"are restarted or paused for that. The exit code is 1 if a snapshot or a remote fails; the rest is backed up all the same.\n\n" +
+			"The backup goes on if this command is interrupted, or the leader changes.",
+		Example: "  isonomia backup run\n  isonomia backup run --remote nas --json",
+	})
+	cmd.Flags().StringVar(&req.System, "system", "", "take new snapshots only of the system with this `NAME`")
+	return cmd
+}
+
+func newBackupCheckCommand(c *console) *cobra.Command {
+	var req api.BackupRequest
+	cmd := backupTaskCommand(c, api.BackupCheck, &req, &cobra.Command{
+		Short: "Check that the backups are whole",
+		Long: "Check that the remotes have all that their backups need, and read a random 256 MiB of it. The cluster does so daily.\n" +
+			"The exit code is 1 if there is damage. The cluster then sends again what it still has.",
+		Example: "  isonomia backup check\n  isonomia backup check --read-data --remote nas",
+	})
+	cmd.Flags().BoolVar(&req.ReadData, "read-data", false, "download and verify all data")
+	return cmd
+}
+
+func newBackupPruneCommand(c *console) *cobra.Command {
+	var req api.BackupRequest
+	cmd := backupTaskCommand(c, api.BackupPrune, &req, &cobra.Command{
+		Short: "Drop the backups that have expired",
+		Long: "Drop the backups that isonomia backup list shows as expired. The cluster does so daily. Data that no backup needs\n" +
+			"any more are marked first, and deleted by a prune that comes a day later.",
+		Example: "  isonomia backup prune\n  isonomia backup prune --damaged --remote nas",
+	})
+	cmd.Flags().BoolVar(&req.Damaged, "damaged", false, "also drop damaged backups, except those with the last copy of a state")
+	return cmd
+}
+
+func backupTaskCommand(c *console, task api.BackupTask, req *api.BackupRequest, cmd *cobra.Command) *cobra.Command {
+	cmd.Use, cmd.Args, cmd.ValidArgsFunction = string(task), noArguments, cobra.NoFileCompletions
+	cmd.Flags().StringVar(&req.Name, "remote", "", "only the remote with this `NAME`")
+	cmd.RunE = c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+		show := c.display()
+		stop := showProgress(cmd.Context(), show, func(ctx context.Context) string { return describeUploads(ctx, client) })
+		report, err := client.RunBackupTask(cmd.Context(), task, *req)
+		stop()
+		show.Close()
+		switch {
+		case err != nil && cmd.Context().Err() != nil:
+			return &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster carries the work on", Hint: "See isonomia backup remote list."}
+		case err != nil:
+			return err
+		case c.json:
+			err = c.printJSON(report)
+		default:
+			sayOutcomes(c, "", report.Snapshots)
+			sayOutcomes(c, "remote ", report.Remotes)
+		}
+		if err == nil && !report.OK {
+			return exitStatus(exitFailed)
+		}
+		return err
+	})
+	return cmd
+}
+
+func describeUploads(ctx context.Context, client *api.Client) string {
+	all, _ := client.BackupProgress(ctx) // there may be an election
+	var parts []string
+	for _, p := range all {
+		parts = append(parts, fmt.Sprintf("remote %s: %s of %s read, %s sent", p.Remote, byteSize(p.Done), byteSize(p.Total), byteSize(p.Uploaded)))
+	}
+	return oneLine(strings.Join(parts, "; "))
+}
+
+func sayOutcomes(c *console, kind string, outcomes []api.BackupOutcome) {
+	for _, o := range outcomes {
+		if o.Summary != "" {
+			c.sayf("%s", oneLine(kind+o.Name+": "+o.Summary))
+		}
+		if o.Failure != "" {
+			c.failText(&api.Error{Message: kind + o.Name + ": " + o.Failure, Hint: o.Hint}, nil)
+		}
+	}
+}
+
+func newBackupStatusCommand(c *console) *cobra.Command {
+	var system string
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show how old the copies of each state are",
+		Long: "Show for each managed state how old its newest snapshot is, when a restore was last proved and how long that took,\n" +
+			"and how old its data are on each remote. The time to restore is that of the last drill, or else of the last verification.",
+		Example:           "  isonomia backup status\n  isonomia backup status --json | jq '.[] | select(.last_offsite == null)'",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+			list, err := client.BackupStatus(cmd.Context(), system)
+			if err != nil {
+				return err
+			}
+			if c.json {
+				return printList(c, list)
+			}
+			if len(list) == 0 {
+				c.sayf("No service has managed state.")
+			} else {
+				fmt.Fprint(c.out, renderBackupStatus(list, c.now(), c.paint(), c.wrapWidth()))
+			}
+			return warnOfRemotes(cmd.Context(), c, client)
+		}),
+	}
+	cmd.Flags().StringVar(&system, "system", "", "show only the system with this `NAME`")
+	return cmd
+}
+
+func warnOfRemotes(ctx context.Context, c *console, client *api.Client) error {
+	remotes, err := client.Remotes(ctx)
+	if err == nil && !slices.ContainsFunc(remotes, func(r api.Remote) bool { return !r.ReadOnly }) {
+		c.warn("nothing is backed up, because there is no writable remote: see isonomia backup remote --help")
+	}
+	for _, r := range remotes {
+		if trouble := cmp.Or(r.Failure, r.Damage); trouble != "" {
+			c.warn("remote " + r.Name + ": " + trouble)
+		}
+	}
+	return err
+}
+
+func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width int) string {
+	span := func(seconds *float64, otherwise string) string {
+		if seconds == nil {
+			return otherwise
+		}
+		return duration(time.Duration(*seconds * float64(time.Second)))
+	}
+	var t table
+	t.head(p, "SYSTEM", "SERVICE", "SNAPSHOT", "VERIFIED", "RESTORES IN", "AGE OFF-SITE")
+	for _, s := range list {
+		var copies []string
+		for _, r := range s.Remotes {
+			copies = append(copies, r.Remote+": "+span(r.AgeSeconds, "no copy"))
+		}
+		t.row(plain(s.System), plain(s.Service), agoOrNever(now, s.LastSnapshot, p), agoOrNever(now, s.LastVerified, p), plain(span(s.RestoreSeconds, "-")),
+			plain(cmp.Or(strings.Join(copies, ", "), "not backed up")))
+	}
+	return t.render(width)
+}
+
+func agoOrNever(now time.Time, t *time.Time, p painter) cell {
+	if t == nil {
+		return cell{"never", p.yellow}
+	}
+	return plain(ago(now, *t) + " ago")
+}
+
+func newBackupListCommand(c *console) *cobra.Command {
+	var only string
+	cmd := &cobra.Command{
+		Use:               "list",
+		Short:             "List the backups on the remotes",
+		Long:              "List the backups that the remotes have, the newest first, and why retention keeps each. --json also has their snapshots.",
+		Example:           "  isonomia backup list\n  isonomia backup list --remote nas --json",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+			list, failure := listBackups(cmd.Context(), client, only)
+			switch {
+			case c.json && failure == nil:
+				return printList(c, list)
+			case !c.json && len(list) > 0:
+				fmt.Fprint(c.out, renderBackups(list, c.now(), c.paint(), c.wrapWidth()))
+			case failure == nil:
+				c.sayf("There is no backup. See isonomia backup --help.")
+			}
+			return failure
+		}),
+	}
+	cmd.Flags().StringVar(&only, "remote", "", "only the remote with this `NAME`")
+	return cmd
+}
+
+// listBackups returns the backups of the remotes that answer, and the error of the first that does not.
+func listBackups(ctx context.Context, client *api.Client, only string) (all []api.Backup, failure error) {
+	if only != "" {
+		return client.Backups(ctx, only)
+	}
+	remotes, failure := client.Remotes(ctx)
+	for _, r := range remotes {
+		list, err := client.Backups(ctx, r.Name)
+		all, failure = append(all, list...), cmp.Or(failure, err)
+	}
+	return all, failure
+}
+
+func renderBackups(list []api.Backup, now time.Time, p painter, width int) string {
+	var t table
+	t.head(p, "REMOTE", "BACKUP", "MADE", "AGO", "STATES", "SIZE", "KEPT", "DAMAGE")
+	for _, b := range list {
+		newest := slices.CompactFunc(b.Snapshots, func(x, y api.BackupSnapshot) bool { return x.System == y.System && x.Service == y.Service })
+		var size int64
+		for _, snap := range newest {
+			size += snap.Size
+		}
+		kept := plain(b.Kept)
+		if b.Expired {
+			kept = cell{"expired", p.dim}
+		}
+		t.row(plain(b.Remote), plain(b.ID), plain(b.At.UTC().Format(time.RFC3339)), plain(ago(now, b.At)), plain(strconv.Itoa(len(newest))), plain(byteSize(size)), kept, cell{b.Damage, p.red})
+	}
+	return t.render(width)
+}

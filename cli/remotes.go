@@ -1,0 +1,280 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newRemoteCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "remote",
+		Short:   "Add, list, change and remove the places that hold backups",
+		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n  isonomia backup remote list",
+		Args:    subcommandOnly,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newRemoteAddCommand(c), newRemoteListCommand(c), newRemoteSetCommand(c), newRemoteRemoveCommand(c))
+	return cmd
+}
+
+// remoteFlags are those that add and set share.
+type remoteFlags struct {
+	req      api.RemoteRequest
+	login    remotelogin.Flags
+	key      recoveryKey
+	readOnly bool
+}
+
+func (f *remoteFlags) register(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.Func("keep", "the `AGE` at which backups expire, such as 90d (at first 365d)", optionalFlag(&f.req.Keep, parseAge))
+	flags.Func("lock", "S3: have the provider refuse deletions for this `TIME`, such as 30d; 0 for no lock", optionalFlag(&f.req.Lock, parseAge))
+	flags.Func("limit-rate", "upload at most so many `BYTES` a second, such as 2MiB; 0 for no limit", optionalFlag(&f.req.LimitRate, parseRate))
+	flags.BoolVar(&f.readOnly, "read-only", false, "only read the backups there")
+	flags.StringVar(&f.key.file, "recovery-key-file", "", "`FILE` with the recovery key of the cluster that wrote the backups there")
+	flags.BoolVar(&f.req.AllowUnsigned, "allow-unsigned", false, "accept backups that this recovery key has not signed")
+	f.login.Register(flags)
+}
+
+// request completes the request, with the login for url unless that is "".
+func (f *remoteFlags) request(ctx context.Context, c *console, name, url string) (api.RemoteRequest, error) {
+	if !state.ValidName(name) { // it may be a URL with a password, and requests are audited
+		return f.req, usagef("Use lower-case letters, digits and hyphens.", "the first argument cannot be the name of a remote")
+	}
+	if err := f.key.read(); err != nil {
+		return f.req, err
+	}
+	if f.req.Name, f.req.RecoveryKey = name, f.key.text; url == "" {
+		return f.req, nil
+	}
+	parsed, login, err := f.login.Read(ctx, url, c.getenv, c.err)
+	if err != nil {
+		return f.req, usagef("", "%v", err)
+	}
+	f.req.URL = parsed.String()
+	f.req.Login, err = json.Marshal(login)
+	return f.req, err
+}
+
+func optionalFlag[T any](into **T, parse func(string) (T, error)) func(string) error {
+	return func(text string) error {
+		value, err := parse(text)
+		*into = &value
+		return err
+	}
+}
+
+// parseAge reads a duration that may be in days, weeks or years. It refuses "6m": six months, or six minutes?
+func parseAge(text string) (time.Duration, error) {
+	const day, longest = 24 * time.Hour, 100 * 365 * 24 * time.Hour
+	for suffix, unit := range map[string]time.Duration{"min": time.Minute, "d": day, "w": 7 * day, "mo": 31 * day, "y": 365 * day} {
+		digits, has := strings.CutSuffix(text, suffix)
+		if n, err := strconv.ParseUint(digits, 10, 32); has && err == nil && time.Duration(n) <= longest/unit {
+			return time.Duration(n) * unit, nil
+		}
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 || d > longest || strings.HasSuffix(text, "m") && !strings.Contains(text, "h") {
+		return 0, errors.New("write a time such as 30min, 36h, 30d, 8w, 6mo or 2y")
+	}
+	return d, nil
+}
+
+// parseRate reads bytes a second, also as curl takes them: 500k, 2M.
+func parseRate(text string) (int64, error) {
+	text = strings.TrimSuffix(text, "/s")
+	if strings.TrimRight(text, "kKmMgG") != text {
+		text = strings.ToUpper(text) + "i"
+	}
+	amount, err := quantity.Parse(text)
+	if err != nil {
+		return 0, errors.New("write bytes a second, such as 500kB or 2MiB")
+	}
+	return (amount + quantity.Milli - 1) / quantity.Milli, nil
+}
+
+func newRemoteAddCommand(c *console) *cobra.Command {
+	var f remoteFlags
+	cmd := &cobra.Command{
+		Use:   "add NAME URL",
+		Short: "Try a remote, and back up to it from now on",
+		Long: "Try a remote on a scratch object, and add it. From then on every managed state goes there daily, or as often as its\n" +
+			"model says. A place that holds another cluster's backups can only be added with --read-only and that cluster's recovery key.\n\n" +
+			remotelogin.Help,
+		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n" +
+			"  isonomia backup remote add s3 s3://backups/prod --lock 30d --keep 2y\n" +
+			"  isonomia backup remote add box sftp://me@box.example.org/~/prod --ssh-key-file key",
+		Args:              between(2, 2),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			f.req.ReadOnly = &f.readOnly
+			req, err := f.request(cmd.Context(), c, args[0], args[1])
+			if err != nil {
+				return err
+			}
+			added, err := client.AddRemote(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			if added.ReadOnly {
+				return sayRemote(c, added, "is added, read-only. See isonomia backup list.")
+			}
+			return sayRemote(c, added, "works, and is added. Keep its URL and login with the recovery key.\nTo back up now: isonomia backup run")
+		}),
+	}
+	f.register(cmd)
+	return cmd
+}
+
+func newRemoteSetCommand(c *console) *cobra.Command {
+	var f remoteFlags
+	var url string
+	var login, writable bool
+	cmd := &cobra.Command{
+		Use:   "set NAME",
+		Short: "Change a remote's login or settings, or take it over",
+		Long: "Change what the flags name. A new login is tried first.\n\n" +
+			"--writable makes this cluster the one that writes and prunes the remote. The cluster that did so until now stops.\n\n" + remotelogin.Help,
+		Example:           "  isonomia backup remote set s3 --login\n  isonomia backup remote set nas --keep 90d --limit-rate 2MiB\n  isonomia backup remote set nas --writable",
+		Args:              exactlyOne,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) (err error) {
+			login = login || slices.ContainsFunc([]string{"ssh-key-file", "password-file", "host-key", "ca-file"}, cmd.Flags().Changed)
+			switch {
+			case writable && f.readOnly:
+				return usagef("Give one of them.", "--writable and --read-only contradict each other")
+			case writable || cmd.Flags().Changed("read-only"):
+				f.req.ReadOnly = &f.readOnly
+			case !login && !slices.ContainsFunc([]string{"url", "keep", "lock", "limit-rate", "recovery-key-file"}, cmd.Flags().Changed):
+				return usagef("For a new login, add --login. See isonomia backup remote set --help.", "no flag says what to change")
+			}
+			if login && url == "" {
+				if url, err = remoteURL(cmd.Context(), client, args[0]); err != nil {
+					return err
+				}
+			}
+			req, err := f.request(cmd.Context(), c, args[0], url)
+			if err != nil {
+				return err
+			}
+			changed, err := client.SetRemote(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			if writable {
+				return sayRemote(c, changed, "is written by this cluster now, and by no other.")
+			}
+			return sayRemote(c, changed, "is changed.")
+		}),
+	}
+	f.register(cmd)
+	cmd.Flags().BoolVar(&login, "login", false, "read a new login from the environment or from files")
+	cmd.Flags().BoolVar(&writable, "writable", false, "take the remote over")
+	cmd.Flags().StringVar(&url, "url", "", "the `URL` to which the backups have moved; reads the login too")
+	return cmd
+}
+
+// remoteURL returns "" for an unknown remote, which the node then refuses.
+func remoteURL(ctx context.Context, client *api.Client, name string) (string, error) {
+	all, err := client.Remotes(ctx)
+	if i := slices.IndexFunc(all, func(r api.Remote) bool { return r.Name == name }); i >= 0 {
+		return all[i].URL, nil
+	}
+	return "", err
+}
+
+func sayRemote(c *console, r api.RemoteChanged, what string) error {
+	if c.json {
+		return c.printJSON(r)
+	}
+	c.sayf("Remote %s %s", oneLine(r.Name), what)
+	for _, warning := range r.Warnings {
+		c.warn(warning)
+	}
+	return nil
+}
+
+func newRemoteListCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use:               "list",
+		Short:             "List the remotes",
+		Example:           "  isonomia backup remote list\n  isonomia backup remote list --json",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+			list, err := client.Remotes(cmd.Context())
+			switch {
+			case err != nil:
+			case c.json:
+				err = printList(c, list)
+			case len(list) == 0:
+				c.sayf("There is no remote. Add one: isonomia backup remote add NAME URL")
+			default:
+				_, err = fmt.Fprint(c.out, renderRemotes(list, c.now(), c.paint(), c.wrapWidth()))
+			}
+			return err
+		}),
+	}
+}
+
+func renderRemotes(list []api.Remote, now time.Time, p painter, width int) string {
+	var t table
+	t.head(p, "NAME", "URL", "ACCESS", "KEEP", "LOCK", "RATE", "LAST BACKUP", "PROBLEM")
+	for _, r := range list {
+		access, lock, rate, last := "writable", "", "", agoOrNever(now, r.LastBackup, p)
+		if r.ReadOnly {
+			access, last = "read-only", plain("-")
+		}
+		if r.Lock > 0 {
+			lock = duration(r.Lock)
+		}
+		if r.LimitRate > 0 {
+			rate = byteSize(r.LimitRate) + "/s"
+		}
+		t.row(plain(r.Name), plain(r.URL), plain(access), plain(duration(r.Keep)), plain(lock), plain(rate), last, cell{cmp.Or(r.Failure, r.Damage), p.red})
+	}
+	return t.render(width)
+}
+
+func newRemoteRemoveCommand(c *console) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:               "remove NAME",
+		Short:             "Stop using a remote",
+		Long:              "Forget a remote, its login and its keys. The backups stay where they are, and the present recovery key opens them.",
+		Example:           "  isonomia backup remote remove nas",
+		Args:              exactlyOne,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			if err := c.needsYes(yes, "backup remote remove"); err != nil {
+				return err
+			}
+			if !yes {
+				if err := c.confirm(cmd.Context(), "Stop backing up to "+oneLine(args[0])+"? Only the recovery key will open its backups."); err != nil {
+					return err
+				}
+			}
+			gone, err := client.RemoveRemote(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			return sayRemote(c, api.RemoteChanged{Remote: gone, Warnings: []string{}}, "is removed. Its backups stay in "+oneLine(gone.URL))
+		}),
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	return cmd
+}

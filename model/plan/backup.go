@@ -1,0 +1,124 @@
+package plan
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// BackedUp returns the sorted components that belong in a backup on a remote. An undeployed service has no policy any
+// more, which may have said offsite = false. So its data stay in the backups that have them, and enter no others.
+func BackedUp(s *state.State, remote string) []string {
+	components := map[string]bool{}
+	note := func(system, service, container string) {
+		component := state.CustodyKey(system, service, container)
+		if p := s.Policy(system, service); !p.NotOffsite && (p.Managed || s.Offsite.Has(state.OffsiteKey(remote, component))) {
+			components[component] = true
+		}
+	}
+	for _, snap := range s.Snapshots.Refs("") {
+		note(snap.System, snap.Service, snap.Container)
+	}
+	for component := range s.Custody.Refs("") {
+		note(state.SplitCustodyKey(component))
+	}
+	return state.SortedKeys(components)
+}
+
+// BackupSnapshots returns those of a component's snapshots that a backup holds, the newest first: the newest, the
+// newest that is neither bad nor imported, and the newest verified one. Mostly these are one or two.
+func BackupSnapshots(snaps []state.Snapshot) (chosen []state.Snapshot) {
+	snaps = slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return x.Stray })
+	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return cmp.Compare(b.Generation, a.Generation) })
+	own := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return !x.Bad() && x.Of > 0 })
+	verified := slices.IndexFunc(snaps, isVerified)
+	for i, snap := range snaps {
+		if i == 0 || i == own || i == verified {
+			chosen = append(chosen, snap)
+		}
+	}
+	return chosen
+}
+
+func isVerified(snap state.Snapshot) bool { return !snap.Proven.IsZero() }
+
+// CopyOf describes a result of BackupSnapshots, without the time of its upload.
+func CopyOf(snaps []state.Snapshot) (c state.OffsiteCopy) {
+	if len(snaps) > 0 {
+		c = state.OffsiteCopy{Generation: snaps[0].Generation, ID: snaps[0].ID, Taken: snaps[0].At}
+	}
+	if i := slices.IndexFunc(snaps, isVerified); i >= 0 {
+		c.Verified = snaps[i].Generation
+	}
+	return c
+}
+
+// SameSnapshot reports whether two copies have the same newest snapshot.
+func SameSnapshot(a, b state.OffsiteCopy) bool {
+	return a.Generation == b.Generation && a.ID == b.ID && a.Taken.Equal(b.Taken)
+}
+
+// BackupPackages returns the packages that a backup holds, each with the service that cannot be recovered without it.
+// That is "" for those of the previous deployment, and for those of the history that the previous backup had.
+func BackupPackages(s *state.State, previous []string) map[string]string {
+	packages, had := map[string]string{}, map[string]bool{}
+	for _, tree := range previous {
+		had[tree] = true
+	}
+	for _, in := range s.Intents.Refs("") {
+		sys := s.Systems.At(in.System)
+		settled, _ := s.Intent(in.System, sys.Settled)
+		for _, tree := range in.Packages {
+			if had[tree] || in.Number == sys.Intent || in.Number == sys.Settled || in.Number == settled.Parent {
+				packages[tree] = ""
+			}
+		}
+	}
+	for _, r := range s.Instances.Refs("") {
+		for _, tree := range r.Spec.Packages() {
+			if !r.Obsolete {
+				packages[tree] = r.System + "/" + r.Service
+			}
+		}
+	}
+	delete(packages, "")
+	return packages
+}
+
+// SetupDigest changes with all but new snapshots that a recovery should not miss.
+func SetupDigest(s *state.State) string {
+	h := sha256.New()
+	fmt.Fprintln(h, KeyHolders(s.Cluster), len(s.Cluster.Recovery.Signer))
+	for name, sys := range s.Systems.Refs("") {
+		fmt.Fprintln(h, name, sys.Generation, sys.Settled)
+	}
+	for key, secret := range s.Secrets.Refs("") {
+		fmt.Fprintln(h, key, secret.Newest().Number, secret.Newest().At.UnixNano())
+	}
+	for id := range s.People.Refs("") {
+		fmt.Fprintln(h, id)
+	}
+	for name := range s.Receivers.Refs("") {
+		fmt.Fprintln(h, name)
+	}
+	for name, r := range s.Remotes.Refs("") {
+		fmt.Fprintln(h, name, r.Revision)
+	}
+	for key, snap := range s.Snapshots.Refs("") {
+		if snap.Bad() {
+			fmt.Fprintln(h, key)
+		}
+	}
+	return fmt.Sprintf("%.16x", h.Sum(nil))
+}
+
+// Managers returns a name that changes when a manager is removed.
+func Managers(c state.Cluster) string { return fmt.Sprintf("%.16x", sha256.Sum256(c.CA)) }
+
+// KeyHolders returns a name that changes when a manager or a recovery key is to open no further backups.
+func KeyHolders(c state.Cluster) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, Managers(c), c.Recovery.Recipient, c.Recovery.Replaced.Recipient)))
+}

@@ -1,0 +1,200 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const shownNames = 20
+
+// Describe returns a remote as the API shows it.
+func Describe(r state.Remote) api.Remote {
+	out := api.Remote{Name: r.Name, URL: r.URL, Keep: r.Keep, Lock: r.Lock, LimitRate: r.Rate, ReadOnly: !r.Writable(), LastBackup: orNull(r.Last.At), Damage: r.Damage.Message}
+	if r.Writable() {
+		out.Failure = cmp.Or(r.Tasks[state.TaskBackup].Failure.Message, r.Tasks[state.TaskPrune].Failure.Message, r.Tasks[state.TaskCheck].Failure.Message)
+	}
+	return out
+}
+
+// Outcome returns the result of a task that was requested at an index of the log, once there is one.
+func Outcome(s *state.State, name string, task state.RemoteTask, requested uint64) (out api.BackupOutcome, ended bool) {
+	r, known := s.Remotes.Get(name)
+	record := r.Tasks[task]
+	out.Name = name
+	switch {
+	case s.Index < requested:
+		return out, false
+	case record.Index < requested && task.Writes() && !r.Writable():
+		out.Failure, out.Hint = health.WhyReadOnly(r), health.RemoteHint(r, state.CauseMissing)
+	case !known || record.Requested < requested:
+		out.Failure = "it has been removed"
+	case record.Index < requested:
+		return out, false
+	case record.Failure.Cause != "":
+		out.Summary, out.Failure, out.Hint = record.Summary, record.Failure.Message, health.TaskHint(r, task)
+	case !task.Writes() && r.Damage.Cause != "":
+		out.Summary, out.Failure, out.Hint = record.Summary, "it is damaged: "+r.Damage.Message, health.RemoteHint(r, r.Damage.Cause)
+	default:
+		out.Summary = record.Summary
+	}
+	return out, true
+}
+
+// ManagedStates returns the instance of each deployed managed state, by system and service.
+func ManagedStates(s *state.State) (all []state.Instance) {
+	for system := range s.Systems.Refs("") {
+		for r := range s.SystemRefs(system) {
+			if r.Managed && !r.Obsolete {
+				all = append(all, *r)
+			}
+		}
+	}
+	return slices.CompactFunc(all, func(a, b state.Instance) bool { return a.CustodyKey() == b.CustodyKey() })
+}
+
+// Status says how safe an instance's state is.
+func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
+	component := r.CustodyKey()
+	newest, _ := s.NewestSnapshot(component, nil)
+	out := api.BackupStatus{System: r.System, Service: r.Service, LastSnapshot: orNull(newest.At), Remotes: []api.OffsiteCopy{}}
+	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
+	drill, drilled := s.Drills.At(component).LastPassed()
+	out.LastVerified = orNull(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
+	if drilled {
+		out.RestoreSeconds = seconds(drill.Restore)
+	} else if verified.Verification.Verdict == state.VerdictVerified {
+		out.RestoreSeconds = seconds(verified.Verification.Took)
+	}
+	for name, remote := range s.Remotes.Refs("") {
+		have, there := s.Offsite.Get(state.OffsiteKey(name, component))
+		if there {
+			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Generation: have.Generation, AgeSeconds: seconds(max(now.Sub(have.Taken), 0))})
+		} else if remote.Writable() && !s.Policy(r.System, r.Service).NotOffsite {
+			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name})
+		}
+		if out.LastOffsite == nil || have.Taken.After(*out.LastOffsite) {
+			out.LastOffsite = orNull(have.Taken)
+		}
+	}
+	return out
+}
+
+// List reads the backups on a remote.
+func (m *Manager) List(ctx context.Context, name string) ([]api.Backup, error) {
+	s := m.cfg.Replica.State()
+	remote, err := Named(s, name)
+	if err != nil {
+		return nil, err
+	}
+	out, err := m.list(ctx, s, remote)
+	if err != nil {
+		return nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("remote %s: %v", name, err), Hint: health.RemoteHint(remote, causeOf(err))}
+	}
+	return out, nil
+}
+
+func (m *Manager) list(ctx context.Context, s *state.State, remote state.Remote) ([]api.Backup, error) {
+	managers, err := m.cfg.Keys.ManagersKeys(s.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	r, err := Open(ctx, remote.RemoteConfig, managers)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	refs, err := r.Backups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out, all := make([]api.Backup, len(refs)), make([]plan.StoredBackup, len(refs))
+	err = r.eachBackup(ctx, refs, func(i int, b Backup, damage error) {
+		out[i], all[i] = describeBackup(remote.Name, b, damage), stored(b, damage)
+	})
+	if err != nil || !remote.Writable() {
+		return out, err
+	}
+	kept := plan.RetainBackups(s, remote, all)
+	for i, b := range out {
+		out[i].Kept, out[i].Expired = string(kept[b.ID]), kept[b.ID] == ""
+	}
+	return out, nil
+}
+
+func describeBackup(remote string, b Backup, damage error) api.Backup {
+	out := api.Backup{Remote: remote, ID: b.ID, At: b.Time.UTC(), Cluster: b.Cluster, Snapshots: []api.BackupSnapshot{}}
+	if damage != nil {
+		out.Damage = damage.Error()
+	}
+	for _, snap := range b.Snapshots {
+		out.Snapshots = append(out.Snapshots, api.BackupSnapshot{System: snap.System, Service: snap.Service, Generation: snap.Generation, At: snap.At, Size: snap.Size, Verified: !snap.Proven.IsZero()})
+	}
+	return out
+}
+
+// consequences tells the operator of a new writable remote what it does, and does not do.
+func consequences(s *state.State) (warnings []string) {
+	const (
+		restarted = "a daily snapshot will restart %s. With state { freeze = true } a program is only paused; offsite = false leaves it out"
+		unmanaged = "not backed up, because their state is not managed: %s. If one keeps data, give it a state block"
+		optedOut  = "not backed up, because of offsite = false: %s"
+	)
+	services := map[string][]string{}
+	for _, r := range s.Instances.Refs("") {
+		p, name := s.Policy(r.System, r.Service), r.System+"/"+r.Service
+		switch {
+		case r.Obsolete || r.Spec.Type == types.Echo || r.Spec.Type == types.Package:
+		case !r.Managed:
+			services[unmanaged] = append(services[unmanaged], name)
+		case p.NotOffsite:
+			services[optedOut] = append(services[optedOut], name)
+		case r.Spec.Type == types.Process && p.Every == 0 && !p.Freeze:
+			services[restarted] = append(services[restarted], name)
+		}
+	}
+	for _, text := range state.SortedKeys(services) {
+		slices.Sort(services[text])
+		warnings = append(warnings, fmt.Sprintf(text, some(slices.Compact(services[text]), shownNames, ", ")))
+	}
+	if s.Cluster.Recovery.Confirmed.IsZero() {
+		warnings = append(warnings, "only the recovery key opens these backups once the cluster is lost, and nobody has confirmed to have it. "+
+			"Make a new one with isonomia recovery-key FILE, or confirm your copy with isonomia recovery-key --confirm FILE")
+	}
+	return warnings
+}
+
+func orNull(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return &t
+}
+
+func seconds(d time.Duration) *float64 {
+	s := float64(d.Microseconds()) / 1e6
+	return &s
+}
+
+func count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
+}
+
+func size(bytes int64) string {
+	if bytes < 1<<10 {
+		return fmt.Sprintf("%d B", bytes)
+	}
+	return quantity.Format(state.AttrDisk, bytes*quantity.Milli)
+}

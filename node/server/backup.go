@@ -1,0 +1,152 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/backup"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+const (
+	sharingTimeout = 15 * time.Second
+	watchedWorkers = 8 // whose round trips uploads heed, besides those of the voters
+)
+
+func (n *Server) newBackups() *backup.Manager {
+	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.roundTrips, NotSharing: n.notSharing,
+		Emit: n.cfg.Emit, Log: n.cfg.Log,
+		Sources: func(nodes []string) []snapshotstore.Source {
+			n.cfg.States.UseKey(n.fsm.State()) // the store verifies what they send
+			return n.cfg.Content.Sources(nodes)
+		}})
+}
+
+func (n *Server) roundTrips() map[string]time.Duration {
+	trips, voters := map[string]time.Duration{}, Voters(n.fsm)
+	for id, node := range n.fsm.State().Nodes.Refs("") {
+		if id == n.id.ID || node.Down || len(trips) >= watchedWorkers && !slices.Contains(voters, id) {
+			continue
+		}
+		if trip := n.cfg.Mesh.Latency(id); trip > 0 {
+			trips[id] = trip
+		}
+	}
+	return trips
+}
+
+func (n *Server) notSharing(ctx context.Context, remote string) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, sharingTimeout)
+	defer cancel()
+	s := n.fsm.State()
+	var managers []string
+	for id, node := range s.Nodes.Refs("") {
+		if id != n.id.ID && node.Server && !node.Down && !node.Left && !node.Removed {
+			managers = append(managers, id)
+		}
+	}
+	for _, a := range peer.Each(managers, func(id string) ([]byte, error) {
+		return n.cfg.Peers.Call(ctx, id, http.MethodPost, "/shares-remote", []byte(remote))
+	}) {
+		if a.Err != nil {
+			names = append(names, s.NodeName(a.Node))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (n *Server) handleSharesRemote(ctx context.Context, name []byte) ([]byte, error) {
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return nil, backup.SharesDirectory(ctx, s, string(name))
+}
+
+// leaderAnswers has the leader answer a request, once and for as long as it takes: a remote may be slow.
+func leaderAnswers[A any](n *Server, r *http.Request, body any, here func() (A, error)) (answer A, err error) {
+	if _, err := n.cfg.Replica.Read(r.Context()); err != nil { // waits for an election
+		return answer, err
+	}
+	if n.fsm.IsLeader() {
+		return here()
+	}
+	if access.Node(r.Context()) != "" {
+		return answer, peer.ErrNoLeader
+	}
+	err = n.fsm.WithLeader(r.Context(), func(ctx context.Context, leader string) (err error) {
+		answer, err = peer.Ask[A](ctx, n.cfg.Peers, leader, r.Method, r.URL.RequestURI(), body)
+		return err
+	})
+	return answer, err
+}
+
+func (n *Server) getRemotes(*http.Request) (any, error) {
+	out := []api.Remote{}
+	for _, r := range n.known.State().Remotes.All() {
+		out = append(out, backup.Describe(r))
+	}
+	return out, nil
+}
+
+func (n *Server) changeRemote(change func(*backup.Manager, context.Context, api.RemoteRequest) (api.RemoteChanged, error)) http.HandlerFunc {
+	return handle(func(r *http.Request) (any, error) {
+		req, err := decode[api.RemoteRequest](r)
+		if err != nil {
+			return nil, err
+		}
+		out, err := leaderAnswers(n, r, req, func() (api.RemoteChanged, error) { return change(n.backups, r.Context(), req) })
+		if err == nil {
+			awaitIndex(r.Context(), n.fsm, out.Index)
+		}
+		return out, err
+	})
+}
+
+func (n *Server) deleteRemote(r *http.Request) (any, error) {
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	remote, err := backup.Named(s, r.PathValue("name"))
+	if err != nil {
+		return nil, err
+	}
+	if err := n.Propose(r.Context(), state.RemoveRemote{Name: remote.Name}); err != nil {
+		return nil, err
+	}
+	n.cfg.Emit(api.Event{Kind: api.EventBackup, By: access.Asker(r.Context(), ""), Message: fmt.Sprintf("remote %s is removed; its backups stay in %s", remote.Name, remote.URL)})
+	return backup.Describe(remote), nil
+}
+
+func (n *Server) getBackups(r *http.Request) (any, error) {
+	all, err := leaderAnswers(n, r, nil, func() ([]api.Backup, error) { return n.backups.List(r.Context(), r.URL.Query().Get("remote")) })
+	s := n.fsm.State()
+	for i, b := range all {
+		all[i].Snapshots = slices.DeleteFunc(b.Snapshots, func(snap api.BackupSnapshot) bool { return !access.MaySee(r.Context(), s, snap.System) })
+	}
+	return all, err
+}
+
+func (n *Server) getBackupProgress(r *http.Request) (any, error) {
+	return leaderAnswers(n, r, nil, func() ([]api.BackupProgress, error) { return n.backups.Progress(), nil })
+}
+
+func (n *Server) getBackupStatus(r *http.Request) (any, error) {
+	s, system := n.known.State(), r.URL.Query().Get("system")
+	out := []api.BackupStatus{}
+	for _, inst := range backup.ManagedStates(s) {
+		if (system == "" || inst.System == system) && access.MaySee(r.Context(), s, inst.System) {
+			out = append(out, backup.Status(s, inst, time.Now()))
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,192 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/backup"
+	"github.com/isonomia-mesh/isonomia/node/view"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+)
+
+const (
+	// electionPatience is how long a command for remotes waits for a new leader.
+	electionPatience  = time.Minute
+	parallelSnapshots = 4
+)
+
+// postBackupTask requests a task through the log, where any leader finds it, and waits for its outcome.
+func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
+	return handle(func(r *http.Request) (any, error) {
+		req, err := decode[api.BackupRequest](r)
+		if err != nil {
+			return nil, err
+		}
+		task := taskOf(kind, req)
+		s, err := n.cfg.Replica.Read(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		names, err := remotesFor(s, task, req)
+		if err != nil {
+			return nil, err
+		}
+		lasting, cancel := context.WithCancel(context.WithoutCancel(r.Context())) // the client may go away
+		defer cancel()
+		go func() {
+			wait.Until(lasting, time.Time{}, n.stopping)
+			cancel()
+		}()
+		out := api.BackupReport{Snapshots: []api.BackupOutcome{}}
+		if task == state.TaskBackup {
+			out.Snapshots = n.snapshotAll(r.WithContext(lasting), s, req.System)
+		}
+		index, err := n.requestTask(lasting, names, task)
+		if err != nil {
+			return nil, err
+		}
+		out.Remotes, err = n.awaitTask(r.Context(), names, task, index)
+		out.OK = !slices.ContainsFunc(slices.Concat(out.Snapshots, out.Remotes), func(o api.BackupOutcome) bool { return o.Failure != "" })
+		return out, err
+	})
+}
+
+func taskOf(kind state.RemoteTask, req api.BackupRequest) state.RemoteTask {
+	switch {
+	case kind == state.TaskCheck && req.ReadData:
+		return state.TaskReadData
+	case kind == state.TaskPrune && req.Damaged:
+		return state.TaskPruneDamaged
+	}
+	return kind
+}
+
+// remotesFor returns the names of the remotes that a request means; at least one.
+func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (names []string, err error) {
+	if req.System != "" && !s.Systems.Has(req.System) {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no system %.80q", req.System), Hint: "See isonomia status --all."}
+	}
+	err = &api.Error{Code: api.CodeNotFound, Message: "there is no remote", Hint: "Add one: isonomia backup remote add NAME URL"}
+	if req.Name != "" {
+		_, err = backup.Named(s, req.Name)
+	}
+	for name, r := range s.Remotes.All() {
+		switch {
+		case req.Name != "" && name != req.Name:
+		case task.Writes() && !r.Writable():
+			err = &api.Error{Code: api.CodeConflict, Message: health.WhyReadOnly(r), Hint: "To take it over: " + health.RemoteHint(r, state.CauseMissing)}
+		default:
+			names = append(names, name)
+		}
+	}
+	if len(names) > 0 {
+		return names, nil
+	}
+	return nil, err
+}
+
+// snapshotAll takes a snapshot of each state that belongs in a backup. One that fails stops no other.
+func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []api.BackupOutcome {
+	states := slices.DeleteFunc(backup.ManagedStates(s), func(inst state.Instance) bool {
+		return system != "" && inst.System != system || s.Policy(inst.System, inst.Service).NotOffsite
+	})
+	out := make([]api.BackupOutcome, len(states))
+	var g errgroup.Group
+	var interrupting sync.Mutex // two states may belong to one program
+	g.SetLimit(parallelSnapshots)
+	for i, inst := range states {
+		g.Go(func() error {
+			if !inst.CopiesLive() {
+				interrupting.Lock()
+				defer interrupting.Unlock()
+			}
+			out[i] = n.snapshotForBackup(r, s, inst)
+			return nil
+		})
+	}
+	_ = g.Wait() // failures are outcomes
+	return out
+}
+
+func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.Instance) api.BackupOutcome {
+	out := api.BackupOutcome{Name: inst.System + "/" + inst.Service}
+	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && (inst.Halted != "" || inst.Phase == state.Done) {
+		out.Summary = fmt.Sprintf("it does not run, so snapshot %d of %s is its newest", snap.Generation, snap.At.UTC().Format(time.RFC3339))
+		return out
+	}
+	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: "backup"}
+	var answer any
+	err := throughElections(r.Context(), func() (err error) {
+		answer, err = betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.snapshot(r, req) })
+		return err
+	})
+	if err != nil {
+		out.Failure, out.Hint = "no new snapshot: "+asError(err).Message, view.Hinted(s, inst.System, cmp.Or(asError(err).Hint, "isonomia snapshot "+inst.Service))
+		return out
+	}
+	taken, _ := answer.(api.SnapshotTaken)
+	if out.Summary = fmt.Sprintf("snapshot %d", taken.Generation); !taken.New {
+		out.Summary += ", unchanged"
+	}
+	return out
+}
+
+func throughElections(ctx context.Context, try func() error) (err error) {
+	wait.Retry(ctx, electionPatience, stepRetry, func() bool {
+		err = try()
+		return err == nil || asError(err).Code != api.CodeNoQuorum && !errors.Is(err, raftfsm.ErrUncertain)
+	})
+	return err
+}
+
+func (n *Server) requestTask(ctx context.Context, names []string, task state.RemoteTask) (index uint64, err error) {
+	var cmds []state.Command
+	for _, name := range names {
+		cmds = append(cmds, state.RequestTask{Name: name, Task: task})
+	}
+	err = throughElections(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, electionPatience)
+		defer cancel()
+		results, err := n.fsm.Propose(ctx, cmds...)
+		if err == nil {
+			index = results[0].Index // backup.Outcome explains a refusal
+		}
+		return err
+	})
+	return index, err
+}
+
+func (n *Server) awaitTask(ctx context.Context, names []string, task state.RemoteTask, requested uint64) ([]api.BackupOutcome, error) {
+	changed, stop := n.fsm.Watch()
+	defer stop()
+	out, ended := make([]api.BackupOutcome, len(names)), make([]bool, len(names))
+	for led := time.Now(); ctx.Err() == nil && time.Since(led) < electionPatience; wait.For(ctx, stepRetry, changed) {
+		for i, name := range names {
+			if !ended[i] {
+				out[i], ended[i] = backup.Outcome(n.fsm.State(), name, task, requested)
+			}
+		}
+		if !slices.Contains(ended, false) {
+			return out, nil
+		}
+		if n.fsm.Leader() != "" {
+			led = time.Now()
+		}
+	}
+	if ctx.Err() != nil {
+		return nil, &api.Error{Code: api.CodeUnreachable, Message: "stopped waiting; the leader carries the work on", Hint: "See isonomia backup remote list."}
+	}
+	return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the cluster has no leader; the next one carries the work on", Hint: "See isonomia members."}
+}
