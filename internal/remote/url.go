@@ -120,8 +120,8 @@ func printable(s string) bool {
 
 func validHost(u *url.URL) bool {
 	port, err := strconv.ParseUint(cmp.Or(u.Port(), "1"), 10, 16)
-	return err == nil && port > 0 && u.Hostname() != "" && !strings.HasSuffix(u.Host, ":") &&
-		!strings.ContainsFunc(u.Host, func(r rune) bool { return !nameRune(r) && !strings.ContainsRune("[:]", r) })
+	isIPv6 := strings.HasPrefix(u.Host, "[") && net.ParseIP(u.Hostname()) != nil
+	return err == nil && port > 0 && !strings.HasSuffix(u.Host, ":") && (isIPv6 || validName(u.Hostname()))
 }
 
 func parseSFTP(parsed *url.URL) (URL, error) {
