@@ -1,5 +1,7 @@
 package remote
 
+import "cmp"
+
 // Login is what opens a remote besides its URL. It is stored and sent as JSON. A directory needs none.
 type Login struct {
 	// S3.
@@ -12,6 +14,17 @@ type Login struct {
 	Password   string   `json:"password,omitempty"`
 	PrivateKey string   `json:"private_key,omitempty"` // PEM, without a passphrase
 	HostKeys   []string `json:"host_keys,omitempty"`   // fingerprints, "SHA256:..."; the server must have one of them
+	// Scanned says that HostKeys is only what the server has shown: no person or known_hosts vouches for it.
+	Scanned bool `json:"scanned,omitempty"`
+}
+
+// Replacing returns l as the successor of another login to the same server. Trust in the server changes only if l says so.
+func (l Login) Replacing(old Login) Login {
+	l.CA = cmp.Or(l.CA, old.CA)
+	if l.Scanned && len(old.HostKeys) > 0 {
+		l.HostKeys, l.Scanned = old.HostKeys, old.Scanned
+	}
+	return l
 }
 
 // String keeps a login out of messages.

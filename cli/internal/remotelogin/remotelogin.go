@@ -62,7 +62,7 @@ func (f *Flags) Read(ctx context.Context, text string, getenv func(string) strin
 	case u.Scheme == remote.SFTP:
 		u.User = cmp.Or(u.User, getenv("USER"))
 		if login, err = f.readSFTP(u, getenv); err == nil {
-			login.HostKeys, err = f.pin(ctx, u, getenv("HOME"), notices)
+			err = f.pin(ctx, &login, u, getenv("HOME"), notices)
 		}
 	}
 	return u, login, err

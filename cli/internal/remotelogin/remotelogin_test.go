@@ -65,7 +65,7 @@ func TestHostKey(t *testing.T) {
 	e := env{"HOME": home, "ISONOMIA_SFTP_PASSWORD": "p"}
 	want := func(r result, pin string, shown bool) {
 		t.Helper()
-		if r.err != nil || !slices.Equal(r.HostKeys, []string{pin}) || strings.Contains(r.notices, pin) != shown {
+		if r.err != nil || !slices.Equal(r.HostKeys, []string{pin}) || strings.Contains(r.notices, pin) != shown || r.Scanned != shown {
 			t.Errorf("got %v, %q, %v; want %s", r.HostKeys, r.notices, r.err, pin)
 		}
 	}

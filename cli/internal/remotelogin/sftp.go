@@ -69,8 +69,22 @@ func readKey(file string) (string, error) {
 	return text, nil
 }
 
-// pin returns the fingerprints that the server may have from now on.
-func (f *Flags) pin(ctx context.Context, u remote.URL, home string, notices io.Writer) (pins []string, _ error) {
+// pin sets the fingerprints that the server may have from now on.
+func (f *Flags) pin(ctx context.Context, login *remote.Login, u remote.URL, home string, notices io.Writer) (err error) {
+	if login.HostKeys, err = f.trustedKeys(u, home); err != nil || len(login.HostKeys) > 0 {
+		return err
+	}
+	shown, err := remote.ScanHostKey(ctx, u)
+	if err != nil {
+		return fmt.Errorf("ask %s for its host key: %w; if only the cluster can reach it, give --host-key", u.Host, err)
+	}
+	fmt.Fprintf(notices, "%s is not in known_hosts. It shows the host key %s\n", u.Host, shown)
+	login.HostKeys, login.Scanned = []string{shown}, true
+	return nil
+}
+
+// trustedKeys returns the fingerprints from --host-key, or else from known_hosts.
+func (f *Flags) trustedKeys(u remote.URL, home string) (pins []string, _ error) {
 	for _, text := range f.hostKeys {
 		pin, err := parseHostKey(text)
 		if err != nil {
@@ -92,15 +106,7 @@ func (f *Flags) pin(ctx context.Context, u remote.URL, home string, notices io.W
 		}
 		pins = append(pins, known...)
 	}
-	if len(pins) > 0 {
-		return pins, nil
-	}
-	shown, err := remote.ScanHostKey(ctx, u)
-	if err != nil {
-		return nil, fmt.Errorf("ask %s for its host key: %w; if only the cluster can reach it, give --host-key", u.Host, err)
-	}
-	fmt.Fprintf(notices, "%s is not in known_hosts; trusting its host key %s\n", u.Host, shown)
-	return []string{shown}, nil
+	return pins, nil
 }
 
 // parseHostKey takes a fingerprint, or a line of ssh-keygen -l, of ssh-keyscan or of a .pub file.
