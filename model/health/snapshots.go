@@ -18,6 +18,7 @@ func (e *examination) checkSnapshots(r *state.Instance) {
 	if !r.Managed || r.Obsolete {
 		return
 	}
+	e.checkDrills(r.InstanceSpec)
 	for _, p := range []Problem{e.scheduleProblem(*r), e.verificationProblem(*r)} {
 		if p.Code != "" {
 			p.System, p.Service, p.Node = r.System, r.Service, e.s.NodeName(r.Node)

@@ -59,8 +59,8 @@ func (a *attempt) run(ctx context.Context) {
 	if isDamage(err) || errors.Is(err, errIncomplete) {
 		a.result.Verdict = state.DrillFailed
 	}
-	// Reading all of a remote is costly, so a drill that keeps failing asks only once.
-	if judged := a.cfg.Replica.State().Drills.At(a.subject.CustodyKey()).Remotes[a.begun.Remote].Judged; isDamage(err) && judged.Reason != Brief(err.Error()) {
+	// Reading all of a remote is costly, so it is not repeated for damage that stays.
+	if isDamage(err) && a.cfg.Replica.State().Remotes.At(a.begun.Remote).Damage.Cause == "" {
 		if a.propose(ctx, state.RequestTask{Name: a.begun.Remote, Task: state.TaskReadData}) == nil {
 			a.notef("remote %s is being checked, and repaired as far as the cluster still has the data", a.begun.Remote)
 		}

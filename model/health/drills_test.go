@@ -1,0 +1,55 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestDrillProblems(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		remotes, drills string // each drill is REMOTE:VERDICT, and random with a star
+		after           time.Duration
+		want            string
+	}{
+		{"", "", 0, "drill_untried:"},
+		{"a", "", time.Hour, ""},
+		{"a", "", 4 * time.Hour, "drill_overdue:a"},
+		{"a", "a:passed", 26 * time.Hour, ""},
+		{"a", "a:passed", 28 * time.Hour, "drill_overdue:a"},
+		{"a", "a:failed a:untried", 0, "drill_failed:a drill_untried:a"},
+		{"a", "a:failed a:passed", 0, ""},
+		{"a", "a:failed a:passed*", 0, "drill_failed:a"},
+		{"a b", "a:failed b:passed", 0, "drill_failed:a"},
+		{"b", "a:failed b:passed", 0, ""},
+	} {
+		s := newScene(t, modeltest.Service("db", `state { drill = "24h" }`))
+		for name := range strings.FieldsSeq(test.remotes) {
+			s.Must(state.SetRemote{Config: state.RemoteConfig{Name: name, URL: "file:///" + name, Since: modeltest.Epoch}})
+		}
+		var record state.Drills
+		for i, drill := range strings.Fields(test.drills) {
+			drill, random := strings.CutSuffix(drill, "*")
+			remote, verdict, _ := strings.Cut(drill, ":")
+			record.Begun = state.BegunDrill{Remote: remote, Random: random}
+			record, _ = plan.AfterDrill(record, state.Drill{Verdict: state.DrillVerdict(verdict), Backup: fmt.Sprint(i), At: modeltest.Epoch}, nil)
+		}
+		s.Must(state.RecordDrills{Component: s.Instance("db").CustodyKey(), Drills: record})
+		s.seen.Now, s.seen.Systems = modeltest.Epoch.Add(test.after), map[string]Wanted{"default": {}}
+		var got []string
+		for _, p := range Problems(s.S, s.seen) {
+			if strings.HasPrefix(string(p.Code), "drill") {
+				got = append(got, string(p.Code)+":"+p.Subject)
+			}
+		}
+		if strings.Join(got, " ") != test.want {
+			t.Errorf("%+v: %q", test, got)
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package plan_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestDrillsRestartNothing(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Run(modeltest.Service("db", "state {}"))
+	p := c.Plan(modeltest.Service("db", "state {\ndrill = \"24h\"\nverify = [\"bin/check\", \"a b\", \"\"]\n}"))
+	if got := p.Policies["db"]; len(p.Added)+len(p.Gone) > 0 || got.Drill != 24*time.Hour || fmt.Sprintf("%q", got.Verify.Words()) != `["bin/check" "a b" ""]` {
+		t.Errorf("%+v", p)
+	}
+	for block, want := range map[string]string{`verify = []`: "names no program", `verify = "check"`: "list", `drill = "daily"`: "not a length of time",
+		"managed = false\ndrill = \"1h\"": "not managed"} {
+		if _, diags := config.ParseKnown(modeltest.Source(modeltest.Service("db", "state {\n"+block+"\n}"))); !strings.Contains(fmt.Sprint(diags), want) {
+			t.Errorf("%s: %v", block, diags)
+		}
+	}
+}
+
+func TestWhereADrillRuns(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct{ workers, db, want string }{
+		{"", "n3", "[id-n1 id-n3 id-n2]"},
+		{"n2 n3 n4", "n2", "[id-n1 id-n2]"},
+		{"n2 n3 n4", "n3", "[id-n1]"}, // n2 may not have the data of db
+	} {
+		c := modeltest.NewCluster(t, 4)
+		c.Upgrade()
+		c.Run(modeltest.Service("db", "state {}") + modeltest.Service("app", "depends_on = [\"db\"]\nstate {}") + modeltest.Service("front", `depends_on = ["app"]`) +
+			modeltest.Pin(fmt.Sprintf(`app = ["n2"], db = [%q]`, test.db)))
+		s := *c.S
+		for id, n := range s.Nodes.All() {
+			n.Server = !strings.Contains(test.workers, n.Name)
+			s.Nodes = s.Nodes.Set(id, n)
+		}
+		members, _ := plan.DrillMembers(&s, c.Instance("app").InstanceSpec)
+		if len(members) != 2 || members[0].Service != "db" {
+			t.Fatalf("%+v", members)
+		}
+		if got := fmt.Sprint(plan.DrillNodes(&s, &s, members, "id-n2")); got != test.want {
+			t.Errorf("%+v: %s", test, got)
+		}
+	}
+}
+
+func TestDrillsNoticeAShrink(t *testing.T) {
+	t.Parallel()
+	var record state.Drills
+	drill := func(day int, random bool, rows, reason, kept string) {
+		t.Helper()
+		var d state.Drill
+		record.Begun = state.BegunDrill{Remote: "far", Random: random}
+		record, d = plan.AfterDrill(record, state.Drill{Verdict: state.DrillPassed, Backup: fmt.Sprint(day), Taken: modeltest.Epoch.AddDate(0, 0, day), At: modeltest.Epoch.AddDate(1, 0, 0)},
+			plan.AmountsOf(state.Snapshot{Size: 5000}, map[string]string{"rows.t": rows, "rows.empty": "0"}))
+		if got := record.Remotes["far"].Passed.Backup; d.Reason != reason || (d.Verdict == state.DrillShrunk) != (reason != "") || got != kept {
+			t.Errorf("day %d: %s %q, and backup %s is kept", day, d.Verdict, d.Reason, got)
+		}
+	}
+	drill(2, false, "100", "", "2")
+	drill(1, true, "0", "", "2") // an older backup may be smaller
+	drill(3, false, "60", "", "3")
+	drill(5, false, "36", "table t went from 100 to 36 rows", "3") // a slow loss adds up
+	drill(4, true, "36", "", "3")
+	drill(6, false, "8", "table t went from 100 to 8 rows", "3")
+	if record = plan.AcceptShrink(record); plan.Shrink(record) != "" || record.Remotes["far"].Passed.Backup != "6" {
+		t.Errorf("%+v", record)
+	}
+	drill(7, false, "1", "", "7")
+	drill(8, false, "0", "table t went from 8 to 0 rows", "7")
+	drill(9, false, "", "table t is gone (rows before: 8)", "7")
+	drill(10, false, "8", "", "10")
+}
