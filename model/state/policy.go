@@ -41,7 +41,7 @@ type StatePolicy struct {
 	Drill  time.Duration `cbor:"20,keyasint,omitempty" json:",omitempty"`
 	Verify Argv          `cbor:"21,keyasint,omitempty" json:",omitempty"`
 	// NotOffsite keeps the state out of backups.
-	NotOffsite bool `cbor:"20,keyasint,omitempty"`
+	NotOffsite bool `cbor:"11,keyasint,omitempty"`
 }
 
 // DefaultKeep is how many snapshots are kept by default. It is not part of the log format: Apply gets the number in a command.
