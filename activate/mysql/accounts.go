@@ -33,7 +33,7 @@ func (s server) accounts(ctx context.Context, name string, definers []string) (g
 	}
 	all, seen := grants{}, map[string]bool{}
 	for _, r := range rows {
-		g := grant{User: r.Text(0), Host: r.Text(1), Unescaped: s.is.isMySQL() && !strings.Contains(r.Text(2), `\`)}
+		g := grant{User: r.Text(0), Host: r.Text(1), Unescaped: s.is.isMySQL() && !s.is.literalGrants && !strings.Contains(r.Text(2), `\`)}
 		if g.Create, err = s.createUser(ctx, g); err != nil {
 			return nil, err
 		}
@@ -83,7 +83,7 @@ func untrusted(name, user string) bool {
 }
 
 // grant returns statements that create the missing accounts, with their grants withheld until the start.
-func (gs grants) grant(name string) string {
+func (gs grants) grant(on product, name string) string {
 	var b strings.Builder
 	for _, g := range gs {
 		if untrusted(name, g.User) {
@@ -94,15 +94,15 @@ func (gs grants) grant(name string) string {
 		if g.Privileges == "" {
 			continue
 		}
-		db := name + suffix
-		if !g.Unescaped {
-			db = strings.NewReplacer("_", `\_`, "%", `\%`).Replace(db)
+		db := on.within(name + suffix)
+		if g.Unescaped {
+			db = identifier(name+suffix) + ".*"
 		}
 		option := ""
 		if g.Grantable {
 			option = " WITH GRANT OPTION"
 		}
-		fmt.Fprintf(&b, "GRANT %s ON %s.* TO %s%s;\n", g.Privileges, identifier(db), account(g.User, g.Host), option)
+		fmt.Fprintf(&b, "GRANT %s ON %s TO %s%s;\n", g.Privileges, db, account(g.User, g.Host), option)
 	}
 	return b.String()
 }

@@ -47,7 +47,8 @@ func checkArchive(dir string, files []string, d *definitions, onto product) erro
 			from = productOf(m[1]).String()
 		}
 	}
-	if !strings.HasPrefix(from, onto.name) { // an import is the way from one product to the other
+	// An import is the way from one product to the other, and back to an older series.
+	if !strings.HasPrefix(from, onto.name) || productOf(from).series()[0] == onto.series()[0] {
 		return nil
 	}
 	return types.CheckLoad(from, onto.String())

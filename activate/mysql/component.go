@@ -225,7 +225,7 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 		return fromOld, c.moveTables(ctx, c.name, c.name+fresh)
 	case fromOld:
 		if j.Old == nil {
-			_, err := c.ask(ctx, dropped(c.name)+dropped(c.name+fresh))
+			_, err := c.ask(ctx, c.is.dropped(c.name)+c.is.dropped(c.name+fresh))
 			return "", err
 		}
 		if err := c.moveTables(ctx, c.name+old, c.name); err != nil {
@@ -235,7 +235,7 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 			return "", err
 		}
 		*j = journal{Phase: j.Phase, Holds: j.Holds}
-		_, err := c.ask(ctx, dropped(c.name+old))
+		_, err := c.ask(ctx, c.is.dropped(c.name+old))
 		return "", err
 	}
 	return "", fmt.Errorf("phase %q is not known", j.Phase)
@@ -261,13 +261,17 @@ func (c *component) settle(ctx context.Context, d *definitions) error {
 	if err := d.open(ctx, c.server, c.name); err != nil {
 		return err
 	}
-	_, err = c.ask(ctx, dropped(c.name+fresh)+dropped(c.name+making)+dropped(c.name+loading))
+	_, err = c.ask(ctx, c.is.dropped(c.name+fresh)+c.is.dropped(c.name+making)+c.is.dropped(c.name+loading))
 	return err
+}
+
+func listTables(database string) string {
+	return "SELECT JSON_ARRAY(TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = " + literal(database) + " AND TABLE_TYPE <> 'VIEW';"
 }
 
 // moveTables moves unused tables from one database to another, one by one. Each move is atomic.
 func (c *component) moveTables(ctx context.Context, from, to string) error {
-	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_TYPE <> 'VIEW';", literal(from)))
+	rows, err := c.ask(ctx, listTables(from))
 	if err != nil {
 		return err
 	}
@@ -282,7 +286,7 @@ func (c *component) moveTables(ctx context.Context, from, to string) error {
 
 // tidy drops the state that was replaced.
 func (c *component) tidy(ctx context.Context) error {
-	if _, err := c.ask(ctx, dropped(c.name+old)); err != nil {
+	if _, err := c.ask(ctx, c.is.dropped(c.name+old)); err != nil {
 		return err
 	}
 	c.journal.Old, c.journal.Was, c.journal.Since = nil, "", time.Time{}
@@ -321,10 +325,6 @@ func (c *component) created(database string) string {
 	return c.is.createDatabase(database, marked(c.owner))
 }
 
-func dropped(name string) string {
-	return fmt.Sprintf("SET SESSION foreign_key_checks = 0; DROP DATABASE IF EXISTS %s;\n", identifier(name))
-}
-
 // A mark is in the comment of a database.
 const markStart, markEnd = "[isonomia ", "]"
 
@@ -357,8 +357,7 @@ func (s server) survey(ctx context.Context, name string) (product, map[string]st
 	for _, end := range ends {
 		names = append(names, literal(name+end))
 	}
-	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY(VERSION());
-		SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), %s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);`, literal(name), markComment, strings.Join(names, ", ")))
+	rows, err := s.ask(ctx, askProduct+fmt.Sprintf(`SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), %s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);`, literal(name), markComment, strings.Join(names, ", ")))
 	if err != nil || len(rows) == 0 {
 		return product{}, nil, cmp.Or(err, errNoVersion)
 	}
@@ -366,5 +365,5 @@ func (s server) survey(ctx context.Context, name string) (product, map[string]st
 	for _, r := range rows[1:] {
 		all[r.Text(0)] = markIn(r.Text(1))
 	}
-	return productOf(rows[0].Text(0)), all, nil
+	return productIn(rows[0]), all, nil
 }

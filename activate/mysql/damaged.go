@@ -148,8 +148,7 @@ func (c *component) planAside(ctx context.Context) error {
 // setAside empties and drops the damaged database. No table is dropped before its files are copied.
 func (c *component) setAside(ctx context.Context) error {
 	from, to := identifier(c.name), c.name+c.journal.Aside
-	list := fmt.Sprintf("SELECT JSON_ARRAY(TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_TYPE <> 'VIEW';", literal(c.name))
-	tables, err := c.ask(ctx, c.created(to)+list)
+	tables, err := c.ask(ctx, c.created(to)+listTables(c.name))
 	if err != nil {
 		return err
 	}
@@ -201,7 +200,7 @@ func (c *component) freeNames(ctx context.Context) error {
 func (c *component) dropBroken(ctx context.Context, database string) (err error) {
 	const attempts = 3
 	for range attempts {
-		if _, err = c.ask(ctx, dropped(database)); err == nil {
+		if _, err = c.ask(ctx, c.is.dropped(database)); err == nil {
 			break
 		}
 	}
@@ -244,7 +243,7 @@ func (c *component) copyFiles(ctx context.Context, to string) error {
 			return err
 		}
 	}
-	return durable.SyncDir(to)
+	return nil
 }
 
 func copyOwned(from, to string, uid uint32) error {
@@ -257,14 +256,9 @@ func copyOwned(from, to string, uid uint32) error {
 	if err := syscall.Fstat(int(r.Fd()), &st); err != nil || st.Uid != uid {
 		return errors.Join(err, fmt.Errorf("%s does not belong to the server: %w", from, fs.ErrPermission))
 	}
-	w, err := os.CreateTemp(filepath.Dir(to), ".copy")
-	if err != nil {
+	durable.Sweep(to)
+	return durable.Replace(to, 0o600, func(w *os.File) error {
+		_, err := io.CopyN(w, r, st.Size)
 		return err
-	}
-	defer os.Remove(w.Name())
-	_, err = io.CopyN(w, r, st.Size)
-	if err := errors.Join(err, w.Sync(), w.Close()); err != nil {
-		return err
-	}
-	return os.Rename(w.Name(), to)
+	})
 }

@@ -91,6 +91,10 @@ func (d *definitions) finish(q *session, tables []string) {
 	for _, v := range d.Views {
 		if d.definers = append(d.definers, v.Definer); v.Broken {
 			d.left = append(d.left, fmt.Sprintf("what view %q refers to (the view is broken)", v.Name))
+			continue
+		}
+		for _, o := range v.outside() {
+			d.left = append(d.left, fmt.Sprintf("%q in database %q (on a server without it, view %q comes back broken)", o.name, o.database, v.Name))
 		}
 	}
 	slices.Sort(d.definers)
@@ -220,7 +224,7 @@ func (d *definitions) open(ctx context.Context, s server, name string) error {
 		}
 		b.WriteString(");\n")
 	}
-	_, err := s.ask(ctx, hide(name)+forget(name)+d.Accounts.grant(name)+b.String()+"FLUSH PRIVILEGES;\n")
+	_, err := s.ask(ctx, hide(name)+forget(name)+d.Accounts.grant(s.is, name)+b.String()+"FLUSH PRIVILEGES;\n")
 	if err != nil {
 		return err
 	}

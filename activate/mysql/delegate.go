@@ -76,13 +76,6 @@ func (p piece) users(from int) (all []string) {
 	return all
 }
 
-func unquoted(name string) string {
-	if quote := name[:1]; strings.Contains("'\"`", quote) {
-		return strings.ReplaceAll(name[1:len(name)-1], quote+quote, quote)
-	}
-	return name
-}
-
 // withoutComments returns a statement as delegable saw it.
 func (p piece) withoutComments() string {
 	text := []byte(p.text)

@@ -66,6 +66,34 @@ func (p product) createDatabase(database, comment string) string {
 	return create + ";\n"
 }
 
+// dropped returns statements that drop a database. MySQL would take tables whose names begin with #sql for temporary
+// ones, and leave their files.
+func (p product) dropped(database string) string {
+	first := ""
+	if p.isMySQL() {
+		first = fmt.Sprintf("SET group_concat_max_len = %d; SELECT IFNULL(CONCAT('DROP TABLE ', GROUP_CONCAT(%s, '.`', REPLACE(TABLE_NAME, '`', '``'), '`')), 'DO 0') INTO @first "+
+			"FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME LIKE '#sql%%' AND TABLE_TYPE <> 'VIEW'; PREPARE first FROM @first; EXECUTE first; ",
+			maxAnswers, literal(identifier(database)), literal(database))
+	}
+	return "SET SESSION foreign_key_checks = 0; " + first + "DROP DATABASE IF EXISTS " + identifier(database) + ";\n"
+}
+
+// within returns what follows ON in a grant on exactly one database.
+func (p product) within(database string) string {
+	if !p.literalGrants {
+		database = strings.NewReplacer("_", `\_`, "%", `\%`).Replace(database)
+	}
+	return identifier(database) + ".*"
+}
+
+func (p product) allOn(database string) string { return "ALL ON " + p.within(database) }
+
+// laxOnMySQL has the lax settings for which MySQL wants the right toBeLax.
+const (
+	laxOnMySQL = "SET SESSION innodb_strict_mode = 0, sql_require_primary_key = 0 /*!80030 , sql_generate_invisible_primary_key = 0 */; "
+	toBeLax    = "SESSION_VARIABLES_ADMIN ON *.*"
+)
+
 // maxMySQLUser is the number of characters that the name of an account may have on MySQL.
 const maxMySQLUser = 32
 

@@ -12,6 +12,9 @@ import (
 
 // oracleAnswers uses everything in testdata/oracle.sql, and leaves it as it was.
 const oracleAnswers = `SELECT *, hidden FROM docs WHERE id < 6; SELECT SUM(CRC32(j)) FROM docs; SELECT ST_AsText(p), ST_SRID(p), HEX(c) /*!90000 , HEX(v) */ FROM places;
+	SELECT j, JSON_TYPE(j) FROM typed; SELECT v FROM opaque; SELECT * FROM ` + "`#sql`, `back\\slash`" + `;
+	SELECT v, JSON_TYPE(v) FROM typed, JSON_TABLE(JSON_EXTRACT(j, '$**.*', '$**[*]'), '$[*]' COLUMNS (v JSON PATH '$')) t;
+	INSERT INTO vacant VALUES (); INSERT INTO vacant_too VALUES (); SELECT f + 0e0, g + 0e0 FROM vacant, vacant_too; DELETE FROM vacant; DELETE FROM vacant_too;
 	SELECT made FROM defaults; BEGIN; INSERT INTO defaults VALUES (); SELECT e, s, f + 0e0, t, HEX(b), n FROM defaults; ROLLBACK; SELECT my_row_id FROM keyless; SELECT * FROM tagged, clerks ORDER BY n;
 	SELECT INDEX_NAME, COLLATION, IS_VISIBLE, EXPRESSION FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = DATABASE() ORDER BY TABLE_NAME, 1;
 	SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = DATABASE() ORDER BY 1; SELECT STATUS, STARTS FROM information_schema.EVENTS WHERE EVENT_SCHEMA = DATABASE();`
@@ -28,6 +31,9 @@ func oracleDatabase(t *testing.T, d *daemon) {
 	if succeed(t, err, m.Stop(ctx, in)); !strings.HasPrefix(p.Server, "mysql ") || p.Schema == "" {
 		t.Errorf("server %q, schema %q", p.Server, p.Schema)
 	}
+	if left := strings.Join(p.Left, "\n"); strings.Count(left, "JSON") != 1 || !strings.Contains(left, `2 binary values inside JSON in table "opaque"`) {
+		t.Errorf("left out: %s", left)
+	}
 	load := func(what string, on *daemon, in activate.Instance, p activate.Payload) {
 		t.Helper()
 		m := New(t.TempDir())
@@ -37,8 +43,10 @@ func oracleDatabase(t *testing.T, d *daemon) {
 		}
 	}
 	load("a restore", d, in, p)
+	load("a restore that drops the replaced tables", d, in, p)
 	load("an import", d, d.instance(t, name+"_either"), activate.Payload{Dir: p.Dir})
 	other := start(t)
+	other.admin(t, "mysql", "SET GLOBAL partial_revokes = ON, GLOBAL sql_require_primary_key = ON, GLOBAL sql_generate_invisible_primary_key = ON")
 	moved := other.instance(t, name)
 	moved.Settings["mysqlPrograms"] = filepath.Dir(statetest.Need(t, "mariadb"))
 	load("a move", other, moved, p)
@@ -46,7 +54,7 @@ func oracleDatabase(t *testing.T, d *daemon) {
 	clerk.as, clerk.secret = "clerk", "clerk"
 	succeed(t, clerk.runText(ctx, name, "INSERT INTO keyless SELECT id FROM docs"))
 
-	d.admin(t, name, "ALTER TABLE defaults DROP e") // mysqldump loses its members
+	d.admin(t, name, "ALTER TABLE defaults DROP e; DROP VIEW `back\\slash`") // mysqldump loses the members, and fails on that name
 	dump, imported, seeded := []byte(d.client(t, "", "mariadb-dump", "--routines", "--events", name)), d.instance(t, "imported"), d.instance(t, "seeded")
 	seeded.Package, seeded.ConfinedSQL = t.TempDir(), true
 	dump = []byte(strings.ReplaceAll(string(dump), account("clerk", "localhost"), account("gone", "%")))
@@ -85,28 +93,32 @@ func TestSHACrypt(t *testing.T) {
 	}
 }
 
-func TestJSONValue(t *testing.T) {
+func TestJSONWriter(t *testing.T) {
 	t.Parallel()
-	for document, want := range map[string]string{
-		`{"1.50": [1, 2.5, 3.0]}`:   `_utf8mb4'{"1.50": [1, 2.5, 3.0]}'`,
-		`{"\":": 1.50}`:             `CAST(JSON_OBJECT(JSON_UNQUOTE(_utf8mb4'"\\":"'), 1.50) AS JSON)`,
-		`[90.95067939809587, true]`: `CAST(JSON_ARRAY(90.95067939809587e0, true) AS JSON)`,
+	for _, x := range []struct{ types, document, want string }{
+		{`[]`, `{"1.50": [1, 2.5, 3.0]}`, `_utf8mb4'{"1.50": [1, 2.5, 3.0]}'`},
+		{`[]`, `[90.95067939809587, true]`, `CAST(JSON_ARRAY(90.95067939809587e0, true) AS JSON)`},
+		{`[null, {"1": "DECIMAL"}]`, `{"\":": 1.50}`, `CAST(JSON_OBJECT(JSON_UNQUOTE(_utf8mb4'"\\":"'), 1.50) AS JSON)`},
+		{`[null, null, {"2": "DECIMAL"}]`, `[[1.5], 1.5]`, `CAST(JSON_ARRAY(JSON_ARRAY(1.5e0), 1.5) AS JSON)`},
 	} {
-		if got := jsonValue(document); got != want {
-			t.Errorf("%s became %s", document, got)
+		var got strings.Builder
+		if _, err := (&jsonWriter{w: &got}).Write([]byte(jsonMark + x.types + "\t" + x.document + jsonMark)); err != nil || got.String() != x.want {
+			t.Errorf("%s became %s: %v", x.document, &got, err)
 		}
 	}
 }
 
 // FuzzJSONWriter checks that it does not matter where rows are cut.
 func FuzzJSONWriter(f *testing.F) {
-	f.Add("(1, "+jsonMark+`{"a": 1.`, "50}"+jsonMark+")")
+	f.Add("(1, "+jsonMark+`[null, {"1": "DECIMAL"}]`+"\t"+`{"a": 1.`, "50}"+jsonMark+")")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		write := func(parts ...string) string {
 			var out strings.Builder
 			w := jsonWriter{w: &out}
 			for _, part := range parts {
-				_, _ = w.Write([]byte(part))
+				if _, err := w.Write([]byte(part)); err != nil {
+					break
+				}
 			}
 			return out.String()
 		}

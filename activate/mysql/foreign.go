@@ -28,12 +28,12 @@ func (s server) asOwner(ctx context.Context, component, name string, work func(o
 	own := s
 	own.as, own.secret = s.is.stem(component)+ownerEnd, newPassword()
 	who := account(own.as, "localhost")
-	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;", who, literal(own.secret), allOn(name)))
+	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;", who, literal(own.secret), s.is.allOn(name)))
 	if err != nil {
 		return fmt.Errorf("make account %s: %w", who, err)
 	}
 	defer func() { // it stays the definer of what it made, and is granted the component's database like others
-		_, _ = s.ask(context.WithoutCancel(ctx), fmt.Sprintf("ALTER USER %s ACCOUNT LOCK;\nREVOKE %s FROM %[1]s;", who, allOn(name)))
+		_, _ = s.ask(context.WithoutCancel(ctx), fmt.Sprintf("ALTER USER %s ACCOUNT LOCK;\nREVOKE %s FROM %[1]s;", who, s.is.allOn(name)))
 	}()
 	return work(own)
 }
@@ -53,7 +53,7 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	}
 	err = c.asOwner(ctx, c.name, name, func(own server) error {
 		for _, file := range files {
-			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), func(line []byte) []byte { return loadable(withoutDefiner(c.is.fromDump(line)), said.Name) }); err != nil {
+			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), forTables, func(line []byte) []byte { return loadable(withoutDefiner(c.is.fromDump(line)), said.Name) }); err != nil {
 				return err
 			}
 		}

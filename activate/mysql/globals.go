@@ -44,6 +44,9 @@ func (s server) packets(ctx context.Context) (back func()) { return s.raise(ctx,
 
 // raise sets variables until the last caller has called back. If the account may not change them, they stay as they are.
 func (s server) raise(ctx context.Context, globals ...global) (back func()) {
+	if s.loading {
+		return func() {}
+	}
 	alone, release := share(ctx, filepath.Dir(s.socket))
 	raised.Lock()
 	defer raised.Unlock()

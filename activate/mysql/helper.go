@@ -20,10 +20,6 @@ const isHelper = "User LIKE '%" + helperMark + "%'"
 // toRead lacks EXECUTE, so no function runs for a reader. These rights are global, so that a Stop does not withhold them.
 const toRead = "SELECT, SHOW VIEW, TRIGGER, EVENT, LOCK TABLES ON *.*"
 
-func allOn(database string) string {
-	return "ALL ON " + identifier(strings.NewReplacer("_", `\_`, "%", `\%`).Replace(database)) + ".*"
-}
-
 // componentOf returns the name of a component's database, given that of any of its databases.
 func componentOf(database string) string {
 	name, _, _ := strings.Cut(database, ".")
@@ -66,13 +62,17 @@ func (s server) loadTables(ctx context.Context, database, dir, source string) er
 	if err != nil {
 		return err
 	}
-	s, drop, err := s.helper(ctx, database, append(rights, allOn(database), "REFERENCES ON *.*")...) // a foreign key may lead to another database
+	settings := forTables
+	if s.is.isMySQL() {
+		rights, settings = append(rights, toBeLax), laxOnMySQL+forTables
+	}
+	s, drop, err := s.helper(ctx, database, append(rights, s.is.allOn(database), "REFERENCES ON *.*")...) // a foreign key may lead to another database
 	if err != nil {
 		return err
 	}
 	defer drop()
 	for _, file := range []string{tablesFile, rowsFile} {
-		if err := s.loadFile(ctx, database, filepath.Join(dir, file), func(line []byte) []byte { return loadable(line, source) }); err != nil {
+		if err := s.loadFile(ctx, database, filepath.Join(dir, file), settings, func(line []byte) []byte { return loadable(line, source) }); err != nil {
 			return err
 		}
 	}

@@ -2,22 +2,43 @@ package mysql
 
 import (
 	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
 	"io"
 	"iter"
-	"math"
 	"strconv"
 	"strings"
 )
 
-// MySQL keeps JSON in a binary form, and does not always read its own text back: it turns decimals into doubles, and
-// MySQL 8 gets the last digit of some doubles wrong. So a document with such a number is written as an SQL expression.
+// MySQL keeps JSON in a binary form, and does not always read its own text back: it turns decimals into doubles, dates and
+// binary values into strings, and MySQL 8 gets the last digit of some doubles wrong. Such a document is written as an SQL expression.
 
 // jsonMark stands before and after a document in a row. Both QUOTE and JSON escape it.
 const jsonMark = "\x1a"
 
-// markedJSON returns an expression that prints a JSON column for a jsonWriter.
+// jsonPlace is where a value stands in a document.
+type jsonPlace int
+
+const (
+	atRoot jsonPlace = iota
+	inObject
+	inArray
+	jsonPlaces
+)
+
+// jsonTypes has the types that a document's text does not show. In each place the server numbers the values from 1,
+// one container after another, in the order in which those begin.
+type jsonTypes [jsonPlaces]map[int]string
+
+// markedJSON returns an expression that prints a JSON column for a jsonWriter: its jsonTypes, a tab, and its text.
 func markedJSON(column string) string {
-	return "IF(" + column + " IS NULL, 'NULL', CONCAT(x'1a', CAST(" + column + " AS BINARY), x'1a'))"
+	var lists []string
+	for _, path := range [jsonPlaces]string{atRoot: "$", inObject: "$**.*", inArray: "$**[*]"} {
+		lists = append(lists, fmt.Sprintf("(SELECT JSON_OBJECTAGG(CONVERT(n USING utf8mb4), JSON_TYPE(v)) FROM JSON_TABLE(%s, _utf8mb4'%s' COLUMNS (n FOR ORDINALITY, v JSON PATH _utf8mb4'$')) isonomia_values "+
+			"WHERE JSON_TYPE(v) NOT IN ('OBJECT', 'ARRAY', 'STRING', 'INTEGER', 'UNSIGNED INTEGER', 'DOUBLE', 'BOOLEAN', 'NULL'))", column, path))
+	}
+	return fmt.Sprintf("IF(%s IS NULL, 'NULL', CONCAT(x'1a', CAST(JSON_ARRAY(%s) AS BINARY), x'09', CAST(%[1]s AS BINARY), x'1a'))", column, strings.Join(lists, ", "))
 }
 
 // jsonWriter copies rows, and replaces their marked documents with SQL.
@@ -25,6 +46,7 @@ type jsonWriter struct {
 	w        io.Writer
 	inside   bool
 	document strings.Builder
+	untyped  int // values that were written as strings, because no literal has their type
 }
 
 func (j *jsonWriter) Write(b []byte) (n int, err error) {
@@ -34,7 +56,7 @@ func (j *jsonWriter) Write(b []byte) (n int, err error) {
 		if !j.inside {
 			_, err = j.w.Write(part)
 		} else if j.document.Write(part); marked {
-			_, err = io.WriteString(j.w, jsonValue(j.document.String()))
+			err = j.writeDocument()
 			j.document.Reset()
 		}
 		b, j.inside = rest, j.inside != marked
@@ -42,54 +64,131 @@ func (j *jsonWriter) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// jsonValue returns SQL for a value that the server prints as document.
-func jsonValue(document string) string {
-	for token := range jsonTokens(document) {
-		if _, parses := jsonNumber(token); !parses {
-			return jsonExpression(document)
-		}
+func (j *jsonWriter) writeDocument() error {
+	list, document, _ := strings.Cut(j.document.String(), "\t")
+	var types jsonTypes
+	if err := json.Unmarshal([]byte(list), &types); err != nil {
+		return fmt.Errorf("read the types in a JSON document: %w", err)
 	}
-	return "_utf8mb4" + literal(document)
+	_, err := io.WriteString(j.w, j.value(document, types.byToken(document)))
+	return err
 }
 
-func jsonExpression(document string) string {
-	var b strings.Builder
+// byToken returns the types by the positions of their values among the document's tokens.
+func (types jsonTypes) byToken(document string) map[int]string {
+	if len(types[atRoot])+len(types[inObject])+len(types[inArray]) == 0 {
+		return nil
+	}
+	type container struct {
+		place  jsonPlace
+		values []int
+		outer  *container
+	}
+	open := &container{place: atRoot}
+	all, at := []*container{open}, 0
 	for token := range jsonTokens(document) {
-		switch token[0] {
-		case '{':
-			token = "JSON_OBJECT("
-		case '[':
-			token = "JSON_ARRAY("
-		case '}', ']':
-			token = ")"
-		case ':':
-			token = ","
-		case '"':
-			token = "JSON_UNQUOTE(_utf8mb4" + literal(token) + ")"
+		switch {
+		case token == "," || token == " ":
+		case token == ":" && len(open.values) > 0: // that was a key
+			open.values = open.values[:len(open.values)-1]
+		case (token == "}" || token == "]") && open.outer != nil:
+			open = open.outer
 		default:
-			token, _ = jsonNumber(token)
+			open.values = append(open.values, at)
 		}
-		b.WriteString(token)
+		if place, opens := jsonOpeners[token]; opens {
+			open = &container{place: place, outer: open}
+			all = append(all, open)
+		}
+		at++
+	}
+	found, counts := map[int]string{}, [jsonPlaces]int{}
+	for _, c := range all {
+		for _, at := range c.values {
+			counts[c.place]++
+			if typ, ok := types[c.place][counts[c.place]]; ok {
+				found[at] = typ
+			}
+		}
+	}
+	return found
+}
+
+var (
+	jsonOpeners = map[string]jsonPlace{"{": inObject, "[": inArray}
+	jsonSigns   = map[string]string{"{": "JSON_OBJECT(", "[": "JSON_ARRAY(", "}": ")", "]": ")", ":": ","}
+)
+
+// value returns SQL for a value that the server prints as document.
+func (j *jsonWriter) value(document string, types map[int]string) string {
+	parses := len(types) == 0
+	for token := range jsonTokens(document) {
+		_, exact := jsonNumber(token)
+		parses = parses && exact
+	}
+	if parses {
+		return "_utf8mb4" + literal(document)
+	}
+	var b strings.Builder
+	at := 0
+	for token := range jsonTokens(document) {
+		b.WriteString(j.token(token, types[at]))
+		at++
+	}
+	if document[0] == '"' { // CAST would parse a string
+		return "JSON_EXTRACT(JSON_ARRAY(" + b.String() + "), _utf8mb4'$[0]')"
 	}
 	return "CAST(" + b.String() + " AS JSON)"
 }
 
-// jsonNumber returns a number as an SQL literal, and whether every server parses it exactly in JSON. Other tokens stay as they are.
+// token returns a token as part of an SQL expression.
+func (j *jsonWriter) token(token, typ string) string {
+	if typ != "" {
+		if sql := typedLiteral(strings.Trim(token, `"`), typ); sql != "" {
+			return sql
+		}
+		j.untyped++
+	}
+	if token[0] == '"' {
+		return "JSON_UNQUOTE(_utf8mb4" + literal(token) + ")"
+	}
+	if sql, ok := jsonSigns[token]; ok {
+		return sql
+	}
+	sql, _ := jsonNumber(token)
+	return sql
+}
+
+// typedLiteral returns SQL for a value of a JSON type; "" if there is none that the server prints as text again.
+func typedLiteral(text, typ string) string {
+	switch typ {
+	case "DECIMAL":
+		if whole, fraction, _ := strings.Cut(text, "."); strings.Trim(whole+fraction, "-0123456789") == "" {
+			return whole + "." + fraction
+		}
+	case "DATE":
+		return "CAST(" + literal(text) + " AS DATE)"
+	case "TIME":
+		return "CAST(" + literal(text) + " AS TIME(6))"
+	case "DATETIME", "TIMESTAMP":
+		return "CAST(" + literal(text) + " AS DATETIME(6))"
+	case "BLOB": // the text names the SQL type, and that of a literal is VARBINARY
+		if b, err := base64.StdEncoding.DecodeString(strings.ReplaceAll(strings.TrimPrefix(text, "base64:type15:"), `\n`, "")); err == nil {
+			return fmt.Sprintf("x'%x'", b)
+		}
+	}
+	return ""
+}
+
+// jsonNumber returns an integer or a double as an SQL literal, and whether every server parses it exactly in JSON. Other tokens stay as they are.
 func jsonNumber(token string) (sql string, parses bool) {
-	const (
-		exactDigits       = 15
-		smallest, largest = 1e-15, 1e15 // beyond them the server prints a double with an exponent
-	)
+	const exactDigits = 15
 	if token[0] != '-' && (token[0] < '0' || token[0] > '9') {
 		return token, true
 	}
 	if !strings.Contains(token, ".") || strings.Contains(token, "e") {
 		_, err := strconv.ParseInt(token, 10, 64)
 		return token, err == nil
-	}
-	f, _ := strconv.ParseFloat(token, 64)
-	if size := math.Abs(f); size >= largest || size > 0 && size < smallest || strconv.FormatFloat(f, 'f', -1, 64) != strings.TrimSuffix(token, ".0") {
-		return token, false // a decimal
 	}
 	return token + "e0", len(token) <= exactDigits
 }

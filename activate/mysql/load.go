@@ -45,6 +45,8 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	if err := m.Made(in); err != nil {
 		return err
 	}
+	defer c.raise(ctx, largePackets, trustedCreators)()
+	c.loading = true
 	if p.Facts != nil && c.whole() && j.Old != nil && j.Was == want && c.has(old) {
 		j.New, j.Next, j.Phase = j.Old, want, toNew
 	} else {
@@ -52,9 +54,9 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 			return err
 		}
 		if j.New, err = c.fill(ctx, p); err != nil {
-			remains := dropped(c.name + fresh)
+			remains := c.is.dropped(c.name + fresh)
 			if !c.whole() {
-				remains += dropped(c.name)
+				remains += c.is.dropped(c.name)
 			}
 			_, dropping := c.ask(context.WithoutCancel(ctx), remains)
 			return errors.Join(err, dropping)
@@ -78,7 +80,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 			return err
 		}
 	case j.Phase == toOld: // the database is absent or incomplete
-		if _, err := c.ask(ctx, dropped(c.name)); err != nil {
+		if _, err := c.ask(ctx, c.is.dropped(c.name)); err != nil {
 			return err
 		}
 		j.Phase = fromNew
@@ -106,7 +108,7 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err := c.endSessions(ctx, name, endWithin); err != nil {
 		return nil, err
 	}
-	_, err := c.ask(ctx, dropped(name)+c.created(name))
+	_, err := c.ask(ctx, c.is.dropped(name)+c.created(name))
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +141,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 				return nil, err
 			}
 		}
-		if err := c.loadFile(ctx, name, filepath.Join(p.Dir, plainFile), func(line []byte) []byte { return loadable(line, c.name) }); err != nil {
+		if err := c.loadFile(ctx, name, filepath.Join(p.Dir, plainFile), forTables, func(line []byte) []byte { return loadable(line, c.name) }); err != nil {
 			return nil, err
 		}
 		d, err := c.define(ctx, name, name)

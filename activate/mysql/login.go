@@ -54,8 +54,8 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	var b strings.Builder
 	var revoked []string
 	for user, password := range wanted {
-		fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s %[2]s ACCOUNT UNLOCK;\nGRANT ALL ON %[3]s.* TO %[1]s;\n",
-			account(user, "%"), c.is.identifiedBy(password), identifier(strings.NewReplacer(`\`, `\\`, "_", `\_`, "%", `\%`).Replace(c.name)))
+		fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;\n",
+			account(user, "%"), c.is.identifiedBy(password), c.is.allOn(c.name))
 	}
 	for user, defines := range had {
 		if wanted[user] != nil {

@@ -78,7 +78,7 @@ func start(t *testing.T, options ...string) *daemon {
 		t.Fatal(err)
 	}
 	init := d.command(byProduct(tool("mariadb-install-db"), d.program), "--no-defaults", "--datadir="+filepath.Join(dir, "data"), "--tmpdir="+dir)
-	init.Args = append(init.Args, byProduct([]string{"--auth-root-authentication-method=normal", "--skip-test-db"}, []string{"--initialize-insecure", "--innodb-flush-method=nosync"})...)
+	init.Args = append(init.Args, byProduct([]string{"--auth-root-authentication-method=normal", "--skip-test-db", "--debug-no-sync", "--innodb-log-file-size=16M"}, []string{"--initialize-insecure", "--innodb-flush-method=nosync"})...)
 	init.Args = append(init.Args, options...)
 	if out, err := init.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", init.Path, err, out)
@@ -116,6 +116,8 @@ func (d *daemon) run(t *testing.T, pw string) {
 		"--pid-file="+filepath.Join(d.dir, "pid"), "--innodb-flush-log-at-trx-commit=0", "--tmpdir="+d.dir, "--event-scheduler=ON")
 	if onMySQL() {
 		d.cmd.Args = append(d.cmd.Args, "--mysqlx=OFF", "--sync-binlog=0", "--innodb-flush-method=nosync", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--character-set-server=utf8mb4")
+	} else { // no test cuts the power
+		d.cmd.Args = append(d.cmd.Args, "--debug-no-sync", "--innodb-flush-method=nosync", "--innodb-log-file-size=16M")
 	}
 	d.cmd.Args = append(d.cmd.Args, d.options...)
 	log, err := os.Create(filepath.Join(d.dir, "log"))

@@ -22,6 +22,7 @@ const (
 
 	maxPolls       = 200 // of a millisecond each, for all the tables of one attempt
 	maxRounds      = 10  // of locking tables that have appeared meanwhile
+	maxMisses      = 10  // of the first table, on MySQL
 	maxAttempts    = 100
 	strictAttempts = 3                // these count DDL anywhere on the server as a change
 	patience       = 20 * time.Second // after it and minAttempts, no attempt begins
@@ -173,6 +174,7 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 			return nil, nil, err
 		}
 		defer lister.close()
+		q.scout = lister
 	}
 	views, others, err := q.awaitTables()
 	if err != nil {
@@ -191,17 +193,21 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 			return nil, nil, gaveWay(m.locker.err, others...)
 		}
 	}
-	q.text("START TRANSACTION;")
+	if locked[first] || views[first] {
+		first = ""
+	}
+	if got, err := q.begin(connect, first); err != nil {
+		return nil, nil, err
+	} else if got {
+		locked[first] = false
+	}
 	for round := range maxRounds {
 		names = lister.names()
 		missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, held := locked[name]; return held || views[name] })
 		if len(missing) == 0 {
 			break
 		}
-		if _, held := locked[first]; round == 0 && first != "" && !held && !views[first] && (q.maria || slices.Contains(names, first)) {
-			missing = slices.Insert(missing, 0, first)
-		}
-		got, err := q.open(missing, round == 0)
+		got, err := q.open(missing, round == 0 && first == "")
 		if err != nil {
 			return nil, nil, err
 		}
@@ -210,6 +216,27 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 		}
 	}
 	return names, locked, cmp.Or(q.err, lister.err)
+}
+
+// begin starts the transaction, queues for the table first unless that is "", and reports whether it got it. Holding a table that
+// comes and goes is what stops an application that swaps tables without a pause.
+func (q *session) begin(connect func() (*session, error), first string) (got bool, err error) {
+	for n := 0; ; n++ {
+		if q.text("START TRANSACTION;"); first == "" || n == maxMisses {
+			return false, q.err
+		}
+		opened, err := q.open([]string{first}, true)
+		if err == nil || !lacksTable.MatchString(err.Error()) {
+			return len(opened) > 0, err
+		}
+		q.close() // on MySQL a missing table has ended it
+		next, err := connect()
+		if err != nil {
+			return false, err
+		}
+		next.scout = q.scout
+		*q = *next
+	}
 }
 
 // awaitTables waits until each table has been free, while it holds no lock. It returns the views, and the tables that need locker.
@@ -230,24 +257,31 @@ func (q *session) awaitTables() (views map[string]bool, others []string, err err
 			others = append(others, there...)
 		}
 	}
+	if !q.maria && len(others) > 1 { // there LOCK TABLES waits for whole transactions, and wins a deadlock with them
+		for _, name := range others {
+			if q.text("LOCK TABLES " + identifier(name) + " READ; UNLOCK TABLES;"); q.err != nil {
+				return nil, nil, gaveWay(q.err, name)
+			}
+		}
+	}
 	return views, others, q.err
 }
 
 // open takes the metadata locks of tables until the transaction ends, and returns those that exist. On MariaDB it polls, except
 // that it may queue for the first. So it is in no cycle, for which the server might roll back a transaction of the application.
 func (q *session) open(tables []string, queue bool) (opened []string, err error) {
+	if !q.maria {
+		return tables, q.openAfterScout(tables, queue)
+	}
 	var scripts []string
 	for i, name := range tables {
-		script := "SELECT 1 FROM " + identifier(name) + " LIMIT 0;"
-		if q.maria && (i > 0 || !queue) {
+		script := touch(name)
+		if i > 0 || !queue {
 			script = fmt.Sprintf(`poll: LOOP BEGIN
 				DECLARE EXIT HANDLER FOR 1205 IF (@polls := IFNULL(@polls, 0) + 1) > %d THEN RESIGNAL; ELSE DO SLEEP(0.001); END IF;
 				SET STATEMENT lock_wait_timeout = 0 FOR %s LEAVE poll; END; END LOOP;`, maxPolls, script)
 		}
-		if q.maria {
-			script = compound("DECLARE EXIT HANDLER FOR 1146 SELECT 'gone'; " + script)
-		}
-		scripts = append(scripts, script)
+		scripts = append(scripts, compound("DECLARE EXIT HANDLER FOR 1146 SELECT 'gone'; "+script))
 	}
 	answers := q.each(scripts...)
 	for i, name := range tables {
@@ -260,6 +294,23 @@ func (q *session) open(tables []string, queue bool) (opened []string, err error)
 	}
 	return opened, nil
 }
+
+// openAfterScout is open for MySQL, which cannot poll. The scout queues for each table instead: it holds nothing, so it is in no cycle.
+func (q *session) openAfterScout(tables []string, queue bool) error {
+	for i, name := range tables {
+		if i > 0 || !queue {
+			q.scout.text(touch(name))
+			q.fail(q.scout.err)
+		}
+		if q.text(touch(name)); q.err != nil {
+			return gaveWay(q.err, name)
+		}
+	}
+	return nil
+}
+
+// touch returns a statement that only takes a table's metadata lock.
+func touch(table string) string { return "SELECT 1 FROM " + identifier(table) + " LIMIT 0;" }
 
 // describeTables asks the session that holds each table for its definition. Another could queue behind a writer that waits for that one.
 func (m *moment) describeTables() error {
@@ -294,6 +345,11 @@ func (m *moment) read(w io.Writer) (map[string]string, error) {
 		return nil, gaveWay(err)
 	}
 	d := m.definitions
+	for _, t := range m.tables {
+		if t.untyped > 0 {
+			d.left = append(d.left, fmt.Sprintf("the type of %d binary values inside JSON in table %q (they come back as strings in base64)", t.untyped, t.name))
+		}
+	}
 	facts[dbserver.FactSchema], facts[dbserver.FactVersion], facts["charset"], facts["collation"] = m.schema, d.Version, d.Charset, d.Collation
 	return facts, nil
 }

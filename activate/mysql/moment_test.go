@@ -46,6 +46,8 @@ func TestSnapshots_Long(t *testing.T) {
 	d := start(t)
 	d.admin(t, "mysql", "SET GLOBAL TRANSACTION ISOLATION LEVEL READ COMMITTED")
 	t.Run("busy", func(t *testing.T) { t.Parallel(); givesWay(t, d) })
+	t.Run("deadlock", func(t *testing.T) { t.Parallel(); noDeadlock(t, d) })
+	t.Run("outside", func(t *testing.T) { t.Parallel(); viewsOutside(t, d) })
 	t.Run("restless", func(t *testing.T) { t.Parallel(); restless(t, d) })
 	t.Run("changes", func(t *testing.T) { t.Parallel(); underChanges(t, d) })
 	t.Run("odd", func(t *testing.T) { t.Parallel(); byProduct(oddDatabase, oracleDatabase)(t, d) })
@@ -63,10 +65,13 @@ func givesWay(t *testing.T, d *daemon) {
 	}
 	app.text("LOCK TABLES b WRITE;") // as if after the dump's first look
 	q := d.application(t, "busy")
-	q.text("SET lock_wait_timeout = " + byProduct("3600", "1") + "; BEGIN;")
+	q.scout = d.application(t, "busy")
+	q.scout.text("SET lock_wait_timeout = 1;")
+	q.text("SET lock_wait_timeout = 3600; BEGIN;")
 	if _, err := q.open([]string{"a", "b"}, true); !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), `table "b"`) {
 		t.Fatalf("with a, and without b: %v", err)
 	}
+	q.close()
 	app.text("UNLOCK TABLES; TRUNCATE a; LOCK TABLES beside.t WRITE;")
 	at, err := s.hold(t.Context(), "busy", 1, longWait)
 	succeed(t, err)
@@ -75,6 +80,46 @@ func givesWay(t *testing.T, d *daemon) {
 	facts, err := at.read(io.Discard)
 	if succeed(t, err, app.err); facts["rows"] != "0" {
 		t.Errorf("a later row is in the snapshot: %v", facts)
+	}
+}
+
+// noDeadlock has a transaction that holds one table, and asks for another while a dump waits for the first.
+func noDeadlock(t *testing.T, d *daemon) {
+	if !onMySQL() { // a transaction does not hold MariaDB's tables of that engine
+		return
+	}
+	d.admin(t, "mysql", "CREATE DATABASE crossed; USE crossed; CREATE TABLE one (i INT) ENGINE=MyISAM; CREATE TABLE two LIKE one")
+	app, held := d.application(t, "crossed"), make(chan error, 1)
+	app.text("BEGIN; INSERT INTO two VALUES (1);")
+	go func() {
+		at, err := serverOf(d.settings()).hold(t.Context(), "crossed", 1, longWait)
+		if err == nil {
+			at.close()
+		}
+		held <- err
+	}()
+	d.awaitStatement(t, "LOCK TABLES `two` READ")
+	app.text("INSERT INTO one VALUES (1); COMMIT;")
+	succeed(t, app.err, <-held)
+}
+
+// viewsOutside loads views whose other database is gone.
+func viewsOutside(t *testing.T, d *daemon) {
+	ctx, in, m := t.Context(), d.instance(t, "near"), New(t.TempDir())
+	succeed(t, m.Start(ctx, in))
+	d.admin(t, "near", `CREATE DATABASE far; CREATE TABLE far.t SELECT 1 AS i; CREATE FUNCTION far.f() RETURNS INT DETERMINISTIC RETURN 2;
+		CREATE VIEW joined AS SELECT x.i, n.name FROM names n, far.t x; CREATE VIEW called AS SELECT far.f() AS f; CREATE VIEW above AS SELECT i FROM joined`)
+	p, err := m.Dump(ctx, in, t.TempDir(), false)
+	if left := strings.Join(p.Left, "\n"); len(p.Left) != 2 || !strings.Contains(left, `"t" in database "far"`) || !strings.Contains(left, `"f" in database "far"`) {
+		t.Errorf("left out: %s", left)
+	}
+	d.admin(t, "near", "DROP DATABASE far")
+	succeed(t, err, m.Stop(ctx, in), m.Load(ctx, in, p), m.Start(ctx, in))
+	if got := d.admin(t, "near", "SELECT * FROM names; SHOW CREATE VIEW joined"); !strings.HasPrefix(got, "first") || !strings.Contains(got, "`far`.`t`") {
+		t.Errorf("without the other database: %s", got)
+	}
+	if p, err = m.Dump(ctx, in, t.TempDir(), false); err != nil || strings.Count(strings.Join(p.Left, "\n"), "is broken") != 3 {
+		t.Errorf("left out afterwards: %q, %v", p.Left, err)
 	}
 }
 

@@ -126,7 +126,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component)
 		err = c.endSessions(ctx, c.name, in.Spec.StopGrace())
 	}
 	if err == nil {
-		_, err = c.ask(ctx, dropped(c.name)+c.created(c.name))
+		_, err = c.ask(ctx, c.is.dropped(c.name)+c.created(c.name))
 	}
 	if err == nil {
 		err = registry.LoadFirst(in, migration.MySQL, func(r io.Reader) error { return c.runFile(ctx, in, r) })
@@ -141,7 +141,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component)
 		err = c.endSessions(ctx, c.name, in.Spec.StopGrace())
 	}
 	if err == nil {
-		_, err = c.ask(ctx, dropped(c.name+making))
+		_, err = c.ask(ctx, c.is.dropped(c.name+making))
 	}
 	return err
 }
@@ -279,8 +279,8 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		for user := range logins {
 			accounts += ", " + account(user, "%")
 		}
-		_, err = c.ask(ctx, fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s;\n", identifier(c.name+making))+dropped(c.name+fresh)+dropped(c.name+old)+dropped(c.name)+forget(c.name)+
-			dropped(c.name+loading)+dropped(c.name+marker)+dropped(c.name+making)+fmt.Sprintf("DROP USER IF EXISTS %s;\n", accounts))
+		_, err = c.ask(ctx, fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s;\n", identifier(c.name+making))+c.is.dropped(c.name+fresh)+c.is.dropped(c.name+old)+c.is.dropped(c.name)+forget(c.name)+
+			c.is.dropped(c.name+loading)+c.is.dropped(c.name+marker)+c.is.dropped(c.name+making)+fmt.Sprintf("DROP USER IF EXISTS %s;\n", accounts))
 		if err != nil {
 			return fmt.Errorf("drop database %q: %w", c.name, err)
 		}

@@ -514,7 +514,7 @@ func others(t *testing.T, d *daemon) {
 		}
 	}
 	s := serverOf(in.Settings)
-	if _, err := s.ask(t.Context(), byProduct("ALTER DATABASE others COMMENT = '';", dropped("others"+marker))); err != nil { // as an earlier release left it
+	if _, err := s.ask(t.Context(), byProduct("ALTER DATABASE others COMMENT = '';", "DROP DATABASE `others.mark`;")); err != nil { // as an earlier release left it
 		t.Fatal(err)
 	}
 	if err := n.Prepare(t.Context(), other); !errors.As(err, new(*dbserver.ForeignError)) {

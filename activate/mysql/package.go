@@ -33,8 +33,8 @@ func (c *component) runFile(ctx context.Context, in activate.Instance, text io.R
 	err := c.asOwner(ctx, c.name, c.name, func(own server) error {
 		// As a definer the owner needs a lasting grant, which is withheld like all others.
 		who := account(own.as, "localhost")
-		lend := fmt.Sprintf("GRANT %s TO %s;\nGRANT %s TO %[2]s WITH GRANT OPTION;\n", allOn(c.name+suffix), who, allOn(c.name))
-		back := fmt.Sprintf("REVOKE GRANT OPTION%s FROM %s;\n", strings.TrimPrefix(allOn(c.name), "ALL"), who)
+		lend := fmt.Sprintf("GRANT %s TO %s;\nGRANT %s TO %[2]s WITH GRANT OPTION;\n", c.is.allOn(c.name+suffix), who, c.is.allOn(c.name))
+		back := fmt.Sprintf("REVOKE GRANT OPTION ON %s FROM %s;\n", c.is.within(c.name), who)
 		if c.is.isMySQL() { // to drop what the administrator has defined
 			lend, back = lend+"GRANT SYSTEM_USER ON *.* TO "+who+";", back+"REVOKE SYSTEM_USER ON *.* FROM "+who+";"
 		}
@@ -211,7 +211,7 @@ func (s *packageSession) define(ctx context.Context, p piece, delimiter string) 
 	if err != nil {
 		return err
 	}
-	helper, drop, err := s.owner.helper(ctx, s.database, allOn(s.database), toSetDefiner)
+	helper, drop, err := s.owner.helper(ctx, s.database, s.owner.is.allOn(s.database), toSetDefiner)
 	if err != nil {
 		return err
 	}

@@ -63,8 +63,8 @@ func loadable(line []byte, source string) []byte {
 	return line
 }
 
-// loadFile runs a file of a payload under lax settings, with each line edited.
-func (s server) loadFile(ctx context.Context, database, path string, edit func(line []byte) []byte) error {
+// loadFile runs a file of a payload after settings, with each line edited.
+func (s server) loadFile(ctx context.Context, database, path, settings string, edit func(line []byte) []byte) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (s server) loadFile(ctx context.Context, database, path string, edit func(l
 	r, w := io.Pipe()
 	defer r.Close() // so that copying ends with the client
 	go func() { w.CloseWithError(editLines(w, f, edit)) }()
-	return s.run(ctx, database, io.MultiReader(strings.NewReader(forTables), r))
+	return s.run(ctx, database, io.MultiReader(strings.NewReader(settings), r))
 }
 
 // editLines copies text. Of a very long line, only the start is edited.
@@ -102,9 +102,12 @@ var (
 	floatDefault = regexp.MustCompile(`(?m)^  (` + namePattern + `) float [^'(\n]*DEFAULT (-?\d[\d.e+-]*)`)
 )
 
-// links returns statements to run before the tables move to another database, and others for afterwards. Two things would
+// links returns statements to run before the tables move to another database, and others for afterwards. On MariaDB two things would
 // keep pointing to this one: a default that uses its sequence, and a foreign key to a table that does not exist.
 func (m *moment) links() (off, on []string) {
+	if !m.snapshot.maria {
+		return nil, nil
+	}
 	names := m.names()
 	for _, t := range m.tables {
 		alter := "ALTER TABLE " + identifier(t.name) + " "
@@ -118,7 +121,7 @@ func (m *moment) links() (off, on []string) {
 			}
 		}
 		for _, key := range foreignKey.FindAllStringSubmatch(t.create, -1) {
-			if m.snapshot.maria && !slices.Contains(names, token{text: key[3]}.name()) {
+			if !slices.Contains(names, unquoted(key[3])) {
 				on = append(on, alter+"DROP FOREIGN KEY IF EXISTS "+key[2], alter+"ADD "+key[1])
 			}
 		}
@@ -131,7 +134,7 @@ func (s server) relink(ctx context.Context, name string, statements []string) er
 	if len(statements) == 0 {
 		return nil
 	}
-	s, drop, err := s.helper(ctx, name, allOn(name))
+	s, drop, err := s.helper(ctx, name, s.is.allOn(name))
 	if err != nil {
 		return err
 	}

@@ -56,18 +56,18 @@ func (s server) heldBy(ctx context.Context, g grant, database string) (h held, e
 	lines, err := s.texts(ctx, "SHOW GRANTS FOR "+g.grantee())
 	for _, line := range lines {
 		if m := defaultLine.FindStringSubmatch(line); m != nil {
-			h.defaultRole = token{text: m[1]}.name()
+			h.defaultRole = unquoted(m[1])
 		}
 		m := grantLine.FindStringSubmatch(line)
 		if m == nil || m[1] == "USAGE" {
 			continue
 		}
-		switch on := componentOf(strings.ReplaceAll(token{text: m[2]}.name(), `\`, "")); {
+		switch on := componentOf(strings.ReplaceAll(unquoted(m[2]), `\`, "")); {
 		case m[2] == "*":
 			h.global = append(h.global, strings.Split(m[1], ", ")...)
 		case on != database:
 			h.elsewhere = append(h.elsewhere, on)
-		case m[3] == "*" && token{text: m[4]}.name() == g.User:
+		case m[3] == "*" && unquoted(m[4]) == g.User:
 			h.own = m[1]
 		}
 	}
@@ -197,7 +197,7 @@ func (d *definitions) admit(ctx context.Context, s server, database string) erro
 			lacks = append(lacks, p.Privileges)
 		}
 		for _, rights := range lacks {
-			b.WriteString(p.granted(rights, database))
+			b.WriteString(p.granted(s.is, rights, database))
 		}
 	}
 	for _, p := range d.Principals {
@@ -242,11 +242,11 @@ func (p principal) created() string {
 }
 
 // granted returns a statement that grants privileges on the database, withheld.
-func (g grant) granted(privileges, database string) string {
+func (g grant) granted(on product, privileges, database string) string {
 	if privileges == "" {
 		return ""
 	}
-	return "GRANT " + privileges + strings.TrimPrefix(allOn(database+suffix), "ALL") + " TO " + g.grantee() + ";\n"
+	return "GRANT " + privileges + " ON " + on.within(database+suffix) + " TO " + g.grantee() + ";\n"
 }
 
 // inherited returns statements that grant a member directly what a role may do in the database.
@@ -256,7 +256,7 @@ func (d *definitions) inherited(on product, member grant, role, database string,
 		return ""
 	}
 	seen[role] = true
-	statements := member.granted(d.Principals[at].Privileges, database)
+	statements := member.granted(on, d.Principals[at].Privileges, database)
 	for _, table := range slices.Sorted(maps.Keys(partly)) {
 		var merged []string
 		for _, column := range partly[table] {

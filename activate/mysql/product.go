@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -15,6 +16,8 @@ import (
 type product struct {
 	name    string // types.ProductMariaDB or types.ProductMySQL
 	version string // as 8.4.2
+
+	literalGrants bool // partial_revokes is on, so the database in a grant is no pattern
 }
 
 // productOf reads the result of VERSION(), or what a server's program prints for --version.
@@ -47,6 +50,15 @@ func (p product) atLeast(major, minor int) bool {
 	return slices.Compare(series[:], []int{major, minor}) >= 0
 }
 
+const askProduct = "SELECT JSON_ARRAY(VERSION(), 0 /*!80016 + @@partial_revokes */);\n"
+
+// productIn reads the answer to askProduct.
+func productIn(r dbserver.Row) product {
+	p := productOf(r.Text(0))
+	p.literalGrants = r.Text(1) == "1"
+	return p
+}
+
 var errNoVersion = errors.New("the server does not say its version")
 
 // product returns what the server is. The server of a component knows that without asking.
@@ -54,9 +66,9 @@ func (s server) product(ctx context.Context) (product, error) {
 	if s.is != (product{}) {
 		return s.is, nil
 	}
-	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(VERSION());")
+	rows, err := s.ask(ctx, askProduct)
 	if err != nil || len(rows) != 1 {
 		return product{}, cmp.Or(err, errNoVersion)
 	}
-	return productOf(rows[0].Text(0)), nil
+	return productIn(rows[0]), nil
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
 )
 
-// names are such as people have, and such as they should not. MySQL cannot drop every table whose name begins with #sql, and
-// its dump program 8.0 fails on a view with a backslash.
-var names = []string{"plain", "Order", "select", "with space", "a`quote", "ümläut", "日本", byProduct(`back\slash`, "a/slash"), "it's", `"`, "100%", "a.b", byProduct("#sql", "#hash")}
+// names are such as people have, and such as they should not. The mysqldump of 8.0, which these tests compare with, fails
+// on a view with a backslash.
+var names = []string{"plain", "Order", "select", "with space", "a`quote", "ümläut", "日本", byProduct(`back\slash`, "a/slash"), "it's", `"`, "100%", "a.b", "#sql"}
 
 // kinds are types of columns with values of them.
 var kinds = [][]string{

@@ -16,26 +16,32 @@ import (
 
 const maxInsert = 1 << 20 // bytes of a statement, unless one row is longer
 
-// add adds a column. Client programs round FLOATs and convert character sets. So a FLOAT is printed as a DOUBLE, and
-// other values that are not numbers as raw bytes.
+// add adds a column.
 func (t *table) add(column, typ string) {
 	c := identifier(column)
-	t.columns = append(t.columns, c)
+	value := printed(c, typ)
+	t.columns, t.hashed = append(t.columns, c), append(t.hashed, value)
+	if typ == "json" { // MariaDB's is text
+		value = markedJSON(identifier(t.name) + "." + c)
+	}
+	t.values = append(t.values, value)
+}
+
+// printed returns an expression that prints a column as a literal. Client programs round FLOATs and convert character
+// sets. So a FLOAT is printed as a DOUBLE, and other values that are not numbers as raw bytes.
+func printed(c, typ string) string {
 	switch typ {
 	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year":
-		t.values = append(t.values, "IFNULL(CAST("+c+" AS CHAR), 'NULL')")
+		return "IFNULL(CAST(" + c + " AS CHAR), 'NULL')"
 	case "float", "double":
-		t.values = append(t.values, "IFNULL("+printedDouble(c)+", 'NULL')")
+		return "IFNULL(" + printedDouble(c) + ", 'NULL')"
 	case "bit", "enum", "set":
-		t.values = append(t.values, "IFNULL(CAST("+c+" + 0 AS CHAR), 'NULL')")
-	case "json": // MariaDB's is text
-		t.values = append(t.values, markedJSON(c))
+		return "IFNULL(CAST(" + c + " + 0 AS CHAR), 'NULL')"
 	case "geometry", "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection":
 		// ADD COLUMN ... NOT NULL leaves empty values, which no literal can write. In an INSERT, the column's name does.
-		t.values = append(t.values, "IF(LENGTH("+c+") = 0, "+literal(c)+", "+quotedBytes(c)+")")
-	default:
-		t.values = append(t.values, quotedBytes(c))
+		return "IF(LENGTH(" + c + ") = 0, " + literal(c) + ", " + quotedBytes(c) + ")"
 	}
+	return quotedBytes(c)
 }
 
 func quotedBytes(column string) string {
@@ -60,16 +66,16 @@ func script(tables []table, locked, rows bool) string {
 			fmt.Fprintf(&b, "SELECT '[', %d, 1, next_not_cached_value FROM %s;\n", i, from)
 			continue
 		}
-		row := cmp.Or(strings.Join(t.values, ", ',', "), "''") // all columns may be generated
+		row := func(values []string) string { return cmp.Or(strings.Join(values, ", ',', "), "''") } // all columns may be generated
 		if rows {
 			order := ""
 			if len(t.key) > 0 {
 				order = " ORDER BY " + strings.Join(t.key, ", ")
 			}
-			fmt.Fprintf(&b, "SELECT '(', %s, ')' FROM %s%s;\n", row, from, order)
+			fmt.Fprintf(&b, "SELECT '(', %s, ')' FROM %s%s;\n", row(t.values), from, order)
 		}
 		fmt.Fprintf(&b, "SELECT '[', %d, COUNT(*), IFNULL(SUM(IFNULL(%s, %s)), 0) FROM %s;\n",
-			i, hashOf("CONCAT("+row+")"), tooLarge, from)
+			i, hashOf("CONCAT("+row(t.hashed)+")"), tooLarge, from)
 	}
 	if !locked {
 		b.WriteString("COMMIT;\nSELECT '[end';\n")
@@ -80,6 +86,7 @@ func script(tables []table, locked, rows bool) string {
 const forRows = "SET NAMES binary;\n" + lax + "SET SESSION unique_checks = 0 /*M! , check_constraint_checks = 0 */;\n"
 
 // statements turns the output of script into INSERT statements, and its sums into facts. rows says that the output includes the rows.
+// It sets untyped in the tables.
 func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string]string, error) {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	values := &jsonWriter{w: out}
@@ -121,6 +128,9 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 				return nil, fmt.Errorf("the server sent %d rows of %q, which has %d", said, t.name, counts[t.name])
 			}
 			sums[t.name], said = fields[3], 0
+			if values.untyped > 0 {
+				tables[at].untyped, values.untyped = values.untyped, 0
+			}
 			at++
 			continue
 		}

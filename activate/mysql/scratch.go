@@ -52,7 +52,7 @@ func (b blueprint) testLoad(ctx context.Context, in activate.Instance, p activat
 	s := serverOf(settings)
 	daemon, err := b.install(ctx, scratch, s)
 	if err != nil {
-		return fmt.Errorf("%w: %w", activate.ErrUntried, err)
+		return activate.Untried(err)
 	}
 	ready := func(ctx context.Context) error {
 		_, err := s.ask(ctx, "")
@@ -138,7 +138,7 @@ func (b blueprint) serverProgram(ctx context.Context, scratch *dbserver.Scratch,
 			}
 		}
 	}
-	return "", errors.Join(fmt.Errorf("this node lacks the program %s of %s: install it, or name its directory in the setting %s", name, b.product, types.MySQLPrograms), failed)
+	return "", errors.Join(fmt.Errorf("this node lacks the program %s of %s: install it, or %s", name, b.product, programsHint), failed)
 }
 
 var (

@@ -34,6 +34,7 @@ func TestScratch_Long(t *testing.T) {
 		wide += ", " + strings.Repeat("c", i+1) + " BINARY(255)"
 	}
 	ask("USE tried; CREATE TABLE wide (id INT" + wide + "); CREATE VIEW admins AS SELECT id FROM WIDE; SET time_zone = 'Europe/Oslo'; CREATE EVENT e ON SCHEDULE EVERY 1 YEAR DO DO 1")
+	ask("CREATE DATABASE far; CREATE TABLE far.t (i INT); CREATE VIEW tried.reaching AS SELECT i FROM far.t")
 	p, err := m.Dump(t.Context(), in, t.TempDir(), false)
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ type server struct {
 	user, password, socket string
 	dirs                   []string // of its programs
 	as, secret             string   // another account for the client, and its password; "": user
+	loading                bool     // a caller has raised the variables for a whole load
 	is                     product  // zero until the server has been asked
 }
 

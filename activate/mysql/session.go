@@ -20,7 +20,8 @@ import (
 // methods then return zero values, and err says why.
 type session struct {
 	database string
-	maria    bool // the server runs compound statements, and can ask for a lock without waiting
+	maria    bool     // the server runs compound statements, and can ask for a lock without waiting
+	scout    *session // on MySQL, while tables are opened: see openAfterScout
 	err      error
 
 	in    io.WriteCloser

@@ -59,12 +59,19 @@ func (ts tokens) index(words ...string) (i int) {
 	return i
 }
 
-// name returns the token without its quotes.
+// name returns the token without its quotes, unless it is a string.
 func (t token) name() string {
-	if quote := t.text[:1]; len(t.text) > 1 && (quote == "`" || quote == `"`) {
-		return strings.ReplaceAll(t.text[1:len(t.text)-1], quote+quote, quote)
+	if t.text[0] == '\'' {
+		return t.text
 	}
-	return t.text
+	return unquoted(t.text)
+}
+
+func unquoted(name string) string {
+	if quote := name[:1]; len(name) > 1 && strings.Contains("'\"`", quote) {
+		return strings.ReplaceAll(name[1:len(name)-1], quote+quote, quote)
+	}
+	return name
 }
 
 // requalified replaces the database from in the names of a statement with to, or removes it if to is "".

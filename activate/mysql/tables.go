@@ -20,6 +20,8 @@ type table struct {
 	heap      int64    // bytes that it has in the MEMORY engine
 	columns   []string // those that can be written, quoted
 	values    []string // for each column, an expression that prints its value as a literal
+	hashed    []string // likewise, for the hash of a row
+	untyped   int      // see jsonWriter
 	key       []string // columns of the primary key, quoted
 	declared  []column
 	create    string
@@ -155,7 +157,7 @@ var literalDefault = regexp.MustCompile(`^[^'(\n]* DEFAULT (` + stringPattern + 
 
 // exactDefault returns a column's default as a literal; "" if printed is exact.
 func (q *session) exactDefault(t table, c column, printed string) string {
-	value := "DEFAULT(t." + identifier(c.name) + ")"
+	value := "DEFAULT(" + identifier(t.name) + "." + identifier(c.name) + ")" // LOCK TABLES allows no alias
 	switch {
 	case c.kind == "float" && !strings.Contains(c.fullType, "("):
 		value += " + 0e0"
@@ -164,11 +166,11 @@ func (q *session) exactDefault(t table, c column, printed string) string {
 	default:
 		return ""
 	}
-	if !q.maria { // it gives a default only with a row, but prints those of strings exactly
-		return q.text(fmt.Sprintf("SELECT %s FROM %s t LIMIT 1;", value, identifier(t.name)))
+	query := fmt.Sprintf("SELECT %s FROM (SELECT 1) isonomia_row LEFT JOIN (SELECT %s FROM %s LIMIT 0) %[3]s ON FALSE;", value, identifier(c.name), identifier(t.name))
+	if !q.maria { // without a row it gives a default only while it plans a query
+		query = fmt.Sprintf("SET @exact = NULL; SELECT 1 FROM %s WHERE LENGTH(@exact := %s) < 0; SELECT @exact;", identifier(t.name), value)
 	}
-	exact := q.text(fmt.Sprintf("SELECT %s FROM (SELECT 1) one LEFT JOIN (SELECT %s FROM %s LIMIT 0) t ON FALSE;", value, identifier(c.name), identifier(t.name)))
-	return strings.TrimPrefix(exact, "NULL")
+	return strings.TrimPrefix(q.text(query), "NULL")
 }
 
 // member returns a member of an ENUM or SET in hex. MySQL shows it only as a value, so it is written to a temporary copy of the column.

@@ -35,12 +35,20 @@ func (q *session) views() (all []view) {
 	for _, r := range q.rows(`SELECT JSON_ARRAY(TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION, DEFINER, SECURITY_TYPE, ` + either("ALGORITHM", "'UNDEFINED'") + `, COLLATION_CONNECTION)
 		FROM information_schema.VIEWS WHERE TABLE_SCHEMA = ` + literal(q.database) + " ORDER BY CAST(TABLE_NAME AS BINARY);") {
 		all = append(all, view{Name: r.Text(0), Query: requalified(r.Text(1), "", q.database, ""), Check: r.Text(2), Definer: r.Text(3), Security: r.Text(4), Algorithm: r.Text(5), Collation: r.Text(6)})
-		show := "SHOW CREATE VIEW " + identifier(r.Text(0)) + ";"
-		if q.maria { // some views are too broken to be shown
+	}
+	// MySQL fails to show a view that leads to a missing database, even through other views.
+	orphans := !q.maria && slices.ContainsFunc(all, func(v view) bool { return slices.ContainsFunc(v.outside(), q.lacksDatabaseOf) })
+	for _, v := range all {
+		show := "SHOW CREATE VIEW " + identifier(v.Name) + ";"
+		warnings := show + "SHOW WARNINGS;" // on MySQL the end of an answer clears them
+		if q.maria {                        // some views are too broken to be shown
 			show = compound("DECLARE EXIT HANDLER FOR 1205, 1213 RESIGNAL; DECLARE EXIT HANDLER FOR SQLEXCEPTION DO 0; " + show)
+			warnings = "SHOW WARNINGS;"
+		} else if orphans && q.text(fmt.Sprintf(askComment, literal(q.database), literal(v.Name))) != "VIEW" {
+			show, warnings = "", ""
 		}
-		// Only a statement that uses a table clears the warnings.
-		scripts = append(scripts, "SELECT 1 FROM information_schema.ENGINES LIMIT 0;\n"+show, "SHOW WARNINGS;")
+		// On MariaDB only a statement that uses a table clears the warnings.
+		scripts = append(scripts, "SELECT 1 FROM information_schema.ENGINES LIMIT 0;\n"+show, warnings)
 	}
 	answers := q.each(scripts...)
 	for i := range len(answers) / 2 {
@@ -51,6 +59,13 @@ func (q *session) views() (all []view) {
 		}
 	}
 	return all
+}
+
+// askComment prints VIEW for a view that MySQL holds valid.
+const askComment = "SELECT TABLE_COMMENT FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s;"
+
+func (q *session) lacksDatabaseOf(o object) bool {
+	return q.text("SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = "+literal(o.database)+";") == ""
 }
 
 func (v view) statement() []byte {
@@ -81,6 +96,44 @@ func (v view) placeholder() view {
 	return view{Name: v.Name, Query: query, Definer: v.Definer, Security: v.Security, Algorithm: "UNDEFINED", Collation: "utf8mb4_bin"}
 }
 
+// giveUp replaces a view with its placeholder, which breaks the views over it.
+func giveUp(views []view, i int) {
+	views[i] = views[i].placeholder()
+	for n, over := range views {
+		views[n].Broken = over.Broken || strings.Contains(over.Query, identifier(views[i].Name))
+	}
+}
+
+// object is a table, view, sequence or function.
+type object struct{ database, name string }
+
+// outside returns what the view uses in other databases, except those that every server has.
+func (v view) outside() (all []object) {
+	ts := tokenize(v.Query, "")
+	for i := 0; i+2 < len(ts); i++ {
+		if ts[i].text[0] != '`' || !ts.is(i+1, ".") || ts.is(i-1, ".") || ts.is(i+3, ".") || !ts.is(i+3, "(") && !ts.namesTable(i) {
+			continue
+		}
+		o := object{ts[i].name(), ts[i+2].name()}
+		if !slices.Contains(all, o) && !slices.Contains([]string{"mysql", "information_schema", "performance_schema", "sys"}, strings.ToLower(o.database)) {
+			all = append(all, o)
+		}
+	}
+	return all
+}
+
+// lacksAny reports whether one of the objects does not exist. Those get no stand-ins: their database may be another service's.
+func (s server) lacksAny(ctx context.Context, objects []object) (bool, error) {
+	for _, o := range objects {
+		rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY(TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s;
+			SELECT JSON_ARRAY(ROUTINE_NAME) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s AND ROUTINE_NAME = %[2]s;`, literal(o.database), literal(o.name)))
+		if err != nil || len(rows) == 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
 const (
 	neverThere  = "isonomia_broken_view" // a table
 	maxStandIns = 1000                   // things that broken views lack
@@ -92,7 +145,7 @@ func (s server) viewMaker(ctx context.Context, name string, views []view) (_ ser
 	if s.as != "" || len(views) == 0 {
 		return s, func() {}, nil
 	}
-	return s.helper(ctx, name, allOn(name), toSetDefiner)
+	return s.helper(ctx, name, s.is.allOn(name), toSetDefiner)
 }
 
 // makeViews creates views, retrying until their dependencies exist. A broken view gets temporary stand-ins for its
@@ -179,7 +232,7 @@ func (s server) mayReachOut(ctx context.Context, name string, v view) bool {
 	if isOwner(component, s.as) {
 		return false
 	}
-	if !untrusted(component, v.Definer[:max(strings.LastIndexByte(v.Definer, '@'), 0)]) {
+	if !untrusted(component, definerOf(v.Definer).User) {
 		named, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(1) FROM information_schema.SCHEMATA WHERE INSTR(x'%x', CONCAT('`', SCHEMA_NAME, '`.'));", v.Query))
 		if err == nil && len(named) > 0 {
 			return true
@@ -200,6 +253,12 @@ func (l standIns) provide(ctx context.Context, s server, name string, views []vi
 		if last == nil {
 			return nil
 		}
+		if lacks, err := s.lacksAny(ctx, v.outside()); err != nil {
+			return err
+		} else if lacks {
+			giveUp(views, i)
+			return nil
+		}
 		said := last.Error()
 		if m := lacksTable.FindStringSubmatch(said); m != nil && slices.ContainsFunc(views, func(o view) bool { return m[1] == name+"."+o.Name }) {
 			continue // its turn comes
@@ -209,7 +268,7 @@ func (l standIns) provide(ctx context.Context, s server, name string, views []vi
 			_, err := s.ask(ctx, "USE "+identifier(name)+";\n"+l.drop()+l.create())
 			return err
 		case v.Broken, lacksArgument.MatchString(said), v.Create == nil && lacksColumn.MatchString(said):
-			views[i] = v.placeholder()
+			giveUp(views, i)
 			return nil
 		}
 		return fmt.Errorf("make view %q: %w", v.Name, last)
@@ -241,7 +300,7 @@ func (l standIns) add(said, database string) (added bool) {
 func (l standIns) create() string {
 	var b strings.Builder
 	for table := range l.tables {
-		fmt.Fprintf(&b, "CREATE TABLE %s (`isonomia` INT", identifier(table))
+		fmt.Fprintf(&b, "CREATE TABLE %s (`isonomia` INT PRIMARY KEY", identifier(table))
 		for column := range l.columns {
 			fmt.Fprintf(&b, ", %s INT", identifier(column))
 		}
