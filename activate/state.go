@@ -78,7 +78,7 @@ type Payload struct {
 
 	// Omit, unless it is nil, lets Load go on without derived data that cannot be computed again, such as the rows of a
 	// materialized view. It is told what is missing, and why. Salvage extends that to indexes and constraints.
-	Omit    func(what string)
+	Omit    func(what string) `json:"-"`
 	Salvage bool
 
 	// Live says that Dir is the state itself, which may change while it is read. A live payload is good for a warm
