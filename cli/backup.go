@@ -24,7 +24,8 @@ func newBackupCommand(c *console) *cobra.Command {
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newRemoteCommand(c), newBackupRunCommand(c), newBackupStatusCommand(c), newBackupListCommand(c), newBackupCheckCommand(c), newBackupPruneCommand(c))
+	cmd.AddCommand(newRemoteCommand(c), newBackupRunCommand(c), newBackupStatusCommand(c), newBackupListCommand(c), newBackupCheckCommand(c), newBackupPruneCommand(c),
+		newBackupFetchCommand(c))
 	return cmd
 }
 

@@ -8,15 +8,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 func newRecoverCommand(c *console) *cobra.Command {
 	var yes bool
 	var key recoveryKey
+	site := newSiteRecovery(c)
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Continue a cluster that has lost most of its voters for good",
+		Short: "Continue a cluster that has lost most of its voters, or bring a lost one back from a backup",
 		Long: "Continue a cluster that has lost more than half of its voters for good, and so has no leader. It continues from the\n" +
 			"newest raft log among the nodes that answer; at first, this node is the only voter. You see first what each node has,\n" +
 			"which voters do not answer, and what may be lost with them. Running services are not restarted. The command is refused\n" +
@@ -26,11 +28,16 @@ func newRecoverCommand(c *console) *cobra.Command {
 			"Run it on a voter or a standby if you can. Any other node needs the recovery key to read the secrets: see docs/SECURITY.md.\n\n" +
 			"A voter that comes back later does not form a second cluster: it sets its raft log aside and joins this one.\n\n" +
 			"Keep this node running until others have joined it. If it was switched off before that, and the other nodes have\n" +
-			"continued without it, do not just start it again, because they would lose what they decided since: see docs/RUNBOOK.md.",
-		Example:           "  isonomia recover\n  isonomia recover --recovery-key-file recovery.key\n  isonomia recover --yes --json",
+			"continued without it, do not just start it again, because they would lose what they decided since: see docs/RUNBOOK.md.\n\n" +
+			recoverSiteHelp + "\n\n" + remotelogin.Help,
+		Example: "  isonomia recover\n  isonomia recover --recovery-key-file recovery.key\n  isonomia recover --yes --json\n" +
+			"  isonomia recover --from s3://backups/shop --recovery-key-file recovery.key --dry-run",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+			if site.meant() {
+				return site.run(cmd.Context(), client, &key, yes)
+			}
 			return rebuild(c, cmd, client, rebuilding[api.Recovery]{
 				key: &key, yes: yes, question: "Are they lost for good, and shall the cluster go on without them?", render: renderRecovery,
 				call: func(digest string) (api.Recovery, error) {
@@ -45,6 +52,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	key.flag(cmd)
+	cmd.Flags().AddFlagSet(site.flags)
 	return cmd
 }
 

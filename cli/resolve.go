@@ -2,14 +2,12 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -40,14 +38,8 @@ func newSnapshotResolveCommand(c *console) *cobra.Command {
 			if dir, err = filepath.Abs(dir); err != nil {
 				return err
 			}
-			err = pack.Appear(dir, func(work string) error {
-				r, w := io.Pipe()
-				go func() {
-					w.CloseWithError(client.ExportSnapshot(cmd.Context(), system, snap.Service+"/"+snap.Container, snap.Generation, w))
-				}()
-				err := pack.Snapshot(r, work)
-				r.CloseWithError(errors.Join(err, io.ErrClosedPipe))
-				return err
+			err = unpackExport(dir, func(w io.Writer) error {
+				return client.ExportSnapshot(cmd.Context(), system, snap.Service+"/"+snap.Container, snap.Generation, w)
 			})
 			if err != nil {
 				return err

@@ -157,6 +157,7 @@ func snapshotText(s api.SnapshotTaken) string {
 func newRestoreCommand(c *console) *cobra.Command {
 	var system, node string
 	var yes, takeOver, force bool
+	var from restoreSource
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
 		Short: "Replace services' data with a snapshot",
@@ -167,8 +168,11 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"new one. If anything fails, the data are what they were.\n\n" +
 			"With --node the service also moves to that node. With --take-over a service whose node is down continues on another\n" +
 			"node from the snapshot; what its old node wrote later stays on that node. Its lease is waited out first. A service\n" +
-			"without a lease may still be running there, so switch that machine off if you can.",
-		Example:           "  isonomia restore staff\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over",
+			"without a lease may still be running there, so switch that machine off if you can.\n\n" +
+			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. Data of\n" +
+			"another system get the owners, roles and passwords of this one. The source does not change.",
+		Example: "  isonomia restore staff\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
+			"  isonomia restore staff --system staging --from-system prod\n  isonomia restore staff --from-backup 2026-12-24",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -177,6 +181,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 			}
 			if force && !takeOver {
 				return usagef("add --take-over", "--force is for a take-over")
+			}
+			if err := from.check(cmd); err != nil {
+				return err
 			}
 			var named []string
 			if len(args) > 0 {
@@ -189,18 +196,21 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if node != "" {
 				return c.restoreOnto(cmd.Context(), system, args[0], node, yes)
 			}
-			wanted, err := restoreRequests(cmd.Context(), client, system, args)
+			wanted, err := from.requests(cmd.Context(), client, system, args)
 			if err != nil {
 				return err
 			}
 			if !yes {
-				question := fmt.Sprintf("Replace the data of %s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "))
+				question := fmt.Sprintf("Replace the data of %s%s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "), from.describe(system))
 				if takeOver {
 					question = fmt.Sprintf("Continue %s from a snapshot on another node? What its node wrote later stays there, and it may still be running there.", oneLine(wanted[0].Service))
 				}
 				if err := c.confirm(cmd.Context(), question); err != nil {
 					return err
 				}
+			}
+			if wanted, err = from.copy(cmd.Context(), c, client, wanted); err != nil {
+				return err
 			}
 			if takeOver && !force && !c.json {
 				c.sayf("If %s has a lease on its node, that is waited out now.", oneLine(wanted[0].Service))
@@ -225,6 +235,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&node, "node", "", "also move the service to this `NODE`")
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "continue on another node, because the service's node is down")
 	cmd.Flags().BoolVar(&force, "force", false, "with --take-over: do not wait for the lease, because the machine is off")
+	from.register(cmd)
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
 	return cmd
 }

@@ -68,6 +68,11 @@ func TestPersonFromElsewhere(t *testing.T) {
 	if err := deploy(n.Client, "other"); err != nil {
 		t.Fatal(err)
 	}
+	for _, req := range []api.CopySnapshotRequest{{System: "shop", FromSystem: "other"}, {System: "other", FromSystem: "shop"}, {System: "shop", FromSystem: "other", FromBackup: api.LatestBackup}} {
+		if _, err := c.CopySnapshot(t.Context(), req); api.CodeOf(err) != api.CodeDenied {
+			t.Errorf("she copied data, %+v: %v", req, err)
+		}
+	}
 	if seen := systemsSeen(t, c); !slices.Equal(seen, []string{"", "shop"}) {
 		t.Errorf("her events and ports are of the systems %q", seen)
 	}

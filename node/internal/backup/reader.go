@@ -67,9 +67,17 @@ func dial(ctx context.Context, cfg state.RemoteConfig, managers [][]byte, opts r
 
 // Unlock opens any remote with a recovery key, and never writes to it.
 func Unlock(ctx context.Context, url remote.URL, login remote.Login, key trust.RecoveryKey, allowUnsigned bool) (*Reader, error) {
+	return UnlockAsOf(ctx, url, login, key, allowUnsigned, time.Time{})
+}
+
+// UnlockAsOf is Unlock without the objects that reached the remote after a time, unless that is zero.
+func UnlockAsOf(ctx context.Context, url remote.URL, login remote.Login, key trust.RecoveryKey, allowUnsigned bool, asOf time.Time) (*Reader, error) {
 	store, err := remote.Open(ctx, url, login, remote.Options{ReadOnly: true, RetryFor: retryFor})
 	if err != nil {
 		return nil, err
+	}
+	if !asOf.IsZero() {
+		store = repository.AsOf(store, asOf)
 	}
 	found, err := repository.Unlock(ctx, store, key.Identity, key.Signer.Public().(ed25519.PublicKey), allowUnsigned)
 	if err != nil {

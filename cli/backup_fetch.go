@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
+	"github.com/isonomia-mesh/isonomia/cli/pack"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/node"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newBackupFetchCommand(c *console) *cobra.Command {
+	var from backupSource
+	var key recoveryKey
+	var system, archive string
+	cmd := &cobra.Command{
+		Use:   "fetch [SERVICE[@GENERATION] [DIRECTORY]]",
+		Short: "Get a service's data from a remote, without a cluster",
+		Long: "Unpack the data of a service from a backup into a new directory: DIRECTORY, or SERVICE-GENERATION. With --output, write\n" +
+			"a tar archive for isonomia snapshots import instead. Without SERVICE, list the backups and what one of them holds.\n" +
+			"This needs no agent, and writes nothing to the remote. Meanwhile a compressed copy lies beside the result.\n\n" + remotelogin.Help,
+		Example: "  isonomia backup fetch --from s3://backups/shop --recovery-key-file recovery.key\n" +
+			"  isonomia backup fetch db -o db.tar --backup 2026-12-24 --from s3://backups/shop --recovery-key-file recovery.key",
+		Args: between(0, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if archive != "" && (len(args) != 1 || archive == "-") {
+				return usagef("for example isonomia backup fetch db -o db.tar", "--output needs a file's name and a service, and no directory")
+			}
+			source, err := from.read(cmd.Context(), c, &key)
+			if err != nil {
+				return err
+			}
+			backup, err := node.OpenBackup(cmd.Context(), source)
+			if err != nil {
+				return err
+			}
+			defer backup.Close()
+			for _, text := range backup.Contents().Warnings {
+				c.warn(text)
+			}
+			if len(args) == 0 {
+				return c.showContents(backup.Contents(), system)
+			}
+			return c.fetchService(cmd.Context(), backup, system, args, archive)
+		},
+	}
+	from.register(cmd.Flags())
+	cmd.Flags().StringVar(&key.file, "recovery-key-file", "", "`FILE` with the recovery key of the cluster that wrote the backups")
+	cmd.Flags().StringVar(&system, "system", "", "`NAME` of the system, if several have that service")
+	cmd.Flags().StringVarP(&archive, "output", "o", "", "write a tar archive to this `FILE`")
+	return cmd
+}
+
+func (c *console) showContents(all api.BackupContents, system string) error {
+	all.Snapshots = slices.DeleteFunc(all.Snapshots, func(s api.BackedUpSnapshot) bool { return system != "" && s.System != system })
+	if c.json {
+		return c.printJSON(all)
+	}
+	var backups, snaps table
+	backups.head(c.paint(), "BACKUP", "TIME", "AGO")
+	for _, b := range all.Backups {
+		backups.row(plain(b.ID), plain(b.At.UTC().Format(time.RFC3339)), plain(ago(c.now(), b.At)))
+	}
+	snaps.head(c.paint(), "SYSTEM", "SERVICE", "TYPE", "GEN", "AGO", "SIZE", "VERDICT")
+	for _, s := range all.Snapshots {
+		snaps.row(plain(s.System), plain(s.Service), plain(s.Type), plain(number(s.Generation)), plain(ago(c.now(), s.At)), plain(byteSize(s.Size)), plain(s.Verdict))
+	}
+	_, err := fmt.Fprintf(c.out, "%s\nBackup %s holds:\n%s", backups.render(c.wrapWidth()), oneLine(all.Backup.ID), snaps.render(c.wrapWidth()))
+	return err
+}
+
+func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, system string, args []string, archive string) error {
+	service, generation, err := parseGeneration(args[0])
+	if err != nil {
+		return err
+	}
+	snap, err := backup.Find(system, service, generation)
+	if err != nil {
+		return err
+	}
+	path, err := filepath.Abs(cmp.Or(archive, strings.Join(args[1:], ""), fmt.Sprintf("%s-%d", snap.Service, snap.Generation)))
+	if err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp(filepath.Dir(path), ".fetch-*") // /tmp may be too small
+	if err != nil {
+		return err
+	}
+	meter, what := c.downloads(), fmt.Sprintf("snapshot %d of %s/%s", snap.Generation, snap.System, snap.Service)
+	export := func(w io.Writer) error {
+		return backup.Export(ctx, snap, scratch, w, func(done, total int64) { meter.set(what, done, total) })
+	}
+	if archive != "" {
+		err = durable.Replace(path, 0o600, func(f *os.File) error { return export(f) })
+	} else {
+		err = unpackExport(path, export)
+	}
+	meter.end()
+	if err = errors.Join(err, os.RemoveAll(scratch)); err != nil {
+		return err
+	}
+	if c.json {
+		return c.printJSON(map[string]any{"path": path, "backup": backup.Contents().Backup, "snapshot": snap})
+	}
+	c.sayf("%s has %s (%s, %s), of %s.", path, oneLine(what), byteSize(snap.Size), snap.Verdict, snap.At.UTC().Format(time.RFC3339))
+	return nil
+}
+
+// unpackExport makes a new directory of the tar archive that export writes.
+func unpackExport(dir string, export func(io.Writer) error) error {
+	return pack.Appear(dir, func(work string) error {
+		r, w := io.Pipe()
+		var exporting sync.WaitGroup
+		defer exporting.Wait()
+		exporting.Go(func() { w.CloseWithError(export(w)) })
+		err := pack.Snapshot(r, work)
+		r.CloseWithError(err)
+		return err
+	})
+}

@@ -1,0 +1,100 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
+	"github.com/isonomia-mesh/isonomia/cli/progress"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// backupSource has the flags that name a backup on a remote which no cluster here knows.
+type backupSource struct {
+	url, backup, asOf string
+	allowUnsigned     bool
+	login             remotelogin.Flags
+}
+
+func (s *backupSource) register(flags *pflag.FlagSet) {
+	flags.StringVar(&s.url, "from", "", "`URL` of the remote")
+	flags.StringVar(&s.backup, "backup", "", "the backup's `ID`, or a time such as '2026-12-24 18:00' for the last one until then (default: the newest)")
+	flags.StringVar(&s.asOf, "as-of", "", "after a break-in: ignore all that reached the remote after this `TIME`, by the remote's clock")
+	flags.BoolVar(&s.allowUnsigned, "allow-unsigned", false, "accept backups that the recovery key has not signed")
+	s.login.Register(flags)
+}
+
+func (s *backupSource) read(ctx context.Context, c *console, key *recoveryKey) (out api.BackupSource, err error) {
+	if s.url == "" || key.file == "" {
+		return out, usagef("add --from URL --recovery-key-file FILE", "a remote and the recovery key of the cluster that wrote it are needed")
+	}
+	if err := key.read(); err != nil {
+		return out, err
+	}
+	asOf, ok := parseMoment(s.asOf, time.Local)
+	if s.asOf != "" && !ok {
+		return out, usagef("write it like '2026-12-24 18:00' or 2026-12-24T17:00:00Z", "--as-of: %q is not a time", s.asOf)
+	}
+	url, login, err := s.login.Read(ctx, s.url, c.getenv, c.talk())
+	if err != nil {
+		return out, usagef("", "%v", err)
+	}
+	out = api.BackupSource{URL: url.String(), RecoveryKey: key.text, AllowUnsigned: s.allowUnsigned, Backup: backupSelector(s.backup), AsOf: asOf}
+	out.Login, err = json.Marshal(login)
+	return out, err
+}
+
+// backupSelector gives a time its zone, because the node may be in another.
+func backupSelector(text string) string {
+	if t, ok := parseMoment(text, time.Local); ok {
+		return t.Format(time.RFC3339)
+	}
+	return text
+}
+
+// parseMoment reads a time. A date means the end of that day.
+func parseMoment(text string, zone *time.Location) (time.Time, bool) {
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", "2006-01-02T15:04Z07:00"} {
+		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
+			return t, true
+		}
+	}
+	t, err := time.ParseInLocation(time.DateTime, text+" 23:59:59", zone)
+	return t, err == nil
+}
+
+// downloads shows the progress of one download after another.
+type downloads struct {
+	show  progress.Display
+	bar   progress.Meter
+	live  bool
+	what  string
+	shown time.Time
+}
+
+func (c *console) downloads() *downloads {
+	show := c.display()
+	return &downloads{show: show, bar: show.Meter("reading the remote"), live: c.live}
+}
+
+func (d *downloads) set(what string, done, total int64) {
+	amount := fmt.Sprintf("%s of %s", byteSize(done), byteSize(total))
+	switch {
+	case what != d.what:
+		d.what, d.shown = what, time.Now()
+		d.show.Line("Fetching " + oneLine(what))
+	case !d.live && time.Since(d.shown) >= progressEvery:
+		d.shown = time.Now()
+		d.show.Line("  " + amount)
+	}
+	d.bar.Set(done, total, amount)
+}
+
+func (d *downloads) end() {
+	d.bar.End()
+	d.show.Close()
+}

@@ -1,0 +1,230 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const recoverSiteHelp = "With --from, the command does something else: it brings the systems of a lost cluster from its backups into this new one,\n" +
+	"with their packages, secrets and data. The nodes may be fewer, and have other names. You see a preview first. It never\n" +
+	"changes a system that exists, and goes on where it was if you repeat it. See docs/BACKUP.md."
+
+// siteRecovery is recover --from.
+type siteRecovery struct {
+	*console
+	flags   *pflag.FlagSet // those that only it has
+	from    backupSource
+	req     api.SiteRecoveryRequest
+	dryRun  bool
+	timeout time.Duration
+}
+
+func newSiteRecovery(c *console) *siteRecovery {
+	r := &siteRecovery{console: c, flags: pflag.NewFlagSet("", pflag.ContinueOnError)}
+	r.from.register(r.flags)
+	r.flags.StringSliceVar(&r.req.Systems, "system", nil, "recover only the systems with these `NAMES`, in this order")
+	r.flags.StringToStringVar(&r.req.Nodes, "map-node", nil, "which node takes the place of an old one, as `OLD=NEW`")
+	r.flags.BoolVar(&r.req.AllowEmpty, "allow-empty", false, "start services whose data the backup lacks, instead of leaving them stopped")
+	r.flags.BoolVar(&r.dryRun, "dry-run", false, "only show the preview")
+	r.flags.DurationVar(&r.timeout, "timeout", 0, "how long to wait for each system's services to start (default: no limit)")
+	return r
+}
+
+// meant reports whether any of its flags was given. None of them may lead to the other kind of recovery.
+func (r *siteRecovery) meant() (given bool) {
+	r.flags.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
+	return given
+}
+
+func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recoveryKey, yes bool) (err error) {
+	if r.req.BackupSource, err = r.from.read(ctx, r.console, key); err != nil {
+		return err
+	}
+	if err := r.needsYes(yes || r.dryRun, "recover"); err != nil {
+		return err
+	}
+	r.req.DryRun = true
+	preview, err := r.send(ctx, client)
+	if err != nil {
+		return err
+	}
+	renderSiteRecovery(r.talk(), preview, r.now(), r.paint(), r.wrapWidth())
+	if r.dryRun {
+		return r.conclude(preview, nil)
+	}
+	if !yes {
+		if err := r.confirm(ctx, "Recover?"); err != nil {
+			return err
+		}
+	}
+	r.req.DryRun, r.req.Backup = false, preview.Backup.ID
+	done, err := r.send(ctx, client)
+	if err != nil {
+		e := *explain(err)
+		e.Hint = strings.TrimSpace(e.Hint + " Repeat the command to go on, here or on another manager.")
+		return &e
+	}
+	for i, sys := range done.Systems {
+		if before := preview.Systems[i]; sys.Action != before.Action || !slices.Equal(sys.Warnings, before.Warnings) {
+			renderRecoveredSystem(r.talk(), sys, r.now(), r.paint(), r.wrapWidth())
+		}
+	}
+	return r.conclude(done, r.await(ctx, client, done.Systems))
+}
+
+func (r *siteRecovery) send(ctx context.Context, client *api.Client) (result api.SiteRecovery, _ error) {
+	meter := r.downloads()
+	defer meter.end()
+	for ev, err := range client.RecoverSite(ctx, r.req) {
+		switch {
+		case err != nil:
+			return result, err
+		case ev.Result != nil:
+			result = *ev.Result
+		default:
+			meter.set(ev.Fetching, ev.Done, ev.Total)
+		}
+	}
+	return result, nil
+}
+
+// await watches the systems start, and returns why some have not.
+func (r *siteRecovery) await(ctx context.Context, client *api.Client, systems []api.RecoveredSystem) (failures []string) {
+	for _, sys := range systems {
+		if sys.Action == api.RecoveryRefuse {
+			continue
+		}
+		r.sayf("Starting system %s.", oneLine(sys.Name))
+		w := &watcher{console: r.console, client: client, system: sys.Name, intent: sys.Intent, generation: 1, kind: restoreKind}
+		if _, err := w.follow(ctx, r.timeout); err != nil {
+			failures = append(failures, sys.Name+": "+explain(err).Message)
+		}
+	}
+	return failures
+}
+
+// conclude fails unless all that ran before runs again, so that a script can judge a fire drill.
+func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) error {
+	failures = append(shortfalls(result), failures...)
+	switch {
+	case r.json:
+		err := r.printJSON(struct {
+			api.SiteRecovery
+			Failures []string `json:"failures"`
+		}{result, append([]string{}, failures...)})
+		if err == nil && len(failures) > 0 {
+			return exitStatus(exitFailed)
+		}
+		return err
+	case len(failures) > 0 && r.dryRun:
+		return &api.Error{Code: api.CodeFailed, Message: "not all would come back: " + strings.Join(failures, "; ")}
+	case len(failures) > 0:
+		return &api.Error{Code: api.CodeFailed, Message: "not all has come back: " + strings.Join(failures, "; "), Hint: "See \"Recover a site\" in docs/BACKUP.md."}
+	case r.dryRun:
+		return nil
+	}
+	r.sayf("Recovered %s from backup %s.", count(len(result.Systems), "system"), oneLine(result.Backup.ID))
+	if len(result.Remotes)+len(result.Receivers) > 0 {
+		r.sayf("Unless this is a fire drill, have this cluster take over:")
+	}
+	for _, name := range result.Remotes {
+		r.sayf("  isonomia backup remote set %s --writable", oneLine(name))
+	}
+	if len(result.Receivers) > 0 {
+		r.sayf("  isonomia alerts receiver unmute --all")
+	}
+	return nil
+}
+
+func shortfalls(r api.SiteRecovery) (all []string) {
+	for _, sys := range r.Systems {
+		if sys.Action == api.RecoveryRefuse {
+			all = append(all, sys.Name+": "+sys.Reason)
+			continue
+		}
+		for _, s := range sys.Services {
+			switch {
+			case s.Unplaced:
+				all = append(all, fmt.Sprintf("%s/%s has no node", sys.Name, s.Name))
+			case s.Stopped && (s.NoData || s.Snapshot != nil && s.Snapshot.Verdict == string(state.VerdictBad)):
+				all = append(all, fmt.Sprintf("%s/%s has no sound data, and is stopped", sys.Name, s.Name))
+			}
+		}
+	}
+	return all
+}
+
+func renderSiteRecovery(w io.Writer, r api.SiteRecovery, now time.Time, p painter, width int) {
+	say := func(format string, args ...any) { fmt.Fprintln(w, oneLine(fmt.Sprintf(format, args...))) }
+	say("Backup %s of cluster %s, made at %s (age: %s).", r.Backup.ID, r.Cluster, r.Backup.At.UTC().Format(time.RFC3339), ago(now, r.Backup.At))
+	var nodes []string
+	for _, old := range state.SortedKeys(r.Nodes) {
+		nodes = append(nodes, old+"="+r.Nodes[old])
+	}
+	say("Old and new nodes (--map-node): %s", strings.Join(nodes, ", "))
+	for _, sys := range r.Systems {
+		renderRecoveredSystem(w, sys, now, p, width)
+	}
+	fmt.Fprintln(w)
+	if r.AdoptsKey {
+		say("Your recovery key becomes this cluster's, in place of the one that it has.")
+	}
+	if len(r.Remotes) > 0 {
+		say("Remotes come back read-only: %s.", strings.Join(r.Remotes, ", "))
+	}
+	if len(r.Receivers) > 0 {
+		say("Receivers of alerts come back muted: %s.", strings.Join(r.Receivers, ", "))
+	}
+	say("Services and schedules run with their real secrets, and reach whatever these machines reach.")
+	for _, text := range r.Warnings {
+		fmt.Fprintln(w, p.yellow("warning:"), oneLine(text))
+	}
+}
+
+func renderRecoveredSystem(w io.Writer, sys api.RecoveredSystem, now time.Time, p painter, width int) {
+	fmt.Fprintf(w, "\nSystem %s ", p.bold(oneLine(sys.Name)))
+	switch sys.Action {
+	case api.RecoveryRefuse:
+		fmt.Fprintf(w, "%s: %s\n", p.red("is left out"), oneLine(sys.Reason))
+	case api.RecoveryResume:
+		fmt.Fprintln(w, "has come from this backup already. Only what it still waits for is fetched.")
+	case api.RecoveryCreate:
+		fmt.Fprintf(w, "comes back, with %s:\n%s", count(sys.Secrets, "secret"), renderRecoveredServices(sys.Services, now, p, width))
+	}
+	for _, text := range sys.Warnings {
+		fmt.Fprintln(w, p.yellow("warning:"), oneLine(text))
+	}
+}
+
+func renderRecoveredServices(services []api.RecoveredService, now time.Time, p painter, width int) string {
+	var t table
+	var notes strings.Builder
+	t.head(p, "SERVICE", "TYPE", "NODES", "SNAPSHOT", "AGO", "SIZE", "VERDICT")
+	for _, s := range services {
+		where := cmp.Or(strings.Join(s.Nodes, ","), "none")
+		if s.Stopped {
+			where += " (stopped)"
+		}
+		row := []cell{plain(s.Name), plain(s.Type), plain(where)}
+		if x := s.Snapshot; x != nil {
+			row = append(row, plain(number(x.Generation)), plain(ago(now, x.At)), plain(byteSize(x.Size)), plain(x.Verdict))
+		} else if s.NoData {
+			row = append(row, cell{"missing", p.red})
+		}
+		t.row(row...)
+		for _, note := range s.Notes {
+			fmt.Fprintf(&notes, "  %s\n", oneLine(s.Name+": "+note))
+		}
+	}
+	return t.render(width) + notes.String()
+}

@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// restoreSource has the flags with which restore takes its snapshots from elsewhere.
+type restoreSource struct{ system, backup, remote string }
+
+func (s *restoreSource) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.system, "from-system", "", "take the snapshot from the service of the same name in this `SYSTEM`")
+	cmd.Flags().StringVar(&s.backup, "from-backup", "", "take the snapshot from the backup with this `ID`; or a time, or \"latest\"")
+	cmd.Flags().StringVar(&s.remote, "remote", "", "with --from-backup: `NAME` of the remote, if there are several")
+}
+
+func (s restoreSource) given() bool { return s != restoreSource{} }
+
+// check refuses an empty value, as from an unset variable: it would restore other data than were meant.
+func (s restoreSource) check(cmd *cobra.Command) error {
+	switch changed := cmd.Flags().Changed; {
+	case changed("from-system") && s.system == "", changed("from-backup") && s.backup == "":
+		return usagef("", "--from-system and --from-backup need a value")
+	case s.remote != "" && s.backup == "":
+		return usagef("add --from-backup latest", "--remote says where a backup is")
+	case s.given() && changed("node"):
+		return usagef("restore first, and then move the service", "--node does not go with --from-system or --from-backup")
+	}
+	return nil
+}
+
+// requests returns a restore of the named service, or of all with managed state.
+func (s restoreSource) requests(ctx context.Context, client *api.Client, system string, args []string) (all []api.RestoreRequest, _ error) {
+	if !s.given() || len(args) == 1 {
+		return restoreRequests(ctx, client, system, args)
+	}
+	services, err := managedServices(ctx, client, system)
+	if err == nil && len(services) == 0 {
+		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service of system %s has managed state", system), Hint: "Deploy it first."}
+	}
+	for _, service := range services {
+		all = append(all, api.RestoreRequest{System: system, Service: service})
+	}
+	return all, err
+}
+
+// describe says, for the question, which data go where.
+func (s restoreSource) describe(system string) string {
+	if !s.given() {
+		return ""
+	}
+	text := fmt.Sprintf(" in system %s with those of system %s", system, cmp.Or(s.system, system))
+	if s.backup != "" {
+		text += " in backup " + s.backup
+	}
+	return text
+}
+
+// copy makes all copies before anything is restored, and returns the restores of those. Of several services, those that
+// the source lacks are skipped.
+func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) (copied []api.RestoreRequest, err error) {
+	if !s.given() {
+		return wanted, nil
+	}
+	show := c.display()
+	defer show.Close()
+	defer show.Meter("copying").End()
+	for _, req := range wanted {
+		var snap api.Snapshot
+		snap, err = client.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation,
+			FromSystem: s.system, FromBackup: backupSelector(s.backup), Remote: s.remote})
+		switch {
+		case err == nil:
+			req.Generation = snap.Generation
+			copied = append(copied, req)
+			show.Line(oneLine(fmt.Sprintf("The copy is snapshot %d of %s (%s).", snap.Generation, req.Service, snap.Why)))
+		case len(wanted) > 1 && api.CodeOf(err) == api.CodeNotFound && explain(err).Where == req.Service:
+			show.Line(oneLine(fmt.Sprintf("%s keeps its data: %s.", req.Service, explain(err).Message)))
+		default:
+			return nil, err
+		}
+	}
+	if len(copied) == 0 {
+		return nil, err
+	}
+	return copied, nil
+}

@@ -1,0 +1,268 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/secrets"
+	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// Replica is this node's copy of State, and the way to change it.
+type Replica interface {
+	secrets.Replica
+	Read(context.Context) (*state.State, error)
+}
+
+// Config is what a Recoverer needs.
+type Config struct {
+	Node    string // id
+	Scratch string // a directory that it may create and delete
+	Replica Replica
+	Store   *snapshotstore.Store
+	Vault   *secrets.Vault
+	Parse   config.Parser
+	Emit    func(api.Event)
+
+	ManagersKeys  func(state.Cluster) ([][]byte, error)
+	FetchSnapshot func(context.Context, *state.State, state.Snapshot) error // from other nodes
+}
+
+// Recoverer brings backups into the cluster of this node.
+type Recoverer struct {
+	cfg     Config
+	running chan struct{} // has a value during a recovery
+	scratch sync.Mutex
+}
+
+// New returns a Recoverer.
+func New(cfg Config) *Recoverer { return &Recoverer{cfg: cfg, running: make(chan struct{}, 1)} }
+
+// site is one request to recover.
+type site struct {
+	*Recoverer
+	req      api.SiteRecoveryRequest
+	by       string
+	src      *source
+	progress func(api.RecoveryEvent)
+	out      api.SiteRecovery
+}
+
+// Site recovers the systems of a backup. Each step may be repeated.
+func (r *Recoverer) Site(ctx context.Context, req api.SiteRecoveryRequest, by string, progress func(api.RecoveryEvent)) (api.SiteRecovery, error) {
+	if !req.DryRun {
+		select {
+		case r.running <- struct{}{}:
+			defer func() { <-r.running }()
+		case <-ctx.Done():
+			return api.SiteRecovery{}, ctx.Err()
+		}
+	}
+	t := &site{Recoverer: r, req: req, by: by, progress: progress}
+	err := t.run(ctx)
+	return t.out, err
+}
+
+// keysPatience is how long a manager that has just joined may take to get the keys.
+const keysPatience = 15 * time.Second
+
+func (t *site) run(ctx context.Context) error {
+	s, err := t.cfg.Replica.Read(ctx)
+	if err != nil {
+		return err
+	}
+	var managers [][]byte
+	wait.Retry(ctx, keysPatience, 100*time.Millisecond, func() bool {
+		s = t.cfg.Replica.State()
+		managers, err = t.managersKeys(s)
+		return err == nil
+	})
+	if err != nil {
+		return err
+	}
+	if t.src, err = unlock(ctx, t.req.BackupSource, begun(s)...); err != nil {
+		return err
+	}
+	defer t.src.close()
+	if err := t.preview(s); err != nil {
+		return err
+	}
+	setup, err := t.setup(s, managers)
+	if err != nil || t.req.DryRun {
+		return err
+	}
+	if t.out.AdoptsKey {
+		if err := t.cfg.Vault.AdoptRecovery(ctx, t.src.key); err != nil {
+			return err
+		}
+	}
+	if err := t.propose(ctx, setup...); err != nil {
+		return err
+	}
+	defer t.cfg.Store.Hold().Release()
+	for i := range t.out.Systems {
+		if err := t.bring(ctx, &t.out.Systems[i]); err != nil {
+			return fmt.Errorf("recover system %s: %w", t.out.Systems[i].Name, err)
+		}
+	}
+	return nil
+}
+
+func (t *site) managersKeys(s *state.State) ([][]byte, error) {
+	switch {
+	case s.Version < state.RecoverVersion:
+		return nil, &api.Error{Code: api.CodeConflict, Message: "a node has a release that cannot recover from a backup", Hint: "Upgrade every node first."}
+	case s.Cluster.Exposed == state.ExposedAuthority:
+		return nil, &api.Error{Code: api.CodeConflict, Message: "the keys that a removed manager knows are not replaced yet", Hint: "Try again in a moment."}
+	}
+	keys, err := t.cfg.ManagersKeys(s.Cluster)
+	if err != nil {
+		return nil, &api.Error{Code: api.CodeConflict, Message: "this node cannot encrypt secrets: " + err.Error(), Hint: "Run this on the leader; see isonomia members."}
+	}
+	return keys, nil
+}
+
+// recoveredFrom returns the id of the backup that a system's model came from; "" = none.
+func recoveredFrom(s *state.State, system string) string {
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	return cmp.Or(in.Source.Transplant, &state.Transplant{}).Backup
+}
+
+// begun returns the ids of the backups that systems came from. A repeated recovery stays with them, so that all data are of one time.
+func begun(s *state.State) (ids []string) {
+	for name := range s.Systems.All() {
+		ids = append(ids, recoveredFrom(s, name))
+	}
+	return ids
+}
+
+// preview plans each system on the State that those before it would leave.
+func (t *site) preview(s *state.State) (err error) {
+	old := t.src.state
+	if old.Cluster.ID == s.Cluster.ID {
+		return &api.Error{Code: api.CodeConflict, Message: "that is a backup of this cluster, and recover --from is for a new one",
+			Hint: "To bring back a service's data: isonomia restore SERVICE --from-backup " + t.src.backup.ID}
+	}
+	t.out = api.SiteRecovery{Backup: nameOf(t.src.backup.BackupRef), Cluster: old.Cluster.ID, Warnings: t.src.warnings,
+		Systems: []api.RecoveredSystem{}, Remotes: []string{}, Receivers: []string{}}
+	if t.out.Nodes, err = plan.MapNodes(old, s, t.req.Nodes); err != nil {
+		return usage(err)
+	}
+	names, err := chosenSystems(old, t.req.Systems)
+	for _, name := range names {
+		sys := api.RecoveredSystem{Name: name, Action: api.RecoveryCreate, Services: []api.RecoveredService{}}
+		switch {
+		case recoveredFrom(s, name) == t.src.backup.ID:
+			sys.Action = api.RecoveryResume
+		case s.Systems.Has(name):
+			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster has a system of that name, which stays as it is"
+		default:
+			s, _ = state.Apply(s, s.Index+1, t.plan(s, &sys, t.src.backup.Snapshots))
+		}
+		t.out.Systems = append(t.out.Systems, sys)
+	}
+	return err
+}
+
+// chosenSystems returns the named systems, or all. One that has only secrets counts too.
+func chosenSystems(old *state.State, named []string) ([]string, error) {
+	all := map[string]bool{}
+	for name := range old.Systems.All() {
+		all[name] = true
+	}
+	for _, secret := range old.Secrets.All() {
+		all[secret.System] = true
+	}
+	var chosen []string
+	for _, name := range named {
+		if !all[name] {
+			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the backup has no system %.80q", name),
+				Hint: "It has " + cmp.Or(strings.Join(state.SortedKeys(all), ", "), "none") + "."}
+		}
+		if !slices.Contains(chosen, name) {
+			chosen = append(chosen, name)
+		}
+	}
+	if len(named) == 0 {
+		return state.SortedKeys(all), nil
+	}
+	return chosen, nil
+}
+
+// setup returns the commands that bring back what belongs to no system. It comes before the first system, so a repeated
+// recovery that creates none leaves it as the operator has changed it since.
+func (t *site) setup(s *state.State, managers [][]byte) ([]state.Command, error) {
+	if len(t.out.Systems) > 0 && !slices.ContainsFunc(t.out.Systems, func(sys api.RecoveredSystem) bool { return sys.Action == api.RecoveryCreate }) {
+		return nil, nil
+	}
+	old := t.src.state
+	if t.out.AdoptsKey = !needsOwnKey(s); !t.out.AdoptsKey && s.Cluster.Recovery.Recipient != t.src.key.Recipient {
+		t.warn("this cluster is in use, and keeps its own recovery key: keep both")
+	}
+	if t.src.key.Recipient == old.Cluster.Recovery.Replaced.Recipient {
+		t.warn("a removed node may know this recovery key; make a new one afterwards: isonomia recovery-key FILE")
+	}
+	if n := old.People.Len(); n > 0 {
+		t.warn("the logins of people (%d) are left out: invite them again", n)
+	}
+	remotes, err := t.src.reader.Recovered(old, managers, time.Now().UTC())
+	if err != nil {
+		return nil, err
+	}
+	cmds := t.receivers(s, managers)
+	for _, cfg := range remotes {
+		if have, ok := s.Remotes.Get(cfg.Name); !ok {
+			cmds, t.out.Remotes = append(cmds, state.SetRemote{Config: cfg}), append(t.out.Remotes, cfg.Name)
+		} else if have.URL != cfg.URL {
+			t.warn("remote %s is left out: this cluster has another of that name", cfg.Name)
+		}
+	}
+	return cmds, nil
+}
+
+// needsOwnKey reports whether somebody relies on the cluster's present recovery key.
+func needsOwnKey(s *state.State) bool {
+	for _, r := range s.Remotes.All() {
+		if r.Writable() {
+			return true
+		}
+	}
+	return s.Systems.Len() > 0 && !s.Cluster.Recovery.Confirmed.IsZero()
+}
+
+func (t *site) warn(format string, args ...any) {
+	t.out.Warnings = append(t.out.Warnings, fmt.Sprintf(format, args...))
+}
+
+// propose returns once this node's State has the commands.
+func (t *site) propose(ctx context.Context, cmds ...state.Command) error {
+	if len(cmds) == 0 {
+		return nil
+	}
+	groups, err := codec.Group(cmds)
+	if err != nil {
+		return err
+	}
+	for _, group := range groups {
+		results, err := t.cfg.Replica.Propose(ctx, group...)
+		for _, r := range results {
+			err = cmp.Or(err, r.Err())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err = t.cfg.Replica.Read(ctx)
+	return err
+}

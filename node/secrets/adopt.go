@@ -1,0 +1,59 @@
+package secrets
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+)
+
+// NewestValue opens a secret with the managers' keys of the cluster that it belongs to.
+func NewestValue(secret state.Secret, managers [][]byte) (value []byte, ok bool) {
+	version := secret.Newest()
+	what := purpose(secret.System, secret.Name, version.Number)
+	value, err := trust.Decrypt(openAsManager(managers, version.Key, what), version.Box, what)
+	return value, err == nil
+}
+
+// AdoptKeys lets this cluster read snapshots that another one has encrypted. The machines of that cluster may be in
+// anybody's hands, so new snapshots get a new key. Only a raft server can.
+func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte) error {
+	v.granting.Lock()
+	defer v.granting.Unlock()
+	s, self := v.cfg.Replica.State(), v.cfg.Identity.ID
+	managers, err := v.cfg.Keys(s.Cluster)
+	if err != nil {
+		return err
+	}
+	known, number := SnapshotKeys(s, managers, component), uint64(len(s.Keys.At(component).Keys))
+	var cmds []state.Command
+	for _, key := range keys {
+		if slices.Contains(known, key) {
+			continue
+		}
+		number++
+		sealed, err := trust.Encrypt(managers[0], key[:], statePurpose(component, number))
+		if err != nil {
+			return err
+		}
+		cmds = append(cmds, state.KeepStateKey{Component: component, Key: state.StateKey{Number: number, Managers: sealed}})
+	}
+	if len(cmds) == 0 {
+		return nil
+	}
+	next, err := newStateKey(managers[0], s.Nodes.At(self).SealKey, self, component, number+1)
+	if err != nil {
+		return err
+	}
+	next.Key.Readers = nil // if the number was taken meanwhile, they would be added to that other key
+	results, err := v.cfg.Replica.Propose(ctx, append(cmds, next)...)
+	for _, r := range results {
+		err = errors.Join(err, r.Err())
+	}
+	if err == nil {
+		_, err = v.cfg.Replica.Wait(ctx, results[0].Index)
+	}
+	return err
+}
