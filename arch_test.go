@@ -85,6 +85,8 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/acceptor":        {nil, nil},
 	"activate/process":         {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
 
+	"node/internal/alerts":       {[]string{"model/health", "model/state", "node/api", "node/internal/notify", "node/peer", "node/trust", "node/view"}, nil},
+	"node/internal/notify":       {[]string{"activate/runner", "model/health", "model/state", "node/api"}, []string{"github.com/wneessen/go-mail"}},
 	"node/internal/tunnel":       {nil, nil},
 	"node/internal/sandbox":      {[]string{"activate/runner"}, []string{"golang.org/x/sys"}},
 	"node/internal/drill":        {[]string{"model/plan", "model/state", "raftfsm", "snapshotstore", "node/api", "node/internal/backup", "node/peer", "node/secrets"}, nil},

@@ -51,6 +51,9 @@ const (
 	DrillOverdue Code = "drill_overdue"
 	DataShrunk   Code = "data_shrunk"
 
+	ReceiverFailing Code = "receiver_failing"
+	ReceiverMuted   Code = "receiver_muted"
+
 	RecoveryKeyUnconfirmed Code = "recovery_key_unconfirmed"
 	RecoveryKeyReplaced    Code = "recovery_key_replaced"
 )
@@ -75,6 +78,7 @@ var severities = map[Code]Severity{
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
+	ReceiverFailing: Warning, ReceiverMuted: Info,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
 
@@ -105,6 +109,8 @@ type Observations struct {
 	Systems map[string]Wanted
 	// Unanswered says why nodes cannot open shared ports, by reservation key and node name.
 	Unanswered map[string]map[string]string
+	// Unheard has the ids of the nodes that were asked and did not answer.
+	Unheard map[string]bool
 }
 
 // Node is what was observed of a member.
@@ -131,6 +137,7 @@ type Instance struct {
 func Problems(s *state.State, seen Observations) []Problem {
 	e := &examination{s: s.Still(), seen: seen}
 	e.checkQuorum()
+	e.checkReceivers()
 	e.checkRecoveryKey()
 	for _, n := range s.Nodes.All() {
 		e.checkNode(n)

@@ -76,13 +76,15 @@ type subject struct {
 	Node     string   `json:"node"`
 	Name     string   `json:"name"`
 	Role     string   `json:"role"`
+	Alert    string   `json:"alert"`
+	Code     string   `json:"code"`
 	Timing   string   `json:"timing"`
 	Service  string   `json:"service"`
 	Services []string `json:"services"`
 }
 
 func (a subject) String() string {
-	words := append([]string{a.Kind, a.Name, a.Role, a.Timing, a.Node, a.Service}, a.Services...)
+	words := append([]string{a.Kind, a.Name, a.Role, a.Timing, a.Alert, a.Code, a.Node, a.Service}, a.Services...)
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), " ")
 }
 
@@ -103,7 +105,7 @@ func about(r *http.Request) (a subject, err error) {
 // ofNoSystem are the paths that concern the whole cluster. Their handlers filter data about systems with MaySee.
 var ofNoSystem = []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
 	"/v1/backups", "/v1/backup/status", "/v1/backup/remotes", "/v1/backup/progress",
-	"/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/sequence"}
+	"/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/alerts", "/v1/sequence"}
 
 // MaySee reports whether the caller may be told of a system. "" stands for the cluster itself.
 func MaySee(ctx context.Context, s *state.State, system string) bool {

@@ -52,6 +52,7 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"GET /v1/infrastructure": n.known.query(n.members.getInfrastructure),
 			"GET /v1/status":         handle(n.getStatus),
 			"GET /v1/systems":        handle(n.getSystems),
+			"GET /v1/alerts":         n.known.query(n.getAlerts),
 			"GET /v1/ports":          n.known.query(n.getPorts),
 			"GET /v1/transfers":      handle(n.getTransfers),
 			"GET /v1/history":        n.known.query(n.getHistory),
@@ -94,6 +95,9 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"POST /v1/secrets":          handle(n.door.postSecret),
 			"POST /v1/secrets/reveal":   handle(n.door.postReveal),
 			"DELETE /v1/secrets/{name}": handle(n.door.deleteSecret),
+
+			"POST /v1/alerts/silences":        handle(asked(n.addSilence)),
+			"DELETE /v1/alerts/silences/{id}": handle(n.deleteSilence),
 		},
 		access.Operate: {
 			"POST /v1/tokens":          handle(n.postToken),
@@ -121,6 +125,13 @@ func (n *Server) Routes() map[access.Right]access.Routes {
 			"POST /v1/backup/run":              n.postBackupTask(state.TaskBackup),
 			"POST /v1/backup/prune":            n.postBackupTask(state.TaskPrune),
 			"POST /v1/backup/check":            n.postBackupTask(state.TaskCheck),
+
+			"POST /v1/alerts/receivers":               handle(asked(n.addReceiver)),
+			"DELETE /v1/alerts/receivers/{name}":      handle(n.deleteReceiver),
+			"POST /v1/alerts/receivers/{name}/mute":   handle(n.muteReceiver),
+			"POST /v1/alerts/receivers/{name}/unmute": handle(n.unmuteReceiver),
+			"POST /v1/alerts/test":                    handle(asked(n.testAlerts)),
+			"POST /v1/alerts/timing":                  handle(asked(n.alerts.SetTiming)),
 		},
 	}
 }

@@ -38,6 +38,7 @@ import (
 //	POST /reach          probe a node that the leader does not hear  (any, for managers)
 //	POST /shares-remote  whether it sees the directory of a remote  (managers)
 //	GET  /observed       what runs on that node                 (any)
+//	GET  /outage         what it has sent about a lost quorum   (raft servers)
 //	GET  /unanswered     shared ports that it cannot answer     (any)
 //	POST /with-files     which of these instances have files    (any)
 //	GET  /addresses      its addresses, and their ways          (any)
@@ -122,6 +123,7 @@ func (n *Server) peerRoutes() http.Handler {
 	mux.HandleFunc("GET /observed", n.handleBytes(func(context.Context, []byte) ([]byte, error) {
 		return json.Marshal(n.cfg.Agent.Observed())
 	}))
+	mux.HandleFunc("GET /outage", n.handleBytes(n.handleOutage))
 	mux.HandleFunc("GET /unanswered", n.handleBytes(n.handleUnanswered))
 	mux.HandleFunc("GET /addresses", n.handleBytes(func(ctx context.Context, _ []byte) ([]byte, error) {
 		all, err := n.cfg.Agent.Addresses(ctx)

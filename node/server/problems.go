@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
@@ -33,8 +35,8 @@ func (n *Server) getSystems(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// overview returns the status and the problems of systems. It asks each node once, however many systems there are.
-func (n *Server) overview(ctx context.Context, s *state.State, systems []string, stale bool) api.Overview {
+// observe asks each node once, however many systems there are. patience is for a LAN.
+func (n *Server) observe(ctx context.Context, s *state.State, systems []string, patience time.Duration) (health.Observations, map[string]agent.Observation) {
 	seen := n.observeCluster(s)
 	var instances []state.Instance
 	for _, system := range systems {
@@ -46,14 +48,20 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 		only = systems[0]
 	}
 	var ports sync.WaitGroup
-	ports.Go(func() { seen.Unanswered = n.notAnswering(ctx, s, only, 0) })
-	observed := n.observeAll(ctx, s, instances)
+	ports.Go(func() { seen.Unanswered, seen.Unheard = n.askUnanswered(ctx, s, only, 0, patience) })
+	observed, unheard := n.askObserved(ctx, s, instances, patience)
 	ports.Wait()
+	maps.Copy(seen.Unheard, unheard)
 	for key, o := range observed {
 		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
 			SnapshotFailure: o.SnapshotFailure}
 	}
+	return seen, observed
+}
 
+// overview returns the status and the problems of systems.
+func (n *Server) overview(ctx context.Context, s *state.State, systems []string, stale bool) api.Overview {
+	seen, observed := n.observe(ctx, s, systems, observePatience)
 	out := api.Overview{Cluster: s.Cluster.ID, Leader: s.NodeName(seen.Leader), Stale: stale, Systems: []api.Status{}, Problems: view.Problems(s, health.Problems(s, seen))}
 	if stale {
 		out.AsOf = n.known.asOf()

@@ -56,8 +56,17 @@ func (n *Server) status(s *state.State, system string, seen map[string]agent.Obs
 	return out
 }
 
+// observePatience is how long a person waits for a node to say what runs there.
+const observePatience = 500 * time.Millisecond
+
 func (n *Server) observeAll(ctx context.Context, s *state.State, instances []state.Instance) map[string]agent.Observation {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, 500*time.Millisecond))
+	all, _ := n.askObserved(ctx, s, instances, observePatience)
+	return all
+}
+
+// askObserved also returns the nodes that did not answer.
+func (n *Server) askObserved(ctx context.Context, s *state.State, instances []state.Instance, patience time.Duration) (map[string]agent.Observation, map[string]bool) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, patience))
 	defer cancel()
 	nodes := map[string]bool{}
 	for _, r := range instances {
@@ -67,7 +76,7 @@ func (n *Server) observeAll(ctx context.Context, s *state.State, instances []sta
 		absent := s.Nodes.At(id).Down || s.Nodes.At(id).Away > 0
 		return !s.Nodes.Has(id) || absent && n.fsm.Leader() != "" // without a leader, State does not learn of returns
 	})
-	all := map[string]agent.Observation{}
+	all, unheard := map[string]agent.Observation{}, map[string]bool{}
 	for _, a := range peer.Each(slices.Collect(maps.Keys(nodes)), func(id string) (map[string]agent.Observation, error) {
 		if id == n.id.ID {
 			return n.cfg.Agent.Observed(), nil
@@ -75,11 +84,12 @@ func (n *Server) observeAll(ctx context.Context, s *state.State, instances []sta
 		return peer.Ask[map[string]agent.Observation](ctx, n.cfg.Peers, id, http.MethodGet, "/observed", nil)
 	}) {
 		if a.Err != nil {
+			unheard[a.Node] = true
 			n.cfg.Log.Debug("observing", "node", a.Node, "err", a.Err)
 		}
 		maps.Copy(all, ownedBy(a.Node, a.Value))
 	}
-	return all
+	return all, unheard
 }
 
 // ownedBy drops what a node says about the instances of other nodes: a worker is not trusted with those.

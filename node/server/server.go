@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/alerts"
 	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/drill"
 	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
@@ -67,6 +68,8 @@ type Config struct {
 	Known     func() *state.State         // optional: see journal.File.Recall
 	GoneSince func(node string) time.Time // optional: returns since when a node has been down or away
 
+	AllowRoot bool // optional: the command of a receiver may run as root
+
 	// Deprecated: Busy is never called.
 	Busy func()
 }
@@ -79,6 +82,7 @@ type Server struct {
 	members *members
 	deploys *deploys
 	drills  *drill.Service
+	alerts  *alerts.Alerter
 	streams *streams
 	door    vaultDoor
 	backups *backup.Manager
@@ -100,6 +104,7 @@ func New(cfg Config) *Server {
 		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.recoverer = newRecoverer(cfg)
+	n.alerts = n.newAlerter()
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
 		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
@@ -112,6 +117,7 @@ func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start
 	g, ctx := errgroup.WithContext(ctx)
 	n.stopping = ctx.Done()
 	g.Go(func() error { return n.servePeers(ctx) })
+	g.Go(func() error { return n.alerts.Run(ctx) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })
 	g.Go(func() error { n.fsm.Lead(ctx, n.drills.Lead); return nil })

@@ -21,11 +21,17 @@ const unansweredPatience = 500 * time.Millisecond
 // and node name. Each node first opens the ports wanted at that log index; with 0 it replies at once. A node that
 // does not reply in time is left out. No node is asked if the system has no shared port; the system "" stands for all.
 func (n *Server) notAnswering(ctx context.Context, s *state.State, system string, index uint64) map[string]map[string]string {
-	out := map[string]map[string]string{}
+	reasons, _ := n.askUnanswered(ctx, s, system, index, unansweredPatience)
+	return reasons
+}
+
+// askUnanswered also returns the nodes that did not reply.
+func (n *Server) askUnanswered(ctx context.Context, s *state.State, system string, index uint64, patience time.Duration) (map[string]map[string]string, map[string]bool) {
+	out, unheard := map[string]map[string]string{}, map[string]bool{}
 	if !relay.AnySharedPort(s, system) {
-		return out
+		return out, unheard
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, unansweredPatience))
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, patience))
 	defer cancel()
 	var up []string
 	for id, node := range s.Nodes.All() {
@@ -40,6 +46,7 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State, system string
 		return peer.Ask[map[string]string](ctx, n.cfg.Peers, id, http.MethodGet, "/unanswered", index)
 	}) {
 		if a.Err != nil {
+			unheard[a.Node] = true
 			n.cfg.Log.Debug("asking for shared ports", "node", a.Node, "err", a.Err)
 		}
 		for key, why := range a.Value {
@@ -49,7 +56,7 @@ func (n *Server) notAnswering(ctx context.Context, s *state.State, system string
 			out[key][s.NodeName(a.Node)] = why
 		}
 	}
-	return out
+	return out, unheard
 }
 
 // handleUnanswered is the other side of notAnswering. The body is a log index; a node of an earlier release sends none.

@@ -1,0 +1,164 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const noReceivers = "There are no receivers, so nobody is told of problems: see isonomia alerts receiver add --help.\n"
+
+func newAlertsCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "alerts",
+		Short:   "Show alerts, and set who is told of them",
+		Long:    "Show the problems of the cluster and of all systems, and which receivers have been told of each. This needs no leader.",
+		Example: "  isonomia alerts\n  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts test\n  isonomia alerts silence --on n3 --for 2h",
+		Args:    subcommandOnly,
+		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
+			return c.printEither(all, renderAlerts(all, c.now(), c.paint(), c.wrapWidth()))
+		}),
+	}
+	cmd.AddCommand(newReceiverCommand(c), newAlertsTestCommand(c), newSilenceCommand(c), newAlertsTimingCommand(c))
+	return cmd
+}
+
+// withAlerts is withClient for a command that begins with the present alerts and settings.
+func (c *console) withAlerts(run func(*cobra.Command, *api.Client, api.Alerts, []string) error) func(*cobra.Command, []string) error {
+	return c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+		all, err := client.Alerts(cmd.Context())
+		if api.CodeOf(err) == api.CodeNotFound {
+			return withHint(err, "the release of this node does not know alerts: upgrade it")
+		} else if err != nil {
+			return err
+		}
+		return run(cmd, client, all, args)
+	})
+}
+
+// printEither prints v with --json, and otherwise text.
+func (c *console) printEither(v any, text string) error {
+	return c.access().Answer(v, func() string { return text })
+}
+
+func renderAlerts(all api.Alerts, now time.Time, p painter, width int) string {
+	var b strings.Builder
+	for _, a := range all.Alerts {
+		status := a.Status
+		if a.Flapping {
+			status += ", flapping"
+		}
+		if a.Silence != "" {
+			status += ", silenced by " + a.Silence
+		}
+		if len(a.Told) > 0 {
+			status += "; told: " + strings.Join(a.Told, ", ")
+		}
+		if len(a.Owed) > 0 {
+			status += "; not yet told: " + strings.Join(a.Owed, ", ")
+		}
+		fmt.Fprintf(&b, "%s  %s: %s%s\n", oneLine(a.ID), p.bold(oneLine(a.Code)), oneLine(status), renderProblems([]api.Problem{a.Problem}, "", now, p, width))
+	}
+	text := cmp.Or(b.String(), "No alerts.\n\n") + renderReceivers(all.Receivers, now, p, width)
+	if len(all.Silences) > 0 {
+		text += "\n" + renderSilences(all.Silences, now, p, width)
+	}
+	return text
+}
+
+func newAlertsTestCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use:   "test [RECEIVER]",
+		Short: "Send a test message",
+		Long: "Send a test message to one receiver or to all, and wait for the results. Heartbeats and muted receivers are tested only by name.\n\n" +
+			"A voter or standby sends it itself. Try each of them, because each may have to send alerts one day.",
+		Example:           "  isonomia alerts test\n  isonomia alerts test ops",
+		Args:              oneOrNone,
+		ValidArgsFunction: completeReceivers(c),
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			results, err := client.TestAlerts(cmd.Context(), api.AlertTestRequest{Name: cmp.Or(args...)})
+			if err != nil {
+				return err
+			}
+			return printAlertTests(c, results)
+		}),
+	}
+}
+
+func printAlertTests(c *console, results []api.AlertTest) error {
+	var text string
+	var failures []string
+	for _, r := range results {
+		switch {
+		case r.Error != "":
+			failures = append(failures, fmt.Sprintf("%s was not reached from %s: %s", r.Receiver, r.Node, r.Error))
+		case r.Skipped != "":
+			text += oneLine(r.Receiver+": tested only by name, because "+r.Skipped) + "\n"
+		default:
+			text += oneLine(r.Receiver+": delivered from "+r.Node) + "\n"
+		}
+	}
+	if len(failures) == 0 {
+		return c.printEither(results, text)
+	}
+	fmt.Fprint(c.talk(), text)
+	return &api.Error{Code: api.CodeFailed, Message: oneLine(strings.Join(failures, "; "))}
+}
+
+// alertTime is one field of api.AlertTiming.
+type alertTime struct {
+	name    string
+	value   *time.Duration
+	meaning string
+}
+
+func alertTimes(t *api.AlertTiming) []alertTime {
+	return []alertTime{
+		{"check", &t.Check, "between two looks at the problems"},
+		{"delay", &t.Delay, "that a problem lasts before it fires"},
+		{"group", &t.Group, "that a message waits for more news"},
+		{"repeat", &t.Repeat, "between reminders"},
+		{"resolve", &t.Resolve, "that a problem is gone before it is resolved"},
+		{"flap", &t.Flap, "within which a problem's return counts as flapping"},
+		{"heartbeat", &t.Heartbeat, "between calls of heartbeats and of Alertmanager"},
+	}
+}
+
+func newAlertsTimingCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use:               "timing [NAME=DURATION...]",
+		Short:             "Show or change how soon and how often alerts are sent",
+		Example:           "  isonomia alerts timing\n  isonomia alerts timing delay=5m repeat=24h",
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withAlerts(func(cmd *cobra.Command, client *api.Client, all api.Alerts, args []string) (err error) {
+			times := alertTimes(&all.Timing)
+			for _, arg := range args {
+				name, value, _ := strings.Cut(arg, "=")
+				i := slices.IndexFunc(times, func(t alertTime) bool { return t.name == name })
+				if i < 0 {
+					return usagef("isonomia alerts timing lists the names.", "there is no time %q", name)
+				}
+				if *times[i].value, err = time.ParseDuration(value); err != nil {
+					return usagef("Write for example "+name+"=90s, 5m or 24h.", "%q is not a duration", value)
+				}
+			}
+			if len(args) > 0 {
+				if all.Timing, err = client.SetAlertTiming(cmd.Context(), all.Timing); err != nil {
+					return err
+				}
+			}
+			var rows [][]string
+			for _, t := range times {
+				rows = append(rows, []string{t.name, duration(*t.value), t.meaning})
+			}
+			return c.printEither(all.Timing, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "TIME", "MEANING"}, rows))
+		}),
+	}
+}

@@ -1,0 +1,237 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+var receiverKinds = []state.ReceiverKind{state.ReceiverWebhook, state.ReceiverSlack, state.ReceiverDiscord, state.ReceiverNtfy,
+	state.ReceiverMail, state.ReceiverAlertmanager, state.ReceiverCommand, state.ReceiverHeartbeat}
+
+func newReceiverCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "receiver",
+		Short:   "Set where alerts go",
+		Example: "  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts receiver list",
+		Args:    subcommandOnly,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	list := &cobra.Command{
+		Use:               "list",
+		Short:             "List the receivers, without their addresses",
+		Example:           "  isonomia alerts receiver list --json",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
+			return c.printEither(all.Receivers, renderReceivers(all.Receivers, c.now(), c.paint(), c.wrapWidth()))
+		}),
+	}
+	cmd.AddCommand(newReceiverAddCommand(c), list,
+		newReceiverChangeCommand(c, "remove", "Remove receivers", (*api.Client).RemoveReceiver),
+		newReceiverChangeCommand(c, "mute", "Send nothing to receivers until they are unmuted", (*api.Client).MuteReceiver),
+		newReceiverChangeCommand(c, "unmute", "Send to muted receivers again", (*api.Client).UnmuteReceiver))
+	return cmd
+}
+
+func renderReceivers(receivers []api.Receiver, now time.Time, p painter, width int) string {
+	if len(receivers) == 0 {
+		return noReceivers
+	}
+	var rows [][]string
+	for _, r := range receivers {
+		note := ""
+		switch {
+		case r.Muted:
+			note = "muted"
+		case r.Failure != "":
+			note = "failing for " + ago(now, r.FailingSince) + ": " + r.Failure
+		case r.Stopped:
+			note = "not called, because of problems"
+		}
+		rows = append(rows, []string{r.Name, r.Kind, r.Severity, cmp.Or(strings.Join(r.Systems, ", "), "all"), note})
+	}
+	return plainTable(p, width, []string{"RECEIVER", "KIND", "SEVERITY", "SYSTEMS", "NOTE"}, rows)
+}
+
+func receiverNames(all api.Alerts) []string {
+	names := []string{}
+	for _, r := range all.Receivers {
+		names = append(names, r.Name)
+	}
+	return names
+}
+
+func completeReceivers(c *console) cobra.CompletionFunc {
+	return completer(c, func(ctx context.Context, _ *cobra.Command, client *api.Client) []string {
+		all, _ := client.Alerts(ctx)
+		return receiverNames(all)
+	})
+}
+
+func newReceiverChangeCommand(c *console, verb, short string, change func(*api.Client, context.Context, string) error) *cobra.Command {
+	var every bool
+	cmd := &cobra.Command{
+		Use:               verb + " [NAME...]",
+		Short:             short,
+		Example:           "  isonomia alerts receiver " + verb + " ops",
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: completeReceivers(c),
+		RunE: c.withAlerts(func(cmd *cobra.Command, client *api.Client, all api.Alerts, names []string) error {
+			if every == (len(names) > 0) {
+				return usagef("See isonomia alerts receiver list.", "give either the names of receivers or --all")
+			}
+			if every {
+				names = receiverNames(all)
+			}
+			for _, name := range names {
+				if err := change(client, cmd.Context(), name); err != nil {
+					return err
+				}
+				c.sayf("The receiver %s is %sd.", oneLine(name), verb)
+			}
+			return c.printEither(map[string][]string{verb + "d": names}, "")
+		}),
+	}
+	cmd.Flags().BoolVar(&every, "all", false, verb+" all receivers")
+	return cmd
+}
+
+// receiverFiles name the files with the parts of an endpoint.
+type receiverFiles struct{ url, secret, ca string }
+
+func newReceiverAddCommand(c *console) *cobra.Command {
+	var req api.ReceiverRequest
+	var files receiverFiles
+	cmd := &cobra.Command{
+		Use:   "add NAME KIND [URL... | -- PROGRAM [ARGUMENT...]]",
+		Short: "Add a receiver",
+		Long: "Add a receiver. KIND is webhook, slack, discord, ntfy, mail, alertmanager, command or heartbeat.\n\n" +
+			"The URL is a secret, so it is read from standard input or --url-file, and never shown again. Only the URL of a mail server or of\n" +
+			"Alertmanager may be an argument, if it has no password.\n\n" +
+			"For mail, smtp:// requires STARTTLS, smtps:// is TLS, and smtp+plain:// is for a local relay. A command gets the alerts as JSON on\n" +
+			"standard input. A heartbeat is called only while there is no problem.",
+		Example: "  isonomia alerts receiver add ops slack < url.txt\n" +
+			"  isonomia alerts receiver add watch heartbeat --url-file ping.txt\n" +
+			"  isonomia alerts receiver add admins mail smtp://bot@example.org \\\n" +
+			"    --secret-file password.txt --from bot@example.org --to ops@example.org\n" +
+			"  isonomia alerts receiver add sms command --severity critical -- /opt/sms",
+		Args:              between(2, -1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			if err := receiverArguments(&req, args); err != nil {
+				return err
+			}
+			if err := files.read(cmd.Context(), c, &req); err != nil {
+				return err
+			}
+			added, err := client.AddReceiver(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			text := "The receiver " + req.Name + " is added. Try it: isonomia alerts test " + req.Name + "\n"
+			if added.SigningKey != "" {
+				text += "Its messages are signed with this key, which is not shown again:\n" + added.SigningKey + "\n"
+			}
+			return c.printEither(added, text)
+		}),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&files.url, "url-file", "", "read the URL from `FILE`; for Alertmanager, one line for each instance")
+	flags.StringVar(&files.secret, "secret-file", "", "read the signing key, mail password or bearer token from `FILE`; - is standard input")
+	flags.StringVar(&files.ca, "ca-file", "", "trust only the certificate authorities in `FILE`")
+	flags.StringVar(&req.Severity, "severity", api.SeverityWarning, "the least `SEVERITY` that counts: critical, warning or info")
+	flags.StringSliceVar(&req.Systems, "system", nil, "only the problems of these `SYSTEMS`, and a lost quorum")
+	flags.StringVar(&req.Endpoint.Label, "label", "", "call the cluster `NAME` in messages (default: its id)")
+	flags.StringVar(&req.Endpoint.From, "from", "", "send mail from `ADDRESS`")
+	flags.StringArrayVar(&req.Endpoint.To, "to", nil, "send mail to `ADDRESS`; may be repeated")
+	flags.StringVar(&req.Endpoint.User, "user", "", "run the command as `USER` (default: nobody)")
+	flags.BoolVar(&req.Replace, "replace", false, "replace the receiver of that name")
+	return cmd
+}
+
+// receiverArguments repeats no argument in its errors: a misplaced one may be a secret URL.
+func receiverArguments(req *api.ReceiverRequest, args []string) error {
+	kind, rest := state.ReceiverKind(args[1]), args[2:]
+	req.Name, req.Kind = args[0], args[1]
+	switch {
+	case strings.ContainsAny(req.Name, ":/") || !slices.Contains(receiverKinds, kind):
+		return usagef("The kinds are webhook, slack, discord, ntfy, mail, alertmanager, command and heartbeat.", "the first two arguments must be a name and a kind")
+	case kind == state.ReceiverCommand:
+		req.Endpoint.Command = rest
+	case len(rest) > 0 && kind != state.ReceiverMail && kind != state.ReceiverAlertmanager || slices.ContainsFunc(rest, hasURLPassword):
+		return usagef("Give it on standard input, or with --url-file.", "this URL is a secret, and every user of this machine can read arguments")
+	default:
+		req.Endpoint.URLs = rest
+	}
+	return nil
+}
+
+func hasURLPassword(raw string) (has bool) {
+	if u, err := url.Parse(raw); err == nil {
+		_, has = u.User.Password()
+	}
+	return has
+}
+
+func (f receiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRequest) (err error) {
+	e := &req.Endpoint
+	if len(e.URLs) == 0 && state.ReceiverKind(req.Kind) != state.ReceiverCommand {
+		f.url = cmp.Or(f.url, "-")
+	}
+	if f.url == "-" && f.secret == "-" {
+		return usagef("Put one of them into a file.", "the URL and the secret cannot both come from standard input")
+	}
+	urls, err := c.readReceiverFile(ctx, f.url, "URL")
+	if err != nil {
+		return err
+	}
+	for line := range strings.Lines(urls) {
+		if line = strings.TrimSpace(line); line != "" {
+			e.URLs = append(e.URLs, line)
+		}
+	}
+	if e.Secret, err = c.readReceiverFile(ctx, f.secret, "secret"); err != nil {
+		return err
+	}
+	e.CA, err = c.readReceiverFile(ctx, f.ca, "certificate")
+	return err
+}
+
+// readReceiverFile returns the text of a file, of standard input for "-", and nothing for "".
+func (c *console) readReceiverFile(ctx context.Context, file, what string) (_ string, err error) {
+	var text []byte
+	switch file {
+	case "":
+		return "", nil
+	case "-":
+		in, failed := c.forSecrets().Value(ctx, "The "+what+" (not shown): ")
+		if failed != nil {
+			return "", failed
+		}
+		text, err = textfile.Read(in, state.MaxSecret)
+	default:
+		text, err = textfile.ReadFile(file, state.MaxSecret)
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		err = e.Err // the secret itself may have been given as the path
+	}
+	if err = cmp.Or(err, textfile.CheckUTF8(text)); err != nil {
+		return "", usagef("", "read the file with the %s: %v", what, err)
+	}
+	if trimmed := strings.TrimSpace(string(text)); trimmed != "" {
+		return trimmed, nil
+	}
+	return "", usagef("See isonomia alerts receiver add --help.", "the %s is empty", what)
+}

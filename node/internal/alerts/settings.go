@@ -1,0 +1,107 @@
+package alerts
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	shortestPeriod = 100 * time.Millisecond
+	longestSpan    = 365 * 24 * time.Hour
+	maxWhy         = 200 // bytes
+)
+
+func usage(hint, format string, args ...any) error {
+	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
+}
+
+// configure proposes the change that decide makes of the newest State.
+func (a *Alerter) configure(ctx context.Context, decide func(*state.State) (state.ConfigureAlerts, error)) error {
+	s, err := a.cfg.Replica.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if s.Version < state.AlertsVersion {
+		return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know alerts",
+			Hint: "Upgrade every node first; isonomia members shows their versions."}
+	}
+	c, err := decide(s)
+	if err != nil {
+		return err
+	}
+	return a.cfg.Propose(ctx, c)
+}
+
+// SetTiming replaces the times of alerts.
+func (a *Alerter) SetTiming(ctx context.Context, t api.AlertTiming) (api.AlertTiming, error) {
+	for _, limit := range []struct {
+		name               string
+		value, least, most time.Duration
+	}{
+		{"check", t.Check, shortestPeriod, time.Hour}, {"heartbeat", t.Heartbeat, shortestPeriod, 12 * time.Hour}, {"repeat", t.Repeat, time.Second, longestSpan},
+		{"delay", t.Delay, 0, 24 * time.Hour}, {"group", t.Group, 0, time.Hour}, {"resolve", t.Resolve, 0, 24 * time.Hour}, {"flap", t.Flap, 0, 24 * time.Hour},
+	} {
+		if limit.value < limit.least || limit.value > limit.most {
+			return t, usage("", "%s is %v, and must be from %v to %v", limit.name, limit.value, limit.least, limit.most)
+		}
+	}
+	return t, a.configure(ctx, func(*state.State) (state.ConfigureAlerts, error) {
+		return state.ConfigureAlerts{Timing: state.AlertTiming(t)}, nil
+	})
+}
+
+// AddSilence stores a silence in the name of a person.
+func (a *Alerter) AddSilence(ctx context.Context, req api.SilenceRequest, by string) (api.Silence, error) {
+	now := time.Now()
+	silence := state.Silence{ID: newID(), Alert: req.Alert, Code: req.Code, System: req.System, Service: req.Service, Node: req.Node,
+		Until: now.Add(req.For), Why: health.PlainText(req.Why, maxWhy), By: by, At: now}
+	return viewSilence(silence), a.configure(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+		return state.ConfigureAlerts{AddSilence: silence}, checkSilence(s, req)
+	})
+}
+
+// checkSilence refuses names that match nothing: a typing error would otherwise show only when somebody is paged.
+func checkSilence(s *state.State, req api.SilenceRequest) error {
+	_, member := s.NodeByName(req.Node)
+	switch {
+	case req.For <= 0 || req.For > longestSpan:
+		return usage("For example: --for 2h", "a silence must last for some time, and for a year at most")
+	case len(req.Alert) > state.MaxNameLength:
+		return usage("See isonomia alerts.", "%.70q is not the id of an alert", req.Alert)
+	case req.Code != "" && !health.Code(req.Code).Valid():
+		return usage("isonomia alerts shows the codes of the present problems, and docs/RUNBOOK.md all.", "no problem has the code %.70q", req.Code)
+	case req.System != "" && !s.Systems.Has(req.System):
+		return usage("See isonomia status --all.", "there is no system %.70q", req.System)
+	case req.Service != "" && !hasService(s, req.System, req.Service):
+		return usage("See isonomia status --all.", "there is no service %.70q", req.Service)
+	case req.Node != "" && !member:
+		return usage("See isonomia members.", "there is no node %.70q", req.Node)
+	}
+	return nil
+}
+
+// hasService also knows services that have no instance at the moment. The system "" stands for all.
+func hasService(s *state.State, system, service string) bool {
+	for _, spec := range s.Specs.Refs("") {
+		if spec.Service == service && (system == "" || spec.System == system) {
+			return true
+		}
+	}
+	return false
+}
+
+// EndSilence deletes a silence, if permit has no objection to its system.
+func (a *Alerter) EndSilence(ctx context.Context, id string, permit func(system string) error) error {
+	return a.configure(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+		silence, ok := s.Silences.Get(id)
+		if !ok {
+			return state.ConfigureAlerts{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no silence %.70q", id), Hint: "See isonomia alerts silence list."}
+		}
+		return state.ConfigureAlerts{EndSilence: id}, permit(silence.System)
+	})
+}

@@ -1,0 +1,105 @@
+package alerts
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/view"
+)
+
+const notificationVersion = 1
+
+func viewAlert(s *state.State, a state.Alert) api.Alert {
+	out := api.Alert{ID: a.ID, Status: api.AlertResolved, Subject: a.Subject, Resolved: a.Resolved.UTC(), Flapping: health.Flapping(a),
+		Problem: api.Problem{Code: a.Code, Severity: a.Severity, System: a.System, Service: a.Service, Node: a.Node, Since: a.Started.UTC(),
+			Message: view.Hinted(s, a.System, a.Message), Hint: view.Hinted(s, a.System, a.Hint)}}
+	if a.Firing() {
+		out.Status = api.AlertFiring
+	}
+	return out
+}
+
+// notification takes the messages of firing alerts from present, because State has those from when they fired.
+func notification(s *state.State, notice health.Notice, present []state.Alert) api.Notification {
+	n := api.Notification{Version: notificationVersion, ID: notice.ID, Cluster: s.Cluster.ID, Receiver: notice.Receiver.Name, Status: api.AlertResolved, Reminder: notice.Reminder}
+	messages := map[string]string{}
+	for _, p := range present {
+		messages[p.ID] = p.Message
+	}
+	for _, a := range notice.Alerts {
+		if a.Firing() {
+			n.Status, a.Message = api.AlertFiring, cmp.Or(messages[a.ID], a.Message)
+		}
+		n.Alerts = append(n.Alerts, viewAlert(s, a))
+	}
+	return n
+}
+
+func viewSilence(s state.Silence) api.Silence {
+	return api.Silence{ID: s.ID, Until: s.Until.UTC(), Why: s.Why, By: s.By,
+		AlertMatch: api.AlertMatch{Alert: s.Alert, Code: s.Code, System: s.System, Service: s.Service, Node: s.Node}}
+}
+
+// List returns the alerts and settings that concern the cluster or a visible system.
+func (a *Alerter) List(ctx context.Context, visible func(system string) bool) api.Alerts {
+	s := *a.cfg.Known()
+	if kept := a.outage.Load(); kept != nil {
+		s.Alerts = s.Alerts.Set(kept.ID, *kept)
+	}
+	seen := a.cfg.Observe(ctx, &s, leastPatience)
+	al := health.Alerting{State: &s, Now: seen.Now}
+	out := api.Alerts{Receivers: []api.Receiver{}, Silences: []api.Silence{}, Timing: api.AlertTiming(health.AlertTiming(&s))}
+	out.Alerts = slices.DeleteFunc(listAlerts(al, health.Problems(&s, seen)), func(a api.Alert) bool { return !visible(a.System) })
+	for _, r := range s.Receivers.All() {
+		out.Receivers = append(out.Receivers, api.Receiver{Name: r.Name, Kind: string(r.Kind), Severity: r.Severity, Systems: r.Systems, Muted: r.Muted, By: r.By, At: r.At,
+			Failure: r.Failure.Reason, FailingSince: r.Failure.Since, Stopped: r.Kind == state.ReceiverHeartbeat && (seen.Leader == "" || len(al.StopsHeartbeat(r)) > 0)})
+	}
+	for _, silence := range s.Silences.All() {
+		if al.Now.Before(silence.Until) && visible(silence.System) {
+			out.Silences = append(out.Silences, viewSilence(silence))
+		}
+	}
+	return out
+}
+
+// listAlerts returns the present problems, and then the alerts whose end somebody has yet to hear of.
+func listAlerts(al health.Alerting, problems []health.Problem) []api.Alert {
+	list, listed := []api.Alert{}, map[string]bool{}
+	for _, p := range health.AlertsOf(al.State, problems) {
+		if a := al.State.Alerts.At(p.ID); a.Firing() {
+			p.Started, p.Fired, p.Appearances, p.Deliveries = a.Started, a.Fired, a.Appearances, a.Deliveries
+		} else if p.Started.IsZero() && a.Gone.IsZero() {
+			p.Started = a.Came
+		}
+		list, listed[p.ID] = append(list, listedAlert(al, p)), true
+	}
+	for id, a := range al.State.Alerts.All() {
+		if !listed[id] && (a.Firing() || len(a.Deliveries) > 0) {
+			list = append(list, listedAlert(al, a))
+		}
+	}
+	return list
+}
+
+func listedAlert(al health.Alerting, a state.Alert) api.Alert {
+	out := viewAlert(al.State, a)
+	out.Silence = al.SilenceOf(a)
+	if a.Fired.IsZero() {
+		out.Status = api.AlertPending
+	} else if a.Firing() && !a.Gone.IsZero() {
+		out.Status = api.AlertClearing
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.Deliveries)) {
+		if a.Firing() && a.Deliveries[name] == state.DeliveryDone {
+			out.Told = append(out.Told, name)
+		} else {
+			out.Owed = append(out.Owed, name)
+		}
+	}
+	return out
+}

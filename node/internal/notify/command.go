@@ -1,0 +1,51 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"strconv"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// command passes what services wrote on stdin only, where no shell expands it.
+func (t Target) command(ctx context.Context, n api.Notification) error {
+	as, err := t.commandUser()
+	if err != nil {
+		return err
+	}
+	payload, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	err = runner.Run(ctx, runner.Command{Program: t.Command[0], Args: t.Command[1:], User: as, Stdin: bytes.NewReader(append(payload, '\n')),
+		Env: []string{"ISONOMIA_ALERT_ID=" + n.ID, "ISONOMIA_ALERT_STATUS=" + n.Status, "ISONOMIA_ALERT_TITLE=" + n.Title, "ISONOMIA_ALERT_SECRET=" + t.Secret}})
+	if failed, ok := errors.AsType[*runner.Error](err); ok && ctx.Err() == nil {
+		return &Error{Reason: "the command failed: " + failed.Err.Error(), Stderr: t.redact(failed.Stderr)}
+	}
+	return err
+}
+
+// commandUser follows the rule for services: only the node's own configuration gives away root, or the agent's group,
+// which may use its socket.
+func (t Target) commandUser() (*runner.User, error) {
+	if t.User == "" {
+		return runner.Nobody(), nil
+	}
+	u, err := user.Lookup(t.User)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("this node has no user %.40q", t.User)
+	case os.Geteuid() != 0 && u.Uid != strconv.Itoa(os.Geteuid()):
+		return nil, fmt.Errorf("an agent that is not root cannot run a command as %s", t.User)
+	case os.Geteuid() == 0 && !t.AllowRoot && (u.Uid == "0" || u.Gid == "0" || u.Gid == strconv.Itoa(os.Getegid())):
+		return nil, fmt.Errorf("user %s has the id or the group of the agent: choose another one (or isonomia agent --allow-root on all managers)", t.User)
+	}
+	return runner.LookupUser(t.User), nil
+}

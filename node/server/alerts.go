@@ -1,0 +1,89 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/alerts"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+func (n *Server) newAlerter() *alerts.Alerter {
+	return alerts.New(alerts.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "outage.json"), AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log,
+		Replica: n.cfg.Replica, Known: n.known.State, Propose: n.Propose, Keys: n.cfg.Upkeep.ManagersKeys, ObserveCluster: n.observeCluster,
+		Observe: func(ctx context.Context, s *state.State, patience time.Duration) health.Observations {
+			var systems []string
+			for name := range s.Systems.All() {
+				systems = append(systems, name)
+			}
+			seen, _ := n.observe(ctx, s, systems, patience)
+			return seen
+		},
+		AskOutage: func(ctx context.Context, node string) (alerts.Outage, error) {
+			return peer.Ask[alerts.Outage](ctx, n.cfg.Peers, node, http.MethodGet, "/outage", nil)
+		}})
+}
+
+func (n *Server) handleOutage(context.Context, []byte) ([]byte, error) {
+	return json.Marshal(n.alerts.Outage())
+}
+
+func (n *Server) getAlerts(r *http.Request) (any, error) {
+	return n.alerts.List(r.Context(), func(system string) bool { return access.MaySee(r.Context(), n.known.State(), system) }), nil
+}
+
+func (n *Server) addReceiver(ctx context.Context, req api.ReceiverRequest) (api.ReceiverAdded, error) {
+	req.By = access.Asker(ctx, req.By)
+	added, err := fromLeader(ctx, n.door, "/v1/alerts/receivers", req, n.alerts.AddReceiver)
+	if err == nil {
+		awaitIndex(ctx, n.fsm, added.Index)
+	}
+	return added, err
+}
+
+func (n *Server) deleteReceiver(r *http.Request) (any, error) {
+	return struct{}{}, n.alerts.ChangeReceiver(r.Context(), state.ConfigureAlerts{RemoveReceiver: r.PathValue("name")})
+}
+
+func (n *Server) muteReceiver(r *http.Request) (any, error) {
+	return struct{}{}, n.alerts.ChangeReceiver(r.Context(), state.ConfigureAlerts{Mute: r.PathValue("name")})
+}
+
+func (n *Server) unmuteReceiver(r *http.Request) (any, error) {
+	return struct{}{}, n.alerts.ChangeReceiver(r.Context(), state.ConfigureAlerts{Unmute: r.PathValue("name")})
+}
+
+// testAlerts sends from this node if it can, because every raft server may have to.
+func (n *Server) testAlerts(ctx context.Context, req api.AlertTestRequest) ([]api.AlertTest, error) {
+	if n.alerts.HasKeys(n.known.State()) || n.fsm.IsLeader() {
+		return n.alerts.Test(ctx, req.Name)
+	}
+	return peer.Ask[[]api.AlertTest](ctx, n.cfg.Peers, n.fsm.Leader(), http.MethodPost, "/v1/alerts/test", req)
+}
+
+func (n *Server) addSilence(ctx context.Context, req api.SilenceRequest) (api.Silence, error) {
+	if err := n.maySilence(ctx, req.System); err != nil {
+		return api.Silence{}, err
+	}
+	return n.alerts.AddSilence(ctx, req, access.Asker(ctx, ""))
+}
+
+func (n *Server) deleteSilence(r *http.Request) (any, error) {
+	return struct{}{}, n.alerts.EndSilence(r.Context(), r.PathValue("id"), func(system string) error { return n.maySilence(r.Context(), system) })
+}
+
+// maySilence keeps deployers to silences that name one of their systems.
+func (n *Server) maySilence(ctx context.Context, system string) error {
+	id := access.Person(ctx)
+	if p := n.known.State().People.At(id); id == "" || p.Role == state.RoleAdmin || system != "" && p.May(system) {
+		return nil
+	}
+	return &api.Error{Code: api.CodeDenied, Message: "refused: a deployer's silence must name one of the deployer's systems", Hint: "Give --system, or ask an admin."}
+}
