@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -19,6 +20,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
+
+// observeWithin is the agent's time to see a process that has just been started, as by a restore.
+const observeWithin = 2 * time.Second
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
 func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
@@ -42,8 +46,12 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 		n.passTo(inst.Node, w, r)
 		return
 	}
-	pid := n.cfg.Agent.Observed()[inst.Key].PID
-	if inst.Node != n.id.ID || pid == 0 && types.Runs(inst.Spec.Type) {
+	pid := 0
+	observed := func() bool {
+		pid = n.cfg.Agent.Observed()[inst.Key].PID
+		return pid != 0 || !types.Runs(inst.Spec.Type)
+	}
+	if inst.Node != n.id.ID || !wait.Retry(r.Context(), observeWithin, observeWithin/100, observed) {
 		writeError(w, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: fmt.Sprintf("%s has no process on %s at the moment", req.Service, s.NodeName(inst.Node)), Hint: "See isonomia status."})
 		return
 	}
