@@ -94,7 +94,7 @@ func (d *definitions) finish(q *session, tables []string) {
 			continue
 		}
 		for _, o := range v.outside() {
-			d.left = append(d.left, fmt.Sprintf("%q in database %q (on a server without it, view %q comes back broken)", o.name, o.database, v.Name))
+			d.left = append(d.left, fmt.Sprintf("%s (view %q uses it)", o, v.Name))
 		}
 	}
 	slices.Sort(d.definers)

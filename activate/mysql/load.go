@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -128,9 +129,33 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err := errors.Join(dbserver.CompareFacts(p.Facts, got), d.verify(loaded)); err != nil {
 		return nil, err
 	}
+	if err := c.omitViews(p, loaded.definitions.Views); err != nil {
+		return nil, err
+	}
 	off, on := loaded.links()
 	d.Links = on
 	return d, c.relink(ctx, name, off)
+}
+
+// omitViews tells p.Omit of the views that worked in the source, and lack another database here. Without Omit they are an error.
+func (c *component) omitViews(p activate.Payload, loaded []view) error {
+	source, err := readDefinitions(p.Dir, c.name)
+	if errors.Is(err, fs.ErrNotExist) { // a plain dump fails at such a view
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, v := range source.Views {
+		if v.Broken || !slices.ContainsFunc(loaded, func(l view) bool { return l.Name == v.Name && l.Broken }) || len(v.outside()) == 0 {
+			continue
+		}
+		what := fmt.Sprintf("view %q, which needs %v", v.Name, v.outside())
+		if p.Omit == nil {
+			return fmt.Errorf("make %s: bring that to this server first, or drop the view", what)
+		}
+		p.Omit(what)
+	}
+	return nil
 }
 
 func (c *component) fillWith(ctx context.Context, name string, p activate.Payload) (*definitions, error) {

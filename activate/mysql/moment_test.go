@@ -110,11 +110,19 @@ func viewsOutside(t *testing.T, d *daemon) {
 	d.admin(t, "near", `CREATE DATABASE far; CREATE TABLE far.t SELECT 1 AS i; CREATE FUNCTION far.f() RETURNS INT DETERMINISTIC RETURN 2;
 		CREATE VIEW joined AS SELECT x.i, n.name FROM names n, far.t x; CREATE VIEW called AS SELECT far.f() AS f; CREATE VIEW above AS SELECT i FROM joined`)
 	p, err := m.Dump(ctx, in, t.TempDir(), false)
-	if left := strings.Join(p.Left, "\n"); len(p.Left) != 2 || !strings.Contains(left, `"t" in database "far"`) || !strings.Contains(left, `"f" in database "far"`) {
+	if left := strings.Join(p.Left, "\n"); len(p.Left) != 2 || !strings.Contains(left, "`far`.`t`") || !strings.Contains(left, "`far`.`f`") {
 		t.Errorf("left out: %s", left)
 	}
 	d.admin(t, "near", "DROP DATABASE far")
-	succeed(t, err, m.Stop(ctx, in), m.Load(ctx, in, p), m.Start(ctx, in))
+	succeed(t, err, m.Stop(ctx, in))
+	if err := m.Load(ctx, in, p); err == nil || !strings.Contains(err.Error(), "`far`.`f`") {
+		t.Errorf("a load that may omit nothing: %v", err)
+	}
+	var omitted []string
+	p.Omit = func(what string) { omitted = append(omitted, what) }
+	if succeed(t, m.Load(ctx, in, p), m.Start(ctx, in)); len(omitted) != 2 {
+		t.Errorf("omitted: %q", omitted)
+	}
 	if got := d.admin(t, "near", "SELECT * FROM names; SHOW CREATE VIEW joined"); !strings.HasPrefix(got, "first") || !strings.Contains(got, "`far`.`t`") {
 		t.Errorf("without the other database: %s", got)
 	}

@@ -385,7 +385,7 @@ INSERT INTO f (id, x, y, b, e, s, g, u, t, l, w, h) VALUES (1, 16777215, 1/3e0, 
 SET /*M! check_constraint_checks = 0, */ foreign_key_checks = 0; INSERT INTO f (id) VALUES (11);
 CREATE TABLE price (id INT PRIMARY KEY, p INT) /*M! WITH SYSTEM VERSIONING */; INSERT INTO price VALUES (1, 10); UPDATE price SET p = 20; UPDATE price SET p = 30;
 CREATE TABLE parent (id INT PRIMARY KEY) ENGINE=InnoDB; CREATE TABLE child (id INT, FOREIGN KEY (id) REFERENCES parent (id)) ENGINE=InnoDB; INSERT INTO child VALUES (5);
-CREATE TABLE ` + "`größe`" + ` (big LONGBLOB) ENGINE=MyISAM; INSERT INTO ` + "`größe`" + ` VALUES (REPEAT(x'00', 9000000));
+CREATE TABLE ` + "`größe`" + ` (big LONGBLOB) ENGINE=MyISAM;
 CREATE TABLE o (i INT, j INT); CREATE VIEW a_broken AS SELECT p.i, COUNT(*) AS n FROM o p WHERE p.j > 1 GROUP BY p.i; CREATE VIEW a_a AS SELECT * FROM a_broken; DROP TABLE o;
 CREATE VIEW z AS SELECT * FROM names; CREATE VIEW b_z AS SELECT * FROM z WITH CASCADED CHECK OPTION;
 CREATE EVENT ev ON SCHEDULE EVERY 1 SECOND DO UPDATE parent SET id = id;
@@ -414,12 +414,15 @@ func imperfect(t *testing.T, d *daemon) {
 		}
 		return strings.Join(out, "\n")
 	}
+	small, err := m.Dump(t.Context(), in, t.TempDir(), false)
+	succeed(t, err)
+	d.admin(t, "imperfect", "INSERT INTO `größe` VALUES (REPEAT(x'00', 9000000))")
 	first := said()
 	p, err := m.Dump(t.Context(), in, t.TempDir(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.ask(t.Context(), "USE imperfect; INSERT INTO nothing VALUES (1); DROP VIEW b_z;"); err != nil {
+	if _, err := s.ask(t.Context(), "USE imperfect; INSERT INTO nothing VALUES (1); DROP VIEW b_z; DELETE FROM `größe`;"); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Stop(t.Context(), in); err != nil {
@@ -442,7 +445,7 @@ func imperfect(t *testing.T, d *daemon) {
 	if err := errors.Join(m.Load(t.Context(), in, later), m.Verify(t.Context(), in, activate.Payload{Facts: later.Facts})); err != nil {
 		t.Fatal(err)
 	}
-	cutOff(t, in, m, later.Facts, p)
+	cutOff(t, in, m, later.Facts, small)
 	if err := errors.Join(m.Start(t.Context(), in), m.Stop(t.Context(), in), m.Delete(t.Context(), in)); err != nil {
 		t.Error(err)
 	}
@@ -605,14 +608,14 @@ func deletionCutOff(t *testing.T, d *daemon) {
 		bad := in
 		bad.Settings = d.settings()
 		bad.Settings["mysqlPrograms"] = t.TempDir()
-		// Each statement is a line, of which the first is of no account; what is no deletion goes through.
-		statetest.Program(t, bad.Settings["mysqlPrograms"], "mariadb", `sed 's/; */;\n/g' > /tmp/in; if grep -q DROP /tmp/in; then head -n `+fmt.Sprint(n)+` /tmp/in > /tmp/cut; `+
+		// Each change is a line, of which the first is of no account; what is no deletion goes through.
+		statetest.Program(t, bad.Settings["mysqlPrograms"], "mariadb", `cat > /tmp/in; if grep -q DROP /tmp/in; then head -n `+fmt.Sprint(n)+` /tmp/in > /tmp/cut; `+
 			real+` "$@" < /tmp/cut; cmp -s /tmp/cut /tmp/in; else exec `+real+` "$@" < /tmp/in; fi`)
 		err := m.Delete(t.Context(), bad)
 		if ended = err == nil; ended && n < 6 {
 			t.Fatalf("it was %d statements", n)
 		}
-		if p, err := m.Dump(t.Context(), in, t.TempDir(), true); err == nil && n > 2 {
+		if p, err := m.Dump(t.Context(), in, t.TempDir(), true); err == nil && n > 1 {
 			t.Fatalf("cut off after %d statements: dumped: %+v", n, p)
 		}
 		if err := m.Delete(t.Context(), in); err != nil {

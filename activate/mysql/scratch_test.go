@@ -39,12 +39,14 @@ func TestScratch_Long(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	omitted := ""
+	p.Omit = func(what string) { omitted += what }
 	try := func(p activate.Payload) error { return m.TestLoad(t.Context(), in, p, t.TempDir()) }
 
 	const changes = "SHOW GLOBAL STATUS WHERE Variable_name REGEXP '^Com_(create|drop|alter|insert|update|delete|grant|flush|rename)'"
 	before := ask(changes)
-	if err := try(p); err != nil {
-		t.Errorf("a good snapshot: %v", err)
+	if err := try(p); err != nil || !strings.Contains(omitted, `view "reaching"`) {
+		t.Errorf("a good snapshot, without %q: %v", omitted, err)
 	}
 	newer := p
 	newer.Server = byProduct("mariadb", "mysql") + " 99.0.1"

@@ -107,6 +107,8 @@ func giveUp(views []view, i int) {
 // object is a table, view, sequence or function.
 type object struct{ database, name string }
 
+func (o object) String() string { return identifier(o.database) + "." + identifier(o.name) }
+
 // outside returns what the view uses in other databases, except those that every server has.
 func (v view) outside() (all []object) {
 	ts := tokenize(v.Query, "")
