@@ -17,29 +17,50 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-var _ activate.TestLoader = (*Module)(nil)
+var _ interface {
+	activate.StandIn
+	activate.TestLoader
+} = (*Module)(nil)
 
 // TestLoad implements activate.TestLoader.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
+	return serveScratch(ctx, in, p.Server, dir, func(ctx context.Context, b blueprint, settings map[string]string) error {
+		in.Settings, in.Known = settings, false
+		err := New(filepath.Join(dir, "marks")).Load(ctx, in, p)
+		if lack := b.lack(err, databaseOf(in), p); lack != "" {
+			return fmt.Errorf("%w: the scratch server lacks %s: %w", activate.ErrUntried, lack, err)
+		}
+		return err
+	})
+}
+
+// ServeScratch implements activate.StandIn.
+func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
+	return serveScratch(ctx, in, version, dir, func(ctx context.Context, _ blueprint, settings map[string]string) error { return use(ctx, settings) })
+}
+
+type scratchUse func(ctx context.Context, like blueprint, settings map[string]string) error
+
+func serveScratch(ctx context.Context, in activate.Instance, version, dir string, use scratchUse) error {
 	like, silent := serverOf(in.Settings).blueprint(ctx)
 	if silent == nil {
-		if err := types.CheckLoad(p.Server, like.String()); err != nil {
+		if err := types.CheckLoad(version, like.String()); err != nil {
 			return err
 		}
-		return like.testLoad(ctx, in, p, dir)
+		return like.serve(ctx, in, dir, use)
 	}
 	// A snapshot matters most when its server is gone. Then the defaults must do, and a failure proves nothing.
-	if p.Server == "" {
+	if version == "" {
 		return fmt.Errorf("%w: ask the server for its version: %w", activate.ErrUntried, silent)
 	}
-	err := blueprint{product: productOf(p.Server), adminHost: "localhost"}.testLoad(ctx, in, p, dir)
+	err := blueprint{product: productOf(version), adminHost: "localhost"}.serve(ctx, in, dir, use)
 	if err != nil && !errors.Is(err, activate.ErrUntried) {
 		return fmt.Errorf("%w with the settings of the real server (%w); with the defaults: %w", activate.ErrUntried, silent, err)
 	}
 	return err
 }
 
-func (b blueprint) testLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
+func (b blueprint) serve(ctx context.Context, in activate.Instance, dir string, use scratchUse) error {
 	scratch, err := dbserver.NewScratch(dir, nil)
 	if err != nil {
 		return err
@@ -48,7 +69,6 @@ func (b blueprint) testLoad(ctx context.Context, in activate.Instance, p activat
 	settings := map[string]string{}
 	maps.Copy(settings, in.Settings)
 	settings[types.MySQLSocket.String()], settings[types.MySQLPassword.String()] = filepath.Join(scratch.Sockets, "mysql.sock"), newPassword()
-	in.Settings, in.Known = settings, false
 	s := serverOf(settings)
 	daemon, err := b.install(ctx, scratch, s)
 	if err != nil {
@@ -58,18 +78,12 @@ func (b blueprint) testLoad(ctx context.Context, in activate.Instance, p activat
 		_, err := s.ask(ctx, "")
 		return err
 	}
-	return dbserver.Serve(ctx, daemon, ready, func(ctx context.Context) error {
-		err := New(filepath.Join(dir, "marks")).Load(ctx, in, p)
-		if lack := b.lack(err, databaseOf(in), p); lack != "" {
-			return fmt.Errorf("%w: the scratch server lacks %s: %w", activate.ErrUntried, lack, err)
-		}
-		return err
-	})
+	return dbserver.Serve(ctx, daemon, ready, func(ctx context.Context) error { return use(ctx, b, settings) })
 }
 
 // scratchOptions make a server small and fast, and keep it from doing anything by itself.
 func (p product) scratchOptions() []string {
-	both := []string{"--skip-networking", "--skip-log-bin", "--event-scheduler=OFF", "--performance-schema=OFF", "--max-connections=20", "--key-buffer-size=8M",
+	both := []string{"--skip-networking", "--skip-log-bin", "--event-scheduler=OFF", "--performance-schema=OFF", "--max-connections=100", "--key-buffer-size=8M",
 		"--innodb-buffer-pool-size=64M", "--innodb-log-buffer-size=4M", "--innodb-doublewrite=0", "--innodb-flush-log-at-trx-commit=0", "--loose-innodb-use-native-aio=0"}
 	if p.isMySQL() {
 		return append(both, "--loose-mysqlx=OFF", "--auto-generate-certs=OFF", "--secure-file-priv=NULL", "--innodb-flush-method=nosync",

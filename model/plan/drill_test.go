@@ -82,3 +82,22 @@ func TestDrillsNoticeAShrink(t *testing.T) {
 	drill(9, false, "", "table t is gone (rows before: 8)", "7")
 	drill(10, false, "8", "", "10")
 }
+
+func TestTheNextDrill(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Run(modeltest.Service("db", `state { drill = "24h" }`))
+	c.Must(state.SetRemote{Config: state.RemoteConfig{Name: "far", URL: "file:///far", Since: modeltest.Epoch}})
+	if next, ok := plan.NextDrill(c.S, modeltest.Epoch); ok {
+		t.Errorf("without a copy: %+v", next)
+	}
+	s, component := *c.S, c.Instance("db").CustodyKey()
+	s.Offsite = s.Offsite.Set(state.OffsiteKey("far", component), state.OffsiteCopy{ID: "a"})
+	for last, want := range map[state.DrillVerdict]time.Duration{"": 0, state.DrillPassed: 24 * time.Hour, state.DrillFailed: time.Hour, state.DrillUntried: 10 * time.Minute} {
+		s.Drills = s.Drills.Set(component, state.Drills{Remotes: map[string]state.RemoteDrills{"far": {Last: state.Drill{Verdict: last, At: modeltest.Epoch}}}})
+		if next, ok := plan.NextDrill(&s, modeltest.Epoch); !ok || next.Remote != "far" || next.Due.Sub(modeltest.Epoch) != want {
+			t.Errorf("after %q: %v at %v", last, ok, next.Due)
+		}
+	}
+}
