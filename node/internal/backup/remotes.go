@@ -143,6 +143,9 @@ func (c *change) readLogin() error {
 	if len(c.req.Login) > maxLogin || json.Unmarshal(c.req.Login, &login) != nil {
 		return fmt.Errorf("the login must be a JSON object of at most %d KiB", maxLogin>>10)
 	}
+	if before, err := remote.ParseURL(c.s.Remotes.At(c.Name).URL); err == nil && before.Host == c.url.Host && before.Endpoint == c.url.Endpoint {
+		login = login.Replacing(c.creds.Login)
+	}
 	managers := plan.Managers(c.s.Cluster)
 	if c.LoginCA != "" && c.LoginCA != managers && reflect.DeepEqual(login, c.creds.Login) {
 		c.warnings = append(c.warnings, "this is the login that a removed manager knows; it is no longer listed as a problem")
