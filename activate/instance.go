@@ -28,6 +28,8 @@ type Instance struct {
 	Logins map[string][]byte `json:"-"`
 	// Known says that the cluster has a record of the state on this node. A missing state is then lost, and must not be created again.
 	Known bool
+	// ManagedServer says that its database server is a service with managed state, whose files may come from another cluster.
+	ManagedServer bool `json:"-"`
 	// ConfinedSQL says that the package's SQL files have rights on their own database only, not the administrator's.
 	ConfinedSQL bool `json:"-"`
 	// Exclusive says that the instance may run only while its node has a lease.

@@ -215,13 +215,13 @@ func renderRecoveredServices(services []api.RecoveredService, now time.Time, p p
 		if s.Stopped {
 			where += " (stopped)"
 		}
-		row := []cell{plain(s.Name), plain(s.Type), plain(where)}
+		var generation, age, size, verdict cell
 		if x := s.Snapshot; x != nil {
-			row = append(row, plain(number(x.Generation)), plain(ago(now, x.At)), plain(byteSize(x.Size)), plain(x.Verdict))
+			generation, age, size, verdict = plain(number(x.Generation)), plain(ago(now, x.At)), plain(byteSize(x.Size)), plain(x.Verdict)
 		} else if s.NoData {
-			row = append(row, cell{"missing", p.red})
+			generation = cell{"missing", p.red}
 		}
-		t.row(row...)
+		t.row(plain(s.Name), plain(s.Type), plain(where), generation, age, size, verdict)
 		for _, note := range s.Notes {
 			fmt.Fprintf(&notes, "  %s\n", oneLine(s.Name+": "+note))
 		}

@@ -46,6 +46,8 @@ func Claim(in activate.Instance, database, mark string, known bool) (write bool,
 		return false, nil
 	case known && (mark == "" || strings.HasSuffix(mark, "/"+service)), mark == "" && types.Adopt.In(in.Settings) == "true":
 		return true, nil
+	case in.ManagedServer && strings.HasSuffix(mark, "/"+service): // it was recovered with its server
+		return false, nil
 	}
 	return false, &ForeignError{Database: database, Owner: mark}
 }

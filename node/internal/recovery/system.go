@@ -24,12 +24,10 @@ func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snap
 		sys.Action, sys.Reason = api.RecoveryRefuse, "its model does not work on these nodes, which may need the old names or attributes: "+diags.Error()
 		return nil
 	}
-	values, lost := t.secrets(sys.Name)
-	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), append(sys.Warnings, p.Warnings...)
-	for _, name := range lost {
-		sys.Warnings = append(sys.Warnings, fmt.Sprintf("secret %s cannot be read: set it again", name))
-	}
+	values, warnings := t.secrets(s, sys.Name)
+	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), slices.Concat(sys.Warnings, p.Warnings, warnings)
 	for _, service := range p.Services {
+		service.Notes = append(service.Notes, drillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
 		sys.Services = append(sys.Services, describeService(s, service))
 	}
 	for _, name := range state.SortedKeys(p.Draft.Packages) {
@@ -53,6 +51,21 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 	return out
 }
 
+// drillNotes tell of failed drills. The data may be wrong although they load, which only a person can decide.
+func drillNotes(d state.Drills) (notes []string) {
+	for _, remote := range state.SortedKeys(d.Remotes) {
+		last, passed := d.Remotes[remote].Judged, d.Remotes[remote].Passed
+		if last.Verdict != state.DrillFailed && last.Verdict != state.DrillShrunk {
+			continue
+		}
+		notes = append(notes, fmt.Sprintf("the drill of snapshot %d from %s did not pass: %s", last.Generation, remote, last.Reason))
+		if passed.Backup != "" {
+			notes = append(notes, fmt.Sprintf("backup %s on %s passed, with data of %s", passed.Backup, remote, stamp(passed.Taken)))
+		}
+	}
+	return notes
+}
+
 // buildsOf returns the records that spare the next deploy its builds. Without a signature, one counts while its output is deployed.
 func buildsOf(old *state.State, packages map[string]string) (cmds []state.Command) {
 	trees := slices.Sorted(maps.Values(packages))
@@ -64,15 +77,21 @@ func buildsOf(old *state.State, packages map[string]string) (cmds []state.Comman
 	return cmds
 }
 
-func (t *site) secrets(system string) (values []api.SecretRequest, lost []string) {
-	for _, secret := range t.src.state.Secrets.Prefix(state.SecretKey(system, "")) {
-		if value, ok := secrets.NewestValue(secret, t.src.reader.ManagersKeys); ok {
-			values = append(values, api.SecretRequest{System: system, Name: secret.Name, Value: value, By: t.by})
+// secretsAuthor marks the values that a recovery has set, and that its repetition may replace.
+const secretsAuthor = "isonomia recover"
+
+// secrets returns the values to set. Those that a person has set in s stay.
+func (t *site) secrets(s *state.State, system string) (values []api.SecretRequest, warnings []string) {
+	for key, secret := range t.src.state.Secrets.Prefix(state.SecretKey(system, "")) {
+		if have, set := s.Secrets.Get(key); set && have.Newest().By != secretsAuthor {
+			warnings = append(warnings, fmt.Sprintf("secret %s keeps the value that it has in this cluster", secret.Name))
+		} else if value, ok := secrets.NewestValue(secret, t.src.reader.ManagersKeys); ok {
+			values = append(values, api.SecretRequest{System: system, Name: secret.Name, Value: value, By: secretsAuthor})
 		} else {
-			lost = append(lost, secret.Name)
+			warnings = append(warnings, fmt.Sprintf("secret %s cannot be read: set it again", secret.Name))
 		}
 	}
-	return values, lost
+	return values, warnings
 }
 
 func (t *site) bring(ctx context.Context, sys *api.RecoveredSystem) (err error) {
@@ -121,7 +140,7 @@ func (t *site) create(ctx context.Context, sys *api.RecoveredSystem) error {
 
 // setSecrets returns a State that has the system's secrets.
 func (t *site) setSecrets(ctx context.Context, system string) (*state.State, error) {
-	for values, _ := t.secrets(system); ; values = values[1:] {
+	for values, _ := t.secrets(t.cfg.Replica.State(), system); ; values = values[1:] {
 		s, err := t.cfg.Replica.Read(ctx)
 		switch {
 		case err != nil:
