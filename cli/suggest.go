@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -45,9 +47,17 @@ func subcommandOnly(cmd *cobra.Command, args []string) error {
 // noArguments, oneOrNone and exactlyOne check how many arguments there are; more or fewer is wrong usage.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return usagef("usage: "+cmd.UseLine(), "%s takes no argument, got %q", cmd.CommandPath(), args[0])
+		return usagef("usage: "+cmd.UseLine(), "%s takes no argument, got %s", cmd.CommandPath(), surplus(args[0]))
 	}
 	return nil
+}
+
+// surplus names an argument that is too many. A URL may hold a password or a token.
+func surplus(arg string) string {
+	if strings.Contains(arg, "://") {
+		return "a URL"
+	}
+	return strconv.Quote(arg)
 }
 
 // between accepts from least to most arguments. If most is -1, there is no upper limit.
@@ -57,7 +67,7 @@ func between(least, most int) cobra.PositionalArgs {
 		case len(args) < least:
 			return usagef("usage: "+cmd.UseLine(), "%s needs %s more", cmd.CommandPath(), count(least-len(args), "argument"))
 		case most >= 0 && len(args) > most:
-			return usagef("usage: "+cmd.UseLine(), "%s takes %s at most, got %q as well", cmd.CommandPath(), count(most, "argument"), args[most])
+			return usagef("usage: "+cmd.UseLine(), "%s takes %s at most, got %s as well", cmd.CommandPath(), count(most, "argument"), surplus(args[most]))
 		}
 		return nil
 	}

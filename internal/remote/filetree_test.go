@@ -73,3 +73,10 @@ func TestCopyOfABucketCanBeRead(t *testing.T) {
 	wantNames(t, s, "", "packs/a")
 	wantObject(t, s, "packs/a", []byte("a"))
 }
+
+func TestPathThroughAFile(t *testing.T) {
+	onFileTrees(t, func(t *testing.T, server remotetest.Server) {
+		must(t, os.WriteFile(server.URL.Path, nil, 0o600))
+		wantError(t, errorOf(probe(t, server, 0)), nil, "not a directory")
+	})
+}

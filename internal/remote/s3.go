@@ -17,6 +17,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 const awsEndpoint = "https://s3.amazonaws.com"
@@ -91,6 +92,9 @@ func (b *bucket) create(t *try) error {
 	// A listing, because the answer to a HEAD request has no body that could name a cause.
 	if _, err := b.entries(t, ProbePrefix, false); !errors.Is(err, ErrMissing) {
 		return err
+	}
+	if s3utils.CheckValidBucketNameStrict(b.url.Bucket) != nil {
+		return fmt.Errorf("%w, and the name of a new bucket may have only lower-case letters, digits, dots and hyphens", ErrMissing)
 	}
 	err := b.client.MakeBucket(t.ctx, b.url.Bucket, minio.MakeBucketOptions{Region: b.url.Region, ObjectLocking: b.lock > 0})
 	if err != nil && minio.ToErrorResponse(err).Code != minio.BucketAlreadyOwnedByYou {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,7 +28,13 @@ func (b *bucket) explain(err error) error {
 		if errors.Is(cause, ErrNotFound) {
 			return cause
 		}
+		if strings.HasPrefix(answer.Code, strconv.Itoa(answer.StatusCode)) && !busy(answer.StatusCode) { // the body was no error of S3
+			return fmt.Errorf("%w: the server answers %.60q, and not as S3 does; is the endpoint that of the API?", cause, answer.Code)
+		}
 		return fmt.Errorf("%w: the server says %.200q%s", cause, answer.Code+": "+answer.Message, b.advice(cause, answer))
+	}
+	if otherDocument(err) {
+		return fmt.Errorf("%w: the server does not answer as S3 does (%w); is the endpoint that of the API?", ErrUnavailable, err)
 	}
 	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err

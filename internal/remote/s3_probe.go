@@ -20,6 +20,11 @@ func (b *bucket) checkSettings(t *try) (report Report, err error) {
 	if report.Versioned, err = b.versioned(t); err != nil {
 		return report, err
 	}
+	if b.lock > 0 {
+		if err := b.checkLockable(t); err != nil {
+			return report, err
+		}
+	}
 	if config, _ := b.client.GetBucketVersioning(t.ctx, b.url.Bucket); config.Enabled() && !report.Versioned {
 		report.warn("the bucket keeps versions that the login may not list (s3:ListBucketVersions), so pruning frees no space")
 	}

@@ -88,6 +88,7 @@ func TestProbeFindsBadProviders(t *testing.T) {
 	}{
 		{fault: remotetest.FlipBit(), failure: "changes data"},
 		{fault: remotetest.Full(), failure: "is full"},
+		{fault: remotetest.Answer(http.StatusNotImplemented, "<html>"), failure: "is the endpoint that of the API"},
 		{fault: noRanges, failure: "reading a range"},
 		{fault: remotetest.Answer(http.StatusOK, "").On(http.MethodPut, "probe"), failure: "does not list it"},
 		{fault: remotetest.Answer(http.StatusNoContent, "").On(http.MethodDelete, ""), failure: "still there"},

@@ -83,6 +83,8 @@ func (s sftpFiles) mkdir(name string) error {
 	}
 	if info, statErr := s.client.Stat(name); statErr == nil && info.IsDir() {
 		return fs.ErrExist
+	} else if statErr == nil {
+		return fmt.Errorf("%s is not a directory", name)
 	}
 	if _, statErr := s.client.Stat(path.Dir(name)); errors.Is(statErr, fs.ErrNotExist) {
 		err = statErr
