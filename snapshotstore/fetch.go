@@ -52,6 +52,9 @@ type FetchOptions struct {
 	// Patient is for sources that have timeouts of their own and share one line. A silent one is not dropped, and no
 	// other is asked for the same objects meanwhile.
 	Patient bool
+	// Authenticated is for sources that prove their objects unchanged since they were verified. Their chunks are
+	// verified only when they are read, as all objects are.
+	Authenticated bool
 }
 
 // Fetch copies a whole tree into the store. It asks the first few sources in parallel, and further ones only if those
@@ -69,7 +72,8 @@ func (s *Store) Fetch(ctx context.Context, root ID, sources []Source, opts Fetch
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	f := &fetch{s: s, root: root, progress: opts.Progress, walk: s.walk(tree.AnyRoot(root)), wanted: map[ID]*wanted{},
+	f := &fetch{s: s, root: root, progress: opts.Progress, authenticated: opts.Authenticated,
+		walk: s.walk(tree.AnyRoot(root)), wanted: map[ID]*wanted{},
 		results: make(chan fetchResult, len(sources)), width: min(fetchWidth, len(sources))}
 	f.hedges = wait.Backoff{First: s.opts.hedgeAfter, Most: hedgeStretch * s.opts.hedgeAfter}
 	f.walk.near = newNearby(s, root, append(s.latest.of(opts.Name), opts.Older...))
@@ -112,9 +116,10 @@ type fetch struct {
 	hedges    wait.Backoff // between two hedges
 	nextHedge time.Time
 
-	root     ID
-	total    uint64
-	progress func(done, total int64)
+	authenticated bool
+	root          ID
+	total         uint64
+	progress      func(done, total int64)
 }
 
 // wanted is an object that is not in the store yet.
@@ -123,12 +128,13 @@ type wanted struct {
 	tried map[int]bool // peers that do not have it
 }
 
-// peer is a source and its request. The goroutine of the source uses only batches, deltas and patient.
+// peer is a source and its request. The goroutine of the source uses only batches, deltas, patient and trusted.
 type peer struct {
 	src      Source
 	deltas   DeltaSource // nil if the source can not send deltas
 	bit      int
 	patient  bool
+	trusted  map[ID]bool // the objects of the request that need no verifying
 	batches  chan []Want
 	asked    []ID // nil if it is idle
 	since    time.Time
@@ -278,6 +284,7 @@ func (f *fetch) assign() {
 func (f *fetch) batch(p *peer) []Want {
 	var wants []Want
 	var size uint64
+	p.trusted = map[ID]bool{}
 	f.queue = slices.DeleteFunc(f.queue, func(id ID) bool {
 		w := f.wanted[id]
 		if w == nil { // another peer has sent it
@@ -289,6 +296,7 @@ func (f *fetch) batch(p *peer) []Want {
 		wants = append(wants, Want{id, f.s.here(f.walk.near.bases[id])})
 		if c := w.refs[0]; c.Kind == tree.Chunk {
 			size += c.Bytes
+			p.trusted[id] = f.authenticated
 		} else {
 			size += tree.AvgChunk
 		}
@@ -441,6 +449,8 @@ func (res *fetchResult) take(s *Store, fr Frame, bases []ID) (err error) {
 		return nil
 	case isDelta(fr.Stored):
 		err = s.putDelta(fr.ID, fr.Stored, bases)
+	case res.peer.trusted[fr.ID]:
+		_, err = s.packs.append(fr.ID, fr.Stored)
 	default:
 		err = s.PutRaw(fr.ID, fr.Stored)
 	}

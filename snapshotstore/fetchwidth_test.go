@@ -2,10 +2,13 @@ package snapshotstore
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 func TestFetchAsksFewSources(t *testing.T) {
@@ -57,5 +60,28 @@ func TestPatientFetchWaitsAndAsksOnce(t *testing.T) {
 	check(t, to.Fetch(t.Context(), root, []Source{a, b}, FetchOptions{Patient: true}))
 	if a.asked+b.asked != full.Stats().Objects {
 		t.Errorf("asked for %d + %d of %d objects", a.asked, b.asked, full.Stats().Objects)
+	}
+}
+
+func TestAuthenticatedFetchNeverYieldsWrongBytes(t *testing.T) {
+	t.Parallel()
+	full, content := newStore(t, Options{}), noise(1, 5000)
+	root := putTree(t, full, files(t, map[string]string{"f": content})).Root
+	for _, bad := range []ID{root, tree.PlainName([]byte(content))} {
+		src := &storeSource{name: "remote", store: full, spoil: func(ids []ID, stream []byte) (io.Reader, error) {
+			if ids[0] == bad {
+				stream[len(stream)-6] ^= 1
+			}
+			return bytes.NewReader(stream), nil
+		}}
+		to := newStore(t, Options{})
+		err := to.Fetch(t.Context(), root, []Source{src}, FetchOptions{Authenticated: true})
+		if bad != root {
+			check(t, err)
+			_, err = to.Get(bad)
+		}
+		if _, ok := errors.AsType[*CorruptError](err); !ok {
+			t.Errorf("got %v", err)
+		}
 	}
 }

@@ -334,9 +334,17 @@ func (s *site) saveTree(store *snapshotstore.Store, root tree.ID, sources ...sna
 	return b.BackupRef
 }
 
-// fetch copies a tree into an empty store, which verifies every object.
+// fetch copies a tree into an empty store, and verifies every object.
 func fetch(t testing.TB, r *Repository, root tree.ID) error {
-	return r.Fetch(t.Context(), newStore(t), testScope, root, snapshotstore.FetchOptions{})
+	store := newStore(t)
+	if err := r.Fetch(t.Context(), store, testScope, root, snapshotstore.FetchOptions{}); err != nil {
+		return err
+	}
+	ids, _, err := store.Reach(t.Context(), root)
+	for id := range ids {
+		must(store.Get(id))
+	}
+	return err
 }
 
 // holder is another node.

@@ -74,7 +74,7 @@ func (s stream) Close() error {
 func (r *Repository) Fetch(ctx context.Context, store *snapshotstore.Store, scope Scope, root snapshotstore.ID, opts snapshotstore.FetchOptions) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	opts.Patient = true
+	opts.Patient, opts.Authenticated = true, true
 	err := store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{source{r, scope, fail}}, fetchLanes), opts)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
