@@ -39,7 +39,7 @@ func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult,
 	}
 	result := CheckResult{Backups: len(refs), Packs: len(v.listed.packs)}
 	problems := maps.Clone(v.unreadable) // one for each name
-	maps.DeleteFunc(problems, func(_ string, err error) bool { return errors.Is(err, remote.ErrNotFound) })
+	maps.DeleteFunc(problems, func(_ string, err error) bool { return !isUnreadable(err) || errors.Is(err, remote.ErrNotFound) })
 	for _, p := range v.sample(opts.ReadBytes) {
 		if err := r.verifyPack(ctx, p); isLost(err) {
 			problems[p.name()] = err
@@ -86,6 +86,9 @@ func (r *Repository) verifyPack(ctx context.Context, p *pack) error {
 
 // checkBackups returns the broken backups, and adds the causes to problems.
 func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef, problems map[string]error) ([]BackupRef, error) {
+	if err := v.incomplete(); err != nil {
+		return nil, err
+	}
 	all, unreadable, err := r.readUsers(ctx, refs)
 	if err != nil {
 		return nil, err

@@ -102,7 +102,11 @@ func TestOutageIsNoDamage(t *testing.T) {
 		}
 		_, err := r.Prune(t.Context(), nil)
 		wantError(t, err, remote.ErrUnavailable, dir)
+		_, err = r.Check(t.Context(), CheckOptions{})
+		wantError(t, err, remote.ErrUnavailable, dir)
 	}
+	_, err := s.open(omitting{s, func(name string) bool { return name > indexDir }}).Check(t.Context(), CheckOptions{})
+	wantError(t, err, ErrListing, "")
 	if marks := s.names(marksDir); marks != nil {
 		t.Error(marks)
 	}

@@ -83,10 +83,8 @@ func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
 			p.due[d] = true
 		}
 	}
-	for _, err := range v.unreadable {
-		if !isLost(err) && !errors.Is(err, ErrUnknownKey) {
-			return err
-		}
+	if err := v.incomplete(); err != nil {
+		return err
 	}
 	unlisted, err := p.findUnlisted(ctx, first, second)
 	if err != nil {

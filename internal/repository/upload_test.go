@@ -150,7 +150,7 @@ func TestFrequentBackupsStayCheap(t *testing.T) {
 	t.Parallel()
 	days, perDay := 4, 25
 	if os.Getenv("ISONOMIA_SOAK") != "" {
-		days, perDay = 30, 288
+		perDay = 288
 	}
 	for _, lock := range []time.Duration{0, 3 * day} {
 		s := newLockedSite(t, lock)
@@ -167,9 +167,34 @@ func TestFrequentBackupsStayCheap(t *testing.T) {
 			must(s.r.Prune(t.Context(), nil))
 		}
 		t.Logf("lock %v: a backup costs up to %d requests and %d bytes, reading one %d requests", lock, dearest, largest, opening)
-		if most := int64(20 + 3*days); dearest > most || opening > most || largest > 70_000 {
+		if dearest > 40 || opening > 40 || largest > 70_000 {
 			t.Fail()
 		}
+	}
+}
+
+func TestAMonthOfRecords_Long(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	b := must(saveValues(t.Context(), s.r, noise(1, 100)))
+	for range 30 * 288 {
+		s.pass(5 * time.Minute)
+		b.Sequence, b.Time = b.Sequence+1, s.now()
+		sealed := must(s.r.keys.seal(backupEnvelope, nil, b.document()))
+		b.ID = digestOf(sealed).String()[:idDigits]
+		s.Put(t.Context(), b.name(), sealed)
+	}
+	s.pruneDaily(1)
+	s.r = s.open(s)
+	writing, uploaded := s.cost(func() { s.save(noise(1, 100)) })
+	reading, _ := s.cost(func() {
+		newest, _, err := s.reader().Newest(t.Context())
+		check(t, err)
+		s.verify(newest.BackupRef)
+	})
+	t.Logf("a backup costs %d requests and %d bytes, reading the newest %d requests", writing, uploaded, reading)
+	if writing > 40 || reading > 40 || uploaded > 10_000 {
+		t.Fail()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -212,6 +213,20 @@ func (r *Repository) hasNewSuspects(v *view) bool {
 
 func (r *Repository) putMark(ctx context.Context, d digest, reason markReason) error {
 	return r.remote.Put(ctx, mark{d, r.opts.Now(), reason}.name(), []byte{'\n'})
+}
+
+// incomplete returns an error if the view may lack something only because a request went wrong. No backup may be judged
+// by such a view.
+func (v *view) incomplete() error {
+	if len(v.listed.versions) == 0 && len(v.listed.backups) > 0 {
+		return fmt.Errorf("%w: it lacks %s", ErrListing, versionDir)
+	}
+	for _, err := range v.unreadable {
+		if !isUnreadable(err) {
+			return err
+		}
+	}
+	return nil
 }
 
 // unknownPack returns the error of a pack whose contents are unknown, if there is one.
