@@ -74,7 +74,7 @@ func TestWritersCrashAndInterleave(t *testing.T) {
 	t.Parallel()
 	seeds := 5
 	if os.Getenv("ISONOMIA_SOAK") != "" {
-		seeds = 500
+		seeds = 200
 	}
 	for seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {

@@ -117,7 +117,7 @@ func (v *view) compactedIndex(needed set[digest], dropped set[BackupRef]) *index
 	gone := func(p *pack) bool { return v.condition(p) == missing && !needed[p.digest] }
 	isDropped := func(ref BackupRef) bool { return dropped[ref] }
 	var replace []*index
-	worthwhile := len(v.unindexed) > 0
+	worthwhile := len(v.unindexed) > 0 || len(v.nextIndex(nil).backups) > 0
 	for _, x := range v.indexes {
 		rest := slices.DeleteFunc(slices.Clone(x.packs), gone)
 		outdated := 4*len(rest) < 3*len(x.packs) || slices.ContainsFunc(x.backups, isDropped)

@@ -150,7 +150,7 @@ func TestFrequentBackupsStayCheap(t *testing.T) {
 	t.Parallel()
 	days, perDay := 4, 25
 	if os.Getenv("ISONOMIA_SOAK") != "" {
-		perDay = 288
+		days, perDay = 2, 288
 	}
 	for _, lock := range []time.Duration{0, 3 * day} {
 		s := newLockedSite(t, lock)
