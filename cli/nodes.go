@@ -336,6 +336,9 @@ func exposures(r api.Removal) (lines []string) {
 	if len(r.Secrets) > 0 {
 		lines = append(lines, exposedSecrets(r))
 	}
+	for _, name := range r.Remotes {
+		lines = append(lines, fmt.Sprintf("%s could read the login of remote %s. Replace it at the provider, and here: isonomia backup remote set %[2]s --login", r.Node, name))
+	}
 	if r.RecoveryKey {
 		lines = append(lines, fmt.Sprintf("the recovery key has been on %s, so it is replaced. Make a new one, and keep it outside the cluster: isonomia recovery-key FILE", r.Node))
 	}

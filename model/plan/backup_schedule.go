@@ -60,13 +60,12 @@ func backupWait(s *state.State, r state.Remote, now time.Time) time.Duration {
 func upkeepWait(r state.Remote, task state.RemoteTask, now time.Time) time.Duration {
 	last, backup := r.Tasks[task].At, r.Tasks[state.TaskBackup]
 	checked := later(last, r.Tasks[state.TaskReadData].At)
-	outlastedBackup := backup.At.After(r.Damage.Since) && r.Tasks[state.TaskCheck].At.After(r.Damage.Since)
 	switch {
 	case task == state.TaskPrune && backup.Failure.Cause == state.CauseFull:
 		return remaining(mostUpkeepWait, last, now)
-	case task == state.TaskPrune && r.Damage.Cause == state.CauseDamaged && last.Before(r.Damage.Since) && outlastedBackup:
+	case task == state.TaskPrune && r.Damage.Cause == state.CauseDamaged && last.Before(r.Damage.Since) && r.Tasks[state.TaskCheck].At.After(r.Damage.Since):
 		return remaining(leastTaskPause, last, now) // no backup repairs an index
-	case task == state.TaskCheck && r.Damage.Cause != "" && backup.At.After(checked): // the backup may have repaired it
+	case task == state.TaskCheck && r.Damage.Cause != "": // a backup may have repaired it
 		return remaining(retryPause(checked, r.Damage, BackupEvery), checked, now)
 	case last.IsZero():
 		last = r.Since

@@ -40,6 +40,8 @@ type Removal struct {
 	Secrets []string `json:"secrets"`
 	// RecoveryKey says that the recovery key has been on the node, and so is replaced.
 	RecoveryKey bool `json:"recovery_key,omitempty"`
+	// Remotes names the remotes whose logins the node could read. They should be replaced.
+	Remotes []string `json:"remotes,omitempty"`
 }
 
 // RemovedState is a state that was on a removed node, and the snapshot from which it goes on.

@@ -39,6 +39,11 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	}
 	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, state.SecretsKnownTo(s, node.ID)...),
 		RecoveryKey: s.Cluster.Recovery.Node == node.ID}
+	for name, remote := range s.Remotes.All() {
+		if node.Server && remote.LoginCA != "" {
+			out.Remotes = append(out.Remotes, name)
+		}
+	}
 	if err := n.mayRemove(s, node); err != nil || req.DryRun {
 		return out, err
 	}

@@ -115,7 +115,7 @@ var Blocks = byName(
 	Block{Name: "state", Attributes: []Attribute{
 		{"managed", "`false`: the data stay on their node", `false`, "`true`"},
 		{"copies", "how many nodes have each snapshot", `2`, "1"},
-		{"every", "take a snapshot each time this has passed", `"1h"`, "never"},
+		{"every", "take a snapshot each time this has passed", `"1h"`, "daily with a remote, else never"},
 		{"keep", "how many snapshots to keep, the newest ones", `50`, "10"},
 		{"keep_daily", "also keep one snapshot for each of that many days", `7`, "0"},
 		{"keep_weekly", "the same for weeks", `4`, "0"},

@@ -9,7 +9,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
-	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -193,8 +192,9 @@ func count(n int, noun string) string {
 }
 
 func size(bytes int64) string {
-	if bytes < 1<<10 {
-		return fmt.Sprintf("%d B", bytes)
+	amount, units := float64(bytes)/1000, "kMGT"
+	for ; amount >= 1000 && len(units) > 1; units = units[1:] {
+		amount /= 1000
 	}
-	return quantity.Format(state.AttrDisk, bytes*quantity.Milli)
+	return fmt.Sprintf("%.1f %cB", amount, units[0])
 }

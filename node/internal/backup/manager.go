@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/trust"
@@ -93,21 +92,16 @@ func (m *Manager) serve(ctx context.Context, s *state.State, name string) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()
-	r, holders := s.Remotes.At(name), plan.KeyHolders(s.Cluster)
+	w := &worker{Manager: m, remote: s.Remotes.At(name), cluster: s.Cluster}
 	watching.Go(func() {
 		defer cancel()
 		changed, stop := m.cfg.Replica.Watch()
 		defer stop()
-		for ctx.Err() == nil {
-			now := m.cfg.Replica.State()
-			if now.Remotes.At(name).Revision != r.Revision || now.Cluster.Exposed == state.ExposedAuthority || plan.KeyHolders(now.Cluster) != holders {
-				return
-			}
+		for ctx.Err() == nil && !w.superseded(m.cfg.Replica.State()) {
 			wait.Until(ctx, time.Time{}, changed)
 		}
 	})
-	w := &worker{Manager: m, remote: r, cluster: s.Cluster}
-	if err := w.run(ctx); err != nil && ctx.Err() == nil {
+	if err := w.run(ctx); err != nil && ctx.Err() == nil && !w.superseded(m.cfg.Replica.State()) {
 		m.cfg.Log.Warn("working on a remote", "remote", name, "err", err)
 		wait.For(ctx, restartPause)
 	}

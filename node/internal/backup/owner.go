@@ -21,6 +21,7 @@ import (
 // lets a cluster that was rebuilt on its own machines stop the voters that it has given up.
 const (
 	markerPrefix = "writers/"
+	epochFormat  = "-%020d"
 	turnDigits   = 8
 	fenceLasts   = time.Second
 )
@@ -29,12 +30,13 @@ var (
 	markerName = regexp.MustCompile(`^writers/[0-8]\d{7}-[\w.-]+-\d{20}$`)
 
 	errTakenOver  = errors.New("another cluster has taken it over")
+	errHalfTaken  = errors.New("a take-over by this cluster was interrupted, or a clone of this cluster writes there")
 	errClaimEnded = errors.New("the claim on the remote has ended")
 	errEmptied    = fmt.Errorf("%w: it holds nothing of this cluster any more", remote.ErrMissing)
 )
 
 func marker(owner string, epoch uint64) string {
-	return fmt.Sprintf("%s%s-%020d", markerPrefix, owner, epoch)
+	return markerPrefix + owner + fmt.Sprintf(epochFormat, epoch)
 }
 
 func putMarker(ctx context.Context, store remote.Store, name string) error {
@@ -69,7 +71,7 @@ func (w *worker) assertOwner(ctx context.Context, r *Reader) error {
 	case err != nil || last == own:
 		return err
 	case last > own:
-		return errTakenOver
+		return w.displacedBy(last)
 	case last == "": // to begin anew in silence would hide the loss, or fill a mount point
 		refs, err := r.Backups(ctx)
 		if err != nil {
@@ -82,6 +84,14 @@ func (w *worker) assertOwner(ctx context.Context, r *Reader) error {
 	return putMarker(ctx, r.store, own)
 }
 
+// displacedBy tells another cluster's marker from one of this cluster that is not in State, or not yet.
+func (w *worker) displacedBy(last string) error {
+	if strings.Contains(last, clusterTag(w.cluster)) && strings.HasSuffix(last, fmt.Sprintf(epochFormat, w.cluster.Epoch)) {
+		return errHalfTaken
+	}
+	return errTakenOver
+}
+
 // fence returns nil if a majority has just confirmed this worker's claim, and the remote this cluster's.
 func (w *worker) fence(ctx context.Context, r *Reader) error {
 	s, err := w.cfg.Replica.Read(ctx)
@@ -90,7 +100,7 @@ func (w *worker) fence(ctx context.Context, r *Reader) error {
 	}
 	last, err := lastMarker(ctx, r.store)
 	if last > marker(w.remote.Owner, w.cluster.Epoch) {
-		return errTakenOver
+		return w.displacedBy(last)
 	}
 	return err
 }

@@ -135,10 +135,12 @@ func (w *worker) prune(ctx context.Context, r *Reader, damaged bool) (outcome, e
 // check looks for damage. It fails only if it cannot look.
 func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, error) {
 	opts := repository.CheckOptions{ReadBytes: checkSample}
-	if readAll {
-		opts.ReadBytes = -1
-	}
 	before := w.cfg.Replica.State().Remotes.At(w.remote.Name)
+	if last := before.Tasks[state.TaskCheck]; readAll {
+		opts.ReadBytes = -1
+	} else if last.Requested <= last.Index && time.Since(before.Damage.Since) < plan.BackupEvery {
+		opts.ReadBytes = 0 // it only follows a repair, and is repeated often
+	}
 	refs, err := r.Backups(ctx)
 	if err != nil {
 		return outcome{}, err
@@ -147,6 +149,7 @@ func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, e
 	if err != nil {
 		return outcome{}, err
 	}
+	news := slices.ContainsFunc(found.Broken, func(ref repository.BackupRef) bool { return !has(w.brokenBackups(), ref) })
 	w.broken.Store(&found.Broken)
 	if before.Writable() && before.Last.ID != "" && !has(refs, repository.BackupRef{ID: before.Last.ID}) {
 		found.Problems = append(found.Problems, fmt.Errorf("the newest backup, %s, is missing", before.Last.ID))
@@ -158,7 +161,7 @@ func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, e
 		}
 	}
 	out := outcome{damage: &damage, summary: fmt.Sprintf("%s in %s checked, %s read", count(found.Backups, "backup"), count(found.Packs, "pack"), size(found.Read))}
-	if damage.Cause != "" && damage.Message != before.Damage.Message && before.Writable() {
+	if damage.Cause != "" && before.Writable() && (news || damage.Cause != before.Damage.Cause && damage.Cause != state.CauseLost) {
 		out.next = state.TaskBackup // which repairs what it can
 	}
 	return out, nil

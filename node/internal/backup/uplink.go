@@ -11,12 +11,11 @@ import (
 // TCP fills the queue in front of a slow line, and heartbeats to other nodes then wait in it. So uploads slow down when
 // the round trips to those nodes grow, as transfers in the mesh do.
 const (
-	queueTarget = 60 * time.Millisecond // the delay that uploads may add, plus half of the round trip
+	queueTarget = 60 * time.Millisecond // the delay that uploads may add, plus a quarter of the round trip
 	uplinkRound = 100 * time.Millisecond
 	uplinkSlack = 10 * time.Millisecond // a sender that woke late may catch up by so much
 	blindRound  = time.Second           // without a new measurement the rate grows only after this
 	idleAfter   = 10 * time.Second      // the rate is out of date
-	rebaseAfter = 3 * time.Second       // a delay that outlasts this at leastRate is not ours
 
 	leastRate = 16 << 10 // bytes a second
 	firstRate = 128 << 10
@@ -28,6 +27,7 @@ type uplink struct {
 
 	mu       sync.Mutex // guards what follows
 	rate     float64
+	target   time.Duration
 	starting bool      // the rate grows fast
 	next     time.Time // when the next bytes may go
 	base     map[string]time.Duration
@@ -53,7 +53,7 @@ func (l *uplink) reserve(now time.Time, want int) (n int, pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.began) > idleAfter {
-		l.rate, l.starting, l.base, l.sent = firstRate, true, map[string]time.Duration{}, 0
+		l.rate, l.target, l.starting, l.base, l.sent = firstRate, queueTarget, true, map[string]time.Duration{}, 0
 	}
 	if now.Sub(l.began) >= uplinkRound {
 		l.endRound(now)
@@ -68,17 +68,19 @@ func (l *uplink) reserve(now time.Time, want int) (n int, pause time.Duration) {
 }
 
 func (l *uplink) endRound(now time.Time) {
-	measured, queued := l.measure()
-	rate, steady := l.rate, now.Sub(l.changed)
+	delay, measured := l.measure()
+	rate := l.rate
 	switch {
-	case queued && rate == leastRate && steady > rebaseAfter:
-		l.base, l.starting = map[string]time.Duration{}, true
-	case queued:
+	case delay > l.target && rate == leastRate: // the delay is not ours: another route, or a busy machine
+		l.target, l.starting = delay+queueTarget, true
+	case delay > l.target:
 		rate, l.starting = max(rate*0.7, leastRate), false
 	case l.sent < rate*now.Sub(l.began).Seconds()/2: // something else is slower
-	case !measured && steady < blindRound:
+	case delay > l.target-queueTarget/2:
+		rate, l.starting = rate*1.02, false
+	case !measured && now.Sub(l.changed) < blindRound:
 	case l.starting:
-		rate *= 1.5
+		rate *= 1.25
 	default:
 		rate *= 1.1
 	}
@@ -88,17 +90,17 @@ func (l *uplink) endRound(now time.Time) {
 	l.began, l.sent = now, 0
 }
 
-// measure reports whether there are new round trips, and whether one of them shows a queue. A dead node's never changes.
-func (l *uplink) measure() (measured, queued bool) {
+// measure returns by how much the new round trips exceed their usual lengths. A dead node's is never new.
+func (l *uplink) measure() (delay time.Duration, measured bool) {
 	trips := l.roundTrips()
 	for node, trip := range trips {
 		if base, ok := l.base[node]; !ok || trip < base {
 			l.base[node] = trip
 		}
 		if trip != l.last[node] {
-			measured, queued = true, queued || trip > l.base[node]*3/2+queueTarget
+			delay, measured = max(delay, trip-l.base[node]*5/4), true
 		}
 	}
 	l.last = trips
-	return measured, queued
+	return delay, measured
 }

@@ -78,6 +78,12 @@ func (w *worker) run(ctx context.Context) (err error) {
 	return err
 }
 
+// superseded reports whether the remote's settings or the holders of its keys have changed.
+func (w *worker) superseded(s *state.State) bool {
+	return s.Remotes.At(w.remote.Name).Revision != w.remote.Revision || s.Cluster.Exposed == state.ExposedAuthority ||
+		plan.KeyHolders(s.Cluster) != plan.KeyHolders(w.cluster)
+}
+
 func (w *worker) rotateKey(ctx context.Context) error {
 	managers, err := w.cfg.Keys.ManagersKeys(w.cluster)
 	if err != nil {
@@ -121,7 +127,7 @@ func (w *worker) loop(ctx context.Context, tasks ...state.RemoteTask) error {
 
 // attempt performs a task and records its outcome. An error ends the worker.
 func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteTask) error {
-	if plan.KeyHolders(s.Cluster) != plan.KeyHolders(w.cluster) {
+	if w.superseded(s) {
 		return errClaimEnded // s must not go out under the old key
 	}
 	out, err := w.perform(ctx, s, task)
