@@ -151,7 +151,6 @@ func TestAlertsOutliveTheCluster_Long(t *testing.T) {
 	sent, ended := len(in.alerts("ops", "no_quorum", api.AlertFiring)), len(in.alerts("ops", "no_quorum", api.AlertResolved))
 	in.answer("a-slow", 0)
 	survivor.PowerOn()
-	survivor.Launch()
 	in.await("a-slow", "no_quorum", api.AlertFiring, 0)
 	shown := cli(t, survivor, "alerts").Stdout
 	if again := len(in.alerts("ops", "no_quorum", api.AlertFiring)) - sent; again > 0 || !strings.Contains(shown, lost.ID+"  no_quorum: firing") {
