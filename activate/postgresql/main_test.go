@@ -75,7 +75,7 @@ func startFrom(t *testing.T, programs string) *cluster {
 
 func (c *cluster) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(c.bin, program), args...)
-	cmd.Dir, cmd.SysProcAttr = c.dir, &syscall.SysProcAttr{Credential: c.cred, Pdeathsig: syscall.SIGINT}
+	cmd.Dir, cmd.SysProcAttr = c.dir, &syscall.SysProcAttr{Credential: c.cred}
 	cmd.Env = []string{"LC_ALL=C.UTF-8", "PATH=/usr/bin:/bin"}
 	return cmd
 }
@@ -89,6 +89,7 @@ func (c *cluster) run(t *testing.T) {
 	}
 	defer log.Close()
 	c.cmd.Stdout, c.cmd.Stderr = log, log
+	c.cmd.SysProcAttr.Pdeathsig = syscall.SIGINT // only here: it comes when the starting thread ends, and Serve keeps that
 	c.end = statetest.Serve(t, c.cmd)
 	statetest.Await(t, "the server", func() error {
 		_, err := serverOf(c.settings()).ask(t.Context(), "SELECT json_build_array(1);")
