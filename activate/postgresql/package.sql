@@ -8,7 +8,7 @@ CREATE FUNCTION pg_catalog.isonomia_package_check(key text) RETURNS void LANGUAG
 END $isonomia$;
 
 CREATE FUNCTION pg_catalog.isonomia_package_other_databases() RETURNS SETOF oid LANGUAGE sql STABLE AS $isonomia$
-	SELECT oid FROM pg_database WHERE {name} NOT IN (datname::text, regexp_replace(datname, '[.](stopped|loading|old([.]\d+)?)$', ''))
+	SELECT oid FROM pg_database WHERE {name} NOT IN (datname::text, regexp_replace(datname, '[.](stopped|loading|old([.]\d+)?|(damaged?|damag|dama?|da)\d*)$', ''))
 $isonomia$;
 
 -- The roles whose members could harm another database from this one. With shared, also all that another database uses.

@@ -162,7 +162,7 @@ func overDamage(t *testing.T, c *cluster) {
 	m, in := New(t.TempDir()), c.instance(t, name)
 	in.Package = t.TempDir()
 	succeed(t, m.Start(t.Context(), in))
-	c.query(t, name, "CREATE TABLE t AS SELECT 1 AS i")
+	c.query(t, name, "CREATE TABLE t AS SELECT 1 AS i; CREATE ROLE d_web; GRANT SELECT ON t TO d_web")
 	p := dumpOf(t, m, in)
 	onDisk := func(harm func(path string) error) {
 		path := filepath.Join(c.dir, "data", c.query(t, name, "CHECKPOINT; SELECT pg_relation_filepath('t')"))
@@ -190,6 +190,10 @@ func overDamage(t *testing.T, c *cluster) {
 			t.Fatalf("after damage %d: %q, %v", i, kept, err)
 		}
 	}
+	in.ConfinedSQL = true // a role that the damaged copies use is still the package's own
+	own, err := m.find(t.Context(), in)
+	succeed(t, err)
+	succeed(t, own.packageRunner(in).runFile(t.Context(), name, strings.NewReader("ALTER ROLE d_web CONNECTION LIMIT 3;")))
 	succeed(t, m.DropDamaged(t.Context(), in))
 	c.expect(t, name, "SELECT datname FROM pg_database WHERE datname LIKE 'ddd%'", name)
 }
