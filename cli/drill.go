@@ -52,6 +52,8 @@ func (c *console) followDrill(ctx context.Context, client *api.Client, req api.D
 	step, shown := "", time.Time{}
 	for ev, err := range client.Drill(ctx, req) {
 		switch {
+		case step != "" && api.CodeOf(err) == api.CodeUnreachable:
+			return result, &api.Error{Code: api.CodeUnreachable, Message: "the connection to the drill broke", Hint: "The cluster finishes or repeats it: see isonomia events."}
 		case err != nil:
 			return result, err
 		case ev.Result != nil:

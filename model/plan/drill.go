@@ -41,7 +41,7 @@ func DrillMembers(s *state.State, subject state.InstanceSpec) (members []state.I
 		switch {
 		case !Verifiable(r.Spec.Type):
 			unconfined = append(unconfined, r.Service)
-		case r.Spec.Type != types.Job || r.Key == subject.Key:
+		case r.Spec.Type != types.Job:
 			members = append(members, r)
 		}
 	}

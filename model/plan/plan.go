@@ -568,7 +568,7 @@ func (s *splitter) pack(service, tree string) {
 }
 
 func (s *splitter) policy(service string, p state.StatePolicy) {
-	s.room(len(service) + 40)
+	s.room(len(service) + len(p.Verify) + 40)
 	if s.cur.Policies == nil {
 		s.cur.Policies = map[string]state.StatePolicy{}
 	}

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -141,11 +142,30 @@ func (c *scratchSite) asState() *state.State {
 				r.DependsOn = append(r.DependsOn, moved[on])
 			}
 		}
+		r.Spec = relocated(r.Spec, cmp.Or(m.Places[0].DataDir, c.Dir), c.Dir)
 		r.Spec.Settings = overlaid(r.Spec.Settings, c.StandIns[serverKey(m.Spec)])
 		r.Spec.Env = overlaid(r.Spec.Env, map[string]string{"ISONOMIA_DRILL": "1"})
 		s.Specs, s.Instances = s.Specs.Set(r.Key, r), s.Instances.Set(r.Key, state.Instance{InstanceSpec: r, Phase: state.Starting})
 	}
 	state.Reindex(s)
+	return s
+}
+
+// relocated returns a spec for a node with another data directory. A service's view may hide all but the keeper's.
+func relocated(s state.Spec, from, to string) state.Spec {
+	var pairs []string
+	for _, below := range []string{types.StatePath("", ""), types.SocketDir} {
+		pairs = append(pairs, filepath.Join(from, below)+"/", filepath.Join(to, below)+"/")
+	}
+	move := strings.NewReplacer(pairs...).Replace
+	for _, texts := range []*map[string]string{&s.Env, &s.Files, &s.Settings, &s.Sockets} {
+		*texts = activate.Spec{Env: *texts}.Filled(move).Env
+	}
+	s.Dir, s.Command = move(s.Dir), activate.Spec{Command: s.Command}.Filled(move).Command
+	if s.Health != nil {
+		s.Health = new(*s.Health)
+		s.Health.Command = activate.Spec{Command: s.Health.Command}.Filled(move).Command
+	}
 	return s
 }
 
@@ -222,7 +242,7 @@ func (c *scratchSite) restore(ctx context.Context, m drill.Member) error {
 
 // start returns when a member is healthy, and answers wherever its dependents look for it.
 func (c *scratchSite) start(ctx context.Context, m drill.Member) error {
-	if m.Spec.IsJob() || m.Spec.Job { // a run is no test of the data
+	if m.Spec.IsJob() { // a run is no test of the data
 		return nil
 	}
 	c.tell(drill.Starting, m)

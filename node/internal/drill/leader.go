@@ -145,6 +145,9 @@ func subjectOf(s *state.State, asked api.DrillRequest) (state.InstanceSpec, erro
 	if !ok {
 		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " has no managed state, so it has no backups", Hint: "Drill a service that isonomia backup status lists."}
 	}
+	if !s.Custody.Has(r.CustodyKey()) {
+		return r, &api.Error{Code: api.CodeConflict, Message: asked.Service + " has not run yet, so it has no data", Hint: "See isonomia status."}
+	}
 	return r, nil
 }
 
