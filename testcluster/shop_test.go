@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// TestShop_Long deploys examples/shop, orders something, and takes a snapshot.
+// TestShop_Long deploys examples/shop, orders something, takes a snapshot, and drills the database.
 func TestShop_Long(t *testing.T) {
 	needs(t, "/usr/sbin/nginx", "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask", "/usr/lib/python3/dist-packages/psycopg2", "/usr/lib/python3/dist-packages/redis")
 	const ask = "for ip in 1 2 3; do curl -sm 5 http://10.20.0.$ip:8080$0 $1 && exit; done; exit 1"
@@ -28,4 +30,8 @@ func TestShop_Long(t *testing.T) {
 	}
 	page("1 sent")
 	deployed(t, cli(t, c.Node(0), "snapshot", "--system", "shop", "db"))
+	drillRemote(t, c.Node(0))
+	if d := drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db"); d.Amounts["rows.public.purchase"] != 1 {
+		t.Errorf("%+v", d)
+	}
 }

@@ -72,6 +72,8 @@ service "db" {
   state {
     copies = 2
     every  = "15m"
+    # With a remote, isonomia drill db runs this on a restored copy. drill = "24h" would do that daily.
+    verify = ["sh", "-c", "psql -Atc 'SELECT count(*) > 0 FROM product' | grep t"]
   }
 }
 
