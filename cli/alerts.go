@@ -156,7 +156,7 @@ func newAlertsTimingCommand(c *console) *cobra.Command {
 			}
 			var rows [][]string
 			for _, t := range times {
-				rows = append(rows, []string{t.name, duration(*t.value), t.meaning})
+				rows = append(rows, []string{t.name, t.value.String(), t.meaning})
 			}
 			return c.printEither(all.Timing, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "TIME", "MEANING"}, rows))
 		}),

@@ -115,7 +115,7 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 	var req api.ReceiverRequest
 	var files receiverFiles
 	cmd := &cobra.Command{
-		Use:   "add NAME KIND [URL... | -- PROGRAM [ARGUMENT...]]",
+		Use:   "add NAME KIND [URL... | -- COMMAND...]",
 		Short: "Add a receiver",
 		Long: "Add a receiver. KIND is webhook, slack, discord, ntfy, mail, alertmanager, command or heartbeat.\n\n" +
 			"The URL is a secret, so it is read from standard input or --url-file, and never shown again. Only the URL of a mail server or of\n" +

@@ -272,13 +272,17 @@ func TestHidden(t *testing.T) {
 		"[]":      func(*scene) {},
 		"[0 3 4]": func(s *scene) { s.seen.Unheard = map[string]bool{"id-n3": true} },
 		"[0 3]":   func(s *scene) { s.Down("n3") },
-		"[6]":     func(s *scene) { s.seen.Nodes["id-n2"] = Node{ClockOffset: time.Minute} },
+		"[3]": func(s *scene) {
+			s.seen.Systems = map[string]Wanted{"default": {}}
+			s.observe("web", Instance{Running: true, Unhealthy: true})
+		},
+		"[6]": func(s *scene) { s.seen.Nodes["id-n2"] = Node{ClockOffset: time.Minute} },
 	} {
 		s := newScene(t, modeltest.Service("web", "")+modeltest.Pin(`web = ["n3"]`))
 		happens(s)
 		var got []int
 		for i, a := range alerts {
-			if Hidden(s.S, s.seen)(a) {
+			if Hidden(s.S, s.seen, AlertsOf(s.S, Problems(s.S, s.seen)))(a) {
 				got = append(got, i)
 			}
 		}

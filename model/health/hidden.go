@@ -6,9 +6,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Hidden returns a test for alerts whose problems are not in the list: might the problem still be there, unseen? A
+// displacedBy has the codes that take the place of another one in the list, without anything having become better.
+var displacedBy = map[Code][]Code{
+	InstanceUnhealthy:  {InstanceCrashing, InstanceFailed},
+	InstanceCrashing:   {InstanceUnhealthy, InstanceFailed},
+	InstanceFailed:     {InstanceUnhealthy, InstanceCrashing},
+	InstancesMissing:   {ServiceUnavailable, ServiceWaiting},
+	ServiceUnavailable: {ServiceWaiting},
+	ServiceWaiting:     {ServiceUnavailable},
+	SnapshotOverdue:    {SnapshotFailing},
+	SnapshotFailing:    {SnapshotOverdue},
+	SnapshotUntried:    {SnapshotBad},
+	BackupFailing:      {RemoteReadOnly},
+	DrillOverdue:       {DrillUntried},
+}
+
+// Hidden returns a test for alerts whose problems are not in present: might the problem still be there, unseen? A
 // node that says nothing also reports no trouble.
-func Hidden(s *state.State, seen Observations) func(state.Alert) bool {
+func Hidden(s *state.State, seen Observations, present []state.Alert) func(state.Alert) bool {
+	listed := map[[5]string]bool{}
+	key := func(code string, a state.Alert) [5]string {
+		return [...]string{code, a.System, a.Service, a.Node, a.Subject}
+	}
+	for _, a := range present {
+		listed[key(a.Code, a)] = true
+	}
 	members, clocksDiffer := map[string]string{}, false // ids by name
 	for id, n := range s.Nodes.Refs("") {
 		if !n.Left && !n.Removed {
@@ -23,6 +45,8 @@ func Hidden(s *state.State, seen Observations) func(state.Alert) bool {
 	return func(a state.Alert) bool {
 		id, member := members[a.Node]
 		switch {
+		case slices.ContainsFunc(displacedBy[Code(a.Code)], func(other Code) bool { return listed[key(string(other), a)] }):
+			return true
 		case a.Node != "" && !member:
 			return false
 		case Code(a.Code) == ClockOffset && id == seen.Self: // it finds the clocks of the others wrong

@@ -144,7 +144,7 @@ func (a *Alerter) checkWithLog(ctx context.Context, now time.Time) error {
 	}
 	present := health.AlertsOf(s, health.Problems(s, seen))
 	al := health.Alerting{State: a.cfg.Known(), Now: now, Watching: a.leading}
-	if err := a.record(ctx, al.Track(present, health.Hidden(s, seen))); err != nil {
+	if err := a.record(ctx, al.Track(present, health.Hidden(s, seen, present))); err != nil {
 		return err
 	}
 	al.State = a.cfg.Known()
