@@ -127,7 +127,8 @@ func foldHelp(root *cobra.Command, width int) {
 		defer c.SetOut(out)
 		err := usage(c)
 		own, above := c.LocalFlags(), c.InheritedFlags()
-		fmt.Fprint(out, strings.NewReplacer(own.FlagUsages(), own.FlagUsagesWrapped(width), above.FlagUsages(), above.FlagUsagesWrapped(width)).Replace(text.String()))
+		fmt.Fprint(out, strings.NewReplacer(own.FlagUsages(), own.FlagUsagesWrapped(width), above.FlagUsages(), above.FlagUsagesWrapped(width),
+			"for more information about a command.", "for more information.").Replace(text.String()))
 		return err
 	})
 }

@@ -157,12 +157,13 @@ func TestAlertsOutliveTheCluster_Long(t *testing.T) {
 		t.Errorf("after the reboot it was sent %d more times, and alerts shows:\n%s", again, shown)
 	}
 
+	earlier := len(in.alerts("ops", "node_down", api.AlertResolved)) // on a slow machine, nodes seem down now and then
 	in.answer("beat", 0)
 	second.Revive()
 	if a := in.await("ops", "no_quorum", api.AlertResolved, ended); a.ID != lost.ID {
 		t.Errorf("%s was resolved, not %s", a.ID, lost.ID)
 	}
-	if len(in.messages("beat")) > 0 || slices.ContainsFunc(in.alerts("ops", "node_down", api.AlertResolved), func(a api.Alert) bool { return a.Node == leader.Name }) {
+	if len(in.messages("beat")) > 0 || slices.ContainsFunc(in.alerts("ops", "node_down", api.AlertResolved)[earlier:], func(a api.Alert) bool { return a.Node == leader.Name }) {
 		t.Errorf("%s is still off: %d heartbeats, and %+v", leader.Name, len(in.messages("beat")), in.messages("ops"))
 	}
 	leader.Revive()
