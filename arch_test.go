@@ -134,7 +134,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/rebuild":         {[]string{"mesh", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/journal", "node/peer"}, nil},
 	"node/access":          {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/fresh":           {[]string{"model/reconcile", "model/state"}, nil},
-	"node/internal/backup": {[]string{"model/health", "model/plan", "model/quantity", "model/state", "model/types", "node/api", "node/secrets", "node/trust", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync"}},
+	"node/internal/backup": {[]string{"model/health", "model/plan", "model/state", "model/types", "node/api", "node/secrets", "node/trust", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync"}},
 	"node/trust":           {[]string{"mesh", "model/state", "node/peer"}, []string{"github.com/fxamacker/cbor", "filippo.io/age"}},
 	"node/secrets":         {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/agent/data":      {[]string{"activate", "activate/runner", "model/state", "model/types", "snapshotstore", "snapshotstore/directory", "node/disk"}, nil},

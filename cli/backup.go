@@ -162,6 +162,9 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 		if seconds == nil {
 			return otherwise
 		}
+		if *seconds < 10 {
+			return fmt.Sprintf("%.1fs", max(*seconds, 0.1))
+		}
 		return duration(time.Duration(*seconds * float64(time.Second)))
 	}
 	var t table

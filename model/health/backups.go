@@ -23,7 +23,7 @@ func (e *examination) checkRemote(r state.Remote) {
 	}
 	if !r.Writable() {
 		if r.ReadOnly != state.ReadOnlyChosen {
-			add(RemoteReadOnly, r.Since, RemoteHint(r, state.CauseMissing), "%s", WhyReadOnly(r))
+			add(RemoteReadOnly, r.Since, TakeOverHint(r.Name), "%s", WhyReadOnly(r))
 		}
 		return
 	}
@@ -46,6 +46,11 @@ func WhyReadOnly(r state.Remote) string {
 	}[r.ReadOnly])
 }
 
+// TakeOverHint returns the command that makes this cluster a remote's writer.
+func TakeOverHint(remote string) string {
+	return "isonomia backup remote set " + remote + " --writable"
+}
+
 // TaskHint returns the command that ends the failure of a task, or else repeats the task.
 func TaskHint(r state.Remote, task state.RemoteTask) string {
 	cause := r.Tasks[task].Failure.Cause
@@ -65,8 +70,6 @@ func RemoteHint(r state.Remote, cause state.FailureCause) string {
 	switch {
 	case cause == state.CauseLogin:
 		return set + " --login"
-	case cause == state.CauseMissing:
-		return set + " --writable"
 	case cause == state.CauseKeys:
 		return set + " --login --recovery-key-file FILE"
 	case cause == state.CauseFull:
@@ -107,7 +110,7 @@ func (e *examination) offsiteLimit(r *state.Instance, remote state.Remote, have 
 		}
 	}
 	_, scheduled := plan.NextSnapshot(e.s, *r)
-	rests := r.Halted != "" || r.Phase == state.Done || r.Phase == state.Sleeping && !scheduled
+	rests := r.Halted != "" || r.Phase == state.Sleeping && !scheduled
 	if !waiting && (rests && have.ID != "" || !e.s.Custody.Has(r.CustodyKey())) {
 		return limit, false
 	}

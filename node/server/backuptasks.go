@@ -86,7 +86,7 @@ func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (n
 		switch {
 		case req.Name != "" && name != req.Name:
 		case task.Writes() && !r.Writable():
-			err = &api.Error{Code: api.CodeConflict, Message: health.WhyReadOnly(r), Hint: "To take it over: " + health.RemoteHint(r, state.CauseMissing)}
+			err = &api.Error{Code: api.CodeConflict, Message: health.WhyReadOnly(r), Hint: "To take it over: " + health.TakeOverHint(name)}
 		default:
 			names = append(names, name)
 		}
@@ -122,8 +122,12 @@ func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []a
 
 func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.Instance) api.BackupOutcome {
 	out := api.BackupOutcome{Name: inst.System + "/" + inst.Service}
-	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && (inst.Halted != "" || inst.Phase == state.Done) {
-		out.Summary = fmt.Sprintf("it does not run, so snapshot %d of %s is its newest", snap.Generation, snap.At.UTC().Format(time.RFC3339))
+	if !s.Custody.Has(inst.CustodyKey()) {
+		out.Summary = "it has not run yet, and has no data"
+		return out
+	}
+	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && inst.Halted != "" {
+		out.Summary = fmt.Sprintf("it is stopped, so snapshot %d of %s is its newest", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 		return out
 	}
 	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: "backup"}

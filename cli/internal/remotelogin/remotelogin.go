@@ -19,10 +19,8 @@ import (
 )
 
 // Help is a paragraph for the help of a command that has Flags.
-const Help = `A remote and its login:
-  s3://BUCKET/PREFIX?endpoint=https://HOST   AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
-  sftp://USER@HOST/PATH                      --ssh-key-file or --password-file
-  file:///PATH                               none`
+const Help = `The URL s3://BUCKET/PREFIX?endpoint=https://HOST needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the
+environment. sftp://USER@HOST/PATH needs --ssh-key-file or --password-file. file:///PATH needs no login.`
 
 const (
 	maxFile   = 64 << 10 // of each part of a login, which is kept in State

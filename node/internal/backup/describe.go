@@ -34,7 +34,7 @@ func Outcome(s *state.State, name string, task state.RemoteTask, requested uint6
 	case s.Index < requested:
 		return out, false
 	case record.Index < requested && task.Writes() && !r.Writable():
-		out.Failure, out.Hint = health.WhyReadOnly(r), health.RemoteHint(r, state.CauseMissing)
+		out.Failure, out.Hint = health.WhyReadOnly(r), health.TakeOverHint(name)
 	case !known || record.Requested < requested:
 		out.Failure = "it has been removed"
 	case record.Index < requested:

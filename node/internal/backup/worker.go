@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/remote"
 	"github.com/isonomia-mesh/isonomia/internal/repository"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -136,6 +137,8 @@ func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteT
 		return ctx.Err()
 	case errors.Is(err, errTakenOver) || errors.Is(err, errClaimEnded):
 		return err
+	case causeOf(err) == state.CauseMissing && w.remote.Writable(): // no hint to paste: that would fill a bare mount point
+		err = fmt.Errorf("%w (only if you mean to write there all the same: %s)", err, health.TakeOverHint(w.remote.Name))
 	}
 	now := time.Now().UTC()
 	return w.record(ctx, task, state.TaskRecord{Index: s.Index, At: now, Summary: out.summary, Failure: failureOf(err, now)}, out)
