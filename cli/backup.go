@@ -137,23 +137,30 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 			} else {
 				fmt.Fprint(c.out, renderBackupStatus(list, c.now(), c.paint(), c.wrapWidth()))
 			}
-			return warnOfRemotes(cmd.Context(), c, client)
+			return showBackupProblems(cmd.Context(), c, client, system)
 		}),
 	}
 	cmd.Flags().StringVar(&system, "system", "", "show only the system with this `NAME`")
 	return cmd
 }
 
-func warnOfRemotes(ctx context.Context, c *console, client *api.Client) error {
+// backupProblems are the beginnings of the codes of problems that put a recovery at risk.
+var backupProblems = []string{"backup_", "remote_", "snapshot_", "drill_", "data_", "recovery_key_"}
+
+func showBackupProblems(ctx context.Context, c *console, client *api.Client, system string) error {
 	remotes, err := client.Remotes(ctx)
-	if err == nil && !slices.ContainsFunc(remotes, func(r api.Remote) bool { return !r.ReadOnly }) {
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(remotes, func(r api.Remote) bool { return !r.ReadOnly }) {
 		c.warn("nothing is backed up, because there is no writable remote: see isonomia backup remote --help")
 	}
-	for _, r := range remotes {
-		if trouble := cmp.Or(r.Failure, r.Damage); trouble != "" {
-			c.warn("remote " + r.Name + ": " + trouble)
-		}
-	}
+	all, err := client.Overview(ctx, false)
+	problems := slices.DeleteFunc(all.Problems, func(p api.Problem) bool {
+		return system != "" && p.System != "" && p.System != system ||
+			!slices.ContainsFunc(backupProblems, func(prefix string) bool { return strings.HasPrefix(p.Code, prefix) })
+	})
+	fmt.Fprint(c.out, renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth()))
 	return err
 }
 

@@ -117,7 +117,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 			remotelogin.Help,
 		Example: "  isonomia backup remote add nas file:///mnt/nas/isonomia\n" +
 			"  isonomia backup remote add s3 s3://backups/prod --lock 30d --keep 2y\n" +
-			"  isonomia backup remote add box sftp://me@box.example.org/~/prod --ssh-key-file key",
+			"  isonomia backup remote add box sftp://me@example.org/~/prod --ssh-key-file key",
 		Args:              between(2, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -133,7 +133,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 			if added.ReadOnly {
 				return sayRemote(c, added, "is added, read-only. See isonomia backup list.")
 			}
-			return sayRemote(c, added, "works, and is added. Keep its URL and login with the recovery key.\nTo back up now: isonomia backup run")
+			return sayRemote(c, added, c.hinted("works, and is added. Keep its URL and login with the recovery key.\nTo back up now: isonomia backup run"))
 		}),
 	}
 	f.register(cmd)

@@ -169,6 +169,7 @@ func TestBackupThroughFaultsOfTheRemote_Long(t *testing.T) {
 	bucket.Set(remotetest.Full())
 	says(t, cli(t, n, "backup", "run"), 1, "the remote is full")
 	awaitRemoteProblem(t, n, "backup_failing", "the remote is full")
+	says(t, cli(t, n, "backup", "status"), 0, "the remote is full")
 	bucket.Set(nil)
 	awaitRemoteProblem(t, n) // unasked
 	wantNotes(t, n, s3, bucket.URL.String(), key, data)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -104,19 +103,23 @@ func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []a
 	})
 	out := make([]api.BackupOutcome, len(states))
 	var g errgroup.Group
-	var interrupting sync.Mutex // two states may belong to one program
 	g.SetLimit(parallelSnapshots)
 	for i, inst := range states {
-		g.Go(func() error {
-			if !inst.CopiesLive() {
-				interrupting.Lock()
-				defer interrupting.Unlock()
-			}
-			out[i] = n.snapshotForBackup(r, s, inst)
-			return nil
-		})
+		if inst.CopiesLive() {
+			g.Go(func() error {
+				out[i] = n.snapshotForBackup(r, s, inst)
+				return nil
+			})
+		}
 	}
 	_ = g.Wait() // failures are outcomes
+
+	// These interrupt a program, which may be the server of another state.
+	for i, inst := range states {
+		if !inst.CopiesLive() {
+			out[i] = n.snapshotForBackup(r, s, inst)
+		}
+	}
 	return out
 }
 
