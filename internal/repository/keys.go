@@ -196,7 +196,7 @@ type Unlocked struct {
 }
 
 // Unlock finds the key ring. verifier is the public half of the recovery key's Signer. Anybody can encrypt to a
-// recovery key, so unsigned key files count only if they are allowed, and no signed one exists.
+// recovery key, so unsigned key files count only if they continue the signed ring, or there is none and they are allowed.
 func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifier ed25519.PublicKey, allowUnsigned bool) (Unlocked, error) {
 	claims, err := list(ctx, rem, versionDir)
 	if err != nil {
@@ -220,9 +220,13 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 			return Unlocked{}, err
 		}
 	}
-	switch signed := len(bySigned[true]) > 0; {
-	case signed || allowUnsigned && len(bySigned) > 0:
-		return mergeKeyFiles(bySigned[signed], claims, signed), nil
+	switch signed, unsigned := bySigned[true], bySigned[false]; {
+	case len(signed) > 0:
+		ring := mergeKeyFiles(signed, claims, true).Ring
+		unsigned = slices.DeleteFunc(unsigned, func(file keyContent) bool { return !file.continues(ring) })
+		return mergeKeyFiles(slices.Concat(signed, unsigned), claims, true), nil
+	case allowUnsigned && len(unsigned) > 0:
+		return mergeKeyFiles(unsigned, claims, false), nil
 	case len(bySigned) > 0:
 		return Unlocked{}, ErrUnsigned
 	}
@@ -234,6 +238,12 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 		absent = fmt.Errorf("the remote is %w: %s is empty", ErrDamaged, keysDir)
 	}
 	return Unlocked{}, cmp.Or(errors.Join(wrongKey, damage), absent)
+}
+
+// continues reports whether the file adds keys to a ring. Its writer then knew the ring, and so could write backups anyway.
+func (c keyContent) continues(ring KeyRing) bool {
+	n := len(ring.Keys)
+	return c.Repository == ring.Repository && len(c.Keys) > n && slices.EqualFunc(c.Keys[:n], ring.Keys, bytes.Equal)
 }
 
 func readKeyFile(ctx context.Context, rem remote.Store, name string, identity age.Identity, verifier ed25519.PublicKey) (keyContent, bool, error) {

@@ -84,3 +84,23 @@ func TestOpenRefuses(t *testing.T) {
 	wantError(t, err, ErrFormat, "format 2")
 	s.verify(ref)
 }
+
+// A cluster that was rebuilt without its managers has lost the signing key, and gets the ring back from the remote.
+func TestUnsignedKeysThatContinueASignedRing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	unsigned, signed := recoveryKey{s.key.identity, nil}.recipients(), s.ring
+	s.ring.Keys = NewKeyRing().Rotated().Rotated().Keys // of somebody who can only write to the remote
+	check(t, s.open(s).PublishKeys(t.Context(), unsigned, []byte("forged")))
+	s.ring = signed.Rotated()
+	s.r = s.open(s)
+	check(t, s.r.PublishKeys(t.Context(), unsigned, []byte("rebuilt")))
+	newest := s.save(noise(1, 10))
+
+	found := must(s.key.unlock(s, false))
+	if got := fmt.Sprintf("%s", found.Secrets); got != "[rebuilt canary secret]" {
+		t.Errorf("the secrets are %s", got)
+	}
+	s.ring = found.Ring
+	s.verify(newest)
+}
