@@ -66,15 +66,20 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 	case len(snaps) == 0:
 		a.notef("the backup has no data of %s, which started empty", r.Service)
 	default:
-		if m.Snapshot = snaps[0]; m.Snapshot.Bad() && r.Service != a.subject.Service {
-			m.Snapshot = snaps[len(snaps)-1]
-		}
+		m.Snapshot = snapshotFor(snaps, r.Service == a.subject.Service)
 		if m.Keys = a.reader.SnapshotKeys(a.then, r.CustodyKey()); m.Snapshot.Encrypted && len(m.Keys) == 0 {
 			return m, fmt.Errorf("it lacks the key of the snapshots of %s", r.Service)
 		}
 	}
 	m.Secrets, err = secrets.ValuesOf(a.then, a.reader.ManagersKeys, r)
 	return m, err
+}
+
+// snapshotFor chooses among a state's snapshots, the newest first. Like a recovery, it passes over imports that nobody
+// has restored. Only the subject gets a bad one, so that its drill fails.
+func snapshotFor(snaps []state.Snapshot, isSubject bool) state.Snapshot {
+	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Of > 0 && (isSubject || !x.Bad()) })
+	return snaps[max(i, 0)]
 }
 
 func placeOf(s *state.State, r state.InstanceSpec) Place {
