@@ -274,7 +274,7 @@ func (n *Node) openRaft(context.Context) error {
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
 	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
-		Slack: n.fsm.Slack, Reach: n.peers.Reach})
+		Slack: n.fsm.Slack, Reach: n.peers.Reach, Uploading: func() map[string]bool { return n.api.Uploading() }})
 	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.pins.Follow(n.fsm.State)

@@ -59,6 +59,8 @@ type Config struct {
 	Slack func(nodes ...string) time.Duration
 	// Reach returns nil if the witness gets an answer from the node. Optional.
 	Reach func(ctx context.Context, witness, node string) error
+	// Uploading returns the keys of the snapshots that must stay until a backup has ended. Optional.
+	Uploading func() map[string]bool
 }
 
 // Leader is on every node, and does its work while that node leads.

@@ -108,6 +108,10 @@ func (l *Leader) trimSnapshots(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait.For(ctx, trimEvery)
 		drop := expired(l.cfg.Replica.State())
+		if l.cfg.Uploading != nil {
+			needed := l.cfg.Uploading()
+			drop = slices.DeleteFunc(drop, func(key string) bool { return needed[key] })
+		}
 		if len(drop) == 0 || ctx.Err() != nil {
 			continue
 		}

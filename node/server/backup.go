@@ -29,6 +29,9 @@ func (n *Server) newBackups() *backup.Manager {
 		}})
 }
 
+// Uploading returns the keys of the snapshots that this node is backing up.
+func (n *Server) Uploading() map[string]bool { return n.backups.Uploading() }
+
 func (n *Server) roundTrips() map[string]time.Duration {
 	trips, voters := map[string]time.Duration{}, Voters(n.fsm)
 	for id, node := range n.fsm.State().Nodes.Refs("") {

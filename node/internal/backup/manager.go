@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/trust"
@@ -51,6 +52,7 @@ type Config struct {
 type Manager struct {
 	cfg     Config
 	uploads sync.Map // api.BackupProgress by the name of the remote
+	sources sync.Map // the *state.State that is being backed up, by the name of the remote
 }
 
 // New returns a Manager that does nothing before Lead.
@@ -124,4 +126,19 @@ func (m *Manager) Progress() []api.BackupProgress {
 	}
 	slices.SortFunc(all, func(a, b api.BackupProgress) int { return strings.Compare(a.Remote, b.Remote) })
 	return all
+}
+
+// Uploading returns the keys of the snapshots that the backups under way need. Retention must spare them, or a backup
+// that takes longer than they are kept would never be whole.
+func (m *Manager) Uploading() map[string]bool {
+	keys := map[string]bool{}
+	for name, source := range m.sources.Range {
+		s := source.(*state.State)
+		for _, component := range plan.BackedUp(s, name.(string)) {
+			for _, snap := range plan.BackupSnapshots(s.ComponentSnapshots(component)) {
+				keys[snap.Key()] = true
+			}
+		}
+	}
+	return keys
 }

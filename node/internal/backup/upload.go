@@ -35,6 +35,8 @@ type upload struct {
 
 // backUp makes a backup of s. It goes on without what the cluster cannot read, and then also returns errIncomplete.
 func (w *worker) backUp(ctx context.Context, r *Reader, s *state.State) (outcome, error) {
+	w.sources.Store(w.remote.Name, s)
+	defer w.sources.Delete(w.remote.Name)
 	defer w.uploads.Delete(w.remote.Name)
 	u, err := w.begin(ctx, r, s)
 	if err != nil {
