@@ -10,12 +10,14 @@ import (
 )
 
 // BackedUp returns the sorted components that belong in a backup on a remote. An undeployed service has no policy any
-// more, which may have said offsite = false. So its data stay in the backups that have them, and enter no others.
+// more, which may have said offsite = false. So its data stay in the backups that have them, and enter no others,
+// unless they came from a backup.
 func BackedUp(s *state.State, remote string) []string {
 	components := map[string]bool{}
 	note := func(system, service, container string) {
 		component := state.CustodyKey(system, service, container)
-		if p := s.Policy(system, service); !p.NotOffsite && (p.Managed || s.Offsite.Has(state.OffsiteKey(remote, component))) {
+		p := s.Policy(system, service)
+		if !p.NotOffsite && (p.Managed || s.Offsite.Has(state.OffsiteKey(remote, component)) || s.Custody.At(component).IsRecovered()) {
 			components[component] = true
 		}
 	}

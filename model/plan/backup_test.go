@@ -128,3 +128,45 @@ func TestLastGoodBackupsStay(t *testing.T) {
 		t.Errorf("%s, not %s", got, want)
 	}
 }
+
+func TestStoppedStateGetsALastSnapshot(t *testing.T) {
+	t.Parallel()
+	for block, want := range map[string]bool{"state {}": true, "state {\nevery = \"5m\"\noffsite = false\n}": false} {
+		c := withRemote(t, block)
+		addSnapshots(c, "a")
+		adjust(t, c, state.KindStop, halt(true, "db"), nil)
+		r := c.Instance("db")
+		r.At = modeltest.Epoch.Add(time.Hour)
+		_, last := plan.NextSnapshot(c.S, r)
+		c.AddSnapshot("db", state.Snapshot{ID: "b", At: r.At})
+		if _, more := plan.NextSnapshot(c.S, r); last != want || more {
+			t.Errorf("%s: a last one: %v; more: %v", block, last, more)
+		}
+	}
+}
+
+// Over missing data, no snapshot comes between an import and its restore.
+func TestRestoredImportIsRecovered(t *testing.T) {
+	t.Parallel()
+	c := withRemote(t, "state {}")
+	addSnapshots(c, "a")
+	c.Must(state.TakeSnapshot{Epoch: 1, Foreign: true, Snapshot: state.Snapshot{System: "default", Service: "db", Container: "process", ID: "b", Node: "id-n1"}})
+	for _, want := range []string{"a", "b"} {
+		usable := plan.UsableSnapshots(plan.BackupSnapshots(c.S.ServiceSnapshots("default", "db")), "default/db/process")
+		if got := usable[len(usable)-1].ID; got != want {
+			t.Errorf("a recovery takes %s, not %s", got, want)
+		}
+		addSnapshots(c, "b'")
+	}
+}
+
+func TestRecoveredDataOfAnUndeployedServiceAreBackedUp(t *testing.T) {
+	t.Parallel()
+	old, now := withRemote(t, "state {}"), siteOf(t, "m1")
+	addSnapshots(old, "a")
+	old.Run(modeltest.Service("web", ""))
+	commitRecovery(t, now, recoveryOf(t, old, now))
+	if got := plan.BackedUp(now.S, "far"); len(got) != 1 {
+		t.Errorf("backed up: %v", got)
+	}
+}

@@ -47,7 +47,8 @@ func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bo
 		last.At = r.At
 	}
 	due = last.At.Add(every)
-	if since, backedUp := backedUpSince(s, r.System, r.Service); backedUp {
+	since, backedUp := backedUpSince(s, r.System, r.Service)
+	if backedUp {
 		notice := backupNotice
 		if !r.CopiesLive() {
 			notice = interruptionNotice
@@ -59,7 +60,8 @@ func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bo
 			due = later(due, since.Add(notice))
 		}
 	}
-	return due, r.Phase == state.Active || r.Phase == state.Sleeping && (!ok || last.At.Before(r.At))
+	ended := r.Phase == state.Sleeping || backedUp && state.RestsWithData(s, r)
+	return due, r.Phase == state.Active || ended && (!ok || last.At.Before(r.At))
 }
 
 // SnapshotIsDue reports whether a time of NextSnapshot has come. So has one that only a wrong clock can have given:

@@ -40,15 +40,7 @@ func Unsaved(s *state.State, node, system, service, container, prepared string) 
 			found, ok = r, true
 		}
 	}
-	return found, ok && serverIsUp(s, found)
-}
-
-// serverIsUp reports whether the data of r can be read: no other service hosts r, or the services that it needs are active.
-func serverIsUp(s *state.State, r state.Instance) bool {
-	return r.Guest == "" || !slices.ContainsFunc(r.DependsOn, func(on string) bool {
-		d, _ := s.Dependency(on)
-		return d.Phase != state.Active
-	})
+	return found, ok && state.ServerIsUp(s, found)
 }
 
 // SaveReason says for people why the state of an instance is saved.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -30,6 +31,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 		last.At, last.Checked, last.Before = snap.At, snap.Checked, max(snap.Before, last.Before)
 		if s.Version >= VerificationVersion {
 			last.Server, last.Schema = snap.Server, snap.Schema
+			last.Of = cmp.Or(last.Of, snap.Of) // an import has become the service's data
 		}
 		last.Incidental, last.Bystander = last.Incidental && snap.Incidental, last.Bystander && snap.Bystander
 		last.Holders = withHolder(last.Holders, snap.Node)

@@ -1,11 +1,27 @@
 package state
 
+import "slices"
+
 // A halted instance was stopped by an operator. It stays in its generation, with its numbers, its state and its place,
 // and does not run. It stays halted even if its node or the leader fails.
 
 // Rests reports whether the instance is halted and has no running process and no pending step.
 func (r Instance) Rests() bool {
 	return r.Halted != "" && (r.Phase == Stopped || r.Phase == Prepared || r.Phase == Restored || r.Phase == Sleeping)
+}
+
+// RestsWithData reports whether an instance rests on the node that has its state, and a snapshot can be taken there.
+func RestsWithData(s *State, r Instance) bool {
+	return r.Rests() && r.Managed && !r.Obsolete && !r.MayRun && s.Custody.At(r.CustodyKey()).Node == r.Node &&
+		len(s.ServiceInstances(r.System, r.Service)) == 1 && ServerIsUp(s, r)
+}
+
+// ServerIsUp reports whether the data of r can be read: no other service hosts r, or the services that it needs are active.
+func ServerIsUp(s *State, r Instance) bool {
+	return r.Guest == "" || !slices.ContainsFunc(r.DependsOn, func(on string) bool {
+		d, _ := s.Dependency(on)
+		return d.Phase != Active
+	})
 }
 
 // halt marks instances as halted, or clears the mark so that they start again.

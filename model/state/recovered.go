@@ -73,6 +73,11 @@ func addRecovered(s *State, states []RecoveredState, at time.Time) {
 	}
 }
 
+// IsRecovered reports whether the data came from a backup, and no service has run on them since.
+func (c Custody) IsRecovered() bool {
+	return c.Node == "" && c.Attempt.Timeline == TakenOver(0, Snapshot{Generation: c.Attempt.First})
+}
+
 func isRecovery(s *State, kind string) bool {
 	return s.Version >= RecoverVersion && kind == KindRecover
 }

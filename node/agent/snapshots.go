@@ -29,11 +29,15 @@ type ChangingError struct{ Refusal *api.Error }
 func (e ChangingError) Error() string { return e.Refusal.Error() }
 func (e ChangingError) Unwrap() error { return e.Refusal }
 
-// hold reserves an instance for an operator's request, so that the agent loop leaves it alone. The instance must still be active or
-// sleeping under the same claim, with its state here. hold returns a fresh State, which the caller must use.
-func (a *Agent) hold(ctx context.Context, r state.Instance) (s *state.State, done func(), err error) {
-	changed := ChangingError{&api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
+func (a *Agent) changing(r state.Instance) error {
+	return ChangingError{&api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s on %s is being changed at the moment", r.Service, a.cfg.Name),
 		Hint: "Try again in a moment; see isonomia status."}}
+}
+
+// hold reserves an instance for an operator's request, so that the agent loop leaves it alone. The instance must still be active,
+// sleeping or halted under the same claim, with its state here. hold returns a fresh State, which the caller must use.
+func (a *Agent) hold(ctx context.Context, r state.Instance) (s *state.State, done func(), err error) {
+	changed := a.changing(r)
 	if !wait.Retry(ctx, holdPatience, 10*time.Millisecond, func() bool { return a.own.reserve(r.Key, reconcile.StepSave) }) {
 		return nil, nil, changed
 	}
@@ -43,7 +47,8 @@ func (a *Agent) hold(ctx context.Context, r state.Instance) (s *state.State, don
 		return nil, nil, err
 	}
 	now, ok := s.Instances.Get(r.Key)
-	if !ok || now.Obsolete || now.Phase != r.Phase || now.Phase != state.Active && now.Phase != state.Sleeping || now.Claim != r.Claim || s.Custody.At(r.CustodyKey()).Node != a.cfg.Node {
+	steady := now.Phase == state.Active || now.Phase == state.Sleeping || state.RestsWithData(s, now)
+	if !ok || now.Obsolete || now.Phase != r.Phase || !steady || now.Claim != r.Claim || s.Custody.At(r.CustodyKey()).Node != a.cfg.Node {
 		done()
 		return nil, nil, changed
 	}
@@ -58,7 +63,7 @@ type Taken struct {
 	Left     []string      // what of the state is not in it, for people
 }
 
-// TakeSnapshot saves the state of an active or sleeping instance to the store and the catalogue. If the state cannot be copied consistently
+// TakeSnapshot saves the state of an active, sleeping or halted instance to the store and the catalogue. If the state cannot be copied consistently
 // while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
 // remaining changes.
 func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (Taken, error) {
@@ -68,7 +73,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	}
 	defer done()
 	users := data.Running
-	if r.Phase == state.Sleeping { // its callers wait
+	if r.Phase != state.Active { // its callers wait
 		users = data.Ended
 	}
 	d, err := a.instances.dump(ctx, s, r, users)
@@ -90,6 +95,9 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	}
 	if err != nil {
 		return Taken{}, fmt.Errorf("snapshot of %s: %w", r.Service, err)
+	}
+	if now, ok := a.cfg.Replica.State().Instances.Get(r.Key); r.Rests() && (!ok || now.Obsolete) {
+		return Taken{}, a.changing(r) // a successor does not wait for an instance that rests, and may have written
 	}
 	d.Snapshot.Why, t.Left = why, d.Left
 	t.Snapshot, t.New, err = a.Catalogue.Add(ctx, d.Snapshot, false)

@@ -166,7 +166,10 @@ func (n *Server) snapshot(r *http.Request, req api.SnapshotRequest) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	inst, err := custodian(s, req.System, req.Service)
+	inst, err := stateInstance(s, req.System, req.Service)
+	if !state.RestsWithData(s, inst) {
+		inst, err = custodian(s, req.System, req.Service)
+	}
 	if err != nil {
 		return nil, err
 	}
