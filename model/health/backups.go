@@ -110,13 +110,13 @@ func (e *examination) offsiteLimit(r *state.Instance, remote state.Remote, have 
 		}
 	}
 	_, scheduled := plan.NextSnapshot(e.s, *r)
-	rests := r.Halted != "" || r.Phase == state.Sleeping && !scheduled
+	rests := (r.Halted != "" || r.Phase == state.Sleeping) && !scheduled
 	if !waiting && (rests && have.ID != "" || !e.s.Custody.Has(r.CustodyKey())) {
 		return limit, false
 	}
 	every := plan.SnapshotInterval(e.s, r.System, r.Service)
 	due := latest(have.Taken.Add(every), remote.Since)
-	if have.ID == "" || r.OnDemand != nil {
+	if have.ID == "" || r.OnDemand != nil || r.Halted != "" {
 		due = latest(due, changed)
 	}
 	return due.Add(min(every+leastUploadTime, mostLateness)), true

@@ -51,3 +51,16 @@ func TestBackupProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestLastWritesOfAStoppedServiceAreMissed(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, modeltest.Service("db", `state { every = "1h" }`))
+	s.AddSnapshot("db", state.Snapshot{ID: "old", At: modeltest.Epoch})
+	r, remote := s.Instance("db"), state.Remote{RemoteConfig: state.RemoteConfig{Name: "far"}}
+	r.Halted, r.Phase, r.At = "ann", state.Stopped, modeltest.Epoch.Add(9*time.Hour)
+	s.S.Remotes = s.S.Remotes.Set(remote.Name, remote)
+	limit, ok := (&examination{s: s.S}).offsiteLimit(&r, remote, state.OffsiteCopy{ID: "old", Taken: modeltest.Epoch})
+	if !ok || limit.Sub(r.At) != time.Hour+leastUploadTime {
+		t.Errorf("they are missed %v after the stop (%v)", limit.Sub(r.At), ok)
+	}
+}
