@@ -83,11 +83,11 @@ func TestADrillLeavesProductionAlone(t *testing.T) {
 	drilled(t, n, api.DrillFailed, "exit status 3: no login to redis://default:(secret ", "app")
 	says(t, cli(t, n, "status", "--json"), 0, "drill_failed")
 
-	drilled(t, n, api.DrillPassed, "", "books")
+	good := drilled(t, n, api.DrillPassed, "", "books")
 	deployed(t, cli(t, n, "exec", "books", "--", "sqlite3", "database.sqlite", "DELETE FROM sale"))
 	deployed(t, cli(t, n, "backup", "run"))
 	drilled(t, n, api.DrillShrunk, "table sale went from 1 to 0 rows", "books")
-	says(t, cli(t, n, "status", "--json"), 0, "data_shrunk", "table sale")
+	says(t, cli(t, n, "status", "--json"), 0, "data_shrunk", "table sale", "--from-backup "+good.Backup)
 	says(t, cli(t, n, "drill", "books", "--accept-shrink"), 0, "Accepted")
 	drilled(t, n, api.DrillPassed, "", "books")
 }

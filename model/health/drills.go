@@ -22,7 +22,8 @@ func (e *examination) checkDrills(r state.InstanceSpec) {
 			Message: withReason(fmt.Sprintf("the drill of %s from remote %s %s", r.Service, remote, what), reason)})
 	}
 	if shrink := plan.Shrink(record); shrink != "" {
-		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" have shrunk", shrink), Hint: "isonomia drill " + r.Service})
+		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" have shrunk", shrink) + e.lastGoodBackup(record) + "; if the loss is wanted, accept it",
+			Hint: "isonomia drill " + r.Service + " --accept-shrink"})
 	}
 	for name, at := range record.Remotes {
 		if at.Judged.Verdict == state.DrillFailed && e.s.Remotes.Has(name) {
@@ -42,6 +43,16 @@ func (e *examination) checkDrills(r state.InstanceSpec) {
 			from(d.Remote, DrillOverdue, d.Due, "is overdue", e.whyNotDrilled(d))
 		}
 	}
+}
+
+func (e *examination) lastGoodBackup(record state.Drills) string {
+	last, ok := record.LastPassed()
+	for name := range e.s.Remotes.All() {
+		if ok && record.Remotes[name].Passed == last {
+			return fmt.Sprintf("; restore --remote %s --from-backup %s brings back the last that passed", name, last.Backup)
+		}
+	}
+	return ""
 }
 
 func (e *examination) whyNotDrilled(d plan.ScheduledDrill) string {
