@@ -179,6 +179,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordMembers()
 	s.recordRefusals()
 	s.recordBounds()
+	s.recordRecovery()
 
 	out := recordedLog{Entries: s.entries}
 	for _, state := range s.log[1:] {

@@ -164,7 +164,7 @@ func (t *site) preview(s *state.State) (err error) {
 		sys := api.RecoveredSystem{Name: name, Action: api.RecoveryCreate, Services: []api.RecoveredService{}}
 		switch {
 		case recoveredFrom(s, name) == t.src.backup.ID:
-			sys.Action = api.RecoveryResume
+			sys.Action, sys.Services = api.RecoveryResume, stillLacking(s, old, name)
 		case s.Systems.Has(name):
 			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster has a system of that name, which stays as it is"
 		default:

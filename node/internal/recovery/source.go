@@ -49,7 +49,7 @@ func unlock(ctx context.Context, from api.BackupSource, begun ...string) (*sourc
 	}
 	reader, err := backup.UnlockAsOf(ctx, url, login, key, from.AllowUnsigned, from.AsOf)
 	if err != nil {
-		return nil, explainUnlock(url, err)
+		return nil, explainUnlock(url, from.AsOf, err)
 	}
 	src, err := read(ctx, reader, from.Backup, begun...)
 	if err != nil {
@@ -61,13 +61,15 @@ func unlock(ctx context.Context, from api.BackupSource, begun ...string) (*sourc
 	return src, nil
 }
 
-func explainUnlock(url remote.URL, err error) error {
+func explainUnlock(url remote.URL, asOf time.Time, err error) error {
 	e := &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("open %s: %v", url, err)}
 	switch {
 	case errors.Is(err, repository.ErrWrongKey):
 		e.Hint = "Give the newest recovery key of the cluster that wrote the backups."
 	case errors.Is(err, repository.ErrUnsigned):
 		e.Hint = "If the key is from an earlier release and was never confirmed, and nobody else can write to the remote, add --allow-unsigned."
+	case errors.Is(err, repository.ErrEmpty) && !asOf.IsZero():
+		e.Code, e.Hint = api.CodeNotFound, "--as-of hides all that is newer than "+stamp(asOf)+". A copy of a remote has the times of the copying."
 	case errors.Is(err, repository.ErrEmpty), errors.Is(err, remote.ErrMissing):
 		e.Code, e.Hint = api.CodeNotFound, "Give the URL that isonomia backup remote add was given, with its whole path."
 	}

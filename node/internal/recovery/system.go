@@ -25,7 +25,7 @@ func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snap
 		return nil
 	}
 	values, warnings := t.secrets(s, sys.Name)
-	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), slices.Concat(sys.Warnings, p.Warnings, warnings)
+	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), slices.Concat(sys.Warnings, p.Warnings, warnings, t.undeployedLost(sys.Name, p.Services))
 	for _, service := range p.Services {
 		service.Notes = append(service.Notes, drillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
 		sys.Services = append(sys.Services, describeService(s, service))
@@ -49,6 +49,36 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 		out.Snapshot = new(describe(*of.Snapshot))
 	}
 	return out
+}
+
+// undeployedLost names the data that the old cluster kept for services which were not deployed, and that the backup lacks.
+func (t *site) undeployedLost(system string, deployed []plan.RecoveredService) (warnings []string) {
+	for component := range t.src.state.Custody.Prefix(system + "/") {
+		_, name, _ := state.SplitCustodyKey(component)
+		if len(t.src.backup.SnapshotsOf(component)) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
+			warnings = append(warnings, fmt.Sprintf("%s was not deployed, and its data are not in this backup; an older one may have them", name))
+		}
+	}
+	return warnings
+}
+
+// stillLacking returns the services that an earlier recovery has left without a node or data. Repeating it does not make it a success.
+func stillLacking(s, old *state.State, system string) []api.RecoveredService {
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	lacking := []api.RecoveredService{}
+	for _, name := range state.KnownServices(old, system) {
+		was, is := old.ServiceInstances(system, name), s.ServiceInstances(system, name)
+		if len(was) == 0 || was[0].Job || slices.Contains(in.Excluded, name) {
+			continue
+		}
+		key := was[0].CustodyKey()
+		empty := len(is) > 0 && is[0].Halted != "" && old.Custody.Has(key) && !s.Custody.Has(key)
+		unplaced := len(is) == 0 && old.Systems.At(system).Settled == old.Systems.At(system).Intent // else it may be of the other model
+		if empty || unplaced {
+			lacking = append(lacking, api.RecoveredService{Name: name, Type: was[0].Spec.Type, Nodes: []string{}, NoData: empty, Stopped: empty, Unplaced: unplaced})
+		}
+	}
+	return lacking
 }
 
 // drillNotes tell of failed drills. The data may be wrong although they load, which only a person can decide.
