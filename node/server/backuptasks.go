@@ -129,8 +129,8 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		out.Summary = "it has not run yet, and has no data"
 		return out
 	}
-	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && inst.Halted != "" {
-		out.Summary = fmt.Sprintf("it is stopped, so snapshot %d of %s is its newest", snap.Generation, snap.At.UTC().Format(time.RFC3339))
+	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {
+		out.Summary = fmt.Sprintf("it is stopped, so snapshot %d of %s is its newest; later writes are not in it", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 		return out
 	}
 	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: "backup"}
