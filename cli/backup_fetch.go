@@ -32,8 +32,8 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 		Long: "Unpack the data of a service from a backup into a new directory: DIRECTORY, or SERVICE-GENERATION. With --output, write\n" +
 			"a tar archive for isonomia snapshots import instead. Without SERVICE, list the backups and what one of them holds.\n" +
 			"This needs no agent, and writes nothing to the remote. Meanwhile a compressed copy lies beside the result.\n\n" + remotelogin.Help,
-		Example: "  isonomia backup fetch --from s3://backups/shop --recovery-key-file recovery.key\n" +
-			"  isonomia backup fetch db -o db.tar --backup 2026-12-24 --from s3://backups/shop --recovery-key-file recovery.key",
+		Example: "  isonomia backup fetch --from s3://backups --recovery-key-file key\n" +
+			"  isonomia backup fetch db -o db.tar --from s3://backups --recovery-key-file key",
 		Args: between(0, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if archive != "" && (len(args) != 1 || archive == "-") {

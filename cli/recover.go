@@ -18,7 +18,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 	site := newSiteRecovery(c)
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Continue a cluster that has lost most of its voters, or bring a lost one back from a backup",
+		Short: "Continue after the loss of most voters, or from a backup",
 		Long: "Continue a cluster that has lost more than half of its voters for good, and so has no leader. It continues from the\n" +
 			"newest raft log among the nodes that answer; at first, this node is the only voter. You see first what each node has,\n" +
 			"which voters do not answer, and what may be lost with them. Running services are not restarted. The command is refused\n" +
@@ -31,7 +31,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 			"continued without it, do not just start it again, because they would lose what they decided since: see docs/RUNBOOK.md.\n\n" +
 			recoverSiteHelp + "\n\n" + remotelogin.Help,
 		Example: "  isonomia recover\n  isonomia recover --recovery-key-file recovery.key\n  isonomia recover --yes --json\n" +
-			"  isonomia recover --from s3://backups/shop --recovery-key-file recovery.key --dry-run",
+			"  isonomia recover --from s3://backups/shop --recovery-key-file recovery.key",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {

@@ -8,7 +8,7 @@ import (
 )
 
 // command matches the commands that take --system, longer names first. A test in cli compares it with the real ones.
-var command = regexp.MustCompile(`\bisonomia (abort|backup (run|status)|deploy|dev|exec|gc|history|ids export|infrastructure|logs|module (run|shell)|plan|` +
+var command = regexp.MustCompile(`\bisonomia (abort|backup (fetch|run|status)|deploy|dev|drill|exec|gc|history|ids export|infrastructure|logs|module (run|shell)|plan|` +
 	`restart|restore|rollback|run|scale|secret (history|list|remove|set|show)|snapshots( (diff|export|import|resolve))?|snapshot|` +
 	`start|status|stop|undeploy)\b`)
 
