@@ -105,12 +105,26 @@ func (r *siteRecovery) await(ctx context.Context, client *api.Client, systems []
 			continue
 		}
 		r.sayf("Starting system %s.", oneLine(sys.Name))
-		w := &watcher{console: r.console, client: client, system: sys.Name, intent: sys.Intent, generation: 1, kind: restoreKind}
+		w := &watcher{console: r.console, client: client, system: sys.Name, intent: sys.Intent, generation: 1, kind: restoreKind, enough: keepsFailing(r.now)}
 		if _, err := w.follow(ctx, r.timeout); err != nil {
 			failures = append(failures, sys.Name+": "+explain(err).Message)
 		}
 	}
 	return failures
+}
+
+// stuckPatience is how long a service may fail before the command gives up. A server may still be replaying its log.
+const stuckPatience = time.Minute
+
+// keepsFailing returns the test that ends the wait for a system: the cluster itself retries for ever.
+func keepsFailing(now func() time.Time) func(api.WatchEvent) bool {
+	var since time.Time
+	return func(ev api.WatchEvent) bool {
+		if ev.Outcome != string(state.Stuck) || since.IsZero() {
+			since = now()
+		}
+		return now().Sub(since) >= stuckPatience && slices.ContainsFunc(ev.Status.Instances, func(in api.Instance) bool { return in.Phase == string(state.Failed) })
+	}
 }
 
 // conclude fails unless all that ran before runs again, so that a script can judge a fire drill.

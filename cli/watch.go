@@ -27,6 +27,9 @@ type watcher struct {
 	kind       string
 	only       []string // watch only these services, without waiting for the intent to settle; nil: all
 
+	// enough, if set, ends the watching early.
+	enough func(api.WatchEvent) bool
+
 	track   tracker
 	retreat bool // the end of the intent was announced, its rollback is being watched
 }
@@ -96,7 +99,7 @@ func (w *watcher) stream(ctx context.Context, show progress.Display, bar progres
 				show.Line("The node answers again.")
 			}
 			broken, again = false, newRetry(w.patience(watchPatience))
-			over := ev.Done
+			over := ev.Done || w.enough != nil && w.enough(ev)
 			if w.only != nil {
 				ev.Status = onlyThese(ev.Status, w.only)
 				enough, _ := adjusted(ev.Status, w.generation)

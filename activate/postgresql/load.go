@@ -27,15 +27,29 @@ const (
 	rolesFile = "roles.json"
 )
 
+// claimStopped is claim for a database that must not be live. One that arrived open with its server's files is closed.
+func (m *Module) claimStopped(ctx context.Context, in activate.Instance) (component, error) {
+	c, err := m.claim(ctx, in)
+	if err != nil || !c.has("") {
+		return c, err
+	}
+	if active, err := m.IsActive(in); err != nil {
+		return c, err
+	} else if active || !in.ManagedServer {
+		return c, fmt.Errorf("load database %q: it is live", c.name)
+	}
+	if err := c.close(ctx, in.Spec.StopGrace()); err != nil {
+		return c, fmt.Errorf("stop database %q: %w", c.name, err)
+	}
+	return m.claim(ctx, in)
+}
+
 // Load loads the payload into a database beside the state, verifies it, and renames it into place. The replaced state
 // stays as NAME.old. A later Load of that same state only renames it back.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
-	c, err := m.claim(ctx, in)
+	c, err := m.claimStopped(ctx, in)
 	if err != nil {
 		return err
-	}
-	if c.has("") {
-		return fmt.Errorf("load database %q: it is live", c.name)
 	}
 	if end, ok := c.holding(p.Facts); ok && !p.Arrives { // equal facts do not show what has changed elsewhere
 		if end == stopped {

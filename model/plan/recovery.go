@@ -73,6 +73,10 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	old, _ := IntentInstances(r.Old, c.intent)
 	c.compose = composeParsed(r.State.WithRecovered(states, r.At), c.intent, nil)
 	c.compose.Prefer, c.compose.Halt, c.compose.Restart = r.preferred(old), c.halts(), &Restart{Services: c.doneJobs()}
+	for key, held := range c.compose.State.Custody.Prefix(r.System + "/") { // else a schema would seem new, and end the take-over
+		_, service, container := state.SplitCustodyKey(key)
+		c.compose.Returns = append(c.compose.Returns, state.Return{Service: service, Container: container, Timeline: held.Timeline})
+	}
 	c.waive()
 	c.scaleDown()
 	c.compose.Model = transplanted(c.model, c.fit)
@@ -80,6 +84,7 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	if diags.HasErrors() {
 		return RecoveryPlan{}, diags
 	}
+	m.Returns = nil
 	c.describe(m, old)
 	in := c.intent
 	in.Source.Transplant = &c.fit

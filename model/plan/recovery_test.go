@@ -144,6 +144,19 @@ func TestRecoveryBringsDataFirst(t *testing.T) {
 	}
 }
 
+func TestRecoveredDatabaseWithMigrationsCanFallBack(t *testing.T) {
+	old, now := siteOf(t, "n1"), siteOf(t, "m1")
+	old.Run(`service "db" { type = "sqlite-database" }`)
+	old.AddSnapshot("db", state.Snapshot{ID: "rows"})
+	in := old.Intent(1)
+	in.Schemas = map[string]state.Schema{"db": {ID: "one", Count: 1}}
+	old.S.Intents = old.S.Intents.Set(state.SystemKey("default", 1), in)
+	commitRecovery(t, now, recoveryOf(t, old, now))
+	if held := now.S.Custody.At(now.Instance("db").CustodyKey()); !held.TakingOver() {
+		t.Errorf("%+v", held)
+	}
+}
+
 func TestRecoveryStopsWhatHasNoData(t *testing.T) {
 	old := siteOf(t, "n1")
 	old.Run(siteModel + modeltest.Service("other", ""))
