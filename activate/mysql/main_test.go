@@ -105,7 +105,7 @@ func (d *daemon) settings() map[string]string {
 
 func (d *daemon) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.SysProcAttr = d.dir, &syscall.SysProcAttr{Credential: d.cred, Pdeathsig: syscall.SIGKILL}
+	cmd.Dir, cmd.SysProcAttr = d.dir, &syscall.SysProcAttr{Credential: d.cred}
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TMPDIR=" + d.dir, "TMP=" + d.dir}
 	return cmd
 }
@@ -126,6 +126,7 @@ func (d *daemon) run(t *testing.T, pw string) {
 	}
 	defer log.Close()
 	d.cmd.Stdout, d.cmd.Stderr = log, log
+	d.cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // only Serve keeps the parent thread alive
 	d.end = statetest.Serve(t, d.cmd)
 	statetest.Await(t, "the server", func() error {
 		_, err := serverOf(map[string]string{"mysqlPrograms": testkit.Programs(), "mysqlSocket": d.socket(), "mysqlPassword": pw}).ask(t.Context(), "SELECT JSON_ARRAY(1);")
