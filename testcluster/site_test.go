@@ -112,7 +112,7 @@ func TestRecoverSite(t *testing.T) {
 	holds(file("prod/notes/starts"), "of-prod\n")
 	deployed(t, cli(t, n, "stop", "idle", "--system", "prod"))
 	deployed(t, cli(t, n, "snapshot", "notes", "--system", "prod"))
-	awaitOutput(t, n, `"verified"`, "snapshots", "--system", "prod", "--json")
+	says(t, cli(t, n, "check", "--restore"), 0, "1 snapshot verified")
 	deployed(t, cli(t, n, "alerts", "receiver", "add", "ops", "command", "--", "/bin/true"))
 	key := addSiteRemote(t, n)
 	deployed(t, cli(t, n, "backup", "run"))
