@@ -286,6 +286,8 @@ var startsPrograms = map[string]string{
 	"activate/statetest": "tests",
 	"node":               "asking whether the machine shuts down",
 	"node/build":         "builds, in their sandbox",
+
+	"internal/remote/remotetest": "tests",
 }
 
 // TestWorkGoesThroughTheRunner keeps the modules and the agent from starting a program with the agent's own rights and files.

@@ -373,6 +373,7 @@ func (s *sim) recordMembers() {
 	s.recordRemote()
 	s.accept(state.RecordDrills{Component: state.CustodyKey(simSystem, "files", "fileset"), Drills: state.Drills{Peak: state.Amounts{"bytes": 1},
 		Remotes: map[string]state.RemoteDrills{"far": {Last: state.Drill{Verdict: state.DrillPassed, At: s.now, Backup: "b", Restore: time.Second}}}}})
+	s.accept(state.KeepStateKey{Component: "exposed", Key: state.StateKey{Number: 1, Readers: map[string][]byte{holder: []byte("sealed")}}})
 	s.accept(state.RemoveNode{ID: holder, At: s.now}, state.RemoveNode{ID: holder, At: s.now})
 	s.accept(state.ReplaceKeys{CA: []byte("new"), Sealed: map[string][]byte{"node01": []byte("sealed")}, Gossip: state.GossipKey{Salt: []byte("salt"), Name: []byte("name")}})
 	s.accept(state.Fence{ID: holder, Epoch: s.state.Nodes.At(holder).Epoch})

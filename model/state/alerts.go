@@ -125,16 +125,6 @@ type RecordAlerts struct {
 func (ConfigureAlerts) command() {}
 func (RecordAlerts) command()    {}
 
-// MuteAlerts prepares the copy of a State for another cluster. Its receivers stay muted until a person unmutes them, so
-// a fire drill pages nobody and does not call the heartbeat of the original.
-func MuteAlerts(s *State) {
-	for name, r := range s.Receivers.All() {
-		r.Muted, r.Failure = true, ReceiverFailure{}
-		s.Receivers = s.Receivers.Set(name, r)
-	}
-	s.Alerts = Table[Alert]{}
-}
-
 func (t *tx) configureAlerts(c ConfigureAlerts) Result {
 	switch {
 	case t.s.Version < AlertsVersion:
