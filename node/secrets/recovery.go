@@ -23,7 +23,7 @@ func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKe
 func (v *Vault) ConfirmRecovery(ctx context.Context, req api.ConfirmRecoveryRequest) (out api.RecoveryConfirmation, err error) {
 	key, err := trust.ParseRecoveryKey(req.RecoveryKey)
 	if err != nil {
-		return out, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "The file needs a line that begins with AGE-SECRET-KEY-1."}
+		return out, &api.Error{Code: api.CodeUsage, Message: err.Error()}
 	}
 	out.Index, err = v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) {
 		if err := mayConfirm(s, key); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"time"
 
@@ -77,7 +78,12 @@ func parseRecoveryKey(file string) ([]age.Identity, error) {
 	for line := range strings.Lines(string(text)) {
 		trimmed.WriteString(strings.TrimSpace(line) + "\n")
 	}
-	return age.ParseIdentities(strings.NewReader(trimmed.String()))
+	keys, err := age.ParseIdentities(strings.NewReader(trimmed.String()))
+	if err != nil { // age quotes the line, which may have the key
+		where := regexp.MustCompile(`^error at line \d+: `).FindString(err.Error())
+		return nil, errors.New(where + "expected a line of 74 characters that begins with AGE-SECRET-KEY-1, without a typo, and otherwise only comments after #")
+	}
+	return keys, nil
 }
 
 // recoveredCA opens the CA's key with a recovery key: text is its file.

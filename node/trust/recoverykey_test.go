@@ -2,6 +2,7 @@ package trust
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"filippo.io/age"
@@ -18,5 +19,16 @@ func TestRecoveryKeyAsSaved(t *testing.T) {
 		if got, err := parseRecoveryKey(string(raw)); err != nil || fmt.Sprint(got[0]) != key.String() {
 			t.Errorf("%s: %v", form, err)
 		}
+	}
+}
+
+func TestErrorsDoNotQuoteARecoveryKey(t *testing.T) {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = ParseRecoveryKey("# from a mail\n> " + key.String())
+	if text := fmt.Sprint(err); !strings.Contains(text, fmt.Sprintf("line 2: expected a line of %d", len(key.String()))) || strings.Contains(text, key.String()[20:]) {
+		t.Error(err)
 	}
 }
