@@ -200,6 +200,7 @@ func (h *hostile) routes() {
 	want := map[string]bool{
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
 		"POST /with-files": answered, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
+		"GET /outage": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
 		"POST /state":   refused,                           // of which it is not the custodian
@@ -227,6 +228,8 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
+			case "/drill", "/drill-objects":
+				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)
 			case "/warm":
@@ -235,7 +238,7 @@ func (h *hostile) routes() {
 				body = []byte(`{"system":"default","service":"theirs"}`)
 			}
 			ask := h.w.peers.Stream
-			if file != "server/peers.go" || path == "/journal" || path == "/tail" || strings.HasPrefix(path, "/state?") {
+			if file != "server/peers.go" || path == "/journal" || path == "/tail" || path == "/drill-objects" || strings.HasPrefix(path, "/state?") {
 				ask = h.w.peers.Blob
 			}
 			resp, err := ask(h.ctx, h.to.id.ID, method, path, body)
