@@ -84,7 +84,7 @@ race: deps ## all tests under the race detector
 	CGO_ENABLED=1 go test -race -timeout 60m ./...
 
 CONCURRENT := ./internal/locks ./internal/wait ./mesh ./activate/address ./activate/keeper ./activate/process ./node/agent/reports \
-  ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/tunnel
+  ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/tunnel ./node/internal/alerts ./node/internal/backup
 race-quick: deps ## the race detector on the concurrent packages whose tests are quick
 	CGO_ENABLED=1 go test -race -vet off -timeout 20m -skip $(LONG) $(CONCURRENT)
 
@@ -130,6 +130,7 @@ s3-servers: ## install SeaweedFS and rclone from conda-forge, for the long tests
 soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86_64:qemu-system-x86
 soak: deps build twins servers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -v -run TestGoInstall ./internal/compat
+	ISONOMIA_SOAK=1 go test -timeout 1h ./internal/repository
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestDump|TestSnapshots|TestUnderWrites|TestConformance|TestInterruptedLoads|TestAtRandom|TestVersion2' ./activate/... ./node/agent/data
 	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestStateMovesThroughDeaths|TestBadDump|TestUpgradeOfStoppedServers|TestPartitions|TestPausedHost|TestKillRounds|TestReconstruct|TestNobodyNotices|TestSleepCycles|TestImagesOfDocker|TestAgentMemory|TestSoak' ./testcluster
