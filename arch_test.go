@@ -65,6 +65,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"raftfsm/diskwatch":        {nil, []string{"github.com/hashicorp/raft"}},
 	"internal/durable":         {nil, nil},
 	"internal/compat":          {nil, nil},
+	"internal/dashboard":       {nil, nil},
 	"internal/hint":            {nil, nil},
 	"internal/hostaddr":        {nil, nil},
 	"internal/memo":            {nil, nil},
