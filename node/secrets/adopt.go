@@ -13,7 +13,7 @@ import (
 func NewestValue(secret state.Secret, managers [][]byte) (value []byte, ok bool) {
 	version := secret.Newest()
 	what := purpose(secret.System, secret.Name, version.Number)
-	value, err := trust.Decrypt(openAsManager(managers, version.Key, what), version.Box, what)
+	value, err := trust.Decrypt(trust.DecryptWithAny(managers, version.Key, what), version.Box, what)
 	return value, err == nil
 }
 

@@ -13,7 +13,7 @@ func ValuesOf(s *state.State, managers [][]byte, r state.InstanceSpec) (map[stri
 	for name, number := range r.Spec.Secrets {
 		version, _ := s.Secrets.At(state.SecretKey(r.System, name)).Version(number)
 		what := purpose(r.System, name, version.Number)
-		value, err := trust.Decrypt(openAsManager(managers, version.Key, what), version.Box, what)
+		value, err := trust.Decrypt(trust.DecryptWithAny(managers, version.Key, what), version.Box, what)
 		if err != nil {
 			return nil, fmt.Errorf("secret %s of %s is missing, or no key of the managers opens it", name, r.Service)
 		}

@@ -166,10 +166,8 @@ func (v *Vault) keyOf(s *state.State, what string, version state.SecretVersion) 
 	if err != nil {
 		return nil, err
 	}
-	for _, k := range managers {
-		if key, err = trust.Decrypt(k, version.Key, what); err == nil {
-			return key, nil
-		}
+	if key = trust.DecryptWithAny(managers, version.Key, what); key != nil {
+		return key, nil
 	}
 	return nil, errors.New("managers cannot read it any more: set it again")
 }

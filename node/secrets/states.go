@@ -116,7 +116,7 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 	keys := s.Keys.At(component).Keys
 	for _, k := range keys {
 		what := statePurpose(component, k.Number)
-		key := openAsManager(managers, k.Managers, what)
+		key := trust.DecryptWithAny(managers, k.Managers, what)
 		readable = key != nil
 		if key == nil || k.Readers[node] != nil {
 			continue
@@ -148,15 +148,6 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 		err = errors.Join(err, r.Err())
 	}
 	return res[0].Index, err
-}
-
-func openAsManager(managers [][]byte, sealed []byte, what string) []byte {
-	for _, k := range managers {
-		if key, err := trust.Decrypt(k, sealed, what); err == nil {
-			return key
-		}
-	}
-	return nil
 }
 
 func newStateKey(managers, sealTo []byte, node, component string, number uint64) (c state.KeepStateKey, err error) {

@@ -53,6 +53,16 @@ func (u *Upkeep) ManagersKeys(c state.Cluster) ([][]byte, error) {
 	return managersKeys(ca, c)
 }
 
+// DecryptWithAny is Decrypt with the first of the managers' keys that fits. It returns nil if none does.
+func DecryptWithAny(managers [][]byte, sealed []byte, purpose string) []byte {
+	for _, key := range managers {
+		if plain, err := Decrypt(key, sealed, purpose); err == nil {
+			return plain
+		}
+	}
+	return nil
+}
+
 // keepFormer encrypts the former managers' keys with the key derived from the next CA, for storing in State.
 func keepFormer(former [][]byte, next *mesh.CA) ([]byte, error) {
 	key, err := managersKey(next)

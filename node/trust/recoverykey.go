@@ -93,10 +93,8 @@ func (u *Upkeep) RecoveryRecipients(c state.Cluster) ([]RecoveryRecipient, error
 }
 
 func openSigner(managers [][]byte, sealed []byte) ed25519.PrivateKey {
-	for _, key := range managers {
-		if seed, err := Decrypt(key, sealed, signerPurpose); err == nil && len(seed) == ed25519.SeedSize {
-			return ed25519.NewKeyFromSeed(seed)
-		}
+	if seed := DecryptWithAny(managers, sealed, signerPurpose); len(seed) == ed25519.SeedSize {
+		return ed25519.NewKeyFromSeed(seed)
 	}
 	return nil
 }

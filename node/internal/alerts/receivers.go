@@ -74,10 +74,8 @@ func (a *Alerter) encrypt(s *state.State, name string, e api.Endpoint) ([]byte, 
 }
 
 func decrypt(r state.Receiver, keys [][]byte) ([]byte, error) {
-	for _, key := range keys {
-		if plain, err := trust.Decrypt(key, r.Box, purpose(r.Name)); err == nil {
-			return plain, nil
-		}
+	if plain := trust.DecryptWithAny(keys, r.Box, purpose(r.Name)); plain != nil {
+		return plain, nil
 	}
 	return nil, fmt.Errorf("the receiver %s was encrypted with a key that is lost: add it again with --replace", r.Name)
 }

@@ -35,13 +35,12 @@ func (c credentials) seal(name string, managers [][]byte) ([]byte, error) {
 }
 
 func openCredentials(cfg state.RemoteConfig, managers [][]byte) (c credentials, err error) {
-	for _, key := range managers {
-		if plain, err := trust.Decrypt(key, cfg.Secret, credentialsPurpose(cfg.Name)); err == nil {
-			err = json.Unmarshal(plain, &c)
-			return c, err
-		}
+	plain := trust.DecryptWithAny(managers, cfg.Secret, credentialsPurpose(cfg.Name))
+	if plain == nil {
+		return c, errSealed
 	}
-	return c, errSealed
+	err = json.Unmarshal(plain, &c)
+	return c, err
 }
 
 // joinKeys returns each key once, in the order given.
