@@ -63,7 +63,7 @@ func Hosts(s *state.State, node, component string) bool {
 // MayHold reports whether a node is entitled to hold a snapshot. The node's own report that it holds it does not count.
 func MayHold(s *state.State, node string, snap state.Snapshot) bool {
 	snap.Holders = slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return id == node })
-	return Hosts(s, node, state.CustodyKey(snap.System, snap.Service, snap.Container)) || slices.Contains(WantedHolders(s, snap), node)
+	return Hosts(s, node, snap.CustodyKey()) || slices.Contains(WantedHolders(s, snap), node)
 }
 
 // Garbage returns why a component's state on a node is no longer needed; "" if it must stay. last reports whether it is

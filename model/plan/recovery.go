@@ -113,7 +113,7 @@ func RecoveredIntent(old *state.State, system string, snaps []state.Snapshot) st
 // only if all are bad. Strays, and imports that nobody has restored, never do.
 func UsableSnapshots(snaps []state.Snapshot, component string) (usable []state.Snapshot) {
 	for _, x := range snaps {
-		if state.CustodyKey(x.System, x.Service, x.Container) == component && !x.Stray && x.Of > 0 {
+		if x.CustodyKey() == component && !x.Stray && x.Of > 0 {
 			usable = append(usable, x)
 		}
 	}

@@ -40,7 +40,7 @@ func NewestToRestore(s *state.State, component string) (state.Snapshot, bool) {
 // nothing, because its failure leaves the state whole. Indexes and constraints go only from a snapshot that is known
 // to be bad, and never in an automatic take-over.
 func MayOmit(s *state.State, node string, snap state.Snapshot) (derivedData, constraints bool) {
-	c := s.Custody.At(state.CustodyKey(snap.System, snap.Service, snap.Container))
+	c := s.Custody.At(snap.CustodyKey())
 	if from, member := s.Nodes.Get(c.From); member && !from.Down && c.From != node {
 		return false, false
 	}

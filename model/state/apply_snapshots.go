@@ -25,7 +25,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	}
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
-	counter := snapshotCounter(CustodyKey(snap.System, snap.Service, snap.Container))
+	counter := snapshotCounter(snap.CustodyKey())
 	n := s.Counters.At(counter)
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
 		last.At, last.Checked, last.Before = snap.At, snap.Checked, max(snap.Before, last.Before)
@@ -107,7 +107,7 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 		return refuse(ErrEpoch, "node %s was marked down or removed since", t.s.NodeName(snap.Node))
 	case snap.ID == "" || snap.System == "" || snap.Service == "" || snap.Container == "":
 		return refuse(ErrInvalid, "a snapshot needs an id, a system, a service and a container")
-	case !c.Foreign && t.s.Custody.At(CustodyKey(snap.System, snap.Service, snap.Container)).Node != snap.Node:
+	case !c.Foreign && t.s.Custody.At(snap.CustodyKey()).Node != snap.Node:
 		return refuse(ErrStale, "the state of %s is not on %s any more", snap.Service, n.Name)
 	case snap.Stray && strays(t.s, snap) >= MaxStrays:
 		return refuse(ErrLimit, "%s has %d snapshots of stale copies: look at them, and drop them with isonomia gc --strays", snap.Service, MaxStrays)
@@ -115,7 +115,7 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 	snap.Holders, snap.Of, snap.Timeline = []string{snap.Node}, 0, ""
 	if !c.Foreign {
 		snap.Stray = false
-		snap.Of, snap.Timeline = dataOf(t.s, snap.System), t.s.Custody.At(CustodyKey(snap.System, snap.Service, snap.Container)).Timeline
+		snap.Of, snap.Timeline = dataOf(t.s, snap.System), t.s.Custody.At(snap.CustodyKey()).Timeline
 	}
 	snap = addSnapshot(t.s, snap)
 	return Result{Generation: snap.Generation, Value: snap.Key()}
@@ -180,7 +180,7 @@ func (t *tx) pinSnapshot(c PinSnapshot) Result {
 func (t *tx) dropSnapshots(c DropSnapshots) Result {
 	for _, key := range c.Keys {
 		snap, ok := t.s.Snapshots.Get(key)
-		component := CustodyKey(snap.System, snap.Service, snap.Container)
+		component := snap.CustodyKey()
 		if ok && c.Undeployed && !t.s.Custody.Has(component) && len(t.s.ServiceInstances(snap.System, snap.Service)) == 0 {
 			t.s.Snapshots = t.s.Snapshots.Delete(key)
 			if len(t.s.ComponentSnapshots(component)) == 0 {

@@ -103,6 +103,9 @@ type Snapshot struct {
 // Key orders snapshots by component and generation.
 func (s Snapshot) Key() string { return SnapshotKey(s.System, s.Service, s.Container, s.Generation) }
 
+// CustodyKey returns the key of the component whose snapshot it is.
+func (s Snapshot) CustodyKey() string { return CustodyKey(s.System, s.Service, s.Container) }
+
 // SnapshotKey returns the key in State.Snapshots.
 func SnapshotKey(system, service, container string, generation uint64) string {
 	return fmt.Sprintf("%s/%020d", CustodyKey(system, service, container), generation)

@@ -103,7 +103,7 @@ func firstAttempt(held Custody, node string, snap Snapshot, at time.Time) Attemp
 // attempt gives custody to a snapshot, on a new timeline.
 func (t *tx) attempt(a Attempt, snap Snapshot, at time.Time) Result {
 	a.Timeline, a.Snapshot = TakenOver(t.index, snap), snap.Generation
-	setCustody(t.s, CustodyKey(snap.System, snap.Service, snap.Container), Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: a.Timeline, Attempt: a}, at)
+	setCustody(t.s, snap.CustodyKey(), Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: a.Timeline, Attempt: a}, at)
 	return Result{Value: a.Timeline}
 }
 

@@ -92,7 +92,7 @@ func overwrites(s *State, p Pending) string {
 	}
 	for _, part := range p.Parts {
 		for _, r := range part.Recovered {
-			foreign := func(x Snapshot) bool { return CustodyKey(x.System, x.Service, x.Container) != r.Component }
+			foreign := func(x Snapshot) bool { return x.CustodyKey() != r.Component }
 			if system, _, _ := SplitCustodyKey(r.Component); system != p.Begin.System || slices.ContainsFunc(r.Snapshots, foreign) {
 				return fmt.Sprintf("the data of %s do not belong to system %s", r.Component, p.Begin.System)
 			}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -40,7 +41,7 @@ func (RecordVerification) command() {}
 func (t *tx) recordVerification(c RecordVerification) Result {
 	v := c.Verification
 	tried, ok := t.s.Snapshots.Get(c.Key)
-	component := CustodyKey(tried.System, tried.Service, tried.Container)
+	component := tried.CustodyKey()
 	switch {
 	case t.s.Version < VerificationVersion:
 		return refuse(ErrInvalid, "verifications need version %d of State", VerificationVersion)
@@ -77,10 +78,20 @@ func (s Snapshot) after(v Verification) Snapshot {
 
 // withKnownVerdict returns a new snapshot with what the catalogue knows of its content, whatever its proposer claims.
 func withKnownVerdict(s *State, snap Snapshot) Snapshot {
-	same, _ := s.lastSnapshot(CustodyKey(snap.System, snap.Service, snap.Container), snap.sameContent)
+	same, _ := s.lastSnapshot(snap.CustodyKey(), snap.sameContent)
 	snap.Verification, snap.Proven = same.Verification, same.Proven
 	if len(snap.Server)+len(snap.Schema) > maxOrigin {
 		snap.Server, snap.Schema = "", ""
 	}
 	return snap
+}
+
+// BriefReason fits a reason into a Verification. It keeps both ends: the one says what was done, the other why it failed.
+func BriefReason(text string) string {
+	const gap, half = " ... ", MaxVerificationReason/2 - 3
+	text = strings.ReplaceAll(text, "\n", "; ")
+	if len(text) > MaxVerificationReason {
+		text = text[:half] + gap + text[len(text)-half:]
+	}
+	return strings.ToValidUTF8(text, "")
 }

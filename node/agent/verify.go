@@ -17,7 +17,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/drill"
 )
 
 // A snapshot with correct checksums may still be unusable. It is verified by a restore into a scratch instance. A node has
@@ -122,7 +121,7 @@ func (a *Agent) verify(ctx context.Context, s *state.State, r state.Instance, sn
 	return v
 }
 
-func briefly(err error) string { return drill.Brief(err.Error()) }
+func briefly(err error) string { return state.BriefReason(err.Error()) }
 
 // unverifiable returns why no node can verify a snapshot, or nil.
 func unverifiable(r state.Instance, snap state.Snapshot) error {

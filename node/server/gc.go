@@ -105,7 +105,7 @@ func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.Dropp
 		}
 		if *req.Keep == 0 && len(s.ServiceInstances(req.System, service)) == 0 {
 			for _, snap := range s.ServiceSnapshots(req.System, service) {
-				if !s.Custody.Has(state.CustodyKey(snap.System, snap.Service, snap.Container)) {
+				if !s.Custody.Has(snap.CustodyKey()) {
 					undeployed.Keys = append(undeployed.Keys, snap.Key())
 				}
 			}

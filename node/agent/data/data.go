@@ -95,7 +95,7 @@ func (d *Store) Key(ctx context.Context, component string) (*[32]byte, error) {
 // Fetch brings a snapshot here from whichever nodes have it.
 func (d *Store) Fetch(ctx context.Context, s *state.State, snap state.Snapshot) error {
 	d.UseKey(s)
-	key := state.CustodyKey(snap.System, snap.Service, snap.Container)
+	key := snap.CustodyKey()
 	if snap.Encrypted {
 		if _, err := d.Key(ctx, key); err != nil {
 			return err

@@ -139,7 +139,7 @@ func (r *Reader) SnapshotKeys(s *state.State, component string) [][32]byte {
 
 // FetchSnapshot copies a snapshot with its facts into a store that has its keys.
 func (r *Reader) FetchSnapshot(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, opts snapshotstore.FetchOptions) error {
-	scope := ScopeOf(componentOf(snap))
+	scope := ScopeOf(snap.CustodyKey())
 	if err := r.Fetch(ctx, into, scope, snap.ID, opts); err != nil || snap.Facts == "" {
 		return err
 	}

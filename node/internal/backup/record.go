@@ -33,11 +33,7 @@ type Backup struct {
 
 // SnapshotsOf returns a component's snapshots, the newest first. That one may be bad; an older one is then the best.
 func (b Backup) SnapshotsOf(component string) []state.Snapshot {
-	return slices.DeleteFunc(slices.Clone(b.Snapshots), func(snap state.Snapshot) bool { return componentOf(snap) != component })
-}
-
-func componentOf(snap state.Snapshot) string {
-	return state.CustodyKey(snap.System, snap.Service, snap.Container)
+	return slices.DeleteFunc(slices.Clone(b.Snapshots), func(snap state.Snapshot) bool { return snap.CustodyKey() != component })
 }
 
 func parseRoots(trees ...string) (roots []snapshotstore.ID, err error) {
@@ -61,7 +57,7 @@ func (b Backup) items() ([]repository.Item, error) {
 	}
 	items := []repository.Item{{Scope: StateScope, Roots: []snapshotstore.ID{b.checkpoint}}, {Scope: PackagesScope, Roots: packages}}
 	for _, snap := range b.Snapshots {
-		item := repository.Item{Scope: ScopeOf(componentOf(snap))}
+		item := repository.Item{Scope: ScopeOf(snap.CustodyKey())}
 		if item.Roots, err = parseRoots(snap.ID, snap.Facts); err != nil {
 			return nil, err
 		}

@@ -48,7 +48,7 @@ func (r *Reader) eachBackup(ctx context.Context, refs []repository.BackupRef, fo
 func stored(b Backup, damage error) plan.StoredBackup {
 	out := plan.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}}
 	for _, snap := range b.Snapshots {
-		out.States[componentOf(snap)] = out.States[componentOf(snap)] || !snap.Proven.IsZero()
+		out.States[snap.CustodyKey()] = out.States[snap.CustodyKey()] || !snap.Proven.IsZero()
 	}
 	return out
 }

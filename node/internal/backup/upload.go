@@ -137,7 +137,7 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 }
 
 func (u *upload) addSnapshot(ctx context.Context, snap state.Snapshot, askHolders bool) error {
-	component := componentOf(snap)
+	component := snap.CustodyKey()
 	if err := u.cfg.Store.UseStateKeys(u.reader.SnapshotKeys(u.from, component)...); err != nil {
 		return err
 	}

@@ -190,7 +190,7 @@ func (a *attempt) take(r Report, node string, opening time.Duration) {
 	}
 	a.result.Verdict, a.result.Reason, a.result.Node, a.result.Restore, a.amounts = r.Verdict, r.Reason, node, 0, r.Amounts
 	if r.Verdict == state.DrillPassed && len(r.Omitted) > 0 {
-		a.notef("the restore left out %s", Brief(strings.Join(r.Omitted, ", ")))
+		a.notef("the restore left out %s", state.BriefReason(strings.Join(r.Omitted, ", ")))
 	}
 	if r.Restore > 0 {
 		a.result.Restore = opening + r.Restore
@@ -200,7 +200,7 @@ func (a *attempt) take(r Report, node string, opening time.Duration) {
 // enter puts the result into the record. The client gets its reason in full.
 func (a *attempt) enter(record *state.Drills) {
 	full := a.result.Reason
-	a.result.At, a.result.Took, a.result.Reason = time.Now().UTC(), time.Since(a.began), Brief(full)
+	a.result.At, a.result.Took, a.result.Reason = time.Now().UTC(), time.Since(a.began), state.BriefReason(full)
 	record.Begun = a.begun
 	*record, a.result = plan.AfterDrill(*record, a.result, a.amounts)
 	a.result.Reason = cmp.Or(full, a.result.Reason)
@@ -214,14 +214,4 @@ func (a *attempt) describe() api.Drill {
 	return api.Drill{System: a.subject.System, Service: a.subject.Service, Verdict: api.DrillVerdict(d.Verdict), Reason: d.Reason, Remote: a.begun.Remote,
 		Backup: d.Backup, Generation: d.Generation, Taken: d.Taken, Node: d.Node, At: d.At, RestoreSeconds: d.Restore.Seconds(),
 		Verify: a.order.Verify, Amounts: a.amounts, Notes: a.notes}
-}
-
-// Brief fits a reason into State. It keeps both ends: the one says what was done, the other why it failed.
-func Brief(text string) string {
-	const gap, half = " ... ", state.MaxVerificationReason/2 - 3
-	text = strings.ReplaceAll(text, "\n", "; ")
-	if len(text) > state.MaxVerificationReason {
-		text = text[:half] + gap + text[len(text)-half:]
-	}
-	return strings.ToValidUTF8(text, "")
 }

@@ -48,7 +48,7 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 	for _, x := range o.src.backup.Snapshots {
 		all = append(all, x.Service+" in system "+x.System)
 		if cmp.Or(system, x.System) == x.System && (service == x.Service || service == x.Service+"/"+x.Container) {
-			components = append(components, componentOf(x))
+			components = append(components, x.CustodyKey())
 		}
 	}
 	where := "backup " + o.src.backup.ID

@@ -143,8 +143,6 @@ func isDamage(err error) bool {
 		errors.Is(err, snapshotstore.ErrMissing) && !errors.As(err, new(*snapshotstore.SourceError))
 }
 
-func componentOf(x state.Snapshot) string { return state.CustodyKey(x.System, x.Service, x.Container) }
-
 // pick returns a generation of a component, or with 0 its best snapshot. where is for the error.
 func pick(snaps []state.Snapshot, component string, generation uint64, where string) (state.Snapshot, error) {
 	system, service, typ := state.SplitCustodyKey(component)
@@ -153,7 +151,7 @@ func pick(snaps []state.Snapshot, component string, generation uint64, where str
 	}
 	var have []string
 	for _, x := range snaps {
-		if componentOf(x) != component {
+		if x.CustodyKey() != component {
 			continue
 		}
 		if x.Generation == generation {
@@ -190,7 +188,7 @@ func (s *source) openStore(dir string) (*snapshotstore.Store, error) {
 
 // fetch copies a snapshot into a store. progress may be nil.
 func (s *source) fetch(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, progress func(done, total int64)) error {
-	keys := s.reader.SnapshotKeys(s.state, componentOf(snap))
+	keys := s.reader.SnapshotKeys(s.state, snap.CustodyKey())
 	if err := into.UseStateKeys(keys...); err != nil {
 		return err
 	}
