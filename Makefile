@@ -7,7 +7,8 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo 0.1.
 export CGO_ENABLED ?= 0
 # All targets compile with the same flags. Otherwise a fresh machine compiles every library twice, which takes minutes.
 # -count=1: go's cache of test results knows nothing of the installed servers, and listing the files that tests opened is slow.
-export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath -count=1
+# -dwarf=false: the program and its tests are linked without debug information anyway.
+export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath -count=1 -gcflags=all=-dwarf=false
 BIN := bin/isonomia
 
 # Programs that tests use on real machines: network namespaces, packet filter, system call faults, and the servers and
@@ -37,39 +38,48 @@ deps: ## install by apt what the tests need and this machine lacks
 	if [ $${#missing[@]} -gt 0 ]; then \
 	  if [ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then \
 	    echo "missing: $${missing[*]} (install them, or run as root on Debian); tests that need them are skipped, and fail on CI"; \
-	  else echo "installing by apt: $${missing[*]}"; apt-get -q update >/dev/null && \
-	    DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 install $${missing[*]} >/dev/null; fi; fi
+	  else echo "installing by apt: $${missing[*]}"; exec 9<Makefile; flock 9; apt-get -q update >/dev/null && \
+	    DEBIAN_FRONTEND=noninteractive apt-get -qy --no-install-recommends -o DPkg::Lock::Timeout=300 install $${missing[*]} >/dev/null 9<&-; fi; fi
 
 # The compiler and the simulations spend a fifth of their time on garbage otherwise.
-test test-long race-quick: export GOGC ?= 300
+build check test test-long lint race-quick: export GOGC ?= 300
 
 # A test whose name ends in _Long runs in test-long, and every other one in test.
 LONG := '_Long$$'
 
+# These packages take longest, so they begin first.
+SLOW := ./raftfsm ./activate/mysql ./node ./activate/postgresql
+
 # go-test FLAGS,PACKAGES. Clusters wait more than they compute, so their tests run beside the others, and print at the end.
 define go-test
-	@packages=$$(go list $(2) | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
-	go test -timeout 30m $(1) $(TESTFLAGS) -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
-	go test -timeout 30m $(1) $(TESTFLAGS) $$packages || failed=1; \
+	@packages=$$(go list $(SLOW) $(2) | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
+	go test -vet off -timeout 30m $(1) $(TESTFLAGS) -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
+	go test -vet off -timeout 30m $(1) $(TESTFLAGS) $$packages || failed=1; \
 	wait $$clusters || failed=1; cat $$log; exit $$failed
 endef
 
 test: deps check ## vet, every package's tests, and a real cluster for each capability
 	$(call go-test,-skip $(LONG),./...)
-	for m in $$(find examples -name go.mod -exec dirname {} \; | sort); do (cd $$m && go vet ./... && go test -timeout 10m ./...); done
+	for m in $$(find examples -name go.mod -exec dirname {} \; | sort); do (cd $$m && go vet ./... && go test -vet off -timeout 10m ./...); done
 
 test-long: deps ## the matrices of faults, upgrades from each release, examples/shop
 	$(call go-test,-run $(LONG),$$(git grep -l --untracked '^func Test.*_Long\b' '*_test.go' | xargs dirname | sed 's|^|./|'))
 
+# Tests leave the processors idle while they wait. The targets that only compute use that time, at the lowest priority.
 ci: ## what CI runs, with the time of each target
-	@failed=; for target in demo test lint race-quick test-long; do began=$$SECONDS; \
-	  $(MAKE) --no-print-directory $$target || failed+=" $$target"; echo "== make $$target took $$((SECONDS - began)) s"; done; \
-	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
+	@run() { local failed= began target; for target; do began=$$SECONDS; \
+	    $(MAKE) --no-print-directory $$target || failed+=" $$target"; echo "== make $$target took $$((SECONDS - began)) s"; done; \
+	  [ -z "$$failed" ] || { echo "== FAILED:$$failed"; return 1; }; }; \
+	log=$$(mktemp); trap 'rm -f $$log' EXIT; status=0; \
+	run demo || status=1; \
+	(renice -n 19 $$BASHPID >/dev/null; run lint) >$$log 2>&1 & aside=$$!; \
+	run test test-long race-quick || status=1; \
+	wait $$aside || status=1; cat $$log; exit $$status
 
 check: ## formatting, vet, the architecture
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt -w needed: $$out"; exit 1; fi
 	go vet ./...
-	go test -skip $(LONG) .
+	go test -vet off -skip $(LONG) .
 
 LINT_VERSION := v2.15.0
 LINT := bin/tools/$(LINT_VERSION)/golangci-lint

@@ -36,7 +36,7 @@ func build(t *testing.T) map[string]string {
 		}
 		cmd := exec.Command(command[0], command[1:]...)
 		cmd.Dir = filepath.Join("..", m[2])
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false", "GOWORK=off")
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false "+os.Getenv("GOFLAGS"), "GOWORK=off")
 		if text, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("build %s: %v\n%s", m[1], err, text)
 		}
