@@ -92,7 +92,7 @@ func (c distantConn) Write(b []byte) (int, error) {
 }
 
 // The round trip exceeds a LAN's lease and election timeout. The back-off must also cope if the measurement is wrong.
-func TestNetworkSlowsDownWithoutALeader(t *testing.T) {
+func TestNetworkSlowsDownWithoutALeader_Long(t *testing.T) {
 	t.Parallel()
 	for name, share := range map[string]int64{"measured": 1, "not measured": 0} {
 		t.Run(name, func(t *testing.T) {

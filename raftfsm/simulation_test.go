@@ -989,7 +989,7 @@ func TestSimulation(t *testing.T) {
 const quickSeeds = 16
 
 func TestSimulation_Long(t *testing.T) {
-	end := uint64(100)
+	end := uint64(60)
 	if os.Getenv("ISONOMIA_SOAK") == "1" {
 		end = 2000
 	}

@@ -18,8 +18,8 @@ func once(nodes ...string) Model {
 	return Model{Services: []Service{{Name: "once", Pin: nodes, Extra: "  exclusive = true\n"}, {Name: "user", DependsOn: []string{"once"}, Pin: nodes}}}
 }
 
-// TestPlannedAbsence: an agent is stopped for longer than it takes to notice a death and to fence a node. Nobody notices, and nothing moves.
-func TestPlannedAbsence(t *testing.T) {
+// TestPlannedAbsence_Long: an agent is stopped for longer than it takes to notice a death and to fence a node. Nobody notices, and nothing moves.
+func TestPlannedAbsence_Long(t *testing.T) {
 	c := real(t, 3, WithSystems("once"), WithAgentArgs("--back-within", "30m"))
 	other := c.Node(2)
 	v := visit(t, other, once("n1", "n2"))

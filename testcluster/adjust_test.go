@@ -134,8 +134,8 @@ service "shop" {
 }
 %s`
 
-// TestLockedUpgrade: a service refuses to be replaced, then lets it happen, and hears when it stays after all.
-func TestLockedUpgrade(t *testing.T) {
+// TestLockedUpgrade_Long: a service refuses to be replaced, then lets it happen, and hears when it stays after all.
+func TestLockedUpgrade_Long(t *testing.T) {
 	c := real(t, 2)
 	n, place := c.Node(0), "n1"
 	model := func(version, more string) string {

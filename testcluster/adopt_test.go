@@ -38,8 +38,8 @@ service "books" {
 }
 `
 
-// TestAdoptedDatabase: a service takes over a database that was there before it, after a snapshot. Without a snapshot it does not.
-func TestAdoptedDatabase(t *testing.T) {
+// TestAdoptedDatabase_Long: a service takes over a database that was there before it, after a snapshot. Without a snapshot it does not.
+func TestAdoptedDatabase_Long(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb")
 	c := real(t, 1)
 	n := c.Node(0)

@@ -531,9 +531,9 @@ func awaitListener(t testing.TB, n *Node, port int) {
 	})
 }
 
-// TestStoredWhileAsleep: the state of a service that sleeps is a snapshot. Its node has no files of it any more, may be gone, and the next call finds
+// TestStoredWhileAsleep_Long: the state of a service that sleeps is a snapshot. Its node has no files of it any more, may be gone, and the next call finds
 // everything.
-func TestStoredWhileAsleep(t *testing.T) {
+func TestStoredWhileAsleep_Long(t *testing.T) {
 	c := real(t, 3)
 	m := Model{Services: []Service{{Name: "notes", Exclusive: true, Port: "shared", Extra: "  on_demand {\n    idle    = \"300ms\"\n    on_idle = \"snapshot\"\n  }\n"}}}
 	deployed(t, c.Node(0).Deploy(m))

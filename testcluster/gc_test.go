@@ -99,9 +99,13 @@ func TestGarbageOfANodeThatDies_Long(t *testing.T) {
 	c := Start(t, 3, WithSyncCounters())
 	leader := c.WaitLeader()
 	holder := c.Node((leader.index + 1) % 3)
-	for nth := 1; nth <= 8; nth++ {
+	syncs := []int{1, 3, 6}
+	if os.Getenv("ISONOMIA_SOAK") != "" {
+		syncs = []int{1, 2, 3, 4, 5, 6, 7, 8}
+	}
+	for round, nth := range syncs {
 		deployed(t, leader.Deploy(stateful(holder.Name)))
-		s := c.AwaitSettled(smokeTimeout, uint64(2*nth-1))
+		s := c.AwaitSettled(smokeTimeout, uint64(2*round+1))
 		w := startWriter(t, c, leader, "db")
 		w.moreWrites(t, 3)
 		w.end()

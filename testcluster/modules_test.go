@@ -177,9 +177,9 @@ distribution {
 }
 `
 
-// TestServedDatabaseMoves: a database on a PostgreSQL server goes to the server of another node. The servers are services of
+// TestServedDatabaseMoves_Long: a database on a PostgreSQL server goes to the server of another node. The servers are services of
 // the same model, and its container.
-func TestServedDatabaseMoves(t *testing.T) {
+func TestServedDatabaseMoves_Long(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb")
 	c := real(t, 3)
 	sockets := filepath.Join(os.TempDir(), fmt.Sprintf("isopg%d-%d", os.Getpid(), c.Node(0).index+int(servers.Add(1))))

@@ -120,9 +120,9 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// TestBuildElsewhere: a package is built by a node of each kind of machine, also by a worker, and runs there only. Without a node of the kind that the model names, the error
+// TestBuildElsewhere_Long: a package is built by a node of each kind of machine, also by a worker, and runs there only. Without a node of the kind that the model names, the error
 // says which there are.
-func TestBuildElsewhere(t *testing.T) {
+func TestBuildElsewhere_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	t.Run("manager", func(t *testing.T) { buildElsewhere(t, false) })

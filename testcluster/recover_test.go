@@ -86,8 +86,8 @@ func TestRecover_Long(t *testing.T) {
 	})
 }
 
-// TestRecoverOfTwo: of two nodes the one that votes is gone.
-func TestRecoverOfTwo(t *testing.T) {
+// TestRecoverOfTwo_Long: of two nodes the one that votes is gone.
+func TestRecoverOfTwo_Long(t *testing.T) {
 	c := real(t, 2)
 	m := Chain(3)
 	deployed(t, c.Node(0).Deploy(m))

@@ -61,8 +61,8 @@ func TestRestoreOnto(t *testing.T) {
 	}
 }
 
-// TestTakeOverByHand: a state without a schedule waits for its node, until an operator says otherwise.
-func TestTakeOverByHand(t *testing.T) {
+// TestTakeOverByHand_Long: a state without a schedule waits for its node, until an operator says otherwise.
+func TestTakeOverByHand_Long(t *testing.T) {
 	c := real(t, 3)
 	from := c.Node(0)
 	deployed(t, from.Deploy(stateful("n2").Change("db", func(s *Service) { s.Pin, s.Copies = []string{"n2", "n3"}, 2 })))

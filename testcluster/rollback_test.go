@@ -129,9 +129,9 @@ func TestRollbackWithStateThroughDeath_Long(t *testing.T) {
 	}
 }
 
-// TestAheadOfAnUpgrade: a database that can be copied while it runs is, before what uses it is replaced, and is not
+// TestAheadOfAnUpgrade_Long: a database that can be copied while it runs is, before what uses it is replaced, and is not
 // stopped for that. It is also copied if it was stopped by hand.
-func TestAheadOfAnUpgrade(t *testing.T) {
+func TestAheadOfAnUpgrade_Long(t *testing.T) {
 	c := real(t, 3)
 	model := func(version string) string {
 		return writeModel(t, map[string]string{"services.hcl": strings.Replace(fmt.Sprintf(sqliteModel, "n2"), `VERSION = "1"`, `VERSION = "`+version+`"`, 1),
@@ -193,7 +193,7 @@ func TestUpgradeOfStoppedProgram_Long(t *testing.T) {
 	}
 }
 
-// TestUpgradeOfStoppedServers is the last part of TestAheadOfAnUpgrade for the kinds of state that need a server.
+// TestUpgradeOfStoppedServers is the last part of TestAheadOfAnUpgrade_Long for the kinds of state that need a server.
 func TestUpgradeOfStoppedServers(t *testing.T) {
 	soakOnly(t)
 	for _, kind := range movables[2:] {

@@ -228,7 +228,7 @@ func TestAddressMayChange(t *testing.T) {
 	c.AwaitSettled(smokeTimeout, 1)
 }
 
-// The leader dies at a sync of a deployment: three of them with either death, or
+// The leader dies at a sync of a deployment: one of them with either death, or
 // with ISONOMIA_SOAK every one.
 func TestCrashPoints_Long(t *testing.T) {
 	Require(t)
@@ -242,7 +242,7 @@ func TestCrashPoints_Long(t *testing.T) {
 	t.Logf("the leader syncs %d times; ISONOMIA_TEST_SEED=%d", total, seed)
 	points := rand.New(rand.NewPCG(seed, 0)).Perm(total)
 	if os.Getenv("ISONOMIA_SOAK") == "" {
-		points = points[:min(3, total)]
+		points = points[:min(1, total)]
 	}
 	for _, p := range points {
 		t.Run(fmt.Sprintf("agent killed at %d", p+1), func(t *testing.T) { crash(t, m, p+1, AgentKilled) })

@@ -177,8 +177,8 @@ distribution {
 }`, version)}, map[string]string{"web/bin/testservice": TestService(t)})
 }
 
-// TestRollingUpgrade starts from the first release, whose keeper cannot be replaced in place, and which reads 1.0 as "1".
-func TestRollingUpgrade(t *testing.T) {
+// TestRollingUpgrade_Long starts from the first release, whose keeper cannot be replaced in place, and which reads 1.0 as "1".
+func TestRollingUpgrade_Long(t *testing.T) {
 	c := released(t, release.First)
 	n := c.Node(0)
 	deployed(t, n.DeployDir(firstModel(t, "1.0")))

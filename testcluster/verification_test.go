@@ -21,7 +21,7 @@ func awaitOutput(t *testing.T, n *Node, text string, args ...string) {
 }
 
 // A program that keeps writing is frozen for its scheduled snapshots, which are verified without being asked.
-func TestFrozenSnapshotsAreVerified(t *testing.T) {
+func TestFrozenSnapshotsAreVerified_Long(t *testing.T) {
 	c := real(t, 1)
 	n := c.Node(0)
 	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": `
