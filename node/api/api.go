@@ -101,6 +101,12 @@ type Instance struct {
 	StoppedBy string `json:"stopped_by,omitempty"`
 	// Traffic is what went through its node's address for each port, by name. Instances of one service on one node share their addresses.
 	Traffic map[string]Traffic `json:"traffic,omitempty"`
+
+	Condition  Condition `json:"condition"`
+	ShownPhase string    `json:"shown_phase"` // Phase, or "degraded" if it is active and not healthy
+	Ready      bool      `json:"ready"`       // it is not obsolete, and works as far as is known
+	// Dispensable says that it is lost and its service has other instances. Nothing waits for it.
+	Dispensable bool `json:"dispensable,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.
@@ -130,6 +136,11 @@ type Status struct {
 	Problems []Problem `json:"problems,omitzero"`
 	// AsOf is the last time at which a stale answer is known to have been current.
 	AsOf time.Time `json:"as_of,omitzero"`
+
+	Condition Condition       `json:"condition"`
+	Summary   string          `json:"summary"` // one line for people
+	Services  []ServiceStatus `json:"services"`
+	Progress  Progress        `json:"progress"`
 }
 
 // SickNode is a node that takes no new instances; those that it has stay.

@@ -105,7 +105,11 @@ func (c *Client) status(ctx context.Context, q url.Values, consistent bool) (Sta
 	if consistent {
 		q.Set("consistent", "1")
 	}
-	return call[Status](ctx, c, queryTimeout, http.MethodGet, "/v1/status?"+q.Encode(), nil)
+	s, err := call[Status](ctx, c, queryTimeout, http.MethodGet, "/v1/status?"+q.Encode(), nil)
+	if err != nil {
+		return s, err
+	}
+	return s.withVerdicts(), nil
 }
 
 // Ports lists the numbers that services hold.

@@ -33,6 +33,8 @@ type Overview struct {
 	AsOf     time.Time `json:"as_of,omitzero"` // as in Status
 	Systems  []Status  `json:"systems"`
 	Problems []Problem `json:"problems"` // of the cluster and of these systems
+
+	Condition Condition `json:"condition"`
 }
 
 // Quorum says whether the cluster could still decide after the failures of a WhatIfRequest.
@@ -52,7 +54,14 @@ func (c *Client) Overview(ctx context.Context, consistent bool) (Overview, error
 	if consistent {
 		path += "?consistent=1"
 	}
-	return call[Overview](ctx, c, queryTimeout, http.MethodGet, path, nil)
+	all, err := call[Overview](ctx, c, queryTimeout, http.MethodGet, path, nil)
+	if err != nil || all.Condition != "" {
+		return all, err
+	}
+	for i, s := range all.Systems {
+		all.Systems[i] = s.Assessed()
+	}
+	return all.Assessed(), nil
 }
 
 // Stale reports whether the client's latest answer had a StaleHeader, and returns its time, which may be zero.

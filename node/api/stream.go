@@ -62,7 +62,15 @@ func (c *Client) Build(ctx context.Context, req BuildRequest) iter.Seq2[BuildEve
 // with CodeUnreachable.
 func (c *Client) Watch(ctx context.Context, system string, intent uint64) iter.Seq2[WatchEvent, error] {
 	q := url.Values{"system": {system}, "intent": {strconv.FormatUint(intent, 10)}}
-	return stream(ctx, c, http.MethodGet, "/v1/watch?"+q.Encode(), nil, func(ev WatchEvent) bool { return ev.Done }, nil)
+	events := stream(ctx, c, http.MethodGet, "/v1/watch?"+q.Encode(), nil, func(ev WatchEvent) bool { return ev.Done }, nil)
+	return func(yield func(WatchEvent, error) bool) {
+		events(func(ev WatchEvent, err error) bool {
+			if err == nil {
+				ev.Status = ev.Status.withVerdicts()
+			}
+			return yield(ev, err)
+		})
+	}
 }
 
 // Logs streams log lines; with Follow until ctx ends.

@@ -32,7 +32,7 @@ func (n *Server) getSystems(r *http.Request) (any, error) {
 	out.Systems = slices.DeleteFunc(out.Systems, func(st api.Status) bool { // undeployed
 		return len(st.Instances) == 0 && !slices.ContainsFunc(st.Problems, func(p api.Problem) bool { return p.System != "" })
 	})
-	return out, nil
+	return out.Assessed(), nil
 }
 
 // observe asks each node once, however many systems there are. patience is for a LAN.

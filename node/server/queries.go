@@ -30,29 +30,14 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 	return st, nil
 }
 
-// status joins State's instances with what the nodes observe of their processes.
+// status adds what this node knows of the cluster to the status of a system.
 func (n *Server) status(s *state.State, system string, seen map[string]agent.Observation, stale bool) api.Status {
-	sys := s.Systems.At(system)
-	in, _ := s.Intent(system, sys.Intent)
-	out := api.Status{Cluster: s.Cluster.ID, System: system, Generation: sys.Generation, Index: s.Index, Stale: stale,
-		Outcome: string(in.Outcome), Why: view.Hinted(s, system, in.Reason), Instances: []api.Instance{}, Warning: cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s)), Sick: n.members.sickNodes(s), OldKeepers: oldKeepers(s)}
+	out := view.Status(s, system, seen)
+	out.Stale, out.Warning = stale, cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s))
+	out.Sick, out.OldKeepers = n.members.sickNodes(s), oldKeepers(s)
 	if l := n.fsm.Leader(); l != "" {
 		out.Leader = s.NodeName(l)
 	}
-	instances := view.Listed(s, system)
-	out.Others = slices.DeleteFunc(view.Systems(s), func(name string) bool { return name == system })
-	if len(instances) == 0 {
-		out.Systems = out.Others
-	}
-	out.Instances = slices.Grow(out.Instances, len(instances))
-	still := s.Still()
-	for _, r := range instances {
-		out.Instances = append(out.Instances, view.Instance(still, r, seen))
-	}
-	out.Settled = view.Settled(s, system)
-	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
-		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Generation, b.Generation))
-	})
 	return out
 }
 

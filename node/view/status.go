@@ -1,0 +1,30 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Status joins the instances of a system with what their nodes observe, and adds the verdicts.
+func Status(s *state.State, system string, seen map[string]agent.Observation) api.Status {
+	sys, instances := s.Systems.At(system), Listed(s, system)
+	in, _ := s.Intent(system, sys.Intent)
+	out := api.Status{Cluster: s.Cluster.ID, System: system, Generation: sys.Generation, Index: s.Index, Settled: Settled(s, system),
+		Outcome: string(in.Outcome), Why: Hinted(s, system, in.Reason), Instances: make([]api.Instance, len(instances))}
+	out.Others = slices.DeleteFunc(Systems(s), func(name string) bool { return name == system })
+	if len(instances) == 0 {
+		out.Systems = out.Others
+	}
+	still := s.Still()
+	for i, r := range instances {
+		out.Instances[i] = Instance(still, r, seen)
+	}
+	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
+		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Generation, b.Generation))
+	})
+	return out.Assessed()
+}
