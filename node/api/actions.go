@@ -1,0 +1,32 @@
+package api
+
+import (
+	"context"
+	"net/http"
+)
+
+// ActionPlan says what a drain, a snapshot or a restore would do. Plans have routes of their own, because an earlier
+// release would ignore a new field in the request, and act.
+type ActionPlan struct {
+	Summary  string   `json:"summary"`
+	Steps    []string `json:"steps"` // for people, in order
+	Warnings []string `json:"warnings"`
+	Plans    []Plan   `json:"plans"` // of the systems that would get a new generation
+	// Generation is the snapshot that a restore would load. Send it with the restore: a newer one may be taken meanwhile.
+	Generation uint64 `json:"generation,omitempty"`
+}
+
+// PlanDrain returns what Drain would do, or its refusal.
+func (c *Client) PlanDrain(ctx context.Context, req DrainRequest) (ActionPlan, error) {
+	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/drain/plan", req)
+}
+
+// PlanSnapshot returns what TakeSnapshot would do, or its refusal.
+func (c *Client) PlanSnapshot(ctx context.Context, req SnapshotRequest) (ActionPlan, error) {
+	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/snapshots/plan", req)
+}
+
+// PlanRestore returns what Restore would do, or its refusal.
+func (c *Client) PlanRestore(ctx context.Context, req RestoreRequest) (ActionPlan, error) {
+	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/restore/plan", req)
+}

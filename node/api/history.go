@@ -1,0 +1,40 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+// GenerationDiff is what a generation changed. Its reasons name attributes, and omit their values.
+type GenerationDiff struct {
+	Summary string   `json:"summary"`           // "2 added, 1 moved"; "" if it kept all instances
+	Changes []Change `json:"changes"`           // start|stop|restart|move
+	Omitted int      `json:"omitted,omitempty"` // further changes: ask for this generation alone
+}
+
+// DeployFailure is the instance for which a deployment was rolled back.
+type DeployFailure struct {
+	Service string    `json:"service"`
+	Node    string    `json:"node"`   // name
+	Output  string    `json:"output"` // its last lines
+	At      time.Time `json:"at"`     // when the rollback began: see LogQuery.Until
+}
+
+// HistoryQuery says which generations to describe.
+type HistoryQuery struct {
+	System     string
+	Generation uint64 // 0: all that are kept
+	Consistent bool
+}
+
+// HistoryWithChanges is History with the Diff and the Failure of each entry.
+func (c *Client) HistoryWithChanges(ctx context.Context, query HistoryQuery) ([]HistoryEntry, error) {
+	q := url.Values{"system": {query.System}, "changes": {"1"}, "generation": {strconv.FormatUint(query.Generation, 10)}}
+	if query.Consistent {
+		q.Set("consistent", "1")
+	}
+	return call[[]HistoryEntry](ctx, c, queryTimeout, http.MethodGet, "/v1/history?"+q.Encode(), nil)
+}
