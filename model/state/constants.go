@@ -101,3 +101,12 @@ const RemotesVersion = 7
 
 // MaxRemotes is how many remotes a cluster may have; more are refused.
 const MaxRemotes = 16
+
+// pastVersion is the first version of State that has Remote.Past and Drills.Past.
+const pastVersion = 8
+
+// How many earlier results State remembers for the timeline.
+const (
+	MaxPastBackups = 100 // of one remote
+	MaxPastDrills  = 10  // of one component
+)

@@ -72,6 +72,14 @@ type Drills struct {
 	Latest   Amounts   `cbor:"4,keyasint,omitempty"`
 	Measured time.Time `cbor:"5,keyasint,omitzero"`
 	Peak     Amounts   `cbor:"6,keyasint,omitempty"`
+	// Past has the drills that are no remote's last one any more. Only Apply changes it. Since Version 8.
+	Past []PastDrill `cbor:"7,keyasint,omitempty" json:",omitempty"`
+}
+
+// PastDrill is a drill with the name of its remote.
+type PastDrill struct {
+	Remote string `cbor:"1,keyasint"`
+	Drill  Drill  `cbor:"2,keyasint"`
 }
 
 // LastPassed returns the most recent of the drills that passed, from any remote.
@@ -115,6 +123,13 @@ func (t *tx) recordDrills(c RecordDrills) Result {
 		return refuse(ErrUnknown, "%s has no state", c.Component)
 	case t.s.Drills.At(c.Component).Revision != c.Drills.Revision:
 		return refuse(ErrStale, "another drill of %s has been recorded", c.Component)
+	}
+	before := t.s.Drills.At(c.Component)
+	c.Drills.Past = before.Past
+	for _, name := range SortedKeys(before.Remotes) {
+		if last := before.Remotes[name].Last; t.s.Version >= pastVersion && last.Verdict != "" && !last.At.Equal(c.Drills.Remotes[name].Last.At) {
+			c.Drills.Past = appendBounded(c.Drills.Past, PastDrill{Remote: name, Drill: last}, MaxPastDrills)
+		}
 	}
 	c.Drills.Revision++
 	t.s.Drills = t.s.Drills.Set(c.Component, c.Drills)

@@ -16,6 +16,14 @@ type Remote struct {
 	Last  BackupRecord              `cbor:"23,keyasint,omitzero"`
 	// Damage is what the last check has found, as far as no backup has repaired it.
 	Damage RemoteFailure `cbor:"24,keyasint,omitzero"`
+	// Past has the attempts at a backup before the last one, oldest first. Of a repeated failure it has the last. Since Version 8.
+	Past []PastBackup `cbor:"25,keyasint,omitempty" json:",omitempty"`
+}
+
+// PastBackup is an earlier attempt at a backup. The remote may have dropped it since.
+type PastBackup struct {
+	At    time.Time    `cbor:"1,keyasint"`
+	Cause FailureCause `cbor:"2,keyasint,omitempty"` // "": it succeeded
 }
 
 // RemoteConfig is what an operator says about a remote, and its keys.
@@ -238,10 +246,19 @@ func (t *tx) recordTask(c RecordTask) Result {
 		r.Last = c.Backup
 	}
 	before := r.Tasks[c.Task]
+	repeated := before.Failure.Cause != "" && before.Failure.Cause == c.Record.Failure.Cause
+	if t.s.Version >= pastVersion && c.Task == TaskBackup && !before.At.IsZero() && !repeated {
+		r.Past = appendBounded(r.Past, PastBackup{At: before.At, Cause: before.Failure.Cause}, MaxPastBackups)
+	}
 	c.Record.Requested, c.Record.Failure = before.Requested, c.Record.Failure.following(before.Failure)
 	r.Damage = c.Damage.following(r.Damage)
 	t.s.Remotes = t.s.Remotes.Set(r.Name, r.withTask(c.Task, c.Record))
 	return Result{}
+}
+
+// appendBounded returns a new list that ends with item, without the oldest entries beyond limit.
+func appendBounded[T any](list []T, item T, limit int) []T {
+	return slices.Concat(list[max(0, len(list)+1-limit):], []T{item})
 }
 
 func (f RemoteFailure) following(before RemoteFailure) RemoteFailure {
