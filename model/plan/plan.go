@@ -273,8 +273,18 @@ func (p *Plan) StopsBecause(why func(Change) string) {
 	}
 }
 
+// otherDifference stands for the fields without a text of their own.
+const otherDifference = "how it runs changed"
+
 // differences describes how instance b differs from instance a.
 func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
+	if named := p.namedDifferences(s, a, b, now, wanted); len(named) > 0 {
+		return named
+	}
+	return []string{otherDifference}
+}
+
+func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	x, y := a.Spec, b.Spec
@@ -315,7 +325,7 @@ func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted 
 		add("its health check changed")
 	}
 	if x.User != y.User || x.UID != y.UID || x.Dir != y.Dir || x.Grace != y.Grace || x.StartWait != y.StartWait || x.Launch != y.Launch || a.Managed != b.Managed {
-		add("how it runs changed")
+		add(otherDifference)
 	}
 	if a.Exclusive != b.Exclusive && a.Managed == b.Managed {
 		add("exclusive changed to %v", b.Exclusive)
@@ -337,9 +347,6 @@ func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted 
 	}
 	if out = append(out, dependencyReasons(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
 		out = []string{"it starts anew"}
-	}
-	if len(out) == 0 { // a field without a text of its own
-		add("how it runs changed")
 	}
 	return out
 }

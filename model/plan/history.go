@@ -1,0 +1,74 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ChangesOf returns the instances that a generation added, removed, replaced and moved. The reasons name attributes,
+// without the values of commands, variables, files and settings. ok is false if its base is no longer kept.
+func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
+	if slices.ContainsFunc(slices.Concat(g.Added, g.Gone), func(key string) bool { return !s.Specs.Has(key) }) {
+		return nil, false
+	}
+	gone := map[string][]*state.InstanceSpec{}
+	for _, key := range g.Gone {
+		old := s.Specs.Ref(key)
+		gone[old.Service] = append(gone[old.Service], old)
+	}
+	var inPlace, elsewhere []*state.InstanceSpec // the former choose their predecessors first
+	for _, key := range g.Added {
+		r := s.Specs.Ref(key)
+		if slices.ContainsFunc(gone[r.Service], func(old *state.InstanceSpec) bool { return old.Node == r.Node }) {
+			inPlace = append(inPlace, r)
+		} else {
+			elsewhere = append(elsewhere, r)
+		}
+	}
+	for _, r := range slices.Concat(inPlace, elsewhere) {
+		old, _ := takePair(gone, *r)
+		changes = append(changes, pastChange(s, old, *r))
+	}
+	for _, service := range state.SortedKeys(gone) {
+		for _, old := range gone[service] {
+			changes = append(changes, Change{Action: ActStop, Service: service, Node: old.Node})
+		}
+	}
+	slices.SortStableFunc(changes, func(a, b Change) int {
+		if a.Service != b.Service {
+			return cmp.Compare(a.Service, b.Service)
+		}
+		return cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node))
+	})
+	return changes, true
+}
+
+// pastChange compares only the specs, because nodes and custodies have changed since. old may be nil.
+func pastChange(s *state.State, old *state.InstanceSpec, r state.InstanceSpec) Change {
+	if old == nil {
+		return Change{Action: ActStart, Service: r.Service, Node: r.Node}
+	}
+	c, before := Change{Action: ActRestart, Service: r.Service, Node: r.Node}, *old
+	if old.Node != r.Node {
+		c.Action, c.From = ActMove, old.Node
+		before.Spec.Host, before.Spec.Restarted = r.Spec.Host, r.Spec.Restarted
+	}
+	switch {
+	case !sameJSON(old.Spec.Schema, r.Spec.Schema):
+		c.Reasons = []string{"its schema changed"}
+	case old.Spec.Timeline != r.Spec.Timeline:
+		c.Reasons = []string{"it continues with other data"}
+	}
+	before.Spec.Timeline = r.Spec.Timeline
+	dependencies := specs{}
+	for _, key := range slices.Concat(old.DependsOn, r.DependsOn) {
+		dependencies[key] = s.Specs.Ref(key)
+	}
+	c.Reasons = append(c.Reasons, new(Plan).namedDifferences(s, before, r, dependencies, dependencies)...)
+	if len(c.Reasons) == 0 && c.Action == ActRestart {
+		c.Reasons = []string{otherDifference}
+	}
+	return c
+}
