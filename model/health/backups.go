@@ -88,9 +88,12 @@ func (e *examination) checkOffsite(r *state.Instance) {
 		return
 	}
 	for name, remote := range e.s.Remotes.All() {
-		have := e.s.Offsite.At(state.OffsiteKey(name, r.CustodyKey()))
+		have, bad := plan.UsableCopy(e.s, name, r.CustodyKey())
 		if limit, ok := e.offsiteLimit(r, remote, have); ok && remote.Writable() && e.seen.Now.After(limit) {
 			message := fmt.Sprintf("remote %s has no copy of %s%s", name, r.Service, newerThan(have.Taken))
+			if bad != 0 {
+				message += fmt.Sprintf(" but snapshot %d, which cannot be restored", bad)
+			}
 			if f := remote.Tasks[state.TaskBackup].Failure; f.Cause != state.CauseSource { // that may name other systems' services
 				message = withReason(message, f.Message)
 			}

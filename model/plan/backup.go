@@ -58,6 +58,22 @@ func CopyOf(snaps []state.Snapshot) (c state.OffsiteCopy) {
 	return c
 }
 
+// UsableCopy returns a component's newest copy on a remote that is not known to be bad; its ID is "" if there is none.
+// bad is the generation of a newer one that is, or 0.
+func UsableCopy(s *state.State, remote, component string) (usable state.OffsiteCopy, bad uint64) {
+	have, r := s.Offsite.At(state.OffsiteKey(remote, component)), s.Remotes.At(remote)
+	newest, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.ID == have.ID && x.Generation == have.Generation })
+	if !newest.Bad() {
+		return have, 0
+	}
+	// A complete backup that was made after the verdict has the next best snapshot: see BackupSnapshots.
+	replaced := r.Last.At.After(newest.Verification.At) && r.Tasks[state.TaskBackup].Failure.Cause != state.CauseSource
+	older, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool {
+		return !x.Bad() && x.Generation < have.Generation && (x.Generation == have.Verified || replaced && x.Of > 0)
+	})
+	return CopyOf([]state.Snapshot{older}), have.Generation
+}
+
 // SameSnapshot reports whether two copies have the same newest snapshot.
 func SameSnapshot(a, b state.OffsiteCopy) bool {
 	return a.Generation == b.Generation && a.ID == b.ID && a.Taken.Equal(b.Taken)

@@ -112,7 +112,8 @@ type BackupSnapshot struct {
 	Verified   bool      `json:"verified"`
 }
 
-// BackupStatus is a row of GET /v1/backup/status: one managed state. What has never happened is null.
+// BackupStatus is a row of GET /v1/backup/status: one managed state. What has never happened is null. A snapshot that
+// has failed its verification does not count.
 type BackupStatus struct {
 	System         string        `json:"system"`
 	Service        string        `json:"service"`
@@ -128,6 +129,8 @@ type OffsiteCopy struct {
 	Remote     string   `json:"remote"`
 	Generation uint64   `json:"generation"`
 	AgeSeconds *float64 `json:"age_seconds"` // of its data
+	// Bad is the generation of a newer copy there that has failed its verification.
+	Bad uint64 `json:"bad,omitempty"`
 }
 
 // Remotes lists the remotes.

@@ -64,7 +64,7 @@ func ManagedStates(s *state.State) (all []state.Instance) {
 // Status says how safe an instance's state is.
 func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 	component := r.CustodyKey()
-	newest, _ := s.NewestSnapshot(component, nil)
+	newest, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Bad() })
 	out := api.BackupStatus{System: r.System, Service: r.Service, LastSnapshot: orNull(newest.At), Remotes: []api.OffsiteCopy{}}
 	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
 	drill, drilled := s.Drills.At(component).LastPassed()
@@ -75,11 +75,11 @@ func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 		out.RestoreSeconds = seconds(verified.Verification.Took)
 	}
 	for name, remote := range s.Remotes.Refs("") {
-		have, there := s.Offsite.Get(state.OffsiteKey(name, component))
-		if there {
-			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Generation: have.Generation, AgeSeconds: seconds(max(now.Sub(have.Taken), 0))})
-		} else if remote.Writable() && !s.Policy(r.System, r.Service).NotOffsite {
-			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name})
+		have, bad := plan.UsableCopy(s, name, component)
+		if have.ID != "" {
+			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Generation: have.Generation, AgeSeconds: seconds(max(now.Sub(have.Taken), 0)), Bad: bad})
+		} else if bad != 0 || remote.Writable() && !s.Policy(r.System, r.Service).NotOffsite {
+			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Bad: bad})
 		}
 		if out.LastOffsite == nil || have.Taken.After(*out.LastOffsite) {
 			out.LastOffsite = orNull(have.Taken)
