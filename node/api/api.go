@@ -136,6 +136,8 @@ type Status struct {
 	Problems []Problem `json:"problems,omitzero"`
 	// AsOf is the last time at which a stale answer is known to have been current.
 	AsOf time.Time `json:"as_of,omitzero"`
+	// Unanswered names the nodes that count as up, and did not say what runs there.
+	Unanswered []string `json:"unanswered,omitempty"`
 
 	Condition Condition       `json:"condition"`
 	Summary   string          `json:"summary"` // one line for people
@@ -195,6 +197,9 @@ type HistoryEntry struct {
 	By         string    `json:"by"`
 	Why        string    `json:"why"`
 	Outcome    string    `json:"outcome"` // running|settled|rolled_back|superseded|aborted|stuck
+	// Both come only with changes=1. The oldest generation that is kept may have no Diff.
+	Diff    *GenerationDiff `json:"diff,omitempty"`
+	Failure *DeployFailure  `json:"failure,omitempty"`
 }
 
 // TokenRequest is the body of POST /v1/tokens.

@@ -33,6 +33,8 @@ type Overview struct {
 	AsOf     time.Time `json:"as_of,omitzero"` // as in Status
 	Systems  []Status  `json:"systems"`
 	Problems []Problem `json:"problems"` // of the cluster and of these systems
+	// Unanswered is as in Status.
+	Unanswered []string `json:"unanswered,omitempty"`
 
 	Condition Condition `json:"condition"`
 }

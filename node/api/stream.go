@@ -12,6 +12,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -37,6 +38,27 @@ type LogQuery struct {
 	Since                 time.Time
 	// Unanswered is called before the first line if some nodes could not be asked. It may be nil.
 	Unanswered func(nodes []string)
+	Until      time.Time
+	// Grep is a regular expression: see CompileGrep. Tail counts the lines that match.
+	Grep string
+}
+
+// MaxGrep bounds LogQuery.Grep, in bytes.
+const MaxGrep = 512
+
+// CompileGrep returns the pattern of a search in logs. It ignores case, unless it has a capital letter.
+func CompileGrep(pattern string) (*regexp.Regexp, error) {
+	if len(pattern) > MaxGrep {
+		return nil, &Error{Code: CodeUsage, Message: fmt.Sprintf("grep: the pattern is longer than %d bytes", MaxGrep)}
+	}
+	re, err := regexp.Compile(pattern)
+	if err == nil && pattern == strings.ToLower(pattern) {
+		re, err = regexp.Compile("(?i)" + pattern)
+	}
+	if err != nil {
+		return nil, &Error{Code: CodeUsage, Message: "grep: " + err.Error(), Hint: `Write \ before a character such as ( [ * + to search for it.`}
+	}
+	return re, nil
 }
 
 // EventQuery says which events to send.
@@ -46,6 +68,13 @@ type EventQuery struct {
 	Audit  bool // the requests and their senders, instead of the events
 	// Unanswered is called before the first event if some nodes could not be asked. It may be nil.
 	Unanswered func(nodes []string)
+	// System and Service restrict the events, unless they are empty. Tail counts those that match.
+	System, Service string
+}
+
+// Matches reports whether an event is about the query's system and service.
+func (q EventQuery) Matches(e Event) bool {
+	return (q.System == "" || q.System == e.System) && (q.Service == "" || q.Service == e.Service)
 }
 
 // UnansweredHeader is the header that names the nodes that could not be asked, with commas between them.
@@ -76,7 +105,7 @@ func (c *Client) Watch(ctx context.Context, system string, intent uint64) iter.S
 // Logs streams log lines; with Follow until ctx ends.
 func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, error] {
 	q := url.Values{"tail": {tailText(query.Tail)}}
-	for name, value := range map[string]string{"system": query.System, "service": query.Service, "node": query.Node} {
+	for name, value := range map[string]string{"system": query.System, "service": query.Service, "node": query.Node, "grep": query.Grep} {
 		if value != "" {
 			q.Set(name, value)
 		}
@@ -87,7 +116,24 @@ func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, er
 	if !query.Since.IsZero() {
 		q.Set("since", query.Since.UTC().Format(time.RFC3339Nano))
 	}
-	return stream(ctx, c, http.MethodGet, "/v1/logs?"+q.Encode(), nil, unless[LogLine](query.Follow), query.Unanswered)
+	if !query.Until.IsZero() {
+		q.Set("until", query.Until.UTC().Format(time.RFC3339Nano))
+	}
+	grep, err := CompileGrep(query.Grep)
+	if err != nil {
+		return func(yield func(LogLine, error) bool) { yield(LogLine{}, err) }
+	}
+	matches := func(l LogLine) bool {
+		return (query.Until.IsZero() || !l.At.After(query.Until)) && grep.MatchString(l.Text)
+	}
+	return matching(matches, stream(ctx, c, http.MethodGet, "/v1/logs?"+q.Encode(), nil, unless[LogLine](query.Follow), query.Unanswered))
+}
+
+// matching repeats the filter of a request, because a node of an earlier release ignores it.
+func matching[T any](matches func(T) bool, all iter.Seq2[T, error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		all(func(item T, err error) bool { return err == nil && !matches(item) || yield(item, err) })
+	}
 }
 
 // Events streams what nodes noticed; with Follow until ctx ends.
@@ -96,11 +142,16 @@ func (c *Client) Events(ctx context.Context, query EventQuery) iter.Seq2[Event, 
 	if query.Follow {
 		q.Set("follow", "1")
 	}
+	for name, value := range map[string]string{"system": query.System, "service": query.Service} {
+		if value != "" {
+			q.Set(name, value)
+		}
+	}
 	path := "/v1/events?"
 	if query.Audit {
 		path = "/v1/audit?"
 	}
-	return stream(ctx, c, http.MethodGet, path+q.Encode(), nil, unless[Event](query.Follow), query.Unanswered)
+	return matching(query.Matches, stream(ctx, c, http.MethodGet, path+q.Encode(), nil, unless[Event](query.Follow), query.Unanswered))
 }
 
 // tailText returns a number of lines as text; "all" is a number that no ring can have.
