@@ -54,6 +54,8 @@
 //	                                                53 RecordDrills
 //	                                                54 ConfigureAlerts
 //	                                                55 RecordAlerts
+//	                                                56 CreateAPIToken
+//	                                                57 RevokeAPIToken
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -82,7 +84,7 @@
 //	17 people       18 secrets       19 keys          20 leases
 //	21 remotes      22 offsite
 //	23 drills
-//	24 receivers    25 silences      26 alerts
+//	24 receivers    25 silences      26 alerts        27 api-tokens
 //
 // # Forwarded proposal, and its reply
 //

@@ -381,7 +381,13 @@ func (s *sim) recordMembers() {
 	ann := state.Enrol{Token: "ann", Name: "ann", ID: "ann's", Key: []byte("key"), Now: s.now}
 	ann.Proof = ed25519.Sign(key, ann.Text())
 	s.accept(state.CreateToken{Token: state.Token{ID: "ann", Role: state.RoleDeployer, Person: "ann", Key: key.Public().(ed25519.PublicKey), UsesLeft: 2, Created: s.now, Expires: s.now.Add(time.Hour)}},
-		ann, ann, state.RevokePerson{Name: "ann"})
+		ann, ann)
+	apiToken := func(id, maker string) state.Command {
+		return state.CreateAPIToken{Token: state.APIToken{ID: id, Name: id, Role: state.RoleReader, Maker: maker, Created: s.now, Expires: s.now.Add(time.Hour)}}
+	}
+	s.accept(apiToken("ci", ann.ID), apiToken("job", "ci"), apiToken("board", ann.ID), apiToken("root", ""))
+	s.accept(state.RevokeAPIToken{ID: "ci"})
+	s.accept(state.RevokePerson{Name: "ann"})
 	set := state.SetSecret{System: simSystem, Name: "db", Version: state.SecretVersion{Number: 1, Box: []byte("box"), At: s.now, By: "ann"}}
 	s.accept(set, set, state.SealSecrets{Seals: []state.SecretSeal{{System: simSystem, Name: "db", Number: 1, Node: "node01", Key: []byte("sealed")}}})
 	set.Version.Number = 2

@@ -121,6 +121,10 @@ func (t *tx) apply(c Command) Result {
 		return t.enrol(c)
 	case RevokePerson:
 		return t.revokePerson(c)
+	case CreateAPIToken:
+		return t.createAPIToken(c)
+	case RevokeAPIToken:
+		return t.revokeAPIToken(c)
 	case SetSecret:
 		return t.setSecret(c)
 	case RemoveSecret:

@@ -110,3 +110,12 @@ const (
 	MaxPastBackups = 100 // of one remote
 	MaxPastDrills  = 10  // of one component
 )
+
+// APITokensVersion is the first version of State that has API tokens.
+const APITokensVersion = 8
+
+// Limits of API tokens. More are refused.
+const (
+	MaxAPITokens    = 1000
+	MaxOwnAPITokens = 100 // of one person, so that a reader cannot fill the table
+)

@@ -49,7 +49,7 @@ func (c Enrol) Text() []byte {
 	return fmt.Appendf(nil, "isonomia enrol %x %x %x", c.Token, c.Name, c.Key)
 }
 
-// RevokePerson deletes all keys of a person, and the tokens that were issued for that person.
+// RevokePerson deletes all keys of a person, the tokens that were issued for that person, and the person's API tokens.
 type RevokePerson struct {
 	Name string `cbor:"1,keyasint"`
 }
@@ -103,5 +103,6 @@ func (t *tx) revokePerson(c RevokePerson) Result {
 	if !known {
 		return refuse(ErrUnknown, "nobody is called %q", c.Name)
 	}
+	t.s.APITokens = withoutAPITokens(t.s.APITokens, func(tok APIToken) bool { return tok.Owner == c.Name })
 	return Result{}
 }

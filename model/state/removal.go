@@ -122,10 +122,11 @@ func (t *tx) removeNode(c RemoveNode) Result {
 	return Result{}
 }
 
-// expose notes what a removed node knows. A manager may have had the CA's key, and may have made tokens.
+// expose notes what a removed node knows. A manager may have had the CA's key, and may have made or seen tokens.
 func expose(s *State, n Node) {
 	if n.Server {
 		s.Cluster.Exposed, s.Tokens = ExposedAuthority, Table[Token]{}
+		s.APITokens = s.MetricsTokens()
 	} else if s.Cluster.Exposed == "" {
 		s.Cluster.Exposed = ExposedGossip
 	}

@@ -25,6 +25,7 @@ type State struct {
 	Removed   Table[Removed]      // by node id; for ever
 	Tokens    Table[Token]        // by token id
 	People    Table[Person]       // by the id of their key
+	APITokens Table[APIToken]     // by id, since Version 8
 	Systems   Table[System]       // by name
 	Intents   Table[Intent]       // by SystemKey(system, number)
 	Gens      Table[Generation]   // by SystemKey(system, number)

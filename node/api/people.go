@@ -18,6 +18,17 @@ type Entrance struct {
 	Name     string   `json:"name"` // "" for any other caller
 	Role     string   `json:"role"` // admin|deployer|reader
 	Systems  []string `json:"systems,omitempty"`
+	Caller   *Caller  `json:"caller,omitempty"` // absent in answers of earlier releases
+}
+
+// Caller says who has sent a request, and what they may do through the node that answers.
+type Caller struct {
+	Name       string     `json:"name"`              // as in the audit log
+	Role       string     `json:"role"`              // admin|deployer|reader; a user of a node has the role with the same rights
+	Systems    []string   `json:"systems,omitempty"` // that the caller may see; absent: all
+	MayDeploy  bool       `json:"may_deploy"`        // in those systems: also restart, scale, rollback, snapshot, restore
+	MayOperate bool       `json:"may_operate"`       // nodes, people, backups, the audit log
+	Expires    *time.Time `json:"expires,omitempty"` // of an API token
 }
 
 // Entry is a manager that answers people.

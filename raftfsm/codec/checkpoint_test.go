@@ -29,6 +29,7 @@ func drawState(t *rapid.T) *state.State {
 	fill(t, &s.Pending, nil)
 	fill(t, &s.Proposals, nil)
 	fill(t, &s.People, nil)
+	fill(t, &s.APITokens, nil)
 	fill(t, &s.Secrets, nil)
 	fill(t, &s.Receivers, nil)
 	fill(t, &s.Silences, nil)

@@ -165,6 +165,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.ConfigureAlerts](t)
 	case state.RecordAlerts:
 		return draw[state.RecordAlerts](t)
+	case state.CreateAPIToken:
+		return draw[state.CreateAPIToken](t)
+	case state.RevokeAPIToken:
+		return draw[state.RevokeAPIToken](t)
 	case state.Configure:
 		return draw[state.Configure](t)
 	case state.SetLeasePolicies:
@@ -190,7 +194,8 @@ func TestKindsArePinned(t *testing.T) {
 		GiveUpState DrainNode Fence TakeOver Leave Rejoin Upgrade GoAway ComeBack SwitchOff
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
-		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts`)
+		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
+		CreateAPIToken RevokeAPIToken`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

@@ -71,6 +71,8 @@ var kinds = []kind{
 	kindOf[state.RecordDrills](53),
 	kindOf[state.ConfigureAlerts](54),
 	kindOf[state.RecordAlerts](55),
+	kindOf[state.CreateAPIToken](56),
+	kindOf[state.RevokeAPIToken](57),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -43,6 +43,7 @@ var tables = []table{
 	tableOf(24, "receivers", func(s *state.State) *state.Table[state.Receiver] { return &s.Receivers }),
 	tableOf(25, "silences", func(s *state.State) *state.Table[state.Silence] { return &s.Silences }),
 	tableOf(26, "alerts", func(s *state.State) *state.Table[state.Alert] { return &s.Alerts }),
+	tableOf(27, "api-tokens", func(s *state.State) *state.Table[state.APIToken] { return &s.APITokens }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

@@ -1,0 +1,65 @@
+package api
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// NewHTTPSClient returns a client for the HTTPS listener at address, such as https://n1:7443. It trusts the
+// certificates in ca (PEM), or those of the operating system if ca is nil.
+func NewHTTPSClient(address, token string, ca []byte) (*Client, error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "https" || u.Hostname() == "" || strings.TrimSuffix(address, "/") != "https://"+u.Host {
+		return nil, &Error{Code: CodeUsage, Message: "the URL of a node must be https://HOST:PORT, with nothing else"} // not quoted: it may hold a secret
+	}
+	if !strings.HasPrefix(token, APITokenPrefix) || strings.ContainsAny(token, " \t\r\n") {
+		return nil, &Error{Code: CodeUsage, Message: "an API token is one word that begins with " + APITokenPrefix, Hint: "Create one: isonomia api-token create NAME"}
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if ca != nil {
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(ca) {
+			return nil, &Error{Code: CodeUsage, Message: "the CA is not a certificate in PEM format", Hint: "isonomia ca prints that of the cluster."}
+		}
+	}
+	c := NewClientOver("https://"+u.Host, nil)
+	c.http = &http.Client{Transport: bearer{host: u.Host, token: token, Transport: &http.Transport{ // HTTP/1.1, which exec needs
+		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: queryTimeout}).DialContext, TLSClientConfig: config,
+		TLSHandshakeTimeout: queryTimeout, MaxIdleConnsPerHost: 8, IdleConnTimeout: 30 * time.Second}}}
+	return c, nil
+}
+
+// bearer sends each request to one host, with a token. So a redirect cannot lead the token elsewhere.
+type bearer struct {
+	*http.Transport
+	host, token string
+}
+
+func (b bearer) RoundTrip(req *http.Request) (*http.Response, error) {
+	req = req.Clone(req.Context())
+	req.URL.Scheme, req.URL.Host, req.Host = "https", b.host, b.host
+	req.Header.Set("Authorization", "Bearer "+b.token)
+	resp, err := b.Transport.RoundTrip(req)
+	switch {
+	case err == nil || req.Context().Err() != nil:
+		return resp, err
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return nil, &Error{Code: CodeDenied, Message: fmt.Sprintf("https://%s cannot be trusted: %v", b.host, err),
+			Hint: "Name a manager, as its certificate does. Put the output of isonomia ca into the file $ISONOMIA_CA_FILE; it changes when a manager is removed."}
+	}
+	return nil, &Error{Code: CodeUnreachable, Message: fmt.Sprintf("https://%s does not answer: %v", b.host, err), Hint: "Its agent must run with --https."}
+}
+
+// RoundTrip passes a request to the node, whatever host it names, and returns any answer as it is. It is for proxies.
+func (c *Client) RoundTrip(req *http.Request) (*http.Response, error) {
+	req = req.Clone(req.Context())
+	req.URL.Scheme, req.URL.Host, req.Host = "http", "isonomia", ""
+	resp, err := c.http.Transport.RoundTrip(req)
+	return resp, c.translate(req.Context(), err)
+}
