@@ -63,17 +63,25 @@ func (r *Reporter) hide(v cty.Value) {
 	}
 }
 
-// redact takes what is hidden out of messages.
-func (r *Reporter) redact(list Diagnostics) {
+// redactor returns a replacer of what is hidden; nil if nothing is.
+func (r *Reporter) redactor() *strings.Replacer {
 	if len(r.hidden) == 0 {
-		return
+		return nil
 	}
 	slices.SortFunc(r.hidden, func(a, b string) int { return len(b) - len(a) }) // one may begin with another
 	var pairs []string
 	for _, secret := range r.hidden {
 		pairs = append(pairs, secret, "(sensitive)")
 	}
-	shown := strings.NewReplacer(pairs...).Replace
+	return strings.NewReplacer(pairs...)
+}
+
+// redact takes what is hidden out of messages.
+func (r *Reporter) redact(list Diagnostics) {
+	if len(r.hidden) == 0 {
+		return
+	}
+	shown := r.redactor().Replace
 	for i, d := range list {
 		list[i].Summary, list[i].Detail, list[i].Hint = shown(d.Summary), shown(d.Detail), shown(d.Hint)
 	}

@@ -59,6 +59,7 @@ func parseSource(src state.Source, known Known) (*Model, Diagnostics) {
 	if p.failed() {
 		return nil, p.templates.hint(p.rep.Result())
 	}
+	p.model.redactor = p.rep.redactor()
 	return p.model, append(p.rep.Result(), p.read.verbatim...)
 }
 

@@ -69,6 +69,8 @@ func (p *parser) service(b block) {
 	d := &serviceDecl{Service: &Service{Name: b.name.text, Instances: 1, Range: b.at}, instancesAt: b.at}
 	c := p.read.content(b.body, shape("service", fmt.Sprintf("service %q", d.Name)))
 	p.serviceType(d, c)
+	d.Description, d.Group = p.read.description(c.has("description")), p.read.group(c.has("group"))
+	d.Described = c.has("description") != nil || c.has("group") != nil
 	p.servicePackage(d, c)
 	p.requires(d, c.has("requires"))
 	for _, s := range p.read.stringsOf(c.has("uses"), nil) {

@@ -28,6 +28,16 @@ type Model struct {
 	IDs          map[string]IDRanges  // by resource: "ports", "uids"; absent means the defaults
 	Distribution Distribution
 	Edition      Edition
+
+	redactor *strings.Replacer // nil without sensitive variables
+}
+
+// Redact takes the values of the model's sensitive variables out of a text.
+func (m *Model) Redact(text string) string {
+	if m.redactor == nil {
+		return text
+	}
+	return m.redactor.Replace(text)
 }
 
 // Service finds a service by name; nil if the model has none of that name.
@@ -45,6 +55,10 @@ type Service struct {
 	Requires []types.Requirement // programs that its nodes must have
 	// Packages are where its files come from: one for all nodes, or one for each system.
 	Packages []Package
+
+	// Description and Group are for people, and no part of any instance. Described says that one is written, even if empty.
+	Description, Group string
+	Described          bool
 
 	// Uses are the packages that its expressions name: services of type package, in name order.
 	Uses []string

@@ -109,6 +109,7 @@ func (in Compose) composer() *composer {
 	c.choose()
 	c.checkNodes()
 	c.checkTypes()
+	c.checkDescriptions()
 	c.lookUpNodes()
 	return c
 }

@@ -32,6 +32,8 @@ var Blocks = byName(
 	}},
 	Block{Name: "service", Label: "NAME", Blocks: []string{"build", "port", "run", "update", "on_demand", "health", "state", "provides_container", "resources", "constraint", "anti_affinity"}, Attributes: []Attribute{
 		{"type", "what the service is: see [Types](#types)", `"process"`, "must be given"},
+		{"description", "what the service is for, as plain text for `isonomia document` and the dashboard. Changing it restarts nothing", `"Takes orders."`, "none"},
+		{"group", "the part of the system in which pictures and the catalogue show it; `/` nests groups. Changing it restarts nothing", `"Shop/Data"`, "none"},
 		{"package", "where the service's files come from: see [Packages](#packages). The service cannot write there", `"./greeter"`, "none"},
 		{"image", "instead of a package, a container image: see [Images](#images)", `"nginx:1.28"`, "none"},
 		{"uses", "packages whose programs are put into the service's `PATH`: see [Files that several services need](#files-that-several-services-need)", `["python"]`, "none"},
