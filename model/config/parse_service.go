@@ -344,6 +344,24 @@ func (p *parser) port(d *serviceDecl, b block) {
 		p.rep.fail(a.expr.Range(), suggest.WayOut(listen, []string{"service", "fds"}, ""), "listen cannot be %q", listen)
 	}
 	p.read.protocol(port, c.has("protocol"))
+	p.read.metrics(port, c.has("metrics"))
+}
+
+const maxMetricsPath = 1024
+
+// metrics reads the path at which Prometheus scrapes a port. It may have a query.
+func (r *reader) metrics(port *Port, a *attribute) {
+	path, ok := r.stringOf(a, "/metrics")
+	unfit := func(c rune) bool { return c <= ' ' || c > '~' || strings.ContainsRune("#%;", c) }
+	switch {
+	case !ok:
+	case !strings.HasPrefix(path, "/") || len(path) > maxMetricsPath || strings.ContainsFunc(path, unfit):
+		r.rep.fail(a.expr.Range(), `Write the path alone, without spaces and escapes: metrics = "/metrics".`, "metrics of port %q must be a path, not %.80q", port.Name, path)
+	case port.Protocol == ProtocolUDP || port.Protocol == ProtocolUnix:
+		r.rep.fail(a.nameAt, "Move metrics to a TCP port.", "Prometheus cannot scrape port %q, whose protocol is %q", port.Name, port.Protocol)
+	default:
+		port.Metrics = path
+	}
 }
 
 // protocol reads which kind of socket a port is.

@@ -122,6 +122,7 @@ type Port struct {
 	Protocol string // of a socket that is handed over: ProtocolUDP or ProtocolUnix; else TCP
 	Accept   string // as state.Launch has it
 	To       int    // the fixed port that the program always binds; 0: it uses self.port
+	Metrics  string // the path at which it serves metrics to Prometheus; "": none. It is in no instance's spec.
 	Range    hcl.Range
 }
 

@@ -64,6 +64,7 @@ var Blocks = byName(
 		{"to", "the fixed port on which the program always listens, as programs in images do: see [Images](#images)", `80`, "it listens on `self.port`"},
 		{"accept", "as with inetd. `\"nowait\"`: a process for each connection. `\"wait\"`: one process, which gets the listening socket", `"nowait"`, "none"},
 		{"at_once", "how many connections are served at one time, with `accept = \"nowait\"`", `100`, "40"},
+		{"metrics", "the path at which the program serves its own metrics on this port, for [Prometheus to discover](METRICS.md#services-own-metrics)", `"/metrics"`, "none"},
 	}},
 	Block{Name: "run", Attributes: []Attribute{
 		{"command", "program and arguments. A relative path is relative to the package. With an image: the arguments that follow the image's name in `docker run`", `["bin/web", "--verbose"]`, "must be given; with an image, the image's command"},
