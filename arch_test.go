@@ -88,6 +88,9 @@ var allowed = map[string]struct{ ours, others []string }{
 
 	"node/internal/alerts":       {[]string{"model/health", "model/state", "node/api", "node/internal/notify", "node/peer", "node/trust", "node/view"}, nil},
 	"node/internal/notify":       {[]string{"activate/runner", "model/health", "model/state", "node/api"}, []string{"github.com/wneessen/go-mail"}},
+	"node/internal/route":        {[]string{"node/access"}, nil},
+	"node/internal/openapi":      {[]string{"model/state", "node/access", "node/api", "node/internal/route"}, []string{"github.com/getkin/kin-openapi"}},
+	"internal/testkit/apicheck":  {nil, []string{"github.com/getkin/kin-openapi"}},
 	"node/internal/tunnel":       {nil, nil},
 	"node/internal/sandbox":      {[]string{"activate/runner"}, []string{"golang.org/x/sys"}},
 	"node/internal/drill":        {[]string{"model/plan", "model/state", "raftfsm", "snapshotstore", "node/api", "node/internal/backup", "node/peer", "node/secrets"}, nil},

@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
-	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -40,100 +39,6 @@ func (n *Server) handler() http.Handler {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path}
 	}))
 	return namesSystems(mux)
-}
-
-// Routes returns the public API by the right that each request needs.
-func (n *Server) Routes() map[access.Right]access.Routes {
-	return map[access.Right]access.Routes{
-		access.Look: {
-			"GET /v1/version":        handle(n.getVersion),
-			"GET /v1/cluster":        handle(n.getCluster),
-			"GET /v1/members":        n.known.query(n.getMembers),
-			"GET /v1/infrastructure": n.known.query(n.members.getInfrastructure),
-			"GET /v1/status":         handle(n.getStatus),
-			"GET /v1/systems":        handle(n.getSystems),
-			"GET /v1/alerts":         n.known.query(n.getAlerts),
-			"GET /v1/ports":          n.known.query(n.getPorts),
-			"GET /v1/transfers":      handle(n.getTransfers),
-			"GET /v1/history":        n.known.query(n.getHistory),
-			"GET /v1/tokens":         n.known.query(n.getTokens),
-			"GET /v1/entrance":       handle(n.getEntrance),
-			"POST /v1/plan":          handle(n.deploys.postPlan),
-			"POST /v1/compose":       handle(n.deploys.postCompose),
-			"GET /v1/snapshots":      n.known.query(n.getSnapshots),
-			"POST /v1/whatif":        handle(n.postWhatIf),
-			"POST /v1/sequence":      n.postSequence, // each step needs its own right
-			"GET /v1/watch":          n.getWatch,
-
-			"GET /v1/backup/status":   n.known.query(n.getBackupStatus),
-			"GET /v1/backup/remotes":  n.known.query(n.getRemotes),
-			"GET /v1/backup/progress": handle(n.getBackupProgress),
-		},
-		access.See: {
-			"GET /v1/backups": handle(n.getBackups),
-			"GET /v1/people":  n.known.query(n.getPeople),
-			"GET /v1/secrets": n.known.query(n.getSecrets),
-			"GET /v1/logs":    n.streams.getLogs,
-			"GET /v1/events":  n.streams.merge("/v1/events", n.streams.events),
-		},
-		access.Deploy: {
-			"POST /v1/objects/missing":  handle(n.postMissing),
-			"PUT /v1/objects":           handle(n.putObjects),
-			"POST /v1/objects/done":     handle(n.postUploadDone),
-			"POST /v1/builds":           n.postBuild,
-			"POST /v1/deploy":           handle(n.deploys.postDeploy),
-			"POST /v1/abort":            handle(n.deploys.postAbort),
-			"POST /v1/snapshots":        handle(n.postSnapshot),
-			"POST /v1/restore":          handle(n.postRestore),
-			"POST /v1/drills":           n.postDrill,
-			"POST /v1/drills/accept":    handle(n.postAcceptShrink),
-			"GET /v1/snapshots/archive": n.getArchive,
-			"GET /v1/snapshots/diff":    handle(n.getDiff),
-			"PUT /v1/snapshots/archive": handle(n.putArchive),
-			"POST /v1/snapshots/copy":   handle(n.postCopySnapshot),
-			"POST /v1/exec":             n.postExec,
-			"POST /v1/secrets":          handle(n.door.postSecret),
-			"POST /v1/secrets/reveal":   handle(n.door.postReveal),
-			"DELETE /v1/secrets/{name}": handle(n.door.deleteSecret),
-
-			"POST /v1/alerts/silences":        handle(asked(n.addSilence)),
-			"DELETE /v1/alerts/silences/{id}": handle(n.deleteSilence),
-		},
-		access.Operate: {
-			"POST /v1/tokens":          handle(n.postToken),
-			"DELETE /v1/tokens/{id}":   handle(n.deleteToken),
-			"POST /v1/people":          handle(n.postInvite),
-			"DELETE /v1/people/{name}": handle(n.deletePerson),
-			"POST /v1/cluster":         handle(asked(n.configure)),
-			"POST /v1/drain":           handle(n.postDrain),
-			"POST /v1/leave":           handle(n.postLeave),
-			"POST /v1/remove":          handle(n.postRemove),
-			"POST /v1/upgrade-keeper":  handle(asked(n.upgradeKeeper)),
-			"POST /v1/recover":         handle(asked(n.cfg.Rebuild.Recover)),
-			"POST /v1/recover/site":    n.postRecoverSite,
-			"POST /v1/reconstruct":     handle(asked(n.cfg.Rebuild.Reconstruct)),
-			"POST /v1/gc":              handle(n.postGC),
-			"POST /v1/check":           handle(n.postCheck),
-			"POST /v1/recovery-key":    handle(n.door.postRecoveryKey),
-			"GET /v1/audit":            n.streams.merge("/v1/audit", n.streams.audit),
-
-			"POST /v1/recovery-key/confirm": handle(asked(n.door.confirmRecoveryKey)),
-
-			"POST /v1/backup/remotes":          n.changeRemote((*backup.Manager).Add),
-			"POST /v1/backup/remotes/set":      n.changeRemote((*backup.Manager).Set),
-			"DELETE /v1/backup/remotes/{name}": handle(n.deleteRemote),
-			"POST /v1/backup/run":              n.postBackupTask(state.TaskBackup),
-			"POST /v1/backup/prune":            n.postBackupTask(state.TaskPrune),
-			"POST /v1/backup/check":            n.postBackupTask(state.TaskCheck),
-
-			"POST /v1/alerts/receivers":               handle(asked(n.addReceiver)),
-			"DELETE /v1/alerts/receivers/{name}":      handle(n.deleteReceiver),
-			"POST /v1/alerts/receivers/{name}/mute":   handle(n.muteReceiver),
-			"POST /v1/alerts/receivers/{name}/unmute": handle(n.unmuteReceiver),
-			"POST /v1/alerts/test":                    handle(asked(n.testAlerts)),
-			"POST /v1/alerts/timing":                  handle(asked(n.alerts.SetTiming)),
-		},
-	}
 }
 
 // handle adapts a function to a handler: its value becomes JSON, its error an api.Error.

@@ -1,38 +1,50 @@
 package server
 
 import (
+	"flag"
 	"os"
+	"reflect"
 	"regexp"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/internal/remote"
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/node/internal/openapi"
 )
 
-// TestRoutesAreDocumented compares the table of docs/API.md with the routes and the roles that they need.
+var update = flag.Bool("update", false, "write the generated files")
+
+// TestRoutesAreDocumented compares openapi.json and the table of docs/API.md with the routes.
 func TestRoutesAreDocumented(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/API.md")
+	groups := New(Config{Identity: &mesh.Identity{}}).routeGroups()
+	login := reflect.TypeFor[remote.Login]()
+	document, err := openapi.Document(t.Context(), openapi.Config{Root: "../..", Groups: groups, StatusOf: statusOf,
+		RawFields: map[string]reflect.Type{"RemoteRequest.Login": login, "BackupSource.Login": login}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	documented := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([A-Z]+ /[^`]+)` \\| (\\w+) \\|").FindAllStringSubmatch(string(page), -1) {
-		documented[row[1]] = row[2]
+	checkGenerated(t, "openapi.json", `(?s)^.*`, string(document))
+	checkGenerated(t, "../../docs/API.md", `\| route \| role \|(.+\n)+`, openapi.Markdown(groups))
+}
+
+// checkGenerated compares the part of a file that matches pattern with want. With -update it replaces that part.
+func checkGenerated(t *testing.T, path, pattern, want string) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
 	}
-	leastRole := map[access.Right]string{
-		access.Look: state.RoleReader, access.See: state.RoleReader, access.Deploy: state.RoleDeployer, access.Operate: state.RoleAdmin,
-	}
-	served := map[string]string{}
-	for right, routes := range (&Server{streams: &streams{}}).Routes() {
-		for pattern := range routes {
-			served[pattern] = leastRole[right]
+	part := regexp.MustCompile(pattern)
+	if *update {
+		text = part.ReplaceAllLiteral(text, []byte(want))
+		if err := os.WriteFile(path, text, 0o644); err != nil {
+			t.Fatal(err)
 		}
 	}
-	delete(served, "POST /v1/compose") // for nodes only
-	if diff := cmp.Diff(served, documented); diff != "" {
-		t.Errorf("docs/API.md (-served +documented):\n%s", diff)
+	if diff := cmp.Diff(string(part.Find(text)), want); diff != "" {
+		t.Errorf("%s is stale: run go generate ./node/server (-file +generated):\n%s", path, diff)
 	}
 }

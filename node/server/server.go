@@ -1,6 +1,6 @@
 // Package server serves the API: to people on the node's socket or on their own machines, and to other nodes.
 //
-// api.go has the routes of the public API, with the right that each needs. peers.go has the routes between nodes.
+// routes.go has the routes of the public API, with the right that each needs. peers.go has the routes between nodes.
 package server
 
 import (

@@ -1,0 +1,119 @@
+package openapi
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// source is what reflection cannot tell about a package.
+type source struct {
+	comments  map[string]string // by "Type" and "Type.Field"
+	constants []constant
+}
+
+// constant is an exported constant whose value is a literal.
+type constant struct {
+	name, typeName, value, comment string
+}
+
+func readSource(dir string) (*source, error) {
+	s := &source{comments: map[string]string{}}
+	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil {
+		return s, err
+	}
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			return s, err
+		}
+		for _, decl := range file.Decls {
+			if decl, ok := decl.(*ast.GenDecl); ok {
+				s.add(decl)
+			}
+		}
+	}
+	return s, nil
+}
+
+func (s *source) add(decl *ast.GenDecl) {
+	for _, spec := range decl.Specs {
+		switch decl.Tok {
+		case token.TYPE:
+			s.addType(spec.(*ast.TypeSpec), decl.Doc)
+		case token.CONST:
+			s.addConstants(spec.(*ast.ValueSpec))
+		}
+	}
+}
+
+func (s *source) addType(spec *ast.TypeSpec, doc *ast.CommentGroup) {
+	s.comments[spec.Name.Name] = oneLine(doc, spec.Doc)
+	if structure, ok := spec.Type.(*ast.StructType); ok {
+		for _, field := range structure.Fields.List {
+			for _, name := range field.Names {
+				s.comments[spec.Name.Name+"."+name.Name] = oneLine(field.Doc, field.Comment)
+			}
+		}
+	}
+}
+
+func (s *source) addConstants(spec *ast.ValueSpec) {
+	for i, value := range spec.Values {
+		literal, ok := value.(*ast.BasicLit)
+		if !ok || !spec.Names[i].IsExported() {
+			continue
+		}
+		c := constant{name: spec.Names[i].Name, value: literal.Value, comment: oneLine(spec.Doc, spec.Comment)}
+		if text, err := strconv.Unquote(c.value); err == nil {
+			c.value = text
+		}
+		if typeName, ok := spec.Type.(*ast.Ident); ok {
+			c.typeName = typeName.Name
+		}
+		s.constants = append(s.constants, c)
+	}
+}
+
+func oneLine(above, beside *ast.CommentGroup) string {
+	return strings.Join(strings.Fields(above.Text()+" "+beside.Text()), " ")
+}
+
+func (s *source) constantsWhere(match func(constant) bool) []constant {
+	var found []constant
+	for _, c := range s.constants {
+		if match(c) {
+			found = append(found, c)
+		}
+	}
+	return found
+}
+
+var goName = regexp.MustCompile(`\b[A-Z]\w+(\.[A-Z]\w*)?`)
+
+// inJSONTerms replaces the Go names in a comment: constants by their values, and fields of t by their JSON names. A
+// field that is named like a type is replaced only in its own comment.
+func (s *source) inJSONTerms(comment string, t reflect.Type, ownField string) string {
+	return goName.ReplaceAllStringFunc(comment, func(word string) string {
+		if found := s.constantsWhere(func(c constant) bool { return c.name == word }); found != nil {
+			return "`" + found[0].value + "`"
+		}
+		if _, isType := s.comments[word]; t.Kind() != reflect.Struct || isType && word != ownField {
+			return word
+		}
+		if field, ok := t.FieldByName(word); ok {
+			name, _ := jsonTag(field)
+			return "`" + name + "`"
+		}
+		return word
+	})
+}

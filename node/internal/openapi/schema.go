@@ -1,0 +1,209 @@
+package openapi
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/getkin/kin-openapi/openapi3"
+)
+
+const (
+	module = "github.com/isonomia-mesh/isonomia/"
+	// knownValues stands in for "enum", with which a generated client would refuse the values of later releases.
+	knownValues = "x-extensible-enum"
+)
+
+// schemas describes Go types as encoding/json writes them.
+type schemas struct {
+	Config
+	components openapi3.Schemas
+	types      map[string]reflect.Type // of components
+	sources    map[string]*source      // by import path
+	errs       []error
+
+	// inRequest makes the fields of new components optional: the server takes an absent one as zero.
+	inRequest bool
+}
+
+func newSchemas(cfg Config) *schemas {
+	return &schemas{Config: cfg, components: openapi3.Schemas{}, types: map[string]reflect.Type{}, sources: map[string]*source{}}
+}
+
+func (s *schemas) failf(format string, args ...any) {
+	s.errs = append(s.errs, fmt.Errorf(format, args...))
+}
+
+// sourceOf returns the source of t's package. It is empty for other modules.
+func (s *schemas) sourceOf(t reflect.Type) *source {
+	dir, ours := strings.CutPrefix(t.PkgPath(), module)
+	if !ours {
+		return &source{}
+	}
+	if s.sources[dir] == nil {
+		src, err := readSource(filepath.Join(s.Root, dir))
+		s.sources[dir], s.errs = src, append(s.errs, err)
+	}
+	return s.sources[dir]
+}
+
+// of returns the schema of t's values other than nil.
+func (s *schemas) of(t reflect.Type) *openapi3.SchemaRef {
+	switch {
+	case t.Kind() == reflect.Pointer:
+		return s.of(t.Elem())
+	case t == reflect.TypeFor[time.Time]():
+		return openapi3.NewDateTimeSchema().NewRef()
+	case t == reflect.TypeFor[time.Duration]():
+		return s.component(t, func() *openapi3.Schema {
+			schema := openapi3.NewInt64Schema()
+			schema.Description = "A duration in nanoseconds."
+			return schema
+		})
+	case t == reflect.TypeFor[json.RawMessage](), t.Kind() == reflect.Interface:
+		return openapi3.NewSchema().NewRef()
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[json.Marshaler]()):
+		s.failf("%s has its own MarshalJSON: give it a case in schemas.of", t)
+		return openapi3.NewSchema().NewRef()
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextMarshaler]()):
+		return openapi3.NewStringSchema().NewRef()
+	case t.PkgPath() != "":
+		return s.component(t, func() *openapi3.Schema { return s.named(t) })
+	}
+	return s.underlying(t).NewRef()
+}
+
+// component returns a reference to the schema of a named type, which is built once.
+func (s *schemas) component(t reflect.Type, build func() *openapi3.Schema) *openapi3.SchemaRef {
+	name := t.Name()
+	if other, known := s.types[name]; !known {
+		s.types[name] = t // first, because t may contain itself
+		s.components[name] = build().NewRef()
+	} else if other != t {
+		s.failf("%s and %s need different names", t, other)
+	}
+	return openapi3.NewSchemaRef("#/components/schemas/"+name, nil)
+}
+
+func (s *schemas) named(t reflect.Type) *openapi3.Schema {
+	schema, src := s.underlying(t), s.sourceOf(t)
+	schema.Description = src.inJSONTerms(src.comments[t.Name()], t, "")
+	if t.Kind() == reflect.String {
+		addKnownValues(schema, src.constantsWhere(func(c constant) bool { return c.typeName == t.Name() }))
+	}
+	return schema
+}
+
+func addKnownValues(schema *openapi3.Schema, constants []constant) {
+	if len(constants) == 0 {
+		return
+	}
+	var values []string
+	schema.Description = strings.TrimSpace(schema.Description+"\n\nKnown values:") + "\n"
+	for _, c := range constants {
+		values = append(values, c.value)
+		schema.Description += strings.TrimSuffix(fmt.Sprintf("\n- `%s`: %s", c.value, c.comment), ": ")
+	}
+	schema.Extensions = map[string]any{knownValues: values}
+}
+
+func (s *schemas) underlying(t reflect.Type) *openapi3.Schema {
+	switch kind, zero := t.Kind(), reflect.Zero(t); {
+	case kind == reflect.String:
+		return openapi3.NewStringSchema()
+	case kind == reflect.Bool:
+		return openapi3.NewBoolSchema()
+	case zero.CanInt():
+		return openapi3.NewInt64Schema()
+	case zero.CanUint():
+		return openapi3.NewInt64Schema().WithMin(0)
+	case zero.CanFloat():
+		return openapi3.NewFloat64Schema().WithFormat("double")
+	case kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
+		return openapi3.NewBytesSchema()
+	case kind == reflect.Slice, kind == reflect.Array:
+		schema := openapi3.NewArraySchema()
+		schema.Items = annotate(s.of(t.Elem()), "", canBeNil(t.Elem()))
+		return schema
+	case kind == reflect.Map:
+		schema := openapi3.NewObjectSchema()
+		schema.AdditionalProperties.Schema = annotate(s.of(t.Elem()), "", canBeNil(t.Elem()))
+		return schema
+	case kind == reflect.Struct:
+		schema := openapi3.NewObjectSchema()
+		s.addFields(schema, t, !s.inRequest)
+		return schema
+	}
+	s.failf("%s cannot be written as JSON", t)
+	return openapi3.NewSchema()
+}
+
+// addFields adds the fields of a struct, and then those of embedded structs that they do not hide.
+func (s *schemas) addFields(schema *openapi3.Schema, t reflect.Type, required bool) {
+	var embedded []reflect.Type
+	for field := range t.Fields() {
+		name, omitted := jsonTag(field)
+		switch {
+		case field.Anonymous && field.Tag.Get("json") == "":
+			embedded = append(embedded, field.Type)
+		case field.IsExported() && name != "-" && schema.Properties[name] == nil:
+			schema.Properties[name] = s.property(t, field, !omitted && canBeNil(field.Type))
+			if required && !omitted {
+				schema.Required = append(schema.Required, name)
+			}
+		}
+	}
+	for _, inner := range embedded {
+		if inner.Kind() == reflect.Pointer {
+			s.addFields(schema, inner.Elem(), false)
+		} else {
+			s.addFields(schema, inner, required)
+		}
+	}
+}
+
+// namesConstants matches the comment of a plain string whose values are constants with a common prefix.
+var namesConstants = regexp.MustCompile(`^one of the (\w+) constants$`)
+
+func (s *schemas) property(owner reflect.Type, field reflect.StructField, nullable bool) *openapi3.SchemaRef {
+	src, key := s.sourceOf(owner), owner.Name()+"."+field.Name
+	if actual := s.RawFields[key]; actual != nil {
+		return annotate(s.of(actual), "", nullable)
+	}
+	ref := s.of(field.Type)
+	if m := namesConstants.FindStringSubmatch(src.comments[key]); m != nil && ref.Value != nil {
+		addKnownValues(ref.Value, src.constantsWhere(func(c constant) bool { return strings.HasPrefix(c.name, m[1]) }))
+		return ref
+	}
+	return annotate(ref, src.inJSONTerms(src.comments[key], owner, field.Name), nullable)
+}
+
+// annotate describes one use of a schema. OpenAPI 3.0 ignores the siblings of a reference, so that is wrapped.
+func annotate(ref *openapi3.SchemaRef, description string, nullable bool) *openapi3.SchemaRef {
+	if description == "" && !nullable {
+		return ref
+	}
+	if ref.Ref != "" {
+		ref = (&openapi3.Schema{AllOf: openapi3.SchemaRefs{ref}}).NewRef()
+	}
+	ref.Value.Description, ref.Value.Nullable = description, nullable
+	return ref
+}
+
+// jsonTag returns the JSON name of a field, and whether its zero value is left out.
+func jsonTag(field reflect.StructField) (name string, omitted bool) {
+	parts := strings.Split(field.Tag.Get("json"), ",")
+	omitted = slices.Contains(parts[1:], "omitzero") || slices.Contains(parts[1:], "omitempty") && field.Type.Kind() != reflect.Struct
+	return cmp.Or(parts[0], field.Name), omitted
+}
+
+func canBeNil(t reflect.Type) bool {
+	return slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Map, reflect.Interface}, t.Kind())
+}

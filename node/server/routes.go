@@ -1,0 +1,463 @@
+package server
+
+import (
+	_ "embed"
+	"net/http"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/backup"
+	"github.com/isonomia-mesh/isonomia/node/internal/route"
+)
+
+//go:generate go test -run TestRoutesAreDocumented . -update
+
+// openAPI is generated from this file and from the types that it names.
+//
+//go:embed openapi.json
+var openAPI []byte
+
+func getOpenAPI(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", route.MediaJSON)
+	_, _ = w.Write(openAPI)
+}
+
+// Routes returns the public API by the right that each request needs.
+func (n *Server) Routes() map[access.Right]access.Routes {
+	byRight := map[access.Right]access.Routes{}
+	for _, group := range n.routeGroups() {
+		for _, rt := range group.Routes {
+			if byRight[rt.Right] == nil {
+				byRight[rt.Right] = access.Routes{}
+			}
+			byRight[rt.Right][rt.Pattern] = rt.ServeHTTP
+		}
+	}
+	return byRight
+}
+
+func (n *Server) routeGroups() []route.Group {
+	return []route.Group{
+		{Name: "Status", Summary: "What runs, and what is wrong.", Routes: n.statusRoutes()},
+		{Name: "Deployments", Summary: "Plan a change, deploy it, and watch it settle.", Routes: n.deploymentRoutes()},
+		{Name: "Packages", Summary: "Upload and build the files of services.", Routes: n.packageRoutes()},
+		{Name: "Snapshots", Summary: "Save and restore the state of services.", Routes: n.snapshotRoutes()},
+		{Name: "Backups", Summary: "Copies outside the cluster, and the proof that they can be restored.", Routes: n.backupRoutes()},
+		{Name: "Recovery", Summary: "Rebuild a cluster after a loss.", Routes: n.recoveryRoutes()},
+		{Name: "Secrets", Summary: "Values that only their services get.", Routes: n.secretRoutes()},
+		{Name: "Alerts", Summary: "Who is told of problems, and when.", Routes: n.alertRoutes()},
+		{Name: "Cluster", Summary: "Nodes and settings.", Routes: n.clusterRoutes()},
+		{Name: "Access", Summary: "People, tokens and the audit log.", Routes: n.accessRoutes()},
+	}
+}
+
+// Parts that several routes share.
+var (
+	systemParam     = route.Query[string]("system", "The system. Default: `default`.")
+	serviceParam    = route.Query[string]("service", "The service.").Required()
+	consistentParam = route.Query[bool]("consistent", "Answer with what the leader knows, or fail with `no_quorum`.")
+	tailParam       = route.Query[uint]("tail", "Begin with so many of the newest lines. Default: 100.")
+	followParam     = route.Query[bool]("follow", "Keep sending new lines.")
+	receiverParam   = route.Path("name", "The receiver.")
+
+	uploadHeader     = route.Header(api.UploadHeader, "A random name of the client. `gc` spares its uploads and builds until `endUpload`.")
+	staleHeader      = route.AnswerHeader(api.StaleHeader, "Set by a node without a leader: the last time at which its knowledge was current.")
+	unansweredHeader = route.AnswerHeader(api.UnansweredHeader, "The nodes that could not be asked, separated by commas.")
+
+	tarArchive = route.Raw("a tar archive", "application/x-tar")
+)
+
+func snapshotParam(name string) route.Param {
+	return route.Query[uint64](name, "The generation of a snapshot. Default: the newest.")
+}
+
+func (n *Server) statusRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/systems", Right: access.Look, Handler: handle(n.getSystems),
+		ID: "getOverview", Summary: "Show all systems and their problems",
+		Params: route.Params{consistentParam},
+		Answer: route.JSON[api.Overview](),
+	}, {
+		Pattern: "GET /v1/status", Right: access.Look, Handler: handle(n.getStatus),
+		ID: "getStatus", Summary: "Show the instances of a system",
+		Params: route.Params{systemParam, consistentParam, route.Query[bool]("traffic", "Add the traffic of each instance.")},
+		Answer: route.JSON[api.Status](),
+	}, {
+		Pattern: "GET /v1/ports", Right: access.Look, Handler: n.known.query(n.getPorts),
+		ID: "listPorts", Summary: "List the reserved ports",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.Reservation](),
+	}, {
+		Pattern: "GET /v1/logs", Right: access.See, Handler: n.streams.getLogs,
+		ID: "streamLogs", Summary: "Read the output of a service",
+		Params: route.Params{systemParam, serviceParam, route.Query[string]("node", "Only the lines from this node."),
+			tailParam, route.Query[time.Time]("since", "Only the lines from this time on."), followParam, unansweredHeader},
+		Answer: route.Stream[api.LogLine]().OrError(),
+	}, {
+		Pattern: "GET /v1/events", Right: access.See, Handler: n.streams.merge("/v1/events", n.streams.events),
+		ID: "streamEvents", Summary: "Read the events of all nodes",
+		Params: route.Params{tailParam, followParam, unansweredHeader},
+		Answer: route.Stream[api.Event](),
+	}}
+}
+
+func (n *Server) deploymentRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "POST /v1/plan", Right: access.Look, Handler: handle(n.deploys.postPlan),
+		ID: "plan", Summary: "Compute what a request would change",
+		Body: route.JSON[api.PlanRequest]("kind"), Answer: route.JSON[api.Plan](),
+	}, {
+		Pattern: "POST /v1/deploy", Right: access.Deploy, Handler: handle(n.deploys.postDeploy),
+		ID: "deploy", Summary: "Carry out a plan",
+		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. After `stale`, plan again.",
+		Body:    route.JSON[api.DeployRequest]("kind", "proposal"), Answer: route.JSON[api.DeployReply](),
+	}, {
+		Pattern: "GET /v1/watch", Right: access.Look, Handler: n.getWatch,
+		ID: "watch", Summary: "Follow a deployment until it ends",
+		Details: "Read until `done` is true. The `outcome` of a success is `settled`.",
+		Params:  route.Params{systemParam, route.Query[uint64]("intent", "From the answer of `deploy`.")},
+		Answer:  route.Stream[api.WatchEvent](),
+	}, {
+		Pattern: "POST /v1/abort", Right: access.Deploy, Handler: handle(n.deploys.postAbort),
+		ID: "abort", Summary: "End the running deployment",
+		Body: route.JSON[api.AbortRequest](), Answer: route.JSON[api.DeployReply](),
+	}, {
+		Pattern: "GET /v1/history", Right: access.Look, Handler: n.known.query(n.getHistory),
+		ID: "listHistory", Summary: "List the generations of a system",
+		Params: route.Params{systemParam, consistentParam, staleHeader},
+		Answer: route.JSON[[]api.HistoryEntry](),
+	}, {
+		Pattern: "POST /v1/sequence", Right: access.Look, Handler: n.postSequence,
+		ID: "runSequence", Summary: "Perform several requests, even if the client goes away",
+		Details: "The steps run in order until one fails. Each needs the role of its own route.",
+		Body:    route.JSON[api.SequenceRequest]("steps"), Answer: route.Stream[api.StepResult](),
+	}, {
+		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: n.postExec,
+		ID: "exec", Summary: "Run a command as part of a service",
+		Details: "A frame is a byte for its kind, a length of 4 bytes (big endian), and the data. See node/api/exec.go.",
+		Params:  route.Params{route.Header("Connection", "`Upgrade`"), route.Header("Upgrade", "`"+api.ExecProtocol+"`").Required()},
+		Body:    route.JSON[api.ExecRequest]("service"), Answer: route.Upgrade("frames in both directions"),
+	}, {
+		Pattern: "POST /v1/compose", Right: access.Look, Handler: handle(n.deploys.postCompose),
+		Internal: true, // passes a deployment to the leader
+	}}
+}
+
+func (n *Server) packageRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "POST /v1/objects/missing", Right: access.Deploy, Handler: handle(n.postMissing),
+		ID: "findMissingObjects", Summary: "Ask which objects the node lacks",
+		Params: route.Params{uploadHeader},
+		Body:   route.JSON[api.MissingRequest]("ids"), Answer: route.JSON[api.MissingReply](),
+	}, {
+		Pattern: "PUT /v1/objects", Right: access.Deploy, Handler: handle(n.putObjects),
+		ID: "uploadObjects", Summary: "Upload objects",
+		Details: "The format is in snapshotstore/doc.go.",
+		Params:  route.Params{uploadHeader},
+		Body:    route.Raw("frames of the store", "application/octet-stream"), Answer: route.Empty(),
+	}, {
+		Pattern: "POST /v1/objects/done", Right: access.Deploy, Handler: handle(n.postUploadDone),
+		ID: "endUpload", Summary: "Let `gc` take what was uploaded and not deployed",
+		Params: route.Params{uploadHeader},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "POST /v1/builds", Right: access.Deploy, Handler: n.postBuild,
+		ID: "build", Summary: "Build a package",
+		Params: route.Params{uploadHeader},
+		Body:   route.JSON[api.BuildRequest]("source", "command"), Answer: route.Stream[api.BuildEvent](),
+	}, {
+		Pattern: "GET /v1/transfers", Right: access.Look, Handler: handle(n.getTransfers),
+		ID: "listTransfers", Summary: "List the packages and snapshots on their way to nodes",
+		Params: route.Params{systemParam},
+		Answer: route.JSON[[]api.Transfer](),
+	}}
+}
+
+func (n *Server) snapshotRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/snapshots", Right: access.Look, Handler: n.known.query(n.getSnapshots),
+		ID: "listSnapshots", Summary: "List snapshots",
+		Params: route.Params{systemParam, route.Query[string]("service", "Only those of this service."), consistentParam, staleHeader},
+		Answer: route.JSON[[]api.Snapshot](),
+	}, {
+		Pattern: "POST /v1/snapshots", Right: access.Deploy, Handler: handle(n.postSnapshot),
+		ID: "takeSnapshot", Summary: "Take a snapshot",
+		Body: route.JSON[api.SnapshotRequest]("service"), Answer: route.JSON[api.SnapshotTaken](),
+	}, {
+		Pattern: "POST /v1/restore", Right: access.Deploy, Handler: handle(n.postRestore),
+		ID: "restore", Summary: "Restore a snapshot",
+		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.Restored](),
+	}, {
+		Pattern: "GET /v1/snapshots/diff", Right: access.Deploy, Handler: handle(n.getDiff),
+		ID: "diffSnapshots", Summary: "Compare two snapshots",
+		Params: route.Params{systemParam, serviceParam, snapshotParam("from"), snapshotParam("to"), consistentParam},
+		Answer: route.JSON[api.SnapshotDiff](),
+	}, {
+		Pattern: "GET /v1/snapshots/archive", Right: access.Deploy, Handler: n.getArchive,
+		ID: "exportSnapshot", Summary: "Download a snapshot",
+		Params: route.Params{systemParam, serviceParam, snapshotParam("generation"), consistentParam},
+		Answer: tarArchive,
+	}, {
+		Pattern: "PUT /v1/snapshots/archive", Right: access.Deploy, Handler: handle(n.putArchive),
+		ID: "importSnapshot", Summary: "Upload a snapshot",
+		Params: route.Params{systemParam, serviceParam, consistentParam},
+		Body:   tarArchive, Answer: route.JSON[api.SnapshotTaken](),
+	}, {
+		Pattern: "POST /v1/snapshots/copy", Right: access.Deploy, Handler: handle(n.postCopySnapshot),
+		ID: "copySnapshot", Summary: "Copy a snapshot from another system or a backup",
+		Details: "The caller needs the role in both systems.",
+		Body:    route.JSON[api.CopySnapshotRequest]("service"), Answer: route.JSON[api.Snapshot](),
+	}, {
+		Pattern: "POST /v1/gc", Right: access.Operate, Handler: handle(n.postGC),
+		ID: "collectGarbage", Summary: "Delete unused states, snapshots and packages",
+		Body: route.JSON[api.GCRequest](), Answer: route.JSON[api.GC](),
+	}, {
+		Pattern: "POST /v1/check", Right: access.Operate, Handler: handle(n.postCheck),
+		ID: "checkStores", Summary: "Check and repair the stores of all nodes",
+		Body: route.JSON[api.CheckRequest](), Answer: route.JSON[[]api.NodeCheck](),
+	}}
+}
+
+func (n *Server) backupRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/backups", Right: access.See, Handler: handle(n.getBackups),
+		ID: "listBackups", Summary: "List backups",
+		Params: route.Params{route.Query[string]("remote", "Only those on this remote.")},
+		Answer: route.JSON[[]api.Backup](),
+	}, {
+		Pattern: "GET /v1/backup/status", Right: access.Look, Handler: n.known.query(n.getBackupStatus),
+		ID: "listBackupStatus", Summary: "Show the age of each service's copies",
+		Params: route.Params{route.Query[string]("system", "Only this system. Default: all."), staleHeader},
+		Answer: route.JSON[[]api.BackupStatus](),
+	}, {
+		Pattern: "GET /v1/backup/progress", Right: access.Look, Handler: handle(n.getBackupProgress),
+		ID: "listBackupProgress", Summary: "Show the running backups",
+		Answer: route.JSON[[]api.BackupProgress](),
+	}, {
+		Pattern: "GET /v1/backup/remotes", Right: access.Look, Handler: n.known.query(n.getRemotes),
+		ID: "listRemotes", Summary: "List remotes",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.Remote](),
+	}, {
+		Pattern: "POST /v1/backup/remotes", Right: access.Operate, Handler: n.changeRemote((*backup.Manager).Add),
+		ID: "addRemote", Summary: "Add a remote",
+		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
+	}, {
+		Pattern: "POST /v1/backup/remotes/set", Right: access.Operate, Handler: n.changeRemote((*backup.Manager).Set),
+		ID: "changeRemote", Summary: "Change a remote",
+		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
+	}, {
+		Pattern: "DELETE /v1/backup/remotes/{name}", Right: access.Operate, Handler: handle(n.deleteRemote),
+		ID: "removeRemote", Summary: "Remove a remote",
+		Params: route.Params{route.Path("name", "The remote.")},
+		Answer: route.JSON[api.Remote](),
+	}, {
+		Pattern: "POST /v1/backup/run", Right: access.Operate, Handler: n.postBackupTask(state.TaskBackup),
+		ID: "runBackup", Summary: "Back up now",
+		Details: "The answer comes once all remotes are done; see its `ok`.",
+		Body:    route.JSON[api.BackupRequest](), Answer: route.JSON[api.BackupReport](),
+	}, {
+		Pattern: "POST /v1/backup/prune", Right: access.Operate, Handler: n.postBackupTask(state.TaskPrune),
+		ID: "pruneBackups", Summary: "Delete expired backups",
+		Body: route.JSON[api.BackupRequest](), Answer: route.JSON[api.BackupReport](),
+	}, {
+		Pattern: "POST /v1/backup/check", Right: access.Operate, Handler: n.postBackupTask(state.TaskCheck),
+		ID: "checkBackups", Summary: "Check the backups on remotes",
+		Body: route.JSON[api.BackupRequest](), Answer: route.JSON[api.BackupReport](),
+	}, {
+		Pattern: "POST /v1/drills", Right: access.Deploy, Handler: n.postDrill,
+		ID: "runDrill", Summary: "Restore a service from a backup, as a test",
+		Body: route.JSON[api.DrillRequest]("service"), Answer: route.Stream[api.DrillEvent](),
+	}, {
+		Pattern: "POST /v1/drills/accept", Right: access.Deploy, Handler: handle(n.postAcceptShrink),
+		ID: "acceptShrink", Summary: "Accept that a service has far fewer data than before",
+		Body: route.JSON[api.DrillRequest]("service"), Answer: route.JSON[api.AcceptedShrink](),
+	}}
+}
+
+func (n *Server) recoveryRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "POST /v1/recover", Right: access.Operate, Handler: handle(asked(n.cfg.Rebuild.Recover)),
+		ID: "recoverQuorum", Summary: "Go on without the lost voters",
+		Body: route.JSON[api.RecoverRequest](), Answer: route.JSON[api.Recovery](),
+	}, {
+		Pattern: "POST /v1/reconstruct", Right: access.Operate, Handler: handle(asked(n.cfg.Rebuild.Reconstruct)),
+		ID: "reconstruct", Summary: "Rebuild the cluster from the nodes' journals",
+		Body: route.JSON[api.ReconstructRequest](), Answer: route.JSON[api.Reconstruction](),
+	}, {
+		Pattern: "POST /v1/recover/site", Right: access.Operate, Handler: n.postRecoverSite,
+		ID: "recoverSite", Summary: "Bring back systems from another cluster's backup",
+		Body: route.JSON[api.SiteRecoveryRequest]("url", "recovery_key"), Answer: route.Stream[api.RecoveryEvent](),
+	}, {
+		Pattern: "POST /v1/recovery-key", Right: access.Operate, Handler: handle(n.door.postRecoveryKey),
+		ID: "replaceRecoveryKey", Summary: "Make a new recovery key",
+		Details: "The old key stops working.",
+		Answer:  route.JSON[api.RecoveryKey](),
+	}, {
+		Pattern: "POST /v1/recovery-key/confirm", Right: access.Operate, Handler: handle(asked(n.door.confirmRecoveryKey)),
+		ID: "confirmRecoveryKey", Summary: "Confirm that the recovery key was saved",
+		Body: route.JSON[api.ConfirmRecoveryRequest]("recovery_key"), Answer: route.JSON[api.RecoveryConfirmation](),
+	}}
+}
+
+func (n *Server) secretRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/secrets", Right: access.See, Handler: n.known.query(n.getSecrets),
+		ID: "listSecrets", Summary: "List secrets, without values",
+		Params: route.Params{systemParam, staleHeader},
+		Answer: route.JSON[[]api.Secret](),
+	}, {
+		Pattern: "POST /v1/secrets", Right: access.Deploy, Handler: handle(n.door.postSecret),
+		ID: "setSecret", Summary: "Set a secret",
+		Body: route.JSON[api.SecretRequest]("name"), Answer: route.JSON[api.SecretSet](),
+	}, {
+		Pattern: "POST /v1/secrets/reveal", Right: access.Deploy, Handler: handle(n.door.postReveal),
+		ID: "revealSecret", Summary: "Read the value of a secret",
+		Body: route.JSON[api.SecretRequest]("name"), Answer: route.JSON[api.SecretValue](),
+	}, {
+		Pattern: "DELETE /v1/secrets/{name}", Right: access.Deploy, Handler: handle(n.door.deleteSecret),
+		ID: "removeSecret", Summary: "Remove a secret",
+		Params: route.Params{route.Path("name", "The secret."), systemParam},
+		Answer: route.Empty(),
+	}}
+}
+
+func (n *Server) alertRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/alerts", Right: access.Look, Handler: n.known.query(n.getAlerts),
+		ID: "getAlerts", Summary: "Show alerts, receivers, silences and timing",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[api.Alerts](),
+	}, {
+		Pattern: "POST /v1/alerts/silences", Right: access.Deploy, Handler: handle(asked(n.addSilence)),
+		ID: "addSilence", Summary: "Silence alerts",
+		Details: "Without a system it needs an admin.",
+		Body:    route.JSON[api.SilenceRequest]("for"), Answer: route.JSON[api.Silence](),
+	}, {
+		Pattern: "DELETE /v1/alerts/silences/{id}", Right: access.Deploy, Handler: handle(n.deleteSilence),
+		ID: "endSilence", Summary: "End a silence",
+		Params: route.Params{route.Path("id", "The silence."), systemParam},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "POST /v1/alerts/receivers", Right: access.Operate, Handler: handle(asked(n.addReceiver)),
+		ID: "addReceiver", Summary: "Add a receiver",
+		Body: route.JSON[api.ReceiverRequest]("name", "kind", "endpoint"), Answer: route.JSON[api.ReceiverAdded](),
+	}, {
+		Pattern: "DELETE /v1/alerts/receivers/{name}", Right: access.Operate, Handler: handle(n.deleteReceiver),
+		ID: "removeReceiver", Summary: "Remove a receiver",
+		Params: route.Params{receiverParam},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "POST /v1/alerts/receivers/{name}/mute", Right: access.Operate, Handler: handle(n.muteReceiver),
+		ID: "muteReceiver", Summary: "Mute a receiver",
+		Params: route.Params{receiverParam},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "POST /v1/alerts/receivers/{name}/unmute", Right: access.Operate, Handler: handle(n.unmuteReceiver),
+		ID: "unmuteReceiver", Summary: "Unmute a receiver",
+		Params: route.Params{receiverParam},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "POST /v1/alerts/test", Right: access.Operate, Handler: handle(asked(n.testAlerts)),
+		ID: "testReceivers", Summary: "Send a test message",
+		Body: route.JSON[api.AlertTestRequest](), Answer: route.JSON[[]api.AlertTest](),
+	}, {
+		Pattern: "POST /v1/alerts/timing", Right: access.Operate, Handler: handle(asked(n.alerts.SetTiming)),
+		ID: "setAlertTiming", Summary: "Set all times of alerts",
+		Body: route.JSON[api.AlertTiming](), Answer: route.JSON[api.AlertTiming](),
+	}}
+}
+
+func (n *Server) clusterRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/version", Right: access.Look, Handler: handle(n.getVersion),
+		ID: "getVersion", Summary: "Show the version of this node",
+		Answer: route.JSON[api.Version](),
+	}, {
+		Pattern: "GET /v1/openapi.json", Right: access.Look, Handler: getOpenAPI,
+		ID: "getOpenAPI", Summary: "Describe this API",
+		Answer: route.JSON[map[string]any](),
+	}, {
+		Pattern: "GET /v1/cluster", Right: access.Look, Handler: handle(n.getCluster),
+		ID: "getCluster", Summary: "Show the settings, and the timeouts of this node",
+		Answer: route.JSON[api.Cluster](),
+	}, {
+		Pattern: "POST /v1/cluster", Right: access.Operate, Handler: handle(asked(n.configure)),
+		ID: "configureCluster", Summary: "Change the settings",
+		Body: route.JSON[api.Settings](), Answer: route.JSON[api.Cluster](),
+	}, {
+		Pattern: "GET /v1/members", Right: access.Look, Handler: n.known.query(n.getMembers),
+		ID: "getMembers", Summary: "Show the nodes",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[api.Members](),
+	}, {
+		Pattern: "GET /v1/infrastructure", Right: access.Look, Handler: n.known.query(n.members.getInfrastructure),
+		ID: "listInventory", Summary: "List the nodes as a system's model sees them",
+		Params: route.Params{systemParam, staleHeader},
+		Answer: route.JSON[[]api.InventoryNode](),
+	}, {
+		Pattern: "POST /v1/whatif", Right: access.Look, Handler: handle(n.postWhatIf),
+		ID: "whatIf", Summary: "Plan for nodes that fail or are drained",
+		Body: route.JSON[api.WhatIfRequest]("nodes"), Answer: route.JSON[[]api.Plan](),
+	}, {
+		Pattern: "POST /v1/drain", Right: access.Operate, Handler: handle(n.postDrain),
+		ID: "drainNode", Summary: "Move all services off a node",
+		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.Node](),
+	}, {
+		Pattern: "POST /v1/leave", Right: access.Operate, Handler: handle(n.postLeave),
+		ID: "leaveCluster", Summary: "Take out a node that is drained and empty",
+		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.Node](),
+	}, {
+		Pattern: "POST /v1/remove", Right: access.Operate, Handler: handle(n.postRemove),
+		ID: "removeNode", Summary: "Remove a node by force",
+		Body: route.JSON[api.RemoveRequest]("node"), Answer: route.JSON[api.Removal](),
+	}, {
+		Pattern: "POST /v1/upgrade-keeper", Right: access.Operate, Handler: handle(asked(n.upgradeKeeper)),
+		ID: "upgradeKeeper", Summary: "Replace the keeper of a node",
+		Details: "The answer comes once the node's services run again.",
+		Body:    route.JSON[api.UpgradeKeeperRequest]("node"), Answer: route.JSON[api.KeeperUpgrade](),
+	}}
+}
+
+func (n *Server) accessRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/entrance", Right: access.Look, Handler: handle(n.getEntrance),
+		ID: "getEntrance", Summary: "Show the managers' addresses, and the caller's role",
+		Answer: route.JSON[api.Entrance](),
+	}, {
+		Pattern: "GET /v1/people", Right: access.See, Handler: n.known.query(n.getPeople),
+		ID: "listPeople", Summary: "List people and invitations",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.Person](),
+	}, {
+		Pattern: "POST /v1/people", Right: access.Operate, Handler: handle(n.postInvite),
+		ID: "invitePerson", Summary: "Invite a person",
+		Body: route.JSON[api.Invitation]("name"), Answer: route.JSON[api.TokenCreated](),
+	}, {
+		Pattern: "DELETE /v1/people/{name}", Right: access.Operate, Handler: handle(n.deletePerson),
+		ID: "revokePerson", Summary: "Revoke a person's access",
+		Params: route.Params{route.Path("name", "The person.")},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "GET /v1/tokens", Right: access.Look, Handler: n.known.query(n.getTokens),
+		ID: "listJoinTokens", Summary: "List the tokens with which nodes join",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.Token](),
+	}, {
+		Pattern: "POST /v1/tokens", Right: access.Operate, Handler: handle(n.postToken),
+		ID: "createJoinToken", Summary: "Make a token with which nodes join",
+		Body: route.JSON[api.TokenRequest](), Answer: route.JSON[api.TokenCreated](),
+	}, {
+		Pattern: "DELETE /v1/tokens/{id}", Right: access.Operate, Handler: handle(n.deleteToken),
+		ID: "revokeJoinToken", Summary: "Revoke a token with which nodes join",
+		Params: route.Params{route.Path("id", "The token.")},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "GET /v1/audit", Right: access.Operate, Handler: n.streams.merge("/v1/audit", n.streams.audit),
+		ID: "streamAudit", Summary: "Read who asked for what",
+		Params: route.Params{tailParam, followParam, unansweredHeader},
+		Answer: route.Stream[api.Event](),
+	}}
+}
