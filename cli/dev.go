@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/child"
+	"github.com/isonomia-mesh/isonomia/internal/dashboard"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -101,6 +103,8 @@ func (d *devCluster) run(ctx context.Context, n int, system string, args []strin
 		return d.interrupted(ctx, err)
 	}
 	d.sayf("%s run. Reach them from another terminal with\n\n  export ISONOMIA_NODE=%s\n", countNodes(n), d.nodes[0].Socket())
+	stop := d.serveDashboard(ctx)
+	defer stop()
 	if len(args) > 0 {
 		if err := d.deploy(ctx, system, args[0]); err != nil {
 			return d.interrupted(ctx, err)
@@ -108,6 +112,33 @@ func (d *devCluster) run(ctx context.Context, n int, system string, args []strin
 	}
 	d.sayf("Ctrl-C ends the cluster. What happens meanwhile:")
 	return d.interrupted(ctx, d.follow(ctx))
+}
+
+// serveDashboard serves the dashboard through any node that runs, so that nodes may be killed to see what happens.
+func (d *devCluster) serveDashboard(ctx context.Context) (stop func()) {
+	local, err := listenForUI(uiPort, false)
+	if err != nil {
+		d.warn("there is no dashboard: " + err.Error())
+		return func() {}
+	}
+	client := api.NewClientOver(d.dir, func(ctx context.Context) (conn net.Conn, err error) {
+		for _, node := range d.nodes {
+			if conn, err = new(net.Dialer).DialContext(ctx, "unix", node.Socket()); err == nil {
+				break
+			}
+		}
+		return conn, err
+	})
+	d.sayf("The dashboard is at\n\n  %s\n", local.URL())
+	ctx, cancel := context.WithCancel(ctx)
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		defer client.Close()
+		if err := local.Serve(ctx, dashboard.Files, client); err != nil {
+			d.warn("the dashboard has ended: " + err.Error())
+		}
+	})
+	return func() { cancel(); serving.Wait() }
 }
 
 func countNodes(n int) string {

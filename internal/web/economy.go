@@ -1,0 +1,129 @@
+package web
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const minCompressed = 512 // bytes of a document
+
+var compressors = sync.Pool{New: func() any {
+	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	return z
+}}
+
+// economize saves bytes on the answer to a GET. A document gets an ETag and is compressed. A stream is compressed too, but
+// each flush reaches the client, also that of the header alone. Answers with secrets are to POSTs, and stay as they are.
+func economize(w http.ResponseWriter, r *http.Request, answer http.HandlerFunc) {
+	if r.Method != http.MethodGet {
+		answer(w, r)
+		return
+	}
+	e := &economy{ResponseWriter: w, mayCompress: acceptsGzip(r.Header.Get("Accept-Encoding"))}
+	answer(e, r)
+	if e.document != nil {
+		e.sendDocument(r.Header.Get("If-None-Match"))
+	}
+	if e.compressor != nil {
+		_ = e.compressor.Close() // the client may be gone
+		compressors.Put(e.compressor)
+	}
+}
+
+func acceptsGzip(header string) bool {
+	for coding := range strings.SplitSeq(strings.ReplaceAll(header, " ", ""), ",") {
+		if name, weight, weighted := strings.Cut(coding, ";q="); name == "gzip" {
+			q, _ := strconv.ParseFloat(weight, 64)
+			return !weighted || q > 0
+		}
+	}
+	return false
+}
+
+// economy is the ResponseWriter of economize.
+type economy struct {
+	http.ResponseWriter
+	mayCompress bool
+
+	body       io.Writer // nil until the header is written
+	document   *bytes.Buffer
+	compressor *gzip.Writer
+}
+
+func (e *economy) WriteHeader(status int) {
+	if e.body != nil || status < http.StatusOK {
+		return
+	}
+	e.body = e.ResponseWriter
+	if status == http.StatusOK && e.Header().Get("Content-Encoding") == "" {
+		switch kind, _, _ := strings.Cut(e.Header().Get("Content-Type"), ";"); kind {
+		case "application/json", "text/html", "text/css", "text/javascript", "image/svg+xml":
+			e.document = new(bytes.Buffer)
+			e.body = e.document
+			return
+		case "application/x-ndjson", "text/plain":
+			e.compress()
+		}
+	}
+	e.ResponseWriter.WriteHeader(status)
+}
+
+func (e *economy) Write(b []byte) (int, error) {
+	e.WriteHeader(http.StatusOK)
+	return e.body.Write(b)
+}
+
+// FlushError is for http.ResponseController.
+func (e *economy) FlushError() error {
+	if e.WriteHeader(http.StatusOK); e.document != nil {
+		return nil
+	}
+	if e.compressor != nil {
+		if err := e.compressor.Flush(); err != nil {
+			return err
+		}
+	}
+	return http.NewResponseController(e.ResponseWriter).Flush()
+}
+
+// Unwrap is for http.ResponseController.
+func (e *economy) Unwrap() http.ResponseWriter { return e.ResponseWriter }
+
+func (e *economy) compress() {
+	if !e.mayCompress {
+		return
+	}
+	e.Header().Set("Content-Encoding", "gzip")
+	e.Header().Del("Content-Length")
+	e.compressor = compressors.Get().(*gzip.Writer)
+	e.compressor.Reset(e.ResponseWriter)
+	e.body = e.compressor
+}
+
+func (e *economy) sendDocument(cached string) {
+	h, sum := e.Header(), sha256.New()
+	fmt.Fprintln(sum, h.Get(api.StaleHeader), h.Get(api.UnansweredHeader)) // a 304 cannot remove a header from a cache
+	sum.Write(e.document.Bytes())
+	tag := fmt.Sprintf(`"%x"`, sum.Sum(nil)[:16])
+	h.Set("ETag", "W/"+tag)
+	h.Set("Cache-Control", "private, no-cache")
+	h.Set("Vary", "Accept-Encoding")
+	if strings.Contains(cached, tag) {
+		h.Del("Content-Length")
+		e.ResponseWriter.WriteHeader(http.StatusNotModified)
+		return
+	}
+	if e.body = e.ResponseWriter; e.document.Len() >= minCompressed {
+		e.compress()
+	}
+	_, _ = e.document.WriteTo(e.body) // the client may be gone
+}

@@ -1,0 +1,76 @@
+package web
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"fmt"
+	"io"
+	"io/fs"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httputil"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Local serves the dashboard on loopback, and passes requests of the API on to a node. It asks for a token, because
+// services and other users reach loopback too.
+type Local struct {
+	listener net.Listener
+	token    string
+}
+
+// ListenLocal opens a TCP port on 127.0.0.1; 0 is any free one.
+func ListenLocal(port int) (*Local, error) {
+	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
+	if err != nil {
+		return nil, err
+	}
+	return &Local{listener: l, token: rand.Text()}, nil
+}
+
+// URL returns the address of the page. The token is in the fragment, which browsers send nowhere.
+func (l *Local) URL() string { return fmt.Sprintf("http://%s/#token=%s", l.listener.Addr(), l.token) }
+
+// Serve answers with the rights of node's user, until ctx ends.
+func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) error {
+	quiet := log.New(io.Discard, "", 0) // the page reports failures
+	proxy := &httputil.ReverseProxy{Transport: again{node}, ErrorLog: quiet, FlushInterval: -1, Rewrite: func(*httputil.ProxyRequest) {},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			status := http.StatusServiceUnavailable
+			if api.CodeOf(err) == api.CodeDenied {
+				status = http.StatusForbidden
+			}
+			refuse(w, status, err)
+		},
+		ModifyResponse: func(resp *http.Response) error {
+			for _, h := range securityHeaders { // an HTTPS listener has set them too
+				resp.Header.Del(h[0])
+			}
+			return nil
+		}}
+	return Serve(ctx, l.listener, Site{Files: files, API: proxy, Serves: IsLoopback, HostHint: "Use 127.0.0.1 or localhost.", Admit: l.admit}, quiet)
+}
+
+func (l *Local) admit(ctx context.Context, token, _ string) (context.Context, error) {
+	if subtle.ConstantTimeCompare([]byte(token), []byte(l.token)) != 1 {
+		return nil, &api.Error{Code: api.CodeDenied, Message: "refused: the token is missing or wrong", Hint: "Open the whole URL that isonomia ui has printed. Each start makes a new one."}
+	}
+	return ctx, nil
+}
+
+// IsLoopback reports whether a host is this machine, whatever DNS says.
+func IsLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// again repeats a query whose node died while it was asked. The next connection leads to another manager, if there is one.
+type again struct{ node http.RoundTripper }
+
+func (a again) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := a.node.RoundTrip(r)
+	if api.CodeOf(err) == api.CodeUnreachable && r.Method == http.MethodGet && r.Body == nil {
+		return a.node.RoundTrip(r)
+	}
+	return resp, err
+}

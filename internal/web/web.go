@@ -1,0 +1,168 @@
+// Package web serves the dashboard and the public API to browsers. isonomia ui and an agent's HTTPS listener both use it,
+// so they have the same guards.
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log"
+	"net"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Site is the handler of one origin.
+type Site struct {
+	Files fs.FS        // public; nil = there is no dashboard
+	API   http.Handler // gets /v1/... and /metrics, without the token
+	// Serves reports whether the site has a name or IP address. Ports are not compared, because tunnels change them.
+	Serves   func(host string) bool
+	HostHint string // what to do about a refused host
+	// Admit checks a token, which may be "". The request is answered in the returned context, and cut off when that ends.
+	Admit func(ctx context.Context, token, from string) (context.Context, error)
+}
+
+var securityHeaders = [][2]string{
+	{"Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; " +
+		"worker-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"},
+	{"Cross-Origin-Opener-Policy", "same-origin"},
+	{"Cross-Origin-Resource-Policy", "same-origin"},
+	{"Referrer-Policy", "same-origin"}, // with no-referrer, some browsers send "Origin: null" to the page's own origin
+	{"X-Content-Type-Options", "nosniff"},
+	{"X-Frame-Options", "DENY"},
+	{"Cache-Control", "no-store"},
+	// Not Strict-Transport-Security: it would also apply to the ports of services on this host.
+}
+
+func (s Site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	for _, h := range securityHeaders {
+		w.Header().Set(h[0], h[1])
+	}
+	host := strings.TrimSuffix(strings.ToLower((&url.URL{Host: r.Host}).Hostname()), ".")
+	switch {
+	case !s.Serves(host):
+		refuse(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %.80q is not a name of this server", host), Hint: s.HostHint})
+	case isForeign(r):
+		refuse(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: "refused: the request comes from a page of another origin"})
+	case isAPI(r.URL.Path):
+		s.serveAPI(w, r)
+	default:
+		economize(w, r, s.serveFile)
+	}
+}
+
+func isAPI(p string) bool {
+	return p == path.Clean(p) && (strings.HasPrefix(p, "/v1/") || p == "/metrics")
+}
+
+// isForeign reports whether a page of another origin has caused a request. Such a page may only link to the dashboard.
+func isForeign(r *http.Request) bool {
+	own := "http://" + r.Host
+	if r.TLS != nil {
+		own = "https://" + r.Host
+	}
+	if origin := r.Header.Get("Origin"); origin != "" && !strings.EqualFold(origin, own) {
+		return true
+	}
+	site := r.Header.Get("Sec-Fetch-Site")
+	return (site == "cross-site" || site == "same-site") && r.URL.Path != "/"
+}
+
+func (s Site) serveAPI(w http.ResponseWriter, r *http.Request) {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		token = ""
+	}
+	ctx, err := s.Admit(r.Context(), strings.TrimSpace(token), r.RemoteAddr)
+	if err != nil {
+		w.Header().Set("WWW-Authenticate", `Bearer realm="isonomia"`)
+		refuse(w, http.StatusUnauthorized, err)
+		return
+	}
+	setDeadline(w, time.Time{}) // uploads and streams take as long as they need
+	cut := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() { // also ends a handler that ignores its context, or has hijacked the connection
+		defer close(cut)
+		setDeadline(w, time.Now().Add(lastWords))
+	})
+	defer func() {
+		if !stop() {
+			<-cut
+		}
+	}()
+	r = r.Clone(ctx)
+	r.Header.Del("Authorization")
+	r.Header.Del("Cookie") // of services on this host
+	economize(w, r, s.API.ServeHTTP)
+}
+
+func setDeadline(w http.ResponseWriter, at time.Time) {
+	rc := http.NewResponseController(w)
+	_, _ = rc.SetReadDeadline(at), rc.SetWriteDeadline(at) // the connection may be closed
+}
+
+// contentTypes is used instead of the machine's table, which on Windows can call scripts plain text.
+var contentTypes = map[string]string{
+	".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8",
+	".mjs": "text/javascript; charset=utf-8", ".json": "application/json", ".svg": "image/svg+xml",
+}
+
+func (s Site) serveFile(w http.ResponseWriter, r *http.Request) {
+	name := strings.TrimPrefix(r.URL.Path, "/")
+	if name == "" {
+		name = "index.html"
+	}
+	missing := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no %s %.200s", r.Method, r.URL.Path)}
+	if s.Files == nil {
+		missing.Hint = "This node serves only /metrics. Managers serve the dashboard."
+		refuse(w, http.StatusNotFound, missing)
+		return
+	}
+	content, err := fs.ReadFile(s.Files, name)
+	if err != nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
+		refuse(w, http.StatusNotFound, missing)
+		return
+	}
+	if kind, ok := contentTypes[path.Ext(name)]; ok {
+		w.Header().Set("Content-Type", kind)
+	}
+	_, _ = w.Write(content)
+}
+
+func refuse(w http.ResponseWriter, status int, err error) {
+	e := &api.Error{Code: api.CodeFailed, Message: err.Error()}
+	errors.As(err, &e)
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(e)
+}
+
+const (
+	headerTimeout   = 10 * time.Second // also bounds the TLS handshake
+	strangerTimeout = time.Minute      // for a request without a valid token, and its answer
+	idleTimeout     = 2 * time.Minute  // longer than the usual intervals of Prometheus
+	lastWords       = time.Second      // for an answer whose token has ended: it may be that of the revocation
+	maxHeaderBytes  = 32 << 10
+	maxStreams      = 100 // of one HTTP/2 connection
+)
+
+// Serve answers on l until ctx ends or l fails. It closes l and its connections.
+func Serve(ctx context.Context, l net.Listener, h http.Handler, errorLog *log.Logger) error {
+	srv := &http.Server{Handler: h, ErrorLog: errorLog, BaseContext: func(net.Listener) context.Context { return ctx },
+		ReadHeaderTimeout: headerTimeout, ReadTimeout: strangerTimeout, WriteTimeout: strangerTimeout, IdleTimeout: idleTimeout,
+		MaxHeaderBytes: maxHeaderBytes, HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, WriteByteTimeout: strangerTimeout}}
+	defer srv.Close()
+	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
+	if err := srv.Serve(l); ctx.Err() == nil {
+		return fmt.Errorf("serve %s: %w", l.Addr(), err)
+	}
+	return nil
+}
