@@ -28,16 +28,6 @@ func listenUDP(bind string) (net.PacketConn, error) {
 	return c, nil
 }
 
-// preferStableSource keeps the socket from sending from temporary IPv6 addresses, which peers would remember (RFC 5014).
-func preferStableSource(c *net.UDPConn) {
-	const addrPreferences, preferPublic = 72, 2 // IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC
-	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // an IPv4 socket refuses
-			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, addrPreferences, preferPublic)
-		})
-	}
-}
-
 // advertised returns the address to announce to other nodes: the operator's choice, else the bound address, else the
 // machine's.
 func advertised(cfg Config, local net.Addr) (string, error) {

@@ -42,12 +42,7 @@ func hints(err error) (list []string) {
 // diagnosed runs a handshake with an address, and explains its failure. QUIC's socket is not connected, so the kernel
 // tells it of no ICMP errors. A connected socket that has sent one byte collects them meanwhile.
 func diagnosed(ctx context.Context, to netip.AddrPort, handshake func() error) error {
-	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
-		return raw.Control(func(fd uintptr) { // without these, "host unreachable" is not reported
-			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_RECVERR, 1)
-			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_RECVERR, 1)
-		})
-	}}
+	dialer := net.Dialer{Control: reportUnreachable}
 	witness, err := dialer.DialContext(ctx, "udp", to.String())
 	if err != nil {
 		return explainReach(to.String(), err, time.Now())

@@ -15,6 +15,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
@@ -72,7 +73,8 @@ func LoadIdentityFile(path string) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	if fi, err := os.Stat(path); err == nil && fi.Mode().Perm()&0o077 != 0 {
+	// Windows has no modes: there the access list of the user's profile protects the key.
+	if fi, err := os.Stat(path); err == nil && fi.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" {
 		return nil, fmt.Errorf("load identity %q: others may read it (mode %v); run chmod 600 on it, or, if the key may have leaked, remove it and join as a new node", path, fi.Mode().Perm())
 	}
 	id, err := parseIdentity(data)

@@ -1,7 +1,6 @@
 package mesh
 
 import (
-	"encoding/binary"
 	"errors"
 	"net"
 	"net/netip"
@@ -9,7 +8,6 @@ import (
 	"syscall"
 
 	"golang.org/x/net/ipv4"
-	"golang.org/x/sys/unix"
 )
 
 // virtualNet holds an address for each node, which means "by whatever path leads there now". It is IPv6's discard
@@ -77,8 +75,8 @@ func unlessLoss(packet []byte, err error) error {
 		return err
 	}
 	// EINVAL and EACCES come from routes of the types blackhole and prohibit.
-	for _, loss := range []error{unix.ENETUNREACH, unix.EHOSTUNREACH, unix.ENETDOWN, unix.EADDRNOTAVAIL, unix.ENODEV,
-		unix.ENOBUFS, unix.EPERM, unix.EINVAL, unix.EACCES} {
+	for _, loss := range []error{syscall.ENETUNREACH, syscall.EHOSTUNREACH, syscall.ENETDOWN, syscall.EADDRNOTAVAIL, syscall.ENODEV,
+		syscall.ENOBUFS, syscall.EPERM, syscall.EINVAL, syscall.EACCES} {
 		if errors.Is(err, loss) {
 			return nil
 		}
@@ -131,22 +129,4 @@ func (s *batchSocket) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, 
 	}
 	_, _, err = s.udp.WriteMsgUDP(b, oob, to)
 	return len(b), len(oob), unlessLoss(b, err)
-}
-
-// udpSegment is Linux's UDP_SEGMENT. Package unix lacks it on other systems.
-const udpSegment = 103
-
-// segmentation returns the size of the packets in a write of total bytes, and the control message that says so, if any.
-func segmentation(oob []byte, total int) (size int, msg []byte) {
-	for len(oob) > 0 {
-		h, data, rest, err := unix.ParseOneSocketControlMessage(oob)
-		if err != nil {
-			break
-		}
-		if h.Level == unix.IPPROTO_UDP && h.Type == udpSegment {
-			return int(binary.NativeEndian.Uint16(data)), oob[:len(oob)-len(rest)]
-		}
-		oob = rest
-	}
-	return total, nil
 }

@@ -1,0 +1,42 @@
+package mesh
+
+import (
+	"encoding/binary"
+	"net"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// preferStableSource keeps the socket from sending from temporary IPv6 addresses, which peers would remember (RFC 5014).
+func preferStableSource(c *net.UDPConn) {
+	const addrPreferences, preferPublic = 72, 2 // IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // an IPv4 socket refuses
+			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, addrPreferences, preferPublic)
+		})
+	}
+}
+
+// reportUnreachable has the kernel report "host unreachable" too.
+func reportUnreachable(_, _ string, raw syscall.RawConn) error {
+	return raw.Control(func(fd uintptr) {
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_RECVERR, 1)
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_RECVERR, 1)
+	})
+}
+
+// segmentation returns the size of the packets in a write of total bytes, and the control message that says so, if any.
+func segmentation(oob []byte, total int) (size int, msg []byte) {
+	for len(oob) > 0 {
+		h, data, rest, err := unix.ParseOneSocketControlMessage(oob)
+		if err != nil {
+			break
+		}
+		if h.Level == unix.IPPROTO_UDP && h.Type == unix.UDP_SEGMENT {
+			return int(binary.NativeEndian.Uint16(data)), oob[:len(oob)-len(rest)]
+		}
+		oob = rest
+	}
+	return total, nil
+}
