@@ -112,7 +112,8 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/sqlite":     {[]string{"activate", "activate/registry", "activate/runner", "activate/statedir", "model/migration", "model/types"}, []string{"modernc.org/sqlite"}},
 	"internal/repository": {[]string{"snapshotstore", "snapshotstore/tree"}, []string{"filippo.io/age", "github.com/fxamacker/cbor", "github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sync"}},
 
-	"internal/locks": {nil, nil},
+	"internal/locks":  {nil, nil},
+	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.
 	"snapshotstore": {[]string{"snapshotstore/archive", "snapshotstore/directory", "snapshotstore/disk", "snapshotstore/scancache", "snapshotstore/tree"},
 		[]string{"github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sys"}},
@@ -160,7 +161,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"cli/progress":              {[]string{"cli/words"}, []string{"github.com/vbauerster/mpb"}},
 	"cli/numbers":               {[]string{"cli/people", "model/config", "model/ids", "model/state", "node/api"}, []string{"github.com/spf13/cobra"}},
 	"cli/words":                 {nil, nil},
-	"cli/pack":                  {[]string{"model/image", "model/state", "node/api", "snapshotstore"}, []string{"github.com/klauspost/compress", "github.com/google/go-containerregistry"}},
+	"cli/pack":                  {[]string{"model/image", "model/state", "node/api", "snapshotstore/tree"}, []string{"github.com/klauspost/compress", "github.com/google/go-containerregistry"}},
 	"cli":                       {[]string{"cli/...", "node", "node/api", "node/build", "model/state", "model/config", "model/image", "model/quantity", "snapshotstore"}, []string{"github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/term"}},
 	"testcluster":               {[]string{"node/api", "testcluster/..."}, []string{"golang.org/x/sys"}},
 	"testcluster/lineservice":   {nil, nil},
@@ -289,6 +290,7 @@ var startsPrograms = map[string]string{
 	"activate/process":   "health checks and commands beside a service",
 	"activate/statetest": "tests",
 	"node":               "asking whether the machine shuts down",
+	"internal/upload":    "git, for the modes of files on Windows",
 	"node/build":         "builds, in their sandbox",
 
 	"internal/remote/remotetest": "tests",

@@ -8,13 +8,15 @@ import (
 	"fmt"
 	"io"
 	"iter"
+
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 )
 
 const (
-	framesMagic  = "ISOF\x01"
-	frameObject  = 'O'
-	frameMissing = 'M'
-	frameEnd     = 'E'
+	framesMagic  = upload.FramesMagic
+	frameObject  = upload.FrameObject
+	frameMissing = upload.FrameMissing
+	frameEnd     = upload.FrameEnd
 )
 
 // ErrFrames means that a stream of objects is malformed or truncated.
@@ -28,10 +30,7 @@ type Frame struct {
 
 // WriteFrames writes a whole stream. If frames yields an error, the stream gets no end frame, so that the reader sees the failure.
 func WriteFrames(w io.Writer, frames iter.Seq2[Frame, error]) error {
-	b := bufio.NewWriterSize(w, 64<<10)
-	b.WriteString(framesMagic) // a bufio.Writer keeps its error until Flush
-	var count uint32
-	var head []byte
+	out := upload.NewFrameWriter(w)
 	for f, err := range frames {
 		if err != nil {
 			return err
@@ -39,23 +38,11 @@ func WriteFrames(w io.Writer, frames iter.Seq2[Frame, error]) error {
 		if len(f.Stored) > MaxStored {
 			return fmt.Errorf("write object %s: %d bytes, at most %d", f.ID, len(f.Stored), MaxStored)
 		}
-		count++
-		if f.Stored == nil {
-			head = append(append(head[:0], frameMissing), f.ID[:]...)
-		} else {
-			head = append(append(head[:0], frameObject), f.ID[:]...)
-			head = binary.LittleEndian.AppendUint32(head, uint32(len(f.Stored)))
-		}
-		b.Write(head)
-		if _, err := b.Write(f.Stored); err != nil {
-			return fmt.Errorf("write object %s: %w", f.ID, err)
+		if err := out.Write(f.ID, f.Stored); err != nil {
+			return err
 		}
 	}
-	b.Write(binary.LittleEndian.AppendUint32([]byte{frameEnd}, count))
-	if err := b.Flush(); err != nil {
-		return fmt.Errorf("write objects: %w", err)
-	}
-	return nil
+	return out.End()
 }
 
 // ReadFrames reads a stream. Frame.Stored is valid until the next frame. An error ends the sequence; a malformed stream

@@ -7,15 +7,15 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 const (
-	storedHeader = 9
-	codecRaw     = 1
-	codecZstd    = 2
+	storedHeader = upload.HeaderSize
+	codecRaw     = upload.CodecRaw
+	codecZstd    = upload.CodecZstd
 	codecDelta   = 3  // a difference from other objects: in streams only
-	minSaving    = 3  // per cent that zstd must save
 	decodeSlack  = 16 // spare output bytes that let zstd copy 16 bytes at a time
 
 	// MaxStored bounds the stored bytes of an object.
@@ -25,16 +25,14 @@ const (
 // codec converts between plain and stored objects. Callers beyond its number of workers wait. It has no goroutines and
 // needs no Close.
 type codec struct {
-	enc *zstd.Encoder
+	enc upload.Encoder
 	dec *zstd.Decoder
 }
 
 func newCodec(workers int) (*codec, error) {
-	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest),
-		zstd.WithEncoderConcurrency(workers), zstd.WithWindowSize(tree.MaxObject),
-		zstd.WithEncoderCRC(false)) // the ID is a stronger check
+	enc, err := upload.NewEncoder(workers)
 	if err != nil {
-		return nil, fmt.Errorf("make zstd encoder: %w", err)
+		return nil, err
 	}
 	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(workers),
 		zstd.WithDecoderMaxMemory(tree.MaxObject), zstd.WithDecodeAllCapLimit(true))
@@ -46,13 +44,7 @@ func newCodec(workers int) (*codec, error) {
 
 // encode appends the stored form of plain to dst[:0] and returns it.
 func (c *codec) encode(dst, plain []byte, naming Naming) []byte {
-	dst = appendStoredHeader(dst[:0], naming, codecZstd, len(plain))
-	dst = c.enc.EncodeAll(plain, dst)
-	if len(plain)-(len(dst)-storedHeader) < len(plain)*minSaving/100+1 {
-		dst[0] = byte(naming)<<4 | codecRaw
-		dst = append(dst[:storedHeader], plain...)
-	}
-	return dst
+	return c.enc.Encode(dst, plain, byte(naming))
 }
 
 // storedInfo is the header of a stored object.
@@ -64,9 +56,7 @@ type storedInfo struct {
 
 // appendStoredHeader appends the header of a stored object, with key number 0: not encrypted.
 func appendStoredHeader(dst []byte, naming Naming, codec byte, plain int) []byte {
-	dst = append(dst, byte(naming)<<4|codec)
-	dst = binary.LittleEndian.AppendUint32(dst, 0)
-	return binary.LittleEndian.AppendUint32(dst, uint32(plain))
+	return upload.AppendHeader(dst, byte(naming), codec, plain)
 }
 
 // parseStored checks the header of a stored object, which must have one of some codecs, and returns the payload.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/scancache"
@@ -120,7 +121,7 @@ func (s *Store) SendState(ctx context.Context, dir string, opts StateOptions, ca
 	if err != nil {
 		return info, err
 	}
-	err = streamFrames(ctx, carry, func(ctx context.Context, send func(Frame) error) error {
+	err = upload.Stream(ctx, carry, func(ctx context.Context, send upload.Send) error {
 		var stored atomic.Uint64
 		var sent sync.Map // ids
 		objects := tree.NewSnapshot(s.opts.workers, key, func(plain []byte) (ID, error) {
@@ -133,7 +134,7 @@ func (s *Store) SendState(ctx context.Context, dir string, opts StateOptions, ca
 				f.Stored = by.seal(nil, f.Stored)
 			}
 			stored.Add(uint64(len(f.Stored)))
-			return id, send(f)
+			return id, send(id, f.Stored)
 		})
 		found, err := directory.Scan(ctx, dir, objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: true, Log: s.log})
 		if err != nil {

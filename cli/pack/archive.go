@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 )
 
 // kinds lists the archive formats by their magic bytes. File names are not reliable, because servers rename files.
@@ -43,6 +45,16 @@ func Package(file, dir string) error { return PackageFiles(file, dir, "") }
 
 // PackageFiles is like Package, but unpacks only the files whose names end in suffix.
 func PackageFiles(file, dir, suffix string) error {
+	if err := os.Chmod(dir, 0o755); err != nil { // an archive need not have the directory itself
+		return err
+	}
+	return onDisk(dir, func(root target) error { return unpackPackage(file, root, suffix) })
+}
+
+// StagePackage is like Package, but does not depend on what this machine's file system can hold.
+func StagePackage(file string, to *upload.Stage) error { return unpackPackage(file, to, "") }
+
+func unpackPackage(file string, root target, suffix string) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return err
@@ -57,10 +69,7 @@ func PackageFiles(file, dir, suffix string) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if err := os.Chmod(dir, 0o755); err != nil { // an archive need not have the directory itself
-		return err
-	}
-	return unpack(dir, false, maxBytes, func(u *Unpacker) error {
+	return unpack(root, false, maxBytes, func(u *Unpacker) error {
 		u.suffix = suffix
 		if bytes.HasPrefix(begin, []byte("PK")) {
 			return u.zip(f, info.Size())

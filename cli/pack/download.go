@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -36,6 +37,9 @@ func (e *DigestError) Error() string {
 // CacheDir returns where downloads are kept.
 func CacheDir(getenv func(string) string) string {
 	if dir := getenv("XDG_CACHE_HOME"); filepath.IsAbs(dir) {
+		return filepath.Join(dir, "isonomia")
+	}
+	if dir := getenv("LocalAppData"); dir != "" && runtime.GOOS == "windows" {
 		return filepath.Join(dir, "isonomia")
 	}
 	if home := getenv("HOME"); home != "" {

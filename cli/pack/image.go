@@ -13,14 +13,13 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
-	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -41,22 +40,16 @@ type layered struct {
 // Image unpacks a container image into dir, in the layout that package image describes. The path at is an OCI layout, an archive
 // of one, or an archive from docker save. From a multi-platform image it takes the one for system, such as linux/amd64.
 func Image(at, system, dir string) (image.Config, error) {
-	info, err := os.Stat(at)
-	if err != nil {
-		return image.Config{}, err
-	}
-	if !info.IsDir() {
-		work, err := os.MkdirTemp("", "isonomia-image-")
-		if err != nil {
-			return image.Config{}, err
-		}
-		defer durable.RemoveAll(work)
-		if err := Package(at, work); err != nil {
-			return image.Config{}, err
-		}
-		at = work
-	}
-	files, err := os.OpenRoot(at) // nothing in the image leads to other files of this machine
+	return readImage(at, system, func(l layered) (image.Config, error) { return l.unpack(dir) })
+}
+
+// StageImage is like Image, but does not depend on what this machine's file system can hold.
+func StageImage(at, system string, to *upload.Stage) (image.Config, error) {
+	return readImage(at, system, func(l layered) (image.Config, error) { return l.unpackTo(to) })
+}
+
+func readImage(at, system string, unpack func(layered) (image.Config, error)) (image.Config, error) {
+	files, err := openImage(at)
 	if err != nil {
 		return image.Config{}, err
 	}
@@ -66,10 +59,30 @@ func Image(at, system, dir string) (image.Config, error) {
 		return image.Config{}, err
 	}
 	l.system = system
-	return l.unpack(dir)
+	return unpack(l)
 }
 
-func openLayout(files *os.Root, system string) (layered, error) {
+// openImage opens a directory or an archive. Nothing in it leads to other files of this machine.
+func openImage(at string) (upload.Dir, error) {
+	info, err := os.Stat(at)
+	if err != nil {
+		return nil, err
+	}
+	if info.IsDir() {
+		root, err := os.OpenRoot(at)
+		return upload.Disk{Root: root}, err
+	}
+	stage, err := upload.NewStage()
+	if err != nil {
+		return nil, err
+	}
+	if err := StagePackage(at, stage); err != nil {
+		return nil, errors.Join(err, stage.Close())
+	}
+	return stage, nil
+}
+
+func openLayout(files upload.Dir, system string) (layered, error) {
 	index, err := document(files, "index.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return openSaved(files)
@@ -81,7 +94,7 @@ func openLayout(files *os.Root, system string) (layered, error) {
 }
 
 // openIndex finds the image for a system in an index of OCI.
-func openIndex(files *os.Root, raw []byte, system string, more int) (layered, error) {
+func openIndex(files upload.Dir, raw []byte, system string, more int) (layered, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(raw))
 	if err != nil {
 		return layered{}, fmt.Errorf("read the image's index: %w", err)
@@ -142,7 +155,7 @@ func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 }
 
 // openSaved reads an image in the format of older versions of docker save.
-func openSaved(files *os.Root) (layered, error) {
+func openSaved(files upload.Dir) (layered, error) {
 	raw, err := document(files, "manifest.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return layered{}, errors.New("it is no container image: it has neither index.json nor manifest.json; docker save writes one")
@@ -171,7 +184,7 @@ func openSaved(files *os.Root) (layered, error) {
 }
 
 // document reads a file of bounded size.
-func document(files *os.Root, name string) ([]byte, error) {
+func document(files upload.Dir, name string) ([]byte, error) {
 	f, err := files.Open(clean(name))
 	if err != nil {
 		return nil, err
@@ -187,7 +200,7 @@ func document(files *os.Root, name string) ([]byte, error) {
 func blobPath(h v1.Hash) string { return path.Join("blobs", h.Algorithm, h.Hex) }
 
 // blob reads a document that is named by its digest.
-func blob(files *os.Root, h v1.Hash) ([]byte, error) {
+func blob(files upload.Dir, h v1.Hash) ([]byte, error) {
 	raw, err := document(files, blobPath(h))
 	if err != nil {
 		return nil, err
@@ -198,8 +211,17 @@ func blob(files *os.Root, h v1.Hash) ([]byte, error) {
 	return raw, nil
 }
 
-// unpack applies the layers below dir, and writes the image's configuration there.
-func (l layered) unpack(dir string) (image.Config, error) {
+// unpack is unpackTo for a directory.
+func (l layered) unpack(dir string) (c image.Config, err error) {
+	err = onDisk(dir, func(to target) error {
+		c, err = l.unpackTo(to)
+		return err
+	})
+	return c, err
+}
+
+// unpackTo applies the layers, and writes the image's configuration beside them.
+func (l layered) unpackTo(to target) (image.Config, error) {
 	said, err := v1.ParseConfigFile(bytes.NewReader(l.config))
 	if err != nil {
 		return image.Config{}, fmt.Errorf("read the image's configuration: %w", err)
@@ -210,16 +232,15 @@ func (l layered) unpack(dir string) (image.Config, error) {
 	if len(l.layers) > maxLayers {
 		return image.Config{}, fmt.Errorf("the image has %d layers, more than %d", len(l.layers), maxLayers)
 	}
-	root := filepath.Join(dir, image.Root)
-	if err := errors.Join(os.Chmod(dir, 0o755), os.Mkdir(root, 0o755)); err != nil {
+	if err := errors.Join(to.Chmod(".", 0o755), to.Mkdir(image.Root, 0o755)); err != nil {
 		return image.Config{}, err
 	}
-	files, err := os.OpenRoot(root)
+	files, err := to.OpenDir(image.Root)
 	if err != nil {
 		return image.Config{}, err
 	}
 	defer files.Close()
-	u := newLayers(files)
+	u := newLayers(files.(target))
 	for i, open := range l.layers {
 		if err := u.apply(open); err != nil {
 			return image.Config{}, fmt.Errorf("layer %d: %w", i+1, err)
@@ -235,13 +256,16 @@ func (l layered) unpack(dir string) (image.Config, error) {
 		err = fmt.Errorf("the image has too many files that are not world-readable")
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, image.ConfigFile), raw, 0o644)
+		_, err = to.Add(image.ConfigFile, bytes.NewReader(raw))
+	}
+	if err == nil {
+		err = to.Chmod(image.ConfigFile, 0o644)
 	}
 	return c, err
 }
 
 // configOf returns the parts of an image's configuration that Isonomia supports.
-func configOf(said v1.Config, files *os.Root) (image.Config, error) {
+func configOf(said v1.Config, files upload.Dir) (image.Config, error) {
 	c := image.Config{Entrypoint: said.Entrypoint, Cmd: said.Cmd, Env: said.Env, Dir: path.Join("/", said.WorkingDir)}
 	for v := range said.Volumes {
 		c.Volumes = append(c.Volumes, path.Join("/", v))
@@ -255,7 +279,7 @@ func configOf(said v1.Config, files *os.Root) (image.Config, error) {
 }
 
 // whoRuns returns the name and home directory of an image's user. user is a name or a uid, optionally with a group.
-func whoRuns(user string, files *os.Root) (name, home string) {
+func whoRuns(user string, files upload.Dir) (name, home string) {
 	user, _, _ = strings.Cut(cmp.Or(user, "0"), ":")
 	accounts, _ := document(files, "etc/passwd") // an image need not have one
 	for line := range strings.Lines(string(accounts)) {

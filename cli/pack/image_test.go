@@ -122,6 +122,7 @@ func TestLayers(t *testing.T) {
 			l.layers = append(l.layers, opener(layerOf(t, lines...)))
 		}
 		_, err := l.unpack(dir)
+		wantSameStaged(t, dir, err, l.stage)
 		if c.fails != "" {
 			if err == nil || !strings.Contains(err.Error(), c.fails) {
 				t.Errorf("%s: %v", c.what, err)
@@ -150,6 +151,7 @@ func FuzzLayers(f *testing.F) {
 		}
 		l := layered{config: []byte(`{"config":{}}`), layers: []func() (io.ReadCloser, error){opener(a), opener(b)}}
 		if _, err := l.unpack(dir); err == nil {
+			wantSameStaged(t, dir, nil, l.stage)
 			objects := tree.NewPackage(1, func(plain []byte) (tree.ID, error) { return tree.PlainName(plain), nil })
 			if _, err := directory.Scan(t.Context(), dir, objects, directory.ScanOptions{Limits: tree.PackageLimits, Now: time.Now()}); err != nil {
 				t.Errorf("%v in\n%s", err, strings.Join(listing(t, dir), "\n"))

@@ -4,13 +4,13 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash"
 	"io"
 	"io/fs"
-	"os"
 	"path"
 	"strconv"
 	"strings"
@@ -29,14 +29,14 @@ const maxLinks = 40 // on the way to a file
 // layers applies the layers of an image to a directory, in order. No name or link in a layer can escape the directory.
 // The caller owns the files and may read and write them. The field modes records restricted permissions.
 type layers struct {
-	root    *os.Root
+	root    target
 	modes   map[string]fs.FileMode // of paths that are not world-readable
 	added   map[string]bool        // by the present layer, with the directories above
 	entries int
 	room    int64
 }
 
-func newLayers(root *os.Root) *layers {
+func newLayers(root target) *layers {
 	return &layers{root: root, modes: map[string]fs.FileMode{}, room: maxBytes}
 }
 
@@ -157,15 +157,14 @@ func (l *layers) file(at string, mode fs.FileMode, content io.Reader) error {
 		usual = 0o755
 	}
 	l.keepMode(at, mode, usual)
-	f, err := l.root.OpenFile(at, os.O_CREATE|os.O_EXCL|os.O_WRONLY, usual)
-	if err != nil {
-		return err
-	}
-	n, err := io.Copy(f, io.LimitReader(content, l.room+1))
+	n, err := l.root.Add(at, io.LimitReader(content, l.room+1))
 	if l.room -= n; l.room < 0 && err == nil {
 		err = fmt.Errorf("the image has more than %d GiB", maxBytes>>30)
 	}
-	return errors.Join(err, f.Close(), l.root.Chmod(at, usual)) // whatever the umask
+	if err != nil {
+		return err
+	}
+	return l.root.Chmod(at, usual)
 }
 
 // link creates a hard link. If the target is a symbolic link, it creates a symbolic link to the same place instead.
@@ -263,15 +262,11 @@ func inside(dir, target string) string {
 
 // empty removes the entries that lower layers put into dir.
 func (l *layers) empty(dir string) error {
-	f, err := l.root.Open(dir)
-	if err != nil {
-		return err
-	}
-	entries, err := f.ReadDir(-1)
-	f.Close()
-	for _, e := range entries {
-		at := path.Join(dir, e.Name())
-		switch {
+	names, err := l.root.Names(dir)
+	for _, name := range names {
+		at := path.Join(dir, name)
+		e, statErr := l.root.Lstat(at)
+		switch err = cmp.Or(err, statErr); {
 		case err != nil:
 		case !l.added[at]:
 			err = l.root.RemoveAll(at)

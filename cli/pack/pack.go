@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -23,9 +24,31 @@ const (
 	maxBytes   = 20 << 30
 )
 
+// target is where archives and images are unpacked: an upload.Disk or an *upload.Stage.
+type target interface {
+	upload.Dir
+	Add(name string, content io.Reader) (int64, error)
+	Mkdir(name string, mode fs.FileMode) error
+	MkdirAll(name string, mode fs.FileMode) error
+	Symlink(target, name string) error
+	Link(old, name string) error
+	Chmod(name string, mode fs.FileMode) error
+	RemoveAll(name string) error
+}
+
+// onDisk calls fill with a directory as its target.
+func onDisk(dir string, fill func(target) error) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fill(upload.Disk{Root: root})
+}
+
 // Unpacker writes the entries of an archive below a directory, and nothing outside it, whatever the archive says.
 type Unpacker struct {
-	root    *os.Root
+	root    target
 	owners  bool    // entries get the archive's owners
 	dirs    []entry // their modes and times come last: they may be read-only
 	suffix  string  // files and links without it are left out
@@ -43,15 +66,12 @@ type entry struct {
 
 // Snapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
 func Snapshot(r io.Reader, dir string) error {
-	return unpack(dir, os.Geteuid() == 0, 1<<62, func(u *Unpacker) error { return u.tar(r) })
+	return onDisk(dir, func(root target) error {
+		return unpack(root, os.Geteuid() == 0, 1<<62, func(u *Unpacker) error { return u.tar(r) })
+	})
 }
 
-func unpack(dir string, owners bool, room int64, read func(*Unpacker) error) error {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
+func unpack(root target, owners bool, room int64, read func(*Unpacker) error) error {
 	u := &Unpacker{root: root, owners: owners, room: room}
 	if err := read(u); err != nil {
 		return err
@@ -126,28 +146,31 @@ func (u *Unpacker) file(e entry, content io.Reader) error {
 	if err := u.parent(e); err != nil || !strings.HasSuffix(e.name, u.suffix) {
 		return err
 	}
-	f, err := u.root.OpenFile(e.name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	n, err := io.Copy(f, io.LimitReader(content, u.room+1))
+	n, err := u.root.Add(e.name, io.LimitReader(content, u.room+1))
 	if u.room -= n; u.room < 0 && err == nil {
 		err = fmt.Errorf("the archive has more than %d GiB", maxBytes>>30)
 	}
-	return errors.Join(err, f.Close(), u.dress(e))
+	if err != nil {
+		return err
+	}
+	return u.dress(e)
 }
 
 // dress gives an entry the mode, times and maybe the owner that the archive has.
 func (u *Unpacker) dress(e entry) error {
+	disk, ok := u.root.(upload.Disk)
+	if !ok {
+		return u.root.Chmod(e.name, e.mode)
+	}
 	if u.owners {
-		if err := u.root.Lchown(e.name, e.uid, e.gid); err != nil {
+		if err := disk.Lchown(e.name, e.uid, e.gid); err != nil {
 			return err
 		}
 	}
 	if err := u.root.Chmod(e.name, e.mode); err != nil {
 		return err
 	}
-	return u.root.Chtimes(e.name, e.time, e.time)
+	return disk.Chtimes(e.name, e.time, e.time)
 }
 
 // Appear creates dir atomically: fill writes into a temporary directory, which is renamed to dir on success.

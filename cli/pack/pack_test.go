@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 )
 
 func tarOf(t testing.TB, headers ...tar.Header) *bytes.Buffer {
@@ -91,6 +93,7 @@ func TestNothingIsWrittenOutside(t *testing.T) {
 		if err := errors.Join(os.WriteFile(filepath.Join(parent, "secret"), nil, 0o600), os.Mkdir(dir, 0o755), os.WriteFile(file, archive.Bytes(), 0o600)); err != nil {
 			t.Fatal(err)
 		}
+		wantSameStaged(t, dir, os.ErrInvalid, func(to *upload.Stage) error { return StagePackage(file, to) })
 		if Package(file, dir) == nil {
 			t.Errorf("archive %d was unpacked", i)
 		}
@@ -153,6 +156,7 @@ func TestPackage(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
+		wantSameStaged(t, dir, nil, func(to *upload.Stage) error { return StagePackage(file, to) })
 		if info, err := os.Stat(filepath.Join(dir, "link")); err != nil || info.Mode() != 0o755 {
 			t.Errorf("%s: %v, %v", name, info, err)
 		}

@@ -17,6 +17,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
+	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -147,4 +149,10 @@ func (s *stalling) Read(b []byte) (int, error) {
 func (s *stalling) Close() error {
 	s.timer.Stop()
 	return s.ReadCloser.Close()
+}
+
+// Stage is like Image, but does not depend on what this machine's file system can hold.
+func (p *Pulled) Stage(to *upload.Stage, progress func(came, total int64)) (image.Config, error) {
+	p.progress = progress
+	return p.unpackTo(to)
 }

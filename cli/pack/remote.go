@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/snapshotstore"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // Remote is a node's store behind its API: snapshotstore.Upload sends packages there.
@@ -30,7 +30,7 @@ func (r *Remote) Asked() []string {
 }
 
 // Absent asks the node which objects it lacks.
-func (r *Remote) Absent(ctx context.Context, ids []snapshotstore.ID) ([]snapshotstore.ID, error) {
+func (r *Remote) Absent(ctx context.Context, ids []tree.ID) ([]tree.ID, error) {
 	texts := make([]string, len(ids))
 	for i, id := range ids {
 		texts[i] = id.String()
@@ -40,9 +40,9 @@ func (r *Remote) Absent(ctx context.Context, ids []snapshotstore.ID) ([]snapshot
 	if err != nil {
 		return nil, err
 	}
-	absent := make([]snapshotstore.ID, len(missing))
+	absent := make([]tree.ID, len(missing))
 	for i, text := range missing {
-		if absent[i], err = snapshotstore.ParseID(text); err != nil {
+		if absent[i], err = tree.ParseID(text); err != nil {
 			return nil, fmt.Errorf("read the node's answer: %w", err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/scancache"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -28,8 +29,8 @@ const (
 
 // Reasons to end the scan of a package, for errors.Is.
 var (
-	ErrSpecialFile = errors.New("neither file, directory nor symlink: a package can not hold it")
-	ErrChanged     = errors.New("changed while it was read")
+	ErrSpecialFile = upload.ErrSpecialFile
+	ErrChanged     = upload.ErrChanged
 )
 
 // ScanOptions configure Scan.

@@ -1,0 +1,3 @@
+package upload
+
+var InferModes = inferModes

@@ -1,0 +1,81 @@
+package upload
+
+import (
+	"context"
+	"io"
+	"io/fs"
+	"os/exec"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// gitModes are the modes of files in git's index. Without the right to make a symlink, git writes its target into a file.
+var gitModes = map[string]fs.FileMode{"100644": 0, "100755": ownerExecutes, "120000": fs.ModeSymlink}
+
+const shebang, elfMagic = "#!", "\x7fELF"
+
+// inferred is a directory on a system without execute bits. A file that git tracks has the mode of the index, so the
+// package is that of a checkout on Linux. Any other is executable if it is a script or a Linux program.
+type inferred struct {
+	Dir
+	rel     string
+	tracked map[string]fs.FileMode
+}
+
+func inferModes(ctx context.Context, top Dir, path string) Dir {
+	// A repository's configuration could name a program as its fsmonitor.
+	list := exec.CommandContext(ctx, "git", "-C", path, "-c", "core.fsmonitor=false", "ls-files", "--stage", "-z")
+	out, _ := list.Output() // without git or a repository, nothing is tracked
+	tracked := map[string]fs.FileMode{}
+	for line := range strings.SplitSeq(string(out), "\x00") {
+		mode, rest, _ := strings.Cut(line, " ")
+		_, name, _ := strings.Cut(rest, "\t")
+		tracked[name] = gitModes[mode]
+	}
+	return inferred{top, ".", tracked}
+}
+
+func (d inferred) OpenDir(name string) (Dir, error) {
+	sub, err := d.Dir.OpenDir(name)
+	return inferred{sub, tree.Join(d.rel, name), d.tracked}, err
+}
+
+func (d inferred) Lstat(name string) (fs.FileInfo, error) {
+	info, err := d.Dir.Lstat(name)
+	if err != nil || info.Mode().Type()&^fs.ModeIrregular != 0 { // the files of OneDrive are irregular
+		return info, err
+	}
+	mode, ok := d.tracked[tree.Join(d.rel, name)]
+	if !ok {
+		head, _ := d.head(name, int64(len(elfMagic))) // the scan reports it, unless it skips the file
+		if strings.HasPrefix(head, shebang) || head == elfMagic {
+			mode = ownerExecutes
+		}
+	}
+	return withMode{info, mode}, nil
+}
+
+func (d inferred) Readlink(name string) (string, error) {
+	if target, err := d.Dir.Readlink(name); err == nil {
+		return target, nil
+	}
+	return d.head(name, tree.MaxTarget+1)
+}
+
+func (d inferred) head(name string, size int64) (string, error) {
+	f, err := d.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	head, err := io.ReadAll(io.LimitReader(f, size))
+	return string(head), err
+}
+
+type withMode struct {
+	fs.FileInfo
+	mode fs.FileMode
+}
+
+func (w withMode) Mode() fs.FileMode { return w.mode }
