@@ -81,6 +81,7 @@ type subject struct {
 	Timing   string   `json:"timing"`
 	Service  string   `json:"service"`
 	Services []string `json:"services"`
+	actionDetails
 }
 
 func (a subject) String() string {
@@ -105,6 +106,7 @@ func about(r *http.Request) (a subject, err error) {
 // ofNoSystem are the paths that concern the whole cluster. Their handlers filter data about systems with MaySee.
 var ofNoSystem = []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
 	"/v1/backups", "/v1/backup/status", "/v1/backup/remotes", "/v1/backup/progress", "/v1/openapi.json",
+	"/v1/changes", "/v1/timeline", "/v1/drain/plan",
 	"/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/alerts", "/v1/sequence"}
 
 // MaySee reports whether the caller may be told of a system. "" stands for the cluster itself.
@@ -154,8 +156,11 @@ func (g Guard) note(req *http.Request, by caller, a subject, outcome string) {
 	what := strings.TrimSpace(strings.TrimPrefix(req.URL.Path, "/v1/") + " " + a.String())
 	if req.Method != http.MethodPost {
 		what = strings.ToLower(req.Method) + " " + what
+	} else {
+		what = cmp.Or(a.action(req.URL.Path), what)
 	}
-	g.Record(api.Event{Kind: "audit", System: a.System, By: cmp.Or(by.name, "unknown"), From: by.from, Message: what + ": " + outcome})
+	system, service := a.scope(req.URL.Path)
+	g.Record(api.Event{Kind: "audit", System: system, Service: service, By: cmp.Or(by.name, "unknown"), From: by.from, Message: what + ": " + outcome})
 }
 
 // watched remembers how a request was answered.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
@@ -80,7 +79,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	var t Taken
 	if warm := d.Snapshot.Stored; err == nil && d.Live && r.Phase == state.Active {
 		users, without := data.Ended, a.whileStopped
-		if a.instances.othersWrite(r.InstanceSpec) || s.Policy(r.System, r.Service).Freeze || r.IsJob() { // a run cannot be begun again
+		if _, freezes := a.FrozenForSnapshot(s, r); freezes {
 			users, without = data.Still, a.whileStill
 		}
 		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
@@ -102,6 +101,15 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	d.Snapshot.Why, t.Left = why, d.Left
 	t.Snapshot, t.New, err = a.Catalogue.Add(ctx, d.Snapshot, false)
 	return t, err
+}
+
+// FrozenForSnapshot returns the sorted keys of the instances that write the state of r. freezes says that they are only
+// paused for the end of a snapshot; otherwise r is stopped.
+func (a *Agent) FrozenForSnapshot(s *state.State, r state.Instance) (writers []string, freezes bool) {
+	if a.instances.othersWrite(r.InstanceSpec) {
+		return s.UsersOf(r.InstanceSpec), true
+	}
+	return []string{r.Key}, s.Policy(r.System, r.Service).Freeze || r.IsJob() // a run cannot be begun again
 }
 
 // whileStopped stops an instance, runs f, and starts the instance again even if f fails, unless it sleeps. If a restore can be neither
@@ -136,10 +144,7 @@ const stillFor = 20 * time.Second
 
 // whileStill runs f while the local programs that write an instance's state are paused.
 func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
-	writers := []string{r.Key}
-	if a.instances.othersWrite(r.InstanceSpec) {
-		writers = slices.Compact(slices.Sorted(slices.Values(a.cfg.Replica.State().UsersOf(r.InstanceSpec))))
-	}
+	writers, _ := a.FrozenForSnapshot(a.cfg.Replica.State(), r)
 	for _, key := range writers { // the snapshot of another state must not thaw them
 		defer a.paused.Lock(key)()
 	}

@@ -58,7 +58,8 @@ type RestoreRequest struct {
 	// only on that node.
 	TakeOver bool `json:"take_over,omitempty"`
 	// Force has a take-over not wait for the end of the service's lease. The caller knows that its machine is off.
-	Force bool `json:"force,omitempty"`
+	Force bool   `json:"force,omitempty"`
+	By    string `json:"by,omitempty"` // see DeployRequest
 }
 
 // Restored is the answer of POST /v1/restore. After a take-over the service has not started yet, so only Service,

@@ -41,10 +41,11 @@ func (n *Server) postDrain(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, node, err := n.memberNow(r.Context(), req.Node)
-	if err == nil && !req.Undo {
-		err = checkDrain(s, node)
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err != nil {
+		return nil, err
 	}
+	node, _, err := decideDrain(s, req, func(string) bool { return true })
 	if err != nil {
 		return nil, err
 	}
@@ -59,15 +60,22 @@ func (n *Server) postDrain(r *http.Request) (any, error) {
 	return api.Node{ID: node.ID, Name: node.Name}, nil
 }
 
-// checkDrain refuses to drain a node whose data no other node's server can load.
-func checkDrain(s *state.State, node state.Node) error {
-	then := plan.WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node.ID)
+// decideDrain returns the node, and the State in which the request is granted. It refuses to drain a node with data of
+// a visible system that no other node's server can load.
+func decideDrain(s *state.State, req api.DrainRequest, visible func(system string) bool) (node state.Node, then *state.State, err error) {
+	if node, err = memberNamed(s, req.Node); err != nil {
+		return node, nil, err
+	}
+	then = plan.WithNodes(s, func(n state.Node) state.Node { n.Draining = !req.Undo; return n }, node.ID)
 	for system := range s.Systems.All() {
+		if req.Undo || !visible(system) {
+			continue
+		}
 		if err := checkAdaptation(then, system, func(component string) bool { return s.Custody.At(component).Node == node.ID }); err != nil {
-			return err
+			return node, nil, err
 		}
 	}
-	return nil
+	return node, then, nil
 }
 
 // postLeave takes an empty node out of the cluster.

@@ -5,10 +5,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -29,6 +30,7 @@ type streams struct {
 	name   string // of this node
 	log    *slog.Logger
 	id     *mesh.Identity
+	mesh   *mesh.Mesh
 	known  *knowledge
 	peers  *peer.Client
 	events *events.Log
@@ -47,30 +49,31 @@ func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, path string,
 		writeError(w, err)
 		return
 	}
-	follow := r.URL.Query().Get("follow") != ""
-	own, newest := log.Tail(tail)
+	v := r.URL.Query()
+	q := api.EventQuery{Tail: tail, Follow: v.Get("follow") != "", System: v.Get("system"), Service: v.Get("service")}
+	own, newest := log.Tail(allLines)
 	if access.Node(r.Context()) == "" {
-		n.mergeEvents(w, r, path, log, own, newest, tail, follow)
+		n.mergeEvents(w, r, path, log, own, newest, q)
 		return
 	}
 	out := newLines(w)
-	sendEvents(out, own)
-	if follow {
+	sendEvents(out, slices.DeleteFunc(own, func(e api.Event) bool { return !q.Matches(e) }), tail)
+	if q.Follow { // the asking node filters these
 		log.Follow(r.Context(), newest, func(e api.Event) error { return out.send(e) })
 	}
 }
 
-func sendEvents(out *lines, events []api.Event) {
-	for _, e := range events {
-		if out.send(e) != nil {
-			return
-		}
-	}
+// sendEvents sends the last events. It sends the header also if there are none.
+func sendEvents(out *lines, events []api.Event, tail int) {
+	_ = sendAll(out, slices.Values(events[max(0, len(events)-tail):])) // the client has gone
 }
 
-func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path string, log *events.Log, own []api.Event, newest time.Time, tail int, follow bool) {
-	all := slices.Clone(own)
-	for node, events := range n.gather(w, r, fmt.Sprintf("%s?tail=%d", path, tail)) {
+func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path string, log *events.Log, all []api.Event, newest time.Time, q api.EventQuery) {
+	ask := url.Values{"tail": {strconv.Itoa(q.Tail)}, "system": {q.System}, "service": {q.Service}}
+	if q.System+q.Service != "" && n.known.State().Version < searchVersion {
+		ask.Set("tail", strconv.Itoa(allLines))
+	}
+	for node, events := range n.gather(w, r, path+"?"+ask.Encode()) {
 		for _, line := range events {
 			var e api.Event
 			if json.Unmarshal([]byte(line), &e) == nil {
@@ -79,12 +82,12 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path strin
 			}
 		}
 	}
-	hidden := func(e api.Event) bool { return !access.MaySee(r.Context(), n.known.State(), e.System) }
+	hidden := func(e api.Event) bool { return !q.Matches(e) || !access.MaySee(r.Context(), n.known.State(), e.System) }
 	all = slices.DeleteFunc(all, hidden)
 	slices.SortStableFunc(all, func(a, b api.Event) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
 	out := newLines(w)
-	sendEvents(out, all[max(0, len(all)-tail):])
-	if !follow {
+	sendEvents(out, all, q.Tail)
+	if !q.Follow {
 		return
 	}
 	merged := make(chan api.Event, 64)
@@ -117,6 +120,17 @@ func sendOrDone[T any](ctx context.Context, c chan<- T, v T) error {
 	}
 }
 
+// linesPatience is how long a live node on a LAN may take to answer with lines.
+const linesPatience = 2 * time.Second
+
+// patience is shorter for a node that gossip misses. Without a leader it is never marked down, and would delay each request.
+func (n *streams) patience(node string) time.Duration {
+	if n.mesh.Status(node) != mesh.StatusAlive {
+		return observePatience
+	}
+	return linesPatience
+}
+
 // maxGathered bounds what one node adds to the lines of several, in bytes.
 const maxGathered = 64 << 20
 
@@ -124,15 +138,15 @@ const maxGathered = 64 << 20
 // header of the answer names the nodes that did not respond. The result is keyed by node name, because the name within
 // a line could be forged.
 func (n *streams) gather(w http.ResponseWriter, r *http.Request, path string) map[string][]string {
-	ctx, cancel := context.WithTimeout(r.Context(), queryTimeout(n.known.fsm, 2*time.Second))
-	defer cancel()
-	s := n.known.State()
+	s, slack := n.known.State(), queryTimeout(n.known.fsm, 0)
 	out := map[string][]string{}
 	var silent []string
 	for _, a := range peer.Each(n.others(s, ""), func(id string) ([]byte, error) {
 		if s.Nodes.At(id).Down {
 			return nil, errIsDown
 		}
+		ctx, cancel := context.WithTimeout(r.Context(), n.patience(id)+slack)
+		defer cancel()
 		resp, err := n.peers.Stream(ctx, id, http.MethodGet, path, nil) //nolint:bodyclose // peer.Read closes it
 		if err != nil {
 			return nil, err

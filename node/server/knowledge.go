@@ -50,6 +50,9 @@ func (k *knowledge) asOf() time.Time {
 	return at
 }
 
+// isStale reports whether this node is cut off from new decisions.
+func (k *knowledge) isStale() bool { return k.fsm.Leader() == "" || k.fsm.Err() != nil }
+
 // knowsNothing reports whether the node has nothing to tell: neither a State nor a fault of its own.
 func (k *knowledge) knowsNothing() bool { return k.State().Cluster.ID == "" && k.fsm.Err() == nil }
 
@@ -64,7 +67,7 @@ func (k *knowledge) query(answer func(*http.Request) (any, error)) http.HandlerF
 				return nil, errKnowsNothing
 			}
 			v, err := answer(r)
-			if err == nil && k.fsm.Leader() == "" {
+			if err == nil && k.isStale() {
 				w.Header().Set(api.StaleHeader, k.asOf().UTC().Format(time.RFC3339))
 			}
 			return v, err

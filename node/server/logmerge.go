@@ -25,8 +25,7 @@ const (
 	// maxLogLine bounds one line as JSON, in which a byte may take six.
 	maxLogLine = 8 * logs.MaxWhole
 
-	logAnswerWithin = 2 * time.Second  // until a node begins its answer
-	logLineWithin   = 10 * time.Second // until its next line
+	logLineWithin = 10 * time.Second // until a node's next line
 )
 
 type logLines = iter.Seq[api.LogLine]
@@ -53,8 +52,11 @@ func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node st
 }
 
 func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, missing func(node string)) (logLines, error) {
+	if q.searches() && n.known.State().Nodes.At(id).StateMax < searchVersion {
+		q.tail = allLines
+	}
 	ctx, cancel := context.WithCancel(ctx)
-	silence := time.AfterFunc(logAnswerWithin+n.known.fsm.Slack(id), cancel)
+	silence := time.AfterFunc(n.patience(id)+n.known.fsm.Slack(id), cancel)
 	defer silence.Stop()
 	resp, err := n.peers.Stream(ctx, id, http.MethodGet, q.encode(), nil) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
 	if err != nil {
@@ -75,7 +77,7 @@ func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, miss
 		}
 		for left := q.tail; scan() && left > 0; left-- {
 			var l api.LogLine
-			if json.Unmarshal(in.Bytes(), &l) != nil {
+			if json.Unmarshal(in.Bytes(), &l) != nil || !q.matches(l.At, l.Text) {
 				continue
 			}
 			if l.Node = name; !yield(l) { // the name within a line could be forged
@@ -127,7 +129,7 @@ func lastLines(all logLines, n int) (last []api.LogLine) {
 }
 
 // sendAll sends lines that are at hand, without a flush for each. The header goes first: reading them may take a while.
-func (l *lines) sendAll(all logLines) error {
+func sendAll[T any](l *lines, all iter.Seq[T]) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.rc.Flush(); err != nil {

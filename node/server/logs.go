@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -24,7 +25,9 @@ type logQuery struct {
 	system, service, node string
 	tail                  int
 	follow                bool
-	since                 time.Time
+	since, until          time.Time
+	grep                  string
+	pattern               *regexp.Regexp // of grep; nil if that is empty
 }
 
 func parseLogQuery(r *http.Request) (logQuery, error) {
@@ -34,15 +37,42 @@ func parseLogQuery(r *http.Request) (logQuery, error) {
 	if q.tail, err = intParam(r, "tail", 100); err != nil {
 		return q, err
 	}
-	if s := v.Get("since"); s != "" {
-		if q.since, err = time.Parse(time.RFC3339, s); err != nil {
-			return q, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("since: %q is not an RFC 3339 time", s)}
+	if q.since, err = timeParam(r, "since"); err != nil {
+		return q, err
+	}
+	if q.until, err = timeParam(r, "until"); err != nil {
+		return q, err
+	}
+	if q.follow && !q.until.IsZero() {
+		return q, &api.Error{Code: api.CodeUsage, Message: "until does not go with follow"}
+	}
+	if q.grep = v.Get("grep"); q.grep != "" {
+		if q.pattern, err = api.CompileGrep(q.grep); err != nil {
+			return q, err
 		}
 	}
 	if q.service == "" {
 		return q, &api.Error{Code: api.CodeUsage, Message: "which service's logs?"}
 	}
 	return q, nil
+}
+
+func timeParam(r *http.Request, name string) (at time.Time, err error) {
+	if text := r.URL.Query().Get(name); text != "" {
+		if at, err = time.Parse(time.RFC3339, text); err != nil {
+			return at, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s: %q is not an RFC 3339 time", name, text)}
+		}
+	}
+	return at, nil
+}
+
+// searchVersion is the version of State whose nodes search logs and filter events. Older ones ignore the request for that.
+const searchVersion = 8
+
+func (q logQuery) searches() bool { return q.pattern != nil || !q.until.IsZero() }
+
+func (q logQuery) matches(at time.Time, text string) bool {
+	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(text))
 }
 
 func (q logQuery) encode() string {
@@ -52,6 +82,12 @@ func (q logQuery) encode() string {
 	}
 	if !q.since.IsZero() {
 		v.Set("since", q.since.Format(time.RFC3339Nano))
+	}
+	if !q.until.IsZero() {
+		v.Set("until", q.until.Format(time.RFC3339Nano))
+	}
+	if q.grep != "" {
+		v.Set("grep", q.grep)
 	}
 	return "/v1/logs?" + v.Encode()
 }
@@ -93,7 +129,7 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 		missing = nil
 	}
 	out := newLines(w)
-	switch err := out.sendAll(all); {
+	switch err := sendAll(out, all); {
 	case err != nil: // the client has gone
 	case len(missing) > 0: // too late for the header
 		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the lines from " + strings.Join(missing, ", ") + " broke off", Hint: "Try again."}})
@@ -135,8 +171,8 @@ func serviceNames(s *state.State, system string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// ownLines returns the newest lines of this node. A long line takes several records, so more of them are read until
-// there are enough lines.
+// ownLines returns the newest lines of this node. A long line takes several records, and few may match, so more are
+// read until there are enough lines.
 func (n *streams) ownLines(ctx context.Context, q logQuery) logLines {
 	return func(yield func(api.LogLine) bool) {
 		if q.tail >= allLines {
@@ -171,7 +207,7 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int, take f
 			n.log.Warn("reading a log", "service", q.service, "err", err)
 			break
 		}
-		if !take(n.apiLine(q, line)) {
+		if q.matches(line.Time, line.Text) && !take(n.apiLine(q, line)) {
 			break
 		}
 	}
@@ -186,7 +222,7 @@ func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
 func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery) {
 	out := newLines(w)
 	if !q.follow {
-		_ = out.sendAll(n.ownLines(r.Context(), q)) // the asking node notices a broken answer
+		_ = sendAll(out, n.ownLines(r.Context(), q)) // the asking node notices a broken answer
 		return
 	}
 	n.followOwn(r.Context(), q, func(l api.LogLine) error { return out.send(l) })
@@ -197,7 +233,7 @@ func (n *streams) followOwn(ctx context.Context, q logQuery, send func(api.LogLi
 	const lookBack = 10_000 // records that may be written while the end of the log is sought
 	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: lookBack, Since: time.Now(), Follow: true})
 	for line, err := range logs.Whole(log, true) {
-		if err != nil || send(n.apiLine(q, line)) != nil {
+		if err != nil || q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
 			return
 		}
 	}
@@ -209,7 +245,7 @@ func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery) {
 	go n.followOwn(ctx, q, func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
 	go n.followPeers(ctx, q.encode(), func(node string, b []byte) {
 		var l api.LogLine
-		if json.Unmarshal(b, &l) == nil {
+		if json.Unmarshal(b, &l) == nil && q.matches(l.At, l.Text) {
 			l.Node = node
 			_ = sendOrDone(ctx, merged, l)
 		}

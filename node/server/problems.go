@@ -66,9 +66,13 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 	if stale {
 		out.AsOf = n.known.asOf()
 	}
+	for id := range seen.Unheard {
+		out.Unanswered = append(out.Unanswered, s.NodeName(id))
+	}
+	slices.Sort(out.Unanswered)
 	for _, system := range systems {
 		st := n.status(s, system, observed, stale)
-		st.AsOf = out.AsOf
+		st.AsOf, st.Unanswered = out.AsOf, out.Unanswered
 		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
 		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)
 		out.Systems = append(out.Systems, st)

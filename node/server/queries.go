@@ -98,19 +98,6 @@ func (n *Server) getPorts(r *http.Request) (any, error) {
 	return slices.DeleteFunc(out, func(a api.Reservation) bool { return !access.MaySee(r.Context(), s, a.System) }), nil
 }
 
-func (n *Server) getHistory(r *http.Request) (any, error) {
-	s, _, err := n.stateFor(r)
-	if err != nil {
-		return nil, err
-	}
-	out := []api.HistoryEntry{}
-	for _, g := range s.Gens.Prefix(systemOf(r.URL.Query().Get("system")) + "/") {
-		out = append(out, view.HistoryEntry(s, g))
-	}
-	slices.SortFunc(out, func(a, b api.HistoryEntry) int { return cmp.Compare(b.Generation, a.Generation) })
-	return out, nil
-}
-
 // getWatch streams the status whenever State has changed, until the given intent is over.
 func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 	system := systemOf(r.URL.Query().Get("system"))

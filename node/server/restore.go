@@ -130,51 +130,92 @@ func placedOn(s *state.State, system, service, node string) (instances []state.I
 	return instances
 }
 
-// takeOver moves the state of a node that is down to another node, on an operator's request. done is false if the node
-// is up.
-func (n *Server) takeOver(ctx context.Context, s *state.State, req api.RestoreRequest) (out api.Restored, done bool, err error) {
+// restoreMethod is how a restore is carried out.
+type restoreMethod int
+
+const (
+	restoreInPlace      restoreMethod = iota // by the instance's agent alone
+	restoreByDeployment                      // see restoreInOrder
+	restoreByTakeOver
+)
+
+// restoreDecision is what a restore does, and so what its plan says.
+type restoreDecision struct {
+	method   restoreMethod
+	instance state.Instance
+	snapshot state.Snapshot
+	holder   state.Node // for a take-over: the node that is down
+}
+
+func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, err error) {
 	r, err := stateInstance(s, req.System, req.Service)
 	if err != nil {
-		return out, false, err
+		return d, err
 	}
-	c := s.Custody.At(r.CustodyKey())
-	holder, member := s.Nodes.Get(c.Node)
-	if !member || !holder.Down {
-		return out, false, nil
+	if holder := s.Nodes.At(s.Custody.At(r.CustodyKey()).Node); holder.Down {
+		return decideTakeOver(s, r, holder, req)
 	}
+	if r.Phase != state.Failed { // else its data may be the cause of the failure
+		if r, err = custodian(s, req.System, req.Service); err != nil {
+			return d, err
+		}
+	}
+	if d.snapshot, err = snapshotToRestore(s, r, req.Generation); err != nil {
+		return d, err
+	}
+	if r.IsJob() && r.Phase == state.Active {
+		return d, &api.Error{Code: api.CodeConflict, Message: r.Service + " is in the middle of a run", Hint: "Try again when that has ended; see isonomia status."}
+	}
+	d.instance = r
+	if _, _, stored := state.InStore(s, r); stored || r.Phase == state.Failed || len(s.UsersOf(r.InstanceSpec)) > 0 {
+		d.method = restoreByDeployment
+	}
+	return d, nil
+}
+
+func decideTakeOver(s *state.State, r state.Instance, holder state.Node, req api.RestoreRequest) (d restoreDecision, err error) {
 	snap, err := snapshotToTakeOver(s, r, req.Generation)
 	switch {
 	case err != nil:
-		return out, true, err
+		return d, err
 	case !req.TakeOver:
-		return out, true, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the state of %s is on %s, which is down", r.Service, holder.Name),
+		return d, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the state of %s is on %s, which is down", r.Service, holder.Name),
 			Hint: fmt.Sprintf("To go on elsewhere from generation %d, of %s, without what %s wrote since, add --take-over.", snap.Generation, snap.At.UTC().Format(time.RFC3339), holder.Name)}
 	case !holder.Fenced:
-		return out, true, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", r.Service, holder.Name),
+		return d, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", r.Service, holder.Name),
 			Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
 	}
+	d = restoreDecision{method: restoreByTakeOver, instance: r, snapshot: snap, holder: holder}
+	return d, checkAdaptation(afterTakeOver(s, r, snap), r.System, func(component string) bool { return component == r.CustodyKey() })
+}
+
+// afterTakeOver returns a copy of s in which a snapshot has custody of the state of r.
+func afterTakeOver(s *state.State, r state.Instance, snap state.Snapshot) *state.State {
 	then := *s
-	then.Custody = s.Custody.Set(r.CustodyKey(), state.Custody{Snapshot: snap.ID})
-	if err := checkAdaptation(&then, r.System, func(component string) bool { return component == r.CustodyKey() }); err != nil {
-		return out, true, err
-	}
+	then.Custody = s.Custody.Set(r.CustodyKey(), state.Custody{Snapshot: snap.ID, Timeline: state.TakenOver(s.Index, snap)})
+	return &then
+}
+
+// takeOver moves the state of a node that is down to another node, on an operator's request.
+func (n *Server) takeOver(ctx context.Context, s *state.State, d restoreDecision, req api.RestoreRequest) (out api.Restored, err error) {
+	r, snap, holder := d.instance, d.snapshot, d.holder
 	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: holder.ID, Epoch: holder.Epoch, Snapshot: snap.Generation, At: time.Now().UTC()}
 	if s.Version >= state.FallBackVersion {
 		cmd.Manual, cmd.Exact = true, req.Generation != 0
 	}
 	if cmd.Forced, err = n.outwaitLease(ctx, r, holder, req.Force); err != nil {
-		return out, true, err
+		return out, err
 	}
 	if err := n.Propose(ctx, cmd); err == nil {
 		n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
 	} else if !n.goesOnFrom(ctx, r, snap) { // the leader waits for the same lease, and may have been first
-		return out, true, err
+		return out, err
 	}
 	out = api.Restored{Service: r.Service, Generation: snap.Generation, Size: snap.Size}
 	if cmd.Forced {
 		out.MayRunOn = holder.Name
 	}
-	return out, true, nil
+	return out, nil
 }
 
 // goesOnFrom reports whether the state of r has been taken over from a snapshot since r was composed.
@@ -194,29 +235,38 @@ const longestOutwait = 5 * time.Minute
 // outwaitLease waits until a fenced node's lease for a service is over. mayRun says that it has no end, or was not waited for.
 func (n *Server) outwaitLease(ctx context.Context, r state.Instance, holder state.Node, force bool) (mayRun bool, err error) {
 	for s := n.fsm.State(); err == nil; s, err = n.fsm.Wait(ctx, s.Index+1) {
-		switch now, term := s.Nodes.At(holder.ID), state.BindingTerm(s, r.LeaseKey(), holder.ID); {
-		case !now.Down || now.Epoch != holder.Epoch:
+		if now := s.Nodes.At(holder.ID); !now.Down || now.Epoch != holder.Epoch {
 			return false, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s came back or was removed meanwhile, so nothing was done", holder.Name),
 				Hint: "See isonomia status --system " + r.System + "."}
-		case term == 0 || term == state.Unlimited || force:
-			return term > 0, nil
-		case term > longestOutwait:
-			return false, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: its lease lasts for %v after that node was fenced", r.Service, holder.Name, term),
-				Hint: "Wait for that. Or make sure that the machine is off, and add --force."}
+		}
+		if term, mayRun, err := leaseToOutwait(s, r, holder, force); term == 0 {
+			return mayRun, err
 		}
 	}
 	return false, err
 }
 
+// leaseToOutwait returns the term of the lease that a take-over has to wait for; 0 if there is none, or on an error.
+func leaseToOutwait(s *state.State, r state.Instance, holder state.Node, force bool) (term time.Duration, mayRun bool, err error) {
+	switch term = state.BindingTerm(s, r.LeaseKey(), holder.ID); {
+	case term == 0 || term == state.Unlimited || force:
+		return 0, term > 0, nil
+	case term > longestOutwait:
+		return 0, false, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: its lease lasts for %v after that node was fenced", r.Service, holder.Name, term),
+			Hint: "Wait for that. Or make sure that the machine is off, and add --force."}
+	}
+	return term, false, nil
+}
+
 // restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their
 // clients wait. If the restore fails, it is rolled back.
-func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
+func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (api.Restored, error) {
 	began := time.Now().UTC()
 	out := api.Restored{Service: r.Service, Node: n.cfg.Name, Generation: snap.Generation, Size: snap.Size}
 	if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
 		return out, err
 	}
-	rep, err := n.beginRestore(ctx, r, snap)
+	rep, err := n.beginRestore(ctx, r, snap, by)
 	if err != nil {
 		return out, err
 	}
@@ -240,9 +290,13 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 	return out, nil
 }
 
+func restoreDeployment(s *state.State, r state.Instance, snap state.Snapshot) api.PlanRequest {
+	return api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: s.NodeName(r.Node), Snapshot: snap.Generation}
+}
+
 // beginRestore plans and deploys a restore. It retries if the plan has become stale.
-func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot) (rep api.DeployReply, err error) {
-	req := api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: n.cfg.Name, Snapshot: snap.Generation}
+func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (rep api.DeployReply, err error) {
+	req := restoreDeployment(n.fsm.State(), r, snap)
 	for attempt := 1; ; attempt++ {
 		s, err := n.cfg.Replica.Read(ctx)
 		if err != nil {
@@ -253,7 +307,7 @@ func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.
 			return rep, err
 		}
 		rep, err = n.deploys.askLeader(ctx, origin{Origin: n.id.ID, DeployRequest: api.DeployRequest{PlanRequest: req, Proposal: rand.Text(),
-			Base: c.plan.Base, Digest: c.plan.Digest, By: "isonomia restore"}})
+			Base: c.plan.Base, Digest: c.plan.Digest, By: by}})
 		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == 3 {
 			return rep, err
 		}

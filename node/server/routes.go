@@ -62,6 +62,9 @@ var (
 	followParam     = route.Query[bool]("follow", "Keep sending new lines.")
 	receiverParam   = route.Path("name", "The receiver.")
 
+	onlySystemParam  = route.Query[string]("system", "Only what concerns this system.")
+	onlyServiceParam = route.Query[string]("service", "Only what concerns this service.")
+
 	uploadHeader     = route.Header(api.UploadHeader, "A random name of the client. `gc` spares its uploads and builds until `endUpload`.")
 	staleHeader      = route.AnswerHeader(api.StaleHeader, "Set by a node without a leader: the last time at which its knowledge was current.")
 	unansweredHeader = route.AnswerHeader(api.UnansweredHeader, "The nodes that could not be asked, separated by commas.")
@@ -85,6 +88,11 @@ func (n *Server) statusRoutes() []route.Route {
 		Params: route.Params{systemParam, consistentParam, route.Query[bool]("traffic", "Add the traffic of each instance.")},
 		Answer: route.JSON[api.Status](),
 	}, {
+		Pattern: "GET /v1/changes", Right: access.See, Handler: n.getChanges,
+		ID: "streamChanges", Summary: "Learn when to ask again",
+		Details: "A line with `changed` follows each change of State, members, health or problems. A heartbeat follows 5 seconds of silence.",
+		Answer:  route.Stream[api.ChangeEvent](),
+	}, {
 		Pattern: "GET /v1/ports", Right: access.Look, Handler: n.known.query(n.getPorts),
 		ID: "listPorts", Summary: "List the reserved ports",
 		Params: route.Params{staleHeader},
@@ -93,12 +101,13 @@ func (n *Server) statusRoutes() []route.Route {
 		Pattern: "GET /v1/logs", Right: access.See, Handler: n.streams.getLogs,
 		ID: "streamLogs", Summary: "Read the output of a service",
 		Params: route.Params{systemParam, serviceParam, route.Query[string]("node", "Only the lines from this node."),
-			tailParam, route.Query[time.Time]("since", "Only the lines from this time on."), followParam, unansweredHeader},
+			tailParam, route.Query[time.Time]("since", "Only the lines from this time on."), route.Query[time.Time]("until", "Only the lines up to this time."),
+			route.Query[string]("grep", "Only the lines that match this regular expression (RE2). It ignores case unless it has a capital letter."), followParam, unansweredHeader},
 		Answer: route.Stream[api.LogLine]().OrError(),
 	}, {
 		Pattern: "GET /v1/events", Right: access.See, Handler: n.streams.merge("/v1/events", n.streams.events),
 		ID: "streamEvents", Summary: "Read the events of all nodes",
-		Params: route.Params{tailParam, followParam, unansweredHeader},
+		Params: route.Params{onlySystemParam, onlyServiceParam, tailParam, followParam, unansweredHeader},
 		Answer: route.Stream[api.Event](),
 	}}
 }
@@ -126,7 +135,8 @@ func (n *Server) deploymentRoutes() []route.Route {
 	}, {
 		Pattern: "GET /v1/history", Right: access.Look, Handler: n.known.query(n.getHistory),
 		ID: "listHistory", Summary: "List the generations of a system",
-		Params: route.Params{systemParam, consistentParam, staleHeader},
+		Params: route.Params{systemParam, consistentParam, route.Query[bool]("changes", "Add `diff` and `failure`."),
+			route.Query[uint64]("generation", "Only this generation, with none of its changes omitted."), staleHeader},
 		Answer: route.JSON[[]api.HistoryEntry](),
 	}, {
 		Pattern: "POST /v1/sequence", Right: access.Look, Handler: n.postSequence,
@@ -182,9 +192,17 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Params: route.Params{systemParam, route.Query[string]("service", "Only those of this service."), consistentParam, staleHeader},
 		Answer: route.JSON[[]api.Snapshot](),
 	}, {
+		Pattern: "POST /v1/snapshots/plan", Right: access.See, Handler: handle(asked(n.previewSnapshot)),
+		ID: "planSnapshot", Summary: "Show what a snapshot would do",
+		Body: route.JSON[api.SnapshotRequest]("service"), Answer: route.JSON[api.ActionPlan](),
+	}, {
 		Pattern: "POST /v1/snapshots", Right: access.Deploy, Handler: handle(n.postSnapshot),
 		ID: "takeSnapshot", Summary: "Take a snapshot",
 		Body: route.JSON[api.SnapshotRequest]("service"), Answer: route.JSON[api.SnapshotTaken](),
+	}, {
+		Pattern: "POST /v1/restore/plan", Right: access.See, Handler: handle(asked(n.previewRestore)),
+		ID: "planRestore", Summary: "Show what a restore would do",
+		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.ActionPlan](),
 	}, {
 		Pattern: "POST /v1/restore", Right: access.Deploy, Handler: handle(n.postRestore),
 		ID: "restore", Summary: "Restore a snapshot",
@@ -226,6 +244,12 @@ func (n *Server) backupRoutes() []route.Route {
 		ID: "listBackups", Summary: "List backups",
 		Params: route.Params{route.Query[string]("remote", "Only those on this remote.")},
 		Answer: route.JSON[[]api.Backup](),
+	}, {
+		Pattern: "GET /v1/timeline", Right: access.See, Handler: n.known.query(n.getTimeline),
+		ID: "listTimeline", Summary: "List snapshots, backups and drills, the newest first",
+		Details: "No remote is asked. Backups are of the whole cluster, so every filter keeps them.",
+		Params:  route.Params{onlySystemParam, onlyServiceParam, route.Query[uint]("tail", "So many of the newest entries. Default: 1000."), staleHeader},
+		Answer:  route.JSON[[]api.TimelineEntry](),
 	}, {
 		Pattern: "GET /v1/backup/status", Right: access.Look, Handler: n.known.query(n.getBackupStatus),
 		ID: "listBackupStatus", Summary: "Show the age of each service's copies",
@@ -402,6 +426,10 @@ func (n *Server) clusterRoutes() []route.Route {
 		ID: "whatIf", Summary: "Plan for nodes that fail or are drained",
 		Body: route.JSON[api.WhatIfRequest]("nodes"), Answer: route.JSON[[]api.Plan](),
 	}, {
+		Pattern: "POST /v1/drain/plan", Right: access.See, Handler: handle(asked(n.previewDrain)),
+		ID: "planDrain", Summary: "Show what a drain would do",
+		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.ActionPlan](),
+	}, {
 		Pattern: "POST /v1/drain", Right: access.Operate, Handler: handle(n.postDrain),
 		ID: "drainNode", Summary: "Move all services off a node",
 		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.Node](),
@@ -457,7 +485,7 @@ func (n *Server) accessRoutes() []route.Route {
 	}, {
 		Pattern: "GET /v1/audit", Right: access.Operate, Handler: n.streams.merge("/v1/audit", n.streams.audit),
 		ID: "streamAudit", Summary: "Read who asked for what",
-		Params: route.Params{tailParam, followParam, unansweredHeader},
+		Params: route.Params{onlySystemParam, onlyServiceParam, tailParam, followParam, unansweredHeader},
 		Answer: route.Stream[api.Event](),
 	}}
 }

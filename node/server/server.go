@@ -90,6 +90,7 @@ type Server struct {
 	id      *mesh.Identity
 
 	recoverer *recovery.Recoverer
+	poll      healthPoll
 
 	stopping <-chan struct{} // closed when Run is to end
 	leaving  sync.Mutex      // held while a node is taken out: a sequence and its client may both ask for that
@@ -102,7 +103,7 @@ func New(cfg Config) *Server {
 	n := &Server{cfg: cfg, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, known: known, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
 		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
-		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
+		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, mesh: cfg.Mesh, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.recoverer = newRecoverer(cfg)
 	n.alerts = n.newAlerter()
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}

@@ -96,7 +96,7 @@ const cyclePatience = 30 * time.Second
 
 // betweenCycles repeats a request while its service falls asleep or wakes. Callers cause that at any time, so the
 // operator cannot choose a better moment.
-func betweenCycles(ctx context.Context, now func() *state.State, system, service string, try func() (any, error)) (out any, err error) {
+func betweenCycles[T any](ctx context.Context, now func() *state.State, system, service string, try func() (T, error)) (out T, err error) {
 	cycles := func(r state.Instance) bool {
 		return !r.Obsolete && r.OnDemand != nil && !r.IsJob() && r.Phase != state.Failed && r.Phase != state.Lost
 	}
@@ -161,15 +161,20 @@ func (n *Server) postSnapshot(r *http.Request) (any, error) {
 	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.snapshot(r, req) })
 }
 
+// snapshotSource returns the instance of which a requested snapshot is taken.
+func snapshotSource(s *state.State, system, service string) (state.Instance, error) {
+	if inst, err := stateInstance(s, system, service); err == nil && state.RestsWithData(s, inst) {
+		return inst, nil
+	}
+	return custodian(s, system, service)
+}
+
 func (n *Server) snapshot(r *http.Request, req api.SnapshotRequest) (any, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	inst, err := stateInstance(s, req.System, req.Service)
-	if !state.RestsWithData(s, inst) {
-		inst, err = custodian(s, req.System, req.Service)
-	}
+	inst, err := snapshotSource(s, req.System, req.Service)
 	if err != nil {
 		return nil, err
 	}
@@ -191,13 +196,17 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.System = systemOf(req.System)
-	wait.Retry(r.Context(), startPatience, 50*time.Millisecond, func() bool {
+	req.System, req.By = systemOf(req.System), access.Asker(r.Context(), req.By)
+	n.awaitStart(r.Context(), req)
+	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r, req) })
+}
+
+func (n *Server) awaitStart(ctx context.Context, req api.RestoreRequest) {
+	wait.Retry(ctx, startPatience, 50*time.Millisecond, func() bool {
 		inst, err := stateInstance(n.fsm.State(), req.System, req.Service)
 		return err != nil || inst.Halted != "" || n.fsm.State().Nodes.At(inst.Node).Down ||
 			!slices.Contains([]state.Phase{state.Planned, state.Prepared, state.Starting}, inst.Phase)
 	})
-	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r, req) })
 }
 
 // startPatience is how long a restore waits for a start to succeed or fail. A service with damaged data starts again and again.
@@ -208,30 +217,20 @@ func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if out, done, err := n.takeOver(r.Context(), s, req); done || err != nil {
-		return out, err
-	}
-	inst, err := custodian(s, req.System, req.Service)
-	if failed, none := stateInstance(s, req.System, req.Service); none == nil && failed.Phase == state.Failed {
-		inst, err = failed, nil // its data may be the cause of the failure
-	}
+	d, err := decideRestore(s, req)
 	if err != nil {
 		return nil, err
 	}
-	if out, passed, err := passOn[api.Restored](n, r, inst.Node, "/v1/restore", req); passed {
+	if d.method == restoreByTakeOver {
+		return n.takeOver(r.Context(), s, d, req)
+	}
+	if out, passed, err := passOn[api.Restored](n, r, d.instance.Node, "/v1/restore", req); passed {
 		return out, err
 	}
-	snap, err := snapshotToRestore(s, inst, req.Generation)
-	if err != nil {
-		return nil, err
+	if d.method == restoreByDeployment {
+		return n.restoreInOrder(r.Context(), d.instance, d.snapshot, req.By)
 	}
-	if inst.IsJob() && inst.Phase == state.Active {
-		return nil, &api.Error{Code: api.CodeConflict, Message: inst.Service + " is in the middle of a run", Hint: "Try again when that has ended; see isonomia status."}
-	}
-	if _, _, stored := state.InStore(s, inst); stored || inst.Phase == state.Failed || len(s.UsersOf(inst.InstanceSpec)) > 0 {
-		return n.restoreInOrder(r.Context(), inst, snap)
-	}
-	return n.cfg.Agent.Restore(r.Context(), inst, snap)
+	return n.cfg.Agent.Restore(r.Context(), d.instance, d.snapshot)
 }
 
 // generationOf finds a kept generation of a component; 0 is the newest.

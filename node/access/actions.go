@@ -1,0 +1,58 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// actionDetails are the parts of a request without which its audit entry would mislead.
+type actionDetails struct {
+	Instances  int    `json:"instances"`
+	To         uint64 `json:"to"`
+	WithState  bool   `json:"with_state"`
+	Generation uint64 `json:"generation"`
+	Snapshot   uint64 `json:"snapshot"`
+	TakeOver   bool   `json:"take_over"`
+	Force      bool   `json:"force"`
+	Undo       bool   `json:"undo"`
+}
+
+// action returns a POST to a path in the words of the command line; "" if the path and the subject say it all.
+func (a subject) action(path string) string {
+	when := func(given bool, words ...any) string {
+		if !given {
+			return ""
+		}
+		return fmt.Sprint(words...)
+	}
+	snapshot := cmp.Or(a.Generation, a.Snapshot)
+	from := when(snapshot != 0, " from snapshot ", snapshot)
+	switch route := api.StepRoute(path); {
+	case route == api.StepDrain && a.Undo:
+		return "undo the drain of " + a.Node
+	case route == api.StepSnapshot:
+		return "snapshot " + a.Service
+	case route == api.StepRestore:
+		return "restore " + a.Service + from + when(a.TakeOver, ", by take-over") + when(a.Force, ", forced")
+	case route != api.StepDeploy || a.Kind == "" || a.Kind == state.KindDeploy:
+		return ""
+	case a.Kind == state.KindRollback:
+		return "rollback" + when(a.To != 0, " to generation ", a.To) + when(a.WithState, ", with state")
+	}
+	return strings.TrimSpace(a.Kind+" "+strings.Join(a.Services, " ")) + when(a.Kind == state.KindScale, " to ", a.Instances) + from + when(a.Node != "", " on ", a.Node)
+}
+
+// scope returns the system and the service by which the audit entry of a request is found.
+func (a subject) scope(path string) (system, service string) {
+	if service = a.Service; len(a.Services) == 1 {
+		service = a.Services[0]
+	}
+	if service != "" || api.StepRoute(path) == api.StepDeploy {
+		return cmp.Or(a.System, api.DefaultSystem), service
+	}
+	return a.System, ""
+}

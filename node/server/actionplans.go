@@ -1,0 +1,190 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// The plans of drain, snapshot and restore put into words what decideDrain, snapshotSource and decideRestore tell the actions.
+
+type actionPlan struct{ api.ActionPlan }
+
+func newActionPlan(format string, args ...any) *actionPlan {
+	return &actionPlan{api.ActionPlan{Summary: fmt.Sprintf(format, args...), Steps: []string{}, Warnings: []string{}, Plans: []api.Plan{}}}
+}
+
+func (p *actionPlan) stepf(format string, args ...any) {
+	p.Steps = append(p.Steps, fmt.Sprintf(format, args...))
+}
+
+func (p *actionPlan) warnf(format string, args ...any) {
+	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (n *Server) previewDrain(ctx context.Context, req api.DrainRequest) (api.ActionPlan, error) {
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	return drainPlan(s, req, func(system string) bool { return access.MaySee(ctx, s, system) })
+}
+
+func drainPlan(s *state.State, req api.DrainRequest, visible func(system string) bool) (api.ActionPlan, error) {
+	node, then, err := decideDrain(s, req, visible)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	plans, err := whatIf(then, nil, visible)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	p := newActionPlan("Drain %s", node.Name)
+	if req.Undo {
+		p.Summary = "Undo the drain of " + node.Name
+	}
+	p.Plans = slices.DeleteFunc(plans, func(x api.Plan) bool { return x.Empty && len(x.Warnings) == 0 })
+	switch {
+	case req.Undo && !node.Draining:
+		p.stepf("%s is not drained, so nothing changes.", node.Name)
+	case req.Undo:
+		p.stepf("%s takes instances again. Those that have left it stay where they are.", node.Name)
+	case node.Draining:
+		p.stepf("%s is drained already.", node.Name)
+	default:
+		p.stepf("%s takes no instances until the drain is undone.", node.Name)
+		p.stepf("Its instances move to other nodes, with their data. Those that may run nowhere else stop.")
+	}
+	return p.ActionPlan, nil
+}
+
+func (n *Server) previewSnapshot(ctx context.Context, req api.SnapshotRequest) (api.ActionPlan, error) {
+	return n.previewOf(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
+		r, err := snapshotSource(s, systemOf(req.System), req.Service)
+		if err != nil {
+			return api.ActionPlan{}, err
+		}
+		return snapshotPlan(s, r, n.cfg.Agent.FrozenForSnapshot), nil
+	})
+}
+
+// previewOf makes a plan on the leader's State. Like the action, it waits while the service falls asleep or wakes.
+func (n *Server) previewOf(ctx context.Context, system, service string, preview func(*state.State) (api.ActionPlan, error)) (api.ActionPlan, error) {
+	return betweenCycles(ctx, n.fsm.State, systemOf(system), service, func() (api.ActionPlan, error) {
+		s, err := n.cfg.Replica.Read(ctx)
+		if err != nil {
+			return api.ActionPlan{}, err
+		}
+		return preview(s)
+	})
+}
+
+func snapshotPlan(s *state.State, r state.Instance, frozen func(*state.State, state.Instance) ([]string, bool)) api.ActionPlan {
+	p := newActionPlan("Take a snapshot of %s on %s", r.Service, s.NodeName(r.Node))
+	if snap, _, stored := state.InStore(s, r); stored {
+		p.stepf("Nothing is copied: %s sleeps, and its state is snapshot %d.", r.Service, snap.Generation)
+		return p.ActionPlan
+	}
+	switch writers, freezes := frozen(s, r); {
+	case r.Phase != state.Active:
+		p.stepf("The data are copied. %s does not run, and does not start meanwhile.", r.Service)
+	case r.CopiesLive() || freezes && len(writers) == 0:
+		p.stepf("The data are copied while they are in use. Nothing is interrupted.")
+	case freezes:
+		p.stepf("The data are copied while they are in use.")
+		p.stepf("What has changed meanwhile is copied during a pause of %s. Clients wait.", servicesOf(s, writers))
+	default:
+		p.stepf("The data are copied while %s runs.", r.Service)
+		p.stepf("%s stops, what has changed meanwhile is copied, and it starts again.", r.Service)
+	}
+	p.stepf("The copy is kept as a snapshot, unless the newest one has the same data.")
+	return p.ActionPlan
+}
+
+func servicesOf(s *state.State, instances []string) string {
+	names := map[string]bool{}
+	for _, key := range instances {
+		names[s.Instances.At(key).Service] = true
+	}
+	return strings.Join(state.SortedKeys(names), ", ")
+}
+
+func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (api.ActionPlan, error) {
+	req.System = systemOf(req.System)
+	n.awaitStart(ctx, req)
+	return n.previewOf(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) { return restorePlan(s, req) })
+}
+
+func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error) {
+	d, err := decideRestore(s, req)
+	if err != nil {
+		return api.ActionPlan{}, err
+	}
+	r, snap := d.instance, d.snapshot
+	p := newActionPlan("Restore %s from snapshot %d, of %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
+	p.Generation = snap.Generation
+	if snap.Bad() {
+		p.warnf("snapshot %d has failed its verification: %s", snap.Generation, snap.Verification.Reason)
+	}
+	if !state.HeldByOther(s, snap, "") {
+		p.warnf("no node that is up is known to have snapshot %d", snap.Generation)
+	}
+	switch d.method {
+	case restoreByTakeOver:
+		err = p.addTakeOver(s, d, req.Force)
+	case restoreByDeployment:
+		var c change
+		c, err = planChange(s, restoreDeployment(s, r, snap), nil)
+		p.Plans = append(p.Plans, apiPlan(s, c))
+		p.addReplacement(s, d)
+	case restoreInPlace:
+		err = checkLoads(s, []state.InstanceSpec{r.InstanceSpec}, []state.Return{plan.ReturnTo(s, snap)})
+		p.addReplacement(s, d)
+	}
+	return p.ActionPlan, err
+}
+
+func (p *actionPlan) addReplacement(s *state.State, d restoreDecision) {
+	r := d.instance
+	if users := s.UsersOf(r.InstanceSpec); len(users) > 0 {
+		p.stepf("What uses %s stops first: %s.", r.Service, servicesOf(s, users))
+	}
+	if r.Phase == state.Active {
+		p.stepf("%s on %s stops.", r.Service, s.NodeName(r.Node))
+	}
+	if present, _, stored := state.InStore(s, r); stored {
+		p.stepf("Its present data stay in snapshot %d.", present.Generation)
+	} else {
+		p.stepf("Its present data are saved as a snapshot, as far as they can be read.")
+	}
+	p.stepf("They are replaced with those of snapshot %d. If that fails, they stay as they were.", d.snapshot.Generation)
+	if r.Phase != state.Sleeping {
+		p.stepf("What has stopped starts again.")
+	}
+}
+
+func (p *actionPlan) addTakeOver(s *state.State, d restoreDecision, force bool) error {
+	r, holder := d.instance, d.holder
+	term, mayRun, err := leaseToOutwait(s, r, holder, force)
+	if err != nil {
+		return err
+	}
+	if term > 0 {
+		p.stepf("The lease of %s on %s is waited out, which takes at most %v.", r.Service, holder.Name, term)
+	}
+	p.stepf("%s continues on another node from snapshot %d.", r.Service, d.snapshot.Generation)
+	p.warnf("nothing is saved first: what %s wrote after that snapshot stays on that node", holder.Name)
+	if mayRun {
+		p.warnf("%s may still be running on %s: switch that machine off if you can", r.Service, holder.Name)
+	}
+	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
+	moves, err := forecast(afterTakeOver(s, r, d.snapshot), in, false)
+	p.Plans = append(p.Plans, moves)
+	return err
+}

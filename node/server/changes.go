@@ -1,0 +1,135 @@
+package server
+
+import (
+	"context"
+	"hash/maphash"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	changesApart = 200 * time.Millisecond // a burst of changes becomes one line
+
+	// Health is not in State, so the nodes are polled; those of a large cluster less often.
+	leastPollInterval = 500 * time.Millisecond
+	pollPerNode       = 25 * time.Millisecond
+	pollPerInstance   = 500 * time.Microsecond
+)
+
+// getChanges sends a line whenever a query may have another answer.
+func (n *Server) getChanges(w http.ResponseWriter, r *http.Request) {
+	ctx := r.Context()
+	applied, stop := n.fsm.Watch()
+	defer stop()
+	observed, out := n.watchHealth(ctx), newLines(w)
+	var last api.ChangeEvent
+	for changed := true; ctx.Err() == nil && access.MaySee(ctx, n.known.State(), ""); { // a revocation ends it
+		ev := n.changeEvent()
+		ev.Changed = changed || ev.Index != last.Index || ev.Leader != last.Leader || ev.Stale != last.Stale
+		if ev.Changed || ev.At.Sub(last.At) >= api.ChangesHeartbeat {
+			if last = ev; out.send(ev) != nil {
+				return
+			}
+			wait.For(ctx, changesApart)
+		}
+		changed = false
+		select {
+		case <-observed:
+			changed = true
+		case <-applied:
+		case <-time.After(api.ChangesHeartbeat - time.Since(last.At)):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (n *Server) changeEvent() api.ChangeEvent {
+	s := n.known.State()
+	ev := api.ChangeEvent{At: time.Now(), Index: s.Index, Leader: s.NodeName(n.fsm.Leader()), Stale: n.known.isStale()}
+	if ev.Stale {
+		ev.AsOf = n.known.asOf()
+	}
+	return ev
+}
+
+// watchHealth signals changes outside State that the caller may see, from its return until ctx ends.
+func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
+	look := func() (sum uint64, next time.Time) {
+		digests, next := n.pollHealth(context.WithoutCancel(ctx)) // other listeners share the result
+		for system, digest := range digests {
+			if access.MaySee(ctx, n.known.State(), system) {
+				sum += digest
+			}
+		}
+		return sum, next
+	}
+	changed := make(chan struct{}, 1)
+	sum, next := look()
+	go func() {
+		for wait.Until(ctx, next); ctx.Err() == nil; wait.Until(ctx, next) {
+			before := sum
+			if sum, next = look(); sum != before && len(changed) == 0 {
+				changed <- struct{}{}
+			}
+		}
+	}()
+	return changed
+}
+
+// healthPoll is the last poll of the nodes. Listeners renew it, so there is none without them.
+type healthPoll struct {
+	mu      sync.Mutex // held during a poll
+	digests map[string]uint64
+	expires time.Time
+}
+
+func (n *Server) pollHealth(ctx context.Context) (digests map[string]uint64, expires time.Time) {
+	p := &n.poll
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s := n.known.State(); !time.Now().Before(p.expires) {
+		p.digests = n.digestHealth(ctx, s)
+		p.expires = time.Now().Add(max(leastPollInterval, time.Duration(s.Nodes.Len())*pollPerNode, time.Duration(s.Instances.Len())*pollPerInstance))
+	}
+	return p.digests, p.expires
+}
+
+var digestSeed = maphash.MakeSeed()
+
+// digestHealth returns a digest of what people see besides State, by system; "" is the cluster. It omits what changes
+// all the time: round trips, traffic, and the durations in messages.
+func (n *Server) digestHealth(ctx context.Context, s *state.State) map[string]uint64 {
+	var systems []string
+	for name := range s.Systems.All() {
+		systems = append(systems, name)
+	}
+	seen, observed := n.observe(ctx, s, systems, observePatience)
+	digests := map[string]uint64{}
+	add := func(system string, facts ...any) { // a sum, so that the order does not count
+		var h maphash.Hash
+		h.SetSeed(digestSeed)
+		for _, fact := range facts {
+			maphash.WriteComparable(&h, fact)
+		}
+		digests[system] += h.Sum64()
+	}
+	for _, m := range n.members.list().Members {
+		add("", m.ID, m.Status, m.Role, m.Address, m.Via)
+	}
+	for _, p := range health.Problems(s, seen) {
+		add(p.System, p.Code, p.Severity, p.Service, p.Node, p.Subject)
+	}
+	for key, o := range observed {
+		if r := s.Instances.Ref(key); r != nil {
+			add(r.System, key, o.PID, o.Running, o.Health, o.Trouble, o.Restarts)
+		}
+	}
+	return digests
+}

@@ -1,0 +1,51 @@
+package view
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// GenerationDiff returns what a generation changed, with at most limit changes; nil if that is no longer known.
+func GenerationDiff(s *state.State, g state.Generation, limit int) *api.GenerationDiff {
+	changes, ok := plan.ChangesOf(s, g)
+	if !ok {
+		return nil
+	}
+	out := &api.GenerationDiff{Summary: countChanges(changes), Changes: []api.Change{}, Omitted: max(0, len(changes)-limit)}
+	for _, c := range changes[:len(changes)-out.Omitted] {
+		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
+			Reasons: append([]string{}, c.Reasons...)})
+	}
+	return out
+}
+
+func countChanges(changes []plan.Change) string {
+	counts := map[plan.Action]int{}
+	for _, c := range changes {
+		counts[c.Action]++
+	}
+	var parts []string
+	for _, kind := range []struct {
+		action plan.Action
+		word   string
+	}{{plan.ActStart, "added"}, {plan.ActRestart, "replaced"}, {plan.ActMove, "moved"}, {plan.ActStop, "removed"}} {
+		if n := counts[kind.action]; n > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n, kind.word))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// DeployFailure returns the instance for which a generation was rolled back; nil if there is none.
+func DeployFailure(s *state.State, g state.Generation) *api.DeployFailure {
+	in, _ := s.Intent(g.System, g.Intent)
+	if in.Failed.Service == "" || g.Number != in.Last {
+		return nil
+	}
+	rollback, _ := s.Generation(g.System, g.Number+1)
+	return &api.DeployFailure{Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, At: rollback.At}
+}
