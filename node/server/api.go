@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"reflect"
 	"runtime"
 	"strconv"
 	"time"
@@ -48,6 +49,9 @@ func handle(f func(r *http.Request) (any, error)) http.HandlerFunc {
 		if err != nil {
 			writeError(w, err)
 			return
+		}
+		if list := reflect.ValueOf(v); list.Kind() == reflect.Slice && list.IsNil() {
+			v = []any{} // openapi.json promises that an answer is never null
 		}
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(v)
