@@ -116,12 +116,12 @@ func (n *Server) deploymentRoutes() []route.Route {
 	return []route.Route{{
 		Pattern: "POST /v1/plan", Right: access.Look, Handler: handle(n.deploys.postPlan),
 		ID: "plan", Summary: "Compute what a request would change",
-		Body: route.JSON[api.PlanRequest]("kind"), Answer: route.JSON[api.Plan](),
+		Body: route.JSON[api.PlanRequest](), Answer: route.JSON[api.Plan](),
 	}, {
 		Pattern: "POST /v1/deploy", Right: access.Deploy, Handler: handle(n.deploys.postDeploy),
 		ID: "deploy", Summary: "Carry out a plan",
 		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. After `stale`, plan again.",
-		Body:    route.JSON[api.DeployRequest]("kind", "proposal"), Answer: route.JSON[api.DeployReply](),
+		Body:    route.JSON[api.DeployRequest]("proposal"), Answer: route.JSON[api.DeployReply](),
 	}, {
 		Pattern: "GET /v1/watch", Right: access.Look, Handler: n.getWatch,
 		ID: "watch", Summary: "Follow a deployment until it ends",

@@ -98,13 +98,17 @@ func (s *source) constantsWhere(match func(constant) bool) []constant {
 	return found
 }
 
-var goName = regexp.MustCompile(`\b[A-Z]\w+(\.[A-Z]\w*)?`)
+var (
+	goName = regexp.MustCompile(`\b[A-Z]\w+(\.[A-Z]\w*)?`)
+	goNil  = regexp.MustCompile(`\bnil\b`)
+)
 
 // inJSONTerms replaces the Go names in a comment: constants by their values, and fields of t by their JSON names. A
 // field that is named like a type is replaced only in its own comment.
 func (s *source) inJSONTerms(comment string, t reflect.Type, ownField string) string {
+	comment = goNil.ReplaceAllString(comment, "not set")
 	return goName.ReplaceAllStringFunc(comment, func(word string) string {
-		if found := s.constantsWhere(func(c constant) bool { return c.name == word }); found != nil {
+		if found := s.constantsWhere(func(c constant) bool { return c.name == word }); found != nil && word != strings.ToUpper(word) {
 			return "`" + found[0].value + "`"
 		}
 		if _, isType := s.comments[word]; t.Kind() != reflect.Struct || isType && word != ownField {

@@ -36,22 +36,25 @@ type Route struct {
 // ServeHTTP calls the handler. A flag reaches it as "1" or not at all, which nodes of every release understand.
 func (rt Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for _, p := range rt.Params {
-		if p.Type != reflect.TypeFor[bool]() {
+		if p.Type != reflect.TypeFor[bool]() || !r.URL.Query().Has(p.Name) {
 			continue
 		}
 		query := r.URL.Query()
-		on, err := strconv.ParseBool(query.Get(p.Name))
-		if err != nil {
-			continue
-		}
-		query.Del(p.Name)
-		if on {
+		if isOn(query.Get(p.Name)) {
 			query.Set(p.Name, "1")
+		} else {
+			query.Del(p.Name)
 		}
 		r = r.Clone(r.Context())
 		r.URL.RawQuery = query.Encode()
 	}
 	rt.Handler(w, r)
+}
+
+// isOn takes any value as true that is neither empty nor a spelling of false.
+func isOn(value string) bool {
+	on, err := strconv.ParseBool(value)
+	return on || err != nil && value != ""
 }
 
 // Location is where a parameter is sent.
