@@ -1,0 +1,99 @@
+// The changes that the dashboard can make. An action yields a plan, and only that plan can be carried out.
+import { perform, post } from "../lib/api.js";
+import { bytes, command } from "../lib/format.js";
+
+/**
+ * @typedef {object} Action
+ * @property {string} verb
+ * @property {string} title
+ * @property {IconName} icon
+ * @property {"deployer" | "admin"} role the least that may do it
+ * @property {boolean} [dangerous]
+ * @property {number} [instances] if set, the dialog asks for this number
+ * @property {(instances: number) => string} command that does the same
+ * @property {(instances: number) => Promise<Proposal>} plan
+ */
+
+/** @typedef {Api["ActionPlan"] & {run?: () => Promise<string>}} Proposal run returns what to tell the user */
+
+/** @param {RequestBody<"/v1/plan">} request @param {string} summary @returns {Promise<Proposal>} */
+async function generation(request, summary) {
+  const plan = await post("/v1/plan", request);
+  const proposal = crypto.randomUUID(); // the same in a retry, which then cannot deploy twice
+  async function run() {
+    const reply = await post("/v1/deploy", { ...request, base: plan.base, digest: plan.digest, proposal });
+    return reply.unchanged ? "Nothing had to change." : `Generation ${reply.generation} of ${reply.system} was accepted.`;
+  }
+  return { steps: [], warnings: [], plans: [plan], ...(plan.settled ? { summary: "Nothing would change." } : { summary, run }) };
+}
+
+/** @param {string} system @param {string} service @returns {Action} */
+export const restart = (system, service) => ({
+  verb: "Restart", title: `Restart ${service}`, icon: "rotate-cw", role: "deployer",
+  command: () => command(`restart ${service}`, system),
+  plan: () => generation({ system, kind: "restart", services: [service] }, "Where possible, a new instance is healthy before the old one stops."),
+});
+
+/** @param {string} system @param {string} service @returns {Action} */
+export const start = (system, service) => ({
+  verb: "Start", title: `Start ${service}`, icon: "play", role: "deployer",
+  command: () => command(`start ${service}`, system),
+  plan: () => generation({ system, kind: "start", services: [service] }, "The services that it depends on start too."),
+});
+
+/** @param {string} system @param {string} service @param {number} present @returns {Action} */
+export const scale = (system, service, present) => ({
+  verb: "Scale", title: `Scale ${service}`, icon: "scaling", role: "deployer", instances: Math.max(1, present),
+  command: (instances) => command(`scale ${service} ${instances}`, system),
+  plan: (instances) => generation({ system, kind: "scale", services: [service], instances }, "The next deployment goes back to the number in its model."),
+});
+
+/** @param {string} system @param {number} to a generation; 0 is the deployment before @returns {Action} */
+export const rollback = (system, to = 0) => ({
+  verb: to ? "Roll back to this" : "Roll back", title: `Roll ${system} back${to ? ` to generation ${to}` : ""}`, icon: "undo-2", role: "deployer",
+  command: () => command(to ? `rollback --to ${to}` : "rollback", system),
+  plan: () => generation({ system, kind: "rollback", to }, "The earlier model is deployed again. Data are not rolled back."),
+});
+
+/** @param {string} node @param {boolean} undo @returns {Action} */
+export const drain = (node, undo) => ({
+  verb: undo ? "End drain" : "Drain", title: undo ? `End the drain of ${node}` : `Drain ${node}`, icon: undo ? "play" : "arrow-down-to-line", role: "admin",
+  command: () => `isonomia drain ${node}${undo ? " --undo" : ""}`,
+  plan: async () => ({
+    ...(await post("/v1/drain/plan", { node, undo })),
+    async run() {
+      await post("/v1/drain", { node, undo });
+      return undo ? `${node} takes services again.` : `${node} is being drained.`;
+    },
+  }),
+});
+
+/** @param {string} system @param {string} service @returns {Action} */
+export const snapshot = (system, service) => ({
+  verb: "Snapshot", title: `Take a snapshot of ${service}`, icon: "camera", role: "deployer",
+  command: () => command(`snapshot ${service}`, system),
+  plan: async () => ({
+    ...(await post("/v1/snapshots/plan", { system, service })),
+    async run() {
+      const taken = await perform("/v1/snapshots", { system, service });
+      const news = taken.new ? `Took snapshot ${taken.generation} of ${service}, ${bytes(taken.size)}.` : `${service} has not changed since snapshot ${taken.generation}.`;
+      return news + remark("Left out", taken.left_out?.join(", "));
+    },
+  }),
+});
+
+/** @param {Api["Snapshot"]} from @returns {Action} */
+export const restore = ({ system, service, generation }) => ({
+  verb: "Restore", title: `Restore ${service} from snapshot ${generation}`, icon: "undo-2", role: "deployer", dangerous: true,
+  command: () => command(`restore ${service}@${generation}`, system),
+  plan: async () => ({
+    ...(await post("/v1/restore/plan", { system, service, generation })),
+    async run() {
+      const { safety, set_aside, omitted } = await perform("/v1/restore", { system, service, generation });
+      return `Restored ${service} from snapshot ${generation}.` + remark("Snapshot of the replaced data", safety) + remark("Set aside", set_aside) + remark("Omitted", omitted);
+    },
+  }),
+});
+
+/** @param {string} name @param {string | number | undefined} value */
+const remark = (name, value) => (value ? ` ${name}: ${value}.` : "");

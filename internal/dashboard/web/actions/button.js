@@ -1,0 +1,34 @@
+import { icon } from "../components/icon.js";
+import { announce } from "../components/toast.js";
+import { h, html } from "../lib/html.js";
+import { connection } from "../lib/live.js";
+import { useQuery } from "../lib/query.js";
+import { Store, useStore } from "../lib/store.js";
+
+/** @import { Action } from "./actions.js" */
+
+/** The action whose dialog is open. It does not change with the row from which it came. */
+export const pending = new Store(/** @type {Action | null} */ (null));
+
+/**
+ * Says why the user cannot act, or returns "". This is a courtesy: the server decides.
+ * @param {Action["role"]} needed
+ */
+function useObstacle(needed) {
+  const role = useQuery("/v1/entrance").data?.role;
+  const { state } = useStore(connection);
+  if (role && role !== "admin" && role !== needed) return `This needs the role ${needed}. Yours is ${role}.`;
+  if (state === "offline") return "The server does not answer.";
+  return state === "stale" ? "Nothing can be changed without a leader." : "";
+}
+
+/** @param {{action: Action}} props */
+function ActionButton({ action }) {
+  const obstacle = useObstacle(action.role);
+  // Not the attribute disabled: keyboards and fingers could then not ask for the reason.
+  const press = () => (obstacle ? announce("info", obstacle) : pending.set(action));
+  return html`<button class="button" aria-disabled=${Boolean(obstacle)} title=${obstacle || action.title} onClick=${press}>${icon(action.icon)}${action.verb}</button>`;
+}
+
+/** @param {Action} action */
+export const actionButton = (action) => h(ActionButton, { action });

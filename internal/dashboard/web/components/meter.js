@@ -1,0 +1,18 @@
+// What a node uses, beside what is reserved.
+import { bytes, NONE, rounded } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { muted } from "./text.js";
+
+/** @param {number} part @param {number} whole */
+export const widthOf = (part, whole) => ({ width: `${whole > 0 ? Math.min(100, (100 * part) / whole) : 0}%` });
+
+/** @param {Api["NodeUsage"] | undefined} usage @param {keyof Api["Resources"]} resource */
+export function meter(usage, resource) {
+  const [used, reserved = 0, capacity = 0] = [usage?.used[resource], usage?.reserved[resource], usage?.capacity[resource]];
+  const [format, unit] = resource === "cpu" ? [rounded, " cores"] : [bytes, ""];
+  return html`<div class="meter" title=${usage?.missing}>
+    <span>${used === undefined ? NONE : format(used)}${capacity > 0 && muted(` of ${format(capacity)}${unit}`)}</span>
+    <span class="track"><span class="used" style=${widthOf(used ?? 0, capacity)}></span>${reserved > 0 && html`<span class="reserved" style=${widthOf(reserved, capacity)}></span>`}</span>
+    <span class="muted reservation">${reserved > 0 ? `${format(reserved)} reserved` : usage && "None reserved"}</span>
+  </div>`;
+}

@@ -1,0 +1,38 @@
+// uPlot in the page's style. It is loaded with the first chart.
+import { clock } from "../lib/format.js";
+import uPlot from "../third-party/uplot.js";
+
+/**
+ * @typedef {object} Plot
+ * @property {number[]} times
+ * @property {{colour: string, values: (number | null)[]}[]} lines
+ * @property {(n: number) => string} format
+ * @property {number} least top of the axis, so that noise does not look like load
+ * @property {(index: number | null) => void} onCursor
+ */
+
+/** @param {HTMLElement} element @param {Plot} plot */
+export function plot(element, { times, lines, format, least, onCursor }) {
+  /** @param {string} colour */
+  function resolve(colour) {
+    element.style.color = colour;
+    return getComputedStyle(element).color;
+  }
+  const axis = { stroke: resolve("var(--muted)"), font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
+  /** @type {uPlot.Options} */
+  const options = {
+    width: element.clientWidth,
+    height: element.clientHeight,
+    padding: [8, 14, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false }, sync: { key: "usage" } },
+    scales: { y: { range: (_plot, _min, max) => [0, Math.max(least, max * 1.15)] } },
+    axes: [
+      { ...axis, size: 20, space: 56, grid: { show: false }, values: (_, ticks) => ticks.map((at) => clock(at * 1000).slice(0, 5)) },
+      { ...axis, size: 54, space: 28, grid: { stroke: resolve("var(--line)"), width: 1 }, values: (_, ticks) => ticks.map(format) },
+    ],
+    series: [{}, ...lines.map(({ colour }) => ({ stroke: resolve(colour), fill: resolve(`color-mix(in srgb, ${colour} 9%, transparent)`), width: 1.5 }))],
+    hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? null)] },
+  };
+  return new uPlot(options, [times, ...lines.map(({ values }) => values)], element);
+}

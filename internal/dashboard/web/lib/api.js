@@ -1,0 +1,86 @@
+// Requests to the public API. tsc checks routes, bodies and answers against its OpenAPI description.
+import { withParams } from "./router.js";
+import { signOut, token } from "./session.js";
+
+const QUERY_TIMEOUT_MS = 20_000;
+const UNAUTHORIZED = 401;
+
+export class Failure extends Error {
+  /** @param {Api["Error"]} body */
+  constructor(body) {
+    super([body.message, ...(body.diagnostics ?? [])].join("\n"));
+    this.code = body.code;
+    this.hint = body.hint;
+  }
+
+  /** @param {unknown} error */
+  static from(error) {
+    return error instanceof Failure ? error : new Failure({ code: "unreachable", message: "The server does not answer." });
+  }
+}
+
+/** @param {string} url @param {RequestInit} init */
+async function send(url, init, bearer = token.value) {
+  const headers = { Authorization: `Bearer ${bearer}`, ...(init.body ? { "Content-Type": "application/json" } : {}) };
+  const response = await fetch(`.${url}`, { ...init, headers, cache: "no-store" });
+  if (response.ok) return response;
+  const body = await response.json().catch(() => ({ code: "failed", message: `The server answered with status ${response.status}.` }));
+  if (response.status === UNAUTHORIZED && bearer === token.value) signOut(body.message);
+  throw new Failure(body);
+}
+
+/**
+ * @template {GetRoute} R
+ * @param {R} route @param {Params} params
+ * @returns {Promise<Answer<R, "get">>}
+ */
+export async function get(route, params = {}, bearer = token.value) {
+  return (await send(withParams(route, params), { signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) }, bearer)).json();
+}
+
+/**
+ * @template {PostRoute} R
+ * @param {R} route @param {RequestBody<R>} body
+ * @returns {Promise<Answer<R, "post">>}
+ */
+export async function post(route, body) {
+  return (await send(route, { method: "POST", body: JSON.stringify(body) })).json();
+}
+
+/**
+ * Opens a stream. Lines that arrive together come as one batch.
+ * @template {GetRoute} R
+ * @param {R} route @param {Params} params @param {AbortSignal} signal
+ * @returns {Promise<{unanswered: string, batches: AsyncIterable<Answer<R, "get">[]>}>}
+ */
+export async function stream(route, params, signal) {
+  const response = await send(withParams(route, params), { signal });
+  return { unanswered: response.headers.get("Isonomia-Unanswered") ?? "", batches: batches(response) };
+}
+
+/**
+ * Performs a step as a sequence, which the agent completes even if the tab is closed.
+ * @template {PostRoute} R
+ * @param {R} route @param {RequestBody<R>} body
+ * @returns {Promise<Answer<R, "post">>}
+ */
+export async function perform(route, body) {
+  const response = await send("/v1/sequence", { method: "POST", body: JSON.stringify({ steps: [{ route, body }] }) });
+  /** @type {Api["StepResult"]} */
+  const step = await response.json();
+  if (step.failure) throw new Failure(step.failure);
+  return /** @type {Answer<R, "post">} */ (step.answer);
+}
+
+/** @param {Response} response */
+async function* batches(response) {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  while (reader) {
+    const { done, value } = await reader.read();
+    if (done) return;
+    const lines = (rest + value).split("\n");
+    rest = lines.pop() ?? "";
+    yield lines.filter(Boolean).map((line) => JSON.parse(line));
+  }
+}

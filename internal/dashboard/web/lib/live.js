@@ -1,0 +1,58 @@
+// The tab's stream of changes. It says when to ask again, and whether the answers are current.
+import { stream } from "./api.js";
+import { sleep, whileVisible } from "./loop.js";
+import { Store } from "./store.js";
+
+const SILENCE_MS = 12_000; // the server sends a line every 5 s
+const RETRY_MS = 1000;
+
+/** Grows whenever queries may have other answers. */
+export const revision = new Store(0);
+
+/** @type {Store<{state: "connecting" | "live" | "stale" | "offline", asOf?: string}>} */
+export const connection = new Store({ state: "connecting" });
+
+/** The server's time, so that ages are right on a machine whose clock is not. */
+export const now = new Store(Date.now());
+let clockOffset = 0;
+setInterval(() => now.set(Date.now() + clockOffset), 1000);
+
+/** @type {string | undefined} */
+let asOf;
+
+/** @param {typeof connection.value.state} state */
+function enter(state) {
+  if (state !== connection.value.state) connection.set({ state, asOf });
+}
+
+/** @param {Api["ChangeEvent"]} event */
+function receive(event) {
+  clockOffset = Date.parse(event.at) - Date.now();
+  now.set(Date.parse(event.at));
+  asOf = event.stale ? event.as_of : event.at;
+  enter(event.stale ? "stale" : "live");
+  if (event.changed) revision.set(revision.value + 1);
+}
+
+/** @param {AbortSignal} signal */
+async function listen(signal) {
+  const silence = new AbortController();
+  const watch = () => setTimeout(() => silence.abort(), SILENCE_MS);
+  let watchdog = watch();
+  const { batches } = await stream("/v1/changes", {}, AbortSignal.any([signal, silence.signal]));
+  for await (const events of batches) {
+    clearTimeout(watchdog);
+    watchdog = watch();
+    events.forEach(receive);
+  }
+}
+
+/** Returns the function that disconnects. */
+export const connect = () =>
+  whileVisible(async (signal) => {
+    while (!signal.aborted) {
+      await listen(signal).catch(() => {}); // any end of the stream means the same
+      if (!signal.aborted) enter("offline");
+      await sleep(RETRY_MS);
+    }
+  });

@@ -1,0 +1,52 @@
+// The newest lines of logs, events or the audit log.
+import { Failure, stream } from "./api.js";
+import { useEffect, useState } from "./html.js";
+import { sleep, whileVisible } from "./loop.js";
+import { withParams } from "./router.js";
+
+const RETRY_MS = 2000;
+const RENDER_MS = 150; // a flood of lines is drawn only so often
+
+/**
+ * A followed stream that breaks is read anew, so no line is doubled or left out.
+ * @template {"/v1/logs" | "/v1/events" | "/v1/audit"} R
+ * @param {R} route @param {Params & {tail: number}} params
+ * @param {string} sources the stream is opened again when this changes
+ * @returns {Result<Answer<R, "get">[]> & {unanswered?: string}}
+ */
+export function useTail(route, params, sources = "") {
+  const [result, setResult] = useState({});
+
+  /** @param {AbortSignal} signal */
+  async function read(signal) {
+    const { unanswered, batches } = await stream(route, params, signal);
+    /** @type {Answer<R, "get">[]} */
+    let data = [];
+    let timer = setTimeout(publish, RENDER_MS);
+    function publish() {
+      clearTimeout(timer);
+      timer = 0;
+      if (!signal.aborted) setResult({ data, unanswered });
+    }
+    for await (const batch of batches) {
+      data = data.concat(batch).slice(-params.tail);
+      timer ||= setTimeout(publish, RENDER_MS);
+    }
+    publish();
+  }
+
+  /** @param {AbortSignal} signal */
+  async function keepReading(signal) {
+    for (; !signal.aborted; await sleep(RETRY_MS)) {
+      try {
+        await read(signal);
+        if (!params.follow) return;
+      } catch (error) {
+        if (!signal.aborted) setResult((last) => ({ ...last, error: Failure.from(error) }));
+      }
+    }
+  }
+
+  useEffect(() => whileVisible(keepReading), [withParams(route, params), sources]);
+  return result;
+}

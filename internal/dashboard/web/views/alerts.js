@@ -1,0 +1,48 @@
+import { list, table } from "../components/lists.js";
+import { empty, loaded, PageHeader, section } from "../components/page.js";
+import { problemRow } from "../components/problems.js";
+import { badge, status } from "../components/status.js";
+import { dotted, tag, time } from "../components/text.js";
+import { label } from "../lib/format.js";
+import { h, html } from "../lib/html.js";
+import { useQuery } from "../lib/query.js";
+
+/** @param {Api["Alert"][]} alerts */
+function alertList(alerts) {
+  if (alerts.length === 0) return empty("circle-check", "No alerts", "A problem that lasts becomes an alert, and goes to the receivers.");
+  return list(alerts, (alert) => problemRow(alert, [badge(alert.status), alert.silence && tag("silenced"), alert.flapping && tag("flapping"), alert.told && tag(`sent to ${alert.told.join(", ")}`)]));
+}
+
+/** @param {Api["Receiver"]} receiver */
+function receiverStatus({ failure, muted, stopped }) {
+  if (failure) return html`${status("failed")}<p class="muted note">${failure}</p>`;
+  if (stopped) return status("warning", "held back by problems");
+  return muted ? status("stopped", "muted") : status("ok", "in use");
+}
+
+/** @param {Api["Receiver"][]} receivers */
+function receiverTable(receivers) {
+  if (receivers.length === 0) return empty("bell", "Nobody is told of problems", "Send alerts to a chat, a mailbox, a webhook or Alertmanager.", "isonomia alerts receiver add ops slack < slack-url.txt");
+  return table(receivers, [
+    ["Receiver", ({ name }) => html`<strong>${name}</strong>`],
+    ["Status", receiverStatus],
+    ["Kind", ({ kind }) => label(kind)],
+    ["Least severity", ({ severity }) => label(severity)],
+    ["Systems", ({ systems }) => systems?.join(", ") ?? "All"],
+  ]);
+}
+
+/** @param {Api["Silence"][]} silences */
+const silenceTable = (silences) => table(silences, [
+  ["Silence", ({ id }) => html`<code>${id}</code>`],
+  ["Matches", ({ alert, code, system, service, node }) => [alert, code, system, service, node].filter(Boolean).join(", ") || "All alerts"],
+  ["By", ({ by, why }) => dotted(by, why), "wide"],
+  ["Ends", ({ until }) => time(until), "number"],
+]);
+
+export const Alerts = () => [
+  h(PageHeader, { title: "Alerts", about: "Problems that last, and who is told of them." }),
+  loaded(useQuery("/v1/alerts"), ({ alerts, receivers, silences }) => [
+    section("Open", alertList(alerts)), section("Receivers", receiverTable(receivers)), silences.length > 0 && section("Silences", silenceTable(silences)),
+  ]),
+];

@@ -1,0 +1,45 @@
+// The generations of a system, each with its changes.
+import { rollback } from "../actions/actions.js";
+import { actionButton } from "../actions/button.js";
+import { changeList } from "../components/changes.js";
+import { bounded } from "../components/lists.js";
+import { empty, loaded } from "../components/page.js";
+import { lastOutputLink } from "../components/problems.js";
+import { badge, sign } from "../components/status.js";
+import { dotted, link, output, tag, time } from "../components/text.js";
+import { command, count, label } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { useQuery } from "../lib/query.js";
+import { systemLink, useParam, withParams } from "../lib/router.js";
+
+/** @param {Api["HistoryEntry"]} entry @param {Api["Status"]} status @param {boolean} alone */
+function generationCard({ generation, kind, at, by, why, outcome, diff, failure }, { system, generation: newest }, alone) {
+  const href = withParams(systemLink(system, "history"), { generation });
+  const changes = diff?.changes.slice(0, alone ? undefined : 5) ?? [];
+  const omitted = (diff?.changes.length ?? 0) + (diff?.omitted ?? 0) - changes.length;
+  return html`<li key=${generation}>${sign(outcome)}<div class="card padded stack grow">
+    <div class="row wrap">
+      <div class="push">
+        <div class="row wrap"><h2><a href=${href}>Generation ${generation}</a></h2>${generation === newest && tag("Current")}${outcome !== "settled" && badge(outcome)}</div>
+        <p class="muted small">${dotted(by ? `${label(kind)} by ${by}` : label(kind), time(at), diff?.summary)}</p>
+      </div>
+      ${failure && lastOutputLink(system, failure.service, { node: failure.node, until: failure.at })}
+      ${generation !== newest && outcome === "settled" && actionButton(rollback(system, generation))}
+    </div>
+    ${why && html`<p>${why}</p>`}${changeList(changes, 100)}${omitted > 0 && link(href, count(omitted, "more change"))}${failure?.output && output(failure.output)}
+  </div></li>`;
+}
+
+/** @param {{status: Api["Status"]}} props */
+export function History({ status }) {
+  const [generation] = useParam("generation");
+  const history = useQuery("/v1/history", { system: status.system, changes: 1, generation });
+  return [
+    generation && link(systemLink(status.system, "history"), "All generations"),
+    loaded(history, (entries) => {
+      if (entries.length === 0) return empty("git-commit-horizontal", "No generations", "Each deployment makes one.", command("deploy DIR", status.system));
+      const newestFirst = entries.toSorted((a, b) => b.generation - a.generation);
+      return bounded(newestFirst, 15, (shown) => html`<ol class="history">${shown.map((entry) => generationCard(entry, status, Boolean(generation)))}</ol>`);
+    }),
+  ];
+}

@@ -1,0 +1,61 @@
+// A service's output. The nodes do the searching, so it covers all that they keep.
+import { Search } from "../components/controls.js";
+import { icon } from "../components/icon.js";
+import { empty, loaded, partial } from "../components/page.js";
+import { commandLine } from "../components/text.js";
+import { clock, command, count, moment, plain } from "../lib/format.js";
+import { h, html, useLayoutEffect, useMemo, useRef, useState } from "../lib/html.js";
+import { now } from "../lib/live.js";
+import { useParam } from "../lib/router.js";
+import { useTail } from "../lib/tail.js";
+
+const MAX_LINES = 500;
+const NEAR_END = 24; // pixels
+
+/** @param {Api["LogLine"]} line @param {string} pattern */
+function logLine({ at, node, stream, text }, pattern) {
+  const parts = pattern ? plain(text).split(new RegExp(`(${pattern})`, "i")) : [plain(text)];
+  return html`<div class="log-line" data-stream=${stream}><time title="${moment(at)}, ${stream}">${clock(at)}</time><span class="muted">${node}</span><span class="grow">${parts.map((part, i) => (i % 2 ? h("mark", null, part) : part))}</span></div>`;
+}
+
+/**
+ * Stays at the end. While the user reads further up, the lines stand still.
+ * @param {{lines: Api["LogLine"][], pattern: string}} props
+ */
+function Lines({ lines, pattern }) {
+  /** @type {Ref<HTMLElement>} */
+  const ref = useRef(null);
+  const [held, hold] = useState(/** @type {typeof lines | null} */ (null));
+  const shown = held ?? lines;
+  useLayoutEffect(() => {
+    if (!held) ref.current?.scrollTo(0, ref.current.scrollHeight);
+  }, [held, lines]);
+  /** @param {{currentTarget: HTMLElement}} event */
+  const scroll = ({ currentTarget: box }) => hold(box.scrollHeight - box.scrollTop - box.clientHeight > NEAR_END ? shown : null);
+  const rows = useMemo(() => shown.map((line) => logLine(line, pattern)), [shown, pattern]);
+  return html`<div class="log-frame"><div class="card log" role="log" aria-live="off" aria-label="Output" tabindex="0" ref=${ref} onScroll=${scroll}>${rows}</div>
+    ${held && html`<button class="button" onClick=${() => hold(null)}>${icon("arrow-down-to-line")}Newest lines</button>`}</div>`;
+}
+
+/** @param {{system: string, service: string, instances: Api["Instance"][]}} props */
+export function Logs({ system, service, instances }) {
+  const [search] = useParam("q");
+  const [node, setNode] = useParam("node");
+  const [until, setUntil] = useParam("until");
+  const grep = search.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+  const nodes = [...new Set([...instances.map((instance) => instance.node), node])].filter(Boolean).sort();
+  const log = useTail("/v1/logs", { system, service, node, grep, until, tail: MAX_LINES, follow: Number(!until) }, nodes.join());
+  const toggle = () => setUntil(until ? "" : new Date(now.value + 1000).toISOString());
+  /** @param {Typing} event */
+  const choose = (event) => setNode(event.currentTarget.value);
+  const nothing = search ? empty("search", "No line matches", "A search with capitals matches them exactly.") : empty("scroll-text", "No output", `What ${service} writes to stdout and stderr appears here.`);
+  return html`<div class="stack">
+    <div class="row wrap">${h(Search, { label: "Search the log" })}
+      <select class="field" aria-label="Node" value=${node} onChange=${choose}><option value="">All nodes</option>${nodes.map((name) => html`<option>${name}</option>`)}</select>
+      <span class="push muted small">${log.data && `Last ${count(log.data.length, "line")}`}${until && ` until ${moment(until)}`}</span>
+      <button class="button" onClick=${toggle}>${icon(until ? "play" : "circle-pause")}${until ? "Follow" : "Pause"}</button>
+    </div>
+    ${loaded(log, (lines) => (lines.length > 0 ? h(Lines, { key: [grep, node, until].join(), lines, pattern: grep }) : nothing))}
+    ${partial(log.unanswered)}${commandLine(command(`logs ${service} --follow`, system))}
+  </div>`;
+}

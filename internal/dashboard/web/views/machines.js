@@ -1,0 +1,62 @@
+// A system by machine. Nodes can be clicked away to see what their failure would do.
+import { changesOf } from "../components/changes.js";
+import { icon } from "../components/icon.js";
+import { bounded } from "../components/lists.js";
+import { loaded, section } from "../components/page.js";
+import { badge, look, sign, urgentFirst } from "../components/status.js";
+import { muted, nodeName } from "../components/text.js";
+import { forecast, useWhatIf } from "../components/whatif.js";
+import { label } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { useQuery } from "../lib/query.js";
+import { serviceLink, useParam } from "../lib/router.js";
+
+/** @param {Api["Instance"]} instance @param {Api["Change"][]} changes @param {boolean} gone whether its node is clicked away */
+function resident({ system, service, node, condition, shown_phase, reason }, changes, gone) {
+  const change = changes.find((each) => each.service === service && (each.from ?? each.node) === node);
+  const [verdict, text] = fate(change, gone) ?? [condition, label(shown_phase)];
+  return html`<a class="resident row" data-tone=${look(verdict).tone} href=${serviceLink(system, service)} title=${reason}>${sign(verdict, "")}<strong class="grow clip">${service}</strong>${muted(text)}</a>`;
+}
+
+/** @param {Api["Change"] | undefined} change @param {boolean} gone @returns {[verdict: string, text: string] | undefined} */
+function fate(change, gone) {
+  if (change?.action === "move") return ["unknown", `Would move to ${change.node}`];
+  if (gone || change?.action === "stop") return ["down", "Would stop"];
+  return change && ["warning", `Would ${change.action}`];
+}
+
+/** @param {Api["Change"]} change */
+const newcomer = ({ service, from }) => html`<div class="resident newcomer row" data-tone="busy">${icon("arrow-right")}<strong class="grow clip">${service}</strong>${from ? `From ${from}` : "Would start"}</div>`;
+
+/** @param {{status: Api["Status"]}} props */
+export function Machines({ status }) {
+  const [without, setWithout] = useParam("without");
+  const away = without.split(",").filter(Boolean);
+  const whatIf = useWhatIf(away);
+  const plans = whatIf.data?.filter(({ system }) => system === status.system) ?? [];
+  const changes = plans.flatMap(changesOf);
+  const instances = Map.groupBy(urgentFirst(status.instances), ({ node }) => node);
+
+  /** @param {Api["Member"]} member */
+  function machine({ name, status: health }) {
+    const gone = away.includes(name);
+    const toggle = () => setWithout((gone ? away.filter((node) => node !== name) : [...away, name]).join(","));
+    const here = instances.get(name) ?? [];
+    const coming = changes.filter(({ node, action }) => node === name && (action === "move" || action === "start"));
+    return html`<div class="card machine stack ${gone ? "gone" : ""}" role="group" aria-label=${name}>
+      <div class="row">${icon("server")}<span class="clip">${nodeName(name)}</span><span class="push row">${health !== "alive" && badge(health)}</span>
+        <button class="button" aria-pressed=${gone} onClick=${toggle}>${icon("power-off")}What if it fails?</button></div>
+      ${bounded(here, 10, (shown) => shown.map((instance) => resident(instance, changes, gone)))}${bounded(coming, 5, (shown) => shown.map(newcomer))}
+      ${here.length + coming.length === 0 && html`<p class="more row">Nothing of ${status.system} runs here.</p>`}
+    </div>`;
+  }
+
+  return [
+    loaded(useQuery("/v1/members"), ({ members }) => {
+      const present = members.filter((member) => instances.has(member.name) || !["left", "removed"].includes(member.status));
+      const hostsFirst = present.toSorted((a, b) => Number(instances.has(b.name)) - Number(instances.has(a.name)));
+      return bounded(hostsFirst, 12, (shown) => html`<div class="cards">${shown.map(machine)}</div>`);
+    }),
+    away.length > 0 && section(`If ${away.join(" and ")} failed`, loaded(whatIf, () => forecast(plans)), html`<span class="muted small">A simulation: nothing is changed.</span><button class="link" onClick=${() => setWithout("")}>Reset</button>`),
+  ];
+}

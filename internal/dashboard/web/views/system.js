@@ -1,0 +1,44 @@
+import { rollback } from "../actions/actions.js";
+import { actionButton } from "../actions/button.js";
+import { deployment } from "../components/deployment.js";
+import { loaded, notFound, PageHeader, tabs } from "../components/page.js";
+import { problemList } from "../components/problems.js";
+import { badge } from "../components/status.js";
+import { dotted } from "../components/text.js";
+import { count } from "../lib/format.js";
+import { h } from "../lib/html.js";
+import { useQuery } from "../lib/query.js";
+import { systemLink } from "../lib/router.js";
+import { Dependencies } from "./dependencies.js";
+import { History } from "./history.js";
+import { Machines } from "./machines.js";
+import { Services } from "./services.js";
+
+const TABS = { "": "Dependencies", machines: "Machines", services: "Services", history: "History" };
+const VIEWS = new Map(Object.entries({ machines: Machines, services: Services, history: History }));
+
+/** @param {Api["Status"]} status @param {Api["Problem"][]} problems @param {string} tab */
+function page(status, problems, tab) {
+  const { system, condition, generation, services, summary } = status;
+  const about = dotted(`Generation ${generation}`, count(services.length, "service"), summary);
+  return [
+    h(PageHeader, { title: system, badge: badge(condition), about, actions: generation > 1 && actionButton(rollback(system)) }),
+    tabs(TABS, tab, (name) => systemLink(system, name)),
+    // News come last, so that the graph stays in place while they come and go.
+    h(VIEWS.get(tab) ?? Dependencies, { status }),
+    tab !== "history" && [deployment(status), problemList(problems)],
+  ];
+}
+
+/**
+ * A system of which nothing runs is not in the overview, but has a history.
+ * @param {{system: string}} props
+ */
+const Undeployed = ({ system }) => loaded(useQuery("/v1/status", { system }), (status) => (status.generation > 0 ? page(status, [], "history") : notFound(`system ${system}`)));
+
+/** @param {{overview: Api["Overview"], system: string, tab: string}} props */
+export function System({ overview, system, tab }) {
+  const status = overview.systems.find((each) => each.system === system);
+  const problems = overview.problems.filter((problem) => problem.system === system);
+  return status ? page(status, problems, tab) : h(Undeployed, { system });
+}
