@@ -133,6 +133,11 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "abort", Summary: "End the running deployment",
 		Body: route.JSON[api.AbortRequest](), Answer: route.JSON[api.DeployReply](),
 	}, {
+		Pattern: "GET /v1/graph", Right: access.Look, Handler: n.known.query(n.getGraph),
+		ID: "getGraph", Summary: "Describe a system's services, dependencies and placement",
+		Params: route.Params{systemParam, consistentParam, staleHeader},
+		Answer: route.JSON[api.Graph](),
+	}, {
 		Pattern: "GET /v1/history", Right: access.Look, Handler: n.known.query(n.getHistory),
 		ID: "listHistory", Summary: "List the generations of a system",
 		Params: route.Params{systemParam, consistentParam, route.Query[bool]("changes", "Add `diff` and `failure`."),

@@ -1,0 +1,148 @@
+package graph
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// attributesOf returns what people want to know of a service. People write passwords into commands, environments,
+// settings and URLs, and a catalogue is passed around, so none of these is shown.
+func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []api.GraphAttribute {
+	list := []api.GraphAttribute{}
+	add := func(name string, values ...string) {
+		if value := strings.Join(values, ", "); value != "" {
+			list = append(list, api.GraphAttribute{Name: name, Value: m.Redact(value)})
+		}
+	}
+	add("instances", instancesText(s, scaled))
+	origins := each(s.Packages, func(p config.Package) string { return originText(m, p) })
+	switch {
+	case s.HasImage():
+		add("image", origins...)
+	case s.Build != nil:
+		add("built from", origins...)
+	default:
+		add("package", origins...)
+	}
+	add("ports", each(s.Ports, portText)...)
+	add("runs", demandText(s.OnDemand))
+	add("health check", healthText(m, s.Health))
+	add("state", stateTexts(s.State)...)
+	add("requires", each(s.Requires, types.Requirement.String)...)
+	add("resources", each(state.SortedKeys(s.Needs), func(name string) string { return name + " " + quantity.Format(name, s.Needs[name]) })...)
+	add("pinned to", m.Distribution.Pin[s.Name]...)
+	add("constraints", strings.Join(each(s.Constraints, func(k *config.Constraint) string { return k.Text }), "; "))
+	add("distinct", s.Distinct...)
+	add("apart from", each(s.Apart, func(a config.AntiAffinity) string {
+		return fmt.Sprintf("%s (by %s)", strings.Join(a.Services, ", "), cmp.Or(a.Attribute, "node"))
+	})...)
+	add("settings", state.SortedKeys(s.Settings)...)
+	return list
+}
+
+func each[T any](list []T, text func(T) string) []string {
+	texts := make([]string, len(list))
+	for i, x := range list {
+		texts[i] = text(x)
+	}
+	return texts
+}
+
+func instancesText(s *config.Service, scaled map[string]int) string {
+	if n, ok := scaled[s.Name]; ok {
+		return fmt.Sprintf("%d (scaled)", n)
+	}
+	switch {
+	case s.Type == types.Package: // it goes where its users are
+		return ""
+	case s.All:
+		return "one on each node"
+	}
+	return strconv.Itoa(s.Instances)
+}
+
+// originText shows only the host of a URL: a token may be in its login, its path or its query.
+func originText(m *config.Model, p config.Package) string {
+	text := p.Location
+	if strings.Contains(text, "://") {
+		text = "a download"
+		if u, err := url.Parse(m.Redact(p.Location)); err == nil && u.Host != "" {
+			text += " from " + u.Host
+		}
+	}
+	if p.System != "" {
+		text += " (" + p.System + ")"
+	}
+	return text
+}
+
+func portText(p *config.Port) string {
+	how := string(p.Assign)
+	if p.Assign == state.PortFixed {
+		how = strconv.Itoa(p.Number)
+	}
+	if p.Protocol != "" {
+		how += ", " + p.Protocol
+	}
+	return p.Name + " (" + how + ")"
+}
+
+func demandText(d *config.OnDemand) string {
+	switch {
+	case d == nil:
+		return ""
+	case d.Schedule != "":
+		return "on the schedule " + d.Schedule
+	case d.Every > 0:
+		return "every " + durationText(d.Every)
+	}
+	return "on demand, until idle for " + durationText(d.Idle)
+}
+
+func healthText(m *config.Model, h *config.Health) string {
+	switch {
+	case h == nil:
+		return ""
+	case h.HTTP != "":
+		path, _, _ := strings.Cut(m.Redact(h.HTTP), "?") // a part of a sensitive value would not be recognised later
+		return "GET " + path
+	case h.TCP:
+		return "TCP"
+	}
+	return "a command"
+}
+
+func stateTexts(p *state.StatePolicy) []string {
+	if p == nil || !p.Managed {
+		return nil
+	}
+	texts := []string{"managed"}
+	if p.Copies > 1 {
+		texts = append(texts, fmt.Sprintf("%d copies", p.Copies))
+	}
+	if p.Every > 0 {
+		texts = append(texts, "a snapshot every "+durationText(p.Every))
+	}
+	if p.Drill > 0 {
+		texts = append(texts, "a drill every "+durationText(p.Drill))
+	}
+	if p.NotOffsite {
+		texts = append(texts, "not in backups")
+	}
+	return texts
+}
+
+// durationText writes a duration as a model would: 1h, not 1h0m0s.
+func durationText(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}
