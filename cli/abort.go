@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -31,54 +30,20 @@ func newAbortCommand(c *console) *cobra.Command {
 }
 
 func (op *operation) abort(ctx context.Context) error {
-	running, err := op.running(ctx)
+	d, err := op.flows(op.client, op.saying()).Abort(ctx, op.req.System)
 	if err != nil {
 		return err
 	}
-	proposal, err := newProposal()
-	if err != nil {
-		return err
-	}
-	err = op.client.Abort(ctx, api.AbortRequest{System: op.req.System, Proposal: proposal})
-	if err != nil {
-		return err
-	}
-	reply := api.DeployReply{System: op.req.System, Generation: running.Generation, Intent: running.Intent}
-	op.sayf("Aborting generation %d.", running.Generation)
+	op.sayf("Aborting generation %d.", d.Generation)
 	if op.noWait {
-		return op.result(reply, "aborted", "")
+		return op.result(d.DeployReply, api.OutcomeAborted, "")
 	}
-	w := &watcher{console: op.console, client: op.client, system: op.req.System, intent: running.Intent, generation: running.Generation, kind: op.kind}
-	last, err := w.follow(ctx, op.timeout)
+	last, err := op.watch(ctx, op.client, d, op.timeout)
 	if err != nil && api.CodeOf(err) != api.CodeAborted {
 		return err
 	}
-	if last.Outcome == "aborted" {
+	if last.Outcome == api.OutcomeAborted {
 		op.sayf("Aborted; generation %d runs.", last.Status.Generation)
 	}
-	return op.result(reply, last.Outcome, last.Why)
-}
-
-// running finds the newest intent that has no outcome yet.
-func (op *operation) running(ctx context.Context) (api.HistoryEntry, error) {
-	entries, err := op.client.History(ctx, op.req.System, true)
-	if err != nil {
-		return api.HistoryEntry{}, err
-	}
-	newestFirst(entries)
-	for _, e := range entries {
-		if e.Outcome == "running" {
-			return e, nil
-		}
-	}
-	return api.HistoryEntry{}, &api.Error{Code: api.CodeConflict, Where: op.req.System, Message: "no deployment of system " + op.req.System + " is under way",
-		Hint: "to undo a finished deployment, use isonomia rollback"}
-}
-
-// patience returns how long to retry: d, or the shorter limit that a test has set.
-func (c *console) patience(d time.Duration) time.Duration {
-	if c.impatience > 0 {
-		return min(d, c.impatience)
-	}
-	return d
+	return op.result(d.DeployReply, last.Outcome, last.Why)
 }

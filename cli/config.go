@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 func newConfigCommand(c *console) *cobra.Command {
@@ -33,15 +35,12 @@ func newConfigCheckCommand(c *console) *cobra.Command {
 		Example:           "  isonomia config check ./mysystem\n  isonomia config check --var-file prod.vars.hcl",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
-		RunE: func(_ *cobra.Command, args []string) error {
-			m, err := c.localModel(directory(args), given)
+		RunE: func(cmd *cobra.Command, args []string) error {
+			loaded, err := c.localModel(cmd.Context(), directory(args), given)
 			if err != nil {
 				return err
 			}
-			_, warnings, err := ignoreRules(directory(args), m)
-			if err != nil {
-				return err
-			}
+			m, warnings := loaded.Config, loaded.Warnings
 			if c.json {
 				answer := map[string]any{"system": m.System, "services": len(m.Services)}
 				if len(warnings) > 0 {
@@ -61,19 +60,12 @@ func newConfigCheckCommand(c *console) *cobra.Command {
 }
 
 // localModel reads and checks the model in dir, with the directories of its packages.
-func (c *console) localModel(dir string, given []config.Argument) (*config.Model, error) {
-	src, err := source.Read(dir)
+func (c *console) localModel(ctx context.Context, dir string, given []config.Argument) (*client.Model, error) {
+	m, err := c.loadModel(ctx, dir, client.LoadOptions{Values: given})
 	if err != nil {
 		return nil, err
 	}
-	if err := source.AddValues(src, given, c.getenv); err != nil {
-		return nil, err
-	}
-	m, err := c.parse(src, source.Known(dir, src))
-	if err != nil {
-		return nil, err
-	}
-	for _, svc := range m.Services {
+	for _, svc := range m.Config.Services {
 		for _, pkg := range svc.Packages {
 			if err := source.CheckPackage(dir, svc, pkg); err != nil {
 				return nil, err

@@ -2,22 +2,20 @@ package cli
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"golang.org/x/term"
 
-	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/cli/progress"
-	"github.com/isonomia-mesh/isonomia/node"
+	"github.com/isonomia-mesh/isonomia/internal/locate"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 const plainWidth = 80 // columns, if the terminal's width is unknown
@@ -169,14 +167,11 @@ func (c *console) confirm(ctx context.Context, question string) error {
 
 // client makes the client for the node that --node, $ISONOMIA_NODE or the default names.
 func (c *console) client() (*api.Client, error) {
-	if l := c.login(); l != nil {
-		return c.track(l.Client()), nil
-	}
-	socket, err := c.socket()
+	connected, err := client.Connect(client.Config{Node: c.node, Getenv: c.getenv})
 	if err != nil {
 		return nil, err
 	}
-	return c.track(api.NewClient(socket)), nil
+	return c.track(connected.API), nil
 }
 
 func (c *console) track(client *api.Client) *api.Client {
@@ -191,55 +186,4 @@ func (c *console) endUploads(ctx context.Context) {
 	}
 }
 
-// login returns the login in the directory that --node or $ISONOMIA_NODE names, or nil. If neither is set it returns
-// the user's default login, unless the user runs an agent here.
-func (c *console) login() *login.Login {
-	dir := cmp.Or(c.node, c.getenv("ISONOMIA_NODE"))
-	if dir == "" {
-		if _, err := os.Stat(filepath.Join(node.DefaultDir(), socketName)); err == nil {
-			return nil
-		}
-		dir = login.Dir(c.getenv)
-	}
-	l, err := login.Open(dir)
-	if err != nil {
-		return nil // no login: the caller tries the path as a socket
-	}
-	return l
-}
-
-// socket returns the path of the node's socket. If the operator named a directory, it is the socket in that directory.
-func (c *console) socket() (string, error) {
-	path := c.node
-	if path == "" {
-		path = c.getenv("ISONOMIA_NODE")
-	}
-	if path == "" {
-		return c.localSocket(), nil
-	}
-	path = strings.TrimPrefix(path, "unix:")
-	if strings.HasPrefix(path, "https:") || strings.HasPrefix(path, "http:") {
-		return "", usagef("give the path of a node's socket, for example /var/lib/isonomia/"+socketName, "node %q: nodes are reached through their Unix socket only", path)
-	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		path = filepath.Join(path, socketName)
-	}
-	return path, nil
-}
-
-const (
-	socketName    = "api.sock"
-	systemDataDir = "/var/lib/isonomia"
-)
-
-// localSocket returns the socket of the user's own agent if it exists, else that of the machine's agent.
-func (c *console) localSocket() string {
-	own := filepath.Join(node.DefaultDir(), socketName)
-	shared := filepath.Join(systemDataDir, socketName)
-	if _, err := os.Stat(own); err != nil {
-		if _, err := os.Stat(shared); err == nil {
-			return shared
-		}
-	}
-	return own
-}
+const socketName = locate.SocketName

@@ -2,13 +2,9 @@ package cli
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
-	"errors"
 	"fmt"
-	"slices"
+	"math"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,19 +12,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 const (
-	deployKind   = "deploy"
-	undeployKind = "undeploy"
-	rollbackKind = "rollback"
-	restoreKind  = "restore"
-
-	// staleRetries is how often --yes plans again after a concurrent change made the plan stale.
-	staleRetries = 3
-	// replyPatience is how long a proposal is resent after its reply was lost. It exceeds a failover and an agent
-	// restart. Resending is safe because the proposal's id makes it idempotent.
-	replyPatience = 20 * time.Second
+	deployKind   = api.KindDeploy
+	undeployKind = api.KindUndeploy
+	rollbackKind = api.KindRollback
+	restoreKind  = api.KindRestore
 )
 
 // operation is one deploy, undeploy or rollback: plan, ask, propose, watch.
@@ -43,17 +34,11 @@ type operation struct {
 	given                []config.Argument // values for variables
 	replace              bool              // deploy: replace the system even if the model seems unrelated
 	givenSystem          func() bool
-	deleteState          bool          // undeploy: also delete the services' state
-	going                []string      // services whose state is deleted
-	deletion             *api.Sequence // the undeploy and the deletion, once they are sent
+	deleteState          bool // undeploy: also delete the services' state
 	deleted              []api.CollectedState
-	also                 []string      // dependents that a stop also stops
 	timeout              time.Duration // of watching; 0 means none
 	why                  string
-	settled              bool      // the requested generation has settled already
-	notes                []string  // warnings about packages, shown with the plan
-	shown                logPlaces // run: how much of the job's output was shown
-	changes              bool      // the plan starts, stops or replaces services
+	notes                []string // warnings about packages, shown with the plan
 }
 
 func newDeployCommand(c *console) *cobra.Command {
@@ -180,126 +165,73 @@ func (op *operation) begin() error {
 	return op.connect()
 }
 
-// execute plans, asks, proposes and watches.
-func (op *operation) execute(ctx context.Context) error {
-	if err := op.findServices(ctx); err != nil {
-		return err
+// change returns what the operation asks for.
+func (op *operation) change(ctx context.Context) *client.Change {
+	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout}
+	if op.kind != runKind {
+		ch.Approve = func(plan api.Plan) error { return op.consent(ctx, ch, plan) }
 	}
-	defer op.closeDeletion()
-	reply, err := op.propose(ctx)
-	switch {
-	case err != nil:
-		return err
-	case reply.Unchanged:
-		return op.unchanged(ctx, reply)
+	if !op.yes {
+		ch.Replans = math.MaxInt // a person sees each plan
 	}
-	op.sayf("Accepted as generation %d.", reply.Generation)
-	return op.watch(ctx, reply)
+	return ch
 }
 
-// findServices checks that the services of an undeploy exist, and records them in op.going.
-func (op *operation) findServices(ctx context.Context) error {
-	if op.kind != undeployKind || len(op.req.Services) == 0 && !op.deleteState {
+// execute plans, asks, proposes and watches.
+func (op *operation) execute(ctx context.Context) error {
+	if err := op.checkServices(ctx); err != nil {
+		return err
+	}
+	d, err := op.flows(op.client, op.saying()).Submit(ctx, op.change(ctx))
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	switch {
+	case d.Finished:
+		op.sayf("Unchanged: generation %d is the same. Nothing was done.", d.Generation)
+		return op.finish(ctx, d, api.WatchEvent{})
+	case d.Unchanged:
+		op.sayf("Unchanged: generation %d is the same, and is under way.", d.Generation)
+	default:
+		op.sayf("Accepted as generation %d.", d.Generation)
+	}
+	if op.noWait {
+		return op.result(d.DeployReply, api.OutcomeRunning, "")
+	}
+	if op.kind == runKind {
+		return op.followJob(ctx, d)
+	}
+	last, err := op.watch(ctx, op.client, d, op.timeout)
+	if err != nil {
+		return err
+	}
+	return op.finish(ctx, d, last)
+}
+
+// checkServices checks that the services of an undeploy exist.
+func (op *operation) checkServices(ctx context.Context) error {
+	if op.kind != undeployKind || len(op.req.Services) == 0 {
 		return nil
 	}
 	status, err := op.client.Status(ctx, op.req.System, false)
 	if err != nil {
 		return err
 	}
-	op.going = op.req.Services
-	for _, i := range status.Instances {
-		if len(op.req.Services) == 0 && !slices.Contains(op.going, i.Service) {
-			op.going = append(op.going, i.Service)
-		}
-	}
 	return knownServices(status, op.req.Services)
 }
 
-// submit sends a proposal. With --delete-state the deletion goes with it, so that the node does both.
-// ctx limits the proposal, and command the deletion.
-func (op *operation) submit(ctx, command context.Context, req api.DeployRequest) (reply api.DeployReply, err error) {
-	if !op.deleteState || len(op.going) == 0 {
-		return op.client.Deploy(ctx, req)
-	}
-	op.closeDeletion()
-	command, cancel := context.WithCancel(command)
-	defer context.AfterFunc(ctx, cancel)()
-	op.deletion = op.client.Sequence(command, api.Step{Route: api.StepDeploy, Body: req}, api.Step{Route: api.StepGC, Body: op.garbage()})
-	err = op.deletion.Next(&reply)
-	return reply, err
-}
-
-func (op *operation) closeDeletion() {
-	if op.deletion != nil {
-		op.deletion.Close()
-	}
-}
-
-func (op *operation) garbage() api.GCRequest {
-	return api.GCRequest{System: op.req.System, Services: op.going, Undeployed: true}
-}
-
-// deleteStates waits until the state of the undeployed services is deleted on all nodes.
-func (op *operation) deleteStates(ctx context.Context) ([]api.CollectedState, error) {
-	if op.deletion == nil {
-		return nil, nil
-	}
-	var gc api.GC
-	err := op.deletion.Next(&gc)
-	if api.CodeOf(err) == api.CodeUnreachable { // an agent that has restarted has forgotten it
-		gc, err = op.client.GC(ctx, op.garbage())
-	}
-	if err != nil {
-		return nil, withHint(err, "everything is stopped; isonomia gc deletes the states")
-	}
-	if !op.json {
-		renderGC(op.out, gc)
-	}
-	return gc.States, notDeleted(gc)
-}
-
-// unchanged tells the operator that there was nothing to do. If the identical generation is still being deployed, it watches that.
-func (op *operation) unchanged(ctx context.Context, reply api.DeployReply) error {
-	if (op.deletion != nil || !op.settled && op.underWay(ctx)) && reply.Intent != 0 {
-		op.sayf("Unchanged: generation %d is the same, and is under way.", reply.Generation)
-		return op.watch(ctx, reply)
-	}
-	op.sayf("Unchanged: generation %d is the same. Nothing was done.", reply.Generation)
-	if err := op.alive(ctx, fmt.Sprintf("generation %d is deployed already, but", reply.Generation)); err != nil {
-		return err
-	}
-	return op.result(reply, "", "")
-}
-
-func (op *operation) underWay(ctx context.Context) bool {
-	status, err := op.client.Status(ctx, op.req.System, false)
-	return err == nil && !status.Settled && status.Outcome == "running"
-}
-
-func (op *operation) watch(ctx context.Context, reply api.DeployReply) error {
-	if op.noWait {
-		return op.result(reply, "running", "")
-	}
-	if op.kind == runKind {
-		return op.followJob(ctx, reply)
-	}
-	w := &watcher{console: op.console, client: op.client, system: op.req.System, intent: reply.Intent, generation: reply.Generation, kind: op.kind}
-	if op.adjusts() {
-		w.only = append(slices.Clone(op.req.Services), op.also...)
-	}
-	last, err := w.follow(ctx, op.timeout)
-	if err != nil {
-		return err
-	}
-	if op.deleted, err = op.deleteStates(ctx); err != nil {
-		return err
-	}
-	if !op.changes && !op.adjusts() {
-		if err := op.alive(ctx, "no service was changed, and"); err != nil {
-			return err
+func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.WatchEvent) error {
+	gc, err := op.flows(op.client, op.saying()).Finish(ctx, d)
+	if gc != nil {
+		if op.deleted = gc.States; !op.json {
+			renderGC(op.out, *gc)
 		}
 	}
-	return op.result(reply, last.Outcome, last.Why)
+	if err != nil {
+		return err
+	}
+	return op.result(d.DeployReply, last.Outcome, last.Why)
 }
 
 // result prints the JSON answer for a change that did not fail. Without --json it prints nothing.
@@ -315,158 +247,19 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 	}{reply, outcome, why, op.deleted})
 }
 
-// propose plans, asks and sends until the leader accepts a plan that is not stale.
-func (op *operation) propose(ctx context.Context) (reply api.DeployReply, err error) {
-	for attempt := 0; ; attempt++ {
-		plan, err := op.plan(ctx)
-		if err != nil {
-			return reply, err
-		}
-		op.changes = len(plan.Changes) > 0
-		if plan.Settled != nil {
-			op.settled = true
-			return *plan.Settled, nil
-		}
-		if !plan.Empty {
-			if err := op.consent(ctx, plan); err != nil {
-				return reply, err
-			}
-		}
-		reply, err = op.send(ctx, plan)
-		if api.CodeOf(err) != api.CodeStale {
-			return reply, err
-		}
-		if op.yes && attempt >= staleRetries {
-			return reply, withHint(err, "others keep deploying this system; look at isonomia history and try again")
-		}
-		op.sayf("Somebody else deployed meanwhile. Planning again.")
-	}
-}
-
-// plan asks the node for the plan.
-func (op *operation) plan(ctx context.Context) (api.Plan, error) {
-	plan, err := op.client.Plan(ctx, op.req)
-	plan.Warnings, plan.SelfContained = append(plan.Warnings, op.notes...), false // the mark is no part of --json
-	return plan, err
-}
-
 // consent shows the plan and asks.
-func (op *operation) consent(ctx context.Context, plan api.Plan) error {
-	if op.kind == runKind {
-		op.skipOutput(ctx)
-		return nil
-	}
+func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
 	fmt.Fprint(op.talk(), renderPlan(plan, op.paint(), op.wrapWidth()))
-	others := op.others(plan)
-	if op.kind == stopKind {
-		op.also = others
-	}
+	others := ch.Others(plan)
 	switch {
-	case len(plan.Strangers) > 0 && !op.replace && !op.yes:
-		op.replace = true // if the answer is yes
+	case len(plan.Strangers) > 0 && !ch.Replace && !op.yes:
+		ch.Replace = true // if the answer is yes
 		return op.confirm(ctx, fmt.Sprintf("This model has nothing to do with %s, which it would stop. Go on?", oneLine(strings.Join(plan.Strangers, ", "))))
 	case op.yes, op.adjusts() && (len(others) == 0 || op.kind != stopKind):
 		return nil
 	case op.adjusts():
-		return op.confirm(ctx, fmt.Sprintf("Stop %s, and %s as well?", oneLine(op.req.Services[0]), strings.Join(others, ", ")))
+		return op.confirm(ctx, fmt.Sprintf("Stop %s, and %s as well?", oneLine(op.req.Services[0]), oneLine(strings.Join(others, ", "))))
 	}
 	question := map[string]string{deployKind: "Deploy?", undeployKind: "Undeploy?", rollbackKind: "Roll back?", restoreKind: "Restore?"}[op.kind]
 	return op.confirm(ctx, question)
-}
-
-// send proposes a plan. If the reply is lost, it resends the proposal with the same id, so the change is applied only once.
-func (op *operation) send(ctx context.Context, plan api.Plan) (api.DeployReply, error) {
-	proposal, err := newProposal()
-	if err != nil {
-		return api.DeployReply{}, err
-	}
-	req := api.DeployRequest{PlanRequest: op.req, Proposal: proposal, Base: plan.Base, Digest: plan.Digest, Why: op.why, Replace: op.replace}
-	command, retry := ctx, newRetry(op.patience(replyPatience))
-	if op.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, max(op.timeout, minProposalTimeout), errTimeout)
-		defer cancel()
-	}
-	show := op.display()
-	defer show.Close()
-	waiting := sync.OnceFunc(func() { show.Line("The nodes have changed during the copy; waiting until the plan fits them again.") })
-	for copied := ""; ; {
-		stop := showTransfers(ctx, show, op.client, op.req.System)
-		reply, err := op.submit(ctx, command, req)
-		if last := stop(); last != "" && last != copied { // the next try continues the copy
-			copied, retry = last, newRetry(op.patience(resumePatience))
-		}
-		if err != nil && errors.Is(context.Cause(ctx), errTimeout) {
-			return reply, proposalTimedOut(copied)
-		}
-		if copied != "" && api.CodeOf(err) == api.CodeInvalidModel && retry.wait(ctx) { // it had a plan before the copy
-			waiting()
-			continue
-		}
-		if code := api.CodeOf(err); code != api.CodeUnreachable && code != api.CodeNoQuorum {
-			return reply, err
-		}
-		if !retry.wait(ctx) && !errors.Is(context.Cause(ctx), errTimeout) {
-			if ctx.Err() != nil {
-				return reply, ctx.Err()
-			}
-			return reply, lostReply(err)
-		}
-	}
-}
-
-// proposalTimedOut returns the error for a proposal that has outlasted --timeout. copied is the last progress seen.
-func proposalTimedOut(copied string) error {
-	if copied == "" {
-		return lostReply(&api.Error{Code: api.CodeUnreachable, Message: "the node did not answer within --timeout"})
-	}
-	return &api.Error{Code: api.CodeUnreachable, Message: "--timeout has passed while " + copied, Hint: "run the command again: it continues from there"}
-}
-
-// lostReply returns the error for a proposal that may or may not have been accepted.
-func lostReply(err error) error {
-	e := *explain(err)
-	e.Message += "; it is not known whether the change was accepted"
-	e.Hint = "look at isonomia history, with --node on another node if need be"
-	return &e
-}
-
-// newProposal returns a random proposal id of 128 bits.
-func newProposal() (string, error) {
-	var id [16]byte
-	if _, err := rand.Read(id[:]); err != nil {
-		return "", fmt.Errorf("draw proposal id: %w", err)
-	}
-	return hex.EncodeToString(id[:]), nil
-}
-
-// retry is an exponential backoff with a deadline.
-type retry struct {
-	until time.Time
-	pause time.Duration
-}
-
-const (
-	firstPause = 100 * time.Millisecond
-	lastPause  = 2 * time.Second
-)
-
-func newRetry(patience time.Duration) *retry {
-	return &retry{until: time.Now().Add(patience), pause: firstPause}
-}
-
-// wait pauses before the next attempt, and reports whether to make one.
-func (r *retry) wait(ctx context.Context) bool {
-	if time.Now().After(r.until) {
-		return false
-	}
-	timer := time.NewTimer(r.pause)
-	defer timer.Stop()
-	r.pause = min(2*r.pause, lastPause)
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

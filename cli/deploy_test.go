@@ -339,7 +339,7 @@ func TestTrackerSaysWhatIsNew(t *testing.T) {
 	var track tracker
 	step := func(want string, instances ...api.Instance) {
 		t.Helper()
-		if got := strings.Join(track.observe(api.Status{Instances: instances}, painter{}), "|"); got != want {
+		if got := strings.Join(track.observe(api.Status{Instances: instances}.Assessed(), painter{}), "|"); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

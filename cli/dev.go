@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 const (
@@ -155,7 +156,7 @@ func (d *devCluster) interrupted(ctx context.Context, err error) error {
 	}
 	var ended *child.EndedError
 	if errors.As(err, &ended) {
-		return &failedService{problem: api.Error{Code: api.CodeFailed, Where: ended.Agent, Message: ended.Error()}, output: ended.Output}
+		return &client.ServiceError{Err: api.Error{Code: api.CodeFailed, Where: ended.Agent, Message: ended.Error()}, Output: ended.Output}
 	}
 	return err
 }
@@ -273,7 +274,7 @@ func (d *devCluster) deploy(ctx context.Context, system, dir string) error {
 		err = op.execute(ctx)
 	}
 	if err != nil && ctx.Err() == nil {
-		var failed *failedService
+		var failed *client.ServiceError
 		errors.As(err, &failed)
 		d.failText(explain(err), failed)
 		return nil

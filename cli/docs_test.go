@@ -35,7 +35,6 @@ func eachPage(t *testing.T, check func(page string, blocks []pages.Block)) {
 // TestDocsModels parses the models of the documentation.
 func TestDocsModels(t *testing.T) {
 	t.Parallel()
-	c := newConsole(nil, nil, nil, func(string) string { return "" })
 	text := func(string) ([]byte, error) { return nil, nil } // of the files that they name
 	models := 0
 	eachPage(t, func(page string, blocks []pages.Block) {
@@ -44,8 +43,9 @@ func TestDocsModels(t *testing.T) {
 				continue
 			}
 			models++
-			if _, err := c.parse(state.Source{Files: map[string][]byte{"services.hcl": []byte(b.Text)}}, config.Known{Modules: config.Types(), Text: text}); err != nil {
-				t.Errorf("%s: %v\n%s", b.Place(), err, strings.Join(explain(err).Diagnostics, "\n"))
+			src := state.Source{Files: map[string][]byte{"services.hcl": []byte(b.Text)}}
+			if _, diags := config.Parse(src, config.Known{Modules: config.Types(), Text: text}); diags.HasErrors() {
+				t.Errorf("%s:\n%s", b.Place(), diags.Text(src, plainWidth, false))
 			}
 		}
 	})

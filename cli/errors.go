@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 // Exit codes. Scripts rely on them.
@@ -30,15 +31,6 @@ func exitCode(code string) int {
 	return exitFailed
 }
 
-// failedService is an api.Error about a service that gave up, with the last lines that it wrote.
-type failedService struct {
-	problem api.Error
-	output  string
-}
-
-func (e *failedService) Error() string { return e.problem.Message }
-func (e *failedService) Unwrap() error { return &e.problem }
-
 // usagef returns a usage error, which leads to exit code 2.
 func usagef(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
@@ -59,7 +51,7 @@ func explain(err error) *api.Error {
 // fail reports err in the form asked for and returns the exit code.
 func (c *console) fail(err error) int {
 	e := explain(err)
-	var failed *failedService
+	var failed *client.ServiceError
 	errors.As(err, &failed)
 	if c.json {
 		c.failJSON(e, failed)
@@ -69,19 +61,19 @@ func (c *console) fail(err error) int {
 	return exitCode(e.Code)
 }
 
-func (c *console) failJSON(e *api.Error, failed *failedService) {
+func (c *console) failJSON(e *api.Error, failed *client.ServiceError) {
 	e = c.hintedError(e)
 	body := map[string]any{"error": e}
 	if failed != nil {
 		body["error"] = struct {
 			*api.Error
 			Output string `json:"output,omitempty"`
-		}{e, failed.output}
+		}{e, failed.Output}
 	}
 	_ = json.NewEncoder(c.out).Encode(body) // there is nowhere left to report to
 }
 
-func (c *console) failText(e *api.Error, failed *failedService) {
+func (c *console) failText(e *api.Error, failed *client.ServiceError) {
 	e = c.hintedError(e)
 	paint := painter{c.colorErr}
 	if len(e.Diagnostics) > 0 { // each has its own position and hint
@@ -96,9 +88,9 @@ func (c *console) failText(e *api.Error, failed *failedService) {
 		where = e.Where + ": "
 	}
 	fmt.Fprintf(c.err, "%s %s\n", paint.red("isonomia:"), cleanText(where+e.Message))
-	if failed != nil && failed.output != "" {
+	if failed != nil && failed.Output != "" {
 		fmt.Fprintln(c.err, "Its last output:")
-		fmt.Fprint(c.err, indent(cleanText(failed.output), "  | "))
+		fmt.Fprint(c.err, indent(cleanText(failed.Output), "  | "))
 	}
 	if e.Hint != "" {
 		fmt.Fprintf(c.err, "%s %s\n", paint.yellow("hint:"), cleanText(e.Hint))

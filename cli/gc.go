@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/phrase"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -101,22 +102,7 @@ func (g *collection) done(gc api.GC, nothing string) error {
 	} else if renderGC(g.out, gc); nothing != "" {
 		g.sayf("%s", nothing)
 	}
-	return notDeleted(gc)
-}
-
-// notDeleted returns the failure of the first state or package that could not be deleted.
-func notDeleted(gc api.GC) error {
-	for _, s := range gc.States {
-		if s.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the state of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "To try again: isonomia gc"}
-		}
-	}
-	for _, n := range gc.Packages {
-		if n.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the unused packages on %s were not deleted: %s", n.Node, n.Error), Hint: "To try again: isonomia gc"}
-		}
-	}
-	return nil
+	return phrase.NotDeleted(gc)
 }
 
 var packageKinds = map[api.PackageKind]string{api.PackageBuilt: "build output", api.PackageUnpacked: "unpacked copy", api.PackageFragments: "fragments of packages"}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -334,4 +336,10 @@ func TestFileThatGoesWhileItIsSent(t *testing.T) {
 	if err == nil || e.Code != api.CodeInvalidModel || !strings.Contains(e.Message, `"sub/c"`) {
 		t.Errorf("got %+v", e)
 	}
+}
+
+// packages uploads the packages of a model that was not read from files.
+func (op *operation) packages(ctx context.Context, dir string, m *config.Model) (map[string]string, error) {
+	err := op.upload(ctx, &client.Model{Dir: dir, Config: m})
+	return op.req.Packages, err
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/phrase"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -32,7 +33,7 @@ func newPlanCommand(c *console) *cobra.Command {
 				return err
 			}
 			op.req.Explain = explain
-			plan, err := op.plan(cmd.Context())
+			plan, err := c.flows(op.client, c.saying()).Plan(cmd.Context(), op.change(cmd.Context()))
 			if err != nil {
 				return err
 			}
@@ -41,7 +42,7 @@ func newPlanCommand(c *console) *cobra.Command {
 			}
 			_, err = c.out.Write([]byte(renderPlan(plan, c.paint(), c.wrapWidth())))
 			if status, failed := op.client.Status(cmd.Context(), op.req.System, false); failed == nil && len(plan.Changes) == 0 {
-				c.warn(strings.Join(notRunning(status, c.now()), "; "))
+				c.warn(strings.Join(phrase.NotRunning(status, c.now()), "; "))
 			}
 			return err
 		},

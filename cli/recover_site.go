@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 const recoverSiteHelp = "With --from, the command does something else: it brings the systems of a lost cluster from its backups into this new one,\n" +
@@ -99,14 +100,14 @@ func (r *siteRecovery) send(ctx context.Context, client *api.Client) (result api
 }
 
 // await watches the systems start, and returns why some have not.
-func (r *siteRecovery) await(ctx context.Context, client *api.Client, systems []api.RecoveredSystem) (failures []string) {
+func (r *siteRecovery) await(ctx context.Context, node *api.Client, systems []api.RecoveredSystem) (failures []string) {
 	for _, sys := range systems {
 		if sys.Action == api.RecoveryRefuse {
 			continue
 		}
 		r.sayf("Starting system %s.", oneLine(sys.Name))
-		w := &watcher{console: r.console, client: client, system: sys.Name, intent: sys.Intent, generation: 1, kind: restoreKind, enough: keepsFailing(r.now)}
-		if _, err := w.follow(ctx, r.timeout); err != nil {
+		d := &client.Deployment{DeployReply: api.DeployReply{System: sys.Name, Intent: sys.Intent, Generation: 1}, Kind: restoreKind, Until: keepsFailing(r.now)}
+		if _, err := r.watch(ctx, node, d, r.timeout); err != nil {
 			failures = append(failures, sys.Name+": "+explain(err).Message)
 		}
 	}

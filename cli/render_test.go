@@ -79,8 +79,8 @@ func TestGoldenText(t *testing.T) {
 		"plan-empty": func(p painter, w int) string {
 			return renderPlan(api.Plan{System: "default", Base: 4, Empty: true}, p, w)
 		},
-		"status":         func(p painter, w int) string { return renderStatus(sampleStatus(), epoch, p, w) },
-		"status-settled": func(p painter, w int) string { return renderStatus(settled, epoch, p, w) },
+		"status":         func(p painter, w int) string { return renderStatus(sampleStatus().Assessed(), epoch, p, w) },
+		"status-settled": func(p painter, w int) string { return renderStatus(settled.Assessed(), epoch, p, w) },
 		"status-all": func(p painter, w int) string {
 			problems := []api.Problem{
 				{Severity: api.SeverityCritical, Message: "this node knows no leader", Hint: "isonomia members"},
@@ -90,7 +90,7 @@ func TestGoldenText(t *testing.T) {
 			}
 			shop := settled
 			shop.System, shop.Problems = "shop", problems
-			return renderOverview(api.Overview{Stale: true, AsOf: before(time.Hour), Systems: []api.Status{settled, shop}, Problems: problems}, epoch, p, w)
+			return renderOverview(api.Overview{Stale: true, AsOf: before(time.Hour), Systems: []api.Status{settled.Assessed(), shop.Assessed()}, Problems: problems}, epoch, p, w)
 		},
 		"status-none": func(p painter, w int) string {
 			return renderStatus(api.Status{System: "default", Stale: true}, epoch, p, w)

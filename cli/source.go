@@ -2,12 +2,16 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"runtime/debug"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 // modelFlags adds the flags of commands that read a model.
@@ -30,24 +34,46 @@ func valueFlags(cmd *cobra.Command, given *[]config.Argument) {
 // readModel reads and checks the model in dir, sends its packages to the node and completes the request with both.
 func (op *operation) readModel(ctx context.Context, dir string) error {
 	debug.SetGCPercent(400) // a command ends before its memory matters
-	src, err := source.Read(dir)
+	m, err := op.loadModel(ctx, dir, client.LoadOptions{Values: op.given, Inventories: op.inventories})
 	if err != nil {
 		return err
 	}
-	if err := source.AddInventories(ctx, op.inventories, src); err != nil {
-		return err
+	if system := m.Config.System; system != "" && op.givenSystem != nil && !op.givenSystem() {
+		op.req.System, op.console.system = system, system
 	}
-	if err := source.AddValues(src, op.given, op.getenv); err != nil {
-		return err
+	return op.upload(ctx, m)
+}
+
+func (op *operation) upload(ctx context.Context, m *client.Model) error {
+	for _, w := range m.Warnings {
+		op.warn(w) // before anything is sent
 	}
-	op.req.Files = src.Files
-	m, err := op.parse(src, source.Known(dir, src))
+	show := op.display()
+	defer show.Close()
+	ch, err := op.flows(op.client, op.showing(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild})
 	if err != nil {
 		return err
 	}
-	if m.System != "" && op.givenSystem != nil && !op.givenSystem() {
-		op.req.System, op.console.system = m.System, m.System
+	op.req.Files, op.req.Packages, op.notes = ch.Request.Files, ch.Request.Packages, ch.Warnings
+	if op.json {
+		op.notes = slices.Concat(m.Warnings, op.notes)
 	}
-	op.req.Packages, err = op.packages(ctx, dir, m)
-	return err
+	return nil
+}
+
+// loadModel reads a model, and renders what the parser says for this terminal.
+func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOptions) (*client.Model, error) {
+	opts.Getenv = c.getenv
+	m, err := client.Load(ctx, dir, opts)
+	if invalid, ok := errors.AsType[*client.ModelError](err); ok {
+		e := explain(err)
+		for i, d := range invalid.Diagnostics {
+			e.Diagnostics[i] = config.Diagnostics{d}.Text(invalid.Source, c.width, c.colorErr && !c.json)
+		}
+		return nil, e
+	}
+	if err == nil && len(m.Diagnostics) > 0 && !c.json {
+		fmt.Fprintln(c.err, m.Diagnostics.Text(m.Source, c.width, c.colorErr))
+	}
+	return m, err
 }

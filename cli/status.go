@@ -111,7 +111,7 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	var t table
 	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
 	for _, in := range sortedInstances(s.Instances) {
-		phase, paint := shownPhase(in), p.byPhase(in)
+		phase, paint := in.ShownPhase, p.byPhase(in)
 		t.row(plain(in.Service), plain(in.Node), cell{phase, paint}, plain(portList(in.Ports, in.Sockets)), plain(ago(now, in.Since)),
 			plain(instanceNote(in, s.Generation, now)))
 	}
@@ -145,9 +145,9 @@ func settledText(s api.Status, p painter) string {
 	switch {
 	case s.Settled:
 		return p.green("settled")
-	case s.Outcome == "running" || s.Outcome == "":
+	case s.Outcome == api.OutcomeRunning || s.Outcome == "":
 		return p.yellow("not settled yet")
-	case s.Outcome == "settled":
+	case s.Outcome == api.OutcomeSettled:
 		return p.yellow("settled before, being repaired")
 	}
 	return p.red(strings.ReplaceAll(oneLine(s.Outcome), "_", " "))
@@ -167,23 +167,15 @@ func sortedInstances(list []api.Instance) []api.Instance {
 	})
 }
 
-// shownPhase returns the instance's phase, or "degraded" if it is active and not healthy.
-func shownPhase(in api.Instance) string {
-	if in.Phase == "active" && in.Health == "degraded" {
-		return "degraded"
-	}
-	return in.Phase
-}
-
 func (p painter) byPhase(in api.Instance) func(string) string {
 	switch {
-	case in.Phase == "failed" || in.Phase == "lost":
+	case in.Phase == api.PhaseFailed || in.Phase == api.PhaseLost:
 		return p.red
 	case in.Obsolete:
 		return p.dim
-	case in.Phase == "active" && in.Health != "degraded" && in.Health != "unknown":
+	case in.Condition == api.ConditionReady:
 		return p.green
-	case in.Phase == "sleeping" || in.Phase == "done":
+	case in.Condition == api.ConditionIdle:
 		return p.cyan
 	}
 	return p.yellow
@@ -195,13 +187,13 @@ func instanceNote(in api.Instance, newest uint64, now time.Time) string {
 	if in.Obsolete {
 		parts = append(parts, fmt.Sprintf("obsolete (generation %d of %d)", in.Generation, newest))
 	}
-	if in.Phase == "active" && in.Health == "unknown" {
+	if in.Phase == api.PhaseActive && in.Health == api.HealthUnknown {
 		parts = append(parts, "health unknown")
 	}
-	if in.Reason != "" && !(in.Phase == "active" && in.Health == "healthy" && !in.Obsolete) {
+	if in.Reason != "" && !(in.Phase == api.PhaseActive && in.Health == api.HealthHealthy && !in.Obsolete) {
 		parts = append(parts, in.Reason)
 	}
-	if in.Attempts > 1 && in.Phase != "active" && !strings.Contains(in.Reason, "attempt") {
+	if in.Attempts > 1 && in.Phase != api.PhaseActive && !strings.Contains(in.Reason, "attempt") {
 		parts = append(parts, count(in.Attempts, "attempt"))
 	}
 	if in.Restarts > 0 {

@@ -39,13 +39,6 @@ func TestUploadThatBreaksOffIsResumed(t *testing.T) {
 	}
 }
 
-func TestTransfersAreDescribed(t *testing.T) {
-	t.Parallel()
-	one := api.Transfer{Node: "n2", Kind: api.TransferPackage, Done: 1_500_000, Total: 45_000_000}
-	got := describeTransfers([]api.Transfer{{Node: "of unknown size"}, one, one, one, one, one})
-	wantContains(t, got, "copying a package to n2: 1.5 MB of 45.0 MB; copying", "; and 2 more")
-}
-
 func TestProposalWaitsForANodeThatWasCutOffDuringTheCopy(t *testing.T) {
 	t.Parallel()
 	behind := newDeployNode(t, []api.Error{{Code: api.CodeInvalidModel, Message: "n2: it is down"}}, settledEvents()...)

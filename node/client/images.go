@@ -1,22 +1,21 @@
-package cli
+package client
 
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/cli/source"
-	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // image sends a container image to the node as a package. A tag in a registry can change; the package holds the image that it names now.
-func (s *shipment) image(ctx context.Context, dir string, svc *config.Service, pkg config.Package, trees map[string]string) error {
+func (s *shipment) image(ctx context.Context, svc *config.Service, pkg config.Package) error {
 	members, err := s.nodes(ctx)
 	if err != nil {
 		return err
@@ -28,20 +27,20 @@ func (s *shipment) image(ctx context.Context, dir string, svc *config.Service, p
 	key := pkg.Location + " for " + system
 	done, ok := s.images[key]
 	if !ok {
-		if done, err = s.unpackImage(ctx, dir, system, svc, pkg); err != nil {
+		if done, err = s.unpackImage(ctx, system, svc, pkg); err != nil {
 			return err
 		}
 		s.images[key] = done
 	}
 	s.notes = append(s.notes, source.ImageNotes(svc, done.Said)...)
-	source.ForSystem(svc, pkg, system, done.Tree, trees)
+	source.ForSystem(svc, pkg, system, done.Tree, s.trees)
 	return nil
 }
 
 // nodes returns the members of the cluster, and caches them.
 func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
-	for patience := newRetry(replyPatience); len(s.members) == 0; { // a node that has just started knows no members yet
-		m, err := s.client.Members(ctx)
+	for patience := s.newRetry(replyPatience); len(s.members) == 0; { // a node that has just started knows no members yet
+		m, err := s.API.Members(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -53,45 +52,45 @@ func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
 }
 
 // unpackImage unpacks an image and sends it, unless the node has it from an earlier deployment.
-func (s *shipment) unpackImage(ctx context.Context, dir, system string, svc *config.Service, pkg config.Package) (k pack.Known, err error) {
-	digest, lay := "", (func(to string) (image.Config, error))(nil)
+func (s *shipment) unpackImage(ctx context.Context, system string, svc *config.Service, pkg config.Package) (k pack.Known, err error) {
+	digest, lay := "", (func(to *upload.Stage) (image.Config, error))(nil)
 	if pkg.Registry {
 		p, err := pack.Pull(ctx, pkg.Location, system, func(name string) []byte {
-			secret, _ := s.client.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
+			secret, _ := s.API.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
 			return secret.Value
 		})
 		if err != nil {
-			return k, imageError(ctx, svc, pkg, err)
+			return k, imageError(svc, pkg, err)
 		}
 		if digest = p.Digest; !strings.Contains(pkg.Location, "@") {
-			s.show.Line(fmt.Sprintf("%s is %s now.", pkg.Location, digest))
+			s.note(fmt.Sprintf("%s is %s now.", pkg.Location, digest))
 		}
-		lay = func(to string) (image.Config, error) {
-			m := s.show.Meter("getting the image of " + svc.Name)
-			defer m.End()
-			return p.Image(to, func(came, total int64) { m.Set(came, total, "") })
+		lay = func(to *upload.Stage) (image.Config, error) {
+			m := s.begin("getting the image of " + svc.Name)
+			defer m.end()
+			return p.Stage(to, m.set)
 		}
 	} else {
-		if err := source.CheckPackage(dir, svc, pkg); err != nil {
+		if err := source.CheckPackage(s.model.Dir, svc, pkg); err != nil {
 			return k, err
 		}
-		path := filepath.Join(dir, filepath.FromSlash(pkg.Location))
+		path := filepath.Join(s.model.Dir, filepath.FromSlash(pkg.Location))
 		digest = pack.FileDigest(path)
-		lay = func(to string) (image.Config, error) { return pack.Image(path, system, to) }
+		lay = func(to *upload.Stage) (image.Config, error) { return pack.StageImage(path, system, to) }
 	}
 	if known, ok := pack.Recall(ctx, s.cache, digest, system, s.remote); ok {
 		return known, nil
 	}
-	work, err := os.MkdirTemp("", "isonomia-package-")
+	stage, err := upload.NewStage()
 	if err != nil {
 		return k, err
 	}
-	defer durable.RemoveAll(work)
-	if k.Said, err = lay(work); err != nil {
-		return k, imageError(ctx, svc, pkg, err)
+	defer stage.Close()
+	if k.Said, err = lay(stage); err != nil {
+		return k, imageError(svc, pkg, err)
 	}
 	s.remote.Asked()
-	if k.Tree, err = s.send(ctx, svc, work); err != nil {
+	if k.Tree, err = s.send(ctx, svc, upload.Scan(stage, nil)); err != nil {
 		return k, err
 	}
 	k.Objects = s.remote.Asked()
@@ -99,9 +98,6 @@ func (s *shipment) unpackImage(ctx context.Context, dir, system string, svc *con
 	return k, nil
 }
 
-func imageError(ctx context.Context, svc *config.Service, pkg config.Package, err error) error {
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
+func imageError(svc *config.Service, pkg config.Package, err error) error {
 	return source.Invalid(config.Line(pkg.Range), "image %s of service %q: %v", pkg.Location, svc.Name, err)
 }

@@ -1,0 +1,60 @@
+package client
+
+import (
+	"context"
+	"os"
+
+	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/internal/ignore"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Value sets a variable of a model by Name and Value, or several from a File *.vars.hcl.
+type Value = config.Argument
+
+// LoadOptions configure Load.
+type LoadOptions struct {
+	Values []Value // the last one wins
+	// Inventories are JSON files with attributes of nodes, or programs that print one.
+	Inventories []string
+	// Getenv reads the values of variables from the environment. The default is os.Getenv.
+	Getenv func(name string) string
+}
+
+// Model is a model that Load has read and checked.
+type Model struct {
+	Dir         string
+	Source      state.Source // the files that go to the cluster
+	Config      *config.Model
+	Diagnostics config.Diagnostics // the parser's warnings
+	// Warnings are about files that would be sent, or left out, probably by mistake.
+	Warnings []string
+
+	ignored map[string]ignore.Rules // by directory
+}
+
+// Load reads and checks the model in dir. It needs no cluster. Mistakes in the model's text are a *ModelError.
+func Load(ctx context.Context, dir string, opts LoadOptions) (*Model, error) {
+	if opts.Getenv == nil {
+		opts.Getenv = os.Getenv
+	}
+	src, err := source.Read(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := source.AddInventories(ctx, opts.Inventories, src); err != nil {
+		return nil, err
+	}
+	if err := source.AddValues(src, opts.Values, opts.Getenv); err != nil {
+		return nil, err
+	}
+	m := &Model{Dir: dir, Source: src}
+	if m.Config, m.Diagnostics = config.Parse(src, source.Known(dir, src)); m.Diagnostics.HasErrors() {
+		return nil, &ModelError{Diagnostics: m.Diagnostics, Source: src}
+	}
+	if m.ignored, m.Warnings, err = ignoreRules(dir, m.Config); err != nil {
+		return nil, err
+	}
+	return m, nil
+}

@@ -1,0 +1,236 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/isonomia-mesh/isonomia/cli/pack"
+	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/poll"
+	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// UploadOptions configure Client.Upload.
+type UploadOptions struct {
+	System  string // the default is the one that the model names, else api.DefaultSystem
+	Rebuild bool   // run all builds, even if nothing changed
+}
+
+// Upload sends the node what it lacks of a model's packages and images, and has the cluster run their builds. It returns
+// the Change that deploys the model. An upload that breaks off is resumed.
+func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Change, error) {
+	s := &shipment{Client: c, model: m, system: cmp.Or(opts.System, m.Config.System, api.DefaultSystem), rebuild: opts.Rebuild,
+		remote: pack.RemoteStore(c.API), cache: cmp.Or(c.CacheDir, pack.CacheDir(os.Getenv)),
+		trees: map[string]string{}, sent: map[string]string{}, images: map[string]pack.Known{}}
+	services, _ := m.Config.BuildOrder()
+	for _, svc := range services {
+		for _, pkg := range svc.Packages {
+			if err := s.add(ctx, svc, pkg); err != nil {
+				return nil, cmp.Or(ctx.Err(), err)
+			}
+		}
+	}
+	if s.objects > 0 {
+		c.note(fmt.Sprintf("Sent %s to the node, which lacked %s.", words.ByteSize(s.remote.Sent()), words.Count(s.objects, "object")))
+	}
+	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees}, Warnings: s.notes}, nil
+}
+
+// shipment is one call of Upload.
+type shipment struct {
+	*Client
+	model   *Model
+	system  string
+	rebuild bool
+	remote  *pack.Remote
+	cache   string
+
+	trees   map[string]string     // the result, by config.PackageKey
+	sent    map[string]string     // trees by location: services with the same package share one scan
+	images  map[string]pack.Known // by name and system
+	objects int                   // sent so far
+	members []api.Member          // nil: not asked for yet
+	notes   []string              // for the plan
+}
+
+func (s *shipment) add(ctx context.Context, svc *config.Service, pkg config.Package) error {
+	if pkg.Image {
+		return s.image(ctx, svc, pkg)
+	}
+	id, err := s.bring(ctx, svc, pkg)
+	if err != nil {
+		return err
+	}
+	if svc.Build == nil {
+		s.trees[pkg.Key(svc.Name)] = id
+		return nil
+	}
+	members, err := s.nodes(ctx)
+	if err != nil {
+		return err
+	}
+	notes, err := source.Build(members, svc, pkg, s.trees, func(one config.Package) (string, error) { return s.build(ctx, svc, one, id) })
+	s.notes = append(s.notes, notes...)
+	return err
+}
+
+// bring sends a package, unless another service has the same.
+func (s *shipment) bring(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
+	path := filepath.Join(s.model.Dir, filepath.FromSlash(pkg.Location))
+	if pkg.Remote() {
+		path = pkg.Location + "#" + pkg.Digest
+	}
+	if id, ok := s.sent[path]; ok {
+		return id, nil
+	}
+	files, err := s.open(ctx, svc, pkg, path)
+	if err != nil {
+		return "", err
+	}
+	defer files.Close()
+	scan := upload.Scan(files, s.model.ignored[path].Skips)
+	s.sent[path], err = s.send(ctx, svc, scan)
+	return s.sent[path], err
+}
+
+// open downloads or finds a package, and unpacks it if it is an archive.
+func (s *shipment) open(ctx context.Context, svc *config.Service, pkg config.Package, path string) (upload.Dir, error) {
+	err := source.CheckPackage(s.model.Dir, svc, pkg)
+	if err != nil {
+		return nil, err
+	}
+	if pkg.Remote() {
+		m := s.begin("getting the package of " + svc.Name)
+		path, err = pack.Download(ctx, s.cache, pkg.Location, pkg.Digest, m.set)
+		m.end()
+		if err != nil {
+			return nil, downloadError(svc, pkg, err)
+		}
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		dir, err := upload.Open(ctx, path)
+		if err != nil {
+			return nil, packageError(svc, err)
+		}
+		return dir, nil
+	}
+	stage, err := upload.NewStage()
+	if err != nil {
+		return nil, err
+	}
+	if err := pack.StagePackage(path, stage); err != nil {
+		_ = stage.Close()
+		return nil, source.Invalid(config.Line(pkg.Range), "unpack the package of service %q: %v", svc.Name, err)
+	}
+	return stage, nil
+}
+
+// downloadError adds the position in the model to the error of a download.
+func downloadError(svc *config.Service, pkg config.Package, err error) error {
+	e := &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("package of service %q: %v", svc.Name, err)}
+	var other *pack.DigestError
+	if errors.As(err, &other) {
+		e.Hint = fmt.Sprintf("If this is the content that you want, write %s#sha256=%s.", pkg.Location, other.Got)
+	}
+	return e
+}
+
+// send sends the objects that the node lacks. An upload that breaks off is resumed.
+func (s *shipment) send(ctx context.Context, svc *config.Service, scan upload.Scanner) (string, error) {
+	m := s.begin("sending " + svc.Name)
+	defer m.end()
+	var lacking, left atomic.Int64 // objects: at first, and at the furthest
+	left.Store(math.MaxInt64)
+	defer poll.Report(ctx, s.note, func(context.Context) string {
+		if all := lacking.Load(); all > 0 {
+			return fmt.Sprintf("sending %s: %d%%", svc.Name, 100*(all-left.Load())/all)
+		}
+		return ""
+	})()
+	for again := s.newRetry(0); ; {
+		before := left.Load()
+		root, err := upload.Package(ctx, scan, s.remote, func(sent, total int) {
+			left.Store(min(left.Load(), int64(total-sent)))
+			lacking.CompareAndSwap(0, int64(total))
+			m.set(int64(sent), int64(total))
+		})
+		if err == nil {
+			s.objects += int(lacking.Load())
+			return root.String(), nil
+		}
+		if err = packageError(svc, err); api.CodeOf(err) != api.CodeUnreachable {
+			return "", err
+		}
+		if left.Load() < before {
+			s.note(asAPIError(err).Message + "; trying to go on from there.")
+			again = s.newRetry(resumePatience)
+		}
+		if !again.wait(ctx) {
+			return "", err
+		}
+	}
+}
+
+// packageError returns the node's error unchanged, and reports a local error as a problem of the model.
+func packageError(svc *config.Service, err error) error {
+	var said *api.Error
+	var here *tree.EntryError
+	if errors.As(err, &here) && !errors.Is(here, context.Canceled) { // a file that fails here breaks the connection too
+		err = here
+	} else if errors.As(err, &said) {
+		return said
+	}
+	return source.Invalid(config.Line(svc.Range), "package of service %q: %v", svc.Name, err)
+}
+
+// build runs a service's build on a node of the package's platform.
+func (s *shipment) build(ctx context.Context, svc *config.Service, pkg config.Package, from string) (string, error) {
+	defer s.begin("building " + svc.Name).end()
+	req := api.BuildRequest{System: s.system, Service: svc.Name, Source: from, Command: svc.Build.Command, Env: svc.Build.Env,
+		Timeout: svc.Build.Timeout, Rebuild: s.rebuild, Network: svc.Build.Network, For: pkg.System}
+	for _, name := range svc.Build.Uses {
+		if req.Uses == nil {
+			req.Uses = map[string]string{}
+		}
+		used, ok := s.model.Config.Service(name).PackageFor(pkg.System, s.trees)
+		if !ok {
+			return "", source.Invalid(config.Line(svc.Build.Range), "service %q is built with package %q, of which there is none for %s", svc.Name, name, cmp.Or(pkg.System, "all systems"))
+		}
+		req.Uses[name] = used
+	}
+	for ev, err := range s.API.Build(ctx, req) {
+		if err != nil {
+			return "", buildError(svc, err)
+		}
+		if s.Progress.Build != nil {
+			s.Progress.Build(svc.Name, ev)
+		}
+		if ev.Output != "" {
+			return ev.Output, nil
+		}
+	}
+	return "", buildError(svc, errors.New("the build ended without a result"))
+}
+
+// buildError adds the service's name and its position in the model to the error of a build.
+func buildError(svc *config.Service, err error) error {
+	e := *asAPIError(err)
+	if e.Where == "" {
+		e.Where = config.Line(svc.Range)
+	}
+	if e.Code == api.CodeBuildFailed {
+		e.Message = fmt.Sprintf("build of service %q: %s", svc.Name, strings.TrimPrefix(e.Message, "build: "))
+	}
+	return &e
+}
