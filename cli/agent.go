@@ -34,6 +34,8 @@ type agentFlags struct {
 	allowCapabilities, allowPaths       []string
 	backWithin                          time.Duration
 	serviceLog                          node.ServiceLog
+	https, httpsCert, httpsKey          string
+	httpsNames                          []string
 }
 
 func newAgentCommand(c *console) *cobra.Command {
@@ -77,6 +79,10 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.BoolVar(&f.allowRoot, "allow-root", false, "let services run as root on this node, if their model says so")
 	flags.StringSliceVar(&f.allowCapabilities, "allow-capability", nil, "let services have the capability `NAME`, such as NET_RAW, if their model says so (repeatable)")
 	flags.StringSliceVar(&f.allowPaths, "allow-path", nil, "let models name paths below `DIR` in mounts and targetDir (repeatable)")
+	flags.StringVar(&f.https, "https", "", "serve the dashboard, the API and metrics on `[HOST]:PORT`, TCP, to holders of API tokens (default: off)")
+	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "a further host `NAME` or IP address under which clients reach --https (repeatable)")
+	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and its chain, reloaded when it changes (default: the cluster signs one)")
+	flags.StringVar(&f.httpsKey, "https-key", "", "PEM `FILE` with the key of --https-cert")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
 	flags.IntVar(&f.serviceLog.Rate, "service-log-rate", 0, "`LINES` a second that are kept of a service's stdout, and of its stderr (default 10000)")
 	flags.IntVar(&f.serviceLog.Burst, "service-log-burst", 0, "`LINES` that a service may write at once, before that rate applies (default 200000)")
@@ -85,7 +91,7 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` that the cluster waits for a stopped agent before it moves the node's services; 0: do not wait")
 	flags.BoolVar(&f.rejoin, "rejoin", false, "return to the cluster that this node has left")
 	flags.BoolVar(&f.printUnit, "print-unit", false, "print a systemd unit with these flags, and exit")
-	for _, name := range []string{"config", "token-file"} {
+	for _, name := range []string{"config", "token-file", "https-cert", "https-key"} {
 		_ = cmd.MarkFlagFilename(name)
 	}
 	_ = cmd.MarkFlagDirname("data")
@@ -135,15 +141,15 @@ func untilPowerFails(ctx context.Context) (told context.Context, stop func()) {
 // unitArguments returns the given flags that an agent needs at every start. It omits --data, which the unit always has.
 func unitArguments(cmd *cobra.Command) (args []string, err error) {
 	for _, name := range []string{"config", "bind", "advertise", "name", "attribute", "allow-root", "allow-capability", "allow-path", "log-format", "stop-services", "back-within",
-		"service-log-rate", "service-log-burst", "service-log-size"} {
+		"service-log-rate", "service-log-burst", "service-log-size", "https", "https-name", "https-cert", "https-key"} {
 		if !cmd.Flags().Changed(name) {
 			continue
 		}
 		value := cmd.Flags().Lookup(name).Value.String()
 		switch name {
-		case "attribute", "allow-capability", "allow-path":
+		case "attribute", "allow-capability", "allow-path", "https-name":
 			value = strings.Trim(value, "[]")
-		case "config":
+		case "config", "https-cert", "https-key":
 			if value, err = filepath.Abs(value); err != nil {
 				return nil, fmt.Errorf("find configuration %q: %w", value, err)
 			}
@@ -273,6 +279,7 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 	}{
 		{"data", &cfg.Dir, f.data}, {"bind", &cfg.Bind, f.bind}, {"advertise", &cfg.Advertise, f.advertise},
 		{"name", &cfg.Name, f.name}, {"log-format", &cfg.LogFormat, f.logFormat}, {"service-log-size", &cfg.ServiceLog.Size, f.serviceLog.Size},
+		{"https", &cfg.HTTPS.Listen, f.https}, {"https-cert", &cfg.HTTPS.CertFile, f.httpsCert}, {"https-key", &cfg.HTTPS.KeyFile, f.httpsKey},
 	} {
 		if given(v.flag) || *v.field == "" {
 			*v.field = v.value
@@ -297,5 +304,9 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 	cfg.BackWithin, cfg.Allowed.Root = f.backWithin, cfg.Allowed.Root || f.allowRoot
 	cfg.Allowed.Capabilities = append(cfg.Allowed.Capabilities, f.allowCapabilities...)
 	cfg.Allowed.Paths = append(cfg.Allowed.Paths, f.allowPaths...)
+	cfg.HTTPS.Names = append(cfg.HTTPS.Names, f.httpsNames...)
+	if err := cfg.HTTPS.Check(); err != nil {
+		return cfg, usagef("see isonomia agent --help", "%v", err)
+	}
 	return cfg, nil
 }

@@ -101,6 +101,9 @@ func selfNode(cfg Config, id *mesh.Identity, at hostPair, announced map[string]s
 	if at.listen != at.announce {
 		n.Attributes[state.AttrListen] = at.listen
 	}
+	if cfg.HTTPS.Listen != "" {
+		n.Attributes[access.AttrHTTPS] = cfg.HTTPS.Address(n.Host)
+	}
 	return n
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
+	"github.com/isonomia-mesh/isonomia/node/server"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
@@ -36,6 +37,7 @@ type Config struct {
 	Allowed    rights.Allowed    // extra rights that services may get on this node
 	LogFormat  string            // text (default) or json
 	ServiceLog ServiceLog        // how much output of services is kept
+	HTTPS      server.HTTPS      // the listener for browsers and programs; default: none
 	Rejoin     bool              // come back after having left
 	// StopServices stops the services and the keeper when the agent exits.
 	StopServices bool
@@ -80,6 +82,10 @@ type configFile struct {
 	ServiceLogRate    int               `hcl:"service_log_rate,optional"`
 	ServiceLogBurst   int               `hcl:"service_log_burst,optional"`
 	ServiceLogSize    string            `hcl:"service_log_size,optional"`
+	HTTPS             string            `hcl:"https,optional"`
+	HTTPSNames        []string          `hcl:"https_names,optional"`
+	HTTPSCert         string            `hcl:"https_cert,optional"`
+	HTTPSKey          string            `hcl:"https_key,optional"`
 }
 
 // LoadConfig reads an agent's configuration file (HCL).
@@ -96,6 +102,7 @@ func LoadConfig(path string) (Config, error) {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
 	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,
+		HTTPS:      server.HTTPS{Listen: f.HTTPS, Names: f.HTTPSNames, CertFile: f.HTTPSCert, KeyFile: f.HTTPSKey},
 		ServiceLog: ServiceLog{Rate: f.ServiceLogRate, Burst: f.ServiceLogBurst, Size: f.ServiceLogSize},
 		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths}}
 	if f.TokenFile != "" {
@@ -135,7 +142,7 @@ func (c Config) complete() (Config, error) {
 		return c, fmt.Errorf("resolve %q: %w", c.Dir, err)
 	}
 	c.Dir = dir
-	if err := c.Allowed.Check(); err != nil {
+	if err := errors.Join(c.Allowed.Check(), c.HTTPS.Check()); err != nil {
 		return c, err
 	}
 	if _, err := c.ServiceLog.allowance(); err != nil {

@@ -203,9 +203,10 @@ func (h *hostile) routes() {
 		"GET /outage": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
-		"POST /state":   refused,                           // of which it is not the custodian
-		"POST /sign":    answered,                          // see below
-		"POST /objects": answered, "POST /deltas": refused, // without any; see objects
+		"POST /state":      refused,                           // of which it is not the custodian
+		"POST /sign-https": answered,                          // by the CA of workers
+		"POST /sign":       answered,                          // see below
+		"POST /objects":    answered, "POST /deltas": refused, // without any; see objects
 	}
 	routes := regexp.MustCompile(`HandleFunc\("([A-Z]+ /[^"]+)"`)
 	for _, file := range []string{"server/peers.go", "content/transfer.go"} {
@@ -228,7 +229,7 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
-			case "/drill", "/drill-objects":
+			case "/drill", "/drill-objects", "/sign-https":
 				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)
@@ -392,6 +393,8 @@ func (h *hostile) states(generation uint64) {
 		h.refused("a pin on another's snapshot", state.PinSnapshot{Component: component, Node: h.w.id.ID, ID: snap.ID})
 		h.refused("the result of a drill", state.RecordDrills{Component: component})
 		h.refused("a receiver", state.ConfigureAlerts{SetReceiver: &state.Receiver{Name: "mine"}})
+		h.refused("an API token", state.CreateAPIToken{Token: state.APIToken{ID: "mine", Role: state.RoleAdmin}})
+		h.refused("a revocation", state.RevokeAPIToken{ID: "theirs"})
 		h.refused("an alert", state.RecordAlerts{Set: []state.Alert{{ID: "a"}}})
 		h.refused("a fall-back", state.FallBack{Component: component, Snapshot: snap.Generation, To: h.w.id.ID})
 		h.refused("a copy that nobody asked for", state.HoldSnapshots{Node: h.w.id.ID, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}})

@@ -371,6 +371,7 @@ func (n *Node) serve(told context.Context) error {
 	start := fresh.Begin()
 	run(func(ctx context.Context) error { start.FollowUntil(ctx, n.fsm, n.id.ID, n.votersComplete); return nil })
 	run(func(ctx context.Context) error { return n.api.Run(ctx, n.socket, start) })
+	run(func(ctx context.Context) error { n.api.ServeHTTPS(ctx, n.cfg.HTTPS, start); return nil })
 	run(n.agent.Run)
 	run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })
 	run(n.content.Run)

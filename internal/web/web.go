@@ -91,7 +91,7 @@ func (s Site) serveAPI(w http.ResponseWriter, r *http.Request) {
 	cut := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() { // also ends a handler that ignores its context, or has hijacked the connection
 		defer close(cut)
-		setDeadline(w, time.Now().Add(lastWords))
+		setDeadline(w, time.Now())
 	})
 	defer func() {
 		if !stop() {
@@ -149,7 +149,6 @@ const (
 	headerTimeout   = 10 * time.Second // also bounds the TLS handshake
 	strangerTimeout = time.Minute      // for a request without a valid token, and its answer
 	idleTimeout     = 2 * time.Minute  // longer than the usual intervals of Prometheus
-	lastWords       = time.Second      // for an answer whose token has ended: it may be that of the revocation
 	maxHeaderBytes  = 32 << 10
 	maxStreams      = 100 // of one HTTP/2 connection
 )

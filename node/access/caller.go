@@ -15,10 +15,11 @@ import (
 )
 
 // caller is the sender of a request. It is a local process, identified by the kernel; a remote person, identified by a
-// key; or another node.
+// key or an API token; or another node.
 type caller struct {
 	name    string // USER@HOST, or that of a person who has logged in
-	person  string // id of that person's key
+	person  string // id of that person's key, or of an API token
+	token   bool   // person is an API token
 	node    string // id of a node; its request names the person that it acts for
 	from    string // where a person is: HOST:PORT
 	refused string // why all its requests are refused; "" if they are not
@@ -69,7 +70,7 @@ func OfPerson(name func(key string) string) func(context.Context, net.Conn) cont
 // Node returns the id of the node that sent a request over the mesh, or "" for people.
 func Node(ctx context.Context) string { return callerOf(ctx).node }
 
-// Person returns the key id of the logged-in person who sent a request, or "".
+// Person returns the id of the login or API token that sent a request, or "". See State.Principal.
 func Person(ctx context.Context) string { return callerOf(ctx).person }
 
 // Asker returns the name to record for a request. If another node forwarded the request, that is said: the name that

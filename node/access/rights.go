@@ -44,6 +44,8 @@ type Guard struct {
 	Leader func() string
 	Refuse func(http.ResponseWriter, error)
 	Record func(api.Event) // audits the changes requested here, and all requests refused to a person
+
+	Read func(context.Context) (*state.State, error) // returns State as new as the leader's; needed for API tokens
 }
 
 // rightOf returns the caller's right, and a description of the caller for a refusal. While there is no leader, a local
@@ -58,8 +60,11 @@ func rightOf(by caller, s *state.State, self, leader string) (Right, string) {
 	case by.node != "":
 		return Look, s.NodeName(by.node) + " is a worker"
 	case by.person != "":
-		role := s.People.At(by.person).Role
-		return rightsOf[role], fmt.Sprintf("%s is %s", by.name, cmp.Or(role, "let in no more (the access was revoked)"))
+		p, _ := s.Principal(by.person)
+		if p.Role == state.RoleMetrics {
+			return Nothing, by.name + " is for metrics only"
+		}
+		return rightsOf[p.Role], fmt.Sprintf("%s is %s", by.name, cmp.Or(p.Role, "let in no more (the access was revoked)"))
 	default:
 		return See, n.Name + " is a worker"
 	}
@@ -107,12 +112,23 @@ func about(r *http.Request) (a subject, err error) {
 var ofNoSystem = []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
 	"/v1/backups", "/v1/backup/status", "/v1/backup/remotes", "/v1/backup/progress", "/v1/openapi.json",
 	"/v1/changes", "/v1/timeline", "/v1/drain/plan",
-	"/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/alerts", "/v1/sequence"}
+	"/v1/ca", "/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/alerts", "/v1/sequence"}
+
+func isOfNoSystem(path string) bool {
+	return slices.Contains(ofNoSystem, path) || slices.Contains(forScrapers, path) || strings.HasPrefix(path, tokensPath)
+}
+
+func isAudited(req *http.Request, needs Right) bool {
+	if strings.HasPrefix(req.URL.Path, tokensPath) { // readers make tokens too
+		return req.Method != http.MethodGet
+	}
+	return needs >= Deploy && !strings.HasPrefix(req.URL.Path, "/v1/objects") // objects count when they are deployed
+}
 
 // MaySee reports whether the caller may be told of a system. "" stands for the cluster itself.
 func MaySee(ctx context.Context, s *state.State, system string) bool {
 	person := callerOf(ctx).person
-	p, known := s.People.Get(person)
+	p, known := s.Principal(person)
 	return person == "" || known && (system == "" || p.May(system))
 }
 
@@ -124,14 +140,19 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 		if by.node == "" && (needs > Look || by.person != "") {
 			a, err = about(req)
 		}
-		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs {
+		if err == nil {
+			err = g.confirmToken(req.Context(), by, needs)
+		}
+		p, _ := s.Principal(by.person)
+		scrapes := p.Role == state.RoleMetrics && needs == Look && slices.Contains(forScrapers, req.URL.Path)
+		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs && !scrapes {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: "Ask an admin, or run this on a manager; isonomia members lists the managers."}
 		}
-		if p := s.People.At(by.person); err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !slices.Contains(ofNoSystem, req.URL.Path) {
+		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !isOfNoSystem(req.URL.Path) {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", ")),
 				Hint: "Name the system: --system " + p.Systems[0]}
 		}
-		changes := by.node == "" && needs >= Deploy && !strings.HasPrefix(req.URL.Path, "/v1/objects") // objects count when they are deployed
+		changes := by.node == "" && isAudited(req, needs)
 		if err != nil {
 			if by.person != "" || changes {
 				g.note(req, by, a, err.Error())

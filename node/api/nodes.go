@@ -42,6 +42,8 @@ type Removal struct {
 	RecoveryKey bool `json:"recovery_key,omitempty"`
 	// Remotes names the remotes whose logins the node could read. They should be replaced.
 	Remotes []string `json:"remotes,omitempty"`
+	// APITokens names the API tokens that are revoked, because the node may have seen them.
+	APITokens []string `json:"api_tokens,omitempty"`
 }
 
 // RemovedState is a state that was on a removed node, and the snapshot from which it goes on.

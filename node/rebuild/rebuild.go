@@ -118,6 +118,7 @@ func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey strin
 	if next.Cluster = cluster; renewed {
 		next.Tokens = state.Table[state.Token]{}
 	}
+	next.APITokens = s.MetricsTokens() // the lost entries may have revoked some
 	next.Cluster.Epoch = max(s.Cluster.Epoch, highest) + 1 + rand.Uint64N(epochStep)
 	next.Index += lostEntries
 	for key, l := range s.Leases.All() { // a lost sole voter cannot shorten its leases; the person says that it is off

@@ -82,7 +82,7 @@ func (n *Server) deleteSilence(r *http.Request) (any, error) {
 // maySilence keeps deployers to silences that name one of their systems.
 func (n *Server) maySilence(ctx context.Context, system string) error {
 	id := access.Person(ctx)
-	if p := n.known.State().People.At(id); id == "" || p.Role == state.RoleAdmin || system != "" && p.May(system) {
+	if p, known := n.known.State().Principal(id); id == "" || p.Role == state.RoleAdmin || known && system != "" && p.May(system) {
 		return nil
 	}
 	return &api.Error{Code: api.CodeDenied, Message: "refused: a deployer's silence must name one of the deployer's systems", Hint: "Give --system, or ask an admin."}

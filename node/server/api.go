@@ -30,7 +30,7 @@ import (
 // Requests that only the leader can answer are forwarded to it.
 func (n *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	guard := access.Guard{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record}
+	guard := n.guard()
 	for needs, routes := range n.Routes() {
 		for pattern, answer := range routes {
 			mux.HandleFunc(pattern, guard.Answer(needs, answer))
@@ -40,6 +40,10 @@ func (n *Server) handler() http.Handler {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path}
 	}))
 	return namesSystems(mux)
+}
+
+func (n *Server) guard() access.Guard {
+	return access.Guard{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record, Read: n.cfg.Replica.Read}
 }
 
 // handle adapts a function to a handler: its value becomes JSON, its error an api.Error.

@@ -31,6 +31,7 @@ import (
 //	POST /announce       propose a record of the asking node, which cannot do so itself  (any)
 //	POST /lease          until when exclusive services may run   (leader)
 //	POST /sign           a leaf for a member's key              (leader)
+//	POST /sign-https     a certificate for the asking node's HTTPS listener  (raft servers)
 //	GET  /gossip         the gossip keys                        (any)
 //	POST /handover       let another node lead                  (leader)
 //	POST /plan           the plan of a large model              (leader, for managers)
@@ -114,6 +115,7 @@ func (n *Server) peerRoutes() http.Handler {
 		}
 		return n.cfg.Upkeep.SignHere(b)
 	}))
+	mux.HandleFunc("POST /sign-https", handle(asked(n.signForHTTPS)))
 	mux.HandleFunc("POST /with-files", handle(asked(n.deploys.withFiles)))
 	mux.HandleFunc("GET /gossip", n.handleBytes(n.cfg.Upkeep.HandleKeys))
 	mux.HandleFunc("POST /handover", n.handleBytes(n.ofManager(n.handleHandover)))

@@ -66,7 +66,10 @@ func b2i(b bool) int {
 }
 
 func (n *Server) getEntrance(r *http.Request) (any, error) {
-	return n.Entrance(n.known.State().People.At(access.Person(r.Context()))), nil
+	p, _ := n.known.State().Principal(access.Person(r.Context()))
+	e := n.Entrance(p)
+	e.Caller = n.guard().Describe(r.Context())
+	return e, nil
 }
 
 func (n *Server) getPeople(*http.Request) (any, error) {

@@ -38,7 +38,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 		return nil, err
 	}
 	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, state.SecretsKnownTo(s, node.ID)...),
-		RecoveryKey: s.Cluster.Recovery.Node == node.ID}
+		RecoveryKey: s.Cluster.Recovery.Node == node.ID, APITokens: exposedAPITokens(s, node)}
 	for name, remote := range s.Remotes.All() {
 		if node.Server && remote.LoginCA != "" {
 			out.Remotes = append(out.Remotes, name)

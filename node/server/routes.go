@@ -460,6 +460,24 @@ func (n *Server) accessRoutes() []route.Route {
 		ID: "getEntrance", Summary: "Show the managers' addresses, and the caller's role",
 		Answer: route.JSON[api.Entrance](),
 	}, {
+		Pattern: "GET /v1/api-tokens", Right: access.See, Handler: n.known.query(n.getAPITokens),
+		ID: "listAPITokens", Summary: "List the API tokens that the caller may revoke",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.AccessToken](),
+	}, {
+		Pattern: "POST /v1/api-tokens", Right: access.See, Handler: handle(n.postAPIToken),
+		ID: "createAPIToken", Summary: "Create an API token with at most the caller's rights",
+		Body: route.JSON[api.AccessTokenRequest]("name"), Answer: route.JSON[api.AccessToken](),
+	}, {
+		Pattern: "DELETE /v1/api-tokens/{name}", Right: access.See, Handler: handle(n.deleteAPIToken),
+		ID: "revokeAPIToken", Summary: "Revoke an API token, and all that were made with it",
+		Params: route.Params{route.Path("name", "The token's name.")},
+		Answer: route.Empty(),
+	}, {
+		Pattern: "GET /v1/ca", Right: access.See, Handler: handle(n.getAuthorities),
+		ID: "getAuthorities", Summary: "Get the CAs of the HTTPS listeners",
+		Answer: route.JSON[api.Authorities](),
+	}, {
 		Pattern: "GET /v1/people", Right: access.See, Handler: n.known.query(n.getPeople),
 		ID: "listPeople", Summary: "List people and invitations",
 		Params: route.Params{staleHeader},

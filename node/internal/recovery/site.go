@@ -216,6 +216,9 @@ func (t *site) setup(s *state.State, managers [][]byte) ([]state.Command, error)
 	if n := old.People.Len(); n > 0 {
 		t.warn("the logins of people (%d) are left out: invite them again", n)
 	}
+	if n := old.APITokens.Len(); n > 0 {
+		t.warn("the API tokens (%d) are left out: create new ones", n)
+	}
 	remotes, err := t.src.reader.Recovered(old, managers, time.Now().UTC())
 	if err != nil {
 		return nil, err

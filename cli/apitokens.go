@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newAPITokenCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "api-token",
+		Short:   "Create, list and revoke tokens for HTTPS",
+		Long:    "An API token lets a program or a browser use an agent that runs with --https.",
+		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token list",
+		Args:    subcommandOnly,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newAPITokenCreateCommand(c), newAPITokenListCommand(c), newAPITokenRevokeCommand(c))
+	return cmd
+}
+
+func newAPITokenCreateCommand(c *console) *cobra.Command {
+	var req api.AccessTokenRequest
+	cmd := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Create an API token, and print it once",
+		Long: "Create an API token, and print it. It cannot be shown again. It has at most your own rights, and ends when your access is revoked.\n\n" +
+			"The roles are those of people, and metrics, which may only read metrics. Send no other token to a worker.",
+		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token create prometheus --role metrics --ttl 8760h",
+		Args:    exactlyOne, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			if cmd.Flags().Changed("ttl") && req.TTL <= 0 {
+				return usagef("every token expires; a year is --ttl 8760h", "--ttl must be positive")
+			}
+			req.Name = args[0]
+			made, err := client.CreateAPIToken(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			return c.printEither(made, made.Token+"\n")
+		}),
+	}
+	cmd.Flags().StringVar(&req.Role, "role", state.RoleReader, "`ROLE`: metrics, reader, deployer or admin")
+	cmd.Flags().StringArrayVar(&req.Systems, "system", nil, "limit the token to the system `NAME` (repeatable; default: all of yours)")
+	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "`DURATION` for which the token is valid (default: 90 days)")
+	roles := []string{state.RoleMetrics, state.RoleReader, state.RoleDeployer, state.RoleAdmin}
+	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
+	return cmd
+}
+
+func newAPITokenListCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List your API tokens; for an admin, all", Example: "  isonomia api-token list",
+		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+			tokens, err := client.APITokens(cmd.Context())
+			if err != nil {
+				return err
+			}
+			if len(tokens) == 0 {
+				return c.printEither(tokens, c.nothing("There are no API tokens.\n"))
+			}
+			var rows [][]string
+			for _, t := range tokens {
+				expires := "expired"
+				if t.Expires.After(c.now()) {
+					expires = t.Expires.Local().Format(time.DateTime)
+				}
+				rows = append(rows, []string{t.Name, t.Role, cmp.Or(strings.Join(t.Systems, ", "), "all systems"), expires, t.By})
+			}
+			return c.printEither(tokens, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "ROLE", "SYSTEMS", "EXPIRES", "CREATED BY"}, rows))
+		}),
+	}
+}
+
+func newAPITokenRevokeCommand(c *console) *cobra.Command {
+	return &cobra.Command{
+		Use: "revoke NAME", Short: "Revoke an API token, and all that were made with it", Example: "  isonomia api-token revoke ci",
+		Args: exactlyOne,
+		ValidArgsFunction: completer(c, func(ctx context.Context, _ *cobra.Command, client *api.Client) (names []string) {
+			tokens, _ := client.APITokens(ctx)
+			for _, t := range tokens {
+				names = append(names, t.Name)
+			}
+			return names
+		}),
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			if err := client.RevokeAPIToken(cmd.Context(), args[0]); err != nil {
+				return err
+			}
+			return c.printEither(map[string]string{"name": args[0]}, fmt.Sprintf("The API token %s is revoked.\n", args[0]))
+		}),
+	}
+}

@@ -1,0 +1,149 @@
+package https
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"math/big"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+// The mesh's CA signs nothing here: browsers refuse Ed25519, and these certificates must not identify a node. There are
+// two other CAs, for managers and for workers. A node chooses its own names, so with one CA a worker could pose as a
+// manager and collect tokens. Both are derived from the managers' key: they need no storage, and change when it does.
+
+const (
+	leafLife       = 90 * 24 * time.Hour
+	authorityYears = 100
+	backdate       = time.Hour // for clients whose clocks are behind
+	signTimeout    = 5 * time.Second
+)
+
+// Request asks for a certificate; without a key, only for those of the CAs.
+type Request struct {
+	Key   []byte   `json:"key"` // P-256, uncompressed
+	Names []string `json:"names"`
+}
+
+// Answer has certificates in PEM format.
+type Answer struct {
+	api.Authorities
+	Leaf string `json:"leaf"`
+}
+
+// Issuer gets certificates from the cluster.
+type Issuer struct {
+	Node   string
+	State  func() *state.State
+	Leader func() string
+	Keys   func(state.Cluster) ([][]byte, error) // of managers, the current one first
+	Peers  *peer.Client
+}
+
+// Sign answers a request of this node. Any raft server can sign, so it needs neither a quorum nor an upgraded leader.
+func (i Issuer) Sign(ctx context.Context, req Request) (Answer, error) {
+	answer, err := i.SignHere(i.Node, req)
+	for _, node := range append([]string{i.Leader()}, state.SortedKeys(i.State().Cluster.Sealed)...) {
+		if err != nil && node != "" && node != i.Node {
+			try, cancel := context.WithTimeout(ctx, signTimeout)
+			answer, err = peer.Ask[Answer](try, i.Peers, node, http.MethodPost, "/sign-https", req)
+			cancel()
+		}
+	}
+	if err != nil {
+		return answer, &api.Error{Code: api.CodeUnreachable, Message: "no manager signs certificates for HTTPS: " + err.Error(), Hint: "A voter with this release must be up; see isonomia members."}
+	}
+	return answer, nil
+}
+
+// SignHere answers the request of a node, with the CA of that node's role.
+func (i Issuer) SignHere(node string, req Request) (Answer, error) {
+	s := i.State()
+	if !s.IsMember(node) {
+		return Answer{}, &api.Error{Code: api.CodeDenied, Message: "only members get certificates"}
+	}
+	keys, err := i.Keys(s.Cluster)
+	if err != nil {
+		return Answer{}, err
+	}
+	var answer Answer
+	for role, text := range map[string]*string{state.RoleManager: &answer.Managers, state.RoleWorker: &answer.Workers} {
+		ca, err := deriveAuthority(keys[0], s.Cluster, role)
+		if n := s.Nodes.At(node); err == nil && n.Role() == role && req.Key != nil {
+			answer.Leaf, err = ca.sign(n.Name, req, time.Now())
+		}
+		if err != nil {
+			return Answer{}, err
+		}
+		*text = encodeCertificate(ca.cert.Raw)
+	}
+	return answer, nil
+}
+
+type authority struct {
+	cert *x509.Certificate
+	key  *ecdsa.PrivateKey
+}
+
+// authorityName differs for each key, so a node sees from State alone that its certificate is outdated.
+func authorityName(c state.Cluster, role string) string {
+	return fmt.Sprintf("Isonomia %ss %.8x", role, sha256.Sum256(c.CA))
+}
+
+// deriveAuthority gives the same bytes on every node. Users have stored them, so the derivation must never change.
+func deriveAuthority(secret []byte, c state.Cluster, role string) (ca authority, err error) {
+	scalar, err := hkdf.Key(sha256.New, secret, nil, "isonomia https ca "+role, sha256.Size)
+	if err != nil {
+		return ca, err
+	}
+	scalar[0] &= 0x7f // below the order of the curve
+	if ca.key, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar); err != nil {
+		return ca, err
+	}
+	name := authorityName(c, role)
+	id := sha256.Sum256([]byte(name))
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, SubjectKeyId: id[:20],
+		NotBefore: c.Created.Add(-backdate), NotAfter: c.Created.UTC().AddDate(authorityYears, 0, 0),
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	der, err := x509.CreateCertificate(nil, template, template, ca.key.Public(), ca.key) // without randomness: RFC 6979
+	if err == nil {
+		ca.cert, err = x509.ParseCertificate(der)
+	}
+	return ca, err
+}
+
+func (ca authority) sign(node string, req Request, now time.Time) (string, error) {
+	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), req.Key)
+	if err != nil || len(req.Names) == 0 || len(req.Names) > maxNames || slices.ContainsFunc(req.Names, isInvalidName) {
+		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a certificate needs a P-256 key, and 1 to %d host names or IP addresses", maxNames)}
+	}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: node}, NotBefore: now.Add(-backdate), NotAfter: now.Add(leafLife),
+		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	for _, name := range req.Names {
+		if ip := net.ParseIP(name); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, name)
+		}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, ca.cert, key, ca.key)
+	return encodeCertificate(der), err
+}
+
+func encodeCertificate(der []byte) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+}

@@ -1,0 +1,114 @@
+package server
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/fresh"
+)
+
+const (
+	defaultAPITokenLife = 90 * 24 * time.Hour
+	maxAPITokenSystems  = 100
+)
+
+func viewAPIToken(t state.APIToken) api.AccessToken {
+	return api.AccessToken{Name: t.Name, Role: t.Role, Systems: t.Systems, Created: t.Created, Expires: t.Expires, By: t.By, Owner: t.Owner}
+}
+
+func (n *Server) getAPITokens(r *http.Request) (any, error) {
+	out, s := []api.AccessToken{}, n.known.State()
+	for _, t := range s.APITokens.All() {
+		if access.MayManage(r.Context(), s, t) {
+			out = append(out, viewAPIToken(t))
+		}
+	}
+	slices.SortFunc(out, func(a, b api.AccessToken) int { return cmp.Compare(a.Name, b.Name) })
+	return out, nil
+}
+
+func checkAPIToken(req api.AccessTokenRequest) error {
+	switch {
+	case !state.ValidSystem(req.Name):
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q cannot be the name of an API token", req.Name), Hint: config.NameHint}
+	case !state.IsPersonRole(req.Role) && req.Role != state.RoleMetrics:
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no role %.80q", req.Role), Hint: "Use metrics, reader, deployer or admin."}
+	case req.Role == state.RoleAdmin && len(req.Systems) > 0:
+		return &api.Error{Code: api.CodeUsage, Message: "an admin has rights on the whole cluster, and cannot be limited to some systems"}
+	case req.TTL < 0:
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a token cannot be valid for %v", req.TTL)}
+	case len(req.Systems) > maxAPITokenSystems:
+		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a token names at most %d systems", maxAPITokenSystems)}
+	}
+	for _, system := range req.Systems {
+		if !state.ValidSystem(system) {
+			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q cannot be the name of a system", system), Hint: config.NameHint}
+		}
+	}
+	return nil
+}
+
+// postAPIToken makes a token, and shows its secret once. Apply holds it against the rights of its maker.
+func (n *Server) postAPIToken(r *http.Request) (any, error) {
+	ctx := r.Context()
+	req, err := decode[api.AccessTokenRequest](r)
+	req.Role = cmp.Or(req.Role, state.RoleReader)
+	if err := cmp.Or(err, checkAPIToken(req)); err != nil {
+		return nil, err
+	}
+	s, err := fresh.Read(ctx, n.cfg.Replica, func(string) bool { return false })
+	if err != nil {
+		return nil, err
+	}
+	if s.Version < state.APITokensVersion {
+		return nil, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know API tokens", Hint: "Upgrade every node first; isonomia members shows their versions."}
+	}
+	secret, now := api.APITokenPrefix+rand.Text(), time.Now().UTC()
+	t := state.APIToken{ID: access.TokenID(secret), Name: req.Name, Role: req.Role, Systems: req.Systems, Created: now,
+		Expires: now.Add(cmp.Or(req.TTL, defaultAPITokenLife)), By: access.Asker(ctx, ""), Maker: access.Person(ctx)}
+	if maker, _ := s.Principal(t.Maker); len(t.Systems) == 0 {
+		t.Systems = maker.Systems
+	}
+	if parent, ok := s.APITokens.Get(t.Maker); ok && req.TTL == 0 && parent.Expires.Before(t.Expires) {
+		t.Expires = parent.Expires
+	}
+	if err := n.Propose(ctx, state.CreateAPIToken{Token: t}); err != nil {
+		return nil, err
+	}
+	out := viewAPIToken(t)
+	out.Owner, out.Token = n.fsm.State().APITokens.At(t.ID).Owner, secret
+	return out, nil
+}
+
+func (n *Server) deleteAPIToken(r *http.Request) (any, error) {
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	for id, t := range s.APITokens.All() {
+		if t.Name == r.PathValue("name") && access.MayManage(r.Context(), s, t) {
+			return struct{}{}, n.Propose(r.Context(), state.RevokeAPIToken{ID: id})
+		}
+	}
+	return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you have no API token called %.80q", r.PathValue("name")), Hint: "See isonomia api-token list."}
+}
+
+// exposedAPITokens returns the names of the tokens that the removal of a node revokes.
+func exposedAPITokens(s *state.State, node state.Node) (names []string) {
+	kept := s.MetricsTokens()
+	for id, t := range s.APITokens.All() {
+		if node.Server && !kept.Has(id) {
+			names = append(names, t.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
