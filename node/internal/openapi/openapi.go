@@ -114,7 +114,7 @@ func (s *schemas) skeleton() *openapi3.T {
 
 func (s *schemas) failure() *openapi3.Response {
 	t := reflect.TypeFor[api.Error]()
-	text := "The request failed. The status follows from the `code`:\n"
+	text := "The request failed. The status is 401 if the token is missing or not valid, and otherwise follows from the `code`:\n"
 	for _, c := range s.sourceOf(t).constants {
 		if status := s.StatusOf(c.value); strings.HasPrefix(c.name, "Code") && status != http.StatusInternalServerError {
 			text += fmt.Sprintf("\n- `%s`: %d", c.value, status)
