@@ -27,7 +27,7 @@ bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy docker
 .PHONY: help build test test-long ci check lint race race-quick bench fuzz demo twins servers s3-servers soak deps clean
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/isonomia
 	go build -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION)" -o $(BIN) .
@@ -86,7 +86,29 @@ LINT := bin/tools/$(LINT_VERSION)/golangci-lint
 $(LINT):
 	GOBIN="$(CURDIR)/$(@D)" GOGC=300 go install -ldflags '-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 
-lint: $(LINT) ## golangci-lint on the code and tests that are newer than release 85000fe (.golangci.yml says which linters and why)
+# Only the dashboard's checks and tests need Node.js. Debian 12 has one that is too old for eslint, so it comes from conda-forge.
+DASHBOARD := internal/dashboard
+NODE_DIR := $(CURDIR)/bin/tools/node
+export PATH := $(NODE_DIR)/bin:$(PATH)
+# Node.js would ignore the system's certificates, which a proxy before the npm registry needs.
+export NODE_EXTRA_CA_CERTS ?= $(wildcard /etc/ssl/certs/ca-certificates.crt)
+.PHONY: dashboard-tools dashboard-libs dashboard-lint
+test-long race bench: TOOLS += chromium:chromium
+test-long race bench: dashboard-tools
+dashboard-tools: ## install Node.js if it is missing, and the npm packages that check and test the dashboard
+	@cd $(DASHBOARD); exec 9<package.json; flock 9; \
+	if command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || \
+	  { command -v micromamba >/dev/null && micromamba create -qy -p "$(NODE_DIR)" --override-channels -c conda-forge nodejs=22; }; then \
+	  hash -r; cmp -s package-lock.json node_modules/.installed || { npm ci --loglevel error; cp package-lock.json node_modules/.installed; }; \
+	else echo "missing: Node.js 20 or later with npm (install it, or micromamba); tests that need it are skipped, and fail on CI"; fi
+
+dashboard-libs: dashboard-tools ## copy the dashboard's libraries and their licences from the npm packages
+	cd $(DASHBOARD) && node scripts/third-party.js
+
+dashboard-lint: dashboard-tools ## tsc, eslint and prettier on the dashboard; compare its libraries with the npm packages
+	cd $(DASHBOARD) && npm run --silent lint
+
+lint: $(LINT) dashboard-lint ## golangci-lint on the code and tests that are newer than release 85000fe (.golangci.yml says which linters and why)
 	$(LINT) run --new-from-rev 85000fe ./...
 
 race race-quick: TOOLS += gcc:gcc /usr/include/stdlib.h:libc6-dev
@@ -149,4 +171,4 @@ demo: build ## a three-node cluster here: StaffTracker, leader killed, upgraded 
 	go run ./testcluster/demo -bin $(BIN)
 
 clean: ## remove what was built
-	rm -rf bin
+	rm -rf bin $(DASHBOARD)/node_modules

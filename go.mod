@@ -2,6 +2,8 @@ module github.com/isonomia-mesh/isonomia
 
 go 1.26.0
 
+ignore node_modules // some npm packages bring Go files
+
 require (
 	filippo.io/age v1.3.1
 	github.com/anishathalye/porcupine v1.3.1
