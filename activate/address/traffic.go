@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"sync"
 
 	"github.com/cilium/ebpf"
@@ -209,6 +210,34 @@ func (c *traffic) of(port uint16) (t Traffic) {
 		_ = c.ended.Lookup(uint32(port), &t) // no entry: nothing
 	}
 	return t.plus(c.own[port])
+}
+
+// PortTraffic is the Traffic of one address.
+type PortTraffic struct {
+	Port    int     `json:"port"`
+	Traffic Traffic `json:"traffic,omitzero"`
+}
+
+// Traffic returns the counts of all addresses whose traffic is counted, and the saved counts of those that are not set yet.
+func (t *Table) Traffic() []PortTraffic {
+	counted := t.traffic.besides()
+	if !t.traffic.byKernel() {
+		t.mu.Lock()
+		all := slices.Collect(maps.Values(t.addresses))
+		t.mu.Unlock()
+		for _, a := range all {
+			a.mu.Lock()
+			if a.way == Kernel {
+				delete(counted, a.door.at.Port())
+			}
+			a.mu.Unlock()
+		}
+	}
+	list := make([]PortTraffic, 0, len(counted))
+	for port := range counted {
+		list = append(list, PortTraffic{int(port), t.traffic.of(port)})
+	}
+	return list
 }
 
 // SaveTraffic writes all counts to a file, if they have changed.

@@ -428,6 +428,7 @@ func (n *conn) exchange(req request) (reply, error) {
 		if r, err = n.receive(); err == nil {
 			all.List = append(all.List, r.List...)
 			all.Addresses = append(all.Addresses, r.Addresses...)
+			all.Measured, all.Traffic = append(all.Measured, r.Measured...), append(all.Traffic, r.Traffic...)
 		}
 	}
 	return all, err

@@ -22,7 +22,7 @@
 //	| length, 4 B BE | JSON object, length B  |
 //	+----------------+------------------------+
 //
-// The client speaks first, and every request has one reply, in order. The replies to list and addresses may take several frames
+// The client speaks first, and every request has one reply, in order. The replies to list, addresses and measure may take several frames
 // ("more": true on all but the last). After watch or callers, the keeper streams replies until the connection ends.
 // Unknown fields are ignored and an unknown op gets the code "unknown_op", so either side may be newer.
 //
@@ -49,6 +49,7 @@
 //	{"op":"connections","id":I}           -> {"connections":N}  incoming connections of this start
 //	{"op":"usage","address":{"host":H,"port":P}} -> {"usage":{...}}   open connections, and the time since the last one
 //	{"op":"memory","id":I}                -> {"memory":N}       anonymous memory of its processes, in bytes
+//	{"op":"measure"}                      -> {"measured":[...],"traffic":[...]}   processor time and memory of all starts; traffic by port
 //	{"op":"callers"}                      -> {"callers":[P...]} ... ports at which a client waits for an instance, then every change
 //
 // "count" in a reply is reserved: a client of 85000fe that sees it answers lists from its watch.

@@ -221,6 +221,7 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 		_ = os.Remove(in.spec.Notify)
 	}
 	notices.Wait()
+	k.meter.keepLast(in)
 	in.group.Close()
 	in.out.say("ended %s: %v", in.spec.ID, *in.exit)
 	in.out.finish(drainPatience)

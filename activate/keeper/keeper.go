@@ -28,6 +28,7 @@ type keeper struct {
 	minders  sync.WaitGroup // of the starts that are not Exited
 
 	addresses *address.Table
+	meter     meter
 
 	mu        sync.Mutex // guards what follows; never held while waiting
 	closing   bool

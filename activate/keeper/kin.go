@@ -8,15 +8,19 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/procfile"
 )
 
 // proc is what one line of /proc/PID/stat says.
 type proc struct {
 	pid, parent, session int
-	began                string // start time in ticks, which tells a process from a later one with the same pid
-	dead                 bool   // a zombie
+	began                string        // start time in ticks, which tells a process from a later one with the same pid
+	dead                 bool          // a zombie
+	cpu                  time.Duration // its own, and that of the children that it has waited for
 }
 
 func procPath(pid int, name string) string {
@@ -37,29 +41,32 @@ func parseStat(b []byte) (proc, bool) {
 	parent, err1 := strconv.Atoi(f[1])
 	session, err2 := strconv.Atoi(f[3])
 	p := proc{pid: pid, parent: parent, session: session, began: f[19], dead: f[0] == "Z" || f[0] == "X"}
+	for _, ticks := range f[11:15] { // utime stime cutime cstime
+		n, _ := strconv.ParseInt(ticks, 10, 64)
+		p.cpu += time.Duration(n) * procfile.Tick
+	}
 	return p, errors.Join(err1, err2) == nil
 }
 
 // readProc reads what /proc says about pid.
 func readProc(pid string) (proc, bool) {
-	b, err := os.ReadFile(filepath.Join("/proc", pid, "stat"))
-	if err != nil {
-		return proc{}, false
-	}
-	return parseStat(b)
+	var buf [1024]byte
+	return parseStat(procfile.Read(buf[:], "/proc/"+pid+"/stat"))
 }
 
 // processes lists all processes of this pid namespace.
-func processes() map[int]proc {
+func processes() map[int]proc { return processesBut(func(string) bool { return false }) }
+
+func processesBut(skip func(pid string) bool) map[int]proc {
 	d, err := os.Open("/proc")
 	if err != nil {
 		return nil
 	}
 	defer d.Close()
 	names, _ := d.Readdirnames(-1)
-	all := make(map[int]proc, len(names))
+	all := map[int]proc{}
 	for _, n := range names {
-		if n[0] < '1' || n[0] > '9' {
+		if n[0] < '1' || n[0] > '9' || skip(n) {
 			continue
 		}
 		if p, ok := readProc(n); ok {

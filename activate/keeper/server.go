@@ -204,6 +204,8 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		return s.answerOne(c, req)
 	case opSetAddress, opDropAddress, opAddresses, opConnections, opUsage:
 		return s.answerAddress(c, req)
+	case opMeasure:
+		return s.answerMeasure(c)
 	case opOwner:
 		id, err := s.k.owner(req.PID)
 		if err != nil {

@@ -66,6 +66,7 @@ const (
 	opUsage       = "usage"
 	opCallers     = "callers"
 	opMemory      = "memory"
+	opMeasure     = "measure"
 	opArm         = "arm"
 )
 
@@ -285,6 +286,9 @@ type reply struct {
 	Usage       *AddressUsage   `json:"usage,omitempty"`
 	Callers     []int           `json:"callers,omitempty"`
 	Memory      int64           `json:"memory,omitempty"`
+	// Measured and Traffic answer measure.
+	Measured []Measurement         `json:"measured,omitempty"`
+	Traffic  []address.PortTraffic `json:"traffic,omitempty"`
 	// LeasedUntil answers extend.
 	LeasedUntil time.Duration `json:"until_ns,omitempty"`
 }
@@ -370,7 +374,7 @@ func parseRequest(body []byte) (request, error) {
 		return request{}, fmt.Errorf("%w: a value of %q is out of range", ErrBadRequest, r.Op)
 	}
 	switch r.Op {
-	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers:
+	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure:
 	case opStop, opForget, opTail, opConnections, opPause, opMemory:
 		if r.ID == "" {
 			return request{}, fmt.Errorf("%w: %s without an id", ErrBadRequest, r.Op)

@@ -25,6 +25,13 @@ func SpaceAt(path string) (Space, error) {
 		ReadOnly: fs.Flags&unix.ST_RDONLY != 0}, nil
 }
 
+// Space returns what the last check found; its Size is 0 if there was none. It never waits for the disk.
+func (w *Watch) Space() Space {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.last.Space
+}
+
 // reserve is how many bytes of a disk stay free for the node itself: for its log, its journal and the logs of services.
 func reserve(size int64) int64 { return min(256<<20, size/20) }
 

@@ -1,0 +1,40 @@
+// Package procfile reads figures from the files of /proc and of control groups, cheaply enough to do so all day.
+package procfile
+
+import (
+	"bytes"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Tick is the unit of processor times in /proc: USER_HZ is 100 on all architectures that Go supports.
+const Tick = 10 * time.Millisecond
+
+// Read returns as much of a file of the kernel as fits into buf; nil if it cannot be read. It takes three system
+// calls, where os.ReadFile takes ten.
+func Read(buf []byte, path string) []byte {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil
+	}
+	defer unix.Close(fd)
+	n, err := unix.Read(fd, buf)
+	if err != nil {
+		return nil
+	}
+	return buf[:n]
+}
+
+// Figure returns the number of the line "NAME NUMBER ..." in a file of the kernel.
+func Figure(text []byte, name string) (int64, bool) {
+	for line := range bytes.Lines(text) {
+		if rest, ok := bytes.CutPrefix(line, []byte(name)); ok && len(rest) > 0 && (rest[0] == ' ' || rest[0] == '\t') {
+			digits, _, _ := bytes.Cut(bytes.TrimSpace(rest), []byte(" "))
+			n, err := strconv.ParseInt(string(digits), 10, 64)
+			return n, err == nil
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,39 @@
+package agent
+
+import (
+	"context"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/usage"
+)
+
+// Measure returns the counters of this node's instances. If the keeper does not answer, they have only the restarts.
+func (a *Agent) Measure(ctx context.Context) usage.Counters {
+	starts, traffic, err := a.cfg.Keeper.Measure(ctx)
+	if err != nil {
+		a.cfg.Log.Debug("measuring services", "err", err)
+	}
+	c := usage.Counters{Measured: err == nil, Starts: make([]usage.Start, len(starts)), Traffic: make(map[int]api.Traffic, len(traffic)), Restarts: make(map[string]int, len(starts))}
+	for i, m := range starts {
+		_, attempt, _ := strings.Cut(m.ID, ":") // MODULE:INSTANCE#ATTEMPT
+		instance, _, _ := strings.Cut(attempt, "#")
+		c.Starts[i] = usage.Start{ID: m.ID, Instance: instance, CPU: m.CPU, Memory: m.Memory}
+	}
+	for _, t := range traffic {
+		c.Traffic[t.Port] = api.Traffic(t.Traffic)
+	}
+	for key, o := range a.own.observed(a.cfg.Replica.State()) {
+		c.Restarts[key] = o.Restarts
+	}
+	return c
+}
+
+// InstancePorts returns the ports on which the running process of an instance listens, by name.
+func (a *Agent) InstancePorts(instance string) map[string]int {
+	if !a.own.process(instance).Running {
+		return nil
+	}
+	_, ports := a.own.startOf(instance)
+	return ports
+}

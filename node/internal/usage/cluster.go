@@ -1,0 +1,82 @@
+package usage
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Join combines State with the readings of nodes, and the reasons why others gave none. Both are by node id. A node
+// is believed only about its own instances.
+func Join(s *state.State, readings map[string]Reading, missing map[string]string, shown func(system string) bool) api.Usage {
+	out := api.Usage{Nodes: []api.NodeUsage{}, Instances: []api.InstanceUsage{}}
+	for id, n := range s.Nodes.All() {
+		if n.Left || n.Removed {
+			continue
+		}
+		out.Nodes = append(out.Nodes, api.NodeUsage{Node: n.Name, Capacity: Capacity(n), Reserved: Reserved(s, id), Used: readings[id].Used, Missing: missing[id]})
+		newest := map[Service]*state.Instance{}
+		for _, r := range s.Instances.Refs(id + "/") {
+			if name := (Service{r.System, r.Service}); newest[name] == nil || !r.Obsolete {
+				newest[name] = r
+			}
+		}
+		for key, r := range s.Instances.Refs(id + "/") {
+			if !shown(r.System) || r.IsDisplaced() {
+				continue
+			}
+			said := readings[id].Instances[key]
+			i := api.InstanceUsage{System: r.System, Service: r.Service, Node: n.Name, Row: key, Phase: string(r.Phase), Reserved: amounts(r.Needs), Used: said.Used, Restarts: said.Restarts}
+			if r.Rests() {
+				i.Phase = string(state.Stopped)
+			}
+			if newest[Service{r.System, r.Service}].Key == key {
+				i.Traffic = said.Traffic
+			}
+			out.Instances = append(out.Instances, i)
+		}
+	}
+	slices.SortFunc(out.Nodes, func(a, b api.NodeUsage) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortStableFunc(out.Instances, func(a, b api.InstanceUsage) int {
+		return cmp.Or(cmp.Compare(a.System, b.System), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node))
+	})
+	return out
+}
+
+// Capacity returns what a node has announced, which is what placement divides.
+func Capacity(n state.Node) api.Resources {
+	has := map[string]int64{}
+	for _, name := range []string{state.AttrCores, state.AttrMemory, state.AttrDisk} {
+		if amount, err := quantity.Parse(n.Attributes[name]); err == nil {
+			has[name] = amount
+		}
+	}
+	return amounts(has)
+}
+
+// Reserved returns what the instances on a node need, as placement counts it.
+func Reserved(s *state.State, node string) api.Resources {
+	sum := map[string]int64{state.AttrCores: 0, state.AttrMemory: 0, state.AttrDisk: 0}
+	for _, r := range s.Instances.Refs(node + "/") {
+		if r.Obsolete {
+			continue
+		}
+		for name, amount := range r.Needs {
+			sum[name] += amount
+		}
+	}
+	return amounts(sum)
+}
+
+func amounts(thousandths map[string]int64) api.Resources {
+	of := func(name string) *float64 {
+		if n, ok := thousandths[name]; ok {
+			return new(float64(n) / quantity.Milli)
+		}
+		return nil
+	}
+	return api.Resources{CPU: of(state.AttrCores), Memory: of(state.AttrMemory), Disk: of(state.AttrDisk)}
+}

@@ -1,0 +1,168 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/usage"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+func (n *Server) newMeter() *usage.Meter {
+	return usage.New(usage.Config{Node: n.id.ID, State: n.known.State, Measure: n.cfg.Agent.Measure, Disk: func() (size, free int64) {
+		space := n.cfg.Replica.Disk.Space()
+		return space.Size, space.Free
+	}})
+}
+
+// gather puts a question to nodes at once; local answers it for this one. It returns the answers, and the reasons why
+// others are missing, by node id. A node that is known to be gone is not waited for.
+func gather[Q, A any](ctx context.Context, n *Server, nodes []string, path string, question Q, local func(context.Context, Q) (A, error)) (map[string]A, map[string]string) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, observePatience))
+	defer cancel()
+	answers, missing := map[string]A{}, map[string]string{}
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(id string) bool {
+		if why := n.whyGone(id); why != "" {
+			missing[id] = why
+		}
+		return missing[id] != ""
+	})
+	for _, a := range peer.Each(nodes, func(id string) (A, error) {
+		if id == n.id.ID {
+			return local(ctx, question)
+		}
+		return peer.Ask[A](ctx, n.cfg.Peers, id, http.MethodPost, path, question)
+	}) {
+		if a.Err != nil {
+			missing[a.Node] = whyUnanswered(a.Err)
+		} else {
+			answers[a.Node] = a.Value
+		}
+	}
+	return answers, missing
+}
+
+// whyGone returns why it is no use to ask a node, or "".
+func (n *Server) whyGone(id string) string {
+	node := n.known.State().Nodes.At(id)
+	switch {
+	case id == n.id.ID:
+	case n.fsm.Leader() == "": // State learns of neither deaths nor returns
+		if n.cfg.Mesh.Status(id) != mesh.StatusAlive {
+			return whyUnanswered(nil)
+		}
+	case node.Down:
+		return "it is down"
+	case node.Away > 0:
+		return "its agent is away"
+	}
+	return ""
+}
+
+func whyUnanswered(err error) string {
+	if errors.Is(err, peer.ErrNoRoute) {
+		return "its release is too old"
+	}
+	return "it does not answer"
+}
+
+// presentNodes returns the sorted ids of the members that have not left.
+func presentNodes(s *state.State) (ids []string) {
+	for id, node := range s.Nodes.All() {
+		if !node.Left && !node.Removed {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// nodeParam returns the id of the node that a request names, or of this one.
+func (n *Server) nodeParam(r *http.Request) (string, error) {
+	name := cmp.Or(r.URL.Query().Get("node"), n.cfg.Name)
+	if name == n.cfg.Name {
+		return n.id.ID, nil
+	}
+	node, ok := n.known.State().NodeByName(name)
+	if !ok || node.Left {
+		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %.80q", name), Hint: "See isonomia members."}
+	}
+	return node.ID, nil
+}
+
+// shownSystems returns whether a system is one that the caller asks for and may see.
+func shownSystems(r *http.Request, s *state.State) func(system string) bool {
+	only := r.URL.Query().Get("system")
+	return func(system string) bool {
+		return cmp.Or(only, system) == system && access.MaySee(r.Context(), s, system)
+	}
+}
+
+func (n *Server) getUsage(r *http.Request) (any, error) {
+	s := n.known.State()
+	readings, missing := gather(r.Context(), n, presentNodes(s), "/usage", struct{}{}, n.ownUsage)
+	out := usage.Join(s, readings, missing, shownSystems(r, s))
+	out.At = time.Now().UTC()
+	return out, nil
+}
+
+func (n *Server) ownUsage(ctx context.Context, _ struct{}) (usage.Reading, error) {
+	ctx, cancel := context.WithTimeout(ctx, observePatience/2) // an older reading is better than a late one
+	defer cancel()
+	return n.meter.Read(ctx), nil
+}
+
+// getUsageHistory asks all nodes about a service, because it may have run on any of them.
+func (n *Server) getUsageHistory(r *http.Request) (any, error) {
+	s := n.known.State()
+	of, nodes, err := n.historySubject(r, s)
+	if err != nil {
+		return nil, err
+	}
+	out := api.UsageHistory{Times: usage.Times(time.Now()), Series: []api.UsageSeries{}, Missing: map[string]string{}}
+	query := usage.Query{Of: of, Ago: time.Since(time.Unix(out.Times[usage.Points-1], 0))}
+	answers, missing := gather(r.Context(), n, nodes, "/usage/history", query, n.ownUsageHistory)
+	for id, series := range answers {
+		if series.Node = s.NodeName(id); usage.Fits(series) {
+			out.Series = append(out.Series, series)
+		}
+	}
+	slices.SortFunc(out.Series, func(a, b api.UsageSeries) int { return cmp.Compare(a.Node, b.Node) })
+	instances := s.ServiceInstances(of.System, of.Name)
+	for id, why := range missing {
+		if len(nodes) == 1 || slices.ContainsFunc(instances, func(r state.Instance) bool { return r.Node == id }) {
+			out.Missing[s.NodeName(id)] = why
+		}
+	}
+	return out, nil
+}
+
+// historySubject returns whose history a request asks for, and the nodes that may have it.
+func (n *Server) historySubject(r *http.Request, s *state.State) (of usage.Service, nodes []string, err error) {
+	q := r.URL.Query()
+	if q.Get("service") != "" {
+		of = usage.Service{System: systemOf(q.Get("system")), Name: q.Get("service")}
+	}
+	switch {
+	case !access.MaySee(r.Context(), s, of.System):
+		return of, nil, &api.Error{Code: api.CodeDenied, Message: "refused: you may not see system " + of.System}
+	case q.Get("node") != "":
+		id, err := n.nodeParam(r)
+		return of, []string{id}, err
+	case of.Name == "":
+		return of, nil, &api.Error{Code: api.CodeUsage, Message: "the request names neither a service nor a node", Hint: "Add ?service=NAME or ?node=NAME."}
+	}
+	return of, presentNodes(s), nil
+}
+
+func (n *Server) ownUsageHistory(_ context.Context, q usage.Query) (api.UsageSeries, error) {
+	return n.meter.History(q), nil
+}
