@@ -106,7 +106,7 @@ func FuzzParseStat(f *testing.F) {
 func TestParseStat(t *testing.T) {
 	t.Parallel()
 	p, ok := parseStat([]byte("12 (evil) Z 1 (x) R 7 8 9 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 777 99"))
-	if !ok || p != (proc{pid: 12, parent: 7, session: 9, began: "777"}) {
+	if !ok || p != (proc{pid: 12, parent: 7, session: 9, began: "777", cpu: 260e6}) {
 		t.Fatalf("%+v, %v", p, ok)
 	}
 }

@@ -91,14 +91,32 @@ type gap struct {
 	expected bool // it has just been asked for
 }
 
-// checkService compares the instances that serve with the number that is wanted. Obsolete ones serve too, until their
-// successors are ready.
-func (e *examination) checkService(system, service string, wanted Wanted) {
+// Count is how many instances of a service should serve, including those that fit on no node, and how many do.
+type Count struct{ Wanted, Ready int }
+
+// Counts returns the numbers by which Problems judges the services of a system. They are zero for jobs and stopped services.
+func Counts(s *state.State, seen Observations, system string) map[string]Count {
+	e, counts := &examination{s: s.Still(), seen: seen}, map[string]Count{}
+	for name := range seen.Systems[system].instances {
+		counts[name] = Count{}
+	}
+	for r := range s.SystemRefs(system) {
+		if !r.Obsolete {
+			counts[r.Service] = Count{}
+		}
+	}
+	for name := range counts {
+		counts[name], _ = e.count(system, name, seen.Systems[system])
+	}
+	return counts
+}
+
+// count also returns what is missing. Obsolete instances serve too, until their successors are ready.
+func (e *examination) count(system, service string, wanted Wanted) (_ Count, gaps []gap) {
 	serving, placed := map[string]bool{}, 0
-	var gaps []gap
 	for _, r := range e.s.ServiceInstances(system, service) {
 		if !r.Obsolete && (r.Job || r.Halted != "") {
-			return // it is not meant to be running
+			return Count{}, nil // it is not meant to be running
 		}
 		g, lacks := e.gapOf(r)
 		if !lacks {
@@ -115,13 +133,18 @@ func (e *examination) checkService(system, service string, wanted Wanted) {
 	if placed < want {
 		gaps = append(gaps, e.unplaced(system, service, wanted))
 	}
-	if len(gaps) == 0 || len(serving) >= want {
+	return Count{Wanted: want, Ready: len(serving)}, gaps
+}
+
+func (e *examination) checkService(system, service string, wanted Wanted) {
+	n, gaps := e.count(system, service, wanted)
+	if len(gaps) == 0 || n.Ready >= n.Wanted {
 		return
 	}
 	p := Problem{Code: ServiceUnavailable, System: system, Service: service, Since: gaps[0].since, Hint: gaps[0].hint}
 	switch {
-	case len(serving) > 0:
-		p.Code, p.Message = InstancesMissing, fmt.Sprintf("%s has %d of %d instances", service, len(serving), want)
+	case n.Ready > 0:
+		p.Code, p.Message = InstancesMissing, fmt.Sprintf("%s has %d of %d instances", service, n.Ready, n.Wanted)
 	case slices.ContainsFunc(gaps, func(g gap) bool { return !g.waiting }):
 		p.Message = "no instance of " + service + " is known to serve"
 	default:

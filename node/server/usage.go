@@ -51,6 +51,19 @@ func gather[Q, A any](ctx context.Context, n *Server, nodes []string, path strin
 	return answers, missing
 }
 
+// callPresent posts to one other node. If that gives no answer, the error names it and says why.
+func (n *Server) callPresent(ctx context.Context, id, path string, body []byte) ([]byte, error) {
+	why := n.whyGone(id)
+	if why == "" {
+		b, err := n.cfg.Peers.Call(ctx, id, http.MethodPost, path, body)
+		if err == nil || errors.As(err, new(*api.Error)) {
+			return b, err
+		}
+		why = whyUnanswered(err)
+	}
+	return nil, &api.Error{Code: api.CodeUnreachable, Message: "ask " + n.known.State().NodeName(id) + ": " + why, Hint: "See isonomia members."}
+}
+
 // whyGone returns why it is no use to ask a node, or "".
 func (n *Server) whyGone(id string) string {
 	node := n.known.State().Nodes.At(id)

@@ -18,18 +18,13 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 			continue
 		}
 		out.Nodes = append(out.Nodes, api.NodeUsage{Node: n.Name, Capacity: Capacity(n), Reserved: Reserved(s, id), Used: readings[id].Used, Missing: missing[id]})
-		newest := map[Service]*state.Instance{}
-		for _, r := range s.Instances.Refs(id + "/") {
-			if name := (Service{r.System, r.Service}); newest[name] == nil || !r.Obsolete {
-				newest[name] = r
-			}
-		}
+		newest := Newest(s, id)
 		for key, r := range s.Instances.Refs(id + "/") {
 			if !shown(r.System) || r.IsDisplaced() {
 				continue
 			}
 			said := readings[id].Instances[key]
-			i := api.InstanceUsage{System: r.System, Service: r.Service, Node: n.Name, Row: key, Phase: string(r.Phase), Reserved: amounts(r.Needs), Used: said.Used, Restarts: said.Restarts}
+			i := api.InstanceUsage{System: r.System, Service: r.Service, Node: n.Name, Row: key, Phase: string(r.Phase), Reserved: Amounts(r.Needs), Used: said.Used, Restarts: said.Restarts}
 			if r.Rests() {
 				i.Phase = string(state.Stopped)
 			}
@@ -46,6 +41,17 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 	return out
 }
 
+// Newest returns the newest instance of each service on a node.
+func Newest(s *state.State, node string) map[Service]*state.Instance {
+	newest := map[Service]*state.Instance{}
+	for _, r := range s.Instances.Refs(node + "/") {
+		if name := (Service{r.System, r.Service}); newest[name] == nil || !r.Obsolete {
+			newest[name] = r
+		}
+	}
+	return newest
+}
+
 // Capacity returns what a node has announced, which is what placement divides.
 func Capacity(n state.Node) api.Resources {
 	has := map[string]int64{}
@@ -54,7 +60,7 @@ func Capacity(n state.Node) api.Resources {
 			has[name] = amount
 		}
 	}
-	return amounts(has)
+	return Amounts(has)
 }
 
 // Reserved returns what the instances on a node need, as placement counts it.
@@ -68,10 +74,11 @@ func Reserved(s *state.State, node string) api.Resources {
 			sum[name] += amount
 		}
 	}
-	return amounts(sum)
+	return Amounts(sum)
 }
 
-func amounts(thousandths map[string]int64) api.Resources {
+// Amounts converts resources as State has them.
+func Amounts(thousandths map[string]int64) api.Resources {
 	of := func(name string) *float64 {
 		if n, ok := thousandths[name]; ok {
 			return new(float64(n) / quantity.Milli)

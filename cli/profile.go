@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newProfileCommand(c *console) *cobra.Command {
+	var node, output string
+	var seconds int
+	kinds := api.ProfileKinds()
+	cmd := &cobra.Command{
+		Use:       "profile " + strings.Join(kinds, "|"),
+		Short:     "Save a profile of a node's agent, for go tool pprof",
+		Long:      "Save a profile that shows where a node's agent spends its processor time or memory. Only admins may do that.",
+		Example:   "  isonomia profile cpu --on n2 --seconds 30\n  isonomia profile heap -o heap.pprof && go tool pprof -top heap.pprof",
+		Args:      between(1, 1),
+		ValidArgs: kinds,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			kind := args[0]
+			if !slices.Contains(kinds, kind) {
+				return usagef("the kinds are "+strings.Join(kinds, ", "), "there is no profile of kind %q", kind)
+			}
+			file := cmp.Or(output, kind+".pprof")
+			var refused error
+			err := durable.Replace(file, 0o600, func(f *os.File) error { // a wrong path fails before the wait
+				var profile []byte
+				if profile, refused = client.Profile(cmd.Context(), node, kind, seconds); refused != nil {
+					return refused
+				}
+				_, err := f.Write(profile)
+				return err
+			})
+			if err != nil {
+				return cmp.Or(refused, err)
+			}
+			if c.json {
+				return c.printJSON(map[string]string{"file": file})
+			}
+			_, err = fmt.Fprintf(c.out, "Saved. To read it: go tool pprof -top %s\n", file)
+			return err
+		}),
+	}
+	cmd.Flags().StringVar(&node, "on", "", "`NAME` of the node (default: the one that answers)")
+	cmd.Flags().IntVar(&seconds, "seconds", api.DefaultProfileSeconds, "how long a cpu profile samples")
+	cmd.Flags().StringVarP(&output, "output", "o", "", "`FILE` to write (default: KIND.pprof)")
+	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
+	return cmd
+}

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	topEvery    = 2 * time.Second
+	plainHeight = 24 // lines, if the terminal's height is unknown
+
+	// The alternate screen, without a cursor and without wrapping of long lines.
+	enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
+	cursorHome, eraseLine    = "\x1b[H", "\x1b[2K"
+	eraseBelow               = "\x1b[J"
+	quitKeys                 = "q\x03\x04" // also Ctrl-C and Ctrl-D
+)
+
+// topAnswer is the last usage that the node has sent, and what is wrong with it.
+type topAnswer struct {
+	usage   api.Usage
+	warning string
+}
+
+// showTop redraws the view until the user ends it. It outlasts a node that does not answer.
+func (c *console) showTop(cmd *cobra.Command, client *api.Client, view topView, first api.Usage) error {
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	keys, answers := make(chan byte), make(chan topAnswer)
+	if in, ok := cmd.InOrStdin().(*os.File); ok {
+		if before, err := term.MakeRaw(int(in.Fd())); err == nil {
+			defer func() { _ = term.Restore(int(in.Fd()), before) }()
+			go c.readKeys(ctx, keys)
+		}
+	}
+	fmt.Fprint(c.screen, enterScreen)
+	defer fmt.Fprint(c.screen, leaveScreen)
+	last := topAnswer{usage: first}
+	go pollUsage(ctx, client, view.system, last, answers)
+	for {
+		if err := c.drawTop(view, last); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case last = <-answers:
+		case key := <-keys:
+			if strings.IndexByte(quitKeys, key) >= 0 {
+				return nil
+			}
+			if i := slices.IndexFunc(topOrders, func(order string) bool { return order[0] == key }); i >= 0 {
+				view.order = topOrders[i]
+			}
+		}
+	}
+}
+
+// readKeys cannot be interrupted while it reads; the process ends soon after ctx does.
+func (c *console) readKeys(ctx context.Context, keys chan<- byte) {
+	for key, err := c.in.ReadByte(); err == nil; key, err = c.in.ReadByte() {
+		select {
+		case keys <- key:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func pollUsage(ctx context.Context, client *api.Client, system string, last topAnswer, answers chan<- topAnswer) {
+	for ctx.Err() == nil {
+		wait.For(ctx, topEvery)
+		u, err := client.Usage(ctx, system)
+		switch _, stale := client.Stale(); {
+		case err != nil:
+			last.warning = "not up to date: " + oneLine(err.Error())
+		case stale:
+			last = topAnswer{u, "no leader answers"}
+		default:
+			last = topAnswer{usage: u}
+		}
+		select {
+		case answers <- last:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *console) drawTop(view topView, a topAnswer) error {
+	p, height := c.paint(), plainHeight
+	if f, ok := c.screen.(*os.File); ok {
+		if _, lines, err := term.GetSize(int(f.Fd())); err == nil && lines > 0 {
+			height = lines
+		}
+	}
+	title := a.usage.At.Local().Format(time.TimeOnly) + "  by " + view.order + p.dim("   [c]pu [m]emory [t]raffic [r]estarts [n]ame [q]uit")
+	frame := title + "\n" + p.yellow(a.warning) + "\n" + view.render(a.usage, p, height-3)
+	_, err := fmt.Fprint(c.screen, cursorHome+eraseLine+strings.ReplaceAll(tame(frame), "\n", "\r\n"+eraseLine)+eraseBelow)
+	return err
+}

@@ -1,0 +1,24 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+)
+
+// metricsVersion is the State version from which every member can parse the attribute metrics.
+const metricsVersion = 8
+
+// checkMetrics refuses a model that an older member could not compose again as the leader.
+func (c *composer) checkMetrics() {
+	if c.in.Adapt || c.in.State.Version >= metricsVersion {
+		return
+	}
+	for _, s := range c.services {
+		if slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Metrics != "" }) {
+			c.fail(s.Range, fmt.Sprintf("service %q has a port with metrics, which not all nodes support yet", s.Name), upgradeHint)
+			return
+		}
+	}
+}

@@ -1,0 +1,147 @@
+// Package metrics turns what a node knows into Prometheus metrics and scrape targets. Everything is computed at the
+// scrape and nothing is kept, so no series outlives its subject.
+package metrics
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	dto "github.com/prometheus/client_model/go"
+	"google.golang.org/protobuf/encoding/protodelim"
+)
+
+const (
+	prefix        = "isonomia_"
+	clusterPrefix = prefix + "cluster_"
+
+	labelNode    = "node"
+	labelSystem  = "system"
+	labelService = "service"
+)
+
+// Families are the metrics of one node.
+type Families []*dto.MetricFamily
+
+// Gather makes Families a prometheus.Gatherer.
+func (f Families) Gather() ([]*dto.MetricFamily, error) { return f, nil }
+
+// Of returns the metrics of this process and its node, and those of the cluster unless that is nil.
+func Of(node Node, cluster *Cluster) (Families, error) {
+	c := &collector{}
+	node.collect(c)
+	if cluster != nil {
+		cluster.collect(c)
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(c, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return registry.Gather()
+}
+
+// Shown returns what a caller gets: the series of the systems that it may see, each with the name of the node that
+// made it. Those of the cluster have no such label, and are dropped unless the node is trusted. It changes f.
+func (f Families) Shown(node string, trusted bool, maySee func(system string) bool) Families {
+	hidden := func(l *dto.LabelPair) bool { return l.GetName() == labelSystem && !maySee(l.GetValue()) }
+	origin := &dto.LabelPair{Name: new(labelNode), Value: &node}
+	for _, family := range f {
+		family.Metric = slices.DeleteFunc(family.Metric, func(m *dto.Metric) bool { return slices.ContainsFunc(m.Label, hidden) })
+		if strings.HasPrefix(family.GetName(), clusterPrefix) {
+			if !trusted {
+				family.Metric = nil
+			}
+			continue
+		}
+		for _, m := range family.Metric {
+			m.Label = append(slices.DeleteFunc(slices.Clone(m.Label), func(l *dto.LabelPair) bool { return l.GetName() == labelNode }), origin)
+			slices.SortFunc(m.Label, func(a, b *dto.LabelPair) int { return strings.Compare(a.GetName(), b.GetName()) })
+		}
+	}
+	return slices.DeleteFunc(f, func(family *dto.MetricFamily) bool { return len(family.Metric) == 0 })
+}
+
+// Encode returns f for another node.
+func (f Families) Encode() ([]byte, error) {
+	var b bytes.Buffer
+	for _, family := range f {
+		if _, err := protodelim.MarshalTo(&b, family); err != nil {
+			return nil, err
+		}
+	}
+	return b.Bytes(), nil
+}
+
+// Decode is the inverse of Encode.
+func Decode(b []byte) (f Families, err error) {
+	in, options := bytes.NewReader(b), protodelim.UnmarshalOptions{MaxSize: int64(len(b))}
+	for in.Len() > 0 {
+		family := &dto.MetricFamily{}
+		if err := options.UnmarshalFrom(in, family); err != nil {
+			return nil, err
+		}
+		f = append(f, family)
+	}
+	return f, nil
+}
+
+// collector holds the series of one scrape.
+type collector struct {
+	defined []definition
+	samples []prometheus.Metric
+}
+
+// definition is a row of the table in docs/METRICS.md.
+type definition struct {
+	name, help string
+	labels     []string
+}
+
+// Describe sends nothing, which tells the registry that the series vary.
+func (*collector) Describe(chan<- *prometheus.Desc) {}
+
+func (c *collector) Collect(out chan<- prometheus.Metric) {
+	for _, m := range c.samples {
+		out <- m
+	}
+}
+
+// metric adds a series with these values of its labels.
+type metric func(value float64, labels ...string)
+
+// metric defines a gauge, or a counter if its name says so.
+func (c *collector) metric(name, help string, labels ...string) metric {
+	c.defined = append(c.defined, definition{prefix + name, help, labels})
+	desc, kind := prometheus.NewDesc(prefix+name, help, labels, nil), prometheus.GaugeValue
+	if strings.HasSuffix(name, "_total") {
+		kind = prometheus.CounterValue
+	}
+	return func(value float64, labels ...string) {
+		m, err := prometheus.NewConstMetric(desc, kind, value, labels...)
+		if err != nil {
+			m = prometheus.NewInvalidMetric(desc, err)
+		}
+		c.samples = append(c.samples, m)
+	}
+}
+
+func (m metric) ifKnown(value *float64, labels ...string) {
+	if value != nil {
+		m(*value, labels...)
+	}
+}
+
+func (m metric) time(t time.Time, labels ...string) {
+	if !t.IsZero() {
+		m(float64(t.Unix()), labels...)
+	}
+}
+
+func (m metric) flag(set bool, labels ...string) {
+	if set {
+		m(1, labels...)
+	} else {
+		m(0, labels...)
+	}
+}

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/metrics"
+)
+
+// scrapePatience is how long another node may take for its metrics. Prometheus waits 10 s by default.
+const scrapePatience = 8 * time.Second
+
+func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {
+	families, err := n.scrape(r)
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	promhttp.HandlerFor(families, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+}
+
+func (n *Server) scrape(r *http.Request) (families metrics.Families, err error) {
+	id, err := n.nodeParam(r)
+	if err != nil {
+		return nil, err
+	}
+	s, name, cluster := n.known.State(), n.cfg.Name, r.URL.Query().Get("cluster")
+	if id == n.id.ID {
+		families, err = n.ownMetrics(r.Context(), cluster)
+	} else {
+		name = s.NodeName(id)
+		families, err = n.askMetrics(r.Context(), id, cluster)
+	}
+	maySee := func(system string) bool { return access.MaySee(r.Context(), s, system) }
+	return families.Shown(name, id == n.id.ID || s.Nodes.At(id).Server, maySee), err
+}
+
+func (n *Server) askMetrics(ctx context.Context, id, cluster string) (metrics.Families, error) {
+	ctx, cancel := context.WithTimeout(ctx, scrapePatience)
+	defer cancel()
+	b, err := n.callPresent(ctx, id, "/metrics", []byte(cluster))
+	if err != nil {
+		return nil, err
+	}
+	return metrics.Decode(b)
+}
+
+// handleMetrics is the other side of askMetrics.
+func (n *Server) handleMetrics(ctx context.Context, cluster []byte) ([]byte, error) {
+	families, err := n.ownMetrics(ctx, string(cluster))
+	if err != nil {
+		return nil, err
+	}
+	return families.Encode()
+}
+
+// ownMetrics includes those of the cluster if the parameter cluster says so, or else if this node is their reporter.
+func (n *Server) ownMetrics(ctx context.Context, cluster string) (metrics.Families, error) {
+	s := n.known.State()
+	reports, err := strconv.ParseBool(cluster)
+	if cluster == "" {
+		reports = n.id.ID == metrics.Reporter(s, n.fsm.Leader(), func(id string) bool { return id == n.id.ID || n.cfg.Mesh.Status(id) == mesh.StatusAlive })
+	} else if err != nil {
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("cluster: %.40q is neither 1 nor 0", cluster)}
+	}
+	reading, _ := n.ownUsage(ctx, struct{}{})
+	node := metrics.Node{ID: n.id.ID, Version: n.cfg.Version, State: s, Usage: reading, Raft: n.fsm.Stats(), Store: n.cfg.Store.Stats()}
+	for _, id := range presentNodes(s) {
+		if id != n.id.ID {
+			sample, _ := n.cfg.Mesh.Sample(id)
+			node.Peers = append(node.Peers, metrics.Peer{Status: n.cfg.Mesh.Status(id), Relayed: n.cfg.Mesh.Via(id) != "", Sample: sample})
+		}
+	}
+	if !reports || n.known.knowsNothing() {
+		return metrics.Of(node, nil)
+	}
+	var systems []string
+	for name := range s.Systems.All() {
+		systems = append(systems, name)
+	}
+	seen, _ := n.observe(ctx, s, systems, observePatience)
+	return metrics.Of(node, &metrics.Cluster{State: s, Seen: seen})
+}

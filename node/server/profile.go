@@ -1,0 +1,89 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"runtime"
+	"runtime/pprof"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	cpuProfile      = "cpu"
+	profilePatience = 30 * time.Second // for another node, beyond the time that it samples
+)
+
+type profileRequest struct {
+	Kind    string `json:"kind"`
+	Seconds int    `json:"seconds"`
+}
+
+func (n *Server) getProfile(w http.ResponseWriter, r *http.Request) {
+	b, err := n.profile(r)
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	_, _ = w.Write(b)
+}
+
+func (n *Server) profile(r *http.Request) ([]byte, error) {
+	id, err := n.nodeParam(r)
+	if err != nil {
+		return nil, err
+	}
+	seconds, err := intParam(r, "seconds", api.DefaultProfileSeconds)
+	if err != nil {
+		return nil, err
+	}
+	req := profileRequest{Kind: cmp.Or(r.URL.Query().Get("kind"), cpuProfile), Seconds: seconds}
+	if id == n.id.ID {
+		return req.take(r.Context())
+	}
+	body, err := json.Marshal(req)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(seconds, api.MaxProfileSeconds))*time.Second+profilePatience)
+	defer cancel()
+	return n.callPresent(ctx, id, "/profile", body)
+}
+
+// handleProfile is the other side of profile.
+func handleProfile(ctx context.Context, body []byte) ([]byte, error) {
+	var req profileRequest
+	if err := json.Unmarshal(body, &req); err != nil {
+		return nil, fmt.Errorf("decode the request for a profile: %w", err)
+	}
+	return req.take(ctx)
+}
+
+func (req profileRequest) take(ctx context.Context) ([]byte, error) {
+	var b bytes.Buffer
+	switch {
+	case !slices.Contains(api.ProfileKinds(), req.Kind):
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no profile of kind %.40q", req.Kind), Hint: "The kinds are " + strings.Join(api.ProfileKinds(), ", ") + "."}
+	case req.Kind != cpuProfile:
+		runtime.GC() // profiles of memory are as of the last collection
+		err := pprof.Lookup(req.Kind).WriteTo(&b, 0)
+		return b.Bytes(), err
+	case req.Seconds < 1 || req.Seconds > api.MaxProfileSeconds:
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a cpu profile takes 1 to %d seconds, not %d", api.MaxProfileSeconds, req.Seconds)}
+	}
+	if pprof.StartCPUProfile(&b) != nil {
+		return nil, &api.Error{Code: api.CodeConflict, Message: "another cpu profile of that node is being taken", Hint: "Try again when it has ended."}
+	}
+	wait.For(ctx, time.Duration(req.Seconds)*time.Second)
+	pprof.StopCPUProfile()
+	return b.Bytes(), ctx.Err()
+}
