@@ -56,7 +56,7 @@ func newTopCommand(c *console) *cobra.Command {
 			case c.json:
 				return c.printJSON(u)
 			case c.live && !once:
-				return c.showTop(cmd, client, view, u)
+				return c.showTop(cmd.Context(), client, view, u)
 			}
 			_, err = fmt.Fprint(c.out, view.render(u, c.paint(), math.MaxInt))
 			return err

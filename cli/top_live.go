@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -33,15 +32,13 @@ type topAnswer struct {
 }
 
 // showTop redraws the view until the user ends it. It outlasts a node that does not answer.
-func (c *console) showTop(cmd *cobra.Command, client *api.Client, view topView, first api.Usage) error {
-	ctx, cancel := context.WithCancel(cmd.Context())
+func (c *console) showTop(ctx context.Context, client *api.Client, view topView, first api.Usage) error {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	keys, answers := make(chan byte), make(chan topAnswer)
-	if in, ok := cmd.InOrStdin().(*os.File); ok {
-		if before, err := term.MakeRaw(int(in.Fd())); err == nil {
-			defer func() { _ = term.Restore(int(in.Fd()), before) }()
-			go c.readKeys(ctx, keys)
-		}
+	if before, err := term.MakeRaw(int(os.Stdin.Fd())); err == nil {
+		defer func() { _ = term.Restore(int(os.Stdin.Fd()), before) }()
+		go c.readKeys(ctx, keys)
 	}
 	fmt.Fprint(c.screen, enterScreen)
 	defer fmt.Fprint(c.screen, leaveScreen)

@@ -110,6 +110,7 @@ func (in Compose) composer() *composer {
 	c.checkNodes()
 	c.checkTypes()
 	c.checkDescriptions()
+	c.checkMetrics()
 	c.lookUpNodes()
 	return c
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func (n *Server) getNodeTargets(*http.Request) (any, error) {
-	return metrics.NodeTargets(n.known.State(), listenerOf), nil
+	return metrics.NodeTargets(n.known.State()), nil
 }
 
 func (n *Server) getServiceTargets(r *http.Request) (any, error) {

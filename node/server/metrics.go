@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"strconv"
 	"time"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/metrics"
 )
 
@@ -32,7 +30,7 @@ func (n *Server) scrape(r *http.Request) (families metrics.Families, err error) 
 	if err != nil {
 		return nil, err
 	}
-	s, name, cluster := n.known.State(), n.cfg.Name, r.URL.Query().Get("cluster")
+	s, name, cluster := n.known.State(), n.cfg.Name, r.URL.Query().Get("cluster") != ""
 	if id == n.id.ID {
 		families, err = n.ownMetrics(r.Context(), cluster)
 	} else {
@@ -43,10 +41,10 @@ func (n *Server) scrape(r *http.Request) (families metrics.Families, err error) 
 	return families.Shown(name, id == n.id.ID || s.Nodes.At(id).Server, maySee), err
 }
 
-func (n *Server) askMetrics(ctx context.Context, id, cluster string) (metrics.Families, error) {
+func (n *Server) askMetrics(ctx context.Context, id string, cluster bool) (metrics.Families, error) {
 	ctx, cancel := context.WithTimeout(ctx, scrapePatience)
 	defer cancel()
-	b, err := n.callPresent(ctx, id, "/metrics", []byte(cluster))
+	b, err := n.callPresent(ctx, id, "/metrics", strconv.AppendBool(nil, cluster))
 	if err != nil {
 		return nil, err
 	}
@@ -55,22 +53,18 @@ func (n *Server) askMetrics(ctx context.Context, id, cluster string) (metrics.Fa
 
 // handleMetrics is the other side of askMetrics.
 func (n *Server) handleMetrics(ctx context.Context, cluster []byte) ([]byte, error) {
-	families, err := n.ownMetrics(ctx, string(cluster))
+	families, err := n.ownMetrics(ctx, string(cluster) == "true")
 	if err != nil {
 		return nil, err
 	}
 	return families.Encode()
 }
 
-// ownMetrics includes those of the cluster if the parameter cluster says so, or else if this node is their reporter.
-func (n *Server) ownMetrics(ctx context.Context, cluster string) (metrics.Families, error) {
+// ownMetrics includes those of the cluster if they are asked for, or if this node is their reporter.
+func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families, error) {
 	s := n.known.State()
-	reports, err := strconv.ParseBool(cluster)
-	if cluster == "" {
-		reports = n.id.ID == metrics.Reporter(s, n.fsm.Leader(), func(id string) bool { return id == n.id.ID || n.cfg.Mesh.Status(id) == mesh.StatusAlive })
-	} else if err != nil {
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("cluster: %.40q is neither 1 nor 0", cluster)}
-	}
+	alive := func(id string) bool { return id == n.id.ID || n.cfg.Mesh.Status(id) == mesh.StatusAlive }
+	reports := cluster || metrics.Reporter(s, n.fsm.Leader(), alive) == n.id.ID
 	reading, _ := n.ownUsage(ctx, struct{}{})
 	node := metrics.Node{ID: n.id.ID, Version: n.cfg.Version, State: s, Usage: reading, Raft: n.fsm.Stats(), Store: n.cfg.Store.Stats()}
 	for _, id := range presentNodes(s) {

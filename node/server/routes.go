@@ -48,6 +48,7 @@ func (n *Server) routeGroups() []route.Group {
 		{Name: "Recovery", Summary: "Rebuild a cluster after a loss.", Routes: n.recoveryRoutes()},
 		{Name: "Secrets", Summary: "Values that only their services get.", Routes: n.secretRoutes()},
 		{Name: "Alerts", Summary: "Who is told of problems, and when.", Routes: n.alertRoutes()},
+		{Name: "Metrics", Summary: "What nodes and services use, also for Prometheus.", Routes: n.metricsRoutes()},
 		{Name: "Cluster", Summary: "Nodes and settings.", Routes: n.clusterRoutes()},
 		{Name: "Access", Summary: "People, tokens and the audit log.", Routes: n.accessRoutes()},
 	}
@@ -396,6 +397,44 @@ func (n *Server) alertRoutes() []route.Route {
 		Pattern: "POST /v1/alerts/timing", Right: access.Operate, Handler: handle(asked(n.alerts.SetTiming)),
 		ID: "setAlertTiming", Summary: "Set all times of alerts",
 		Body: route.JSON[api.AlertTiming](), Answer: route.JSON[api.AlertTiming](),
+	}}
+}
+
+func (n *Server) metricsRoutes() []route.Route {
+	onlySystem := route.Query[string]("system", "Only this system. Default: all that the caller may see.")
+	ofNode := route.Query[string]("node", "The node. Default: the one that answers.")
+	return []route.Route{{
+		Pattern: "GET /v1/usage", Right: access.Look, Handler: n.known.query(n.getUsage),
+		ID: "getUsage", Summary: "Show what nodes and instances use now",
+		Params: route.Params{onlySystem, staleHeader},
+		Answer: route.JSON[api.Usage](),
+	}, {
+		Pattern: "GET /v1/usage/history", Right: access.Look, Handler: n.known.query(n.getUsageHistory),
+		ID: "getUsageHistory", Summary: "Show the last hour of a service or a node",
+		Params: route.Params{systemParam, route.Query[string]("service", "The service. Without one, the machine that `node` names."),
+			route.Query[string]("node", "Only this node."), staleHeader},
+		Answer: route.JSON[api.UsageHistory](),
+	}, {
+		Pattern: "GET /metrics", Right: access.Look, Handler: n.getMetrics,
+		ID: "getMetrics", Summary: "Scrape a node",
+		Params: route.Params{ofNode, route.Query[bool]("cluster", "Add the metrics of the cluster, which otherwise only the leader reports.")},
+		Answer: route.Raw("Prometheus metrics", "text/plain"),
+	}, {
+		Pattern: "GET /v1/discovery/nodes", Right: access.Look, Handler: n.known.query(n.getNodeTargets),
+		ID: "discoverNodes", Summary: "List the nodes as targets for Prometheus",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.TargetGroup](),
+	}, {
+		Pattern: "GET /v1/discovery/services", Right: access.Look, Handler: n.known.query(n.getServiceTargets),
+		ID: "discoverServices", Summary: "List the instances that serve metrics of their own",
+		Params: route.Params{onlySystem, staleHeader},
+		Answer: route.JSON[[]api.TargetGroup](),
+	}, {
+		Pattern: "GET /v1/profile", Right: access.Operate, Handler: n.getProfile,
+		ID: "getProfile", Summary: "Take a profile of an agent",
+		Params: route.Params{ofNode, route.Query[string]("kind", "`cpu` (default), `heap`, `allocs` or `goroutine`."),
+			route.Query[uint]("seconds", "How long `cpu` samples: 1 to 300. Default: 10.")},
+		Answer: route.Raw("a profile for pprof", "application/octet-stream"),
 	}}
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/drill"
 	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
+	"github.com/isonomia-mesh/isonomia/node/internal/usage"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
@@ -89,6 +90,8 @@ type Server struct {
 	fsm     *raftfsm.Node
 	id      *mesh.Identity
 
+	meter     *usage.Meter
+	endpoints endpointCache
 	recoverer *recovery.Recoverer
 	poll      healthPoll
 
@@ -105,6 +108,7 @@ func New(cfg Config) *Server {
 		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, mesh: cfg.Mesh, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.recoverer = newRecoverer(cfg)
+	n.meter, n.endpoints.bySystem = n.newMeter(), map[string]endpointsOf{}
 	n.alerts = n.newAlerter()
 	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
@@ -118,6 +122,7 @@ func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start
 	g, ctx := errgroup.WithContext(ctx)
 	n.stopping = ctx.Done()
 	g.Go(func() error { return n.servePeers(ctx) })
+	g.Go(func() error { return n.meter.Run(ctx) })
 	g.Go(func() error { return n.alerts.Run(ctx) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })

@@ -73,7 +73,7 @@ func (t *Target) Group(s *state.State, own map[string]int) (_ api.TargetGroup, o
 
 // NodeTargets returns a target for each member, also for one that is down, so that Prometheus notices it. A node is
 // scraped at its own HTTPS listener, or else through a manager's. All nodes give the same list, whose duplicates Prometheus drops.
-func NodeTargets(s *state.State, listener func(state.Node) string) []api.TargetGroup {
+func NodeTargets(s *state.State) []api.TargetGroup {
 	var through state.Node
 	for _, n := range s.Nodes.All() {
 		if n.Server && !n.Left && !n.Removed && listener(n) != "" && (through.ID == "" || through.Down || through.Away > 0) {
@@ -91,4 +91,13 @@ func NodeTargets(s *state.State, listener func(state.Node) string) []api.TargetG
 		}
 	}
 	return groups
+}
+
+// listener returns the HOST:PORT of a node's HTTPS listener, or "". An operator may have used the attribute for something else.
+func listener(n state.Node) string {
+	address := n.Attributes["https"]
+	if _, _, err := net.SplitHostPort(address); err != nil {
+		return ""
+	}
+	return address
 }
