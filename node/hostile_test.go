@@ -200,6 +200,7 @@ func (h *hostile) routes() {
 	want := map[string]bool{
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
 		"POST /with-files": answered, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
+		"POST /usage": answered, "POST /usage/history": answered, "POST /instance-ports": answered, "POST /metrics": answered, "POST /profile": refused,
 		"GET /outage": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
@@ -229,10 +230,12 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
-			case "/drill", "/drill-objects", "/sign-https":
+			case "/usage", "/usage/history", "/instance-ports", "/drill", "/drill-objects", "/sign-https":
 				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)
+			case "/profile":
+				body = []byte(`{"kind":"heap"}`)
 			case "/warm":
 				body = []byte(`["default","theirs","process"]`)
 			case "/ahead", "/lock":

@@ -43,6 +43,7 @@ func run(dir string, withCgroups bool) error {
 	// The keeper lives for years beside the agent and has little to do: trade CPU for memory.
 	debug.SetGCPercent(50)
 	debug.SetMemoryLimit(128 << 20)
+	runtime.MemProfileRate = 0 // only agents are asked for profiles
 	closeInherited()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	if err := priority.Renice(0); err != nil { // the agent's may be another, and services inherit the keeper's

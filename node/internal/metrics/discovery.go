@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -93,11 +94,5 @@ func NodeTargets(s *state.State) []api.TargetGroup {
 	return groups
 }
 
-// listener returns the HOST:PORT of a node's HTTPS listener, or "". An operator may have used the attribute for something else.
-func listener(n state.Node) string {
-	address := n.Attributes["https"]
-	if _, _, err := net.SplitHostPort(address); err != nil {
-		return ""
-	}
-	return address
-}
+// listener returns the HOST:PORT of a node's HTTPS listener, or "".
+func listener(n state.Node) string { return n.Attributes[access.AttrHTTPS] }
