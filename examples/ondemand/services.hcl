@@ -1,6 +1,8 @@
 # Nothing of these services runs while nobody needs them.
 
 service "today" {
+  description = "Tells the date to whoever connects."
+
   type = "process"
   port "main" {
     assign = "shared"
@@ -12,6 +14,8 @@ service "today" {
 }
 
 service "tidy" {
+  description = "Counts the old files in /tmp each night."
+
   type = "process"
   run {
     command = ["sh", "-c", "find /tmp -maxdepth 1 -mtime +30 | wc -l"]

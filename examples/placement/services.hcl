@@ -3,6 +3,8 @@
 #     isonomia plan --explain --inventory ./inventory.json examples/placement
 
 service "orders" {
+  description = "The database of orders, which stays on its node."
+
   type = "sqlite-database"
 
   resources { # of what the node announces, or the model says it has
@@ -16,6 +18,8 @@ service "orders" {
 }
 
 service "shop" {
+  description = "Serves customers from two zones."
+
   type      = "process"
   instances = 2
 
@@ -32,6 +36,8 @@ service "shop" {
 }
 
 service "reports" {
+  description = "Evaluates the orders, away from the shop."
+
   type        = "process"
   connects_to = ["orders"]
 

@@ -12,8 +12,10 @@ variable "port" {
   default     = 8080
 }
 
-# The address for visitors.
 service "front" {
+  description = "The address for visitors: nginx, in front of all instances of web."
+  group       = "Storefront"
+
   type       = "process"
   requires   = ["nginx"]
   depends_on = ["web"]
@@ -27,6 +29,9 @@ service "front" {
 }
 
 service "web" {
+  description = "Shows the products and takes orders."
+  group       = "Storefront"
+
   type       = "process"
   package    = "./app"
   requires   = ["gunicorn"]
@@ -43,6 +48,9 @@ service "web" {
 }
 
 service "worker" {
+  description = "Takes orders from the queue and marks them as sent."
+  group       = "Back office"
+
   type       = "process"
   package    = "./app"
   depends_on = ["db", "queue"]
@@ -53,6 +61,9 @@ service "worker" {
 }
 
 service "report" {
+  description = "Sums up each night what was sent that day."
+  group       = "Back office"
+
   type       = "process"
   package    = "./app"
   depends_on = ["db"]
@@ -67,6 +78,9 @@ service "report" {
 
 # The data. They move with their service, and another node has a copy that is at most 15 minutes old.
 service "db" {
+  description = "Products and orders."
+  group       = "Data"
+
   type    = "postgresql-database"
   package = "./db"
   state {
@@ -78,11 +92,17 @@ service "db" {
 }
 
 service "queue" {
+  description = "Orders that wait for the worker."
+  group       = "Data"
+
   type = "redis"
   port "main" {}
 }
 
 service "postgres" {
+  description = "The PostgreSQL server that holds db."
+  group       = "Data"
+
   type = "process"
   port "main" {
     listen = "service"

@@ -9,6 +9,9 @@ variable "version" {
 # third of the time.
 
 service "rooms" {
+  description = "Stores the rooms."
+  group       = "Data"
+
   type    = "process"
   package = "./src"
 
@@ -27,6 +30,9 @@ service "rooms" {
 }
 
 service "staff" {
+  description = "Stores the members of staff."
+  group       = "Data"
+
   type    = "process"
   package = "./src"
 
@@ -45,6 +51,9 @@ service "staff" {
 }
 
 service "zipcodes" {
+  description = "Stores the zip codes."
+  group       = "Data"
+
   type    = "process"
   package = "./src"
 
@@ -65,6 +74,9 @@ service "zipcodes" {
 # What the rest of the system knows about rooms, people and zip codes.
 
 service "roomservice" {
+  description = "Answers questions about rooms."
+  group       = "Services"
+
   type       = "process"
   package    = "./src"
   depends_on = ["rooms"]
@@ -87,6 +99,9 @@ service "roomservice" {
 }
 
 service "staffservice" {
+  description = "Answers questions about people."
+  group       = "Services"
+
   type       = "process"
   package    = "./src"
   depends_on = ["staff"]
@@ -109,6 +124,9 @@ service "staffservice" {
 }
 
 service "zipcodeservice" {
+  description = "Answers questions about zip codes."
+  group       = "Services"
+
   type       = "process"
   package    = "./src"
   depends_on = ["zipcodes"]
@@ -133,6 +151,9 @@ service "zipcodeservice" {
 # The pages. With --var version=2 you see an upgrade: only this service is replaced.
 
 service "stafftracker" {
+  description = "The pages that show who works where."
+  group       = "Web"
+
   type       = "process"
   package    = "./src"
   depends_on = ["staffservice", "roomservice", "zipcodeservice"]
@@ -160,6 +181,9 @@ service "stafftracker" {
 # The address for visitors: one port number, answered on every node.
 
 service "proxy" {
+  description = "The address for visitors."
+  group       = "Web"
+
   type       = "process"
   package    = "./src"
   depends_on = ["stafftracker"]

@@ -1,6 +1,8 @@
 # A server, a proxy whose door can be closed for an upgrade, and a client that notices nothing. See README.md.
 
 service "hello-world-server" {
+  description = "Answers greetings."
+
   type    = "process"
   package = "./hello-world-server"
 
@@ -23,6 +25,8 @@ service "hello-world-server" {
 
 # connects_to: the proxy is told where the server is, but does not restart with it. It waits while the server is away.
 service "tcp-proxy" {
+  description = "Holds new connections back while the server is upgraded."
+
   type        = "process"
   package     = "./tcp-proxy"
   connects_to = { server = "hello-world-server" }
@@ -46,6 +50,8 @@ service "tcp-proxy" {
 
 # The client asks for a server and is given the proxy: it does not know the difference.
 service "hello-world-client" {
+  description = "Greets the server, through the proxy."
+
   type       = "process"
   package    = "./hello-world-client"
   depends_on = { hello_world_server = "tcp-proxy" }

@@ -332,8 +332,9 @@ func TestPlacementExample(t *testing.T) {
 		t.Fatal(diags)
 	}
 	c := modeltest.NewCluster(t, 3)
+	c.Upgrade()
 	for _, n := range []string{"n1", "n2", "n3"} {
-		c.Must(state.UpdateNode{ID: "id-" + n, Host: n, Attributes: map[string]string{state.DataAttribute: "/data", "os": "linux", "arch": "arm64", "cores": "2", "memory": "4294967296", "disk": "100000000000"}})
+		c.Must(state.UpdateNode{ID: "id-" + n, Host: n, StateMax: state.StateVersion, Attributes: map[string]string{state.DataAttribute: "/data", "os": "linux", "arch": "arm64", "cores": "2", "memory": "4294967296", "disk": "100000000000"}})
 	}
 	got, diags := plan.Compose{State: c.S, System: "default", Model: m}.Run()
 	if diags.HasErrors() {
