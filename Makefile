@@ -21,6 +21,9 @@ TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux pgrep:procps 
 PYTHON := /usr/lib/python3/dist-packages
 test-long race soak: TOOLS += nginx:nginx-light /usr/bin/gunicorn:gunicorn curl:curl $(PYTHON)/flask:python3-flask $(PYTHON)/psycopg2:python3-psycopg2 $(PYTHON)/redis:python3-redis
 
+# What draws the output of isonomia graph.
+test-long race soak fuzz: TOOLS += dot:graphviz
+
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 

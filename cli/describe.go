@@ -1,0 +1,134 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/graph"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
+)
+
+// describer is what graph and document share: where the description of a system comes from, and where the result goes.
+type describer struct {
+	*console
+	name, output string
+	given        []config.Argument
+}
+
+func (d *describer) flags(cmd *cobra.Command) {
+	systemFlag(cmd, &d.name)
+	valueFlags(cmd, &d.given)
+	cmd.Flags().StringVarP(&d.output, "output", "o", "", "`FILE` to write (default: standard output)")
+	_ = cmd.MarkFlagFilename("output")
+}
+
+func (d *describer) toFile() bool { return d.output != "" && d.output != "-" }
+
+// needsFile keeps what people cannot read off a terminal.
+func (d *describer) needsFile(example string) error {
+	if _, isTerminal := terminal(d.out); isTerminal && !d.toFile() && !d.json {
+		return usagef("add -o "+example, "the result is a file, and standard output is a terminal")
+	}
+	return nil
+}
+
+// run writes what render makes of the system. Under --json, standard output gets the description itself.
+func (d *describer) run(cmd *cobra.Command, args []string, render func(context.Context, api.Graph) (string, error)) error {
+	g, err := d.describe(cmd, args)
+	if err != nil {
+		return err
+	}
+	if d.json && !d.toFile() {
+		return d.printJSON(g)
+	}
+	text, err := render(cmd.Context(), g)
+	if err != nil {
+		return err
+	}
+	if !d.toFile() {
+		_, err = io.WriteString(d.out, text)
+		return err
+	}
+	if err := replaceOutput(d.output, []byte(text)); err != nil {
+		return err
+	}
+	if d.json {
+		return d.printJSON(g)
+	}
+	fmt.Fprintf(d.err, "Wrote %s.\n", oneLine(d.output))
+	return nil
+}
+
+func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, error) {
+	forModel := "for the model in this directory: " + cmd.CommandPath() + " ."
+	if len(args) > 0 {
+		m, err := d.loadModel(cmd.Context(), args[0], client.LoadOptions{Values: d.given})
+		if err != nil {
+			return api.Graph{}, err
+		}
+		if !cmd.Flags().Changed("system") {
+			d.name = cmp.Or(m.Config.System, d.name)
+		}
+		return graph.OfModel(d.name, m.Config), nil
+	}
+	if len(d.given) > 0 {
+		return api.Graph{}, usagef(forModel, "--var and --var-file need the directory of a model")
+	}
+	g, err := d.deployed(cmd.Context())
+	var e *api.Error
+	if errors.As(err, &e) && e.Code == api.CodeUnreachable {
+		e.Hint = strings.TrimPrefix(strings.TrimSuffix(e.Hint, ".")+"; "+forModel, "; ")
+	}
+	return g, err
+}
+
+// deployed asks a node. If another system may be meant, an unknown one is an error: a typo must not replace a file by an
+// empty picture.
+func (d *describer) deployed(ctx context.Context) (api.Graph, error) {
+	node, err := d.client()
+	if err != nil {
+		return api.Graph{}, err
+	}
+	g, err := node.Graph(ctx, d.name, true)
+	if api.CodeOf(err) == api.CodeNoQuorum {
+		g, err = node.Graph(ctx, d.name, false)
+		if _, told := node.Stale(); err == nil && !told {
+			d.warn("no leader answers; this is the system as this node knows it")
+		}
+	}
+	if err != nil || g.Generation > 0 {
+		return g, err
+	}
+	status, err := node.Status(ctx, d.name, false)
+	if err != nil || len(status.Others) == 0 && d.name == api.DefaultSystem {
+		return g, err
+	}
+	return g, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", d.name),
+		Hint: "name the directory of a model, or with --system one that is deployed: " + cmp.Or(strings.Join(status.Others, ", "), "there is none")}
+}
+
+// replaceOutput writes a file whole, and keeps its mode and the links to it. A device or pipe is written to, not replaced.
+func replaceOutput(path string, content []byte) error {
+	info, err := os.Stat(path)
+	switch {
+	case err != nil:
+		return durable.WriteFile(path, content, 0o644)
+	case !info.Mode().IsRegular():
+		return os.WriteFile(path, content, 0o644)
+	}
+	if path, err = filepath.EvalSymlinks(path); err != nil {
+		return err
+	}
+	return durable.WriteFile(path, content, info.Mode().Perm())
+}

@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/diagram"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	formatDot     = "dot"
+	formatMermaid = "mermaid"
+	formatSVG     = "svg"
+	formatPNG     = "png"
+
+	byDependency = "dependency"
+	byMachine    = "machine"
+	byGroup      = "group"
+)
+
+var (
+	pictureFormats = []string{formatDot, formatMermaid, formatSVG, formatPNG}
+	pictureViews   = []string{byDependency, byMachine, byGroup}
+)
+
+// picture has the flags of isonomia graph.
+type picture struct {
+	describer
+	format, by, group string
+}
+
+func newGraphCommand(c *console) *cobra.Command {
+	p := &picture{describer: describer{console: c}}
+	cmd := &cobra.Command{
+		Use:   "graph [DIR]",
+		Short: "Draw the services of a system and their dependencies",
+		Long: "Draw the model in DIR, which needs no cluster, or without DIR the system that is deployed. An arrow points from a service to\n" +
+			"one that it needs. The formats svg and png need Graphviz. --json prints the whole description from which the picture is made.",
+		Example: "  isonomia graph ./mysystem -o mysystem.svg\n  isonomia graph --by machine | dot -Tpdf > machines.pdf\n" +
+			"  isonomia graph ./mysystem --format mermaid --group Data",
+		Args:              oneOrNone,
+		ValidArgsFunction: completeDirectory,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := p.check(); err != nil {
+				return err
+			}
+			return p.run(cmd, args, p.draw)
+		},
+	}
+	p.flags(cmd)
+	cmd.Flags().StringVar(&p.format, "format", "", "`FORMAT`: dot, mermaid, svg or png (default: by the name of the output file, else dot)")
+	cmd.Flags().StringVar(&p.by, "by", byDependency, "`VIEW`: dependency, machine or group")
+	cmd.Flags().StringVar(&p.group, "group", "", "draw only this `GROUP` and what it is connected to")
+	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(pictureFormats, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("by", cobra.FixedCompletions(pictureViews, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("group", cobra.NoFileCompletions)
+	return cmd
+}
+
+// check settles the format, and refuses flags that do not go together.
+func (p *picture) check() error {
+	byExtension := map[string]string{"": formatDot, ".dot": formatDot, ".gv": formatDot, ".mmd": formatMermaid, ".mermaid": formatMermaid, ".svg": formatSVG, ".png": formatPNG}
+	p.format = cmp.Or(p.format, byExtension[strings.ToLower(filepath.Ext(p.output))])
+	formats := "--format is one of " + strings.Join(pictureFormats, ", ")
+	switch {
+	case p.format == "":
+		return usagef(formats, "the name %q does not tell the format", p.output)
+	case !slices.Contains(pictureFormats, p.format):
+		return usagef(formats, "there is no format %q", p.format)
+	case !slices.Contains(pictureViews, p.by):
+		return usagef("--by is one of "+strings.Join(pictureViews, ", "), "there is no view %q", p.by)
+	case p.group != "" && p.by != byDependency:
+		return usagef("leave one of them out", "--group does not go with --by %s", p.by)
+	case p.format == formatPNG:
+		return p.needsFile("graph.png")
+	}
+	return nil
+}
+
+func (p *picture) draw(ctx context.Context, g api.Graph) (string, error) {
+	d, err := p.view(g)
+	if err != nil {
+		return "", err
+	}
+	switch p.format {
+	case formatDot:
+		return d.Dot(), nil
+	case formatMermaid:
+		text := d.Mermaid()
+		if len(d.Arrows) > diagram.MermaidMaxArrows || len(text) > diagram.MermaidMaxText {
+			p.warn("this is more than Mermaid draws by default; --by group or --group makes it smaller")
+		}
+		return text, nil
+	}
+	return runDot(ctx, d.Dot(), p.format)
+}
+
+func (p *picture) view(g api.Graph) (diagram.Diagram, error) {
+	switch {
+	case p.by == byMachine:
+		return diagram.ByMachine(g), nil
+	case p.by == byGroup:
+		return diagram.ByGroup(g), nil
+	case p.group == "":
+		return diagram.ByDependency(g), nil
+	}
+	d := diagram.OfGroup(g, strings.ReplaceAll(p.group, " / ", "/"))
+	if len(d.Boxes) > 0 {
+		return d, nil
+	}
+	var groups []string
+	for _, s := range g.Services {
+		if s.Group != "" {
+			groups = append(groups, s.Group)
+		}
+	}
+	slices.Sort(groups)
+	return d, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %s has no group %q", g.System, p.group),
+		Hint: "its groups: " + cmp.Or(strings.Join(slices.Compact(groups), ", "), "none")}
+}
+
+// runDot has the installed Graphviz draw a diagram.
+func runDot(ctx context.Context, source, format string) (string, error) {
+	const without = "isonomia document and --format mermaid need no Graphviz"
+	var said bytes.Buffer
+	cmd := exec.CommandContext(ctx, "dot", "-T"+format)
+	cmd.Stdin, cmd.Stderr = strings.NewReader(source), &said
+	drawn, err := cmd.Output()
+	switch {
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case errors.Is(err, exec.ErrNotFound):
+		return "", &api.Error{Code: api.CodeFailed, Message: "the format " + format + " needs the program dot, which is not in PATH", Hint: "install graphviz; " + without}
+	case err != nil:
+		return "", &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("run dot: %v: %.500s", err, oneLine(said.String())), Hint: without}
+	}
+	return string(drawn), nil
+}

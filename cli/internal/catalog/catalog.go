@@ -1,0 +1,251 @@
+// Package catalog writes the description of a system as one HTML file that loads nothing else. The entries are plain
+// HTML. A script lays out the pictures, so that no Graphviz is needed.
+package catalog
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"html"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/diagram"
+	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/dashboard"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// HTML returns the catalogue. The same description always gives the same bytes.
+func HTML(g api.Graph, assets dashboard.CatalogAssets) string {
+	p := newPage(g)
+	p.head(assets)
+	p.printf(`<body data-folded="%v">`, p.folded())
+	p.index(assets.Mark)
+	p.printf(`<main>`)
+	p.overview()
+	for _, group := range p.groups {
+		p.section(group)
+	}
+	p.machines()
+	p.printf(`</main><template data-licenses="">%s</template>`, assets.Licenses)
+	p.printf(`<script type="module">%s</script></body></html>`, trusted(assets.Script))
+	return p.out.String()
+}
+
+// page is a catalogue while it is written. The ID of a box is the anchor of its entry; all other anchors have a dot.
+type page struct {
+	out     strings.Builder
+	graph   api.Graph
+	groups  []string                      // in name order, "" last
+	members map[string][]api.GraphService // by group
+	edges   map[string][]api.GraphEdge    // by the service at either end
+}
+
+func newPage(g api.Graph) *page {
+	p := &page{graph: g, members: map[string][]api.GraphService{}, edges: map[string][]api.GraphEdge{}}
+	for _, s := range g.Services {
+		p.members[s.Group] = append(p.members[s.Group], s)
+	}
+	if p.groups = state.SortedKeys(p.members); len(p.members[""]) > 0 {
+		p.groups = append(p.groups[1:], "")
+	}
+	for _, e := range g.Edges {
+		for _, end := range slices.Compact([]string{e.From, e.To}) {
+			p.edges[end] = append(p.edges[end], e)
+		}
+	}
+	return p
+}
+
+// trusted is a part of this program, which printf does not escape.
+type trusted string
+
+// printf writes a line of markup. Its arguments become text.
+func (p *page) printf(markup string, args ...any) {
+	for i, arg := range args {
+		if _, ok := arg.(trusted); !ok {
+			args[i] = html.EscapeString(strings.Map(diagram.Harmless, fmt.Sprint(arg)))
+		}
+	}
+	fmt.Fprintf(&p.out, markup+"\n", args...)
+}
+
+func (p *page) head(assets dashboard.CatalogAssets) {
+	sum := sha256.Sum256([]byte(assets.Script))
+	p.printf(`<!doctype html><html lang="en"><head><meta charset="utf-8"/>`)
+	p.printf(`<meta name="viewport" content="width=device-width, initial-scale=1"/>`)
+	p.printf(`<meta http-equiv="Content-Security-Policy" content="default-src 'none'; script-src 'sha256-%s' data:; style-src 'unsafe-inline'; font-src data:; img-src data:"/>`,
+		base64.StdEncoding.EncodeToString(sum[:]))
+	p.printf(`<title>%s: catalogue of services</title><link rel="icon" href="%s"/>`, p.graph.System, assets.Mark)
+	p.printf(`<style>%s</style></head>`, trusted(assets.Style))
+}
+
+func (p *page) index(mark string) {
+	p.printf(`<nav aria-label="Contents"><a class="brand" href="#page.top"><img src="%s" alt=""/>%s</a>`, mark, p.graph.System)
+	if len(p.groups) > 0 {
+		p.printf(`<input type="search" placeholder="Find a service" aria-label="Find a service" hidden=""/>`)
+	}
+	for _, group := range p.groups {
+		p.printf(`<div class="contents"><a class="heading" href="#%s">%s</a>`, diagram.GroupID(group), p.title(group))
+		for _, s := range p.members[group] {
+			p.link(s)
+		}
+		p.printf(`</div>`)
+	}
+	if p.placed() {
+		p.printf(`<div class="contents"><a class="heading" href="#page.machines">Machines</a></div>`)
+	}
+	p.printf(`</nav>`)
+}
+
+func (p *page) link(s api.GraphService) {
+	p.printf(`<a href="#%s" data-shape="%s">%s</a>`, diagram.ServiceID(s.Name), diagram.ShapeOf(s), s.Name)
+}
+
+func (p *page) title(group string) string {
+	if group == "" && len(p.groups) == 1 {
+		return "Services"
+	}
+	return diagram.GroupTitle(group)
+}
+
+// folded reports whether the first picture shows groups, each of which then has a picture of its own.
+func (p *page) folded() bool { return len(p.graph.Services) > diagram.Readable && len(p.groups) > 1 }
+
+func (p *page) placed() bool {
+	return slices.ContainsFunc(p.graph.Services, func(s api.GraphService) bool { return len(s.Instances) > 0 })
+}
+
+func (p *page) overview() {
+	g, origin := p.graph, "as its model describes it"
+	if g.Generation > 0 {
+		origin = fmt.Sprintf("as deployed in generation %d", g.Generation)
+	}
+	p.printf(`<header id="page.top"><p class="kicker">Catalogue of services</p><h1>%s</h1>`, g.System)
+	if len(g.Services) == 0 {
+		p.printf(`</header><p class="nothing">This system has no services. <code>isonomia document DIR</code> describes the model in a directory.</p>`)
+		return
+	}
+	p.printf(`<p>%s and %s, %s.</p></header>`, words.Count(len(g.Services), "service"), words.Count(len(g.Edges), "relation"), origin)
+	p.printf(`<p class="nothing" role="status"></p><noscript><p class="nothing">The pictures need JavaScript.</p></noscript>`)
+	p.printf(`<figure class="matches" data-diagram="%s" hidden=""></figure>`, asJSON(diagram.ByDependency(g))) // for searches
+	if p.folded() {
+		p.figure(diagram.ByGroup(g))
+	} else {
+		p.figure(diagram.ByDependency(g))
+	}
+}
+
+func asJSON(d diagram.Diagram) string {
+	data, _ := json.Marshal(d) // plain data always encode
+	return string(data)
+}
+
+func (p *page) figure(d diagram.Diagram) {
+	p.printf(`<figure data-diagram="%s" hidden=""><figcaption>`, asJSON(d))
+	for _, r := range d.Legend() {
+		p.printf(`<span data-kind="%s">%s</span>`, r.Kind, r.Forward)
+	}
+	p.printf(`</figcaption></figure>`)
+}
+
+func (p *page) section(group string) {
+	p.printf(`<section id="%s"><h2>%s <small>%s</small></h2>`, diagram.GroupID(group), p.title(group), words.Count(len(p.members[group]), "service"))
+	if p.folded() {
+		p.figure(diagram.OfGroup(p.graph, group))
+	}
+	for _, s := range p.members[group] {
+		p.entry(s)
+	}
+	p.printf(`</section>`)
+}
+
+func (p *page) entry(s api.GraphService) {
+	p.printf(`<article id="%[1]s" data-shape="%[2]s"><div class="about"><h3><a href="#%[1]s">%[3]s</a> <small>%[4]s</small></h3>`,
+		diagram.ServiceID(s.Name), diagram.ShapeOf(s), s.Name, s.Type)
+	if s.Obsolete {
+		s.Description = "It is no longer in the model."
+	}
+	if s.Description != "" {
+		p.printf(`<p dir="auto">%s</p>`, s.Description)
+	}
+	p.relations(s.Name)
+	p.printf(`</div><dl class="attributes">`)
+	for _, a := range s.Attributes {
+		p.printf(`<dt>%s</dt><dd>%s</dd>`, a.Name, a.Value)
+	}
+	p.printf(`</dl>`)
+	for _, r := range diagram.OnePerNode(s) {
+		facts := []string{r.Phase}
+		for _, name := range state.SortedKeys(r.Ports) {
+			facts = append(facts, fmt.Sprintf("%s %d", name, r.Ports[name]))
+		}
+		p.printf(`<p class="instance"><a href="#node.%s">on %s</a> <span>%s</span> <span class="reasons">%s</span></p>`,
+			diagram.ServiceID(r.Node), r.Node, strings.Join(facts, " · "), strings.Join(r.Reasons, "; "))
+	}
+	p.printf(`</article>`)
+}
+
+// relations lists what a service needs, and then what needs it.
+func (p *page) relations(service string) {
+	needs, neededBy := map[api.EdgeKind][]neighbour{}, map[api.EdgeKind][]neighbour{}
+	for _, e := range p.edges[service] {
+		if e.From == service {
+			needs[e.Kind] = append(needs[e.Kind], neighbour{e.To, e.Aliases})
+		} else {
+			neededBy[e.Kind] = append(neededBy[e.Kind], neighbour{name: e.From})
+		}
+	}
+	p.printf(`<dl>`)
+	for _, r := range diagram.Relations {
+		p.neighbours(r.Forward, needs[r.Kind])
+	}
+	for _, r := range diagram.Relations {
+		p.neighbours(r.Backward, neededBy[r.Kind])
+	}
+	p.printf(`</dl>`)
+}
+
+type neighbour struct {
+	name    string
+	aliases []string
+}
+
+func (p *page) neighbours(relation string, list []neighbour) {
+	if len(list) == 0 {
+		return
+	}
+	p.printf(`<dt>%s</dt><dd class="chips">`, relation)
+	for _, n := range list {
+		p.printf(`<a href="#%s">%s`, diagram.ServiceID(n.name), n.name)
+		if len(n.aliases) > 0 {
+			p.printf(`<small>as %s</small>`, strings.Join(n.aliases, ", "))
+		}
+		p.printf(`</a>`)
+	}
+	p.printf(`</dd>`)
+}
+
+func (p *page) machines() {
+	if !p.placed() {
+		return
+	}
+	on := map[string][]api.GraphService{}
+	for _, s := range p.graph.Services {
+		for _, r := range diagram.OnePerNode(s) {
+			on[r.Node] = append(on[r.Node], s)
+		}
+	}
+	p.printf(`<section id="page.machines"><h2>Machines</h2><div class="machines">`)
+	for _, n := range p.graph.Nodes {
+		p.printf(`<div id="node.%s"><h3>%s <small>%s</small></h3><p class="chips">`, diagram.ServiceID(n.Name), diagram.NodeTitle(n), words.Count(len(on[n.Name]), "service"))
+		for _, s := range on[n.Name] {
+			p.link(s)
+		}
+		p.printf(`</p></div>`)
+	}
+	p.printf(`</div></section>`)
+}

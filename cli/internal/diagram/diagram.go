@@ -1,0 +1,171 @@
+// Package diagram turns the description of a system into boxes and arrows, and writes them for Graphviz and Mermaid.
+// It does no layout.
+package diagram
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Diagram is a picture before its layout. The script of the catalogue reads it as JSON.
+type Diagram struct {
+	Title  string  `json:"-"`
+	Boxes  []Box   `json:"boxes"`
+	Arrows []Arrow `json:"arrows"`
+}
+
+// Box is a service, an instance or a group.
+type Box struct {
+	ID      string   `json:"id"` // needs no escaping between quotes or in a URL
+	Title   string   `json:"title"`
+	Note    string   `json:"note"`
+	Text    string   `json:"text"`
+	Shape   Shape    `json:"shape"`
+	Outside bool     `json:"outside"` // it is shown only as a neighbour, or is on its way out
+	Broken  bool     `json:"-"`
+	Frames  []string `json:"-"` // titles of the frames around it, the outermost first
+}
+
+// Shape tells kinds of boxes apart.
+type Shape string
+
+// Values of Shape.
+const (
+	ShapeProgram Shape = "program"
+	ShapeData    Shape = "data"
+	ShapeJob     Shape = "job"
+	ShapePackage Shape = "package"
+	ShapeGroup   Shape = "group"
+	ShapeRemark  Shape = "remark"
+)
+
+// Arrow points from a box to one that it needs.
+type Arrow struct {
+	From string       `json:"from"`
+	To   string       `json:"to"`
+	Kind api.EdgeKind `json:"kind"`
+}
+
+// ServiceID returns the ID of a service's box. For a valid name it is that name.
+func ServiceID(name string) string {
+	var id strings.Builder
+	for _, c := range []byte(name) {
+		if c == '-' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
+			id.WriteByte(c)
+		} else {
+			fmt.Fprintf(&id, "_%02x", c)
+		}
+	}
+	return id.String()
+}
+
+// GroupID returns the ID of a group's box.
+func GroupID(group string) string { return "group." + ServiceID(group) }
+
+// GroupTitle returns the name of a group for people.
+func GroupTitle(group string) string {
+	return cmp.Or(strings.ReplaceAll(group, "/", " / "), "Other services")
+}
+
+// ShapeOf returns the shape of a service's box.
+func ShapeOf(s api.GraphService) Shape {
+	switch {
+	case s.Managed:
+		return ShapeData
+	case s.Type == types.Job:
+		return ShapeJob
+	case s.Type == types.Package:
+		return ShapePackage
+	}
+	return ShapeProgram
+}
+
+func serviceBox(s api.GraphService) Box {
+	b := Box{ID: ServiceID(s.Name), Title: s.Name, Note: s.Type, Text: s.Description, Shape: ShapeOf(s), Outside: s.Obsolete}
+	if s.Group != "" {
+		b.Frames = strings.Split(s.Group, "/")
+	}
+	current := slices.DeleteFunc(slices.Clone(s.Instances), func(r api.GraphInstance) bool { return r.Obsolete })
+	if len(current) > 1 {
+		b.Note += fmt.Sprintf(" × %d", len(current))
+	}
+	if b.Broken = slices.ContainsFunc(current, hasFailed); b.Broken {
+		b.Note += ", failed"
+	}
+	return b
+}
+
+func hasFailed(r api.GraphInstance) bool { return r.Phase == string(state.Failed) }
+
+// groupBoxes returns a function that gives the box of a service's group.
+func groupBoxes(g api.Graph) func(api.GraphService) Box {
+	sizes := map[string]int{}
+	for _, s := range g.Services {
+		sizes[s.Group]++
+	}
+	return func(s api.GraphService) Box {
+		return Box{ID: GroupID(s.Group), Title: GroupTitle(s.Group), Note: words.Count(sizes[s.Group], "service"), Shape: ShapeGroup}
+	}
+}
+
+// ByDependency has a box for each service, and a frame for each group.
+func ByDependency(g api.Graph) Diagram { return project(g, serviceBox) }
+
+// ByGroup has a box for each group.
+func ByGroup(g api.Graph) Diagram { return project(g, groupBoxes(g)) }
+
+// OfGroup has the services of a group and of its subgroups, and a box for each other group that they are connected to.
+// It has no boxes if there is no such group.
+func OfGroup(g api.Graph, group string) Diagram {
+	inside, connected, groupBox := map[string]bool{}, map[string]bool{}, groupBoxes(g)
+	for _, s := range g.Services {
+		inside[s.Name] = strings.HasPrefix(s.Group+"/", group+"/")
+	}
+	g.Edges = slices.DeleteFunc(slices.Clone(g.Edges), func(e api.GraphEdge) bool { return !inside[e.From] && !inside[e.To] })
+	for _, e := range g.Edges {
+		connected[e.From], connected[e.To] = true, true
+	}
+	g.Services = slices.DeleteFunc(slices.Clone(g.Services), func(s api.GraphService) bool { return !inside[s.Name] && !connected[s.Name] })
+	return project(g, func(s api.GraphService) Box {
+		if inside[s.Name] {
+			return serviceBox(s)
+		}
+		b := groupBox(s)
+		b.Outside = true
+		return b
+	})
+}
+
+// project draws each service as the box that boxOf gives it. Services that share a box share its arrows.
+func project(g api.Graph, boxOf func(api.GraphService) Box) Diagram {
+	d, boxes, drawn := blank(g), map[string]Box{}, map[string]bool{}
+	for _, s := range g.Services {
+		b := boxOf(s)
+		if boxes[s.Name] = b; !drawn[b.ID] {
+			d.Boxes, drawn[b.ID] = append(d.Boxes, b), true
+		}
+	}
+	seen := map[Arrow]bool{}
+	for _, e := range g.Edges {
+		a := Arrow{boxes[e.From].ID, boxes[e.To].ID, e.Kind}
+		if withinGroup := a.From == a.To && boxes[e.From].Shape == ShapeGroup; !seen[a] && !withinGroup {
+			d.Arrows, seen[a] = append(d.Arrows, a), true
+		}
+	}
+	return d
+}
+
+func blank(g api.Graph) Diagram {
+	d := Diagram{Title: g.System, Boxes: []Box{}, Arrows: []Arrow{}}
+	if g.Generation > 0 {
+		d.Title += fmt.Sprintf(", generation %d", g.Generation)
+	}
+	return d
+}

@@ -1,0 +1,97 @@
+package diagram
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const dotFont = "Helvetica,Arial,sans-serif"
+
+// Dot returns the diagram in the language of Graphviz.
+func (d Diagram) Dot() string {
+	w := &dotWriter{brief: d.crowded()}
+	w.WriteString("digraph system {\n")
+	w.linef(0, "graph [fontname=%q, pad=0.3, nodesep=0.35, ranksep=0.7, newrank=true, labelloc=t, labeljust=l]", dotFont)
+	if d.crowded() {
+		w.linef(0, "graph [rankdir=LR, nodesep=0.12, ranksep=1, nslimit=5]")
+	}
+	if d.crowded() && !slices.ContainsFunc(d.Boxes, func(b Box) bool { return len(b.Frames) > 0 }) {
+		w.linef(0, "graph [pack=12]") // or unconnected services would form one endless column
+	}
+	w.linef(0, `node [fontname=%q, margin="0.16,0.08", width=1.3, labelloc=b]`, dotFont)
+	w.linef(0, "edge [arrowsize=0.7, penwidth=1.1]")
+	var legend []string
+	for _, r := range d.Legend() {
+		legend = append(legend, dotText(r.sample+" "+r.Forward, 10, r.color))
+	}
+	w.linef(0, "label=%s", dotTable("left", 3, dotBold(d.Title, 16, textColor), strings.Join(legend, "    ")))
+	d.nest(w)
+	for _, a := range d.Arrows {
+		r := relationOf(a.Kind)
+		w.linef(0, "%q -> %q [class=%q, color=%q%s]", a.From, a.To, r.Kind, r.color, r.dot)
+	}
+	w.WriteString("}\n")
+	return w.String()
+}
+
+type dotWriter struct {
+	source
+	brief bool
+}
+
+func (w *dotWriter) open(depth int, title string) {
+	w.frames++
+	w.linef(depth, "subgraph cluster_%d {", w.frames)
+	w.linef(depth+1, `graph [style="rounded,filled", fillcolor=%q, color=%q, margin=12, label=%s]`, frameFill, frameBorder, dotTable("left", 4, dotBold(title, 11, mutedColor)))
+}
+
+func (w *dotWriter) close(depth int) { w.linef(depth, "}") }
+
+func (w *dotWriter) box(depth int, b Box) {
+	rows := []string{dotBold(b.Title, 13, textColor), dotText(b.Note, 9, mutedColor)}
+	if !w.brief {
+		for _, line := range b.summary() {
+			rows = append(rows, dotText(line, 10, textColor))
+		}
+	}
+	l, style := b.look(), "filled"
+	if l.dot == "box" {
+		style += ",rounded"
+	}
+	if b.Outside {
+		style += ",dashed"
+	}
+	w.linef(depth, "%q [shape=%s, style=%q, fillcolor=%q, color=%q, label=%s]", b.ID, l.dot, style, l.fill, l.border, dotTable("center", 1, rows...))
+}
+
+// dotTable returns a label with a line for each row. Like the functions below it writes no empty element, which is a syntax error.
+func dotTable(align string, padding int, rows ...string) string {
+	var cells strings.Builder
+	for _, row := range rows {
+		if row != "" {
+			fmt.Fprintf(&cells, `<tr><td align=%q>%s</td></tr>`, align, row)
+		}
+	}
+	if cells.Len() == 0 {
+		return `""`
+	}
+	return fmt.Sprintf(`<<table border="0" cellspacing="0" cellpadding="%d">%s</table>>`, padding, &cells)
+}
+
+// dotEscaper also doubles backslashes: Graphviz replaces \N and \G even in HTML labels.
+var dotEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `\`, `\\`, "]", "&#93;")
+
+func dotText(text string, size int, color string) string {
+	if text = printable(text); text == "" {
+		return ""
+	}
+	return fmt.Sprintf(`<font point-size="%d" color=%q>%s</font>`, size, color, dotEscaper.Replace(text))
+}
+
+func dotBold(text string, size int, color string) string {
+	if text = dotText(text, size, color); text == "" {
+		return ""
+	}
+	return "<b>" + text + "</b>"
+}

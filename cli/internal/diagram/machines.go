@@ -1,0 +1,82 @@
+package diagram
+
+import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// nowhere stands for the node of a service without instances.
+const nowhere = ""
+
+// ByMachine has a frame for each node, with a box for each service on it. An arrow stays on its node if it can, as the
+// connection does. Otherwise there is one to each instance that the service may use.
+func ByMachine(g api.Graph) Diagram {
+	d, on, nodesOf := blank(g), map[string][]Box{}, map[string][]string{}
+	for _, s := range g.Services {
+		instances := OnePerNode(s)
+		if len(instances) == 0 {
+			instances = []api.GraphInstance{{Node: nowhere}}
+		}
+		for _, r := range instances {
+			on[r.Node], nodesOf[s.Name] = append(on[r.Node], instanceBox(s, r)), append(nodesOf[s.Name], r.Node)
+		}
+	}
+	for _, n := range append(slices.Clone(g.Nodes), api.GraphNode{Name: nowhere}) {
+		if len(on[n.Name]) == 0 && n.Name != nowhere {
+			on[n.Name] = []Box{{ID: instanceID("", n.Name), Note: "no services", Shape: ShapeRemark}}
+		}
+		for _, b := range on[n.Name] {
+			b.Frames, b.Broken = []string{NodeTitle(n)}, b.Broken || n.Down
+			d.Boxes = append(d.Boxes, b)
+		}
+	}
+	for _, e := range g.Edges {
+		for _, from := range nodesOf[e.From] {
+			targets := nodesOf[e.To]
+			if !e.All && e.Kind != api.EdgeActivatesAfter && slices.Contains(targets, from) {
+				targets = []string{from}
+			}
+			for _, to := range targets {
+				d.Arrows = append(d.Arrows, Arrow{instanceID(e.From, from), instanceID(e.To, to), e.Kind})
+			}
+		}
+	}
+	return d
+}
+
+// OnePerNode returns a service's instances without those that are being replaced on their node.
+func OnePerNode(s api.GraphService) (instances []api.GraphInstance) {
+	for _, r := range s.Instances {
+		if last := len(instances) - 1; last < 0 || instances[last].Node != r.Node {
+			instances = append(instances, r)
+		} else if !r.Obsolete {
+			instances[last] = r
+		}
+	}
+	return instances
+}
+
+// NodeTitle returns a node's name, with what is unusual about it.
+func NodeTitle(n api.GraphNode) string {
+	switch {
+	case n.Name == nowhere:
+		return "not placed"
+	case n.Down:
+		return n.Name + " (down)"
+	case n.Draining:
+		return n.Name + " (drained)"
+	}
+	return n.Name
+}
+
+func instanceID(service, node string) string { return ServiceID(service) + "@" + ServiceID(node) }
+
+func instanceBox(s api.GraphService, r api.GraphInstance) Box {
+	b := Box{ID: instanceID(s.Name, r.Node), Title: s.Name, Note: s.Type, Shape: ShapeOf(s), Outside: r.Obsolete, Broken: hasFailed(r)}
+	if r.Phase != "" && r.Phase != string(state.Active) {
+		b.Note += ", " + r.Phase
+	}
+	return b
+}
