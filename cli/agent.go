@@ -1,3 +1,5 @@
+//go:build linux
+
 package cli
 
 import (
@@ -14,7 +16,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"
@@ -191,30 +192,11 @@ func (f *agentFlags) check(c *console) error {
 	return nil
 }
 
-// readToken returns the token from the flag, else from the file, else from the environment.
-func readToken(flag, file string, getenv func(string) string) (string, error) {
-	switch {
-	case flag != "" && file != "":
-		return "", usagef("", "--token and --token-file cannot be used together")
-	case flag != "":
-		return decodeToken(flag)
-	case file != "":
-		raw, err := textfile.ReadFile(file, textfile.MaxSetting)
-		if err != nil {
-			return "", usagef("write it with: isonomia token create > FILE", "read token: %v", err)
-		}
-		if token := strings.TrimSpace(string(raw)); token != "" {
-			return token, nil
-		}
-		return "", usagef("write it with: isonomia token create > FILE", "token file %q is empty", file)
-	}
-	return decodeToken(getenv("ISONOMIA_TOKEN"))
-}
+func ownVersion() string { return node.Version }
 
-// decodeToken cleans a token that came from $(cat FILE). A shell drops zero bytes, which leaves of UTF-16 the ASCII and an invalid mark.
-func decodeToken(value string) (string, error) {
-	text, err := textfile.Decode([]byte(strings.ToValidUTF8(value, "")))
-	return strings.TrimSpace(string(text)), err
+// agentHelpers returns the hidden commands that an agent starts.
+func agentHelpers() []*cobra.Command {
+	return []*cobra.Command{newKeeperCommand(), newAcceptCommand(), newBuildSandboxCommand()}
 }
 
 func newKeeperCommand() *cobra.Command {

@@ -1,3 +1,5 @@
+//go:build linux
+
 package cli
 
 import (
@@ -10,13 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
-	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -117,17 +117,4 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 	}
 	c.sayf("%s has %s (%s, %s), of %s.", path, oneLine(what), byteSize(snap.Size), snap.Verdict, snap.At.UTC().Format(time.RFC3339))
 	return nil
-}
-
-// unpackExport makes a new directory of the tar archive that export writes.
-func unpackExport(dir string, export func(io.Writer) error) error {
-	return pack.Appear(dir, func(work string) error {
-		r, w := io.Pipe()
-		var exporting sync.WaitGroup
-		defer exporting.Wait()
-		exporting.Go(func() { w.CloseWithError(export(w)) })
-		err := pack.Snapshot(r, work)
-		r.CloseWithError(err)
-		return err
-	})
 }

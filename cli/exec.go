@@ -1,11 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -73,19 +72,22 @@ func (c *console) exec(ctx context.Context, client *api.Client, req api.ExecRequ
 		}
 		defer func() { _ = term.Restore(in, before) }()
 		size := func() api.TerminalSize {
-			columns, rows, _ := term.GetSize(in)
-			return api.TerminalSize{Rows: uint16(rows), Columns: uint16(columns), Type: c.getenv("TERM")}
+			columns, rows, _ := term.GetSize(int(os.Stdout.Fd())) // on Windows the input has no size
+			return api.TerminalSize{Rows: uint16(rows), Columns: uint16(columns), Type: cmp.Or(c.getenv("TERM"), defaultTerminal)}
 		}
 		now := size()
 		req.Terminal, streams.Out = &now, c.screen // editors and the like move the cursor
-		sizes, changed := make(chan api.TerminalSize), make(chan os.Signal, 1)
-		signal.Notify(changed, syscall.SIGWINCH)
-		defer signal.Stop(changed)
-		go func() {
+		sizes := make(chan api.TerminalSize)
+		changed, stop := resizes()
+		defer stop()
+		go func(last api.TerminalSize) {
 			for range changed {
-				sizes <- size()
+				if next := size(); next != last {
+					last = next
+					sizes <- next
+				}
 			}
-		}()
+		}(now)
 		streams.Sizes = sizes
 	}
 	return client.Exec(ctx, req, streams)

@@ -26,6 +26,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt) })
+	defer enableEscapes()()
 	return run(ctx, args, newConsole(stdin, stdout, stderr, os.Getenv))
 }
 
@@ -97,7 +98,7 @@ func newRootCommand(c *console) *cobra.Command {
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
 	addGroup(root, groupLook, newStatusCommand(c), newUICommand(c), newAlertsCommand(c), newHistoryCommand(c), newPortsCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newLogsCommand(c), newEventsCommand(c), newAuditCommand(c))
 	addGroup(root, groupOther, newConfigCommand(c), newVersionCommand(c), newCompletionCommand())
-	root.AddCommand(newKeeperCommand(), newAcceptCommand(), newBuildSandboxCommand())
+	root.AddCommand(agentHelpers()...)
 	root.SetHelpCommand(newHelpCommand())
 	foldHelp(root, min(c.width, 100))
 	return root

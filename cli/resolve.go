@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"sync"
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -70,4 +72,17 @@ func findSnapshot(ctx context.Context, client *api.Client, system, service strin
 		}
 	}
 	return api.Snapshot{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no such snapshot of %s", service), Hint: "See isonomia snapshots " + service + "."}
+}
+
+// unpackExport makes a new directory of the tar archive that export writes.
+func unpackExport(dir string, export func(io.Writer) error) error {
+	return pack.Appear(dir, func(work string) error {
+		r, w := io.Pipe()
+		var exporting sync.WaitGroup
+		defer exporting.Wait()
+		exporting.Go(func() { w.CloseWithError(export(w)) })
+		err := pack.Snapshot(r, work)
+		r.CloseWithError(err)
+		return err
+	})
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -27,9 +26,9 @@ func newVersionCommand(c *console) *cobra.Command {
 					Version string       `json:"version"`
 					Go      string       `json:"go"`
 					Node    *api.Version `json:"node,omitempty"`
-				}{node.Version, runtime.Version(), remote})
+				}{ownVersion(), runtime.Version(), remote})
 			}
-			text := fmt.Sprintf("isonomia %s (%s)\n", node.Version, runtime.Version())
+			text := fmt.Sprintf("isonomia %s (%s)\n", ownVersion(), runtime.Version())
 			if remote != nil {
 				text += fmt.Sprintf("node %s runs %s (%s)\n", oneLine(remote.Node), oneLine(remote.Version), oneLine(remote.Go))
 			}

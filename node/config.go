@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/locate"
 	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/internal/version"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -21,7 +23,9 @@ import (
 )
 
 // Version is the version of this binary. The build sets it.
-var Version = unsetVersion
+var Version = version.Unset
+
+func init() { Version = version.Of(Version) }
 
 // Config has an operator's choices. The zero value of a field means its default.
 type Config struct {
@@ -53,17 +57,7 @@ type Config struct {
 // DefaultDir returns where an agent keeps its data by default: /var/lib/isonomia for root, else below the user's state
 // directory.
 func DefaultDir() string {
-	if os.Getuid() == 0 {
-		return "/var/lib/isonomia"
-	}
-	if d := os.Getenv("XDG_STATE_HOME"); d != "" {
-		return filepath.Join(d, "isonomia")
-	}
-	home, err := os.UserHomeDir()
-	if err != nil {
-		home = "."
-	}
-	return filepath.Join(home, ".local", "state", "isonomia")
+	return locate.DataDir()
 }
 
 // configFile is the HCL form of Config.

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/textfile"
@@ -57,7 +56,7 @@ func readInventory(ctx context.Context, path string) ([]byte, error) {
 		return nil, Invalid(path, "read inventory: %v", err)
 	case !info.Mode().IsRegular():
 		return nil, Invalid(path, "inventory %q is not a regular file", path)
-	case info.Mode().Perm()&0o111 != 0:
+	case isProgram(info):
 		return runGenerator(ctx, path, generatorTimeout)
 	}
 	return readAtMost(path, maxInventory, "the inventory is larger than "+mebibytes(maxInventory))
@@ -74,8 +73,7 @@ func runGenerator(ctx context.Context, path string, deadline time.Duration) ([]b
 	out, complaint := &limited{room: maxInventory}, &limited{room: maxComplaint}
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = out, complaint, generatorPause
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	killChildrenToo(cmd)
 	err = cmd.Run()
 	switch {
 	case ctx.Err() != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):

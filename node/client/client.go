@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"runtime"
@@ -24,7 +23,7 @@ type Config struct {
 	Node string
 	// Token is the API token for a URL. The default is $ISONOMIA_API_TOKEN.
 	Token string
-	// CA has the certificates to trust for a URL, as PEM. The default is the file $ISONOMIA_API_CA, else the system's.
+	// CA has the certificates to trust for a URL, as PEM. The default is the file $ISONOMIA_CA_FILE, else the system's.
 	CA []byte
 	// Getenv reads the environment. The default is os.Getenv.
 	Getenv func(name string) string
@@ -87,12 +86,12 @@ func notLoggedIn(err error) error {
 func overHTTPS(cfg Config) (_ *api.Client, err error) {
 	token := strings.TrimSpace(cmp.Or(cfg.Token, cfg.Getenv("ISONOMIA_API_TOKEN")))
 	if token == "" {
-		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("node %q: without an API token, nodes are reached through their Unix socket only", cfg.Node),
-			Hint: "set $ISONOMIA_API_TOKEN, or give the path of a node's socket, for example " + locate.SystemDataDir + "/" + locate.SocketName}
+		return nil, &api.Error{Code: api.CodeUsage, Message: "without an API token, nodes are reached through their Unix socket only",
+			Hint: "set $ISONOMIA_API_TOKEN (isonomia api-token create NAME), or give the path of a node's socket, for example " + locate.SystemDataDir + "/" + locate.SocketName}
 	}
-	if file := cfg.Getenv("ISONOMIA_API_CA"); file != "" && cfg.CA == nil {
+	if file := cfg.Getenv("ISONOMIA_CA_FILE"); file != "" && cfg.CA == nil {
 		if cfg.CA, err = os.ReadFile(file); err != nil {
-			return nil, &api.Error{Code: api.CodeUsage, Message: "read $ISONOMIA_API_CA: " + err.Error()}
+			return nil, &api.Error{Code: api.CodeUsage, Message: "read $ISONOMIA_CA_FILE: " + err.Error(), Hint: "write it with: isonomia ca > FILE"}
 		}
 	}
 	return api.NewHTTPSClient(cfg.Node, token, cfg.CA)

@@ -60,7 +60,7 @@ func (f *Flags) Read(ctx context.Context, text string, getenv func(string) strin
 	case u.Scheme == remote.SFTP:
 		u.User = cmp.Or(u.User, getenv("USER"))
 		if login, err = f.readSFTP(u, getenv); err == nil {
-			err = f.pin(ctx, &login, u, getenv("HOME"), notices)
+			err = f.pin(ctx, &login, u, cmp.Or(getenv("HOME"), getenv("USERPROFILE")), notices)
 		}
 	}
 	return u, login, err

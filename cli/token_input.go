@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
+)
+
+// readToken returns the token from the flag, else from the file, else from the environment.
+func readToken(flag, file string, getenv func(string) string) (string, error) {
+	switch {
+	case flag != "" && file != "":
+		return "", usagef("", "--token and --token-file cannot be used together")
+	case flag != "":
+		return decodeToken(flag)
+	case file != "":
+		raw, err := textfile.ReadFile(file, textfile.MaxSetting)
+		if err != nil {
+			return "", usagef("write it with: isonomia token create > FILE", "read token: %v", err)
+		}
+		if token := strings.TrimSpace(string(raw)); token != "" {
+			return token, nil
+		}
+		return "", usagef("write it with: isonomia token create > FILE", "token file %q is empty", file)
+	}
+	return decodeToken(getenv("ISONOMIA_TOKEN"))
+}
+
+// decodeToken cleans a token that came from $(cat FILE). A shell drops zero bytes, which leaves of UTF-16 the ASCII and an invalid mark.
+func decodeToken(value string) (string, error) {
+	text, err := textfile.Decode([]byte(strings.ToValidUTF8(value, "")))
+	return strings.TrimSpace(string(text)), err
+}
