@@ -96,7 +96,7 @@ func newRootCommand(c *console) *cobra.Command {
 	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), people.Token(c.access()), people.Login(c.access()), people.People(c.access()), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newUpgradeKeeperCommand(c), newRecoverCommand(c), newReconstructCommand(c), secrets.RecoveryKey(c.forSecrets()))
 	addGroup(root, groupDeploy, newPlanCommand(c), newDeployCommand(c), newUndeployCommand(c), newRollbackCommand(c), newAbortCommand(c), newRestartCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), newRunCommand(c), newExecCommand(c), modules.Command(c.forModules()), secrets.Command(c.forSecrets()))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
-	addGroup(root, groupLook, newStatusCommand(c), newUICommand(c), newAlertsCommand(c), newHistoryCommand(c), newPortsCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newLogsCommand(c), newEventsCommand(c), newAuditCommand(c))
+	addGroup(root, groupLook, newStatusCommand(c), newUICommand(c), newAlertsCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newLogsCommand(c), newEventsCommand(c), newAuditCommand(c))
 	addGroup(root, groupOther, newConfigCommand(c), newVersionCommand(c), newCompletionCommand())
 	root.AddCommand(agentHelpers()...)
 	root.SetHelpCommand(newHelpCommand())
