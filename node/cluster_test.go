@@ -85,7 +85,7 @@ func openNode(t testing.TB, cfg Config) *testNode {
 		cancel()
 		t.Fatal(err)
 	}
-	n.Client = api.NewClient(n.dir.socket())
+	n.Client = checkedClient(t, n.dir.socket())
 	begin, ended := make(chan struct{}), make(chan error, 1)
 	n.run = sync.OnceFunc(func() { close(begin) })
 	go func() {
