@@ -117,6 +117,10 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/sqlite":     {[]string{"activate", "activate/registry", "activate/runner", "activate/statedir", "model/migration", "model/types"}, []string{"modernc.org/sqlite"}},
 	"internal/repository": {[]string{"snapshotstore", "snapshotstore/tree"}, []string{"filippo.io/age", "github.com/fxamacker/cbor", "github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sync"}},
 
+	"internal/graph":       {[]string{"model/config", "model/plan", "model/quantity", "model/state", "model/types", "node/api"}, nil},
+	"cli/internal/diagram": {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},
+	"cli/internal/catalog": {[]string{"cli/internal/diagram", "cli/words", "model/state", "node/api"}, nil},
+
 	"internal/locks":  {nil, nil},
 	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.
