@@ -136,12 +136,20 @@ func (l *Login) Client() *api.Client { return api.NewClientOver(l.String(), l.di
 func (l *Login) String() string { return fmt.Sprintf("%s's login in %s", l.file.Name, l.dir) }
 
 // Person returns the person's name, role and systems, and the cluster's entry points.
-func (l *Login) Person() api.Entrance { return l.file.Entrance }
+func (l *Login) Person() api.Entrance {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.file.Entrance
+}
 
 // dial opens a connection to the manager that answered last, or to another one.
 func (l *Login) dial(ctx context.Context) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if time.Since(l.file.Asked) > freshFor && !l.file.Asked.IsZero() {
+		l.file.Asked = time.Now()
+		go l.refreshLater(l.file)
+	}
 	if l.visit != nil {
 		if c, err := l.visit.Dial(ctx); err == nil {
 			return l.heard(c), nil
@@ -158,9 +166,6 @@ func (l *Login) dial(ctx context.Context) (net.Conn, error) {
 		return nil, explain(err, "the cluster")
 	}
 	l.visit = v
-	if time.Since(l.file.Asked) > freshFor && !l.file.Asked.IsZero() {
-		go l.refreshLater()
-	}
 	c, err := v.Dial(ctx)
 	if err != nil {
 		return nil, l.explain(err)
@@ -238,12 +243,16 @@ func (l *Login) refresh(ctx context.Context) error {
 }
 
 // refreshLater runs refresh on a separate connection. If it fails, the next command tries again.
-func (l *Login) refreshLater() {
+func (l *Login) refreshLater(known file) {
 	ctx, cancel := context.WithTimeout(context.Background(), enterWithin)
 	defer cancel()
-	again := &Login{dir: l.dir, id: l.id, file: l.file}
-	_ = again.refresh(ctx)
-	again.Close()
+	again := &Login{dir: l.dir, id: l.id, file: known}
+	defer again.Close()
+	if again.refresh(ctx) == nil { // isonomia ui may outlast the managers that it began with
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.file.Managers, l.file.CA = again.file.Managers, again.file.CA
+	}
 }
 
 // Close ends the connection.
