@@ -158,6 +158,7 @@ func TestInNewEpoch(t *testing.T) {
 	t.Parallel()
 	s := &state.State{Index: 10, Cluster: state.Cluster{Epoch: 2, CA: []byte("old")}}
 	s.Tokens = s.Tokens.Set("t", state.Token{})
+	s.APITokens = s.APITokens.Set("ci", state.APIToken{Role: state.RoleDeployer}).Set("scraper", state.APIToken{Role: state.RoleMetrics})
 	renew := false
 	r := New(Config{Node: "1", Name: "n1", Authority: func(c state.Cluster, _ string) (state.Cluster, bool, error) {
 		if renew {
@@ -171,6 +172,9 @@ func TestInNewEpoch(t *testing.T) {
 	s.Nodes = s.Nodes.Set("1", state.Node{ID: "1"})
 	for _, renew = range []bool{false, true} {
 		next, err := r.inNewEpoch(s, 7, "")
+		if err == nil && (next.APITokens.Has("ci") || !next.APITokens.Has("scraper")) {
+			t.Error("exactly the API tokens for metrics must stay")
+		}
 		if err != nil || next.Cluster.Epoch <= 7 || next.Index <= 10 || next.Tokens.Has("t") == renew || (string(next.Cluster.CA) == "new") != renew {
 			t.Errorf("a new CA: %v; %+v, %v", renew, next, err)
 		}

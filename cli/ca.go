@@ -3,7 +3,6 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -29,25 +28,4 @@ func newCACommand(c *console) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&workers, "workers", false, "also print the CA of workers")
 	return cmd
-}
-
-// httpsClient returns a client for an HTTPS listener, with the token and the CA that the environment names.
-func (c *console) httpsClient(url string) (*api.Client, error) {
-	token, err := decodeToken(c.getenv("ISONOMIA_API_TOKEN"))
-	if err != nil || token == "" {
-		return nil, usagef("create one with: isonomia api-token create NAME", "a node with a URL needs a token in $ISONOMIA_API_TOKEN")
-	}
-	var ca []byte
-	if file := c.getenv("ISONOMIA_CA_FILE"); file != "" {
-		text, err := textfile.ReadFile(file, textfile.MaxSetting)
-		if err != nil {
-			return nil, usagef("write it with: isonomia ca > FILE", "read $ISONOMIA_CA_FILE: %v", err)
-		}
-		ca = append([]byte{}, text...) // not nil: an empty file must not stand for the system's CAs
-	}
-	client, err := api.NewHTTPSClient(url, token, ca)
-	if err != nil {
-		return nil, err
-	}
-	return c.track(client), nil
 }
