@@ -179,7 +179,11 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 	for _, s := range list {
 		var copies []string
 		for _, r := range s.Remotes {
-			copies = append(copies, r.Remote+": "+span(r.AgeSeconds, "no copy"))
+			text := r.Remote + ": " + span(r.AgeSeconds, "no copy")
+			if r.Bad != 0 {
+				text += fmt.Sprintf(" (snapshot %d there is bad)", r.Bad)
+			}
+			copies = append(copies, text)
 		}
 		t.row(plain(s.System), plain(s.Service), agoOrNever(now, s.LastSnapshot, p), agoOrNever(now, s.LastVerified, p), plain(span(s.RestoreSeconds, "-")),
 			plain(cmp.Or(strings.Join(copies, ", "), "not backed up")))

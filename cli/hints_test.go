@@ -27,7 +27,8 @@ func TestHintsKnowEveryCommand(t *testing.T) {
 	t.Parallel()
 	for todo := commandTree().Commands(); len(todo) > 0; todo = slices.Concat(todo[1:], todo[0].Commands()) {
 		want := todo[0].CommandPath()
-		if flag := todo[0].Flag("system"); flag != nil && flag.Value.Type() == "string" {
+		filters := want == "isonomia events" || want == "isonomia audit" // their flag would hide what concerns the nodes
+		if flag := todo[0].Flag("system"); flag != nil && !filters && flag.Value.Type() == "string" {
 			want += " --system shop"
 		}
 		if got := hint.ForSystem("shop", todo[0].CommandPath()); got != want {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,42 +15,83 @@ import (
 )
 
 func newHistoryCommand(c *console) *cobra.Command {
-	var system string
+	var query api.HistoryQuery
 	cmd := &cobra.Command{
-		Use:               "history",
-		Short:             "List the deployments of a system, and how each ended",
-		Example:           "  isonomia history\n  isonomia history --json | jq '.[0].outcome'",
-		Args:              noArguments,
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.client()
-			if err != nil {
-				return err
-			}
-			entries, err := client.History(cmd.Context(), system, true)
-			if api.CodeOf(err) == api.CodeNoQuorum {
-				entries, err = client.History(cmd.Context(), system, false)
-				if _, told := client.Stale(); err == nil && !told {
-					fmt.Fprintf(c.err, "%s no leader answers; this is the history as this node knows it\n", painter{c.colorErr}.yellow("warning:"))
+		Use:   "history [GENERATION]",
+		Short: "List the deployments of a system, and how each ended",
+		Long: "List the generations of a system: who made each, why, how many instances it changed, and how it ended. With GENERATION,\n" +
+			"show each of its changes, and the last output of the service for which it was rolled back.",
+		Example:           "  isonomia history\n  isonomia history 12\n  isonomia history --json | jq '.[0].outcome'",
+		Args:              oneOrNone,
+		ValidArgsFunction: oneArgument(completeGenerations(c)),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if len(args) == 1 {
+				if query.Generation, err = strconv.ParseUint(args[0], 10, 63); err != nil || query.Generation == 0 {
+					return usagef("isonomia history lists their numbers", "%q is not a generation", args[0])
 				}
 			}
-			if err != nil {
-				return err
-			}
-			newestFirst(entries)
-			if c.json {
-				return printList(c, entries)
-			}
-			if len(entries) == 0 {
-				fmt.Fprint(c.out, c.nothing("System "+system+" has no history: nothing was deployed yet.\n"))
-				return nil
-			}
-			_, err = c.out.Write([]byte(renderHistory(entries, c.now(), c.paint(), c.wrapWidth())))
-			return err
+			return c.showHistory(cmd.Context(), query)
 		},
 	}
-	systemFlag(cmd, &system)
+	systemFlag(cmd, &query.System)
 	return cmd
+}
+
+func (c *console) showHistory(ctx context.Context, query api.HistoryQuery) error {
+	entries, err := c.readHistory(ctx, query)
+	switch {
+	case err != nil:
+		return err
+	case c.json:
+		return printList(c, entries)
+	case len(entries) == 0:
+		fmt.Fprint(c.out, c.nothing("System "+query.System+" has no history: nothing was deployed yet.\n"))
+		return nil
+	}
+	text := renderHistory(entries, c.now(), c.paint(), c.wrapWidth())
+	if i := slices.IndexFunc(entries, func(e api.HistoryEntry) bool { return e.Generation == query.Generation }); i >= 0 {
+		text += renderGeneration(query.System, entries[i], c.paint(), c.wrapWidth())
+	}
+	_, err = fmt.Fprint(c.out, text)
+	return err
+}
+
+func (c *console) readHistory(ctx context.Context, query api.HistoryQuery) ([]api.HistoryEntry, error) {
+	client, err := c.client()
+	if err != nil {
+		return nil, err
+	}
+	query.Consistent = true
+	entries, err := client.HistoryWithChanges(ctx, query)
+	if api.CodeOf(err) == api.CodeNoQuorum {
+		query.Consistent = false
+		entries, err = client.HistoryWithChanges(ctx, query)
+		if _, told := client.Stale(); err == nil && !told {
+			fmt.Fprintf(c.err, "%s no leader answers; this is the history as this node knows it\n", painter{c.colorErr}.yellow("warning:"))
+		}
+	}
+	newestFirst(entries)
+	return entries, err
+}
+
+func renderGeneration(system string, e api.HistoryEntry, p painter, width int) string {
+	var text string
+	switch {
+	case e.Diff == nil:
+		text = "\nThis node does not know what generation " + number(e.Generation) + " changed.\n"
+	case len(e.Diff.Changes) == 0:
+		text = "\nIt added, replaced, moved and removed no instance.\n"
+	default:
+		text = "\n" + changeTable(e.Diff.Changes, p).render(width)
+	}
+	f := e.Failure
+	if f == nil {
+		return text
+	}
+	if f.Output != "" {
+		text += fmt.Sprintf("\nLast output of %s on %s:\n%s", oneLine(f.Service), oneLine(f.Node), indent(cleanText(f.Output), "  | "))
+	}
+	return text + fmt.Sprintf("\nIts log: isonomia logs %s --system %s --on %s --until %s\n", oneLine(f.Service), system, oneLine(f.Node), f.At.UTC().Format(time.RFC3339Nano))
 }
 
 func newestFirst(entries []api.HistoryEntry) {
@@ -58,10 +100,14 @@ func newestFirst(entries []api.HistoryEntry) {
 
 func renderHistory(entries []api.HistoryEntry, now time.Time, p painter, width int) string {
 	var t table
-	t.head(p, "GEN", "BASE", "INTENT", "KIND", "AGO", "OUTCOME", "BY", "WHY")
+	t.head(p, "GEN", "BASE", "INTENT", "KIND", "AGO", "OUTCOME", "BY", "CHANGES", "WHY")
 	for _, e := range entries {
+		changes := "-"
+		if e.Diff != nil {
+			changes = cmp.Or(e.Diff.Summary, changes)
+		}
 		t.row(plain(number(e.Generation)), plain(number(e.Base)), plain(number(e.Intent)), plain(e.Kind), plain(ago(now, e.At)),
-			cell{strings.ReplaceAll(e.Outcome, "_", " "), p.byOutcome(e.Outcome)}, plain(e.By), plain(e.Why))
+			cell{strings.ReplaceAll(e.Outcome, "_", " "), p.byOutcome(e.Outcome)}, plain(e.By), plain(changes), plain(e.Why))
 	}
 	return t.render(width)
 }

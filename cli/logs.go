@@ -28,17 +28,20 @@ func (c *console) clock(at time.Time) string {
 
 func newLogsCommand(c *console) *cobra.Command {
 	query := api.LogQuery{}
-	var since string
+	var since, until string
 	cmd := &cobra.Command{
 		Use:   "logs SERVICE",
 		Short: "Show the output of a service, from all nodes, in order of time",
 		Example: "  isonomia logs web\n  isonomia logs -f --tail 10 web\n  isonomia logs --since 15m --on n2 web\n" +
-			"  isonomia logs --json web | jq -r .text",
+			"  isonomia logs --grep 'error|panic' web\n  isonomia logs --json web | jq -r .text",
 		Args:              exactlyOne,
 		ValidArgsFunction: oneArgument(completeServices(c)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
-			if query.Since, err = parseSince(since, c.now()); err != nil {
+			if query.Since, err = parseTimeFlag("--since", since, c.now()); err != nil {
+				return err
+			}
+			if query.Until, err = parseTimeFlag("--until", until, c.now()); err != nil {
 				return err
 			}
 			query.Service = args[0]
@@ -50,6 +53,8 @@ func newLogsCommand(c *console) *cobra.Command {
 	flags.BoolVarP(&query.Follow, "follow", "f", false, "keep showing new lines until Ctrl-C")
 	flags.IntVar(&query.Tail, "tail", 100, "start with the newest `N` lines; -1 for all")
 	flags.StringVar(&since, "since", "", "only lines since this `TIME`: RFC 3339, or how long ago, for example 15m")
+	flags.StringVar(&until, "until", "", "only lines up to this `TIME`")
+	flags.StringVar(&query.Grep, "grep", "", "only lines that match this regular `EXPRESSION`; case counts if it has a capital letter")
 	flags.StringVar(&query.Node, "on", "", "only lines from this `NODE`")
 	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
 	return cmd
@@ -65,8 +70,8 @@ func oneArgument(complete cobra.CompletionFunc) cobra.CompletionFunc {
 	}
 }
 
-// parseSince reads a time or a length of time before now; "" is the zero time.
-func parseSince(text string, now time.Time) (time.Time, error) {
+// parseTimeFlag reads a time or a length of time before now; "" is the zero time.
+func parseTimeFlag(flag, text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
@@ -78,7 +83,7 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, usagef("for example --since 15m or --since 2030-01-31T08:00:00Z", "--since %q is neither a duration nor a time", text)
+	return time.Time{}, usagef("for example "+flag+" 15m or "+flag+" 2030-01-31T08:00:00Z", "%s %q is neither a duration nor a time", flag, text)
 }
 
 func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
@@ -149,7 +154,7 @@ func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "events",
 		Short:             "Show what happened: crashes, restarts, new nodes, new leaders",
-		Example:           "  isonomia events\n  isonomia events -f --tail 0\n  isonomia events --json | jq -r .kind",
+		Example:           "  isonomia events\n  isonomia events -f --tail 0\n  isonomia events --service web\n  isonomia events --json | jq -r .kind",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -171,6 +176,9 @@ func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
 	}
 	cmd.Flags().BoolVarP(&query.Follow, "follow", "f", false, "keep showing new events until Ctrl-C")
 	cmd.Flags().IntVar(&query.Tail, "tail", 100, "start with the newest `N` events; -1 for all")
+	cmd.Flags().StringVar(&query.System, "system", "", "only what concerns the system with this `NAME`")
+	cmd.Flags().StringVar(&query.Service, "service", "", "only what concerns the service with this `NAME`")
+	_ = cmd.RegisterFlagCompletionFunc("service", completeServices(c))
 	return cmd
 }
 

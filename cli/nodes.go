@@ -68,6 +68,7 @@ func (c *console) showPlans(plans []api.Plan) {
 type drain struct {
 	*console
 	undo, yes, noWait bool
+	dryRun            bool
 	leave             bool // also take the node out of the cluster
 	timeout           time.Duration
 }
@@ -79,13 +80,17 @@ func newDrainCommand(c *console) *cobra.Command {
 		Short: "Move all services away from a node",
 		Long: "Move all services away from a node, with their data, and wait until the node is empty. Services that may run on no other\n" +
 			"node are stopped. The node gets no services until isonomia drain --undo NODE. You see first what would happen.",
-		Example:           "  isonomia drain n2\n  isonomia drain n2 --undo",
+		Example:           "  isonomia drain n2\n  isonomia drain n2 --dry-run\n  isonomia drain n2 --undo",
 		Args:              between(1, 1),
 		ValidArgsFunction: completeNodes(c),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			if d.dryRun {
+				return showDryRun(cmd.Context(), c, client.PlanDrain, api.DrainRequest{Node: args[0], Undo: d.undo})
+			}
 			return d.run(cmd.Context(), client, args[0])
 		}),
 	}
+	dryRunFlag(cmd, &d.dryRun)
 	cmd.Flags().BoolVar(&d.undo, "undo", false, "allow services on the node again")
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&d.noWait, "no-wait", false, "return at once, without waiting for the end")

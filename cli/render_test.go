@@ -65,7 +65,7 @@ func TestGoldenText(t *testing.T) {
 	}}
 	bare := api.Members{Members: []api.Member{{Name: "n1", Address: "127.0.0.1:7878", Status: "alive", Role: "leader", Version: "0.1.0"}}}
 	history := []api.HistoryEntry{
-		{Generation: 12, Base: 11, Intent: 9, Kind: "deploy", At: before(4 * time.Minute), By: "alice@desk", Outcome: "running"},
+		{Generation: 12, Base: 11, Intent: 9, Kind: "deploy", At: before(4 * time.Minute), By: "alice@desk", Outcome: "running", Diff: &api.GenerationDiff{Summary: "1 moved"}},
 		{Generation: 11, Base: 10, Intent: 8, Kind: "rollback", At: before(49 * time.Hour), By: "n1", Outcome: "settled", Why: "intent 8 failed"},
 		{Generation: 10, Base: 9, Intent: 8, Kind: "deploy", At: before(49 * time.Hour), By: "bob@laptop", Outcome: "rolled_back", Why: "web on n2: health check answered 500 for 30 s"},
 	}

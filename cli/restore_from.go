@@ -28,6 +28,8 @@ func (s restoreSource) check(cmd *cobra.Command) error {
 		return usagef("", "--from-system and --from-backup need a value")
 	case s.remote != "" && s.backup == "":
 		return usagef("add --from-backup latest", "--remote says where a backup is")
+	case s.given() && changed("dry-run"):
+		return usagef("the plan needs the snapshot, and a dry run copies none", "--dry-run does not go with --from-system or --from-backup")
 	case s.given() && changed("node"):
 		return usagef("restore first, and then move the service", "--node does not go with --from-system or --from-backup")
 	}

@@ -82,6 +82,7 @@ func strayMark(s api.Snapshot) string {
 
 func newSnapshotCommand(c *console) *cobra.Command {
 	var system, why string
+	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "snapshot [SERVICE...]",
 		Short: "Take a snapshot of services' data",
@@ -101,6 +102,9 @@ func newSnapshotCommand(c *console) *cobra.Command {
 			for _, service := range args {
 				requests = append(requests, api.SnapshotRequest{System: system, Service: service, Why: why})
 			}
+			if dryRun {
+				return showDryRun(cmd.Context(), c, client.PlanSnapshot, requests...)
+			}
 			taken, err := inOrder(cmd.Context(), client, api.StepSnapshot, requests, func(s api.SnapshotTaken) {
 				if !c.json {
 					c.sayf("%s", snapshotText(s))
@@ -119,6 +123,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &system)
+	dryRunFlag(cmd, &dryRun)
 	cmd.Flags().StringVar(&why, "why", "", "`REASON` to show in isonomia snapshots")
 	return cmd
 }
@@ -156,7 +161,7 @@ func snapshotText(s api.SnapshotTaken) string {
 
 func newRestoreCommand(c *console) *cobra.Command {
 	var system, node string
-	var yes, takeOver, force bool
+	var yes, takeOver, force, dryRun bool
 	var from restoreSource
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
@@ -171,7 +176,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"without a lease may still be running there, so switch that machine off if you can.\n\n" +
 			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. Data of\n" +
 			"another system get the owners, roles and passwords of this one. The source does not change.",
-		Example: "  isonomia restore staff\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
+		Example: "  isonomia restore staff --dry-run\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
 			"  isonomia restore staff --system staging --from-system prod\n  isonomia restore staff --from-backup 2026-12-24",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -194,11 +199,15 @@ func newRestoreCommand(c *console) *cobra.Command {
 				return err
 			}
 			if node != "" {
-				return c.restoreOnto(cmd.Context(), system, args[0], node, yes)
+				return c.restoreOnto(cmd.Context(), system, args[0], node, yes, dryRun)
 			}
 			wanted, err := from.requests(cmd.Context(), client, system, args)
 			if err != nil {
 				return err
+			}
+			wanted[0].TakeOver, wanted[0].Force = takeOver, force // which are for one service
+			if dryRun {
+				return showDryRun(cmd.Context(), c, client.PlanRestore, wanted...)
 			}
 			if !yes {
 				question := fmt.Sprintf("Replace the data of %s%s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "), from.describe(system))
@@ -215,7 +224,6 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if takeOver && !force && !c.json {
 				c.sayf("If %s has a lease on its node, that is waited out now.", oneLine(wanted[0].Service))
 			}
-			wanted[0].TakeOver, wanted[0].Force = takeOver, force // which are for one service
 			done, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
 				if !c.json {
 					sayRestored(c, one)
@@ -236,6 +244,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "continue on another node, because the service's node is down")
 	cmd.Flags().BoolVar(&force, "force", false, "with --take-over: do not wait for the lease, because the machine is off")
 	from.register(cmd)
+	dryRunFlag(cmd, &dryRun)
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
 	return cmd
 }
@@ -254,13 +263,16 @@ func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreReq
 }
 
 // restoreOnto restores a snapshot on another node. That is a deployment, so it plans, asks and watches like one.
-func (c *console) restoreOnto(ctx context.Context, system, what, node string, yes bool) error {
+func (c *console) restoreOnto(ctx context.Context, system, what, node string, yes, dryRun bool) error {
 	service, generation, err := parseGeneration(what)
 	if err != nil {
 		return err
 	}
 	op := &operation{console: c, kind: restoreKind, yes: yes}
 	op.req = api.PlanRequest{System: system, Services: []string{service}, Node: node, Snapshot: generation}
+	if dryRun {
+		return op.showPlanOnly(ctx)
+	}
 	if err := op.begin(); err != nil {
 		return err
 	}

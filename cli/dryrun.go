@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func dryRunFlag(cmd *cobra.Command, dryRun *bool) {
+	cmd.Flags().BoolVar(dryRun, "dry-run", false, "only show what would happen")
+}
+
+// showDryRun shows the plan of each request; under --json as a list.
+func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Context, R) (api.ActionPlan, error), requests ...R) error {
+	var plans []api.ActionPlan
+	for _, req := range requests {
+		plan, err := planOf(ctx, req)
+		if api.CodeOf(err) == api.CodeNotFound && explain(err).Hint == "" { // the route is unknown
+			return withHint(err, "nothing was done; --dry-run needs an agent of this release")
+		}
+		if err != nil {
+			return err
+		}
+		plans = append(plans, plan)
+	}
+	if c.json {
+		return printList(c, plans)
+	}
+	for _, plan := range plans {
+		fmt.Fprintln(c.out, renderActionPlan(plan, c.paint(), c.wrapWidth()))
+	}
+	c.sayf(dryRunNote)
+	return nil
+}
+
+const dryRunNote = "Nothing was changed (--dry-run)."
+
+// showPlanOnly is the dry run of an operation.
+func (op *operation) showPlanOnly(ctx context.Context) error {
+	if err := op.connect(); err != nil {
+		return err
+	}
+	plan, err := op.client.Plan(ctx, op.req)
+	if err != nil {
+		return err
+	}
+	if op.json {
+		return op.printJSON(plan)
+	}
+	fmt.Fprintln(op.out, renderPlan(plan, op.paint(), op.wrapWidth()))
+	op.sayf(dryRunNote)
+	return nil
+}
+
+func renderActionPlan(plan api.ActionPlan, p painter, width int) string {
+	var b strings.Builder
+	steps := table{}
+	steps.Indent = "  "
+	for i, step := range plan.Steps {
+		steps.row(plain(fmt.Sprintf("%d.", i+1)), plain(step))
+	}
+	fmt.Fprintf(&b, "%s:\n%s", p.bold(oneLine(plan.Summary)), steps.render(width))
+	for _, system := range plan.Plans {
+		b.WriteString("\n" + renderPlan(system, p, width))
+	}
+	return b.String() + renderWarnings(plan.Warnings, p, width)
+}
