@@ -1,0 +1,43 @@
+package backup
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestBadSnapshotIsNoFreshCopy(t *testing.T) {
+	t.Parallel()
+	now := modeltest.Epoch // the time of the verdicts
+	for name, test := range map[string]struct {
+		backup         time.Time
+		verified, want uint64
+	}{
+		"nothing else is there":      {backup: now.Add(-time.Second)},
+		"a verified one is there":    {backup: now.Add(-time.Second), verified: 1, want: 1},
+		"a backup after the verdict": {backup: now.Add(time.Second), verified: 1, want: 2},
+	} {
+		c := modeltest.NewCluster(t, 1)
+		c.Upgrade()
+		c.Run(modeltest.Service("db", `state { every = "1h" }`))
+		c.Judge(c.AddSnapshot("db", state.Snapshot{ID: "good", At: now.Add(-9 * time.Hour)}), state.VerdictVerified)
+		untried := c.AddSnapshot("db", state.Snapshot{ID: "untried", At: now.Add(-8 * time.Hour)})
+		bad := c.AddSnapshot("db", state.Snapshot{ID: "bad", At: now.Add(-time.Minute)})
+		c.Judge(bad, state.VerdictBad)
+		c.S.Remotes = c.S.Remotes.Set("far", state.Remote{RemoteConfig: state.RemoteConfig{Name: "far"}, Last: state.BackupRecord{At: test.backup}})
+		c.S.Offsite = c.S.Offsite.Set(state.OffsiteKey("far", bad.CustodyKey()), state.OffsiteCopy{Generation: 3, ID: bad.ID, Taken: bad.At, Verified: test.verified})
+
+		got := Status(c.S, c.Instance("db"), now)
+		if far := got.Remotes[0]; far.Generation != test.want || far.Bad != 3 || (got.LastOffsite == nil) != (test.want == 0) || !got.LastSnapshot.Equal(untried.At) {
+			t.Errorf("%s: %+v", name, got)
+		}
+		problems := health.Problems(c.S, health.Observations{Now: now, Systems: map[string]health.Wanted{"default": {}}})
+		if !slices.ContainsFunc(problems, func(p health.Problem) bool { return p.Code == health.BackupTooOld && p.Service == "db" }) {
+			t.Errorf("%s: %+v", name, problems)
+		}
+	}
+}
