@@ -38,6 +38,7 @@ func (op *operation) adjustment(cmd *cobra.Command, request func(args []string) 
 		return op.execute(cmd.Context())
 	}
 	op.waitFlags(cmd)
+	dryRunFlag(cmd, &op.dryRun)
 	return cmd
 }
 

@@ -29,6 +29,7 @@ type operation struct {
 	client *api.Client
 	req    api.PlanRequest
 
+	dryRun               bool
 	yes, noWait, rebuild bool
 	inventories          []string
 	given                []config.Argument // values for variables
@@ -124,6 +125,7 @@ func newRollbackCommand(c *console) *cobra.Command {
 		},
 	}
 	op.flags(cmd)
+	dryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().Uint64Var(&op.req.To, "to", 0, "`GENERATION` to go back to (default: the one before)")
 	cmd.Flags().BoolVar(&op.req.WithState, "with-state", false, "also bring back the data of that time")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeGenerations(c))
@@ -156,7 +158,7 @@ func (op *operation) connect() (err error) {
 
 // begin is connect for commands that ask for confirmation. Without a terminal it fails early, before packages are sent and built.
 func (op *operation) begin() error {
-	if err := op.needsYes(op.yes, op.kind); err != nil {
+	if err := op.needsYes(op.yes || op.dryRun, op.kind); err != nil {
 		return err
 	}
 	if op.timeout < 0 {
@@ -181,6 +183,9 @@ func (op *operation) change(ctx context.Context) *client.Change {
 func (op *operation) execute(ctx context.Context) error {
 	if err := op.checkServices(ctx); err != nil {
 		return err
+	}
+	if op.dryRun {
+		return op.showPlanOnly(ctx)
 	}
 	d, err := op.flows(op.client, op.saying()).Submit(ctx, op.change(ctx))
 	if err != nil {

@@ -41,9 +41,6 @@ const dryRunNote = "Nothing was changed (--dry-run)."
 
 // showPlanOnly is the dry run of an operation.
 func (op *operation) showPlanOnly(ctx context.Context) error {
-	if err := op.connect(); err != nil {
-		return err
-	}
 	plan, err := op.client.Plan(ctx, op.req)
 	if err != nil {
 		return err

@@ -268,11 +268,8 @@ func (c *console) restoreOnto(ctx context.Context, system, what, node string, ye
 	if err != nil {
 		return err
 	}
-	op := &operation{console: c, kind: restoreKind, yes: yes}
+	op := &operation{console: c, kind: restoreKind, yes: yes, dryRun: dryRun}
 	op.req = api.PlanRequest{System: system, Services: []string{service}, Node: node, Snapshot: generation}
-	if dryRun {
-		return op.showPlanOnly(ctx)
-	}
 	if err := op.begin(); err != nil {
 		return err
 	}

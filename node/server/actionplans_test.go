@@ -40,7 +40,7 @@ func TestActionPlans(t *testing.T) {
 
 	says(restore(api.RestoreRequest{Service: "db"}), "refused: there is no snapshot")
 	says(restore(api.RestoreRequest{Service: "web"}), "refused: web has no managed state")
-	c.AddSnapshot("db", state.Snapshot{ID: "a"})
+	snap := c.AddSnapshot("db", state.Snapshot{ID: "a"})
 	says(restore(api.RestoreRequest{Service: "db"}), "stops first: web", "are saved", "Action:restart Service:db", "Generation:1")
 	c.Judge(c.AddSnapshot("solo", state.Snapshot{ID: "b"}), state.VerdictBad)
 	says(restore(api.RestoreRequest{Service: "solo"}), "refused: snapshot 1")
@@ -48,5 +48,8 @@ func TestActionPlans(t *testing.T) {
 
 	c.Fenced(home)
 	says(restore(api.RestoreRequest{Service: "db"}), "refused: the state of db is on "+home)
-	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "nothing is saved first", "no node that is up", "Action:move Service:db")
+	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "refused: no node that is up")
+	snap.Holders = []string{"id-n1", "id-n2"}
+	c.S.Snapshots = c.S.Snapshots.Set(snap.Key(), snap)
+	says(restore(api.RestoreRequest{Service: "db", TakeOver: true}), "nothing is saved first", "Action:move Service:db")
 }

@@ -184,6 +184,9 @@ func decideTakeOver(s *state.State, r state.Instance, holder state.Node, req api
 	case !holder.Fenced:
 		return d, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", r.Service, holder.Name),
 			Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
+	case !state.HeldByOther(s, snap, holder.ID):
+		return d, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no node that is up has snapshot %d of %s", snap.Generation, r.Service),
+			Hint: "See isonomia snapshots " + r.Service + "."}
 	}
 	d = restoreDecision{method: restoreByTakeOver, instance: r, snapshot: snap, holder: holder}
 	return d, checkAdaptation(afterTakeOver(s, r, snap), r.System, func(component string) bool { return component == r.CustodyKey() })
