@@ -61,7 +61,7 @@ func (c *Client) connect(cfg Config, goos string) (err error) {
 		c.API, err = overHTTPS(cfg)
 		return err
 	}
-	if cfg.Node != "" || !locate.HasOwnAgent() {
+	if cfg.Node != "" || goos != "linux" || !locate.HasOwnAgent() {
 		l, err := login.Open(cmp.Or(cfg.Node, login.Dir(cfg.Getenv)))
 		if err == nil {
 			c.API, c.login = l.Client(), l
