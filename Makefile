@@ -33,7 +33,7 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/isonomia
-	go build -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION)" -o $(BIN) .
+	go build -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION) -X github.com/isonomia-mesh/isonomia/cli.linkedVersion=$(VERSION)" -o $(BIN) .
 
 deps: ## install by apt what the tests need and this machine lacks
 	@missing=(); dirs=$$(echo /usr/lib/postgresql/*/bin | tr ' ' :); for p in $(TOOLS); do \

@@ -15,6 +15,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -53,6 +54,9 @@ type file struct {
 // Dir returns the default directory of a user's login.
 func Dir(getenv func(string) string) string {
 	base := getenv("XDG_CONFIG_HOME")
+	if base == "" && runtime.GOOS == "windows" {
+		base = getenv("AppData")
+	}
 	if base == "" {
 		base = filepath.Join(getenv("HOME"), ".config")
 	}
