@@ -52,7 +52,7 @@ func (d *describer) run(cmd *cobra.Command, args []string, render func(context.C
 	if d.json && !d.toFile() {
 		return d.printJSON(g)
 	}
-	text, err := render(cmd.Context(), g)
+	text, err := render(cmd.Context(), titled(g, args))
 	if err != nil {
 		return err
 	}
@@ -68,6 +68,16 @@ func (d *describer) run(cmd *cobra.Command, args []string, render func(context.C
 	}
 	fmt.Fprintf(d.err, "Wrote %s.\n", oneLine(d.output))
 	return nil
+}
+
+// titled calls a model that names no system after its directory, which says more than "default".
+func titled(g api.Graph, args []string) api.Graph {
+	if len(args) > 0 && g.System == api.DefaultSystem {
+		if dir, err := filepath.Abs(args[0]); err == nil {
+			g.System = filepath.Base(dir)
+		}
+	}
+	return g
 }
 
 func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, error) {

@@ -22,6 +22,7 @@ func TestGraphWithoutAnAgent(t *testing.T) {
 		{"graph SHOP --format mermaid", "==>|runs in|", false},
 		{"graph SHOP --json --var port=81", `"http (81)"`, false},
 		{"document SHOP", "<h1>shop</h1>", false},
+		{"document ../examples/tcpproxy/.", "<h1>tcpproxy</h1>", false},
 		{"document SHOP --system staging", "<h1>staging</h1>", false},
 		{"graph SHOP --group Dat", "Back office, Data, Storefront", true},
 		{"graph SHOP --format gif", "dot, mermaid, svg, png", true},

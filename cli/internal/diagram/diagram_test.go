@@ -5,6 +5,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -109,6 +110,34 @@ func FuzzDot_Long(f *testing.F) {
 		got, _ := drawn(t, d)
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("-want +got:\n%s", diff)
+		}
+	})
+}
+
+// FuzzLayout_Long has Graphviz draw each view of a random system: some of its options fail on some structures.
+func FuzzLayout_Long(f *testing.F) {
+	f.Add(uint64(1), uint8(0), false)
+	f.Add(uint64(2), uint8(Readable+10), false)
+	f.Add(uint64(3), uint8(Readable+10), true)
+	f.Fuzz(func(t *testing.T, seed uint64, size uint8, grouped bool) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		g := api.Graph{Nodes: []api.GraphNode{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}}
+		for i := range size % (2 * Readable) {
+			s := api.GraphService{Name: fmt.Sprint("s", i), Instances: []api.GraphInstance{{Node: g.Nodes[random.IntN(3)].Name}}}
+			if grouped {
+				s.Group = []string{"", "A", "A/B", "C"}[random.IntN(4)]
+			}
+			g.Services = append(g.Services, s)
+		}
+		anyService := func() string { return g.Services[random.IntN(len(g.Services))].Name }
+		for range g.Services {
+			g.Edges = append(g.Edges, api.GraphEdge{From: anyService(), To: anyService(), Kind: Relations[random.IntN(len(Relations))].Kind})
+		}
+		for _, d := range []Diagram{ByDependency(g), ByMachine(g), ByGroup(g)} {
+			_, svg := drawn(t, d)
+			if boxes, arrows := strings.Count(svg, `id="node`), strings.Count(svg, `id="edge`); boxes != max(1, len(d.Boxes)) || arrows != len(d.Arrows) {
+				t.Errorf("%d boxes and %d arrows were drawn of\n%s", boxes, arrows, d.Dot())
+			}
 		}
 	})
 }

@@ -12,14 +12,17 @@ const dotFont = "Helvetica,Arial,sans-serif"
 func (d Diagram) Dot() string {
 	w := &dotWriter{brief: d.crowded()}
 	w.WriteString("digraph system {\n")
-	w.linef(0, "graph [fontname=%q, pad=0.3, nodesep=0.35, ranksep=0.7, newrank=true, labelloc=t, labeljust=l]", dotFont)
+	w.linef(0, "graph [fontname=%q, pad=0.3, nodesep=0.35, ranksep=0.7, labelloc=t, labeljust=l]", dotFont)
 	if d.crowded() {
 		w.linef(0, "graph [rankdir=LR, nodesep=0.12, ranksep=1, nslimit=5]")
 	}
-	if d.crowded() && !slices.ContainsFunc(d.Boxes, func(b Box) bool { return len(b.Frames) > 0 }) {
+	// Graphviz crashes if it gets both newrank and pack.
+	if slices.ContainsFunc(d.Boxes, func(b Box) bool { return len(b.Frames) > 0 }) {
+		w.linef(0, "graph [newrank=true]")
+	} else if d.crowded() {
 		w.linef(0, "graph [pack=12]") // or unconnected services would form one endless column
 	}
-	w.linef(0, `node [fontname=%q, margin="0.16,0.08", width=1.3, labelloc=b]`, dotFont)
+	w.linef(0, `node [fontname=%q, margin="0.16,0.08", width=1.3]`, dotFont)
 	w.linef(0, "edge [arrowsize=0.7, penwidth=1.1]")
 	var legend []string
 	for _, r := range d.Legend() {

@@ -48,13 +48,13 @@ const (
 // look says how a box is drawn.
 type look struct {
 	class, fill, border string
-	dot                 string // a shape
+	dot                 string // a shape, and the attributes that it needs
 	open, close         string // Mermaid's brackets
 }
 
 var looks = map[Shape]look{
 	ShapeProgram: {"program", "#eeeffd", "#8689ec", "box", "(", ")"},
-	ShapeData:    {"data", "#e4f5f2", "#3aa89d", "cylinder", "[(", ")]"},
+	ShapeData:    {"data", "#e4f5f2", "#3aa89d", "cylinder, labelloc=b", "[(", ")]"},
 	ShapeJob:     {"job", "#fdf3df", "#d09a35", "note", "{{", "}}"},
 	ShapePackage: {"files", "#fbecf6", "#d474b3", "box3d", "[[", "]]"},
 	ShapeGroup:   {"group", "#eeeffd", "#8689ec", "tab", "[", "]"},

@@ -119,12 +119,14 @@ function drawEdge(graph, { from, to, kind }) {
   /** @type {(x: number, y: number) => string} */
   const at = (x, y) => (down ? `${x} ${y}` : `${y} ${x}`);
   const sign = Math.sign(turn(target).y - turn(source).y);
+  const parallel = graph.nodeEdges(key(from), key(to)) ?? [];
+  const order = parallel.map(({ v, name }) => `${v} ${name}`).sort();
+  const lane = 0.3 * ((order.indexOf(`${key(from)} ${kind}`) + 0.5) / order.length - 0.5);
 
   /** @type {(box: Place, towards: Point, side: number) => Point} */
   function port(box, towards, side) {
     const [centre, size] = [turn(box), turn({ x: box.width, y: box.height })];
     const lean = 0.34 * Math.tanh((towards.x - centre.x) / (1.5 * size.x));
-    const lane = sign < 0 ? 0.1 : 0; // keeps an arrow off the one that it answers
     return { x: centre.x + (lean + lane) * size.x, y: centre.y + (side * size.y) / 2 };
   }
 
