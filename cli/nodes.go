@@ -344,6 +344,10 @@ func exposures(r api.Removal) (lines []string) {
 	for _, name := range r.Remotes {
 		lines = append(lines, fmt.Sprintf("%s could read the login of remote %s. Replace it at the provider, and here: isonomia backup remote set %[2]s --login", r.Node, name))
 	}
+	if len(r.APITokens) > 0 {
+		lines = append(lines, fmt.Sprintf("%s may have seen these API tokens, so they are revoked: %s. Their users need new ones (isonomia api-token create NAME) and the new CA (isonomia ca)",
+			r.Node, strings.Join(r.APITokens, ", ")))
+	}
 	if r.RecoveryKey {
 		lines = append(lines, fmt.Sprintf("the recovery key has been on %s, so it is replaced. Make a new one, and keep it outside the cluster: isonomia recovery-key FILE", r.Node))
 	}
