@@ -2,7 +2,7 @@
 import type { components, paths } from "./node_modules/.cache/api.js";
 
 type RoutesWith<Method extends string> = { [R in keyof paths]: paths[R] extends Record<Method, object> ? R : never }[keyof paths];
-type Content<T> = T extends { content: infer C } ? C[keyof C] : never;
+type Content<T> = T extends { content: infer C } ? Exclude<C[keyof C], Api["StreamError"]> : never;
 
 declare global {
   type Api = components["schemas"];

@@ -15,9 +15,9 @@ export const pending = new Store(/** @type {Action | null} */ (null));
  * @param {Action["role"]} needed
  */
 function useObstacle(needed) {
-  const role = useQuery("/v1/entrance").data?.role;
+  const caller = useQuery("/v1/entrance").data?.caller;
   const { state } = useStore(connection);
-  if (role && role !== "admin" && role !== needed) return `This needs the role ${needed}. Yours is ${role}.`;
+  if (caller && !(needed === "admin" ? caller.may_operate : caller.may_deploy)) return `This needs the role ${needed}. Yours is ${caller.role}.`;
   if (state === "offline") return "The server does not answer.";
   return state === "stale" ? "Nothing can be changed without a leader." : "";
 }

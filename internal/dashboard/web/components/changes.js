@@ -15,7 +15,7 @@ function changeRow({ action, service, node, from, reasons, pause }) {
   return html`<li>
     <span class="badge" data-tone=${tone}>${icon(shape)}${label(action)}</span>
     <span><strong>${service}</strong>${node && muted(from ? ` from ${from} to ${node}` : ` on ${node}`)}</span>
-    <span class="muted">${[...(reasons ?? []), pause && `clients wait: ${pause}`].filter(Boolean).join("; ")}</span>
+    <span class="muted">${[...reasons, pause && `clients wait: ${pause}`].filter(Boolean).join("; ")}</span>
   </li>`;
 }
 

@@ -1,4 +1,5 @@
 // Requests to the public API. tsc checks routes, bodies and answers against its OpenAPI description.
+import { decode } from "./decode.js";
 import { withParams } from "./router.js";
 import { signOut, token } from "./session.js";
 
@@ -35,7 +36,8 @@ async function send(url, init, bearer = token.value) {
  * @returns {Promise<Answer<R, "get">>}
  */
 export async function get(route, params = {}, bearer = token.value) {
-  return (await send(withParams(route, params), { signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) }, bearer)).json();
+  const response = await send(withParams(route, params), { signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) }, bearer);
+return decode(await response.text());
 }
 
 /**
@@ -44,7 +46,8 @@ export async function get(route, params = {}, bearer = token.value) {
  * @returns {Promise<Answer<R, "post">>}
  */
 export async function post(route, body) {
-  return (await send(route, { method: "POST", body: JSON.stringify(body) })).json();
+  const response = await send(route, { method: "POST", body: JSON.stringify(body) });
+return decode(await response.text());
 }
 
 /**
@@ -60,14 +63,12 @@ export async function stream(route, params, signal) {
 
 /**
  * Performs a step as a sequence, which the agent completes even if the tab is closed.
- * @template {PostRoute} R
+ * @template {PostRoute & Api["Step"]["route"]} R
  * @param {R} route @param {RequestBody<R>} body
  * @returns {Promise<Answer<R, "post">>}
  */
 export async function perform(route, body) {
-  const response = await send("/v1/sequence", { method: "POST", body: JSON.stringify({ steps: [{ route, body }] }) });
-  /** @type {Api["StepResult"]} */
-  const step = await response.json();
+  const step = await post("/v1/sequence", { steps: [{ route, body }] });
   if (step.failure) throw new Failure(step.failure);
   return /** @type {Answer<R, "post">} */ (step.answer);
 }
@@ -81,6 +82,8 @@ async function* batches(response) {
     if (done) return;
     const lines = (rest + value).split("\n");
     rest = lines.pop() ?? "";
-    yield lines.filter(Boolean).map((line) => JSON.parse(line));
+    const batch = lines.filter(Boolean).map(decode);
+    if (batch.at(-1)?.error) throw new Failure(batch.at(-1).error);
+    yield batch;
   }
 }

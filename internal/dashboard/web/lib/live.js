@@ -9,7 +9,9 @@ const RETRY_MS = 1000;
 /** Grows whenever queries may have other answers. */
 export const revision = new Store(0);
 
-/** @type {Store<{state: "connecting" | "live" | "stale" | "offline", asOf?: string}>} */
+/** @typedef {"connecting" | "live" | "stale" | "offline"} State */
+
+/** @type {Store<{state: State, asOf?: string}>} */
 export const connection = new Store({ state: "connecting" });
 
 /** The server's time, so that ages are right on a machine whose clock is not. */
@@ -20,7 +22,7 @@ setInterval(() => now.set(Date.now() + clockOffset), 1000);
 /** @type {string | undefined} */
 let asOf;
 
-/** @param {typeof connection.value.state} state */
+/** @param {State} state */
 function enter(state) {
   if (state !== connection.value.state) connection.set({ state, asOf });
 }

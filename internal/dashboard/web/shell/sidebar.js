@@ -16,13 +16,13 @@ import { PAGES } from "./pages.js";
 const THEMES = { dark: ["moon", "light"], light: ["sun", ""] };
 
 function Account() {
-  const me = useQuery("/v1/entrance").data;
+  const me = useQuery("/v1/entrance").data?.caller;
   const chosen = useStore(theme);
   const [shape, next] = THEMES[chosen] ?? ["monitor", "dark"];
   return html`<div class="account">
     <div class="row"><span class="grow muted">${status(useStore(connection).state)}</span>
       <button class="icon-button" title="Theme: ${chosen || "automatic"}" onClick=${() => theme.set(next)}>${icon(shape)}</button></div>
-    <div class="row"><span class="grow row">${me && html`<strong class="clip">${me.name || "Local user"}</strong>${tag(me.role)}`}</span>
+    <div class="row"><span class="grow row">${me && html`<strong class="clip">${me.name}</strong>${tag(me.role)}`}</span>
       <button class="icon-button" title="Sign out" onClick=${() => signOut()}>${icon("log-out")}</button></div>
   </div>`;
 }

@@ -37,5 +37,5 @@ export const Events = () => [h(PageHeader, { title: "Events", about: "What the n
 
 export const Audit = () => [
   h(PageHeader, { title: "Audit", about: "Who asked for which change, here or on the command line." }),
-  loaded(useQuery("/v1/entrance"), ({ role }) => (role === "admin" ? h(EventTable, { route: "/v1/audit" }) : empty("lock", "Only admins read the audit log", `Your role is ${role}.`))),
+  loaded(useQuery("/v1/entrance"), ({ caller }) => (caller?.may_operate !== false ? h(EventTable, { route: "/v1/audit" }) : empty("lock", "Only admins read the audit log", `Your role is ${caller.role}.`))),
 ];
