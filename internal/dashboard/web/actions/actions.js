@@ -84,7 +84,7 @@ export const snapshot = (system, service) => ({
 
 /** @param {Api["Snapshot"]} from @returns {Action} */
 export const restore = ({ system, service, generation }) => ({
-  verb: "Restore", title: `Restore ${service} from snapshot ${generation}`, icon: "undo-2", role: "deployer", dangerous: true,
+  verb: "Restore", title: `Replace the data of ${service}`, icon: "undo-2", role: "deployer", dangerous: true,
   command: () => command(`restore ${service}@${generation}`, system),
   plan: async () => ({
     ...(await post("/v1/restore/plan", { system, service, generation })),

@@ -7,8 +7,8 @@ import { html, useState } from "../lib/html.js";
 import { settle, useAnswer } from "../lib/query.js";
 import { pending } from "./button.js";
 
-/** @param {Api["ActionPlan"]} plan */
-const planView = ({ summary, steps, plans, warnings }) => html`<p>${summary}</p>
+/** @param {Api["ActionPlan"]} plan @param {string} title */
+const planView = ({ summary, steps, plans, warnings }, title) => html`${summary !== title && html`<p class="muted">${summary}</p>`}
   ${steps.length > 0 && html`<ol class="steps">${steps.map((step) => html`<li>${step}</li>`)}</ol>`}${planDetails(plans, warnings)}`;
 
 /** @param {{action: import("./actions.js").Action, close: () => void}} props */
@@ -39,7 +39,7 @@ export function ActionForm({ action, close }) {
       <h2 tabindex="-1" autofocus=${!action.instances}>${action.title}</h2>
       ${action.instances && html`<label class="form-field">Instances<input class="field" type="number" min="1" required autofocus value=${instances} onInput=${type} /></label>`}
       ${attempt.error && failure(attempt.error)}
-      <div class="stack plan" aria-live="polite">${loaded(plan, planView)}</div>
+      <div class="stack plan" aria-live="polite">${loaded(plan, (data) => planView(data, action.title))}</div>
       ${commandLine(action.command(Number(instances)))}
     </div>
     <div class="dialog-footer row">

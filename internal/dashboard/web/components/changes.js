@@ -30,5 +30,5 @@ export function planDetails(plans, warnings = []) {
   const changes = plans.flatMap((plan) => changesOf(plan).map((change) => (plans.length > 1 ? { ...change, service: `${plan.system} / ${change.service}` } : change)));
   const all = new Set([...warnings, ...plans.flatMap((plan) => plan.warnings ?? [])]);
   all.delete(plans[0]?.quorum?.message ?? "");
-  return [changeList(changes), all.size > 0 && notice("warning", bounded([...all], 5, (shown) => shown.map((text) => html`<p class="small">${text}</p>`)))];
+  return [all.size > 0 && notice("warning", bounded([...all], 5, (shown) => shown.map((text) => html`<p class="small">${text}</p>`))), changeList(changes)];
 }

@@ -26,7 +26,7 @@ export const list = (items, draw, first = PAGE) => bounded(items, first, (shown)
 /**
  * @template T
  * @param {T[]} rows
- * @param {[heading: string, cell: (row: T) => Markup, kind?: "number" | "wide" | "narrow" | "gauge" | "action"][]} columns
+ * @param {[heading: string, cell: (row: T) => Markup, kind?: "number" | "wide" | "narrow" | "minor" | "gauge" | "action"][]} columns
  */
 export function table(rows, columns, first = PAGE) {
   const headings = columns.map(([heading, , kind]) => html`<th class=${kind}><span class=${kind === "action" ? "visually-hidden" : ""}>${heading}</span></th>`);

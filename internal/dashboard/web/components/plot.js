@@ -2,6 +2,9 @@
 import { clock } from "../lib/format.js";
 import uPlot from "../third-party/uplot.js";
 
+const LEAST_SECONDS = 300; // the axis of a young service grows from this to an hour
+const TICK_SECONDS = [60, 120, 300, 600, 900, 1800, 3600];
+
 /**
  * @typedef {object} Plot
  * @property {number[]} times
@@ -18,6 +21,7 @@ export function plot(element, { times, lines, format, least, onCursor }) {
     element.style.color = colour;
     return getComputedStyle(element).color;
   }
+  const firstMeasured = times.find((_, i) => lines.some(({ values }) => values[i] !== null)) ?? Infinity;
   const axis = { stroke: resolve("var(--muted)"), font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
   /** @type {uPlot.Options} */
   const options = {
@@ -26,12 +30,12 @@ export function plot(element, { times, lines, format, least, onCursor }) {
     padding: [8, 14, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, sync: { key: "usage" } },
-    scales: { y: { range: (_plot, _min, max) => [0, Math.max(least, max * 1.15)] } },
+    scales: { x: { range: (_plot, _min, last) => [Math.min(firstMeasured, last - LEAST_SECONDS), last] }, y: { range: (_plot, _min, max) => [0, Math.max(least, max * 1.15)] } },
     axes: [
-      { ...axis, size: 20, space: 56, grid: { show: false }, values: (_, ticks) => ticks.map((at) => clock(at * 1000).slice(0, 5)) },
+      { ...axis, size: 24, gap: 9, space: 56, incrs: TICK_SECONDS, grid: { show: false }, values: (_, ticks) => ticks.map((at) => clock(at * 1000).slice(0, 5)) },
       { ...axis, size: 54, space: 28, grid: { stroke: resolve("var(--line)"), width: 1 }, values: (_, ticks) => ticks.map(format) },
     ],
-    series: [{}, ...lines.map(({ colour }) => ({ stroke: resolve(colour), fill: resolve(`color-mix(in srgb, ${colour} 9%, transparent)`), width: 1.5 }))],
+    series: [{}, ...lines.map(({ colour }) => ({ stroke: resolve(colour), fill: resolve(`color-mix(in srgb, ${colour} 9%, transparent)`), width: 1.5, points: { size: 3 } }))],
     hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? null)] },
   };
   return new uPlot(options, [times, ...lines.map(({ values }) => values)], element);

@@ -13,7 +13,6 @@ import { useWidth } from "../lib/width.js";
 /** @import { Box, fold } from "./fold.js" */
 
 const UPRIGHT_BELOW = 640; // pixels
-const MARGIN = 48;
 const LEAST_ZOOM = 0.7; // a wider graph scrolls
 
 /** @param {Shape} shape @returns {Promise<Layout>} */
@@ -55,7 +54,7 @@ export function Diagram({ boxes, links, status, foldLink }) {
   }
 
   /** @param {Layout} layout */
-  const draw = ({ width, height, paths }) => html`<div class="drawing" style=${{ ...pixels({ width, height }), zoom: Math.max(LEAST_ZOOM, Math.min(1, (room - MARGIN) / width)) }}>
+  const draw = ({ width, height, paths }) => html`<div class="drawing" style=${{ ...pixels({ width, height }), zoom: Math.max(LEAST_ZOOM, Math.min(1, room / width)) }}>
     <svg width=${width} height=${height} aria-hidden="true">
       <marker id="arrow" markerWidth="7" markerHeight="8" refX="6" refY="4" orient="auto" markerUnits="userSpaceOnUse"><path d="M0,0.5L7,4L0,7.5z" /></marker>
       ${links.map(({ from, to, kind }, i) => html`<path class="edge ${kind} ${pointed === from || pointed === to ? "pointed" : ""}" d=${paths[i]} marker-end="url(#arrow)" />`)}

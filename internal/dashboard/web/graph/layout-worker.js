@@ -32,7 +32,7 @@ function edgePath(centres, half, upright) {
 
 /** @param {Shape} shape */
 function arrange({ boxes, links, upright }) {
-  const size = { width: upright ? 140 : 192, height: 64 };
+  const size = { width: upright ? 124 : 184, height: 64 };
   const graph = new Graph().setGraph({ rankdir: upright ? "TB" : "LR", nodesep: upright ? GAP / 2 : GAP, ranksep: upright ? 48 : 76, edgesep: 8 });
   for (const { from, to } of links) graph.setNode(`${from}`, { ...size }).setNode(`${to}`, { ...size }).setEdge(`${from}`, `${to}`, {});
   if (links.length > 0) layout(graph);

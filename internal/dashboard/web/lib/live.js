@@ -16,6 +16,8 @@ export const connection = new Store({ state: "connecting" });
 
 /** The server's time, so that ages are right on a machine whose clock is not. */
 export const now = new Store(Date.now());
+export const minute = new Store(0);
+now.subscribe(() => minute.set(Math.floor(now.value / 60_000)));
 let clockOffset = 0;
 setInterval(() => now.set(Date.now() + clockOffset), 1000);
 

@@ -1,7 +1,7 @@
 import { useLayoutEffect, useRef, useState } from "./html.js";
 
 /**
- * Returns a ref for an element, and that element's width.
+ * Returns a ref for an element, and the width of its content.
  * @returns {[Ref<HTMLElement>, number]}
  */
 export function useWidth() {
@@ -9,10 +9,8 @@ export function useWidth() {
   const ref = useRef(null);
   const [width, setWidth] = useState(0);
   useLayoutEffect(() => {
-    const measure = () => setWidth(ref.current?.clientWidth ?? 0);
-    const observer = new ResizeObserver(() => requestAnimationFrame(measure));
+    const observer = new ResizeObserver(([entry]) => requestAnimationFrame(() => setWidth(entry?.contentRect.width ?? 0)));
     if (ref.current) observer.observe(ref.current);
-    measure();
     return () => observer.disconnect();
   }, []);
   return [ref, width];

@@ -42,11 +42,11 @@ function staleReason(state, failing) {
 function Messages({ stale }) {
   const message = useStore(toast);
   const { state, asOf } = useStore(connection);
-  const age = state !== "live" && asOf && html`<span aria-live="off"> Last current ${time(asOf)}.</span>`;
+  const age = state !== "live" && asOf && html`<span aria-live="off">${[" Last current ", time(asOf), "."]}</span>`;
   const dismiss = html`<button class="link" onClick=${() => toast.set(null)}>Dismiss</button>`;
   return html`<div class="messages" role="status">
     ${message && notice(message.verdict, html`<div class="row"><p class="grow">${message.text}</p>${dismiss}</div>`)}
-    ${stale && notice("stale", html`<p><strong>These data are stale.</strong> ${stale}${age}</p>`)}</div>`;
+    ${stale && notice("stale", html`<p><strong>These data are stale.</strong>${[" ", stale, age]}</p>`)}</div>`;
 }
 
 export function Shell() {

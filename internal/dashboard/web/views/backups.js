@@ -15,7 +15,7 @@ function stateTable(states) {
     ["Last snapshot", (state) => time(state.last_snapshot, "Never")],
     ["Off-site copy", (state) => time(state.last_offsite, "None")],
     ["Last proven", (state) => time(state.last_verified, "Never")],
-    ["Time to restore", ({ restore_seconds }) => (restore_seconds ? duration(restore_seconds) : muted("Not drilled")), "number"],
+    ["Time to restore", ({ restore_seconds }) => (restore_seconds ? duration(restore_seconds) : muted("Not tried")), "number"],
   ], 10);
 }
 

@@ -3,7 +3,7 @@ import { Search } from "../components/controls.js";
 import { table } from "../components/lists.js";
 import { empty, loaded, PageHeader, partial } from "../components/page.js";
 import { subject } from "../components/problems.js";
-import { muted, nodeName, tag, time } from "../components/text.js";
+import { dotted, muted, nodeName, tag, time } from "../components/text.js";
 import { matches } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
@@ -16,9 +16,8 @@ const MAX_EVENTS = 1000;
 export const eventRows = (events) => table(events.toSorted((a, b) => Date.parse(b.at) - Date.parse(a.at)), [
   ["When", ({ at }) => muted(time(at)), "narrow"],
   [events[0]?.by ? "Who" : "Kind", ({ kind, by, from }) => (by ? html`<strong>${by}</strong><p class="muted">${from}</p>` : tag(kind)), "narrow"],
-  ["What", ({ message }) => message, "wide"],
-  ["Concerns", subject, "narrow"],
-  ["Node", ({ node }) => nodeName(node), "narrow"],
+  ["What", (event) => dotted(subject(event), event.message), "wide"],
+  ["Node", ({ node }) => nodeName(node), "minor"],
 ]);
 
 /** @param {{route: "/v1/events" | "/v1/audit", of?: Params}} props */

@@ -3,7 +3,7 @@ import { rollback } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
 import { changeList } from "../components/changes.js";
 import { bounded } from "../components/lists.js";
-import { empty, loaded } from "../components/page.js";
+import { empty, loaded, section } from "../components/page.js";
 import { lastOutputLink } from "../components/problems.js";
 import { badge, sign } from "../components/status.js";
 import { dotted, link, output, tag, time } from "../components/text.js";
@@ -17,7 +17,7 @@ function generationCard({ generation, kind, at, by, why, outcome, diff, failure 
   const href = withParams(systemLink(system, "history"), { generation });
   const changes = diff?.changes.slice(0, alone ? undefined : 5) ?? [];
   const omitted = (diff?.changes.length ?? 0) + (diff?.omitted ?? 0) - changes.length;
-  return html`<li key=${generation}>${sign(outcome)}<div class="card padded stack grow">
+  return html`<div class="card padded stack grow">
     <div class="row wrap">
       <div class="push">
         <div class="row wrap"><h2><a href=${href}>Generation ${generation}</a></h2>${generation === newest && tag("Current")}${outcome !== "settled" && badge(outcome)}</div>
@@ -27,19 +27,28 @@ function generationCard({ generation, kind, at, by, why, outcome, diff, failure 
       ${generation !== newest && outcome === "settled" && actionButton(rollback(system, generation))}
     </div>
     ${why && html`<p>${why}</p>`}${changeList(changes, 100)}${omitted > 0 && link(href, count(omitted, "more change"))}${failure?.output && output(failure.output)}
-  </div></li>`;
+  </div>`;
 }
 
 /** @param {{status: Api["Status"]}} props */
 export function History({ status }) {
   const [generation] = useParam("generation");
   const history = useQuery("/v1/history", { system: status.system, changes: 1, generation });
+  /** @param {Api["HistoryEntry"]} entry */
+  const item = (entry) => html`<li key=${entry.generation}>${sign(entry.outcome)}${generationCard(entry, status, Boolean(generation))}</li>`;
   return [
     generation && link(systemLink(status.system, "history"), "All generations"),
     loaded(history, (entries) => {
       if (entries.length === 0) return empty("git-commit-horizontal", "No generations", "Each deployment makes one.", command("deploy DIR", status.system));
       const newestFirst = entries.toSorted((a, b) => b.generation - a.generation);
-      return bounded(newestFirst, 15, (shown) => html`<ol class="history">${shown.map((entry) => generationCard(entry, status, Boolean(generation)))}</ol>`);
+      return bounded(newestFirst, 15, (shown) => html`<ol class="history">${shown.map(item)}</ol>`);
     }),
   ];
+}
+
+/** @param {{status: Api["Status"]}} props */
+export function LatestChange({ status }) {
+  const { system, generation } = status;
+  const card = loaded(useQuery("/v1/history", { system, changes: 1, generation }), ([entry]) => entry && generationCard(entry, status, false));
+  return section("Latest change", card, link(systemLink(system, "history"), "All generations"));
 }

@@ -7,16 +7,9 @@ import { badge, look, sign, urgentFirst } from "../components/status.js";
 import { muted, nodeName } from "../components/text.js";
 import { forecast, useWhatIf } from "../components/whatif.js";
 import { label } from "../lib/format.js";
-import { html } from "../lib/html.js";
+import { html, useState } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { serviceLink, useParam } from "../lib/router.js";
-
-/** @param {Api["Instance"]} instance @param {Api["Change"][]} changes @param {boolean} gone whether its node is clicked away */
-function resident({ system, service, node, condition, shown_phase, reason }, changes, gone) {
-  const change = changes.find((each) => each.service === service && (each.from ?? each.node) === node);
-  const [verdict, text] = fate(change, gone) ?? [condition, label(shown_phase)];
-  return html`<a class="resident row" data-tone=${look(verdict).tone} href=${serviceLink(system, service)} title=${reason}>${sign(verdict, "")}<strong class="grow clip">${service}</strong>${muted(text)}</a>`;
-}
 
 /** @param {Api["Change"] | undefined} change @param {boolean} gone @returns {[verdict: string, text: string] | undefined} */
 function fate(change, gone) {
@@ -36,6 +29,18 @@ export function Machines({ status }) {
   const plans = whatIf.data?.filter(({ system }) => system === status.system) ?? [];
   const changes = plans.flatMap(changesOf);
   const instances = Map.groupBy(urgentFirst(status.instances), ({ node }) => node);
+  const edges = Map.groupBy(useQuery("/v1/graph", { system: status.system }).data?.edges ?? [], ({ from }) => from);
+  const [needed, setNeeded] = useState(/** @type {string[]} */ ([]));
+
+  /** @param {Api["Instance"]} instance */
+  function resident({ system, service, node, container, condition, shown_phase, reason }) {
+    const change = changes.find((each) => each.service === service && (each.from ?? each.node) === node);
+    const [verdict, text] = (whatIf.data && fate(change, away.includes(node))) ?? [condition, label(shown_phase)];
+    const needs = [...new Set(edges.get(service)?.map(({ to }) => to))];
+    const [enter, leave] = [() => setNeeded(needs), () => setNeeded([])];
+    return html`<a class="resident row ${needed.includes(service) ? "needed" : ""}" data-tone=${look(verdict).tone} href=${serviceLink(system, service)} title=${reason} onPointerEnter=${enter} onFocus=${enter} onPointerLeave=${leave} onBlur=${leave}>
+      ${sign(verdict, "")}<div class="grow clip"><strong>${service}</strong><p class="muted clip">${needs.length > 0 ? `needs ${needs.join(", ")}` : container}</p></div>${muted(text)}</a>`;
+  }
 
   /** @param {Api["Member"]} member */
   function machine({ name, status: health }) {
@@ -46,7 +51,7 @@ export function Machines({ status }) {
     return html`<div class="card machine stack ${gone ? "gone" : ""}" role="group" aria-label=${name}>
       <div class="row">${icon("server")}<span class="clip">${nodeName(name)}</span><span class="push row">${health !== "alive" && badge(health)}</span>
         <button class="button" aria-pressed=${gone} onClick=${toggle}>${icon("power-off")}What if it fails?</button></div>
-      ${bounded(here, 10, (shown) => shown.map((instance) => resident(instance, changes, gone)))}${bounded(coming, 5, (shown) => shown.map(newcomer))}
+      ${bounded(here, 10, (shown) => shown.map(resident))}${bounded(coming, 5, (shown) => shown.map(newcomer))}
       ${here.length + coming.length === 0 && html`<p class="more row">Nothing of ${status.system} runs here.</p>`}
     </div>`;
   }

@@ -15,6 +15,7 @@ import { useTail } from "../lib/tail.js";
 import { eventRows } from "./events.js";
 import { NodeTable } from "./nodes.js";
 
+const MAX_CARDS = 12;
 const MAX_CELLS = 40;
 
 /** @param {Api["Overview"]} overview */
@@ -33,10 +34,10 @@ function headline(overview, state) {
 }
 
 /** @param {Api["Status"]} status */
-function systemCard({ system, condition, summary, services, generation }) {
+function systemCard({ system, condition, summary, services, instances, generation }) {
   const cells = urgentFirst(services).slice(0, MAX_CELLS).map((service) => html`<i data-tone=${look(service.condition).tone} title="${service.name}: ${service.condition}"></i>`);
   return html`<a class="card padded stack system-card" href=${systemLink(system)}>
-    <div><div class="row"><h3 class="grow clip">${system}</h3>${badge(condition)}</div><p class="muted small">${dotted(count(services.length, "service"), `generation ${generation}`)}</p></div>
+    <div><div class="row"><h3 class="grow clip">${system}</h3>${badge(condition)}</div><p class="muted small">${dotted(count(services.length, "service"), count(instances.length, "instance"), `generation ${generation}`)}</p></div>
     <div class="cells" aria-hidden="true">${cells}</div><p class="small clip">${summary}</p></a>`;
 }
 
@@ -52,10 +53,10 @@ export function Overview({ overview }) {
   const services = systems.reduce((sum, system) => sum + system.services.length, 0);
   const advice = problems.filter(({ severity }) => severity === "info");
   const version = JSON.stringify([leader, problems.length, systems.map(({ generation, condition }) => [generation, condition])]);
-  const cards = bounded(urgentFirst(systems), 12, (shown) => html`<div class="cards">${shown.map(systemCard)}</div>`);
+  const cards = bounded(systems.length > MAX_CARDS ? urgentFirst(systems) : systems, MAX_CARDS, (shown) => html`<div class="cards">${shown.map(systemCard)}</div>`);
   return [
     html`<header class="verdict">${sign(verdict, "")}<div><h1 aria-live="polite">${title}</h1>
-      <p class="muted">${dotted(`${count(services, "service")} in ${count(systems.length, "system")}`, leader && `leader ${leader}`, nodes && count(nodes.length, "node"))}</p></div></header>`,
+      <p class="muted">${dotted(services > 0 && `${count(services, "service")} in ${count(systems.length, "system")}`, leader && `leader ${leader}`, nodes && count(nodes.length, "node"))}</p></div></header>`,
     problemList(urgentProblems(overview), 5),
     systems.map(deployment).filter(Boolean).slice(0, 3),
     section("Systems", systems.length > 0 ? cards : empty("boxes", "Nothing is deployed yet", "Describe your services in DIR/services.hcl, and watch them start here.", "isonomia deploy DIR")),

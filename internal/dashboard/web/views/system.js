@@ -5,12 +5,11 @@ import { loaded, notFound, PageHeader, tabs } from "../components/page.js";
 import { problemList } from "../components/problems.js";
 import { badge } from "../components/status.js";
 import { dotted } from "../components/text.js";
-import { count } from "../lib/format.js";
 import { h } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { systemLink } from "../lib/router.js";
 import { Dependencies } from "./dependencies.js";
-import { History } from "./history.js";
+import { History, LatestChange } from "./history.js";
 import { Machines } from "./machines.js";
 import { Services } from "./services.js";
 
@@ -19,14 +18,15 @@ const VIEWS = new Map(Object.entries({ machines: Machines, services: Services, h
 
 /** @param {Api["Status"]} status @param {Api["Problem"][]} problems @param {string} tab */
 function page(status, problems, tab) {
-  const { system, condition, generation, services, summary } = status;
-  const about = dotted(`Generation ${generation}`, count(services.length, "service"), summary);
+  const { system, condition, generation, summary } = status;
+  const about = dotted(`Generation ${generation}`, summary);
   return [
     h(PageHeader, { title: system, badge: badge(condition), about, actions: generation > 1 && actionButton(rollback(system)) }),
     tabs(TABS, tab, (name) => systemLink(system, name)),
     // News come last, so that the graph stays in place while they come and go.
     h(VIEWS.get(tab) ?? Dependencies, { status }),
     tab !== "history" && [deployment(status), problemList(problems)],
+ tab === "" && h(LatestChange, { status }),
   ];
 }
 

@@ -6,9 +6,10 @@ import { status } from "../components/status.js";
 import { muted, serviceName, time } from "../components/text.js";
 import { clock, day, moment } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { now } from "../lib/live.js";
+import { minute, now } from "../lib/live.js";
 import { useQuery } from "../lib/query.js";
 import { useParam } from "../lib/router.js";
+import { useStore } from "../lib/store.js";
 
 const HOUR = 3_600_000;
 const RANGES = new Map([["Hour", HOUR], ["Day", 24 * HOUR], ["Week", 7 * 24 * HOUR], ["Month", 30 * 24 * HOUR]]);
@@ -35,6 +36,7 @@ function lanes(entries, span) {
 
 /** @param {{of: Params}} props */
 export function Timeline({ of }) {
+  useStore(minute); // the axis moves on while nothing happens
   const [chosen, choose] = useParam("range");
   return loaded(useQuery("/v1/timeline", of), (all) => {
     const age = now.value - Date.parse(all.at(-1)?.at ?? "");
