@@ -130,11 +130,11 @@ func (s *schemas) underlying(t reflect.Type) *openapi3.Schema {
 		return openapi3.NewBytesSchema()
 	case kind == reflect.Slice, kind == reflect.Array:
 		schema := openapi3.NewArraySchema()
-		schema.Items = annotate(s.of(t.Elem()), "", canBeNil(t.Elem()))
+		schema.Items = s.element(t)
 		return schema
 	case kind == reflect.Map:
 		schema := openapi3.NewObjectSchema()
-		schema.AdditionalProperties.Schema = annotate(s.of(t.Elem()), "", canBeNil(t.Elem()))
+		schema.AdditionalProperties.Schema = s.element(t)
 		return schema
 	case kind == reflect.Struct:
 		schema := openapi3.NewObjectSchema()
@@ -143,6 +143,11 @@ func (s *schemas) underlying(t reflect.Type) *openapi3.Schema {
 	}
 	s.failf("%s cannot be written as JSON", t)
 	return openapi3.NewSchema()
+}
+
+// element describes the values in a list or a map. A request needs no null there, which clients would make a pointer.
+func (s *schemas) element(container reflect.Type) *openapi3.SchemaRef {
+	return annotate(s.of(container.Elem()), "", canBeNil(container.Elem()) && !s.inRequest)
 }
 
 // addFields adds the fields of a struct, and then those of embedded structs that they do not hide.
