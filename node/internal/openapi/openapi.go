@@ -171,7 +171,9 @@ func (s *schemas) responses(rt route.Route) *openapi3.Responses {
 		}
 	}
 	all := openapi3.NewResponses(openapi3.WithStatus(status, &openapi3.ResponseRef{Value: success}))
-	all.Set("default", &openapi3.ResponseRef{Ref: "#/components/responses/Failure"})
+	for _, statuses := range []string{"4XX", "5XX"} { // with "default", oapi-codegen decodes a stream as a failure
+		all.Set(statuses, &openapi3.ResponseRef{Ref: "#/components/responses/Failure"})
+	}
 	return all
 }
 
