@@ -209,7 +209,7 @@ func TestKindsArePinned(t *testing.T) {
 func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
-		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts`)
+		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}
