@@ -401,6 +401,7 @@ func (n *Server) alertRoutes() []route.Route {
 }
 
 func (n *Server) metricsRoutes() []route.Route {
+	const alsoForScrapers = "A token with the role `metrics` may ask, too."
 	onlySystem := route.Query[string]("system", "Only this system. Default: all that the caller may see.")
 	ofNode := route.Query[string]("node", "The node. Default: the one that answers.")
 	return []route.Route{{
@@ -416,17 +417,17 @@ func (n *Server) metricsRoutes() []route.Route {
 		Answer: route.JSON[api.UsageHistory](),
 	}, {
 		Pattern: "GET /metrics", Right: access.Look, Handler: n.getMetrics,
-		ID: "getMetrics", Summary: "Scrape a node",
+		ID: "getMetrics", Summary: "Scrape a node", Details: alsoForScrapers,
 		Params: route.Params{ofNode, route.Query[bool]("cluster", "Add the metrics of the cluster, which otherwise only the leader reports.")},
 		Answer: route.Raw("Prometheus metrics", "text/plain"),
 	}, {
 		Pattern: "GET /v1/discovery/nodes", Right: access.Look, Handler: n.known.query(n.getNodeTargets),
-		ID: "discoverNodes", Summary: "List the nodes as targets for Prometheus",
+		ID: "discoverNodes", Summary: "List the nodes as targets for Prometheus", Details: alsoForScrapers,
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
 	}, {
 		Pattern: "GET /v1/discovery/services", Right: access.Look, Handler: n.known.query(n.getServiceTargets),
-		ID: "discoverServices", Summary: "List the instances that serve metrics of their own",
+		ID: "discoverServices", Summary: "List the instances that serve metrics of their own", Details: alsoForScrapers,
 		Params: route.Params{onlySystem, staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
 	}, {
