@@ -40,7 +40,8 @@
 //	| kind | streak | boot | sent | to       | seen     | ignored
 //	+------+--------+------+------+----------+----------+-----
 //
-// An address has 16 bytes and a port. Numbers are big-endian.
+// An address has 16 bytes and a port. Numbers are big-endian. If a ping has eight more bytes, the pong has the
+// node's clock there, as in a probe. Earlier releases send none.
 //
 // # Hello
 //

@@ -214,7 +214,11 @@ func (ps *paths) takePing(p *peer, on path, payload []byte) {
 		ps.compare(p, on, kindPing)
 	}
 	msg.Kind = kindPong
-	ps.sendSealed(p, on, msg.encode())
+	pong := msg.encode()
+	if len(payload) >= len(pong)+clockSize { // never larger than the ping
+		pong = appendClock(pong, time.Now())
+	}
+	ps.sendSealed(p, on, pong)
 }
 
 // takePong makes the path that answers a round first the current one. A direct path replaces a relay however slow it
