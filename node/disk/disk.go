@@ -79,7 +79,7 @@ func (was health) after(c check, dir string, now time.Time) health {
 }
 
 func (c check) diagnose(dir string, wasFull bool) health {
-	bytes, inodes := reserve(c.Size), min(fewInodes, c.Inodes/100)
+	bytes, inodes := c.Reserve()
 	if wasFull {
 		bytes, inodes = bytes*5/4, inodes*5/4
 	}

@@ -1,0 +1,36 @@
+package confine
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// TryGroup makes a cgroup v2 as a keeper would, forks into it, calls use, and removes it. Unlike Open, it moves no
+// process and enables no controller.
+func TryGroup(use func(group *os.File)) error {
+	home, err := Of("self")
+	if err != nil {
+		return err
+	}
+	for unix.Access(home, unix.W_OK) != nil && isGroup(filepath.Dir(home)) {
+		home = filepath.Dir(home)
+	}
+	root, err := os.MkdirTemp(home, prefix+"try")
+	if err != nil {
+		return err
+	}
+	defer rmdir(root)
+	return (&Tree{Root: root}).try(func(group *os.File) error {
+		attr := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd())}}
+		if _, err := syscall.ForkExec("/nonexistent/program", []string{"try"}, attr); !errors.Is(err, unix.ENOENT) {
+			return fmt.Errorf("fork into a cgroup: %w", err)
+		}
+		use(group)
+		return nil
+	})
+}
