@@ -40,3 +40,12 @@ func segmentation(oob []byte, total int) (size int, msg []byte) {
 	}
 	return total, nil
 }
+
+// unfragmented is reportUnreachable for a socket that sends as QUIC's does.
+func unfragmented(network, address string, raw syscall.RawConn) error {
+	_ = raw.Control(func(fd uintptr) { // an error recurs below
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_MTU_DISCOVER, syscall.IP_PMTUDISC_PROBE)
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_MTU_DISCOVER, syscall.IPV6_PMTUDISC_PROBE)
+	})
+	return reportUnreachable(network, address, raw)
+}

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -194,18 +193,10 @@ func (q query) ask(ctx context.Context, to netip.AddrPort) (value []byte, rtt ti
 	return nil, 0, errors.Join(err, ctx.Err())
 }
 
-// unfragmented makes a socket send as QUIC's does, and report ICMP errors. It refuses the options of the other family.
-func unfragmented(_, _ string, raw syscall.RawConn) error {
-	return raw.Control(func(fd uintptr) {
-		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_MTU_DISCOVER, syscall.IP_PMTUDISC_PROBE)
-		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_MTU_DISCOVER, syscall.IPV6_PMTUDISC_PROBE)
-		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_RECVERR, 1)
-		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_RECVERR, 1)
-	})
-}
-
 // peekCertificate breaks a handshake off at the node's certificate, which arrives in packets of full size.
 func peekCertificate(ctx context.Context, to netip.AddrPort) (*x509.Certificate, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout) // small acknowledgements would prolong it
+	defer cancel()
 	udp, err := net.ListenUDP("udp", nil)
 	if err != nil {
 		return nil, err
