@@ -121,6 +121,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"cli/internal/diagram": {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},
 	"cli/internal/catalog": {[]string{"cli/internal/diagram", "cli/words", "model/state", "node/api"}, nil},
 
+	"internal/doctor":       {[]string{"cli/words", "mesh", "node/api"}, nil},
+	"node/internal/machine": {[]string{"activate/address", "activate/confine", "activate/keeper", "activate/runner", "node/disk"}, []string{"golang.org/x/sys"}},
+
 	"internal/locks":  {nil, nil},
 	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.

@@ -1,0 +1,15 @@
+//go:build !linux
+
+package cli
+
+import (
+	"context"
+
+	"github.com/isonomia-mesh/isonomia/internal/doctor"
+)
+
+func hasOwnNode() bool { return false }
+
+func (*doctorFlags) examineNode(context.Context, *console) (doctor.Observed, error) {
+	return doctor.Observed{}, needsLinux("checking a node", "here the doctor checks a login: isonomia login")
+}

@@ -1,0 +1,202 @@
+package doctor
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Judge returns the findings in a fixed order: machine, disk, node, peers, cluster.
+func Judge(o Observed) Report {
+	j := &judge{Observed: o}
+	r := Report{Version: o.Version, Platform: o.Platform, Time: o.Time}
+	if n := o.Node; n != nil {
+		if n.Machine != nil {
+			r.Kernel = n.Machine.Kernel
+			j.machine(*n.Machine)
+			j.disk(*n.Disk)
+		}
+		j.node(*n)
+	} else {
+		j.login(*o.Login)
+	}
+	for _, p := range o.Peers {
+		if !p.Self {
+			r.Peers = append(r.Peers, p)
+			j.peer(p)
+		}
+	}
+	j.cluster(o.Cluster)
+	for _, f := range j.findings {
+		r.Findings = append(r.Findings, *f)
+		switch f.Status {
+		case Failure:
+			r.Failures++
+		case Warning:
+			r.Warnings++
+		}
+	}
+	return r
+}
+
+type judge struct {
+	Observed
+	findings []*Finding
+}
+
+func (j *judge) addf(code Code, status Status, format string, args ...any) *Finding {
+	f := &Finding{Code: code, Status: status, Message: fmt.Sprintf(format, args...)}
+	j.findings = append(j.findings, f)
+	return f
+}
+
+func (f *Finding) advise(effect, remedy string) { f.Effect, f.Remedy = effect, remedy }
+
+const noStart = "The agent will not start."
+
+func (j *judge) node(n Node) {
+	switch {
+	case n.ConfigErr != nil && n.File != "":
+		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(noStart, "${EDITOR:-vi} "+quote(n.File))
+	case n.ConfigErr != nil:
+		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(noStart, "isonomia agent --help")
+	case n.File != "":
+		j.addf(CodeConfig, OK, "%s is valid", n.File)
+	}
+	if n.Owner != "" {
+		j.addf(CodeUser, Warning, "the node in %s belongs to %s", n.Dir, n.Owner).
+			advise("Its kernel features, disk, port and keeper were not checked.", "sudo -u "+quote(n.Owner)+" isonomia doctor --data "+quote(n.Dir))
+	}
+	switch {
+	case n.IdentityErr != nil:
+		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(noStart, "ls -l "+quote(n.Dir)+`  # see "A data directory is damaged" in docs/RUNBOOK.md`)
+	case n.Member:
+		j.addf(CodeIdentity, OK, "the node's key and its cluster file are in order")
+	}
+	j.port(n)
+	j.agent(n)
+	switch k := n.Keeper; {
+	case k.Err != nil:
+		j.addf(CodeKeeper, Failure, "the keeper does not answer: %v", k.Err).advise(noServices, "sudo tail "+quote(n.Dir+"/keeper.log"))
+	case k.Runs:
+		j.addf(CodeKeeper, OK, "the keeper answers (pid %d)", k.PID)
+	case j.Cluster.Err == nil && n.Owner == "":
+		j.addf(CodeKeeper, Failure, "the agent has no keeper").advise(noServices, "sudo tail "+quote(n.Dir+"/keeper.log"))
+	}
+}
+
+const noServices = "No service can be started or stopped here."
+
+func (j *judge) port(n Node) {
+	_, port, _ := net.SplitHostPort(n.Bind)
+	self := slices.IndexFunc(j.Peers, func(p Peer) bool { return p.Self })
+	switch {
+	case self >= 0 && j.Peers[self].PresentedID == j.Peers[self].ID:
+		j.addf(CodePort, OK, "the agent answers at %s", j.Peers[self].Address)
+	case self >= 0:
+		j.addf(CodePort, Warning, "the agent does not answer this machine at %s, which it advertises", j.Peers[self].Address).
+			advise("Unless a NAT has that address, other nodes cannot connect to it.", "ip -brief address  # compare with --advertise, and check the firewall")
+	case !n.PortTried:
+	case errors.Is(n.PortErr, syscall.EADDRINUSE):
+		j.addf(CodePort, Failure, "another program uses UDP %s", n.Bind).advise(noStart, "sudo ss -ulpn sport = "+quote(":"+port)+"  # stop it, or choose another --bind")
+	case n.PortErr != nil:
+		j.addf(CodePort, Failure, "%v", n.PortErr).advise(noStart, "ip -brief address  # give --bind one of these, and a port above 1023")
+	default:
+		j.addf(CodePort, OK, "UDP %s is free", n.Bind)
+	}
+}
+
+func (j *judge) agent(n Node) {
+	const unmanaged = "This node takes no part in the cluster, and nothing here is repaired."
+	command := "isonomia agent --data " + quote(n.Dir)
+	if n.File != "" {
+		command += " --config " + quote(n.File)
+	}
+	start, restart := command+"  # add its usual flags", "pgrep -af "+quote("isonomia agent")+"  # stop it, and start it again"
+	if n.Unit {
+		start, restart = "sudo systemctl start isonomia", "sudo systemctl restart isonomia"
+	}
+	switch v, err := j.Cluster.Version, j.Cluster.Err; {
+	case err == nil && v.Version != j.Version:
+		j.addf(CodeAgent, Warning, "the agent of %s runs version %s, and this program is %s", v.Node, v.Version, j.Version).
+			advise("An upgrade takes effect when the agent restarts.", restart)
+	case err == nil:
+		j.addf(CodeAgent, OK, "the agent of %s answers, version %s", v.Node, v.Version)
+	case n.Owner != "" && !n.Agent.Runs:
+		j.addf(CodeAgent, Note, "not checked: %v", err)
+	case n.Agent.Runs && !n.Member && n.Owner == "":
+		j.addf(CodeAgent, Failure, "the agent runs, but has not joined a cluster").advise(unmanaged, "isonomia token list  # on a member, if the peers are in order")
+	case n.Agent.Runs:
+		j.addf(CodeAgent, Failure, "the agent runs, but does not answer").advise(unmanaged, restart)
+	case n.Left:
+		j.addf(CodeAgent, Warning, "this node has left its cluster").advise(unmanaged, command+" --rejoin")
+	case n.Member:
+		j.addf(CodeAgent, Warning, "the agent does not run").advise(unmanaged, start)
+	case len(j.Peers) == 0:
+		j.addf(CodeAgent, Note, "there is no node in %s; --peer HOST checks the way to a cluster", n.Dir)
+	default:
+		j.addf(CodeAgent, Note, "there is no node in %s", n.Dir)
+	}
+}
+
+func (j *judge) login(l Login) {
+	const effect = "No command reaches the cluster from here."
+	switch err := cmp.Or(l.Err, j.Cluster.Err); {
+	case err == nil:
+		j.addf(CodeLogin, OK, "%s is logged in as %s; %s answers, version %s", l.Name, l.Role, j.Cluster.Version.Node, j.Cluster.Version.Version)
+	case l.Err == nil && !slices.ContainsFunc(j.Peers, func(p Peer) bool { return p.PresentedID != "" }):
+		j.addf(CodeLogin, Failure, "no manager can be reached").advise(effect, "isonomia members  # on a node: have the addresses changed?")
+	default:
+		j.addf(CodeLogin, Failure, "%v", err).advise(effect, "isonomia people invite "+quote(cmp.Or(l.Name, "NAME"))+"  # by an admin; then log in again")
+	}
+}
+
+func (j *judge) cluster(c Cluster) {
+	switch {
+	case c.Err != nil:
+	case c.QueryErr != nil:
+		j.addf(CodeCluster, Warning, "the node does not list the cluster's problems: %v", c.QueryErr).advise("They were not checked.", "isonomia status --stale")
+	case len(c.Overview.Problems) == 0:
+		j.addf(CodeCluster, OK, "the cluster has no problems")
+	}
+	statuses := map[string]Status{api.SeverityCritical: Failure, api.SeverityInfo: Note}
+	for _, p := range c.Overview.Problems {
+		if p.System != "" {
+			p.Message = p.System + ": " + p.Message
+		}
+		f := j.addf(CodeCluster, cmp.Or(statuses[p.Severity], Warning), "%s", p.Message)
+		f.Problem, f.Remedy = p.Code, cmp.Or(p.Hint, "isonomia status --all")
+	}
+}
+
+// quote makes one word for a shell. Addresses in remedies come from other nodes.
+func quote(word string) string {
+	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:"
+	if word != "" && strings.Trim(word, safe) == "" {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// withoutPath drops the name of a temporary file from an error.
+func withoutPath(err error) error {
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return e.Err
+	}
+	return err
+}
+
+func rounded(d time.Duration) string {
+	if d >= time.Second {
+		return d.Round(100 * time.Millisecond).String()
+	}
+	return fmt.Sprintf("%.1f ms", d.Seconds()*1000)
+}

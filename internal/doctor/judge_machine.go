@@ -1,0 +1,177 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/cli/words"
+)
+
+const (
+	fewOpenFiles = 8192                   // the keeper then relays about a thousand connections
+	slowSync     = 100 * time.Millisecond // several times that of a rotating disk
+	stalledSync  = 2 * time.Second        // a leader is replaced
+	littleSpace  = 4                      // times the node's reserve
+
+	asRoot    = "sudo isonomia doctor  # and run the agent as root"
+	delegated = "systemd-run --user --scope -p Delegate=yes isonomia doctor  # and start the agent the same way"
+	syncClock = "sudo timedatectl set-ntp true"
+)
+
+// features are what a node can do without, so a missing one is a warning.
+var features = []struct {
+	code               Code
+	has, lacks, effect string
+	remedy, forUsers   string // the second, if any, without root
+}{
+	{CodePidfd, "pidfds work", "pidfds do not work", "The keeper relays all connections, and may not be able to signal stray processes.",
+		"uname -r  # needs Linux 5.6; a container needs CAP_SYS_PTRACE", ""},
+	{CodeNamespaces, "network and process namespaces work", "no namespaces can be made", "Drills do not run here, and builds are not isolated.",
+		"sysctl user  # no limit may be 0; a container needs CAP_SYS_ADMIN", asRoot},
+	{CodeMounts, "services get a private /tmp", "nothing can be mounted", "Services share /tmp, and container images do not run here.",
+		"sysctl user.max_mnt_namespaces  # must not be 0; a container needs CAP_SYS_ADMIN", ""},
+	{CodeOverlay, "container images can be mounted", "no overlay can be mounted", "Container images do not run here.",
+		"sudo modprobe overlay  # and keep --data on ext4, xfs or btrfs", ""},
+	{CodeBPF, "the kernel can steer connections", "BPF does not load", "The keeper relays connections: that is slower, and services do not see their clients' addresses.",
+		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", asRoot},
+	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with `to` in a port block do not start.",
+		"findmnt -t cgroup2 || sudo mount -t cgroup2 none /sys/fs/cgroup  # must be rw; needs Linux 5.14", delegated},
+	{CodePortMap, "fixed ports of programs can be mapped", "ports cannot be mapped", "Services with `to` in a port block do not start.",
+		"uname -r  # needs Linux 5.8; a container needs CAP_BPF and CAP_NET_ADMIN", ""},
+	{CodeSecrets, "secrets can be kept in memory", "neither /run nor /dev/shm is a writable tmpfs", "Services with secrets do not start here.",
+		"sudo mount -t tmpfs tmpfs /dev/shm", ""},
+}
+
+// ErrRefused is the result of a trial that gives no reason.
+var ErrRefused = errors.New("refused")
+
+func (j *judge) machine(m Machine) {
+	if m.Root {
+		j.addf(CodeUser, OK, "root: each service gets a user of its own")
+	} else {
+		j.addf(CodeUser, Warning, "not root").advise("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", asRoot)
+	}
+	for _, f := range features {
+		if !m.Root && f.forUsers != "" {
+			f.remedy = f.forUsers
+		}
+		switch err, tried := m.Features[f.code]; {
+		case errors.Is(err, ErrRefused):
+			j.addf(f.code, Warning, "%s", f.lacks).advise(f.effect, f.remedy)
+		case err != nil:
+			j.addf(f.code, Warning, "%s: %v", f.lacks, withoutPath(err)).advise(f.effect, f.remedy)
+		case tried:
+			j.addf(f.code, OK, "%s", f.has)
+		}
+	}
+	j.limits(m)
+	switch {
+	case m.ClockErr != nil:
+		j.addf(CodeClock, Note, "the kernel does not say whether the clock is synchronised: %v", m.ClockErr)
+	case m.ClockSynchronised:
+		j.addf(CodeClock, OK, "the clock is synchronised")
+	default:
+		j.addf(CodeClock, Warning, "the clock is not synchronised").advise("As it drifts, schedules shift and merged logs mislead.", syncClock)
+	}
+}
+
+func (j *judge) limits(m Machine) {
+	if len(m.UnlimitedResources) == 0 {
+		j.addf(CodeLimits, OK, "cgroups can limit cores, memory and tasks")
+	} else {
+		remedy := delegated
+		if m.Root {
+			remedy = "cat /sys/fs/cgroup/cgroup.controllers  # needs cpu, memory and pids; boot with cgroup_enable=memory"
+		}
+		j.addf(CodeLimits, Warning, "no cgroup controller limits %s", strings.Join(m.UnlimitedResources, ", ")).advise("These limits do not hold for a service as a whole.", remedy)
+	}
+	if m.OpenFiles < fewOpenFiles {
+		j.addf(CodeOpenFiles, Warning, "only %d files may be open", m.OpenFiles).
+			advise("Connections wait or fail under load.", "sudo prlimit --nofile=1048576 --pid $$  # then start the agent; in a unit: LimitNOFILE")
+	} else {
+		j.addf(CodeOpenFiles, OK, "%d files may be open", m.OpenFiles)
+	}
+	if size := words.ByteSize(int64(m.UDPBuffer)); m.UDPBuffer < WantedUDPBuffer {
+		j.addf(CodeUDPBuffers, Warning, "UDP buffers hold only %s", size).
+			advise("Packages and snapshots travel slowly on fast networks.", fmt.Sprintf("sudo sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", WantedUDPBuffer))
+	} else {
+		j.addf(CodeUDPBuffers, OK, "UDP buffers hold %s", size)
+	}
+}
+
+func (j *judge) disk(d Disk) {
+	const noWrites = "The node cannot store anything, and takes no services."
+	dir := j.Node.Dir
+	if d.Stalls {
+		j.addf(CodeDataWrite, Failure, "the disk of %s has not answered within %v", dir, Timeout).advise(noWrites, "sudo dmesg --level=err,warn | tail")
+		return
+	}
+	mount := `"$(stat -c %m ` + quote(d.Path) + `)"`
+	if d.WriteErr == nil {
+		j.addf(CodeDataWrite, OK, "%s can be written", dir)
+	} else {
+		j.addf(CodeDataWrite, Failure, "%s cannot be written: %v", dir, withoutPath(d.WriteErr)).advise(noWrites, writeRemedy(d.WriteErr, dir, mount))
+	}
+	j.room(CodeDataSpace, d.Size, d.Free, d.Reserve, words.ByteSize(d.Free)+" of "+words.ByteSize(d.Size), "sudo du -xh -d 2 "+mount+" | sort -h | tail")
+	j.room(CodeDataInodes, int64(d.Inodes), int64(d.InodesFree), int64(d.InodesReserve), fmt.Sprintf("%d of %d inodes", d.InodesFree, d.Inodes),
+		"sudo du -x --inodes -d 2 "+mount+" | sort -n | tail")
+	if d.WriteErr == nil {
+		j.fileSystem(d, mount)
+	}
+	for _, closed := range d.Closed {
+		j.addf(CodeDataAccess, Warning, "other users cannot enter %s", closed).advise("Services may not reach their packages and their state.", "sudo chmod o+x "+quote(closed))
+	}
+}
+
+func writeRemedy(err error, dir, mount string) string {
+	switch {
+	case errors.Is(err, syscall.EROFS):
+		return "sudo mount -o remount,rw " + mount + "  # first look for disk errors in dmesg"
+	case errors.Is(err, fs.ErrPermission):
+		return `sudo install -d -o "$(id -u)" ` + quote(dir)
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return "df -h --output=avail,iavail " + mount + "  # free some space"
+	}
+	return "namei -l " + quote(dir) + "  # or choose another --data"
+}
+
+func (j *judge) room(code Code, total, free, reserve int64, amount, remedy string) {
+	switch {
+	case total <= 0: // the file system sets no limit
+	case free < max(reserve, 1):
+		j.addf(code, Failure, "only %s are free", amount).advise("The node takes no new services, packages or snapshots.", remedy)
+	case free < littleSpace*reserve:
+		j.addf(code, Warning, "only %s are free", amount).advise("Soon the node will take nothing new.", remedy)
+	default:
+		j.addf(code, OK, "%s are free", amount)
+	}
+}
+
+func (j *judge) fileSystem(d Disk, mount string) {
+	const otherDisk = "df -h -t ext4 -t xfs -t btrfs  # put --data on one of these"
+	if d.ExecErr != nil {
+		j.addf(CodeDataExec, Failure, "programs cannot be run from there: %v", withoutPath(d.ExecErr)).advise("Services with a package do not start.", "sudo mount -o remount,exec "+mount)
+	} else {
+		j.addf(CodeDataExec, OK, "programs can be run from there")
+	}
+	if d.ExchangeErr != nil {
+		j.addf(CodeDataExchange, Failure, "directories cannot be exchanged atomically: %v", d.ExchangeErr).advise("State cannot be restored here.", otherDisk)
+	} else {
+		j.addf(CodeDataExchange, OK, "directories can be exchanged atomically")
+	}
+	const busyDisk = "vmstat 1 5  # if the disk is not busy, put --data on a faster one"
+	switch took := "fsync takes " + rounded(d.Sync); {
+	case d.InMemory:
+		j.addf(CodeDataSync, Warning, "the data directory is in memory").advise("A reboot loses the node's identity and the data of its services.", otherDisk)
+	case d.Sync >= stalledSync:
+		j.addf(CodeDataSync, Failure, "%s", took).advise("This node cannot stay the leader, and holds up changes.", busyDisk)
+	case d.Sync >= slowSync:
+		j.addf(CodeDataSync, Warning, "%s", took).advise("Deployments and elections are slow.", busyDisk)
+	default:
+		j.addf(CodeDataSync, OK, "%s", took)
+	}
+}

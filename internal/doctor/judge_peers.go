@@ -1,0 +1,138 @@
+package doctor
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"syscall"
+	"time"
+)
+
+const (
+	slowRoundTrip  = 500 * time.Millisecond // gossip waits so long for an answer
+	maxClockOffset = 5 * time.Second        // as for the problem clock_offset
+	certificateLag = time.Hour              // a new certificate is valid from so long ago
+)
+
+func (j *judge) peer(p Peer) {
+	first := len(j.findings)
+	if j.peerUDP(p) {
+		j.peerMTU(p)
+	}
+	j.peerClock(p)
+	for _, f := range j.findings[first:] {
+		f.Peer = cmp.Or(p.Name, p.Address)
+	}
+}
+
+// ifUnreachable says how bad it is that the trial did not reach p. The agent may have a way that the trial has not.
+func (j *judge) ifUnreachable(p Peer) (status Status, effect string) {
+	switch {
+	case j.Login != nil && j.Cluster.Err == nil && p.ID != "":
+		return Warning, "Commands depend on the other managers."
+	case p.Status == "away" || p.Status == "off":
+		return Warning, "It was stopped, and takes no services until it is back."
+	case p.Via != "":
+		return Warning, "The agent's traffic with it depends on " + p.Via + ", which relays it."
+	case p.Status == "alive":
+		return Warning, "The agent still counts it as alive, but may be unable to connect to it again."
+	}
+	return Failure, "This machine cannot connect to that node."
+}
+
+// peerUDP reports whether a node answers.
+func (j *judge) peerUDP(p Peer) bool {
+	const compare = "isonomia members  # on a member: compare the addresses"
+	status, effect := j.ifUnreachable(p)
+	host, _, _ := net.SplitHostPort(p.Address)
+	switch {
+	case p.NoNode:
+		j.addf(CodePeerIdentity, status, "the program at %s is not a node", p.Address).advise(effect, compare)
+	case p.Err != nil:
+		j.addf(CodePeerUDP, status, "%v", p.Err).advise(effect, j.reachRemedy(p))
+	case p.ID != "" && p.PresentedID != "" && p.PresentedID != p.ID:
+		j.addf(CodePeerIdentity, status, "another node answers at %s", p.Address).advise(effect, compare)
+	case p.PortBlocked:
+		_, own, _ := net.SplitHostPort(j.Node.Bind)
+		j.addf(CodePeerUDP, Failure, "its packets reach this machine, but not at %s", j.Node.Bind).
+			advise("The agent will not hear that node.", j.openPort(own)+" here; also check --bind")
+	case p.Via != "":
+		_, own, _ := net.SplitHostPort(j.Node.Bind)
+		j.addf(CodePeerUDP, Warning, "%s answers this machine, but not the agent's port", p.Address).advise(effect, j.openPort(own)+" here")
+	case p.RTT > slowRoundTrip:
+		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, rounded(p.RTT)).advise("Nodes may take each other for failed.", "tracepath -n "+quote(host))
+	case p.RTT == 0:
+		j.addf(CodePeerUDP, OK, "%s answers small packets", p.Address)
+	default:
+		j.addf(CodePeerUDP, OK, "%s answers in %s", p.Address, rounded(p.RTT))
+	}
+	return p.Err == nil
+}
+
+func (j *judge) reachRemedy(p Peer) string {
+	host, port, _ := net.SplitHostPort(p.Address)
+	switch {
+	case errors.As(p.Err, new(*net.DNSError)):
+		return "getent hosts " + quote(host) + "  # correct the name, or use the IP address"
+	case errors.Is(p.Err, syscall.ECONNREFUSED), p.Status == "away", p.Status == "off":
+		return "sudo systemctl start isonomia  # on that machine"
+	case errors.Is(p.Err, syscall.EPERM):
+		return "sudo nft list ruleset  # allow outgoing UDP to port " + quote(port)
+	case errors.Is(p.Err, syscall.ENETUNREACH), errors.Is(p.Err, syscall.EHOSTUNREACH):
+		return "ip route get " + quote(host) + "  # and check that the machine is on"
+	}
+	return j.openPort(port) + " on both machines and between them, if that one is on"
+}
+
+// openPort returns a command that ends in a comment, to which the caller adds where to run it.
+func (j *judge) openPort(port string) string {
+	rule := quote(port + "/udp")
+	switch {
+	case j.Node != nil && j.Node.Firewall == "ufw":
+		return "sudo ufw allow " + rule + "  #"
+	case j.Node != nil && j.Node.Firewall == "firewall-cmd":
+		return "sudo firewall-cmd --permanent --add-port=" + rule + " && sudo firewall-cmd --reload  #"
+	}
+	return "sudo nft list ruleset  # allow " + rule
+}
+
+func (j *judge) peerMTU(p Peer) {
+	host, _, _ := net.SplitHostPort(p.Address)
+	remedy := "tracepath -n " + quote(host) + "  # raise the MTU of the narrowest link to 1280"
+	if p.Status == "alive" { // gossip's probes are small, so that proves nothing
+		p.Status = ""
+	}
+	switch status, effect := j.ifUnreachable(p); {
+	case p.MTU < p.DirectMTU:
+		j.addf(CodePeerMTU, status, "the MTU is too small: packets of %d bytes arrive, but nodes send %d", p.MTU, p.DirectMTU).advise(effect, remedy)
+	case p.PresentedID == "":
+		j.addf(CodePeerMTU, status, "the MTU of the way back is too small: packets of %d bytes arrive there, but not here", p.DirectMTU).advise(effect, remedy)
+	case p.MTU < p.RelayMTU && j.Login == nil:
+		j.addf(CodePeerMTU, Warning, "packets of %d bytes arrive, but relayed ones have %d", p.MTU, p.RelayMTU).advise("The two nodes cannot relay for each other.", remedy)
+	default:
+		j.addf(CodePeerMTU, OK, "the MTU is at least %d", p.MTU)
+	}
+}
+
+func (j *judge) peerClock(p Peer) {
+	const remedy, refused = syncClock + "  # on both machines", "Certificates are refused, so joins and logins fail."
+	if p.ClockOffset == nil { // a stranger sees only the certificate
+		if p.PresentedID != "" && (j.Time.Before(p.ValidFrom) || j.Time.After(p.ValidUntil)) {
+			j.addf(CodePeerClock, Failure, "its certificate is valid from %s to %s, and this clock shows %s",
+				p.ValidFrom.Format(time.RFC3339), p.ValidUntil.Format(time.RFC3339), j.Time.Format(time.RFC3339)).advise(refused, remedy)
+		}
+		return
+	}
+	offset, side := p.ClockOffset.Abs(), "ahead"
+	if *p.ClockOffset < 0 {
+		side = "behind"
+	}
+	switch text := "its clock is " + rounded(offset) + " " + side; {
+	case offset >= certificateLag:
+		j.addf(CodePeerClock, Failure, "%s", text).advise(refused, remedy)
+	case offset > maxClockOffset:
+		j.addf(CodePeerClock, Warning, "%s", text).advise("Schedules shift, and merged logs mislead.", remedy)
+	default:
+		j.addf(CodePeerClock, OK, "%s", text)
+	}
+}

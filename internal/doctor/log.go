@@ -1,0 +1,73 @@
+package doctor
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// LogRecord is a line of the agent's or the keeper's log.
+type LogRecord map[string]string
+
+// A log's messages are constants; what varies is in the other values. Keys that neither list has are dropped.
+var (
+	publicKeys = []string{"time", "level", "msg", "node", "id", "service", "instance", "type", "phase", "attempt", "generation", "pid", "port",
+		"address", "version", "term", "index", "server", "act", "took", "cgroups", "limits", "signal"}
+	causeKeys = []string{"err", "error", "reason", "why"}
+)
+
+// publicLog returns the public part of a log in either format of log/slog.
+func publicLog(text string) (records []LogRecord) {
+	for _, line := range newest(slices.Collect(strings.Lines(text))) {
+		fields, r := parseLogLine(strings.TrimSpace(line)), LogRecord{}
+		// net/http's messages are not constants: they have the value of a panic.
+		if fields["time"] == "" || fields["level"] == "" || strings.HasPrefix(fields["msg"], "http") {
+			fields = map[string]string{"msg": withheld(line)}
+		}
+		for key, value := range fields {
+			if slices.Contains(publicKeys, key) {
+				r[key] = value
+			} else if slices.Contains(causeKeys, key) {
+				r[key] = withheld(value)
+			}
+		}
+		records = append(records, r)
+	}
+	return records
+}
+
+// parseLogLine returns nil unless the whole line is a record.
+func parseLogLine(line string) map[string]string {
+	fields := map[string]string{}
+	if object := map[string]any{}; json.Unmarshal([]byte(line), &object) == nil {
+		for key, value := range object {
+			if n, ok := value.(float64); ok {
+				value = strconv.FormatFloat(n, 'f', -1, 64)
+			}
+			fields[key] = fmt.Sprint(value)
+		}
+		return fields
+	}
+	if !strings.HasPrefix(line, "time=") {
+		return nil
+	}
+	for line != "" {
+		key, rest, ok := strings.Cut(line, "=")
+		if !ok {
+			return nil
+		}
+		if !strings.HasPrefix(rest, `"`) {
+			fields[key], line, _ = strings.Cut(rest, " ")
+			continue
+		}
+		quoted, err := strconv.QuotedPrefix(rest)
+		if err != nil {
+			return nil
+		}
+		fields[key], _ = strconv.Unquote(quoted) // QuotedPrefix has checked it
+		line = strings.TrimPrefix(rest[len(quoted):], " ")
+	}
+	return fields
+}

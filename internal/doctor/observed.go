@@ -1,0 +1,139 @@
+package doctor
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Observed holds the results of all trials.
+type Observed struct {
+	Version, Platform string
+	Time              time.Time
+
+	Node    *Node  // nil with a login
+	Login   *Login // nil on a node
+	Cluster Cluster
+	Peers   []Peer
+}
+
+// Node is a machine that is a node, or is to become one.
+type Node struct {
+	Settings
+	ConfigErr error
+
+	Owner   string   // of the node, if that is another user. This user's trials would say nothing about it
+	Machine *Machine // nil if there is an Owner
+	Disk    *Disk    // the same
+
+	Member      bool
+	Left        bool
+	IdentityErr error
+	PortErr     error
+	PortTried   bool
+	Firewall    string // the program that manages it; "" if none is known
+	Unit        bool   // systemd has a unit for the agent
+
+	Agent  Process
+	Keeper Keeper
+}
+
+// Settings are those of an agent that are never secret.
+type Settings struct {
+	File              string   `json:"file,omitempty"`
+	Dir               string   `json:"data"`
+	Bind              string   `json:"bind"`
+	Advertise         string   `json:"advertise,omitempty"`
+	Join              []string `json:"join,omitempty"`
+	AttributeNames    []string `json:"attribute_names,omitempty"`
+	AllowRoot         bool     `json:"allow_root"`
+	AllowCapabilities []string `json:"allow_capabilities,omitempty"`
+	AllowPaths        []string `json:"allow_paths,omitempty"`
+}
+
+// Process is an agent's.
+type Process struct {
+	Runs    bool
+	PID     int // 0 if it is hidden from this process
+	Args    []string
+	WorkDir string
+}
+
+// Keeper is what the keeper answered.
+type Keeper struct {
+	Runs bool
+	PID  int
+	Err  error
+}
+
+// Machine is what the kernel lets this user do.
+type Machine struct {
+	Kernel             string
+	Root               bool
+	Features           map[Code]error // of those that were tried
+	OpenFiles          uint64         // the agent's limit, if it runs
+	UDPBuffer          int            // bytes; the smaller of the two
+	ClockSynchronised  bool
+	ClockErr           error
+	UnlimitedResources []string
+}
+
+// WantedUDPBuffer is what quic-go asks for, in bytes.
+const WantedUDPBuffer = 7 << 20
+
+// Disk is the file system of the data directory.
+type Disk struct {
+	Path                              string // the directory, or the nearest one above it that exists
+	Stalls, InMemory                  bool
+	Size, Free, Reserve               int64
+	Inodes, InodesFree, InodesReserve uint64
+	WriteErr, ExecErr, ExchangeErr    error
+	Sync                              time.Duration // median
+	Closed                            []string      // directories on the way that other users cannot enter
+}
+
+// Login is a person's access from this machine.
+type Login struct {
+	Name, Role string
+	Err        error // of reading it
+}
+
+// Cluster is what the API answered.
+type Cluster struct {
+	Err      error // no answer at all
+	Version  api.Version
+	QueryErr error // of what follows
+	Members  []api.Member
+	Overview api.Overview
+}
+
+// Peer is a node, and the way to it. Sizes are those of IP packets.
+type Peer struct {
+	Name        string         `json:"name,omitempty"`
+	Address     string         `json:"address"`
+	RTT         time.Duration  `json:"rtt,omitempty"`
+	MTU         int            `json:"mtu,omitempty"` // the largest size that was tried and arrived
+	ClockOffset *time.Duration `json:"clock_offset,omitempty"`
+
+	Known `json:"-"`
+	Found `json:"-"`
+}
+
+// Known is what is known of a peer before the trial.
+type Known struct {
+	ID          string
+	Status, Via string // as in api.Member; "" without an agent
+	Self        bool
+}
+
+// Found is the rest of a trial's result.
+type Found struct {
+	Err                   error
+	NoNode                bool
+	To                    netip.AddrPort
+	DirectMTU, RelayMTU   int
+	PresentedID           string // "" if no large packet came back
+	ValidFrom, ValidUntil time.Time
+	PortBlocked           bool // its answers reach other ports here, but not the agent's
+}

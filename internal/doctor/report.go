@@ -1,0 +1,82 @@
+// Package doctor finds out whether a machine can be a node, or a login reaches its cluster.
+//
+// Trials fill an Observed: ask.go those of the network and the API, node/internal/machine those that need Linux. Judge
+// is pure, and makes a Report of it. NewBundle selects what may be shown to strangers.
+package doctor
+
+import "time"
+
+// Code names a check. Programs rely on codes: never rename or reuse one.
+type Code string
+
+// docs/RUNBOOK.md says what each check tries.
+const (
+	CodeUser       Code = "user"
+	CodePidfd      Code = "pidfd"
+	CodeNamespaces Code = "namespaces"
+	CodeMounts     Code = "mounts"
+	CodeOverlay    Code = "overlay"
+	CodeBPF        Code = "bpf"
+	CodeCgroups    Code = "cgroups"
+	CodeLimits     Code = "limits"
+	CodePortMap    Code = "port_mapping"
+	CodeSecrets    Code = "secrets_dir"
+	CodeOpenFiles  Code = "open_files"
+	CodeUDPBuffers Code = "udp_buffers"
+	CodeClock      Code = "clock"
+
+	CodeDataWrite    Code = "data_write"
+	CodeDataSpace    Code = "data_space"
+	CodeDataInodes   Code = "data_inodes"
+	CodeDataExec     Code = "data_exec"
+	CodeDataExchange Code = "data_exchange"
+	CodeDataSync     Code = "data_sync"
+	CodeDataAccess   Code = "data_access"
+
+	CodeConfig   Code = "config"
+	CodeIdentity Code = "identity"
+	CodePort     Code = "port"
+	CodeAgent    Code = "agent"
+	CodeKeeper   Code = "keeper"
+	CodeLogin    Code = "login"
+	CodeCluster  Code = "cluster"
+
+	CodePeerUDP      Code = "peer_udp"
+	CodePeerMTU      Code = "peer_mtu"
+	CodePeerIdentity Code = "peer_identity"
+	CodePeerClock    Code = "peer_clock"
+)
+
+// Status is the result of a check.
+type Status string
+
+// Only a Failure changes the exit code.
+const (
+	OK      Status = "ok"
+	Note    Status = "note"    // nothing is wrong, or the check was not possible
+	Warning Status = "warning" // the node works, but something is missing or at risk
+	Failure Status = "failure"
+)
+
+// Finding is the result of one check.
+type Finding struct {
+	Code    Code   `json:"code"`
+	Status  Status `json:"status"`
+	Peer    string `json:"peer,omitempty"`    // its name, or its address
+	Problem string `json:"problem,omitempty"` // with CodeCluster: the code of an api.Problem
+	Message string `json:"message"`
+	Effect  string `json:"effect,omitempty"` // what will not work
+	Remedy  string `json:"remedy,omitempty"` // one line for a shell
+}
+
+// Report is the output of isonomia doctor --json.
+type Report struct {
+	Failures int       `json:"failures"`
+	Warnings int       `json:"warnings"`
+	Version  string    `json:"version"`
+	Platform string    `json:"platform"` // OS/ARCH
+	Kernel   string    `json:"kernel,omitempty"`
+	Time     time.Time `json:"time"`
+	Findings []Finding `json:"findings"`
+	Peers    []Peer    `json:"peers,omitempty"`
+}

@@ -1,0 +1,116 @@
+package machine
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+)
+
+const (
+	syncTries  = 5
+	syncBudget = time.Second // no further try begins after it
+)
+
+// TryDisk tries the file system on which dir is or would be, and adds the trial of an overlay to m. It gives up on a
+// disk that hangs.
+func TryDisk(dir string, m *doctor.Machine) *doctor.Disk {
+	mountErr, tried := m.Features[doctor.CodeMounts]
+	measured, overlay := make(chan doctor.Disk, 1), make(chan error, 1)
+	go func() {
+		defer close(overlay)
+		d, scratch := tryDisk(dir)
+		defer os.RemoveAll(scratch)
+		measured <- d
+		if tried && mountErr == nil && d.WriteErr == nil {
+			overlay <- tryOverlay(scratch)
+		}
+	}()
+	select {
+	case d := <-measured:
+		for err := range overlay { // has no timeout: unmounting flushes the disk, and a busy disk is not a broken one
+			m.Features[doctor.CodeOverlay] = err
+		}
+		return &d
+	case <-time.After(doctor.Timeout):
+		return &doctor.Disk{Stalls: true}
+	}
+}
+
+// tryDisk also returns its temporary directory, if it could make one.
+func tryDisk(dir string) (d doctor.Disk, scratch string) {
+	d.Path = nearestExisting(dir)
+	d.InMemory = disk.InMemory(d.Path)
+	if s, err := disk.SpaceAt(d.Path); err == nil {
+		d.Size, d.Free, d.Inodes, d.InodesFree = s.Size, s.Free, s.Inodes, s.InodesFree
+		d.Reserve, d.InodesReserve = s.Reserve()
+	}
+	if os.Geteuid() == 0 {
+		d.Closed = closedToOthers(d.Path)
+	}
+	if scratch, d.WriteErr = os.MkdirTemp(d.Path, ".isonomia-doctor"); d.WriteErr != nil {
+		return d, ""
+	}
+	a, b, program := filepath.Join(scratch, "a"), filepath.Join(scratch, "b"), filepath.Join(scratch, "program")
+	if d.WriteErr = cmp.Or(os.Mkdir(a, 0o700), os.Mkdir(b, 0o700), os.WriteFile(program, nil, 0o700)); d.WriteErr == nil {
+		d.ExecErr = unix.Access(program, unix.X_OK)
+		d.ExchangeErr = unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE)
+		d.Sync, d.WriteErr = medianSync(scratch)
+	}
+	return d, scratch
+}
+
+func nearestExisting(path string) string {
+	for ; ; path = filepath.Dir(path) {
+		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+			return path
+		}
+	}
+}
+
+func closedToOthers(path string) (closed []string) {
+	path, err := filepath.EvalSymlinks(path)
+	for ; err == nil && path != filepath.Dir(path); path = filepath.Dir(path) {
+		if info, err := os.Stat(path); err == nil && info.IsDir() && info.Mode()&0o001 == 0 {
+			closed = append(closed, path)
+		}
+	}
+	return closed
+}
+
+func medianSync(dir string) (time.Duration, error) {
+	var times []time.Duration
+	for total := time.Duration(0); len(times) < syncTries && total < syncBudget; total += times[len(times)-1] {
+		began := time.Now()
+		if err := disk.TryWrite(dir); err != nil {
+			return 0, err
+		}
+		times = append(times, time.Since(began))
+	}
+	slices.Sort(times)
+	return times[(len(times)-1)/2], nil
+}
+
+// tryOverlay makes the root directory of an empty image.
+func tryOverlay(scratch string) error {
+	root := confine.Root{Files: filepath.Join(scratch, "image"), Tmp: filepath.Join(scratch, "tmp"), Work: scratch, Dir: "/"}
+	if err := cmp.Or(os.Mkdir(root.Files, 0o755), os.Mkdir(root.Tmp, 0o755)); err != nil {
+		return err
+	}
+	ns, err := root.Make(nil, confine.User{})
+	if errno, ok := errors.AsType[unix.Errno](err); ok {
+		return errno // the rest names temporary files
+	} else if err != nil {
+		return err
+	}
+	return ns.Close()
+}

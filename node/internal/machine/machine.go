@@ -1,0 +1,95 @@
+// Package machine tries what an agent needs of Linux, for isonomia doctor. Each trial undoes what it has made.
+package machine
+
+import (
+	"cmp"
+	"crypto/rand"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/address"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+)
+
+// TryKernel tries all that needs no disk. agent is the pid whose limits count; 0 means this process.
+func TryKernel(agent int) *doctor.Machine {
+	m := &doctor.Machine{Root: os.Geteuid() == 0, UDPBuffer: udpBuffer(), Features: map[doctor.Code]error{
+		doctor.CodePidfd: tryPidfd(), doctor.CodeNamespaces: refusedUnless(runner.CanIsolate()), doctor.CodeBPF: address.TryKernel(), doctor.CodeSecrets: trySecrets()}}
+	if m.Root {
+		m.Features[doctor.CodeMounts] = refusedUnless(confine.CanView())
+	}
+	err := confine.TryGroup(func(group *os.File) {
+		if m.Root {
+			m.Features[doctor.CodePortMap] = address.GiveOwn(group, []address.Own{{Says: 80, Gets: 8000}}, false)
+		}
+	})
+	m.Features[doctor.CodeCgroups] = err
+	held := confine.Held()
+	m.UnlimitedResources = slices.DeleteFunc([]string{"cores", "memory", "tasks"}, func(name string) bool { return slices.Contains(held, name) })
+
+	var files unix.Rlimit
+	if unix.Prlimit(agent, unix.RLIMIT_NOFILE, nil, &files) != nil {
+		_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
+	}
+	m.OpenFiles = files.Max // a Go program raises its soft limit
+	var name unix.Utsname
+	_ = unix.Uname(&name) // cannot fail
+	m.Kernel = unix.ByteSliceToString(name.Release[:])
+	var clock unix.Timex
+	_, m.ClockErr = unix.Adjtimex(&clock)
+	m.ClockSynchronised = clock.Maxerror < unknownClockError
+	return m
+}
+
+// unknownClockError is the kernel's estimate, in microseconds, while nothing adjusts the clock. STA_UNSYNC would
+// mislead: chrony leaves it set unless the kernel is to set the hardware clock.
+const unknownClockError = 16_000_000
+
+func refusedUnless(works bool) error {
+	if works {
+		return nil
+	}
+	return doctor.ErrRefused
+}
+
+func tryPidfd() error {
+	self, err := unix.PidfdOpen(os.Getpid(), 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(self)
+	fd, err := unix.PidfdGetfd(self, self, 0)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(unix.Close(fd), unix.PidfdSendSignal(self, 0, nil, 0))
+}
+
+func trySecrets() error {
+	memory := disk.Memory{Data: rand.Text()} // not the agent's directory
+	defer memory.Leave()
+	_, err := memory.Find()
+	return refusedUnless(err == nil)
+}
+
+// udpBuffer enlarges a socket's buffers as quic-go does, and returns the size of the smaller one.
+func udpBuffer() int {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return 0
+	}
+	defer unix.Close(fd)
+	enlarge := func(option, forced int) int {
+		if unix.SetsockoptInt(fd, unix.SOL_SOCKET, forced, doctor.WantedUDPBuffer) != nil {
+			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, option, doctor.WantedUDPBuffer) // the size tells
+		}
+		size, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, option)
+		return size
+	}
+	return min(enlarge(unix.SO_RCVBUF, unix.SO_RCVBUFFORCE), enlarge(unix.SO_SNDBUF, unix.SO_SNDBUFFORCE))
+}
