@@ -4,6 +4,7 @@ package cli
 
 import (
 	"runtime"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -28,13 +29,15 @@ func newDevCommand(*console) *cobra.Command {
 }
 
 func newBackupFetchCommand(*console) *cobra.Command {
-	return linuxOnly("fetch", "Get a service's data from a remote", useLinux+"; to get data from a running cluster: isonomia snapshots export")
+	return linuxOnly("fetch", "Get a service's data from a remote", useLinux)
 }
 
 // linuxOnly returns a command that says what to do instead, whatever its arguments are.
 func linuxOnly(name, short, hint string) *cobra.Command {
 	return &cobra.Command{Use: name, Short: short + " (needs Linux)", DisableFlagParsing: true,
-		RunE: func(cmd *cobra.Command, _ []string) error { return needsLinux(cmd.CommandPath(), hint) }}
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return needsLinux(strings.TrimPrefix(cmd.CommandPath(), "isonomia "), hint)
+		}}
 }
 
 func needsLinux(what, hint string) error {
