@@ -159,6 +159,7 @@ function drawBox(box, { x, y, width, height }) {
     svg("rect", { width, height, rx: 9 }),
     svg("path", { d: ICONS[box.shape] ?? "", transform: `translate(${BOX.padding} 16)` }),
     svg("text", { x: BOX.textX, y: 21 }, box.title),
+    " ",
     svg("text", { x: BOX.textX, y: 36, class: "note" }, box.note),
   );
 }
