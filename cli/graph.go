@@ -131,7 +131,7 @@ func (p *picture) view(g api.Graph) (diagram.Diagram, error) {
 
 // runDot has the installed Graphviz draw a diagram.
 func runDot(ctx context.Context, source, format string) (string, error) {
-	const without = "isonomia document and --format mermaid need no Graphviz"
+	const without = "--format mermaid and the command document need no Graphviz"
 	var said bytes.Buffer
 	cmd := exec.CommandContext(ctx, "dot", "-T"+format)
 	cmd.Stdin, cmd.Stderr = strings.NewReader(source), &said

@@ -126,7 +126,7 @@ func (p *page) overview() {
 	}
 	p.printf(`<header id="page.top"><p class="kicker">Catalogue of services</p><h1>%s</h1>`, g.System)
 	if len(g.Services) == 0 {
-		p.printf(`</header><p class="nothing">This system has no services. <code>isonomia document DIR</code> describes the model in a directory.</p>`)
+		p.printf(`</header><p class="nothing">This system has no services. To describe a model that is not deployed, name its directory.</p>`)
 		return
 	}
 	p.printf(`<p>%s and %s, %s.</p></header>`, words.Count(len(g.Services), "service"), words.Count(len(g.Edges), "relation"), origin)
