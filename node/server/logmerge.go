@@ -25,7 +25,8 @@ const (
 	// maxLogLine bounds one line as JSON, in which a byte may take six.
 	maxLogLine = 8 * logs.MaxWhole
 
-	logLineWithin = 10 * time.Second // until a node's next line
+	logLineWithin  = 10 * time.Second // until a node's next line
+	logMatchWithin = 2 * time.Minute  // the same in a search, which may read the whole log
 )
 
 type logLines = iter.Seq[api.LogLine]
@@ -52,8 +53,12 @@ func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node st
 }
 
 func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, missing func(node string)) (logLines, error) {
-	if q.searches() && n.known.State().Nodes.At(id).StateMax < searchVersion {
-		q.tail = allLines
+	lineWithin := logLineWithin
+	if q.searches() {
+		lineWithin = logMatchWithin
+		if n.known.State().Nodes.At(id).StateMax < searchVersion {
+			q.tail = allLines
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	silence := time.AfterFunc(n.patience(id)+n.known.fsm.Slack(id), cancel)
@@ -71,7 +76,7 @@ func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, miss
 		in := bufio.NewScanner(body)
 		in.Buffer(nil, maxLogLine)
 		scan := func() bool { // the time that a slow client takes is not the node's
-			silence.Reset(logLineWithin)
+			silence.Reset(lineWithin)
 			defer silence.Stop()
 			return in.Scan()
 		}

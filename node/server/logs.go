@@ -182,7 +182,10 @@ func (n *streams) ownLines(ctx context.Context, q logQuery) logLines {
 		tail := max(q.tail, 1)
 		for records := tail + 1; ; records *= 8 {
 			var lines []api.LogLine
-			read := n.readLines(ctx, q, records, func(l api.LogLine) bool { lines = append(lines, l); return true })
+			read := n.readLines(ctx, q, records, func(l api.LogLine) bool {
+				lines = append(lines[max(0, len(lines)-tail):], l) // a search may read the whole log
+				return true
+			})
 			if len(lines) > tail || read < records {
 				slices.Values(lines[max(0, len(lines)-q.tail):])(yield)
 				return
