@@ -10,8 +10,17 @@ export default [
   {
     languageOptions: { globals: globals.browser },
     rules: {
-      eqeqeq: "error", "no-var": "error", "prefer-const": "error", "no-nested-ternary": "error", "no-duplicate-imports": "error",
-      "no-restricted-syntax": ["error", { selector: `Identifier[name=${MARKUP}]`, message }, { selector: "TemplateElement[value.raw=/innerHTML/i]", message }],
+      curly: ["error", "multi-line"],
+ eqeqeq: "error",
+      "no-var": "error",
+      "prefer-const": "error",
+      "no-nested-ternary": "error",
+      "no-duplicate-imports": "error",
+      "no-restricted-syntax": [
+        "error",
+        { selector: `Identifier[name=${MARKUP}]`, message },
+        { selector: "TemplateElement[value.raw=/innerHTML/i]", message },
+      ],
     },
   },
   { files: ["scripts/**", "test/**"], languageOptions: { globals: globals.node } },

@@ -25,7 +25,9 @@ function proxy(request, response) {
 function file(request, response) {
   const path = new URL(request.url, ui).pathname.replace(/\/$/, "/index.html");
   fs.readFile(`${import.meta.dirname}/../web${path}`, (error, content) => {
-    response.writeHead(error ? 404 : 200, { "Content-Type": TYPES[extname(path)] ?? "text/plain", "Content-Security-Policy": policy }).end(content);
+    response
+      .writeHead(error ? 404 : 200, { "Content-Type": TYPES[extname(path)] ?? "text/plain", "Content-Security-Policy": policy })
+      .end(content);
   });
 }
 

@@ -52,7 +52,8 @@ const files = {
 
 if (process.argv.includes("--check")) {
   const present = fs.readdirSync(TARGET);
-  const equal = (name) => name in files && present.includes(name) && fs.readFileSync(`${TARGET}/${name}`).equals(Buffer.from(files[name]));
+  const equal = (name) =>
+    name in files && present.includes(name) && fs.readFileSync(`${TARGET}/${name}`).equals(Buffer.from(files[name]));
   const wrong = [...new Set([...present, ...Object.keys(files)])].filter((name) => !equal(name));
   if (wrong.length > 0) {
     console.error(`${TARGET} differs from the packages of package-lock.json: ${wrong.join(", ")}. Run make dashboard-libs.`);

@@ -29,35 +29,59 @@ async function generation(request, summary) {
 
 /** @param {string} system @param {string} service @returns {Action} */
 export const restart = (system, service) => ({
-  verb: "Restart", title: `Restart ${service}`, icon: "rotate-cw", role: "deployer",
+  verb: "Restart",
+  title: `Restart ${service}`,
+  icon: "rotate-cw",
+  role: "deployer",
   command: () => command(`restart ${service}`, system),
-  plan: () => generation({ system, kind: "restart", services: [service] }, "Where possible, a new instance is healthy before the old one stops."),
+  plan: () =>
+    generation(
+      { system, kind: "restart", services: [service] },
+      "Where possible, a new instance is healthy before the old one stops.",
+    ),
 });
 
 /** @param {string} system @param {string} service @returns {Action} */
 export const start = (system, service) => ({
-  verb: "Start", title: `Start ${service}`, icon: "play", role: "deployer",
+  verb: "Start",
+  title: `Start ${service}`,
+  icon: "play",
+  role: "deployer",
   command: () => command(`start ${service}`, system),
   plan: () => generation({ system, kind: "start", services: [service] }, "The services that it depends on start too."),
 });
 
 /** @param {string} system @param {string} service @param {number} present @returns {Action} */
 export const scale = (system, service, present) => ({
-  verb: "Scale", title: `Scale ${service}`, icon: "scaling", role: "deployer", instances: Math.max(1, present),
+  verb: "Scale",
+  title: `Scale ${service}`,
+  icon: "scaling",
+  role: "deployer",
+  instances: Math.max(1, present),
   command: (instances) => command(`scale ${service} ${instances}`, system),
-  plan: (instances) => generation({ system, kind: "scale", services: [service], instances }, "The next deployment goes back to the number in its model."),
+  plan: (instances) =>
+    generation(
+      { system, kind: "scale", services: [service], instances },
+      "The next deployment goes back to the number in its model.",
+    ),
 });
 
 /** @param {string} system @param {number} to a generation; 0 is the deployment before @returns {Action} */
 export const rollback = (system, to = 0) => ({
-  verb: to ? "Roll back to this" : "Roll back", title: `Roll ${system} back${to ? ` to generation ${to}` : ""}`, icon: "undo-2", role: "deployer",
+  verb: to ? "Roll back to this" : "Roll back",
+  title: `Roll ${system} back${to ? ` to generation ${to}` : ""}`,
+  icon: "undo-2",
+  role: "deployer",
   command: () => command(to ? `rollback --to ${to}` : "rollback", system),
   plan: () => generation({ system, kind: "rollback", to }, "The earlier model is deployed again. Data are not rolled back."),
 });
 
 /** @param {string} node @param {boolean} undo @returns {Action} */
 export const drain = (node, undo) => ({
-  verb: undo ? "End drain" : "Drain", title: undo ? `End the drain of ${node}` : `Drain ${node}`, icon: undo ? "play" : "arrow-down-to-line", role: "admin",
+  verb: undo ? "End drain" : "Drain",
+  title: undo ? `End the drain of ${node}` : `Drain ${node}`,
+  icon: undo ? "play" : "arrow-down-to-line",
+  role: "admin",
   command: () => `isonomia drain ${node}${undo ? " --undo" : ""}`,
   plan: async () => ({
     ...(await post("/v1/drain/plan", { node, undo })),
@@ -70,13 +94,18 @@ export const drain = (node, undo) => ({
 
 /** @param {string} system @param {string} service @returns {Action} */
 export const snapshot = (system, service) => ({
-  verb: "Snapshot", title: `Take a snapshot of ${service}`, icon: "camera", role: "deployer",
+  verb: "Snapshot",
+  title: `Take a snapshot of ${service}`,
+  icon: "camera",
+  role: "deployer",
   command: () => command(`snapshot ${service}`, system),
   plan: async () => ({
     ...(await post("/v1/snapshots/plan", { system, service })),
     async run() {
       const taken = await perform("/v1/snapshots", { system, service });
-      const news = taken.new ? `Took snapshot ${taken.generation} of ${service}, ${bytes(taken.size)}.` : `${service} has not changed since snapshot ${taken.generation}.`;
+      const news = taken.new
+        ? `Took snapshot ${taken.generation} of ${service}, ${bytes(taken.size)}.`
+        : `${service} has not changed since snapshot ${taken.generation}.`;
       return news + remark("Left out", taken.left_out?.join(", "));
     },
   }),
@@ -84,13 +113,22 @@ export const snapshot = (system, service) => ({
 
 /** @param {Api["Snapshot"]} from @returns {Action} */
 export const restore = ({ system, service, generation }) => ({
-  verb: "Restore", title: `Replace the data of ${service}`, icon: "undo-2", role: "deployer", dangerous: true,
+  verb: "Restore",
+  title: `Replace the data of ${service}`,
+  icon: "undo-2",
+  role: "deployer",
+  dangerous: true,
   command: () => command(`restore ${service}@${generation}`, system),
   plan: async () => ({
     ...(await post("/v1/restore/plan", { system, service, generation })),
     async run() {
       const { safety, set_aside, omitted } = await perform("/v1/restore", { system, service, generation });
-      return `Restored ${service} from snapshot ${generation}.` + remark("Snapshot of the replaced data", safety) + remark("Set aside", set_aside) + remark("Omitted", omitted);
+      return (
+        `Restored ${service} from snapshot ${generation}.` +
+        remark("Snapshot of the replaced data", safety) +
+        remark("Set aside", set_aside) +
+        remark("Omitted", omitted)
+      );
     },
   }),
 });

@@ -17,7 +17,8 @@ export const pending = new Store(/** @type {Action | null} */ (null));
 function useObstacle(needed) {
   const caller = useQuery("/v1/entrance").data?.caller;
   const { state } = useStore(connection);
-  if (caller && !(needed === "admin" ? caller.may_operate : caller.may_deploy)) return `This needs the role ${needed}. Yours is ${caller.role}.`;
+  if (caller && !(needed === "admin" ? caller.may_operate : caller.may_deploy))
+    return `This needs the role ${needed}. Yours is ${caller.role}.`;
   if (state === "offline") return "The server does not answer.";
   return state === "stale" ? "Nothing can be changed without a leader." : "";
 }
@@ -27,7 +28,11 @@ function ActionButton({ action }) {
   const obstacle = useObstacle(action.role);
   // Not the attribute disabled: keyboards and fingers could then not ask for the reason.
   const press = () => (obstacle ? announce("info", obstacle) : pending.set(action));
-  return html`<button class="button" aria-disabled=${Boolean(obstacle)} title=${obstacle || action.title} onClick=${press}>${icon(action.icon)}${action.verb}</button>`;
+  return html`
+    <button class="button" aria-disabled=${Boolean(obstacle)} title=${obstacle || action.title} onClick=${press}>
+      ${icon(action.icon)}${action.verb}
+    </button>
+  `;
 }
 
 /** @param {Action} action */

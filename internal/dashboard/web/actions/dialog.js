@@ -8,8 +8,12 @@ import { settle, useAnswer } from "../lib/query.js";
 import { pending } from "./button.js";
 
 /** @param {Api["ActionPlan"]} plan @param {string} title */
-const planView = ({ summary, steps, plans, warnings }, title) => html`${summary !== title && html`<p class="muted">${summary}</p>`}
-  ${steps.length > 0 && html`<ol class="steps">${steps.map((step) => html`<li>${step}</li>`)}</ol>`}${planDetails(plans, warnings)}`;
+const planView = ({ summary, steps, plans, warnings }, title) => html`
+  ${summary !== title && html`<p class="muted">${summary}</p>`}
+  ${
+    steps.length > 0 && html`<ol class="steps">${steps.map((step) => html`<li>${step}</li>`)}</ol>`
+  }${planDetails(plans, warnings)}
+`;
 
 /** @param {{action: import("./actions.js").Action, close: () => void}} props */
 export function ActionForm({ action, close }) {
@@ -34,18 +38,32 @@ export function ActionForm({ action, close }) {
 
   /** @param {Typing} event */
   const type = (event) => setInstances(event.currentTarget.value);
-  return html`<form onSubmit=${submit}>
-    <div class="dialog-body stack">
-      <h2 tabindex="-1" autofocus=${!action.instances}>${action.title}</h2>
-      ${action.instances && html`<label class="form-field">Instances<input class="field" type="number" min="1" required autofocus value=${instances} onInput=${type} /></label>`}
-      ${attempt.error && failure(attempt.error)}
-      <div class="stack plan" aria-live="polite">${loaded(plan, (data) => planView(data, action.title))}</div>
-      ${commandLine(action.command(Number(instances)))}
-    </div>
-    <div class="dialog-footer row">
-      <span class="grow muted small">${attempt.busy ? "This goes on if you close the dialog." : "Recorded in the audit log."}</span>
-      <button type="button" class="button" onClick=${close}>${attempt.busy ? "Close" : "Cancel"}</button>
-      <button class="button ${action.dangerous ? "danger" : "primary"}" disabled=${!plan.data?.run || attempt.busy}>${attempt.busy ? "Working…" : action.verb}</button>
-    </div>
-  </form>`;
+  return html`
+    <form onSubmit=${submit}>
+      <div class="dialog-body stack">
+        <h2 tabindex="-1" autofocus=${!action.instances}>${action.title}</h2>
+        ${
+          action.instances &&
+          html`
+            <label class="form-field">
+              Instances
+              <input class="field" type="number" min="1" required autofocus value=${instances} onInput=${type} />
+            </label>
+          `
+        }
+        ${attempt.error && failure(attempt.error)}
+        <div class="stack plan" aria-live="polite">${loaded(plan, (data) => planView(data, action.title))}</div>
+        ${commandLine(action.command(Number(instances)))}
+      </div>
+      <div class="dialog-footer row">
+        <span class="grow muted small">
+          ${attempt.busy ? "This goes on if you close the dialog." : "Recorded in the audit log."}
+        </span>
+        <button type="button" class="button" onClick=${close}>${attempt.busy ? "Close" : "Cancel"}</button>
+        <button class="button ${action.dangerous ? "danger" : "primary"}" disabled=${!plan.data?.run || attempt.busy}>
+          ${attempt.busy ? "Working…" : action.verb}
+        </button>
+      </div>
+    </form>
+  `;
 }

@@ -12,23 +12,38 @@ const ACTIONS = { start: ["good", "plus"], stop: ["bad", "minus"], move: ["busy"
 /** @param {Api["Change"]} change */
 function changeRow({ action, service, node, from, reasons, pause }) {
   const [tone, shape] = ACTIONS[action] ?? ["busy", "rotate-cw"];
-  return html`<li>
-    <span class="badge" data-tone=${tone}>${icon(shape)}${label(action)}</span>
-    <span><strong>${service}</strong>${node && muted(from ? ` from ${from} to ${node}` : ` on ${node}`)}</span>
-    <span class="muted">${[...reasons, pause && `clients wait: ${pause}`].filter(Boolean).join("; ")}</span>
-  </li>`;
+  return html`
+    <li>
+      <span class="badge" data-tone=${tone}>${icon(shape)}${label(action)}</span>
+      <span>
+        <strong>${service}</strong>
+        ${node && muted(from ? ` from ${from} to ${node}` : ` on ${node}`)}
+      </span>
+      <span class="muted">${[...reasons, pause && `clients wait: ${pause}`].filter(Boolean).join("; ")}</span>
+    </li>
+  `;
 }
 
 /** @param {Api["Change"][]} changes */
-export const changeList = (changes, first = 12) => changes.length > 0 && bounded(changes, first, (shown) => html`<ul class="changes">${shown.map(changeRow)}</ul>`);
+export const changeList = (changes, first = 12) =>
+  changes.length > 0 && bounded(changes, first, (shown) => html`<ul class="changes">${shown.map(changeRow)}</ul>`);
 
 /** @param {Api["Plan"]} plan */
 export const changesOf = (plan) => (plan.outlook ?? plan.changes).filter(({ action }) => action !== "keep");
 
 /** @param {Api["Plan"][]} plans @param {string[]} warnings besides those of the plans */
 export function planDetails(plans, warnings = []) {
-  const changes = plans.flatMap((plan) => changesOf(plan).map((change) => (plans.length > 1 ? { ...change, service: `${plan.system} / ${change.service}` } : change)));
+  const changes = plans.flatMap((plan) =>
+    changesOf(plan).map((change) => (plans.length > 1 ? { ...change, service: `${plan.system} / ${change.service}` } : change)),
+  );
   const all = new Set([...warnings, ...plans.flatMap((plan) => plan.warnings ?? [])]);
   all.delete(plans[0]?.quorum?.message ?? "");
-  return [all.size > 0 && notice("warning", bounded([...all], 5, (shown) => shown.map((text) => html`<p class="small">${text}</p>`))), changeList(changes)];
+  return [
+    all.size > 0 &&
+      notice(
+        "warning",
+        bounded([...all], 5, (shown) => shown.map((text) => html`<p class="small">${text}</p>`)),
+      ),
+    changeList(changes),
+  ];
 }

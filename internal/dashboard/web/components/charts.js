@@ -1,7 +1,7 @@
 // The last hour of a service or a node.
 import { bytes, clock, NONE, percent, rounded } from "../lib/format.js";
-import { h, html, useEffect, useState } from "../lib/html.js";
-import { useQuery } from "../lib/query.js";
+import { h, html, useLayoutEffect, useState } from "../lib/html.js";
+import { useAnswer, useQuery } from "../lib/query.js";
 import { useStore } from "../lib/store.js";
 import { dark } from "../lib/theme.js";
 import { useWidth } from "../lib/width.js";
@@ -21,24 +21,40 @@ const COLOURS = 5;
 /** @param {{history?: Api["UsageHistory"], measure: keyof typeof MEASURES}} props */
 function Chart({ history, measure }) {
   const { title, format, least } = MEASURES[measure];
+  const plot = useAnswer(() => import("./plot.js"), "").data?.plot;
   const [ref, width] = useWidth();
   const [cursor, onCursor] = useState(/** @type {number | null} */ (null));
   const times = history?.times ?? [];
-  const lines = (history?.series ?? []).map((series, i) => ({ name: series.node, colour: `var(--series-${i % COLOURS})`, values: series[measure] ?? [] })).filter(({ values }) => values.length > 0);
-  useEffect(() => {
-    if (lines.length === 0) return undefined;
-    const drawn = import("./plot.js").then(({ plot }) => ref.current && plot(ref.current, { times, lines, format, least, onCursor }));
-    return () => void drawn.then((chart) => chart?.destroy());
-  }, [history, width, useStore(dark)]);
+  const lines = (history?.series ?? [])
+    .map((series, i) => ({ name: series.node, colour: `var(--series-${i % COLOURS})`, values: series[measure] ?? [] }))
+    .filter(({ values }) => values.length > 0);
+  useLayoutEffect(() => {
+    if (!plot || !ref.current || lines.length === 0 || width === 0) return undefined;
+    const chart = plot(ref.current, { width, times, lines, format, least, onCursor });
+    return () => chart.destroy();
+  }, [plot, history, width, useStore(dark)]);
   const legend = lines.map(({ name, colour, values }) => {
     const value = cursor === null ? (values.at(-1) ?? values.at(-2)) : values[cursor];
-    return html`<li class="status"><i style=${{ background: colour }}></i><span class="muted">${name}</span>${typeof value === "number" ? format(value) : NONE}</li>`;
+    return html`
+      <li class="status">
+        <i style=${{ background: colour }}></i>
+        <span class="muted">${name}</span>
+        ${typeof value === "number" ? format(value) : NONE}
+      </li>
+    `;
   });
-  return html`<figure class="card padded chart">
-    <figcaption class="row small"><strong class="grow">${title}</strong><span class="muted">${cursor !== null && clock((times[cursor] ?? 0) * 1000)}</span></figcaption>
-    <ul class="legend">${legend}</ul>
-    <div class="plot" ref=${ref} data-empty=${history && lines.length === 0 ? "Nothing measured" : null}></div>
-  </figure>`;
+  return html`
+    <figure class="card padded chart">
+      <figcaption class="row small">
+        <strong class="grow">${title}</strong>
+        <span class="muted">${cursor !== null && clock((times[cursor] ?? 0) * 1000)}</span>
+      </figcaption>
+      <ul class="legend">
+        ${legend}
+      </ul>
+      <div class="plot" ref=${ref} data-empty=${history && lines.length === 0 ? "Nothing measured" : null}></div>
+    </figure>
+  `;
 }
 
 /** @param {{of: Params, measures: (keyof typeof MEASURES)[]}} props */

@@ -18,12 +18,20 @@ export function Search({ label }) {
   }, [typed]);
   /** @param {Typing} event */
   const type = (event) => setTyped(event.currentTarget.value);
-  return html`<label class="field search row">${icon("search")}<input type="search" aria-label=${label} placeholder=${label} value=${typed} onInput=${type} /><kbd aria-hidden="true">/</kbd></label>`;
+  return html`
+    <label class="field search row">
+      ${icon("search")}
+      <input type="search" aria-label=${label} placeholder=${label} value=${typed} onInput=${type} />
+      <kbd aria-hidden="true">/</kbd>
+    </label>
+  `;
 }
 
 /** @param {string} label @param {string[]} values @param {string} current @param {(value: string) => void} choose */
 export function segmented(label, values, current, choose) {
-  const buttons = values.map((value) => html`<button aria-pressed=${value === current} onClick=${() => choose(value)}>${value}</button>`);
+  const buttons = values.map(
+    (value) => html`<button aria-pressed=${value === current} onClick=${() => choose(value)}>${value}</button>`,
+  );
   return html`<div class="segmented" role="group" aria-label=${label}>${buttons}</div>`;
 }
 
@@ -35,5 +43,7 @@ export function Dialog({ label, onClose, draw }) {
   /** @type {Ref<HTMLDialogElement>} */
   const ref = useRef(null);
   useLayoutEffect(() => ref.current?.showModal(), []);
-  return html`<dialog ref=${ref} aria-label=${label} closedby="any" onClose=${onClose}>${draw(() => ref.current?.close())}</dialog>`;
+  return html`
+    <dialog ref=${ref} aria-label=${label} closedby="any" onClose=${onClose}>${draw(() => ref.current?.close())}</dialog>
+  `;
 }

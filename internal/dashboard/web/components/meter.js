@@ -11,9 +11,14 @@ export function meter(usage, resource) {
   const [used, reserved = 0, capacity = 0] = [usage?.used[resource], usage?.reserved[resource], usage?.capacity[resource]];
   const [format, unit] = resource === "cpu" ? [rounded, " cores"] : [bytes, ""];
   const unreserved = used !== undefined && (resource === "disk" ? `${bytes(capacity - used)} free` : "None reserved");
-  return html`<div class="meter" title=${usage?.missing}>
-    <span>${used === undefined ? NONE : format(used)}${capacity > 0 && muted(` of ${format(capacity)}${unit}`)}</span>
-    <span class="track"><span class="used" style=${widthOf(used ?? 0, capacity)}></span>${reserved > 0 && html`<span class="reserved" style=${widthOf(reserved, capacity)}></span>`}</span>
-    <span class="muted reservation">${reserved > 0 ? `${format(reserved)} reserved` : unreserved}</span>
-  </div>`;
+  return html`
+    <div class="meter" title=${usage?.missing}>
+      <span>${used === undefined ? NONE : format(used)}${capacity > 0 && muted(` of ${format(capacity)}${unit}`)}</span>
+      <span class="track">
+        <span class="used" style=${widthOf(used ?? 0, capacity)}></span>
+        ${reserved > 0 && html`<span class="reserved" style=${widthOf(reserved, capacity)}></span>`}
+      </span>
+      <span class="muted reservation">${reserved > 0 ? `${format(reserved)} reserved` : unreserved}</span>
+    </div>
+  `;
 }

@@ -7,6 +7,7 @@ const TICK_SECONDS = [60, 120, 300, 600, 900, 1800, 3600];
 
 /**
  * @typedef {object} Plot
+ * @property {number} width
  * @property {number[]} times
  * @property {{colour: string, values: (number | null)[]}[]} lines
  * @property {(n: number) => string} format
@@ -15,7 +16,7 @@ const TICK_SECONDS = [60, 120, 300, 600, 900, 1800, 3600];
  */
 
 /** @param {HTMLElement} element @param {Plot} plot */
-export function plot(element, { times, lines, format, least, onCursor }) {
+export function plot(element, { width, times, lines, format, least, onCursor }) {
   /** @param {string} colour */
   function resolve(colour) {
     element.style.color = colour;
@@ -25,17 +26,42 @@ export function plot(element, { times, lines, format, least, onCursor }) {
   const axis = { stroke: resolve("var(--muted)"), font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
   /** @type {uPlot.Options} */
   const options = {
-    width: element.clientWidth,
+    width,
     height: element.clientHeight,
     padding: [8, 14, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, sync: { key: "usage" } },
-    scales: { x: { range: (_plot, _min, last) => [Math.min(firstMeasured, last - LEAST_SECONDS), last] }, y: { range: (_plot, _min, max) => [0, Math.max(least, max * 1.15)] } },
+    scales: {
+      x: { range: (_plot, _min, last) => [Math.min(firstMeasured, last - LEAST_SECONDS), last] },
+      y: { range: (_plot, _min, max) => [0, Math.max(least, max * 1.15)] },
+    },
     axes: [
-      { ...axis, size: 24, gap: 9, space: 56, incrs: TICK_SECONDS, grid: { show: false }, values: (_, ticks) => ticks.map((at) => clock(at * 1000).slice(0, 5)) },
-      { ...axis, size: 54, space: 28, grid: { stroke: resolve("var(--line)"), width: 1 }, values: (_, ticks) => ticks.map(format) },
+      {
+        ...axis,
+        size: 24,
+        gap: 9,
+        space: 56,
+        incrs: TICK_SECONDS,
+        grid: { show: false },
+        values: (_, ticks) => ticks.map((at) => clock(at * 1000).slice(0, 5)),
+      },
+      {
+        ...axis,
+        size: 54,
+        space: 28,
+        grid: { stroke: resolve("var(--line)"), width: 1 },
+        values: (_, ticks) => ticks.map(format),
+      },
     ],
-    series: [{}, ...lines.map(({ colour }) => ({ stroke: resolve(colour), fill: resolve(`color-mix(in srgb, ${colour} 9%, transparent)`), width: 1.5, points: { size: 3 } }))],
+    series: [
+      {},
+      ...lines.map(({ colour }) => ({
+        stroke: resolve(colour),
+        fill: resolve(`color-mix(in srgb, ${colour} 9%, transparent)`),
+        width: 1.5,
+        points: { size: 3 },
+      })),
+    ],
     hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? null)] },
   };
   return new uPlot(options, [times, ...lines.map(({ values }) => values)], element);

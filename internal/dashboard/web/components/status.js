@@ -15,7 +15,11 @@ const LOOKS = [
   { tone: "warn", shape: "triangle-alert", verdicts: ["degraded", "warning", "suspect", "aborted", "stale"] },
   UNKNOWN,
   { tone: "busy", shape: "loader-circle", verdicts: ["deploying", "running", "connecting"] },
-  { tone: "good", shape: "circle-check", verdicts: ["ready", "alive", "settled", "ok", "verified", "live", "clearing", "resolved"] },
+  {
+    tone: "good",
+    shape: "circle-check",
+    verdicts: ["ready", "alive", "settled", "ok", "verified", "live", "clearing", "resolved"],
+  },
   { tone: "quiet", shape: "moon", verdicts: ["idle"] },
   { tone: "quiet", shape: "circle-pause", verdicts: ["stopped", "draining", "away", "off"] },
   { tone: "quiet", shape: "info", verdicts: ["info"] },
@@ -35,13 +39,24 @@ export function urgentFirst(list) {
 }
 
 /** @param {string} verdict @param {string} text for screen readers; "" where the word stands beside it */
-export const sign = (verdict, text = label(verdict)) => html`<span class="sign" data-tone=${look(verdict).tone} role=${text ? "img" : null} title=${text || null}>${icon(look(verdict).shape)}</span>`;
+export const sign = (verdict, text = label(verdict)) => html`
+  <span class="sign" data-tone=${look(verdict).tone} role=${text ? "img" : null} title=${text || null}>
+    ${icon(look(verdict).shape)}
+  </span>
+`;
 
 /** @param {string} verdict */
 export const status = (verdict, text = verdict) => html`<span class="status">${sign(verdict, "")}${label(text)}</span>`;
 
 /** @param {string} verdict */
-export const badge = (verdict, text = verdict) => html`<span class="badge" data-tone=${look(verdict).tone}>${sign(verdict, "")}${label(text)}</span>`;
+export const badge = (verdict, text = verdict) => html`
+  <span class="badge" data-tone=${look(verdict).tone}>${sign(verdict, "")}${label(text)}</span>
+`;
 
 /** @param {string} verdict @param {Markup} content */
-export const notice = (verdict, content) => html`<div class="notice" data-tone=${look(verdict).tone}>${sign(verdict)}<div class="stack grow">${content}</div></div>`;
+export const notice = (verdict, content) => html`
+  <div class="notice" data-tone=${look(verdict).tone}>
+    ${sign(verdict)}
+    <div class="stack grow">${content}</div>
+  </div>
+`;

@@ -31,7 +31,9 @@ export const link = (href, text) => html`<a class="link" href=${href}>${text}</a
 export const nodeName = (node) => html`<a class="strong" href=${nodeLink(node)}>${node}</a>`;
 
 /** @param {{system: string, service: string}} of */
-export const serviceName = ({ system, service }, tab = "") => html`<a class="strong" href=${serviceLink(system, service, tab)}>${muted(`${system} / `)}${service}</a>`;
+export const serviceName = ({ system, service }, tab = "") => html`
+  <a class="strong" href=${serviceLink(system, service, tab)}>${muted(`${system} / `)}${service}</a>
+`;
 
 /** @param {{text: string}} props */
 function CopyButton({ text }) {
@@ -45,7 +47,11 @@ function CopyButton({ text }) {
       announce("warning", "The browser does not allow copying. Select the text instead.");
     }
   }
-  return html`<button type="button" class="icon-button" title=${copied ? "Copied" : `Copy ${text}`} onClick=${copy}>${icon(copied ? "check" : "copy")}</button>`;
+  return html`
+    <button type="button" class="icon-button" title=${copied ? "Copied" : `Copy ${text}`} onClick=${copy}>
+      ${icon(copied ? "check" : "copy")}
+    </button>
+  `;
 }
 
 /** @param {string} text */

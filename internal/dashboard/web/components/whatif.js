@@ -9,14 +9,19 @@ import { sign } from "./status.js";
 export function useWhatIf(nodes) {
   const generations = useQuery("/v1/systems").data?.systems.map(({ generation }) => generation);
   const members = useQuery("/v1/members").data?.members.map(({ status }) => status);
-  return useAnswer(async () => (nodes.length > 0 ? post("/v1/whatif", { nodes }) : []), JSON.stringify([nodes, generations, members]));
+  return useAnswer(
+    async () => (nodes.length > 0 ? post("/v1/whatif", { nodes }) : []),
+    JSON.stringify([nodes, generations, members]),
+  );
 }
 
 /** @param {Api["Plan"][]} plans */
 export function forecast(plans) {
   const quorum = plans[0]?.quorum;
-  return html`<div class="card padded stack">
-    ${quorum && html`<p class="entry">${sign(quorum.lost ? "critical" : "ok")}<span class="grow">${quorum.message}</span></p>`}
-    ${plans.flatMap(changesOf).length === 0 && html`<p class="muted">No service would move.</p>`}${planDetails(plans)}
-  </div>`;
+  return html`
+    <div class="card padded stack">
+      ${quorum && html`<p class="entry">${sign(quorum.lost ? "critical" : "ok")}<span class="grow">${quorum.message}</span></p>`}
+      ${plans.flatMap(changesOf).length === 0 && html`<p class="muted">No service would move.</p>`}${planDetails(plans)}
+    </div>
+  `;
 }

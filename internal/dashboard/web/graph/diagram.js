@@ -20,7 +20,14 @@ function layOut(shape) {
   const worker = new Worker(new URL("layout-worker.js", import.meta.url), { type: "module" });
   return new Promise((resolve, reject) => {
     worker.onmessage = ({ data }) => resolve(data);
-    worker.onerror = () => reject(new Failure({ code: "failed", message: "The graph could not be laid out.", hint: "Reload the page, or open the list of services." }));
+    worker.onerror = () =>
+      reject(
+        new Failure({
+          code: "failed",
+          message: "The graph could not be laid out.",
+          hint: "Reload the page, or open the list of services.",
+        }),
+      );
     worker.postMessage(shape);
   }).finally(() => worker.terminate());
 }
@@ -32,8 +39,17 @@ const pixels = (lengths) => Object.fromEntries(Object.entries(lengths).map(([nam
 function boxContent({ name, services }, state) {
   const only = services.length === 1 ? services[0] : undefined;
   const nodes = [...new Set(only?.instances.map(({ node }) => node))];
-  return html`<span class="row">${only ? typeIcon(only.type) : icon("boxes")}<strong class="grow clip">${only?.name ?? name}</strong>${sign(state?.condition ?? "unknown")}</span>
-    <span class="row muted"><span>${only ? label(state?.shown_phase ?? "not placed") : count(services.length, "service")}</span><span class="grow clip">${nodes.length > 3 ? count(nodes.length, "node") : nodes.join(", ")}</span></span>`;
+  return html`
+    <span class="row">
+      ${only ? typeIcon(only.type) : icon("boxes")}
+      <strong class="grow clip">${only?.name ?? name}</strong>
+      ${sign(state?.condition ?? "unknown")}
+    </span>
+    <span class="row muted">
+      <span>${only ? label(state?.shown_phase ?? "not placed") : count(services.length, "service")}</span>
+      <span class="grow clip">${nodes.length > 3 ? count(nodes.length, "node") : nodes.join(", ")}</span>
+    </span>
+  `;
 }
 
 /** @param {ReturnType<typeof fold> & {status: Api["Status"], foldLink: (name: string) => string}} props */
@@ -49,16 +65,43 @@ export function Diagram({ boxes, links, status, foldLink }) {
     const [state] = urgentFirst(box.services.flatMap(({ name }) => states.get(name) ?? []));
     const only = box.services.length === 1 ? box.services[0] : undefined;
     const [enter, leave] = [() => point(i), () => point(-1)];
-    return html`<a class="card box ${only ? "" : "fold"}" href=${only ? serviceLink(status.system, only.name) : foldLink(box.name)} title=${[box.name, only?.description, state?.reason].filter(Boolean).join("\n")}
-      data-tone=${look(state?.condition ?? "").tone} style=${pixels(layout?.places[i] ?? {})} onPointerEnter=${enter} onFocus=${enter} onPointerLeave=${leave} onBlur=${leave}>${boxContent(box, state)}</a>`;
+    return html`
+      <a
+        class="card box ${only ? "" : "fold"}"
+        href=${only ? serviceLink(status.system, only.name) : foldLink(box.name)}
+        title=${[box.name, only?.description, state?.reason].filter(Boolean).join("\n")}
+        data-tone=${look(state?.condition ?? "").tone}
+        style=${pixels(layout?.places[i] ?? {})}
+        onPointerEnter=${enter}
+        onFocus=${enter}
+        onPointerLeave=${leave}
+        onBlur=${leave}
+      >
+        ${boxContent(box, state)}
+      </a>
+    `;
   }
 
   /** @param {Layout} layout */
-  const draw = ({ width, height, paths }) => html`<div class="drawing" style=${{ ...pixels({ width, height }), zoom: Math.max(LEAST_ZOOM, Math.min(1, room / width)) }}>
-    <svg width=${width} height=${height} aria-hidden="true">
-      <marker id="arrow" markerWidth="7" markerHeight="8" refX="6" refY="4" orient="auto" markerUnits="userSpaceOnUse"><path d="M0,0.5L7,4L0,7.5z" /></marker>
-      ${links.map(({ from, to, kind }, i) => html`<path class="edge ${kind} ${pointed === from || pointed === to ? "pointed" : ""}" d=${paths[i]} marker-end="url(#arrow)" />`)}
-    </svg>${boxes.map(drawBox)}</div>`;
+  const draw = ({ width, height, paths }) => html`
+    <div class="drawing" style=${{ ...pixels({ width, height }), zoom: Math.max(LEAST_ZOOM, Math.min(1, room / width)) }}>
+      <svg width=${width} height=${height} aria-hidden="true">
+        <marker id="arrow" markerWidth="7" markerHeight="8" refX="6" refY="4" orient="auto" markerUnits="userSpaceOnUse">
+          <path d="M0,0.5L7,4L0,7.5z" />
+        </marker>
+        ${links.map(
+          ({ from, to, kind }, i) => html`
+            <path
+              class="edge ${kind} ${pointed === from || pointed === to ? "pointed" : ""}"
+              d=${paths[i]}
+              marker-end="url(#arrow)"
+            />
+          `,
+        )}
+      </svg>
+      ${boxes.map(drawBox)}
+    </div>
+  `;
 
   return html`<div class="card diagram" ref=${ref}>${error && failure(error)}${layout && draw(layout)}</div>`;
 }

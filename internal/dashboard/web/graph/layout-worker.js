@@ -33,8 +33,17 @@ function edgePath(centres, half, upright) {
 /** @param {Shape} shape */
 function arrange({ boxes, links, upright }) {
   const size = { width: upright ? 124 : 184, height: 64 };
-  const graph = new Graph().setGraph({ rankdir: upright ? "TB" : "LR", nodesep: upright ? GAP / 2 : GAP, ranksep: upright ? 48 : 76, edgesep: 8 });
-  for (const { from, to } of links) graph.setNode(`${from}`, { ...size }).setNode(`${to}`, { ...size }).setEdge(`${from}`, `${to}`, {});
+  const graph = new Graph().setGraph({
+    rankdir: upright ? "TB" : "LR",
+    nodesep: upright ? GAP / 2 : GAP,
+    ranksep: upright ? 48 : 76,
+    edgesep: 8,
+  });
+  for (const { from, to } of links)
+    graph
+      .setNode(`${from}`, { ...size })
+      .setNode(`${to}`, { ...size })
+      .setEdge(`${from}`, `${to}`, {});
   if (links.length > 0) layout(graph);
   const paths = links.map(({ from, to }) => {
     /** @type {Point[]} dagre alternates between ranks and the spaces between them */
@@ -53,7 +62,12 @@ function arrange({ boxes, links, upright }) {
     const [column, row] = [loose % columns, Math.floor(loose++ / columns)];
     return { left: column * (size.width + GAP), top: height + GAP + row * (size.height + GAP), ...size };
   });
-  return { places, paths, width: Math.max(width, ...places.map(({ left }) => left + size.width)), height: Math.max(height, ...places.map(({ top }) => top + size.height)) };
+  return {
+    places,
+    paths,
+    width: Math.max(width, ...places.map(({ left }) => left + size.width)),
+    height: Math.max(height, ...places.map(({ top }) => top + size.height)),
+  };
 }
 
 addEventListener("message", ({ data }) => postMessage(arrange(data)));

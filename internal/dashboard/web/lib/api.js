@@ -25,7 +25,9 @@ async function send(url, init, bearer = token.value) {
   const headers = { Authorization: `Bearer ${bearer}`, ...(init.body ? { "Content-Type": "application/json" } : {}) };
   const response = await fetch(`.${url}`, { ...init, headers, cache: "no-store" });
   if (response.ok) return response;
-  const body = await response.json().catch(() => ({ code: "failed", message: `The server answered with status ${response.status}.` }));
+  const body = await response
+    .json()
+    .catch(() => ({ code: "failed", message: `The server answered with status ${response.status}.` }));
   if (response.status === UNAUTHORIZED && bearer === token.value) signOut(body.message);
   throw new Failure(body);
 }
@@ -37,7 +39,7 @@ async function send(url, init, bearer = token.value) {
  */
 export async function get(route, params = {}, bearer = token.value) {
   const response = await send(withParams(route, params), { signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) }, bearer);
-return decode(await response.text());
+  return decode(await response.text());
 }
 
 /**
@@ -47,7 +49,7 @@ return decode(await response.text());
  */
 export async function post(route, body) {
   const response = await send(route, { method: "POST", body: JSON.stringify(body) });
-return decode(await response.text());
+  return decode(await response.text());
 }
 
 /**

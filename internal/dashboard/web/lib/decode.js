@@ -1,5 +1,8 @@
 /** Fields in which the API may send null for an empty list. The generated types rely on decode to replace it. */
-export const LISTS = new Set("alerts attributes changes edges holders instances members nodes plans problems reasons receivers series services silences steps systems times warnings".split(" "));
+export const LISTS = new Set(
+  `alerts attributes changes edges holders instances members nodes plans problems reasons
+  receivers series services silences steps systems times warnings`.split(/\s+/),
+);
 
 /**
  * Faster than a reviver of JSON.parse.

@@ -3,7 +3,11 @@
 export const NONE = "–";
 
 /** @type {[string, number][]} */
-const TIME_UNITS = [["d", 86400], ["h", 3600], ["min", 60]];
+const TIME_UNITS = [
+  ["d", 86400],
+  ["h", 3600],
+  ["min", 60],
+];
 const BYTE_UNITS = ["B", "kB", "MB", "GB", "TB", "PB"];
 
 /** @param {number} n */
@@ -67,5 +71,8 @@ export const plain = (text) => text.replace(/\x1b\[[0-9;?]*[A-Za-z]/g, "");
  */
 export function matches(search, ...texts) {
   const all = texts.join(" ").toLowerCase();
-  return search.toLowerCase().split(/\s+/).every((word) => all.includes(word));
+  return search
+    .toLowerCase()
+    .split(/\s+/)
+    .every((word) => all.includes(word));
 }

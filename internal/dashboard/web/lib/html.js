@@ -4,4 +4,4 @@ import { h } from "../third-party/preact.js";
 
 export { h };
 export const html = htm.bind(h);
-export { useEffect, useLayoutEffect, useMemo, useRef, useState } from "../third-party/hooks.js";
+export { useEffect, useErrorBoundary, useLayoutEffect, useMemo, useRef, useState } from "../third-party/hooks.js";

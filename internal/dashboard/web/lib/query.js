@@ -12,7 +12,11 @@ const RETRY_MS = 2000;
 const MAX_PAUSE_MS = 400;
 
 /** Measurements change without an announcement, so they are polled, at these intervals in milliseconds. */
-const POLLED = new Map([["/v1/usage", 5000], ["/v1/usage/history", 15_000], ["/v1/entrance", 60_000]]);
+const POLLED = new Map([
+  ["/v1/usage", 5000],
+  ["/v1/usage/history", 15_000],
+  ["/v1/entrance", 60_000],
+]);
 
 class Query {
   /** @type {Store<Result<unknown>>} */
@@ -59,7 +63,11 @@ const nextRevision = () =>
  * @param {Promise<T>} promise
  * @returns {Promise<Result<T>>}
  */
-export const settle = (promise) => promise.then((data) => ({ data }), (error) => ({ error: Failure.from(error) }));
+export const settle = (promise) =>
+  promise.then(
+    (data) => ({ data }),
+    (error) => ({ error: Failure.from(error) }),
+  );
 
 /** @type {Map<string, Query>} */
 const cache = new Map();

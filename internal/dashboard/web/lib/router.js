@@ -25,7 +25,9 @@ export function segments(path) {
 
 /** @param {string} path @param {Params} params empty ones are left out */
 export function withParams(path, params) {
-  const query = String(new URLSearchParams(Object.entries(params).flatMap(([name, value]) => (value ? [[name, String(value)]] : []))));
+  const query = String(
+    new URLSearchParams(Object.entries(params).flatMap(([name, value]) => (value ? [[name, String(value)]] : []))),
+  );
   return query ? `${path}?${query}` : path;
 }
 

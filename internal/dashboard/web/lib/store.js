@@ -9,7 +9,9 @@ export class Store {
   #listeners = new Set();
 
   /** @param {T} value */
-  constructor(value) { this.value = value; }
+  constructor(value) {
+    this.value = value;
+  }
 
   /** @param {T} value */
   set(value) {

@@ -28,7 +28,10 @@ export function Palette({ close }) {
   const all = [...targets(useQuery("/v1/systems").data?.systems ?? [], useQuery("/v1/members").data?.members ?? [])];
   /** @param {Target} target */
   const score = ([name]) => Number(search.split(" ").includes(name)) + Number(matches(search, name));
-  const found = all.filter(([name, kind]) => matches(search, name, kind)).sort((a, b) => score(b) - score(a)).slice(0, MAX_SHOWN);
+  const found = all
+    .filter(([name, kind]) => matches(search, name, kind))
+    .sort((a, b) => score(b) - score(a))
+    .slice(0, MAX_SHOWN);
 
   /** @param {Target} target */
   function go([, , , href]) {
@@ -49,10 +52,44 @@ export function Palette({ close }) {
   const type = (event) => setState({ search: event.currentTarget.value, index: 0 });
   const options = found.map((target, i) => {
     const [name, kind, shape, , verdict] = target;
-    return html`<li class="row" role="option" id="target-${i}" aria-selected=${i === index} onClick=${() => go(target)} onPointerMove=${() => setState({ search, index: i })}>${icon(shape)}<strong class="clip">${name}</strong><span class="grow clip muted small">${kind}</span>${verdict && sign(verdict)}</li>`;
+    return html`
+      <li
+        class="row"
+        role="option"
+        id="target-${i}"
+        aria-selected=${i === index}
+        onClick=${() => go(target)}
+        onPointerMove=${() => setState({ search, index: i })}
+      >
+        ${icon(shape)}
+        <strong class="clip">${name}</strong>
+        <span class="grow clip muted small">${kind}</span>
+        ${verdict && sign(verdict)}
+      </li>
+    `;
   });
-  return html`<div class="palette">
-    <label class="row">${icon("search")}<input class="grow" role="combobox" aria-label="Jump to" aria-expanded="true" aria-controls="targets" aria-activedescendant=${found[index] && `target-${index}`} placeholder="System, service, node or page" value=${search} onInput=${type} onKeyDown=${press} /><kbd>Esc</kbd></label>
-    <ul id="targets" role="listbox" aria-label="Matches" hidden=${found.length === 0}>${options}</ul>
-    ${found.length === 0 && html`<p class="padded muted">Nothing has that name.</p>`}</div>`;
+  return html`
+    <div class="palette">
+      <label class="row">
+        ${icon("search")}
+        <input
+          class="grow"
+          role="combobox"
+          aria-label="Jump to"
+          aria-expanded="true"
+          aria-controls="targets"
+          aria-activedescendant=${found[index] && `target-${index}`}
+          placeholder="System, service, node or page"
+          value=${search}
+          onInput=${type}
+          onKeyDown=${press}
+        />
+        <kbd>Esc</kbd>
+      </label>
+      <ul id="targets" role="listbox" aria-label="Matches" hidden=${found.length === 0}>
+        ${options}
+      </ul>
+      ${found.length === 0 && html`<p class="padded muted">Nothing has that name.</p>`}
+    </div>
+  `;
 }

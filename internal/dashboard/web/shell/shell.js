@@ -44,9 +44,12 @@ function Messages({ stale }) {
   const { state, asOf } = useStore(connection);
   const age = state !== "live" && asOf && html`<span aria-live="off">${[" Last current ", time(asOf), "."]}</span>`;
   const dismiss = html`<button class="link" onClick=${() => toast.set(null)}>Dismiss</button>`;
-  return html`<div class="messages" role="status">
-    ${message && notice(message.verdict, html`<div class="row"><p class="grow">${message.text}</p>${dismiss}</div>`)}
-    ${stale && notice("stale", html`<p><strong>These data are stale.</strong>${[" ", stale, age]}</p>`)}</div>`;
+  return html`
+    <div class="messages" role="status">
+      ${message && notice(message.verdict, html`<div class="row"><p class="grow">${message.text}</p>${dismiss}</div>`)}
+      ${stale && notice("stale", html`<p><strong>These data are stale.</strong>${[" ", stale, age]}</p>`)}
+    </div>
+  `;
 }
 
 export function Shell() {
@@ -63,12 +66,15 @@ export function Shell() {
     pending.set(null);
     if (overview.data && !document.activeElement?.closest("main")) focusView();
   }, [path]);
-  return html`<div class="shell ${stale && "stale"}">
-    <button class="button skip" onClick=${focusView}>Skip to the content</button>
-    ${h(Sidebar, { overview: overview.data, path, jump })}
-    <main tabindex="-1">${loaded(overview, (data) => viewAt(path, data))}</main>
-    ${h(Messages, { stale: overview.data ? stale : "" })}
-    ${jumping && h(Dialog, { label: "Jump to", onClose: () => setJumping(false), draw: (close) => h(Palette, { close }) })}
-    ${action && h(Dialog, { label: action.title, onClose: () => pending.set(null), draw: (close) => h(ActionForm, { action, close }) })}
-  </div>`;
+  const confirmation = action && h(Dialog, { label: action.title, onClose: () => pending.set(null), draw: (close) => h(ActionForm, { action, close }) });
+return html`
+    <div class="shell ${stale && "stale"}">
+      <button class="button skip" onClick=${focusView}>Skip to the content</button>
+      ${h(Sidebar, { overview: overview.data, path, jump })}
+      <main tabindex="-1">${loaded(overview, (data) => viewAt(path, data))}</main>
+      ${h(Messages, { stale: overview.data ? stale : "" })}
+      ${jumping && h(Dialog, { label: "Jump to", onClose: () => setJumping(false), draw: (close) => h(Palette, { close }) })}
+      ${confirmation}
+    </div>
+  `;
 }

@@ -23,12 +23,26 @@ export function SignIn() {
 
   /** @param {Typing} event */
   const type = (event) => setTyped(event.currentTarget.value);
-  const [advice, command] = location.protocol === "https:" ? ["To create a token, on a manager or after a login:", "isonomia api-token create NAME"] : ["Each start of this command prints a URL with a new token:", "isonomia ui"];
-  return html`<main class="sign-in">
-    <img src="mark.svg" alt="" width="44" height="44" /><h1>Sign in to Isonomia</h1>
-    <form class="card padded stack" onSubmit=${submit}>
-      <label class="form-field">Token<input class="field" type="password" autocomplete="off" required autofocus value=${typed} onInput=${type} /></label>
-      <button class="button primary">Sign in</button>${why && html`<div role="alert">${notice("warning", why)}</div>`}
-    </form>
-    <div class="stack"><p class="muted small">${advice}</p>${commandLine(command)}</div></main>`;
+  const [advice, command] =
+    location.protocol === "https:"
+      ? ["To create a token, on a manager or after a login:", "isonomia api-token create NAME"]
+      : ["Each start of this command prints a URL with a new token:", "isonomia ui"];
+  return html`
+    <main class="sign-in">
+      <img src="mark.svg" alt="" width="44" height="44" />
+      <h1>Sign in to Isonomia</h1>
+      <form class="card padded stack" onSubmit=${submit}>
+        <label class="form-field">
+          Token
+          <input class="field" type="password" autocomplete="off" required autofocus value=${typed} onInput=${type} />
+        </label>
+        <button class="button primary">Sign in</button>
+        ${why && html`<div role="alert">${notice("warning", why)}</div>`}
+      </form>
+      <div class="stack">
+        <p class="muted small">${advice}</p>
+        ${commandLine(command)}
+      </div>
+    </main>
+  `;
 }

@@ -9,8 +9,16 @@ import { useQuery } from "../lib/query.js";
 
 /** @param {Api["Alert"][]} alerts */
 function alertList(alerts) {
-  if (alerts.length === 0) return empty("circle-check", "No alerts", "A problem that lasts becomes an alert, and goes to the receivers.");
-  return list(alerts, (alert) => problemRow(alert, [badge(alert.status), alert.silence && tag("silenced"), alert.flapping && tag("flapping"), alert.told && tag(`sent to ${alert.told.join(", ")}`)]));
+  if (alerts.length === 0)
+    return empty("circle-check", "No alerts", "A problem that lasts becomes an alert, and goes to the receivers.");
+  return list(alerts, (alert) =>
+    problemRow(alert, [
+      badge(alert.status),
+      alert.silence && tag("silenced"),
+      alert.flapping && tag("flapping"),
+      alert.told && tag(`sent to ${alert.told.join(", ")}`),
+    ]),
+  );
 }
 
 /** @param {Api["Receiver"]} receiver */
@@ -22,7 +30,13 @@ function receiverStatus({ failure, muted, stopped }) {
 
 /** @param {Api["Receiver"][]} receivers */
 function receiverTable(receivers) {
-  if (receivers.length === 0) return empty("bell", "Nobody is told of problems", "Send alerts to a chat, a mailbox, a webhook or Alertmanager.", "isonomia alerts receiver add ops slack < slack-url.txt");
+  if (receivers.length === 0)
+    return empty(
+      "bell",
+      "Nobody is told of problems",
+      "Send alerts to a chat, a mailbox, a webhook or Alertmanager.",
+      "isonomia alerts receiver add ops slack < slack-url.txt",
+    );
   return table(receivers, [
     ["Receiver", ({ name }) => html`<strong>${name}</strong>`],
     ["Status", receiverStatus],
@@ -33,16 +47,22 @@ function receiverTable(receivers) {
 }
 
 /** @param {Api["Silence"][]} silences */
-const silenceTable = (silences) => table(silences, [
-  ["Silence", ({ id }) => html`<code>${id}</code>`],
-  ["Matches", ({ alert, code, system, service, node }) => [alert, code, system, service, node].filter(Boolean).join(", ") || "All alerts"],
-  ["By", ({ by, why }) => dotted(by, why), "wide"],
-  ["Ends", ({ until }) => time(until), "number"],
-]);
+const silenceTable = (silences) =>
+  table(silences, [
+    ["Silence", ({ id }) => html`<code>${id}</code>`],
+    [
+      "Matches",
+      ({ alert, code, system, service, node }) => [alert, code, system, service, node].filter(Boolean).join(", ") || "All alerts",
+    ],
+    ["By", ({ by, why }) => dotted(by, why), "wide"],
+    ["Ends", ({ until }) => time(until), "number"],
+  ]);
 
 export const Alerts = () => [
   h(PageHeader, { title: "Alerts", about: "Problems that last, and who is told of them." }),
   loaded(useQuery("/v1/alerts"), ({ alerts, receivers, silences }) => [
-    section("Open", alertList(alerts)), section("Receivers", receiverTable(receivers)), silences.length > 0 && section("Silences", silenceTable(silences)),
+    section("Open", alertList(alerts)),
+    section("Receivers", receiverTable(receivers)),
+    silences.length > 0 && section("Silences", silenceTable(silences)),
   ]),
 ];

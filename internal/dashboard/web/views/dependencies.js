@@ -10,7 +10,12 @@ import { useQuery } from "../lib/query.js";
 import { systemLink, useParam, withParams } from "../lib/router.js";
 
 /** @param {string} kind */
-const legendEntry = (kind) => html`<li class="status muted"><svg width="22" height="4" aria-hidden="true"><path class="edge ${kind}" d="M0,2H22" /></svg>${kind === "container" ? "Runs in" : label(kind)}</li>`;
+const legendEntry = (kind) => html`
+  <li class="status muted">
+    <svg width="22" height="4" aria-hidden="true"><path class="edge ${kind}" d="M0,2H22" /></svg>
+    ${kind === "container" ? "Runs in" : label(kind)}
+  </li>
+`;
 
 /** @param {{status: Api["Status"]}} props */
 export function Dependencies({ status }) {
@@ -21,11 +26,18 @@ export function Dependencies({ status }) {
   return loaded(useQuery("/v1/graph", { system: status.system }), (graph) => {
     const services = neighbourhood(graph, ({ name, group }) => matches(q, name, group));
     const { boxes, links } = fold(services, graph.edges, opened);
-    return html`<div class="stack">
-      <div class="row wrap">${h(Search, { label: "Focus on a service" })}
-        <span class="push">${opened.length > 0 && link(linkTo(opened.slice(0, -1)), `Close ${opened.at(-1)}`)}</span>
-        <ul class="legend">${[...new Set(links.map(({ kind }) => kind))].map(legendEntry)}</ul></div>
-      ${boxes.length > 0 ? h(Diagram, { boxes, links, status, foldLink: (name) => linkTo([...opened, name]) }) : empty("search", "No service matches", "Search for a name or a group.")}
-    </div>`;
+    const picture = boxes.length > 0 ? h(Diagram, { boxes, links, status, foldLink: (name) => linkTo([...opened, name]) }) : empty("search", "No service matches", "Search for a name or a group.");
+return html`
+      <div class="stack">
+        <div class="row wrap">
+          ${h(Search, { label: "Focus on a service" })}
+          <span class="push">${opened.length > 0 && link(linkTo(opened.slice(0, -1)), `Close ${opened.at(-1)}`)}</span>
+          <ul class="legend">
+            ${[...new Set(links.map(({ kind }) => kind))].map(legendEntry)}
+          </ul>
+        </div>
+        ${picture}
+      </div>
+    `;
   });
 }

@@ -13,12 +13,26 @@ import { useTail } from "../lib/tail.js";
 const MAX_EVENTS = 1000;
 
 /** @param {Api["Event"][]} events */
-export const eventRows = (events) => table(events.toSorted((a, b) => Date.parse(b.at) - Date.parse(a.at)), [
-  ["When", ({ at }) => muted(time(at)), "narrow"],
-  [events[0]?.by ? "Who" : "Kind", ({ kind, by, from }) => (by ? html`<strong>${by}</strong><p class="muted">${from}</p>` : tag(kind)), "narrow"],
-  ["What", (event) => dotted(subject(event), event.message), "wide"],
-  ["Node", ({ node }) => nodeName(node), "minor"],
-]);
+export const eventRows = (events) =>
+  table(
+    events.toSorted((a, b) => Date.parse(b.at) - Date.parse(a.at)),
+    [
+      ["When", ({ at }) => muted(time(at)), "narrow"],
+      [
+        events[0]?.by ? "Who" : "Kind",
+        ({ kind, by, from }) =>
+          by
+            ? html`
+                <strong>${by}</strong>
+                <p class="muted">${from}</p>
+              `
+            : tag(kind),
+        "narrow",
+      ],
+      ["What", (event) => dotted(subject(event), event.message), "wide"],
+      ["Node", ({ node }) => nodeName(node), "minor"],
+    ],
+  );
 
 /** @param {{route: "/v1/events" | "/v1/audit", of?: Params}} props */
 export function EventTable({ route, of }) {
@@ -26,15 +40,35 @@ export function EventTable({ route, of }) {
   const members = useQuery("/v1/members").data?.members.map(({ status }) => status);
   const events = useTail(route, { ...of, tail: MAX_EVENTS, follow: 1 }, members?.join());
   const content = loaded(events, (all) => {
-    const found = all.filter(({ kind, message, system, service, node, by }) => matches(search, kind, message, system, service, node, by));
-    return found.length > 0 ? eventRows(found) : empty("activity", search ? "No entry matches" : "Nothing has happened", "Each node keeps its recent entries. New ones appear here at once.");
+    const found = all.filter(({ kind, message, system, service, node, by }) =>
+      matches(search, kind, message, system, service, node, by),
+    );
+    return found.length > 0
+      ? eventRows(found)
+      : empty(
+          "activity",
+          search ? "No entry matches" : "Nothing has happened",
+          "Each node keeps its recent entries. New ones appear here at once.",
+        );
   });
-  return html`<div class="stack"><div class="row">${h(Search, { label: "Filter entries" })}</div>${partial(events.unanswered)}${content}</div>`;
+  return html`
+    <div class="stack">
+      <div class="row">${h(Search, { label: "Filter entries" })}</div>
+      ${partial(events.unanswered)}${content}
+    </div>
+  `;
 }
 
-export const Events = () => [h(PageHeader, { title: "Events", about: "What the nodes noticed, the newest first." }), h(EventTable, { route: "/v1/events" })];
+export const Events = () => [
+  h(PageHeader, { title: "Events", about: "What the nodes noticed, the newest first." }),
+  h(EventTable, { route: "/v1/events" }),
+];
 
 export const Audit = () => [
   h(PageHeader, { title: "Audit", about: "Who asked for which change, here or on the command line." }),
-  loaded(useQuery("/v1/entrance"), ({ caller }) => (caller?.may_operate !== false ? h(EventTable, { route: "/v1/audit" }) : empty("lock", "Only admins read the audit log", `Your role is ${caller.role}.`))),
+  loaded(useQuery("/v1/entrance"), ({ caller }) =>
+    caller?.may_operate !== false
+      ? h(EventTable, { route: "/v1/audit" })
+      : empty("lock", "Only admins read the audit log", `Your role is ${caller.role}.`),
+  ),
 ];

@@ -17,17 +17,25 @@ function generationCard({ generation, kind, at, by, why, outcome, diff, failure 
   const href = withParams(systemLink(system, "history"), { generation });
   const changes = diff?.changes.slice(0, alone ? undefined : 5) ?? [];
   const omitted = (diff?.changes.length ?? 0) + (diff?.omitted ?? 0) - changes.length;
-  return html`<div class="card padded stack grow">
-    <div class="row wrap">
-      <div class="push">
-        <div class="row wrap"><h2><a href=${href}>Generation ${generation}</a></h2>${generation === newest && tag("Current")}${outcome !== "settled" && badge(outcome)}</div>
-        <p class="muted small">${dotted(by ? `${label(kind)} by ${by}` : label(kind), time(at), diff?.summary)}</p>
+  return html`
+    <div class="card padded stack grow">
+      <div class="row wrap">
+        <div class="push">
+          <div class="row wrap">
+            <h2><a href=${href}>Generation ${generation}</a></h2>
+            ${generation === newest && tag("Current")}${outcome !== "settled" && badge(outcome)}
+          </div>
+          <p class="muted small">${dotted(by ? `${label(kind)} by ${by}` : label(kind), time(at), diff?.summary)}</p>
+        </div>
+        ${failure && lastOutputLink(system, failure.service, { node: failure.node, until: failure.at })}
+        ${generation !== newest && outcome === "settled" && actionButton(rollback(system, generation))}
       </div>
-      ${failure && lastOutputLink(system, failure.service, { node: failure.node, until: failure.at })}
-      ${generation !== newest && outcome === "settled" && actionButton(rollback(system, generation))}
+      ${why && html`<p>${why}</p>`}
+      ${changeList(changes, 100)}
+      ${omitted > 0 && link(href, count(omitted, "more change"))}
+      ${failure?.output && output(failure.output)}
     </div>
-    ${why && html`<p>${why}</p>`}${changeList(changes, 100)}${omitted > 0 && link(href, count(omitted, "more change"))}${failure?.output && output(failure.output)}
-  </div>`;
+  `;
 }
 
 /** @param {{status: Api["Status"]}} props */
@@ -35,11 +43,19 @@ export function History({ status }) {
   const [generation] = useParam("generation");
   const history = useQuery("/v1/history", { system: status.system, changes: 1, generation });
   /** @param {Api["HistoryEntry"]} entry */
-  const item = (entry) => html`<li key=${entry.generation}>${sign(entry.outcome)}${generationCard(entry, status, Boolean(generation))}</li>`;
+  const item = (entry) => html`
+    <li key=${entry.generation}>${sign(entry.outcome)}${generationCard(entry, status, Boolean(generation))}</li>
+  `;
   return [
     generation && link(systemLink(status.system, "history"), "All generations"),
     loaded(history, (entries) => {
-      if (entries.length === 0) return empty("git-commit-horizontal", "No generations", "Each deployment makes one.", command("deploy DIR", status.system));
+      if (entries.length === 0)
+        return empty(
+          "git-commit-horizontal",
+          "No generations",
+          "Each deployment makes one.",
+          command("deploy DIR", status.system),
+        );
       const newestFirst = entries.toSorted((a, b) => b.generation - a.generation);
       return bounded(newestFirst, 15, (shown) => html`<ol class="history">${shown.map(item)}</ol>`);
     }),
@@ -49,6 +65,9 @@ export function History({ status }) {
 /** @param {{status: Api["Status"]}} props */
 export function LatestChange({ status }) {
   const { system, generation } = status;
-  const card = loaded(useQuery("/v1/history", { system, changes: 1, generation }), ([entry]) => entry && generationCard(entry, status, false));
+  const card = loaded(
+    useQuery("/v1/history", { system, changes: 1, generation }),
+    ([entry]) => entry && generationCard(entry, status, false),
+  );
   return section("Latest change", card, link(systemLink(system, "history"), "All generations"));
 }

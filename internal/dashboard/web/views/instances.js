@@ -2,7 +2,6 @@
 import { table } from "../components/lists.js";
 import { status, urgentFirst } from "../components/status.js";
 import { copyable, dotted, muted, nodeName, serviceName, time } from "../components/text.js";
-import { NONE } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { totalUsed } from "./services.js";
@@ -10,26 +9,37 @@ import { totalUsed } from "./services.js";
 /** @param {Api["Instance"]} instance */
 function addresses({ address, ports, sockets }) {
   const host = address.includes(":") ? `[${address}]` : address;
-  const lines = Object.entries(ports ?? {}).map(([name, port]) => html`<div class="row address">${muted(name)}${copyable(sockets?.[name] ?? `${host}:${port}`)}</div>`);
-  return lines.length > 0 ? lines : muted(NONE);
+  return Object.entries(ports ?? {}).map(
+    ([name, port]) => html`<div class="row address">${muted(name)}${copyable(sockets?.[name] ?? `${host}:${port}`)}</div>`,
+  );
 }
 
 /** @param {Api["Instance"]} instance */
 function phase({ condition, shown_phase, reason, obsolete, next_try, next_run }) {
-  const notes = dotted(obsolete && "obsolete", condition === "unknown" && "health unknown", condition !== "ready" && reason, next_try && ["next try ", time(next_try)], next_run && ["next run ", time(next_run)]);
+  const notes = dotted(
+    obsolete && "obsolete",
+    condition === "unknown" && "health unknown",
+    condition !== "ready" && reason,
+    next_try && ["next try ", time(next_try)],
+    next_run && ["next run ", time(next_run)],
+  );
   return html`${status(condition, shown_phase)}<p class="muted note">${notes}</p>`;
 }
 
 /** @param {{instances: Api["Instance"][], namedBy: "Node" | "Service"}} props */
 export function Instances({ instances, namedBy }) {
   const usage = Map.groupBy(useQuery("/v1/usage").data?.instances ?? [], ({ row }) => row);
-  return table(urgentFirst(instances), [
-    [namedBy, (instance) => (namedBy === "Node" ? nodeName(instance.node) : serviceName(instance))],
-    ["Status", phase],
-    ["Addresses", addresses, "wide"],
-    ["Processor", ({ row }) => totalUsed(usage.get(row), "cpu"), "number"],
-    ["Memory", ({ row }) => totalUsed(usage.get(row), "memory"), "number"],
-    ["Restarts", ({ restarts }) => restarts ?? 0, "number"],
-    ["Since", ({ since }) => time(since), "number"],
-  ], 20);
+  return table(
+    urgentFirst(instances),
+    [
+      [namedBy, (instance) => (namedBy === "Node" ? nodeName(instance.node) : serviceName(instance))],
+      ["Status", phase],
+      ["Addresses", addresses, "wide"],
+      ["Processor", ({ row }) => totalUsed(usage.get(row), "cpu"), "number"],
+      ["Memory", ({ row }) => totalUsed(usage.get(row), "memory"), "number"],
+      ["Restarts", ({ restarts }) => restarts ?? 0, "number"],
+      ["Since", ({ since }) => time(since), "number"],
+    ],
+    20,
+  );
 }

@@ -15,7 +15,13 @@ const NEAR_END = 24; // pixels
 /** @param {Api["LogLine"]} line @param {string} pattern */
 function logLine({ at, node, stream, text }, pattern) {
   const parts = pattern ? plain(text).split(new RegExp(`(${pattern})`, "i")) : [plain(text)];
-  return html`<div class="log-line" data-stream=${stream}><time title="${moment(at)}, ${stream}">${clock(at)}</time><span class="muted">${node}</span><span class="grow">${parts.map((part, i) => (i % 2 ? h("mark", null, part) : part))}</span></div>`;
+  return html`
+    <div class="log-line" data-stream=${stream}>
+      <time title="${moment(at)}, ${stream}">${clock(at)}</time>
+      <span class="muted">${node}</span>
+      <span class="grow">${parts.map((part, i) => (i % 2 ? h("mark", null, part) : part))}</span>
+    </div>
+  `;
 }
 
 /**
@@ -33,8 +39,14 @@ function Lines({ lines, pattern }) {
   /** @param {{currentTarget: HTMLElement}} event */
   const scroll = ({ currentTarget: box }) => hold(box.scrollHeight - box.scrollTop - box.clientHeight > NEAR_END ? shown : null);
   const rows = useMemo(() => shown.map((line) => logLine(line, pattern)), [shown, pattern]);
-  return html`<div class="log-frame"><div class="card log" role="log" aria-live="off" aria-label="Output" tabindex="0" ref=${ref} onScroll=${scroll}>${rows}</div>
-    ${held && html`<button class="button" onClick=${() => hold(null)}>${icon("arrow-down-to-line")}Newest lines</button>`}</div>`;
+  return html`
+    <div class="log-frame">
+      <div class="card log" role="log" aria-live="off" aria-label="Output" tabindex="0" ref=${ref} onScroll=${scroll}>
+        ${rows}
+      </div>
+      ${held && html`<button class="button" onClick=${() => hold(null)}>${icon("arrow-down-to-line")}Newest lines</button>`}
+    </div>
+  `;
 }
 
 /** @param {{system: string, service: string, instances: Api["Instance"][]}} props */
@@ -48,14 +60,24 @@ export function Logs({ system, service, instances }) {
   const toggle = () => setUntil(until ? "" : new Date(now.value + 1000).toISOString());
   /** @param {Typing} event */
   const choose = (event) => setNode(event.currentTarget.value);
-  const nothing = search ? empty("search", "No line matches", "A search with capitals matches them exactly.") : empty("scroll-text", "No output", `What ${service} writes to stdout and stderr appears here.`);
-  return html`<div class="stack">
-    <div class="row wrap">${h(Search, { label: "Search the log" })}
-      <select class="field" aria-label="Node" value=${node} onChange=${choose}><option value="">All nodes</option>${nodes.map((name) => html`<option>${name}</option>`)}</select>
-      <span class="push muted small">${log.data && `Last ${count(log.data.length, "line")}`}${until && ` until ${moment(until)}`}</span>
-      <button class="button" onClick=${toggle}>${icon(until ? "play" : "circle-pause")}${until ? "Follow" : "Pause"}</button>
+  const nothing = search
+    ? empty("search", "No line matches", "A search with capitals matches them exactly.")
+    : empty("scroll-text", "No output", `What ${service} writes to stdout and stderr appears here.`);
+  return html`
+    <div class="stack">
+      <div class="row wrap">
+        ${h(Search, { label: "Search the log" })}
+        <select class="field" aria-label="Node" value=${node} onChange=${choose}>
+          <option value="">All nodes</option>
+          ${nodes.map((name) => html`<option>${name}</option>`)}
+        </select>
+        <span class="push muted small">
+          ${log.data && `Last ${count(log.data.length, "line")}`}${until && ` until ${moment(until)}`}
+        </span>
+        <button class="button" onClick=${toggle}>${icon(until ? "play" : "circle-pause")}${until ? "Follow" : "Pause"}</button>
+      </div>
+      ${loaded(log, (lines) => (lines.length > 0 ? h(Lines, { key: [grep, node, until].join(), lines, pattern: grep }) : nothing))}
+      ${partial(log.unanswered)}${commandLine(command(`logs ${service} --follow`, system))}
     </div>
-    ${loaded(log, (lines) => (lines.length > 0 ? h(Lines, { key: [grep, node, until].join(), lines, pattern: grep }) : nothing))}
-    ${partial(log.unanswered)}${commandLine(command(`logs ${service} --follow`, system))}
-  </div>`;
+  `;
 }

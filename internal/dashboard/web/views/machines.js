@@ -19,7 +19,13 @@ function fate(change, gone) {
 }
 
 /** @param {Api["Change"]} change */
-const newcomer = ({ service, from }) => html`<div class="resident newcomer row" data-tone="busy">${icon("arrow-right")}<strong class="grow clip">${service}</strong>${from ? `From ${from}` : "Would start"}</div>`;
+const newcomer = ({ service, from }) => html`
+  <div class="resident newcomer row" data-tone="busy">
+    ${icon("arrow-right")}
+    <strong class="grow clip">${service}</strong>
+    ${from ? `From ${from}` : "Would start"}
+  </div>
+`;
 
 /** @param {{status: Api["Status"]}} props */
 export function Machines({ status }) {
@@ -38,8 +44,25 @@ export function Machines({ status }) {
     const [verdict, text] = (whatIf.data && fate(change, away.includes(node))) ?? [condition, label(shown_phase)];
     const needs = [...new Set(edges.get(service)?.map(({ to }) => to))];
     const [enter, leave] = [() => setNeeded(needs), () => setNeeded([])];
-    return html`<a class="resident row ${needed.includes(service) ? "needed" : ""}" data-tone=${look(verdict).tone} href=${serviceLink(system, service)} title=${reason} onPointerEnter=${enter} onFocus=${enter} onPointerLeave=${leave} onBlur=${leave}>
-      ${sign(verdict, "")}<div class="grow clip"><strong>${service}</strong><p class="muted clip">${needs.length > 0 ? `needs ${needs.join(", ")}` : container}</p></div>${muted(text)}</a>`;
+    return html`
+      <a
+        class="resident row ${needed.includes(service) ? "needed" : ""}"
+        data-tone=${look(verdict).tone}
+        href=${serviceLink(system, service)}
+        title=${reason}
+        onPointerEnter=${enter}
+        onFocus=${enter}
+        onPointerLeave=${leave}
+        onBlur=${leave}
+      >
+        ${sign(verdict, "")}
+        <div class="grow clip">
+          <strong>${service}</strong>
+          <p class="muted clip">${needs.length > 0 ? `needs ${needs.join(", ")}` : container}</p>
+        </div>
+        ${muted(text)}
+      </a>
+    `;
   }
 
   /** @param {Api["Member"]} member */
@@ -48,12 +71,18 @@ export function Machines({ status }) {
     const toggle = () => setWithout((gone ? away.filter((node) => node !== name) : [...away, name]).join(","));
     const here = instances.get(name) ?? [];
     const coming = changes.filter(({ node, action }) => node === name && (action === "move" || action === "start"));
-    return html`<div class="card machine stack ${gone ? "gone" : ""}" role="group" aria-label=${name}>
-      <div class="row">${icon("server")}<span class="clip">${nodeName(name)}</span><span class="push row">${health !== "alive" && badge(health)}</span>
-        <button class="button" aria-pressed=${gone} onClick=${toggle}>${icon("power-off")}What if it fails?</button></div>
-      ${bounded(here, 10, (shown) => shown.map(resident))}${bounded(coming, 5, (shown) => shown.map(newcomer))}
-      ${here.length + coming.length === 0 && html`<p class="more row">Nothing of ${status.system} runs here.</p>`}
-    </div>`;
+    return html`
+      <div class="card machine stack ${gone ? "gone" : ""}" role="group" aria-label=${name}>
+        <div class="row">
+          ${icon("server")}
+          <span class="clip">${nodeName(name)}</span>
+          <span class="push row">${health !== "alive" && badge(health)}</span>
+          <button class="button" aria-pressed=${gone} onClick=${toggle}>${icon("power-off")}What if it fails?</button>
+        </div>
+        ${bounded(here, 10, (shown) => shown.map(resident))}${bounded(coming, 5, (shown) => shown.map(newcomer))}
+        ${here.length + coming.length === 0 && html`<p class="more row">Nothing of ${status.system} runs here.</p>`}
+      </div>
+    `;
   }
 
   return [
@@ -62,6 +91,14 @@ export function Machines({ status }) {
       const hostsFirst = present.toSorted((a, b) => Number(instances.has(b.name)) - Number(instances.has(a.name)));
       return bounded(hostsFirst, 12, (shown) => html`<div class="cards">${shown.map(machine)}</div>`);
     }),
-    away.length > 0 && section(`If ${away.join(" and ")} failed`, loaded(whatIf, () => forecast(plans)), html`<span class="muted small">A simulation: nothing is changed.</span><button class="link" onClick=${() => setWithout("")}>Reset</button>`),
+    away.length > 0 &&
+      section(
+        `If ${away.join(" and ")} failed`,
+        loaded(whatIf, () => forecast(plans)),
+        html`
+          <span class="muted small">A simulation: nothing is changed.</span>
+          <button class="link" onClick=${() => setWithout("")}>Reset</button>
+        `,
+      ),
   ];
 }

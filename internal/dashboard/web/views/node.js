@@ -18,11 +18,24 @@ const IfItFails = ({ node }) => section(`If ${node} failed`, loaded(useWhatIf([n
 /** @param {Api["Member"]} member */
 function details({ version, rtt, via, note, sick, relays, attributes }) {
   const tags = Object.entries(attributes ?? {}).map(([name, value]) => tag(`${name} = ${value}`));
-  return facts([["Version", version], ["Round trip", rtt && duration(rtt / 1e9)], ["Reached through", via], ["Takes nothing new", sick], ["Note", note], ["Relays connections", relays], ["Attributes", html`<div class="row wrap">${tags}</div>`]]);
+  return facts([
+    ["Version", version],
+    ["Round trip", rtt && duration(rtt / 1e9)],
+    ["Reached through", via],
+    ["Takes nothing new", sick],
+    ["Note", note],
+    ["Relays connections", relays],
+    ["Attributes", html`<div class="row wrap">${tags}</div>`],
+  ]);
 }
 
 /** @param {string} title @param {Markup} content */
-const gauge = (title, content) => html`<div class="card padded large-meter"><strong class="small">${title}</strong>${content}</div>`;
+const gauge = (title, content) => html`
+  <div class="card padded large-meter">
+    <strong class="small">${title}</strong>
+    ${content}
+  </div>
+`;
 
 /** @param {{overview: Api["Overview"], node: string}} props */
 export function NodePage({ overview, node }) {
@@ -33,11 +46,26 @@ export function NodePage({ overview, node }) {
     if (!member) return notFound(`node ${node}`);
     const { status, role, address, zone } = member;
     return [
-      h(PageHeader, { title: node, parents: [["Nodes", "#/nodes"]], badge: badge(status), about: dotted(label(role), address, zone), actions: actionButton(drain(node, status === "draining")) }),
+      h(PageHeader, {
+        title: node,
+        parents: [["Nodes", "#/nodes"]],
+        badge: badge(status),
+        about: dotted(label(role), address, zone),
+        actions: actionButton(drain(node, status === "draining")),
+      }),
       problemList(overview.problems.filter((problem) => problem.node === node)),
-      html`<div class="charts">${gauge("Processor", meter(usage, "cpu"))}${gauge("Memory", meter(usage, "memory"))}${gauge("Disk", meter(usage, "disk"))}</div>`,
+      html`
+        <div class="charts">
+          ${gauge("Processor", meter(usage, "cpu"))}${gauge("Memory", meter(usage, "memory"))}${gauge("Disk", meter(usage, "disk"))}
+        </div>
+      `,
       h(Charts, { of: { node }, measures: ["cpu", "memory", "disk"] }),
-      section("Instances", instances.length > 0 ? h(Instances, { instances, namedBy: "Service" }) : empty("box", "Nothing runs here", "No system that you may see has an instance on this node.")),
+      section(
+        "Instances",
+        instances.length > 0
+          ? h(Instances, { instances, namedBy: "Service" })
+          : empty("box", "Nothing runs here", "No system that you may see has an instance on this node."),
+      ),
       status === "alive" && h(IfItFails, { node }),
       section("Machine", details(member)),
     ];

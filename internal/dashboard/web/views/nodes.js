@@ -10,17 +10,26 @@ import { useQuery } from "../lib/query.js";
 /** @param {{overview: Api["Overview"], first?: number}} props */
 export function NodeTable({ overview, first }) {
   const usage = new Map(useQuery("/v1/usage").data?.nodes.map((node) => [node.node, node]));
-  const instances = Map.groupBy(overview.systems.flatMap((system) => system.instances), ({ node }) => node);
+  const instances = Map.groupBy(
+    overview.systems.flatMap((system) => system.instances),
+    ({ node }) => node,
+  );
   return loaded(useQuery("/v1/members"), ({ members }) => {
-    const rows = members.filter((member) => member.status !== "removed").map((member) => ({ ...member, condition: member.status }));
-    return table(urgentFirst(rows), [
-      ["Node", ({ name, role, zone }) => html`${nodeName(name)}<p class="muted">${dotted(label(role), zone)}</p>`],
-      ["Status", ({ condition, sick, note }) => html`${status(condition)}<p class="muted note">${dotted(sick, note)}</p>`],
-      ["Processor", ({ name }) => meter(usage.get(name), "cpu"), "gauge"],
-      ["Memory", ({ name }) => meter(usage.get(name), "memory"), "gauge"],
-      ["Disk", ({ name }) => meter(usage.get(name), "disk"), "gauge"],
-      ["Instances", ({ name }) => instances.get(name)?.length ?? 0, "number"],
-    ], first);
+    const rows = members
+      .filter((member) => member.status !== "removed")
+      .map((member) => ({ ...member, condition: member.status }));
+    return table(
+      urgentFirst(rows),
+      [
+        ["Node", ({ name, role, zone }) => html`${nodeName(name)}<p class="muted clip">${dotted(label(role), zone)}</p>`],
+        ["Status", ({ condition, sick, note }) => html`${status(condition)}<p class="muted note">${dotted(sick, note)}</p>`],
+        ["Processor", ({ name }) => meter(usage.get(name), "cpu"), "gauge"],
+        ["Memory", ({ name }) => meter(usage.get(name), "memory"), "gauge"],
+        ["Disk", ({ name }) => meter(usage.get(name), "disk"), "gauge"],
+        ["Instances", ({ name }) => instances.get(name)?.length ?? 0, "number"],
+      ],
+      first,
+    );
   });
 }
 
@@ -32,8 +41,22 @@ export function Nodes({ overview }) {
     h(PageHeader, { title: "Nodes", about: "A bar shows what the machine uses, and its tick what services have reserved." }),
     h(NodeTable, { overview }),
     warning && notice("info", warning),
-    section("Add a node", html`<ol class="card padded steps">
-      <li><div class="stack">Create a token, and copy the file to the new machine.${commandLine("isonomia token create > token.txt")}</div></li>
-      <li><div class="stack">Start the agent there.${commandLine(`isonomia agent --join ${address} --token-file token.txt`)}</div></li></ol>`),
+    section(
+      "Add a node",
+      html`
+        <ol class="card padded steps">
+          <li>
+            <div class="stack">
+              Create a token, and copy the file to the new machine.${commandLine("isonomia token create > token.txt")}
+            </div>
+          </li>
+          <li>
+            <div class="stack">
+              Start the agent there.${commandLine(`isonomia agent --join ${address} --token-file token.txt`)}
+            </div>
+          </li>
+        </ol>
+      `,
+    ),
   ];
 }

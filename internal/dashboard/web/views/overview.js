@@ -7,7 +7,7 @@ import { badge, look, sign, urgentFirst } from "../components/status.js";
 import { dotted, link } from "../components/text.js";
 import { count } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
-import { connection } from "../lib/live.js";
+import { connection, minute } from "../lib/live.js";
 import { useQuery } from "../lib/query.js";
 import { systemLink } from "../lib/router.js";
 import { useStore } from "../lib/store.js";
@@ -26,7 +26,8 @@ function headline(overview, state) {
   const urgent = urgentProblems(overview);
   if (state === "offline") return [state, "No connection to the cluster"];
   if (!overview.leader) return ["critical", "The cluster has no leader"];
-  if (urgent[0]) return [urgent[0].severity, `${count(urgent.length, "problem")} ${urgent.length === 1 ? "needs" : "need"} attention`];
+  if (urgent[0])
+    return [urgent[0].severity, `${count(urgent.length, "problem")} ${urgent.length === 1 ? "needs" : "need"} attention`];
   if (state === "stale") return [state, "This node is out of date"];
   /** @type {Record<string, string>} */
   const words = { ready: "All is well", deploying: "A deployment is running", unknown: "Some nodes do not answer" };
@@ -35,10 +36,24 @@ function headline(overview, state) {
 
 /** @param {Api["Status"]} status */
 function systemCard({ system, condition, summary, services, instances, generation }) {
-  const cells = urgentFirst(services).slice(0, MAX_CELLS).map((service) => html`<i data-tone=${look(service.condition).tone} title="${service.name}: ${service.condition}"></i>`);
-  return html`<a class="card padded stack system-card" href=${systemLink(system)}>
-    <div><div class="row"><h3 class="grow clip">${system}</h3>${badge(condition)}</div><p class="muted small">${dotted(count(services.length, "service"), count(instances.length, "instance"), `generation ${generation}`)}</p></div>
-    <div class="cells" aria-hidden="true">${cells}</div><p class="small clip">${summary}</p></a>`;
+  const cells = urgentFirst(services)
+    .slice(0, MAX_CELLS)
+    .map((service) => html`<i data-tone=${look(service.condition).tone} title="${service.name}: ${service.condition}"></i>`);
+  return html`
+    <a class="card padded stack system-card" href=${systemLink(system)}>
+      <div>
+        <div class="row">
+          <h3 class="grow clip">${system}</h3>
+          ${badge(condition)}
+        </div>
+        <p class="muted small">
+          ${dotted(count(services.length, "service"), count(instances.length, "instance"), `generation ${generation}`)}
+        </p>
+      </div>
+      <div class="cells" aria-hidden="true">${cells}</div>
+      <p class="small clip">${summary}</p>
+    </a>
+  `;
 }
 
 /** @param {{version: string}} props read again when this changes, so that the first screen needs no second stream */
@@ -52,14 +67,38 @@ export function Overview({ overview }) {
   const nodes = useQuery("/v1/members").data?.members.filter(({ status }) => status !== "removed");
   const services = systems.reduce((sum, system) => sum + system.services.length, 0);
   const advice = problems.filter(({ severity }) => severity === "info");
-  const version = JSON.stringify([leader, problems.length, systems.map(({ generation, condition }) => [generation, condition])]);
-  const cards = bounded(systems.length > MAX_CARDS ? urgentFirst(systems) : systems, MAX_CARDS, (shown) => html`<div class="cards">${shown.map(systemCard)}</div>`);
-  return [
-    html`<header class="verdict">${sign(verdict, "")}<div><h1 aria-live="polite">${title}</h1>
-      <p class="muted">${dotted(services > 0 && `${count(services, "service")} in ${count(systems.length, "system")}`, leader && `leader ${leader}`, nodes && count(nodes.length, "node"))}</p></div></header>`,
+  const version = JSON.stringify([useStore(minute), leader, problems.length, systems.map(({ generation, condition }) => [generation, condition])]);
+  const cards = bounded(
+    systems.length > MAX_CARDS ? urgentFirst(systems) : systems,
+    MAX_CARDS,
+    (shown) => html`<div class="cards">${shown.map(systemCard)}</div>`,
+  );
+  const about = dotted(services > 0 && `${count(services, "service")} in ${count(systems.length, "system")}`, leader && `leader ${leader}`, nodes && count(nodes.length, "node"));
+return [
+    html`
+      <header class="verdict">
+        ${sign(verdict, "")}
+        <div>
+          <h1 aria-live="polite">${title}</h1>
+          <p class="muted">
+            ${about}
+          </p>
+        </div>
+      </header>
+    `,
     problemList(urgentProblems(overview), 5),
     systems.map(deployment).filter(Boolean).slice(0, 3),
-    section("Systems", systems.length > 0 ? cards : empty("boxes", "Nothing is deployed yet", "Describe your services in DIR/services.hcl, and watch them start here.", "isonomia deploy DIR")),
+    section(
+      "Systems",
+      systems.length > 0
+        ? cards
+        : empty(
+            "boxes",
+            "Nothing is deployed yet",
+            "Describe your services in DIR/services.hcl, and watch them start here.",
+            "isonomia deploy DIR",
+          ),
+    ),
     section("Nodes", h(NodeTable, { overview, first: 5 }), link("#/nodes", "All nodes")),
     advice.length > 0 && section("Worth knowing", problemList(advice)),
     section("Recent events", h(RecentEvents, { version }), link("#/events", "All events")),

@@ -17,8 +17,15 @@ import { Snapshots } from "./snapshots.js";
 /** @param {string[]} names @param {Api["Status"]} status */
 function neighbours(names, { system, services }) {
   /** @param {string} name */
-  const chip = (name) => html`<a class="status strong" href=${serviceLink(system, name)}>${sign(services.find((each) => each.name === name)?.condition ?? "unknown")}${name}</a>`;
-  return names.length > 0 && bounded([...new Set(names)], 12, (shown) => html`<div class="neighbours row wrap">${shown.map(chip)}</div>`);
+  const chip = (name) => html`
+    <a class="status strong" href=${serviceLink(system, name)}>
+      ${sign(services.find((each) => each.name === name)?.condition ?? "unknown")}${name}
+    </a>
+  `;
+  return (
+    names.length > 0 &&
+    bounded([...new Set(names)], 12, (shown) => html`<div class="neighbours row wrap">${shown.map(chip)}</div>`)
+  );
 }
 
 /** @param {Api["GraphService"]} described @param {Api["GraphEdge"][]} edges @param {Api["Status"]} status */
@@ -27,14 +34,34 @@ function description({ name, type, group, attributes, instances }, edges, status
   const neededBy = edges.filter(({ to }) => to === name).map(({ from }) => from);
   /** @type {[string, Markup][]} */
   const others = attributes.map((attribute) => [attribute.name, attribute.value]);
-  const model = facts([["Type", type], ["Group", group], ["Needs", neighbours(needs, status)], ["Needed by", neighbours(neededBy, status)], ...others]);
-  const places = list(instances, ({ node, reasons }) => html`<div class="entry small">${nodeName(node)}<span class="grow">${muted(reasons.join("; "))}</span></div>`, 6);
+  const model = facts([
+    ["Type", type],
+    ["Group", group],
+    ["Needs", neighbours(needs, status)],
+    ["Needed by", neighbours(neededBy, status)],
+    ...others,
+  ]);
+  const places = list(
+    instances,
+    ({ node, reasons }) => html`
+      <div class="entry small">
+        ${nodeName(node)}
+        <span class="grow">${muted(reasons.join("; "))}</span>
+      </div>
+    `,
+    6,
+  );
   return html`<div class="columns">${section("Model", model)}${section("Why it runs there", places)}</div>`;
 }
 
 /** @param {Api["Instance"][]} instances @param {{system: string, service: string}} of */
 function running(instances, of) {
-  if (instances.length === 0) return empty("box", `${of.service} has no instances`, "It is not deployed, or no node can run it. Its logs and snapshots may still be there.");
+  if (instances.length === 0)
+    return empty(
+      "box",
+      `${of.service} has no instances`,
+      "It is not deployed, or no node can run it. Its logs and snapshots may still be there.",
+    );
   const serves = instances.some(({ ports }) => Object.keys(ports ?? {}).length > 0);
   const failed = instances.find((instance) => instance.output);
   return [
@@ -52,7 +79,10 @@ export function Service({ overview, system, service, tab }) {
   const managed = instances.some((instance) => instance.managed);
   const graph = useQuery("/v1/graph", { system }).data;
   const described = graph?.services.find(({ name }) => name === service);
-  const actions = state && [(state.condition === "stopped" ? start : restart)(system, service), managed ? snapshot(system, service) : scale(system, service, state.wanted)];
+  const actions = state && [
+    (state.condition === "stopped" ? start : restart)(system, service),
+    managed ? snapshot(system, service) : scale(system, service, state.wanted),
+  ];
 
   function content() {
     if (tab === "logs") return h(Logs, { system, service, instances });
@@ -67,10 +97,17 @@ export function Service({ overview, system, service, tab }) {
 
   return [
     h(PageHeader, {
-      title: service, parents: [[system, systemLink(system)]], badge: state && badge(state.condition),
-      about: dotted(state && `${state.ready} of ${state.wanted} ready`, described?.description ?? described?.type), actions: actions?.map(actionButton),
+      title: service,
+      parents: [[system, systemLink(system)]],
+      badge: state && badge(state.condition),
+      about: dotted(state && `${state.ready} of ${state.wanted} ready`, described?.description ?? described?.type),
+      actions: actions?.map(actionButton),
     }),
-    tabs({ "": "Overview", logs: "Logs", events: "Events", ...((managed || !state) && { snapshots: "Snapshots" }) }, tab, (name) => serviceLink(system, service, name)),
+    tabs(
+      { "": "Overview", logs: "Logs", events: "Events", ...((managed || !state) && { snapshots: "Snapshots" }) },
+      tab,
+      (name) => serviceLink(system, service, name),
+    ),
     content(),
   ];
 }

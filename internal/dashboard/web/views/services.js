@@ -22,15 +22,21 @@ export function Services({ status: { system, services, instances } }) {
   const placed = Map.groupBy(instances, ({ service }) => service);
   /** @param {string} service */
   const nodes = (service) => [...new Set(placed.get(service)?.map(({ node }) => node))].join(", ");
-  const rows = urgentFirst(services.filter(({ name, condition, shown_phase }) => matches(search, name, condition, shown_phase, nodes(name))));
+  const rows = urgentFirst(
+    services.filter(({ name, condition, shown_phase }) => matches(search, name, condition, shown_phase, nodes(name))),
+  );
   const content = table(rows, [
     ["Service", ({ name }) => html`<a class="strong" href=${serviceLink(system, name)}>${name}</a>`],
-    ["Status", ({ condition }) => statusText(condition)],
-    ["Ready", ({ ready, wanted }) => `${ready} of ${wanted}`, "number"],
+    ["Status", ({ condition, reason }) => html`${statusText(condition)}<p class="muted note">${condition !== "ready" && reason}</p>`],
+    ["Ready", ({ ready, wanted }) => `${ready} of ${wanted}`],
     ["Nodes", ({ name }) => nodes(name)],
     ["Processor", ({ name }) => totalUsed(usage.get(name), "cpu"), "number"],
     ["Memory", ({ name }) => totalUsed(usage.get(name), "memory"), "number"],
-    ["Note", ({ condition, reason }) => condition !== "ready" && muted(reason), "wide"],
   ]);
-  return html`<div class="stack"><div class="row">${h(Search, { label: "Filter services" })}</div>${rows.length > 0 ? content : empty("search", "No service matches", "Search for a name, a status or a node.")}</div>`;
+  return html`
+    <div class="stack">
+      <div class="row">${h(Search, { label: "Filter services" })}</div>
+      ${rows.length > 0 ? content : empty("search", "No service matches", "Search for a name, a status or a node.")}
+    </div>
+  `;
 }

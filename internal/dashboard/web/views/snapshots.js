@@ -13,16 +13,34 @@ import { Timeline } from "./timeline.js";
 /** @param {{system: string, service: string}} props */
 export function Snapshots({ system, service }) {
   return loaded(useQuery("/v1/snapshots", { system, service }), (snapshots) => {
-    if (snapshots.length === 0) return empty("camera", "No snapshots yet", 'Take one now, or give the state block an interval: every = "15m".', command(`snapshot ${service}`, system));
-    const kept = table(snapshots, [
-      ["Snapshot", ({ generation, stray }) => html`<span class="row"><strong>${service}@${generation}</strong>${stray && tag("stray")}</span>`],
-      ["Taken", ({ at }) => time(at)],
-      ["Size", ({ size }) => bytes(size), "number"],
-      ["Copies on", ({ holders }) => holders.join(", ")],
-      ["Test restore", ({ verification }) => (verification ? status(verification.verdict) : muted("Not tried"))],
-      ["Note", ({ why, verification }) => muted(verification?.reason ?? why), "wide"],
-      ["Restore", (snapshot) => actionButton(restore(snapshot)), "action"],
-    ], 10);
+    if (snapshots.length === 0)
+      return empty(
+        "camera",
+        "No snapshots yet",
+        'Take one now, or give the state block an interval: every = "15m".',
+        command(`snapshot ${service}`, system),
+      );
+    const kept = table(
+      snapshots,
+      [
+        [
+          "Snapshot",
+          ({ generation, stray }) => html`
+            <span class="row">
+              <strong>${service}@${generation}</strong>
+              ${stray && tag("stray")}
+            </span>
+          `,
+        ],
+        ["Taken", ({ at }) => time(at)],
+        ["Size", ({ size }) => bytes(size), "number"],
+        ["Copies on", ({ holders }) => holders.join(", ")],
+        ["Test restore", ({ verification }) => (verification ? status(verification.verdict) : muted("Not tried"))],
+        ["Note", ({ why, verification }) => muted(verification?.reason ?? why), "wide"],
+        ["Restore", (snapshot) => actionButton(restore(snapshot)), "action"],
+      ],
+      10,
+    );
     return [section("Kept snapshots", kept), h(Timeline, { of: { system, service } })];
   });
 }

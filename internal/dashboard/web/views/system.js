@@ -26,7 +26,7 @@ function page(status, problems, tab) {
     // News come last, so that the graph stays in place while they come and go.
     h(VIEWS.get(tab) ?? Dependencies, { status }),
     tab !== "history" && [deployment(status), problemList(problems)],
- tab === "" && h(LatestChange, { status }),
+    tab === "" && h(LatestChange, { status }),
   ];
 }
 
@@ -34,7 +34,10 @@ function page(status, problems, tab) {
  * A system of which nothing runs is not in the overview, but has a history.
  * @param {{system: string}} props
  */
-const Undeployed = ({ system }) => loaded(useQuery("/v1/status", { system }), (status) => (status.generation > 0 ? page(status, [], "history") : notFound(`system ${system}`)));
+const Undeployed = ({ system }) =>
+  loaded(useQuery("/v1/status", { system }), (status) =>
+    status.generation > 0 ? page(status, [], "history") : notFound(`system ${system}`),
+  );
 
 /** @param {{overview: Api["Overview"], system: string, tab: string}} props */
 export function System({ overview, system, tab }) {
