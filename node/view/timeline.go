@@ -23,8 +23,15 @@ func Timeline(s *state.State, wanted func(system, service string) bool) []api.Ti
 			all = append(all, e)
 		}
 	}
+	listed := map[string]bool{} // snapshots with the same content share their verifications
 	for _, snap := range s.Snapshots.Refs("") {
-		add(snap.CustodyKey(), snapshotEntries(s, snap)...)
+		add(snap.CustodyKey(), snapshotEntry(s, snap))
+		for _, v := range []state.Verification{snap.Verification, {Verdict: state.VerdictVerified, At: snap.Proven}} {
+			if key := fmt.Sprint(snap.CustodyKey(), snap.ID, v.At.UnixNano()); !v.At.IsZero() && !listed[key] {
+				listed[key] = true
+				add(snap.CustodyKey(), verificationEntry(s, snap, v))
+			}
+		}
 	}
 	for component, drills := range s.Drills.All() {
 		_, service, _ := state.SplitCustodyKey(component)
@@ -58,16 +65,17 @@ func badNote(snap *state.Snapshot) string {
 	return ""
 }
 
-func snapshotEntries(s *state.State, snap *state.Snapshot) []api.TimelineEntry {
-	name, v := fmt.Sprintf("snapshot %d", snap.Generation), snap.Verification
+func snapshotEntry(s *state.State, snap *state.Snapshot) api.TimelineEntry {
+	name := fmt.Sprintf("snapshot %d", snap.Generation)
 	if snap.Stray {
 		name = "stray " + name
 	}
-	taken := api.TimelineEntry{At: snap.At, Kind: api.TimelineSnapshot, Result: okUnless(snap.Bad()), Generation: snap.Generation, Node: s.NodeName(snap.Node),
+	return api.TimelineEntry{At: snap.At, Kind: api.TimelineSnapshot, Result: okUnless(snap.Bad()), Generation: snap.Generation, Node: s.NodeName(snap.Node),
 		Size: snap.Size, Message: strings.TrimSuffix(name+": "+snap.Why, ": ") + badNote(snap)}
-	if v.Verdict == "" || v.At.Before(snap.At) { // the latter is the verdict on an earlier snapshot with the same content
-		return []api.TimelineEntry{taken}
-	}
+}
+
+func verificationEntry(s *state.State, snap *state.Snapshot, v state.Verification) api.TimelineEntry {
+	name := fmt.Sprintf("snapshot %d", snap.Generation)
 	tried := api.TimelineEntry{At: v.At, Kind: api.TimelineVerification, Result: api.TimelineUnknown, Generation: snap.Generation, Node: s.NodeName(v.Node)}
 	switch v.Verdict {
 	case state.VerdictVerified:
@@ -79,7 +87,7 @@ func snapshotEntries(s *state.State, snap *state.Snapshot) []api.TimelineEntry {
 	case state.VerdictRunning:
 		tried.Message = name + " is being verified"
 	}
-	return []api.TimelineEntry{taken, tried}
+	return tried
 }
 
 // backupFailures stand for the messages of failures, which may name the services of any system.

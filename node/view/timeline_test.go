@@ -46,3 +46,18 @@ func TestTimeline(t *testing.T) {
 		}
 	}
 }
+
+func TestTimelineKeepsTheProofOfUnchangedData(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Run(modeltest.Service("db", "state {}"))
+	c.Judge(c.AddSnapshot("db", state.Snapshot{ID: "a", At: modeltest.Epoch}), state.VerdictVerified)
+	for _, id := range []string{"a", "b", "a"} {
+		c.AddSnapshot("db", state.Snapshot{ID: id, At: modeltest.Epoch.Add(time.Hour)})
+	}
+	proofs := slices.DeleteFunc(Timeline(c.S, func(_, _ string) bool { return true }), func(e api.TimelineEntry) bool { return e.Kind != api.TimelineVerification })
+	if len(proofs) != 1 || proofs[0].Result != api.TimelineOK {
+		t.Errorf("%+v", proofs)
+	}
+}
