@@ -11,7 +11,7 @@ export default [
     languageOptions: { globals: globals.browser },
     rules: {
       curly: ["error", "multi-line"],
- eqeqeq: "error",
+      eqeqeq: "error",
       "no-var": "error",
       "prefer-const": "error",
       "no-nested-ternary": "error",

@@ -8,7 +8,9 @@ declare global {
   type Api = components["schemas"];
   type GetRoute = RoutesWith<"get">;
   type PostRoute = RoutesWith<"post">;
-  type Answer<R extends keyof paths, M extends "get" | "post"> = paths[R][M] extends { responses: { 200: infer A } } ? Content<A> : never;
+  type Answer<R extends keyof paths, M extends "get" | "post"> = paths[R][M] extends { responses: { 200: infer A } }
+    ? Content<A>
+    : never;
   type RequestBody<R extends keyof paths> = paths[R]["post"] extends { requestBody?: infer B } ? Partial<Content<B>> : never;
 
   type Params = Record<string, string | number | undefined>;

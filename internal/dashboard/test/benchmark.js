@@ -9,13 +9,18 @@ const record = (name, ms) => (times[name] ??= []).push(ms);
 
 /** Returns the time of the frame after the first one in which an element has the text. */
 async function shown(page, selector, text) {
-  const probe = ([selector, text]) => document.querySelector(selector)?.textContent.includes(text) && new Promise((resolve) => requestAnimationFrame(() => resolve(Date.now())));
+  const probe = ([selector, text]) =>
+    document.querySelector(selector)?.textContent.includes(text) &&
+    new Promise((resolve) => requestAnimationFrame(() => resolve(Date.now())));
   return (await page.waitForFunction(probe, [selector, text])).jsonValue();
 }
 
 for (let round = 0; round < ROUNDS; round++) {
   const page = await open(browser, process.env.DASHBOARD, complaints);
-  record("first-screen-ms", (await shown(page, ".system-card", "1,000 services")) - (await page.evaluate(() => performance.timeOrigin)));
+  record(
+    "first-screen-ms",
+    (await shown(page, ".system-card", "1,000 services")) - (await page.evaluate(() => performance.timeOrigin)),
+  );
 
   const generation = JSON.parse(await cluster("status", "--json")).generation + 1;
   const [seen] = await Promise.all([shown(page, ".system-card", `generation ${generation}`), cluster("restart", "s1")]);

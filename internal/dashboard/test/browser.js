@@ -5,15 +5,33 @@ import { chromium } from "playwright-core";
 const PATIENCE_MS = 120_000; // a limit for broken pages, not an expectation
 
 export const launch = () =>
-  chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"] });
+  chromium.launch({
+    executablePath: process.env.CHROMIUM,
+    args: [
+      "--disable-gpu",
+      "--disable-quic",
+      "--no-first-run",
+      "--disable-background-networking",
+      "--disable-component-update",
+      "--disable-sync",
+      "--ignore-certificate-errors",
+    ],
+  });
 
 /** Opens a page with an empty cache. Its errors, and its requests to other origins, are added to complaints. */
 export async function open(browser, url, complaints) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: "reduce", ignoreHTTPSErrors: true, permissions: ["clipboard-read", "clipboard-write"] });
+  const page = await browser.newPage({
+    viewport: { width: 1280, height: 800 },
+    reducedMotion: "reduce",
+    permissions: ["clipboard-read", "clipboard-write"],
+  });
   page.setDefaultTimeout(PATIENCE_MS);
   page.on("pageerror", (error) => complaints.push(error.stack));
   page.on("console", (message) => message.type() === "error" && complaints.push(`${message.text()} ${message.location().url}`));
-  page.on("request", (request) => request.url().startsWith(new URL(url).origin) || complaints.push(`request to ${request.url()}`));
+  page.on(
+    "request",
+    (request) => request.url().startsWith(new URL(url).origin) || complaints.push(`request to ${request.url()}`),
+  );
   await page.goto(url);
   return page;
 }

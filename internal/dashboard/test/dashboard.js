@@ -9,26 +9,52 @@ const complaints = [];
 const browser = await launch();
 let page = await open(browser, DASHBOARD, complaints);
 
-const visit = (path) => page.evaluate((hash) => new Promise((resolve) => { location.hash = hash; requestAnimationFrame(() => setTimeout(resolve)); }), path);
+const visit = (path) =>
+  page.evaluate(
+    (hash) =>
+      new Promise((resolve) => {
+        location.hash = hash;
+        requestAnimationFrame(() => setTimeout(resolve));
+      }),
+    path,
+  );
 const see = (text, selector = "main") => page.locator(selector, { hasText: text }).first().waitFor();
 const gone = (text, selector) => page.locator(selector, { hasText: text }).first().waitFor({ state: "detached" });
 const button = (name, within = page) => within.getByRole("button", { name, exact: true });
 const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
 const status = async () => JSON.parse(await cluster("status", "--json"));
 
-/** Checks what holds for every screen. */
+/** The page is live, and may change in the middle of a check. Only a failure that stays counts. */
+async function eventually(check, tries = 10) {
+  try {
+    await check();
+  } catch (error) {
+    if (tries === 1) throw error;
+    await page.waitForTimeout(500);
+    await eventually(check, tries - 1);
+  }
+}
+
+/** Runs in the page. */
+async function findings() {
+  const { violations } = await window.axe.run({ resultTypes: ["violations"], preload: false });
+  const found = violations
+    .filter(({ impact }) => impact === "serious" || impact === "critical")
+    .flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`));
+  if (document.documentElement.scrollWidth > innerWidth) found.push(`wider than ${innerWidth} pixels`);
+  return found;
+}
+
+/** Checks what holds for every screen: dark on a phone, and light on a desktop. */
 async function inspect() {
-  await gone("", ".loading");
-  assert.equal(await page.locator("#injected").count(), 0, "markup became an element");
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
-  for (const [colorScheme, width] of [["dark", 375], ["light", 1280]]) {
+  for (const [colorScheme, width] of Object.entries({ dark: 375, light: 1280 })) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 800 });
-    const { violations } = await page.evaluate(async () => ({ violations: (await window.axe.run({ resultTypes: ["violations"], preload: false })).violations }));
-    const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
-    assert.deepEqual(serious.flatMap(({ id, nodes }) => nodes.map((node) => `${colorScheme}: ${id}: ${node.html}: ${node.failureSummary}`)), []);
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `wider than ${width} pixels`);
+    await gone("", ".loading, .diagram:empty");
+    await eventually(async () => assert.deepEqual(await page.evaluate(findings), []));
   }
+  assert.equal(await page.locator("#injected").count(), 0, "markup became an element");
 }
 
 /** Confirms the open dialog once it shows the plan. */
@@ -44,7 +70,10 @@ async function step(name, run, expected = /^$/) {
   const began = Date.now();
   try {
     await run();
-    assert.deepEqual(complaints.splice(0).filter((text) => !expected.test(text)), []);
+    assert.deepEqual(
+      complaints.splice(0).filter((text) => !expected.test(text)),
+      [],
+    );
     console.log(`ok: ${name} (${Date.now() - began} ms)`);
   } catch (error) {
     console.log(`FAILED: ${name}, at ${page.url()}\n${await page.innerText("body")}\n${complaints.join("\n")}`);
@@ -90,7 +119,9 @@ await step("the keyboard leads to logs, which follow and can be searched", async
   await see("needle (", "mark");
   await gone(MARKUP, ".log-line");
   await page.getByTitle("Copy isonomia logs").click();
-  assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "isonomia logs talker --follow");
+  await eventually(async () =>
+    assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "isonomia logs talker --follow"),
+  );
 });
 
 await step("a node is clicked away", async () => {
@@ -123,7 +154,7 @@ await step("a plan changes nothing; restart and scale do", async () => {
 });
 
 await step("a snapshot is taken and restored", async () => {
-  const inNotes = (script) => cluster("exec", "notes", "--", "sh", "-c", script);
+  const inNotes = (script) => cluster("exec", "notes", "--", "sh", "-c", `cd $STATE_DIRECTORY; ${script}`);
   await inNotes("echo kept > note");
   await visit(`${SYSTEM}/services/notes/snapshots`);
   await button("Snapshot").click();
@@ -162,14 +193,18 @@ await step("history leads from a failure to its last output", async () => {
 });
 
 await step("a node is drained, and all actions are audited", async () => {
-  await visit("/nodes/n3");
+  const { node } = (await status()).instances.find(({ service }) => service === "notes");
+  await visit(`/nodes/${node}`);
   await button("Drain").click();
-  await confirm("Drain", "n3", "is being drained");
+  await confirm("Drain", `notes from ${node} to`, "is being drained");
   await see("Nothing runs here");
+  await cluster("await-settled");
   await button("End drain").click();
-  await confirm("End drain", "n3", "takes services again");
+  await confirm("End drain", node, "takes services again");
   await follow("Audit");
-  for (const action of [/restart.*web/, /scale.*web/, /rollback/, /snapshot.*notes/, /restore.*notes/, /drain.*n3/]) await see(action, "tr");
+  for (const action of [/restart.*web/, /scale.*web/, /rollback/, /snapshot.*notes/, /restore.*notes/, /drain.*n\d/]) {
+    await see(action, "tr");
+  }
   await inspect();
 });
 
@@ -194,37 +229,45 @@ async function signIn(name, role) {
   await see(role, ".account");
 }
 
-await step("a reader signs in over HTTPS, cannot act, and is signed out with the token", async () => {
-  await page.close();
-  page = await open(browser, `${HTTPS}/#${SYSTEM}/services/web`, complaints);
-  await page.getByLabel("Token", { exact: true }).fill("wrong");
-  await button("Sign in").click();
-  await see("token", "[role=alert]");
-  await inspect();
-  await signIn("guest", "reader");
-  await page.getByRole("button", { name: "Restart", disabled: true }).press("Enter");
-  await see("needs the role deployer", ".messages");
-  assert.equal(await page.locator("dialog").count(), 0);
-  await follow("Audit");
-  await see("Only admins");
-  await cluster("api-token", "revoke", "guest");
-  await see("Sign in", "h1");
-}, /^Failed to load resource/);
+await step(
+  "a reader signs in over HTTPS, cannot act, and is signed out with the token",
+  async () => {
+    await page.close();
+    page = await open(browser, `${HTTPS}/#${SYSTEM}/services/web`, complaints);
+    await page.getByLabel("Token", { exact: true }).fill("wrong");
+    await button("Sign in").click();
+    await see("token", "[role=alert]");
+    await inspect();
+    await signIn("guest", "reader");
+    await page.getByRole("button", { name: "Restart", disabled: true }).press("Enter");
+    await see("needs the role deployer", ".messages");
+    assert.equal(await page.locator("dialog").count(), 0);
+    await follow("Audit");
+    await see("Only admins");
+    await cluster("api-token", "revoke", "guest");
+    await see("Sign in", "h1");
+  },
+  /^Failed to load resource/,
+);
 
-await step("the page survives the leader's death, and says when it is stale", async () => {
-  await signIn("operator", "admin");
-  await visit("/");
-  const dead = await cluster("kill-leader");
-  await see(new RegExp(`leader (?!${dead})`), ".verdict");
-  await see(new RegExp(`Node down.*${dead}.*isonomia `), ".entry");
-  await see("Live", ".account");
-  await gone("stale", ".messages .notice");
-  await cluster("kill-leader");
-  await see("no leader", "h1");
-  await see("These data are stale", ".messages");
-  await inspect();
-  await visit(`${SYSTEM}/services/web`);
-  await page.getByRole("button", { name: "Restart", disabled: true }).waitFor();
-}, /^Failed to load resource/);
+await step(
+  "the page survives the leader's death, and says when it is stale",
+  async () => {
+    await signIn("operator", "admin");
+    await visit("/");
+    const dead = await cluster("kill-leader");
+    await see(new RegExp(`leader (?!${dead})`), ".verdict");
+    await see(new RegExp(`Node down.*${dead}.*isonomia `), ".entry");
+    await see("Live", ".account");
+    await gone("stale", ".messages .notice");
+    await cluster("kill-leader");
+    await see("no leader", "h1");
+    await see("These data are stale", ".messages");
+    await inspect();
+    await visit(`${SYSTEM}/services/web`);
+    await page.getByRole("button", { name: "Restart", disabled: true }).waitFor();
+  },
+  /^Failed to load resource/,
+);
 
 await browser.close();

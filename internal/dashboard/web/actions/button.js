@@ -17,8 +17,9 @@ export const pending = new Store(/** @type {Action | null} */ (null));
 function useObstacle(needed) {
   const caller = useQuery("/v1/entrance").data?.caller;
   const { state } = useStore(connection);
-  if (caller && !(needed === "admin" ? caller.may_operate : caller.may_deploy))
+  if (caller && !(needed === "admin" ? caller.may_operate : caller.may_deploy)) {
     return `This needs the role ${needed}. Yours is ${caller.role}.`;
+  }
   if (state === "offline") return "The server does not answer.";
   return state === "stale" ? "Nothing can be changed without a leader." : "";
 }

@@ -1,4 +1,4 @@
-import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/html.js";
+import { html, useLayoutEffect, useRef, useState } from "../lib/html.js";
 import { useParam } from "../lib/router.js";
 import { icon } from "./icon.js";
 
@@ -12,7 +12,7 @@ export function Search({ label }) {
   const [search, setSearch] = useParam("q");
   const [typed, setTyped] = useState(search);
   useLayoutEffect(() => setTyped(search), [search]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const timer = setTimeout(() => typed !== search && setSearch(typed), TYPING_MS);
     return () => clearTimeout(timer);
   }, [typed]);

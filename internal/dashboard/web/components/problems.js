@@ -23,7 +23,10 @@ export const subject = ({ system, service }) =>
 
 /** @param {Api["Problem"]} problem @param {Markup} [aside] */
 export function problemRow({ severity, code, message, hint, system, service, node, since }, aside) {
-  const remedies = [hint && commandLine(hint), system && service && lastOutputLink(system, service, code.startsWith("instance_") ? { node } : {})].filter(Boolean);
+  const remedies = [
+    hint && commandLine(hint),
+    system && service && lastOutputLink(system, service, code.startsWith("instance_") ? { node } : {}),
+  ].filter(Boolean);
   return html`
     <div class="entry">
       ${sign(severity)}

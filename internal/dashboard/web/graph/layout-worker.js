@@ -39,11 +39,12 @@ function arrange({ boxes, links, upright }) {
     ranksep: upright ? 48 : 76,
     edgesep: 8,
   });
-  for (const { from, to } of links)
+  for (const { from, to } of links) {
     graph
       .setNode(`${from}`, { ...size })
       .setNode(`${to}`, { ...size })
       .setEdge(`${from}`, `${to}`, {});
+  }
   if (links.length > 0) layout(graph);
   const paths = links.map(({ from, to }) => {
     /** @type {Point[]} dagre alternates between ranks and the spaces between them */

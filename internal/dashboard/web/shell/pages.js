@@ -24,8 +24,9 @@ export const PAGES = [
 /** @param {string} path @param {Api["Overview"]} overview */
 export function viewAt(path, overview) {
   const [first = "", name, tab = "", service, serviceTab = ""] = segments(path);
-  if (first === "systems" && name && service)
+  if (first === "systems" && name && service) {
     return h(Service, { key: `${name}/${service}`, overview, system: name, service, tab: serviceTab });
+  }
   if (first === "systems" && name) return h(System, { key: name, overview, system: name, tab });
   if (first === "nodes" && name) return h(NodePage, { key: name, overview, node: name });
   const page = PAGES.find((each) => each.path === first);

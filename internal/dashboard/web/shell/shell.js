@@ -66,8 +66,10 @@ export function Shell() {
     pending.set(null);
     if (overview.data && !document.activeElement?.closest("main")) focusView();
   }, [path]);
-  const confirmation = action && h(Dialog, { label: action.title, onClose: () => pending.set(null), draw: (close) => h(ActionForm, { action, close }) });
-return html`
+  const confirmation =
+    action &&
+    h(Dialog, { label: action.title, onClose: () => pending.set(null), draw: (close) => h(ActionForm, { action, close }) });
+  return html`
     <div class="shell ${stale && "stale"}">
       <button class="button skip" onClick=${focusView}>Skip to the content</button>
       ${h(Sidebar, { overview: overview.data, path, jump })}

@@ -55,8 +55,10 @@ export function Sidebar({ overview, path, jump }) {
     </a>
   `;
 
-  const systemItems = bounded(systems, 20, (shown) => shown.map(({ system, condition }) => item(systemLink(system), "boxes", system, condition !== "ready" && sign(condition))));
-return html`
+  const systemItems = bounded(systems, 20, (shown) =>
+    shown.map(({ system, condition }) => item(systemLink(system), "boxes", system, condition !== "ready" && sign(condition))),
+  );
+  return html`
     <header class="sidebar" onKeyDown=${(/** @type {KeyboardEvent} */ { key }) => key === "Escape" && setOpen(false)}>
       <div class="sidebar-content ${open ? "open" : ""}">
         <div class="row">

@@ -9,8 +9,9 @@ import { useQuery } from "../lib/query.js";
 
 /** @param {Api["Alert"][]} alerts */
 function alertList(alerts) {
-  if (alerts.length === 0)
+  if (alerts.length === 0) {
     return empty("circle-check", "No alerts", "A problem that lasts becomes an alert, and goes to the receivers.");
+  }
   return list(alerts, (alert) =>
     problemRow(alert, [
       badge(alert.status),
@@ -30,13 +31,14 @@ function receiverStatus({ failure, muted, stopped }) {
 
 /** @param {Api["Receiver"][]} receivers */
 function receiverTable(receivers) {
-  if (receivers.length === 0)
+  if (receivers.length === 0) {
     return empty(
       "bell",
       "Nobody is told of problems",
       "Send alerts to a chat, a mailbox, a webhook or Alertmanager.",
       "isonomia alerts receiver add ops slack < slack-url.txt",
     );
+  }
   return table(receivers, [
     ["Receiver", ({ name }) => html`<strong>${name}</strong>`],
     ["Status", receiverStatus],

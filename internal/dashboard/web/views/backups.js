@@ -9,8 +9,9 @@ import { Timeline } from "./timeline.js";
 
 /** @param {Api["BackupStatus"][]} states */
 function stateTable(states) {
-  if (states.length === 0)
+  if (states.length === 0) {
     return empty("database", "No service has managed state", "Deploy a database, or give a service a state block.");
+  }
   return table(
     states,
     [
@@ -26,13 +27,14 @@ function stateTable(states) {
 
 /** @param {Api["Remote"][]} remotes */
 function remoteTable(remotes) {
-  if (remotes.length === 0)
+  if (remotes.length === 0) {
     return empty(
       "cloud-upload",
       "No backups leave the site",
       "Add an S3 bucket, an SFTP server or a directory.",
       "isonomia backup remote add NAME URL",
     );
+  }
   return table(remotes, [
     ["Remote", ({ name }) => html`<strong>${name}</strong>`],
     [

@@ -26,8 +26,11 @@ export function Dependencies({ status }) {
   return loaded(useQuery("/v1/graph", { system: status.system }), (graph) => {
     const services = neighbourhood(graph, ({ name, group }) => matches(q, name, group));
     const { boxes, links } = fold(services, graph.edges, opened);
-    const picture = boxes.length > 0 ? h(Diagram, { boxes, links, status, foldLink: (name) => linkTo([...opened, name]) }) : empty("search", "No service matches", "Search for a name or a group.");
-return html`
+    const picture =
+      boxes.length > 0
+        ? h(Diagram, { boxes, links, status, foldLink: (name) => linkTo([...opened, name]) })
+        : empty("search", "No service matches", "Search for a name or a group.");
+    return html`
       <div class="stack">
         <div class="row wrap">
           ${h(Search, { label: "Focus on a service" })}

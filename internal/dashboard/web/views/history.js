@@ -49,13 +49,14 @@ export function History({ status }) {
   return [
     generation && link(systemLink(status.system, "history"), "All generations"),
     loaded(history, (entries) => {
-      if (entries.length === 0)
+      if (entries.length === 0) {
         return empty(
           "git-commit-horizontal",
           "No generations",
           "Each deployment makes one.",
           command("deploy DIR", status.system),
         );
+      }
       const newestFirst = entries.toSorted((a, b) => b.generation - a.generation);
       return bounded(newestFirst, 15, (shown) => html`<ol class="history">${shown.map(item)}</ol>`);
     }),

@@ -26,8 +26,9 @@ function headline(overview, state) {
   const urgent = urgentProblems(overview);
   if (state === "offline") return [state, "No connection to the cluster"];
   if (!overview.leader) return ["critical", "The cluster has no leader"];
-  if (urgent[0])
+  if (urgent[0]) {
     return [urgent[0].severity, `${count(urgent.length, "problem")} ${urgent.length === 1 ? "needs" : "need"} attention`];
+  }
   if (state === "stale") return [state, "This node is out of date"];
   /** @type {Record<string, string>} */
   const words = { ready: "All is well", deploying: "A deployment is running", unknown: "Some nodes do not answer" };
@@ -67,14 +68,23 @@ export function Overview({ overview }) {
   const nodes = useQuery("/v1/members").data?.members.filter(({ status }) => status !== "removed");
   const services = systems.reduce((sum, system) => sum + system.services.length, 0);
   const advice = problems.filter(({ severity }) => severity === "info");
-  const version = JSON.stringify([useStore(minute), leader, problems.length, systems.map(({ generation, condition }) => [generation, condition])]);
+  const version = JSON.stringify([
+    useStore(minute),
+    leader,
+    problems.length,
+    systems.map(({ generation, condition }) => [generation, condition]),
+  ]);
   const cards = bounded(
     systems.length > MAX_CARDS ? urgentFirst(systems) : systems,
     MAX_CARDS,
     (shown) => html`<div class="cards">${shown.map(systemCard)}</div>`,
   );
-  const about = dotted(services > 0 && `${count(services, "service")} in ${count(systems.length, "system")}`, leader && `leader ${leader}`, nodes && count(nodes.length, "node"));
-return [
+  const about = dotted(
+    services > 0 && `${count(services, "service")} in ${count(systems.length, "system")}`,
+    leader && `leader ${leader}`,
+    nodes && count(nodes.length, "node"),
+  );
+  return [
     html`
       <header class="verdict">
         ${sign(verdict, "")}

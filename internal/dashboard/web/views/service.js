@@ -56,12 +56,13 @@ function description({ name, type, group, attributes, instances }, edges, status
 
 /** @param {Api["Instance"][]} instances @param {{system: string, service: string}} of */
 function running(instances, of) {
-  if (instances.length === 0)
+  if (instances.length === 0) {
     return empty(
       "box",
       `${of.service} has no instances`,
       "It is not deployed, or no node can run it. Its logs and snapshots may still be there.",
     );
+  }
   const serves = instances.some(({ ports }) => Object.keys(ports ?? {}).length > 0);
   const failed = instances.find((instance) => instance.output);
   return [

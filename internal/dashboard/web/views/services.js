@@ -27,7 +27,10 @@ export function Services({ status: { system, services, instances } }) {
   );
   const content = table(rows, [
     ["Service", ({ name }) => html`<a class="strong" href=${serviceLink(system, name)}>${name}</a>`],
-    ["Status", ({ condition, reason }) => html`${statusText(condition)}<p class="muted note">${condition !== "ready" && reason}</p>`],
+    [
+      "Status",
+      ({ condition, reason }) => html`${statusText(condition)}<p class="muted note">${condition !== "ready" && reason}</p>`,
+    ],
     ["Ready", ({ ready, wanted }) => `${ready} of ${wanted}`],
     ["Nodes", ({ name }) => nodes(name)],
     ["Processor", ({ name }) => totalUsed(usage.get(name), "cpu"), "number"],

@@ -13,13 +13,14 @@ import { Timeline } from "./timeline.js";
 /** @param {{system: string, service: string}} props */
 export function Snapshots({ system, service }) {
   return loaded(useQuery("/v1/snapshots", { system, service }), (snapshots) => {
-    if (snapshots.length === 0)
+    if (snapshots.length === 0) {
       return empty(
         "camera",
         "No snapshots yet",
         'Take one now, or give the state block an interval: every = "15m".',
         command(`snapshot ${service}`, system),
       );
+    }
     const kept = table(
       snapshots,
       [
