@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -196,6 +197,6 @@ func (c *console) showEvent(w io.Writer, ev api.Event) error {
 	if ev.System != "" && ev.System != api.DefaultSystem {
 		about = oneLine(ev.System) + ": " + about
 	}
-	_, err := fmt.Fprintf(w, "%s %s %s %s%s\n", p.dim(c.clock(ev.At)), p.cyan(oneLine(ev.Node)), oneLine(ev.Kind), about, oneLine(ev.Message))
+	_, err := fmt.Fprintf(w, "%s %s %s %s%s\n", p.dim(c.clock(ev.At)), p.cyan(oneLine(ev.Node)), oneLine(ev.Kind), about, oneLine(cmp.Or(ev.Summary, ev.Message)))
 	return err
 }

@@ -25,14 +25,9 @@ type Remote interface {
 //
 // progress is called with the number of objects sent so far and the total to send. It may be nil.
 func Upload(ctx context.Context, dir string, remote Remote, progress func(sent, total int)) (TreeInfo, error) {
-	return UploadExcept(ctx, dir, nil, remote, progress)
-}
-
-// UploadExcept is Upload without the entries for which skip is true: see directory.ScanOptions.Skip.
-func UploadExcept(ctx context.Context, dir string, skip func(rel string, isDir bool) bool, remote Remote, progress func(sent, total int)) (TreeInfo, error) {
 	var info TreeInfo
 	_, err := upload.Package(ctx, func(ctx context.Context, emit tree.Emit) (_ ID, err error) {
-		info, err = scanPackage(ctx, dir, directory.ScanOptions{Limits: tree.PackageLimits, Skip: skip}, runtime.GOMAXPROCS(0), emit)
+		info, err = scanPackage(ctx, dir, directory.ScanOptions{Limits: tree.PackageLimits}, runtime.GOMAXPROCS(0), emit)
 		return info.Root, err
 	}, remote, progress)
 	if err != nil {

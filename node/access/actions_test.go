@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -23,9 +24,12 @@ func TestAuditOfActions(t *testing.T) {
 		path, body, _ := strings.Cut(request, " ")
 		req := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/"+path, strings.NewReader(body))
 		a, err := about(req)
-		var got string
-		Guard{Record: func(e api.Event) { got = e.System + "/" + e.Service + " " + e.Message }}.note(req, caller{}, a, "done")
-		if got != want+": done" || err != nil {
+		var e api.Event
+		Guard{Record: func(noted api.Event) { e = noted }}.note(req, caller{}, a, "done")
+		if !strings.HasPrefix(e.Message, path) { // programs match it
+			t.Errorf("%s: the message %q does not begin with the route", request, e.Message)
+		}
+		if got := e.System + "/" + e.Service + " " + cmp.Or(e.Summary, e.Message); got != want+": done" || err != nil {
 			t.Errorf("%s: %q, %v", request, got, err)
 		}
 	}

@@ -175,13 +175,15 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 // note records a request, its sender and its outcome.
 func (g Guard) note(req *http.Request, by caller, a subject, outcome string) {
 	what := strings.TrimSpace(strings.TrimPrefix(req.URL.Path, "/v1/") + " " + a.String())
+	event := api.Event{Kind: "audit", By: cmp.Or(by.name, "unknown"), From: by.from}
 	if req.Method != http.MethodPost {
 		what = strings.ToLower(req.Method) + " " + what
-	} else {
-		what = cmp.Or(a.action(req.URL.Path), what)
+	} else if action := a.action(req.URL.Path); action != "" {
+		event.Summary = action + ": " + outcome
 	}
-	system, service := a.scope(req.URL.Path)
-	g.Record(api.Event{Kind: "audit", System: system, Service: service, By: cmp.Or(by.name, "unknown"), From: by.from, Message: what + ": " + outcome})
+	event.System, event.Service = a.scope(req.URL.Path)
+	event.Message = what + ": " + outcome
+	g.Record(event)
 }
 
 // watched remembers how a request was answered.

@@ -412,6 +412,8 @@ type Event struct {
 	System  string    `json:"system,omitempty"`
 	Service string    `json:"service,omitempty"`
 	Message string    `json:"message"`
+	// Summary is the Message of an audited action in the words of the command line, with its details.
+	Summary string `json:"summary,omitempty"`
 	// By names the sender of a request, and From is the sender's address if it was remote. Only GET /v1/audit sets
 	// them.
 	By   string `json:"by,omitempty"`

@@ -29,7 +29,7 @@ export const eventRows = (events) =>
             : tag(kind),
         "narrow",
       ],
-      ["What", (event) => dotted(subject(event), event.message), "wide"],
+      ["What", (event) => dotted(subject(event), event.summary ?? event.message), "wide"],
       ["Node", ({ node }) => nodeName(node), "minor"],
     ],
   );
@@ -40,8 +40,8 @@ export function EventTable({ route, of }) {
   const members = useQuery("/v1/members").data?.members.map(({ status }) => status);
   const events = useTail(route, { ...of, tail: MAX_EVENTS, follow: 1 }, members?.join());
   const content = loaded(events, (all) => {
-    const found = all.filter(({ kind, message, system, service, node, by }) =>
-      matches(search, kind, message, system, service, node, by),
+    const found = all.filter(({ kind, message, summary, system, service, node, by }) =>
+      matches(search, kind, message, summary, system, service, node, by),
     );
     return found.length > 0
       ? eventRows(found)
