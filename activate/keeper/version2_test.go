@@ -58,7 +58,7 @@ func TestVersion2(t *testing.T) {
 	}
 	disk := archive{}
 	disk.add("init", fs.ModePerm, []byte(guest))
-	disk.add("tests", 0o644, []byte("^(TestOutOfMemory|TestLimitsInEachMode|TestViewOfAService|TestCgroupsOfADeadKeeperAreSwept|TestKeeperIsReplacedInPlace)$"))
+	disk.add("tests", 0o644, []byte("^(TestMeasure|TestOutOfMemory|TestLimitsInEachMode|TestViewOfAService|TestCgroupsOfADeadKeeperAreSwept|TestKeeperIsReplacedInPlace)$"))
 	for _, dir := range []string{"proc", "sys", "dev", "tmp", "var", "var/tmp", "bin", "usr", "usr/bin", "lib", "lib64"} {
 		disk.add(dir, fs.ModeDir|fs.ModePerm, nil)
 	}

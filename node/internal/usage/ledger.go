@@ -101,7 +101,7 @@ func (l *ledger) add(s *state.State, c Counters, machine figures, now time.Time)
 	owners := make(map[int]*account, len(l.ports))
 	for key, r := range s.Instances.Refs(l.node + "/") {
 		in := l.open(r)
-		if n, observed := c.Restarts[key]; observed {
+		if n, observed := c.Restarts[key]; observed && r.Phase == state.Active {
 			in.countRestarts(n, r.At.After(l.began))
 		}
 		for _, port := range r.Spec.Ports {
