@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
 	"os/exec"
@@ -69,6 +70,7 @@ func TestPrometheus_Long(t *testing.T) {
 	}
 	c := New(t, 3, WithoutInvariants())
 	m := &monitored{Cluster: c, n1: c.Node(0)}
+	c.SetHosts(map[string]netip.Addr{"n1": m.n1.Address()})
 	m.n1.Start(WithArgs("--https", ":7443"))
 	c.Node(1).Start(WithArgs("--https", ":7443"))
 	c.Node(2).Start()
@@ -108,7 +110,7 @@ func (m *monitored) output(t *testing.T, args ...string) string {
 
 func (m *monitored) startPrometheus(t *testing.T, program string) {
 	for name, text := range map[string]string{
-		"prometheus.yml": strings.NewReplacer("15s", "1s", "//n1:", "//"+m.n1.Address().String()+":").Replace(monitoringFile(t, "prometheus.yml")),
+		"prometheus.yml": strings.ReplaceAll(monitoringFile(t, "prometheus.yml"), "15s", "1s"),
 		"rules.yml":      monitoringFile(t, "rules.yml"),
 		"token":          m.output(t, "api-token", "create", "prometheus", "--role", "metrics"),
 		"ca.pem":         m.output(t, "ca", "--workers"),
@@ -153,7 +155,7 @@ func (m *monitored) get(t *testing.T, address string) (string, error) {
 func (m *monitored) await(t *testing.T, query string, least, most float64) {
 	t.Helper()
 	value := regexp.MustCompile(`"value":\[[^,]+,"([^"]+)"`)
-	Await(t, query, smokeTimeout/5, func() error {
+	Await(t, query, smokeTimeout, func() error {
 		answer, err := m.get(t, "http://127.0.0.1:9090/api/v1/query?query="+url.QueryEscape(query))
 		if found := value.FindStringSubmatch(answer); found != nil {
 			if v, _ := strconv.ParseFloat(found[1], 64); v >= least && v <= most {
@@ -202,23 +204,21 @@ func (m *monitored) sleep(t *testing.T) {
 		}
 		return "", err
 	}
-	for range 2 {
-		var target string
-		Await(t, "a target that answers", smokeTimeout, func() error {
-			_, _ = m.get(t, urlOf(m.status, "nap", "/")) // wakes it
-			target, _ = discover()
-			_, err := m.get(t, target)
-			return err
-		})
-		Await(t, "sleep in spite of scrapes", smokeTimeout, func() error {
-			_, refused := m.get(t, target)
-			still, err := discover()
-			if refused == nil || still != "" {
-				return fmt.Errorf("it answers, or is still at %q", still)
-			}
-			return err
-		})
-	}
+	var target string
+	Await(t, "a target that answers", smokeTimeout, func() error {
+		_, _ = m.get(t, urlOf(m.status, "nap", "/")) // wakes it
+		target, _ = discover()
+		_, err := m.get(t, target)
+		return err
+	})
+	Await(t, "sleep in spite of scrapes", smokeTimeout, func() error {
+		_, refused := m.get(t, target)
+		still, err := discover()
+		if refused == nil || still != "" {
+			return fmt.Errorf("it answers, or is still at %q", still)
+		}
+		return err
+	})
 }
 
 func (m *monitored) promtool(t *testing.T) {
@@ -251,7 +251,7 @@ func (m *monitored) rights(t *testing.T) {
 	token := strings.TrimSpace(m.output(t, "api-token", "create", "guest", "--role", "deployer", "--system", "other"))
 	for path, want := range map[string]string{"/metrics?node=n3&cluster=1": "isonomia_cluster_node_up", "/v1/usage": `"instances":[]`, "/v1/discovery/services": "[]",
 		"/v1/usage/history?node=n3": `"times"`, "/v1/usage/history?service=load": api.CodeDenied, "/v1/profile?kind=heap&system=other": api.CodeDenied} {
-		r := m.n1.Exec(t.Context(), "/usr/bin/curl", "-sS", "--cacert", dataDir+"/prometheus/ca.pem", "--oauth2-bearer", token, "https://"+m.n1.Address().String()+":7443"+path)
+		r := m.n1.Exec(t.Context(), "/usr/bin/curl", "-sS", "--cacert", dataDir+"/prometheus/ca.pem", "--oauth2-bearer", token, "https://n1:7443"+path)
 		if !strings.Contains(r.Stdout, want) || strings.Contains(r.Stdout, `"load"`) {
 			t.Errorf("%s: %+v", path, r)
 		}

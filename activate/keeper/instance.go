@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -33,6 +34,7 @@ type instance struct {
 	notify  *net.UnixConn
 	stops   chan time.Duration // grace of a stop; holds one, the shortest wins
 	said    chan struct{}      // capacity 1: a notify message needs the attention of mind
+	last    atomic.Pointer[Measurement]
 
 	mu       sync.Mutex // guards what follows
 	state    State

@@ -82,14 +82,14 @@ func (k *keeper) measure() []Measurement {
 	for _, in := range live {
 		if in.group.HoldsFamily() {
 			if cpu, ok := in.group.CPUTime(); ok {
-				all = append(all, Measurement{ID: in.spec.ID, CPU: cpu, Memory: in.resident(in.group.PIDs)})
+				all = append(all, in.measure(cpu, in.group.PIDs))
 			}
 		} else if members := families()[in.spec.ID]; len(members) > 0 {
-			m := Measurement{ID: in.spec.ID, Memory: in.resident(func() []int { return pidsOf(members) })}
+			var cpu time.Duration
 			for _, p := range members {
-				m.CPU += p.cpu
+				cpu += p.cpu
 			}
-			all = append(all, m)
+			all = append(all, in.measure(cpu, func() []int { return pidsOf(members) }))
 		}
 	}
 	return append(all, k.meter.takeEnded()...)
@@ -107,15 +107,25 @@ func (k *keeper) live() (live []*instance) {
 	return live
 }
 
-// resident returns the anonymous and shared memory of a start. Without a memory controller it is an estimate: the
-// processes are taken to have all shared memory in common, and no other.
-func (in *instance) resident(pids func() []int) int64 {
+// measure adds the memory to a start's processor time. Reading its processes is most of the cost, so that is left out
+// if a control group says that none of them has run.
+func (in *instance) measure(cpu time.Duration, pids func() []int) Measurement {
 	if bytes, ok := in.group.Memory(); ok {
-		return bytes
+		return Measurement{ID: in.spec.ID, CPU: cpu, Memory: bytes}
 	}
+	m := in.last.Load()
+	if m == nil || m.CPU != cpu || !in.group.HoldsFamily() {
+		m = &Measurement{ID: in.spec.ID, CPU: cpu, Memory: resident(pids())}
+		in.last.Store(m)
+	}
+	return *m
+}
+
+// resident estimates the memory of processes. They are taken to have all shared memory in common, and no other.
+func resident(pids []int) int64 {
 	var buf [4096]byte
 	var own, shared int64
-	for _, pid := range pids() {
+	for _, pid := range pids {
 		status := procfile.Read(buf[:], procPath(pid, "status"))
 		anon, _ := procfile.Figure(status, "RssAnon:")
 		shmem, _ := procfile.Figure(status, "RssShmem:")

@@ -12,6 +12,7 @@ scrape_configs:
   - job_name: isonomia
     scheme: https
     authorization: &token
+      type: Bearer # the discovery of Prometheus 2.42 has no default
       credentials_file: token
     tls_config: &ca
       ca_file: ca.pem

@@ -137,12 +137,12 @@ tests:
     interval: 1m
     input_series:
       - series: 'isonomia_cluster_last_backup_timestamp_seconds{remote="s3"}'
-        values: 60x1600
+        values: -93000x15 # the test begins at time 0
     alert_rule_test:
       - alertname: IsonomiaBackupOld
-        eval_time: 1500m
+        eval_time: 9m
       - alertname: IsonomiaBackupOld
-        eval_time: 1570m
+        eval_time: 11m
         exp_alerts:
           - exp_labels: {remote: s3, severity: warning}
             exp_annotations:
