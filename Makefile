@@ -24,6 +24,9 @@ test-long race soak: TOOLS += nginx:nginx-light /usr/bin/gunicorn:gunicorn curl:
 # What draws the output of isonomia graph.
 test-long race soak fuzz: TOOLS += dot:graphviz
 
+# What examples/monitoring is for.
+test-long race soak: TOOLS += promtool:prometheus
+
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 
