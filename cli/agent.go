@@ -4,13 +4,13 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -24,7 +24,7 @@ import (
 // agentFlags are the flags of the agent command. A flag overrides the configuration file only if the operator gave it.
 type agentFlags struct {
 	config, data, bind, advertise, name string
-	bootstrap                           bool
+	bootstrap, prepare                  bool
 	join                                []string
 	token, tokenFile                    string
 	attributes                          map[string]string
@@ -52,7 +52,8 @@ func newAgentCommand(c *console) *cobra.Command {
 		Example: "  isonomia agent --bootstrap\n" +
 			"  isonomia agent --join 10.0.0.1:7878 --token-file token.txt\n" +
 			"  isonomia agent --advertise 10.0.0.2:7878 --attribute zone=a\n" +
-			"  isonomia agent --print-unit > /etc/systemd/system/isonomia.service",
+			"  isonomia agent --bootstrap --prepare && systemctl enable --now isonomia\n" +
+			"  isonomia agent --bootstrap --print-unit > /etc/systemd/system/isonomia.service",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -91,7 +92,8 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.BoolVar(&f.stopServices, "stop-services", false, "stop all services when the agent stops")
 	flags.DurationVar(&f.backWithin, "back-within", time.Minute, "`DURATION` that the cluster waits for a stopped agent before it moves the node's services; 0: do not wait")
 	flags.BoolVar(&f.rejoin, "rejoin", false, "return to the cluster that this node has left")
-	flags.BoolVar(&f.printUnit, "print-unit", false, "print a systemd unit with these flags, and exit")
+	flags.BoolVar(&f.prepare, "prepare", false, "keep --bootstrap, --join with its token, or --rejoin for the next start only, and exit")
+	flags.BoolVar(&f.printUnit, "print-unit", false, "print a systemd unit with these flags, prepare its first start, and exit")
 	for _, name := range []string{"config", "token-file", "https-cert", "https-key"} {
 		_ = cmd.MarkFlagFilename(name)
 	}
@@ -103,20 +105,11 @@ func runAgentCommand(cmd *cobra.Command, c *console, f *agentFlags) error {
 	if err := f.check(c); err != nil {
 		return err
 	}
+	if f.printUnit || f.prepare {
+		return f.runForUnit(c, cmd.Flags())
+	}
 	cfg, err := f.nodeConfig(cmd.Flags().Changed)
 	if err != nil {
-		return err
-	}
-	if f.printUnit {
-		exe, err := os.Executable()
-		if err != nil {
-			return fmt.Errorf("find own executable: %w", err)
-		}
-		args, err := unitArguments(cmd)
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprint(c.out, node.PrintUnit(exe, cfg.Dir, args...))
 		return err
 	}
 	ctx, stop := untilPowerFails(cmd.Context())
@@ -137,27 +130,6 @@ func untilPowerFails(ctx context.Context) (told context.Context, stop func()) {
 		}
 	}()
 	return told, func() { signal.Stop(power); end(nil) }
-}
-
-// unitArguments returns the given flags that an agent needs at every start. It omits --data, which the unit always has.
-func unitArguments(cmd *cobra.Command) (args []string, err error) {
-	for _, name := range []string{"config", "bind", "advertise", "name", "attribute", "allow-root", "allow-capability", "allow-path", "log-format", "stop-services", "back-within",
-		"service-log-rate", "service-log-burst", "service-log-size", "https", "https-name", "https-cert", "https-key"} {
-		if !cmd.Flags().Changed(name) {
-			continue
-		}
-		value := cmd.Flags().Lookup(name).Value.String()
-		switch name {
-		case "attribute", "allow-capability", "allow-path", "https-name":
-			value = strings.Trim(value, "[]")
-		case "config", "https-cert", "https-key":
-			if value, err = filepath.Abs(value); err != nil {
-				return nil, fmt.Errorf("find configuration %q: %w", value, err)
-			}
-		}
-		args = append(args, "--"+name+"="+value)
-	}
-	return args, nil
 }
 
 // check completes the flags from the environment, and rejects invalid values and combinations.
@@ -250,8 +222,13 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 	var cfg node.Config
 	if f.config != "" {
 		var err error
-		if cfg, err = node.LoadConfig(f.config); err != nil {
-			return cfg, &api.Error{Code: api.CodeUsage, Message: err.Error(), Where: f.config}
+		cfg, err = node.LoadConfig(f.config)
+		if given("data") || cfg.Dir == "" {
+			cfg.Dir = f.data
+		}
+		usedUp := errors.Is(err, node.ErrTokenFile) && node.IsPrepared(cfg.Dir) // people delete a token that they have used
+		if err != nil && !usedUp {
+			return node.Config{}, &api.Error{Code: api.CodeUsage, Message: err.Error(), Where: f.config}
 		}
 	}
 	for _, v := range []struct {

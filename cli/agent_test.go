@@ -43,7 +43,7 @@ func TestPrintUnit(t *testing.T) {
 	got.want(t, 0)
 	wantContains(t, got.out, "[Service]", "KillMode=process", "Delegate=yes", "Restart=always", "agent --data /srv/isonomia\n")
 
-	got = invoke(t, nil, []string{"agent", "--print-unit", "--bind", "10.0.0.2:7878", "--bootstrap", "--attribute", "zone=a b", "--stop-services"})
+	got = invoke(t, nil, []string{"agent", "--print-unit", "--bind", "10.0.0.2:7878", "--data", "/srv/isonomia", "--attribute", "zone=a b", "--stop-services"})
 	got.want(t, 0)
 	wantContains(t, got.out, ` --bind=10.0.0.2:7878 "--attribute=zone=a b" --stop-services=true`+"\n")
 }

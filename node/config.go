@@ -82,6 +82,9 @@ type configFile struct {
 	HTTPSKey          string            `hcl:"https_key,optional"`
 }
 
+// ErrTokenFile means that only the token_file of a configuration could not be read. LoadConfig returns the rest with it.
+var ErrTokenFile = errors.New("read token")
+
 // LoadConfig reads an agent's configuration file (HCL).
 func LoadConfig(path string) (Config, error) {
 	var f configFile
@@ -102,7 +105,7 @@ func LoadConfig(path string) (Config, error) {
 	if f.TokenFile != "" {
 		b, err := textfile.ReadFile(f.TokenFile, textfile.MaxSetting)
 		if err != nil {
-			return Config{}, fmt.Errorf("read token: %w", err)
+			return c, fmt.Errorf("%w: %w", ErrTokenFile, err)
 		}
 		c.Token = strings.TrimSpace(string(b))
 	}
@@ -125,6 +128,12 @@ const (
 	minCertLife = 10 * time.Second
 	maxCertLife = 90 * 24 * time.Hour
 )
+
+// Check returns the error with which Run would refuse the settings.
+func (c Config) Check() error {
+	_, err := c.complete()
+	return err
+}
 
 // complete fills in defaults and refuses settings that cannot work.
 func (c Config) complete() (Config, error) {

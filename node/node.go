@@ -156,6 +156,9 @@ func (n *Node) openDir(context.Context) error {
 		return fmt.Errorf("data directory %s: %w", n.cfg.Dir, err)
 	}
 	n.onClose(unlock)
+	if n.cfg, err = n.cfg.withNextStart(); err != nil {
+		return err
+	}
 	if err := n.mayStart(); err != nil {
 		return err
 	}
@@ -181,6 +184,9 @@ func (n *Node) openIdentity(ctx context.Context) error {
 		return err
 	}
 	if n.trust, err = enter(ctx, n.cfg, n.id, n.address); err != nil {
+		return err
+	}
+	if err := n.dir.dropNextStart(); err != nil {
 		return err
 	}
 	n.keepName()

@@ -2,32 +2,25 @@ package node
 
 import (
 	"fmt"
-	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 )
 
-// PrintUnit returns a systemd unit for the agent. KillMode=process and Delegate=yes let the keeper and its services
-// live on while the agent is restarted or upgraded; DelegateSubgroup would move only the agent. args are the agent's
-// other arguments besides its data directory.
-func PrintUnit(exe, dir string, args ...string) string {
-	command := unitWord(exe) + " agent --data " + unitWord(dir)
-	for _, arg := range args {
-		command += " " + unitWord(arg)
-	}
-	return fmt.Sprintf(`# Save as /etc/systemd/system/isonomia.service, then: systemctl enable --now isonomia
-[Unit]
+// KillMode=process and Delegate=yes let the keeper and its services live on while the agent is restarted or upgraded;
+// DelegateSubgroup would move only the agent.
+const unitFormat = `[Unit]
 Description=Isonomia agent
 Documentation=https://github.com/isonomia-mesh/isonomia
 After=network-online.target
 Wants=network-online.target
+RequiresMountsFor=%s
 
 [Service]
 Type=exec
-# A node that has left stays away until it is started with --rejoin.
-ExecCondition=/usr/bin/test ! -e %s
+%s# A node that has left stays away until: isonomia agent --prepare --rejoin
+ExecCondition=/usr/bin/test ! -e %s -o -e %s
 ExecStart=%s
-# A machine that is not a member yet needs --bootstrap, or --join and a token, once:
-#   Environment=ISONOMIA_TOKEN=...   (systemctl edit isonomia; remove it afterwards)
 Restart=always
 RestartSec=1
 # Only the agent is stopped with the unit: the keeper and the services go on.
@@ -40,14 +33,45 @@ OOMScoreAdjust=-500
 
 [Install]
 WantedBy=multi-user.target
-`, unitWord(filepath.Join(dir, leftFile)), command)
+`
+
+// PrintUnit returns a systemd unit for the agent. args are the agent's other arguments besides its data directory.
+// If the node in that directory belongs to another user than root, the unit runs as that user.
+func PrintUnit(exe, dir string, args ...string) string {
+	return "# Save as /etc/systemd/system/isonomia.service, then: systemctl enable --now isonomia\n" +
+		unit(exe, paths(dir), paths(dir).owner(), append([]string{"--data", dir}, args...))
 }
 
-// unitWord quotes a word of a command line for systemd, so that its specifiers and variables are taken literally.
-func unitWord(word string) string {
-	word = strings.NewReplacer("%", "%%", "$", "$$").Replace(word)
-	if word != "" && !strings.ContainsAny(word, " \t\n'\"\\;") {
-		return word
+func unit(exe string, dir paths, uid uint32, args []string) string {
+	command, user := unitPath(exe)+" agent", ""
+	for _, arg := range args {
+		command += " " + unitWord(arg)
 	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(word) + `"`
+	if uid != 0 {
+		user = fmt.Sprintf("User=%d\n", uid)
+	}
+	return fmt.Sprintf(unitFormat, unitPath(string(dir)), user, unitWord(dir.join(leftFile)), unitWord(dir.nextStart()), command)
+}
+
+// owner returns the user who ran or prepared the node, or root if nobody did.
+func (p paths) owner() uint32 {
+	for _, path := range []string{p.cluster(), p.nextStart()} {
+		var st syscall.Stat_t
+		if syscall.Stat(path, &st) == nil {
+			return st.Uid
+		}
+	}
+	return 0
+}
+
+// unitWord quotes an argument for systemd, so that its specifiers and variables are taken literally.
+func unitWord(word string) string { return unitPath(strings.ReplaceAll(word, "$", "$$")) }
+
+// unitPath is unitWord for the places where systemd expands no variables.
+func unitPath(word string) string {
+	word = strings.ReplaceAll(word, "%", "%%")
+	if quoted := strconv.Quote(word); word == "" || quoted != `"`+word+`"` || strings.ContainsAny(word, " ';") {
+		return quoted // systemd knows all of Go's escapes
+	}
+	return word
 }

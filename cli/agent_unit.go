@@ -1,0 +1,141 @@
+//go:build linux
+
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/pflag"
+
+	"github.com/isonomia-mesh/isonomia/node"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// systemConfig is the configuration that the unit of a package reads.
+const systemConfig = "/etc/isonomia/agent.hcl"
+
+// onceFlags count for one start. node.Prepare keeps them; a unit never does.
+var onceFlags = []string{"bootstrap", "cert-life", "token", "token-file", "rejoin"}
+
+// runForUnit does --prepare and --print-unit.
+func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
+	if _, err := os.Stat(systemConfig); err == nil && f.config == "" && !flags.Changed("data") {
+		if os.Geteuid() == 0 {
+			f.config = systemConfig
+		} else if f.prepare {
+			return usagef("use sudo, or name your own directory with --data", "the agent of this machine runs as root")
+		}
+	}
+	cfg, err := f.nodeConfig(flags.Changed)
+	if err != nil {
+		return err
+	}
+	if !filepath.IsAbs(cfg.HTTPS.CertFile) || !filepath.IsAbs(cfg.HTTPS.KeyFile) { // a unit has another working directory
+		f.httpsCert, f.httpsKey = cfg.HTTPS.CertFile, cfg.HTTPS.KeyFile
+	}
+	for _, path := range []*string{&cfg.Dir, &f.config, &f.httpsCert, &f.httpsKey} {
+		if *path == "" {
+			continue
+		}
+		if *path, err = filepath.Abs(*path); err != nil {
+			return fmt.Errorf("find the working directory: %w", err)
+		}
+	}
+	if err := cfg.Check(); err != nil {
+		return usagef("", "%v", err)
+	}
+	if f.printUnit {
+		return printUnit(c, cfg, f.unitArguments(flags))
+	}
+	for _, arg := range f.unitArguments(flags) {
+		if name, _, _ := strings.Cut(arg, "="); name != "--config" && name != "--join" && flags.Changed(name[2:]) {
+			return usagef("write the setting into "+cmp.Or(f.config, systemConfig)+", or use --print-unit", "--prepare does not keep %s", name)
+		}
+	}
+	does, err := node.Prepare(cfg)
+	if err == nil {
+		c.sayf("At its next start, the agent of %s %s. Start it: systemctl enable --now isonomia", cfg.Dir, does)
+	}
+	return err
+}
+
+// printUnit prints the unit even if it cannot start yet, since it may be meant for another machine.
+func printUnit(c *console, cfg node.Config, args []string) error {
+	exe, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find own executable: %w", err)
+	}
+	if strings.ContainsAny(exe, `"'\`) || strings.ContainsFunc(exe, unicode.IsControl) {
+		return usagef("install it as /usr/local/bin/isonomia", "systemd does not run a program with the path %q", exe)
+	}
+	if strings.HasPrefix(exe, os.TempDir()+"/") {
+		c.warn("the unit runs " + exe + ", which may be gone after a reboot; install it as /usr/local/bin/isonomia")
+	}
+	if does, err := node.Prepare(cfg); err != nil {
+		reason := err.Error()
+		if e, ok := errors.AsType[*api.Error](err); ok {
+			reason = e.Message + ". " + e.Hint
+		}
+		c.warn("this unit will not start as intended: " + reason)
+	} else {
+		fmt.Fprintf(c.err, "At its next start, the agent of %s %s.\n", cfg.Dir, does)
+	}
+	if node.FindAgent(cfg.Dir).Runs {
+		c.warn("an agent uses that directory now; if you started it by hand, stop it before you start the unit")
+	}
+	_, err = fmt.Fprint(c.out, node.PrintUnit(exe, cfg.Dir, args...))
+	return err
+}
+
+// unitArguments returns the flags that an agent needs at every start. It omits --data, which the unit always has.
+func (f *agentFlags) unitArguments(flags *pflag.FlagSet) (args []string) {
+	omitted := append([]string{"data", "print-unit", "prepare", "json", "node"}, onceFlags...)
+	flags.SortFlags = false
+	flags.VisitAll(func(flag *pflag.Flag) {
+		completed := flag.Value.Type() == "string" && flag.Value.String() != flag.DefValue
+		if (flag.Changed || completed) && !slices.Contains(omitted, flag.Name) {
+			for _, value := range f.valuesOf(flag) {
+				args = append(args, "--"+flag.Name+"="+value)
+			}
+		}
+	})
+	return args
+}
+
+// valuesOf returns the texts that set a flag to its present value. pflag reads lists as CSV.
+func (f *agentFlags) valuesOf(flag *pflag.Flag) (values []string) {
+	if list, ok := flag.Value.(pflag.SliceValue); ok {
+		for _, value := range list.GetSlice() {
+			values = append(values, csvField(value))
+		}
+		return values
+	}
+	if flag.Name != "attribute" {
+		return []string{flag.Value.String()}
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.attributes)) {
+		pair := name + "=" + f.attributes[name]
+		if strings.Count(pair, "=") > 1 {
+			pair = csvField(pair)
+		} else if strings.Trim(pair, `"`) != pair { // pflag strips these quotes, unless it sees a list
+			pair = csvField(pair) + "," + csvField(pair)
+		}
+		values = append(values, pair)
+	}
+	return values
+}
+
+func csvField(text string) string {
+	if !strings.ContainsAny(text, ",\"\r\n") {
+		return text
+	}
+	return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+}
