@@ -3,11 +3,14 @@ package compat
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/mod/modfile"
 	"golang.org/x/mod/zip"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // TestModuleCanBeInstalled checks what go install demands beyond go build.
@@ -24,18 +27,29 @@ func TestModuleCanBeInstalled(t *testing.T) {
 	if len(file.Exclude)+len(file.Replace) > 0 {
 		t.Error("go install refuses a go.mod with exclude or replace")
 	}
-	if _, err := zip.CheckDir(present); err != nil {
+	files, err := zip.CheckDir(present)
+	if err != nil {
 		t.Errorf("the files cannot be a module: %v", err)
+	}
+	tracked := strings.Fields(run(t, present, nil, "git", "ls-files"))
+	embedded := run(t, present, nil, "go", "list", "-find", "-f", "{{range .EmbedFiles}}{{$.ImportPath}}/{{.}} {{end}}", "./...")
+	if !strings.Contains(embedded, "index.html") {
+		t.Errorf("the dashboard is not among the embedded files: %s", embedded)
+	}
+	for name := range strings.FieldsSeq(strings.ReplaceAll(embedded, module+"/", "")) {
+		if !slices.Contains(tracked, name) || !slices.Contains(files.Valid, filepath.Join(present, name)) {
+			t.Errorf("%s is embedded, but go install would not get it", name)
+		}
 	}
 }
 
-// TestGoInstall installs the last commit from this repository. The libraries come from the module cache.
+// TestGoInstall installs the last commit from this repository, and deploys with it. The libraries come from the module cache.
 func TestGoInstall(t *testing.T) {
 	if os.Getenv("ISONOMIA_SOAK") == "" {
 		t.Skip("compiles the whole program anew: set ISONOMIA_SOAK=1")
 	}
 	t.Parallel()
-	dir, commit := t.TempDir(), run(t, present, nil, "git", "rev-parse", "--short=12", "HEAD")
+	dir, commit := testkit.OpenDir(t), run(t, present, nil, "git", "rev-parse", "--short=12", "HEAD")
 	run(t, present, nil, "go", "mod", "download")
 	run(t, dir, []string{
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://" + run(t, present, nil, "git", "rev-parse", "--show-toplevel") + ".insteadOf",
@@ -44,7 +58,10 @@ func TestGoInstall(t *testing.T) {
 		"GOBIN=" + dir, "GOMODCACHE=" + filepath.Join(dir, "modules"),
 	}, "go", "install", "-trimpath", "-modcacherw", module+"@"+commit)
 
-	said := run(t, dir, nil, filepath.Join(dir, "isonomia"), "version", "--node", dir)
+	program := filepath.Join(dir, "isonomia")
+	play(t, program, program, []step{{"0", []string{"deploy", "--yes", "one"}}})
+
+	said := run(t, dir, nil, program, "version", "--node", dir)
 	for _, name := range append(strings.Fields(run(t, present, nil, "git", "tag", "--points-at")), commit) {
 		if strings.Contains(said, name) {
 			return
