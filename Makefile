@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo 0.1.0-dev)
+VERSION ?= $(shell packaging/version)
 export CGO_ENABLED ?= 0
 # All targets compile with the same flags. Otherwise a fresh machine compiles every library twice, which takes minutes.
 # -count=1: go's cache of test results knows nothing of the installed servers, and listing the files that tests opened is slow.
@@ -30,13 +30,34 @@ test-long race soak: TOOLS += promtool:prometheus
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 
-.PHONY: help build test test-long ci check lint race race-quick bench fuzz demo twins servers s3-servers soak deps clean
+.PHONY: help build dist dist-check test test-long ci check lint race race-quick bench fuzz demo twins servers s3-servers soak deps clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/isonomia
-	go build -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION) -X github.com/isonomia-mesh/isonomia/cli.linkedVersion=$(VERSION)" -o $(BIN) .
+	go build $(BUILDFLAGS) -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION) -X github.com/isonomia-mesh/isonomia/cli.linkedVersion=$(VERSION)" -o $(BIN) .
+
+TARGETS ?= linux/amd64 linux/arm64 darwin/arm64 windows/amd64
+dist: TOOLS = $(if $(filter windows/%,$(TARGETS)),zip:zip)
+dist: deps ## packages, archives and SHA256SUMS in dist/, for each OS/ARCH of TARGETS
+	@version=$(VERSION); native=$$(go env GOHOSTOS)/$$(go env GOHOSTARCH); new=bin/dist/new; rm -rf $$new; \
+	build() { GOOS=$${1%/*} GOARCH=$${1#*/} $(MAKE) -s build CGO_ENABLED=0 VERSION=$$version BIN=bin/dist/$$1 BUILDFLAGS="$$2"; }; \
+	build $$native ''; \
+	for target in $(TARGETS); do echo "== $$target"; \
+	  [ $$target = $$native ] || build $$target "$(CROSSFLAGS)"; \
+	  case $$target in linux/*) formats='tar.gz deb rpm';; windows/*) formats=zip;; *) formats=tar.gz;; esac; \
+	  NATIVE=bin/dist/$$native packaging/pack $$version $$target bin/dist/$$target $$new $$formats >/dev/null; done; \
+	(cd $$new && sha256sum isonomia_* >SHA256SUMS); mkdir -p $(DIST); rm -f $(DIST)/isonomia_*; mv $$new/* $(DIST); ls -1 $(DIST)/*
+
+# Programs that nobody runs compile faster without optimisation. They stay out of dist/, so that nobody installs them.
+DIST := dist
+dist-check: DIST := bin/dist/checked
+dist-check: CROSSFLAGS := -gcflags=all='-dwarf=false -N -l'
+dist-check: TOOLS = zip:zip unzip:unzip rpm:rpm
+test-long race: TOOLS += rpm:rpm
+dist-check: deps dist ## a quicker make dist into bin/, and a check of each file
+	packaging/check $(VERSION) $(DIST) $(TARGETS)
 
 deps: ## install by apt what the tests need and this machine lacks
 	@missing=(); dirs=$$(echo /usr/lib/postgresql/*/bin | tr ' ' :); for p in $(TOOLS); do \
@@ -48,7 +69,7 @@ deps: ## install by apt what the tests need and this machine lacks
 	    DEBIAN_FRONTEND=noninteractive apt-get -qy --no-install-recommends -o DPkg::Lock::Timeout=300 install $${missing[*]} >/dev/null 9<&-; fi; fi
 
 # The compiler and the simulations spend a fifth of their time on garbage otherwise.
-build check test test-long lint race-quick: export GOGC ?= 300
+build dist check test test-long lint race-quick: export GOGC ?= 300
 
 # A test whose name ends in _Long runs in test-long, and every other one in test.
 LONG := '_Long$$'
@@ -78,7 +99,7 @@ ci: ## what CI runs, with the time of each target
 	  [ -z "$$failed" ] || { echo "== FAILED:$$failed"; return 1; }; }; \
 	log=$$(mktemp); trap 'rm -f $$log' EXIT; status=0; \
 	run demo || status=1; \
-	(renice -n 19 $$BASHPID >/dev/null; run lint) >$$log 2>&1 & aside=$$!; \
+	(renice -n 19 $$BASHPID >/dev/null; run lint dist-check) >$$log 2>&1 & aside=$$!; \
 	run test test-long race-quick || status=1; \
 	wait $$aside || status=1; cat $$log; exit $$status
 
@@ -177,4 +198,4 @@ demo: build ## a three-node cluster here: StaffTracker, leader killed, upgraded 
 	go run ./testcluster/demo -bin $(BIN)
 
 clean: ## remove what was built
-	rm -rf bin $(DASHBOARD)/node_modules
+	rm -rf bin dist $(DASHBOARD)/node_modules
