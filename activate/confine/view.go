@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
 )
 
 // View is the machine's file system with a private /tmp, /var/tmp and /proc.
@@ -18,6 +20,8 @@ type View struct {
 	Tmp string
 	// Keep are directories that stay visible even if they are below /tmp or /var/tmp.
 	Keep []string
+	// Closures are directories with store paths, which appear in /nix/store. With them, Tmp may be "".
+	Closures []string
 }
 
 // shared are the directories in which everybody writes.
@@ -59,6 +63,14 @@ func onOwnThread(f func() error) error {
 func (v View) mount() error {
 	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
 		return fmt.Errorf("isolate the mounts of the service: %w", err)
+	}
+	if len(v.Closures) > 0 {
+		if err := mountStore(storepath.Dir, v.Closures); err != nil {
+			return fmt.Errorf("give the service its %s: %w", storepath.Dir, err)
+		}
+		if v.Tmp == "" {
+			return nil
+		}
 	}
 	tmp, err := unix.Open(v.Tmp, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {

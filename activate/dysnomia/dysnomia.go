@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -28,6 +29,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
@@ -176,6 +178,9 @@ func (w *work) command(operation string) runner.Command {
 		Env: []string{"HOME=" + w.state, "DYSNOMIA_STATEDIR=" + w.state, "prefix=" + prefix, "exec_prefix=" + prefix}}
 	if strings.HasSuffix(w.module, "/bin/"+wrapper) {
 		c.Args = []string{operation, name(w.in)}
+	}
+	if closures := confine.Closures(append(slices.Collect(maps.Values(w.in.Uses)), w.component)...); closures != nil {
+		c.Enter = func() error { return confine.EnterClosures(closures) }
 	}
 	for setting, value := range w.in.Settings {
 		if setting != types.DysnomiaModule.String() && setting != types.DysnomiaDeadline.String() {

@@ -186,8 +186,8 @@ func (k *keeper) viewOf(spec Spec, root *os.File) func() (leave func(), err erro
 	switch {
 	case root != nil:
 		return func() (func(), error) { return confine.Enter(root) }
-	case spec.Tmp != "" && k.views:
-		return confine.View{Tmp: spec.Tmp, Keep: []string{k.home.dir}}.Enter
+	case spec.Tmp != "" && k.views, len(spec.Closures) > 0:
+		return confine.View{Tmp: spec.Tmp, Keep: []string{k.home.dir}, Closures: spec.Closures}.Enter
 	}
 	return nil
 }

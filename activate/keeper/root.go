@@ -10,8 +10,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// op returns the operation in if the spec has an image, and plain otherwise.
-func (s *Spec) op(plain, in string) string {
+// op returns the operation in if the spec has an image, nix if it has closures, and plain otherwise.
+func (s *Spec) op(plain, in, nix string) string {
+	if len(s.Closures) > 0 {
+		return nix
+	}
 	if s.Root != nil {
 		return in
 	}

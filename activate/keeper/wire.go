@@ -55,6 +55,10 @@ const (
 	opArmIn   = "arm_in"
 	opLease   = "lease"
 
+	// The same for a Spec with Closures.
+	opStartNix = "start_nix"
+	opArmNix   = "arm_nix"
+
 	opSetAddress  = "set_address"
 	opDropAddress = "drop_address"
 	opAddresses   = "addresses"
@@ -156,6 +160,8 @@ type Spec struct {
 	Tmp string `json:"tmp,omitempty"`
 	// Root is the image that the program runs in; nil: it sees the machine's files. The program and Dir are paths in it.
 	Root *confine.Root `json:"root,omitempty"`
+	// Closures are directories with store paths, which the program sees in /nix/store.
+	Closures []string `json:"closures,omitempty"`
 	// Own maps port numbers that are fixed in the program to instance ports.
 	Own []Own `json:"own,omitempty"`
 	// Leased says that the start may run only while the node has a lease. See Lease.
@@ -402,7 +408,7 @@ func parseRequest(body []byte) (request, error) {
 		if r.PID == 0 {
 			return request{}, fmt.Errorf("%w: owner without a pid", ErrBadRequest)
 		}
-	case opStart, opArm, opStartIn, opArmIn:
+	case opStart, opArm, opStartIn, opArmIn, opStartNix, opArmNix:
 		if r.Spec == nil {
 			return request{}, fmt.Errorf("%w: start without a spec", ErrBadRequest)
 		}

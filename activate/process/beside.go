@@ -65,7 +65,10 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 	go func() {
 		defer close(done)
 		runtime.LockOSThread() // never unlocked, as in Run: the command dies with its thread
-		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil {
+		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil && c.Enter != nil {
+			err = c.Enter()
+		}
+		if err == nil {
 			code, err = runUntil(ctx, &exec.Cmd{Path: argv[0], Args: b.Argv, Env: env, Dir: dir, SysProcAttr: sys, Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr})
 		}
 	}()

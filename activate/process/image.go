@@ -80,6 +80,9 @@ func find(in activate.Instance, argv, env []string) ([]string, error) {
 	if in.Spec.Launch.Image {
 		return resolveIn(in, argv, env)
 	}
+	if in.Spec.Launch.Nix {
+		return resolveInClosures(in, argv, env)
+	}
 	return resolveFilled(in, argv, env)
 }
 

@@ -79,6 +79,9 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	if in.Spec.Launch.Image && !confine.CanView() {
 		return fmt.Errorf("run %q from its image: the agent is not root, or may not mount", in.Service)
 	}
+	if in.Spec.Launch.Nix && !confine.CanView() {
+		return fmt.Errorf("give %q its /nix/store: the agent is not root, or may not mount", in.Service)
+	}
 	if _, err := m.spec(in); err != nil {
 		return err
 	}
@@ -146,7 +149,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		return keeper.Spec{}, err
 	}
 	dir := workDir(in)
-	if fi, err := os.Stat(dir); root == nil && filepath.Clean(dir) != in.StateDir && (err != nil || !fi.IsDir()) { // Start makes StateDir
+	if fi, err := os.Stat(forAgent(in, dir)); root == nil && filepath.Clean(dir) != in.StateDir && (err != nil || !fi.IsDir()) { // Start makes StateDir
 		return keeper.Spec{}, fmt.Errorf("working directory %q: %w", dir, cmp.Or(err, errors.New("not a directory")))
 	}
 	ports, err := ownPorts(in.Spec)
@@ -160,7 +163,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 	return keeper.Spec{
 		Ports: own, Sockets: in.Spec.Sockets, Host: in.Spec.Host, ID: start, Argv: append(argv, in.Spec.Args...), Env: env, Dir: inCopy(in, dir), User: id.user,
 		LogDir: in.LogDir, LogName: in.LogName(), Notify: notify, Grace: in.Spec.StopGrace(), Launch: in.Spec.Launch, Leased: in.Exclusive, Watchdog: in.Spec.Watchdog,
-		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Own: ports,
+		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Closures: closures(in), Own: ports,
 	}, nil
 }
 

@@ -58,6 +58,8 @@ type Command struct {
 	Isolated bool
 	// SetsUp gives an Isolated program mounts and a host name of its own too, and the right to set all that up.
 	SetsUp bool
+	// Enter, unless nil, is called on the thread that starts the program, and may change its namespaces.
+	Enter func() error
 }
 
 // User is the user and groups that a program runs as.
@@ -160,7 +162,7 @@ func Start(ctx context.Context, c Command) (wait func() error, err error) {
 	if target := realProgram(cmd.Path); target != cmd.Path && c.View != nil {
 		cmd.Path, c.Dirs = target, append(slices.Clone(c.Dirs), filepath.Dir(target))
 	}
-	ended, err := launch(ctx, cmd, c.View.with(cmd.Path, c.Dirs))
+	ended, err := launch(ctx, cmd, c.View.with(cmd.Path, c.Dirs), c.Enter)
 	if err != nil {
 		cancel()
 		return nil, failure(cmd, tail, err)
@@ -195,11 +197,11 @@ func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r 
 }
 
 // launch starts cmd and waits for it on a dedicated thread. The program inherits that thread's view, and dies with the thread.
-func launch(ctx context.Context, cmd *exec.Cmd, v *View) (ended chan error, err error) {
+func launch(ctx context.Context, cmd *exec.Cmd, v *View, enter func() error) (ended chan error, err error) {
 	started, ended := make(chan error), make(chan error, 1)
 	go onOwnThread(func() {
 		applyPriority(ctx)
-		err := startIn(cmd, v)
+		err := startIn(cmd, v, enter)
 		started <- err
 		if err == nil {
 			ended <- cmd.Wait()
@@ -214,7 +216,12 @@ func launch(ctx context.Context, cmd *exec.Cmd, v *View) (ended chan error, err 
 	return ended, nil
 }
 
-func startIn(cmd *exec.Cmd, v *View) error {
+func startIn(cmd *exec.Cmd, v *View, enter func() error) error {
+	if enter != nil {
+		if err := enter(); err != nil {
+			return err
+		}
+	}
 	if v != nil {
 		need, err := v.enter(cmd.Path)
 		if err != nil {

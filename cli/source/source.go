@@ -47,7 +47,7 @@ func Read(dir string) (state.Source, error) {
 
 // CheckPackage returns an error if the directory or archive of a local package does not exist.
 func CheckPackage(dir string, svc *config.Service, pkg config.Package) error {
-	if pkg.Remote() {
+	if pkg.Remote() || pkg.InNixStore() {
 		return nil
 	}
 	info, err := os.Stat(filepath.Join(dir, filepath.FromSlash(pkg.Location)))

@@ -78,6 +78,7 @@ func checkPackages(p *parser) {
 		if d.Uses = checkUsed(p, used, all); d.Build != nil {
 			d.Build.Uses = checkUsed(p, d.builtWith, all)
 		}
+		checkNix(p, d)
 		for _, s := range append(used, d.builtWith...) {
 			uses[s.name] = true
 		}

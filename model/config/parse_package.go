@@ -16,7 +16,7 @@ import (
 // Package says where the files of a service come from.
 type Package struct {
 	System   string // platform that it is for, as in "linux/arm64"; "" = all
-	Location string // a directory or an archive below the model's directory; or the URL of an archive
+	Location string // a directory or an archive below the model's directory; the URL of an archive; or a path in the Nix store
 	Digest   string // SHA-256 of the download, in hex
 	Image    bool   // it is a container image: an archive or a layout of OCI
 	Registry bool   // Location is the image's name in a registry
@@ -104,6 +104,13 @@ func (p *parser) addPackage(d *serviceDecl, pkg Package, text string) {
 		return
 	}
 	clean := path.Clean(text)
+	if !pkg.Image && strings.HasPrefix(text, "/nix/store") {
+		if pkg.Location = clean; !pkg.InNixStore() {
+			pkg.Location = ""
+			p.rep.fail(pkg.Range, `Write it as nix-build prints it: "/nix/store/HASH-NAME".`, "%q is not a Nix store path", text)
+		}
+		return
+	}
 	if text == "" || clean != "." && !localPath(clean) {
 		p.rep.fail(pkg.Range, fmt.Sprintf(`Give a directory or an archive inside the model's directory, with slashes: package = "./%s". Or a URL.`, d.Name), "package %q is not in the directory of the model", text)
 		return

@@ -26,7 +26,7 @@ type templates struct {
 // conf/web.conf.tmpl is "conf/web.conf" = template("PACKAGE/conf/web.conf.tmpl").
 func (t templates) files(d *serviceDecl, c content, built bool) *attribute {
 	given := c.has("files")
-	if !t.read.boolOf(c.has("templates"), !built) || len(d.Packages) != 1 || d.HasImage() || d.Packages[0].Remote() {
+	if !t.read.boolOf(c.has("templates"), !built) || len(d.Packages) != 1 || d.HasImage() || d.Packages[0].Remote() || d.Packages[0].InNixStore() {
 		return given
 	}
 	dir, at := d.Packages[0].Location, d.Packages[0].Range

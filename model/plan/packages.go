@@ -9,6 +9,9 @@ import (
 
 // uses returns the tree ids of the other packages that a service uses on a platform, by service.
 func uses(c *composer, s *config.Service, system string) map[string]string {
+	if c.in.State.Version < 8 && slices.ContainsFunc(s.Packages, config.Package.InNixStore) {
+		c.fail(s.Range, fmt.Sprintf("service %q cannot have a Nix store path as its package yet", s.Name), upgradeHint)
+	}
 	if len(s.Uses) == 0 {
 		return nil
 	}

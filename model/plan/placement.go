@@ -512,6 +512,8 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 		return oldKeeper(n.Name)
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return `its agent is not root, or may not mount: container images and ports with "to" need that`
+	case mountsNixStore(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
+		return "its agent is not root, or may not mount: programs from the Nix store need that"
 	case !c.declares(n.Name):
 		return "the model has node blocks, and none for it"
 	case !c.in.pinAllows(s.Name, n.Name):

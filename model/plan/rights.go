@@ -53,6 +53,11 @@ func needsRootAgent(s *config.Service) bool {
 	return s.Run != nil && (s.Run.Launch.Image || s.Run.Launch.Own != "")
 }
 
+// mountsNixStore reports whether the programs of a service need a /nix/store of their own.
+func mountsNixStore(s *config.Service) bool {
+	return s.Run != nil && s.Run.Launch.Nix || s.Type == types.Dysnomia && s.HasClosure()
+}
+
 // tellRights returns a warning for each service whose new instances get special rights.
 func (p *Plan) tellRights(s *state.State) []string {
 	on, asked := map[string][]string{}, map[string]rights.Asked{}

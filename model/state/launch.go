@@ -44,6 +44,8 @@ type Launch struct {
 	Path string `cbor:"13,keyasint,omitempty" json:"path,omitempty"`
 	// Datagrams names the UDP sockets among Sockets, in the same format. Since Version 3.
 	Datagrams string `cbor:"14,keyasint,omitempty" json:"datagrams,omitempty"`
+	// Nix says that the program sees the closures of its packages at /nix/store. Since Version 8.
+	Nix bool `cbor:"15,keyasint,omitempty" json:"nix,omitempty"`
 }
 
 // OwnPorts returns Own as a map from port names to numbers.

@@ -87,6 +87,9 @@ func (s *shipment) add(ctx context.Context, svc *config.Service, pkg config.Pack
 
 // bring sends a package, unless another service has the same.
 func (s *shipment) bring(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
+	if pkg.InNixStore() {
+		return s.storePath(ctx, svc, pkg)
+	}
 	path := filepath.Join(s.model.Dir, filepath.FromSlash(pkg.Location))
 	if pkg.Remote() {
 		path = pkg.Location + "#" + pkg.Digest

@@ -1,0 +1,33 @@
+package config
+
+import (
+	"regexp"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+var storePath = regexp.MustCompile(`^/nix/store/[0-9a-df-np-sv-z]{32}-[\w+.?=-]+(/|$)`)
+
+// InNixStore reports whether the package comes from the Nix store of the deploying machine.
+func (p Package) InNixStore() bool { return storePath.MatchString(p.Location) }
+
+// HasClosure reports whether the service's package brings its Nix closure. Types that only read their files need none.
+func (s *Service) HasClosure() bool {
+	return (types.Runs(s.Type) || s.Type == types.Package || s.Type == types.Dysnomia) && slices.ContainsFunc(s.Packages, Package.InNixStore)
+}
+
+// checkNix marks a program that needs /nix/store, and refuses store paths where no such mount can be made.
+func checkNix(p *parser, d *serviceDecl) {
+	hasClosure := func(name string) bool { return p.services[name].HasClosure() }
+	own, used := slices.ContainsFunc(d.Packages, Package.InNixStore), slices.ContainsFunc(d.Uses, hasClosure)
+	switch {
+	case d.Build != nil && (own || slices.ContainsFunc(d.Build.Uses, hasClosure)):
+		p.rep.fail(d.Build.Range, "Build it with Nix, and give the result as its package.", "the build of service %q cannot use a Nix store path", d.Name)
+	case !own && !used:
+	case d.HasImage() || d.Type == types.SystemdUnit:
+		p.rep.fail(d.Range, `Make it a service of type = "process" with a package.`, "service %q cannot use a Nix store path: images and units of systemd do not see the closure", d.Name)
+	case d.Run != nil:
+		d.Run.Launch.Nix = true
+	}
+}

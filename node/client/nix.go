@@ -1,0 +1,31 @@
+package client
+
+import (
+	"context"
+
+	"github.com/isonomia-mesh/isonomia/internal/nix"
+	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/model/config"
+)
+
+// storePath sends a package from this machine's Nix store.
+func (s *shipment) storePath(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
+	files, err := openStorePath(ctx, pkg.Location, svc.HasClosure())
+	if err != nil {
+		return "", packageError(svc, err)
+	}
+	defer files.Close()
+	return s.send(ctx, svc, upload.Scan(files, nil))
+}
+
+func openStorePath(ctx context.Context, path string, withClosure bool) (upload.Dir, error) {
+	store := nix.Local()
+	if !withClosure {
+		return store.Files(path)
+	}
+	requisites, err := store.Requisites(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	return store.Closure(path, requisites)
+}
