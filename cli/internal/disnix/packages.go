@@ -1,0 +1,240 @@
+package disnix
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// managedProcess is the module for the JSON files of nix-processmgmt.
+const managedProcess = "managed-process"
+
+var (
+	errDaemon = errors.New("its program becomes a daemon, and a process must stay in the foreground")
+	variable  = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+)
+
+// program is how a package says that it is run.
+type program struct {
+	command          []string
+	env              map[string]string
+	dir, umask, user string
+	others           []string // settings that have no counterpart
+}
+
+// list returns the paths in a directory of the store; none if it is missing.
+func (c *converter) list(dir string) (paths []string) {
+	if file, err := c.store.Find(dir); err == nil {
+		entries, _ := os.ReadDir(file)
+		for _, e := range entries {
+			paths = append(paths, path.Join(dir, e.Name()))
+		}
+	}
+	return paths
+}
+
+func (c *converter) read(p string) (string, error) {
+	file, err := c.store.Find(p)
+	if err != nil {
+		return "", err
+	}
+	text, err := textfile.ReadFile(file, textfile.MaxSetting)
+	return string(text), err
+}
+
+// program reads the package of a process. The error says why a run block cannot do the same.
+func (c *converter) program(s *service) (program, error) {
+	if _, err := c.store.Find(s.pkg); err != nil {
+		return program{}, err
+	}
+	switch s.module {
+	case managedProcess:
+		files := slices.DeleteFunc(c.list(s.pkg), func(p string) bool { return path.Ext(p) != ".json" })
+		return c.fromFile(files, ".json", parseManagedProcess)
+	case types.SystemdUnit:
+		files := slices.DeleteFunc(c.list(s.pkg+"/etc/systemd/system"), func(p string) bool { return path.Ext(p) == ".wants" })
+		return c.fromFile(files, ".service", parseUnit)
+	}
+	programs := c.list(s.pkg + "/bin")
+	if len(c.list(s.pkg+"/etc/dysnomia/process")) > 0 {
+		return program{}, errDaemon
+	} else if len(programs) != 1 {
+		return program{}, fmt.Errorf("its package has %d programs in bin", len(programs))
+	}
+	p := program{command: []string{"bin/" + path.Base(programs[0])}}
+	for _, name := range []string{"dysnomia-support", "etc/process_config", "etc/socket", "etc/systemd-config"} {
+		if _, err := c.store.Find(path.Join(s.pkg, name)); err == nil {
+			p.others = append(p.others, name)
+		}
+	}
+	c.note(ToDo, s.name, "%s must stay in the foreground. If it becomes a daemon, add the option that prevents that", p.command[0])
+	return p, nil
+}
+
+func (c *converter) fromFile(files []string, suffix string, parse func(string) (program, error)) (program, error) {
+	if len(files) != 1 || path.Ext(files[0]) != suffix {
+		return program{}, fmt.Errorf("its package is not a single *%s file", suffix)
+	}
+	text, err := c.read(files[0])
+	if err != nil {
+		return program{}, err
+	}
+	return parse(text)
+}
+
+func parseManagedProcess(text string) (program, error) {
+	var fields map[string]any
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&fields); err != nil {
+		return program{}, fmt.Errorf("its JSON file: %w", err)
+	}
+	take := func(name string) []string { defer delete(fields, name); return nixStrings(fields[name]) }
+	one := func(name string) string { return strings.Join(take(name), " ") }
+	process, args := one("process"), append(take("args"), take("foregroundProcessExtraArgs")...)
+	if _, given := fields["foregroundProcess"]; given {
+		process = one("foregroundProcess")
+	}
+	if _, given := fields["foregroundProcessArgs"]; given {
+		args = take("foregroundProcessArgs")
+	}
+	if process == "" {
+		return program{}, errDaemon
+	}
+	p := program{command: append([]string{process}, args...), env: map[string]string{}, dir: one("directory"), umask: one("umask"), user: one("user")}
+	env, _ := fields["environment"].(map[string]any)
+	for name, value := range env {
+		p.env[name] = strings.Join(nixStrings(value), " ")
+	}
+	for _, pkg := range slices.Backward(take("path")) {
+		p.env["PATH"] = pkg + "/bin:" + cmp.Or(p.env["PATH"], "/usr/bin:/bin")
+	}
+	for name, value := range sorted(fields) {
+		if strings.Join(nixStrings(value), "") != "" && !slices.Contains([]string{"environment", "name", "instanceName"}, name) {
+			p.others = append(p.others, name)
+		}
+	}
+	return p, nil
+}
+
+// nixStrings returns a value, or the elements of a list, as Nix's toString does.
+func nixStrings(value any) (out []string) {
+	switch v := value.(type) {
+	case nil:
+	case bool:
+		return []string{map[bool]string{true: "1"}[v]}
+	case []any:
+		for _, x := range v {
+			out = append(out, nixStrings(x)...)
+		}
+	default:
+		return []string{fmt.Sprint(v)}
+	}
+	return out
+}
+
+var (
+	unitWord   = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|\S)+`)
+	unitQuoted = regexp.MustCompile(`'([^']*)'|"([^"]*)"`)
+)
+
+// parseUnit reads a unit of systemd that runs one plain command in the foreground.
+func parseUnit(text string) (program, error) {
+	p := program{env: map[string]string{}}
+	plain := map[string]*string{"WorkingDirectory": &p.dir, "UMask": &p.umask, "User": &p.user}
+	for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {
+		key, value, _ := strings.Cut(line, "=")
+		key, value = strings.TrimSpace(key), strings.TrimSpace(value)
+		words := unitWord.FindAllString(value, -1)
+		for i, word := range words {
+			words[i] = unitQuoted.ReplaceAllString(word, "$1$2")
+		}
+		switch {
+		case value == "" || !identifier.MatchString(key):
+		case key == "Type":
+			if !slices.Contains([]string{"simple", "exec", "notify"}, value) {
+				return p, fmt.Errorf("its unit has Type=%s", value)
+			}
+		case key != "ExecStart" && key != "Environment" && plain[key] == nil:
+			p.others = append(p.others, key)
+		case strings.ContainsAny(value, `%\`) || key == "ExecStart" && strings.Contains(value, "$"):
+			return p, fmt.Errorf("%s of its unit has specifiers, variables or escapes", key)
+		case key == "ExecStart":
+			p.command = words
+		case key == "Environment":
+			for _, word := range words {
+				if name, value, ok := strings.Cut(word, "="); ok {
+					p.env[name] = value
+				}
+			}
+		default:
+			*plain[key] = value
+		}
+	}
+	if len(p.command) == 0 || !path.IsAbs(p.command[0]) {
+		return p, errors.New("its unit has no plain ExecStart")
+	}
+	return p, nil
+}
+
+func (c *converter) run(s *service, p program) string {
+	if s.module != types.Process {
+		c.note(Changed, s.name, "was a %s, and is a process with the command and environment of its package", s.module)
+	}
+	c.note(Changed, s.name, "runs as a user of its own instead of %s, and can write to $STATE_DIRECTORY", cmp.Or(p.user, "root"))
+	if len(p.others) > 0 {
+		c.note(LeftOut, s.name, "of its package: %s", strings.Join(p.others, ", "))
+	}
+	text := "run {\ncommand = " + list(c.withoutPasswords(s, p.command)) + "\n"
+	for name, value := range sorted(map[string]string{"dir": p.dir, "umask": p.umask}) {
+		if value != "" {
+			text += name + " = " + quote(value) + "\n"
+		}
+	}
+	return text + table("env", c.expressions(s.name, p.env)) + "}\n"
+}
+
+// fileset reads .dysnomia-fileset. The type fileset shows one directory, so all links must come from the same one.
+func (c *converter) fileset(s *service) (form, error) {
+	text, err := c.read(s.pkg + "/.dysnomia-fileset")
+	if err != nil {
+		return form{}, err
+	}
+	f := form{typ: types.Fileset, noFiles: true, settings: map[string]string{}}
+	var link string
+	var dirs []string
+	for line := range strings.Lines(text) {
+		switch action, arg, _ := strings.Cut(strings.TrimSpace(line), " "); action {
+		case "symlink":
+			link = path.Clean(arg)
+		case "mkdir":
+			if dirs = append(dirs, arg); path.IsAbs(arg) || strings.Contains(arg, " ") {
+				return f, fmt.Errorf("its directory %q is absolute or has a space", arg)
+			}
+		case "target":
+			top, alike := strings.CutSuffix(link, path.Join("/", arg, path.Base(link)))
+			below, inside := strings.CutPrefix(top+"/", s.pkg+"/")
+			if !alike || !inside || !f.noFiles && below != f.below {
+				return f, errors.New("its links do not mirror one directory of its package")
+			}
+			f.below, f.noFiles = below, false
+		}
+	}
+	if len(dirs) > 0 {
+		f.settings[types.FilesetStateDirs.String()] = strings.Join(dirs, " ")
+	}
+	if dir, err := c.read(s.pkg + "/.dysnomia-targetdir"); err == nil {
+		f.settings[types.FilesetTargetDir.String()] = strings.TrimSpace(dir)
+	}
+	c.note(ToDo, s.name, "its targetDir must not exist: it becomes a link to all files of the package. A service that writes there needs dep.%s.path", s.name)
+	return f, nil
+}
