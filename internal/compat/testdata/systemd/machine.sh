@@ -10,6 +10,7 @@ for dir in usr etc; do
 done
 for dir in /var/lib /var/log /usr/local/bin; do mount -t tmpfs -o mode=755 tmpfs $dir; done
 rm -rf /etc/isonomia /etc/dpkg/dpkg.cfg.d/* # hides the real machine's
+mkdir -p /usr/lib/systemd/system
 mount --bind /run/units /etc/systemd/system # this systemd reads only these two
 mount --bind /run/systemd/system /usr/lib/systemd/system
 mkdir /run/units/service.d

@@ -20,7 +20,7 @@ echo 'name = "edited"' >>/etc/isonomia/agent.hcl
 (umask 077 && isonomia agent --prepare --bootstrap)
 systemctl enable --now isonomia
 await says leader isonomia members
-says edited isonomia members
+await says edited isonomia members
 cp -r "$TESTDATA/models/one" /run/model
 isonomia deploy --yes /run/model
 await service
@@ -29,6 +29,7 @@ pid=$(service) agent=$(property MainPID)
 put "$new"
 await says leader isonomia members
 [ "$(property MainPID)" != "$agent" ]
+await test "/proc/$(($(ps -o ppid= -p "$pid")))/exe" -ef /usr/bin/isonomia # the keeper is the new one
 [ "$(service)" = "$pid" ]
 [ -L $enabled ]
 grep -q edited /etc/isonomia/agent.hcl

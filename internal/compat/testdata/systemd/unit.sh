@@ -15,7 +15,7 @@ start() {
 
 start one --bootstrap --data "$first" --bind 127.0.0.1:7001 --attribute 'rack=[50%, $a]'
 await says leader ./isonomia members
-says '[50%, $a]' ./isonomia members --json
+await says '[50%, $a]' ./isonomia members --json
 
 ./isonomia token create >token
 printf 'data = "../two"\nname = "n2"\nbind = "127.0.0.2:7002"\njoin = ["127.0.0.1:7001"]\ntoken_file = "token"\n' >two.hcl
