@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/progress"
-	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -39,7 +38,7 @@ func newSnapshotExportCommand(c *console) *cobra.Command {
 			if output == "" {
 				return client.ExportSnapshot(cmd.Context(), system, service, generation, c.out)
 			}
-			return durable.Replace(output, 0o600, func(w *os.File) error {
+			return writeOutput(output, 0o600, func(w *os.File) error {
 				return client.ExportSnapshot(cmd.Context(), system, service, generation, w)
 			})
 		},

@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/remotelogin"
-	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -95,7 +94,11 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 	if err != nil {
 		return err
 	}
-	scratch, err := os.MkdirTemp(filepath.Dir(path), ".fetch-*") // /tmp may be too small
+	beside := filepath.Dir(path) // /tmp may be too small
+	if isStream(path) {
+		beside = "."
+	}
+	scratch, err := os.MkdirTemp(beside, ".fetch-*")
 	if err != nil {
 		return err
 	}
@@ -104,7 +107,7 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 		return backup.Export(ctx, snap, scratch, w, func(done, total int64) { meter.set(what, done, total) })
 	}
 	if archive != "" {
-		err = durable.Replace(path, 0o600, func(f *os.File) error { return export(f) })
+		err = writeOutput(path, 0o600, func(f *os.File) error { return export(f) })
 	} else {
 		err = unpackExport(path, export)
 	}

@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/graph"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -126,19 +124,4 @@ func (d *describer) deployed(ctx context.Context) (api.Graph, error) {
 	}
 	return g, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing is deployed as system %q", d.name),
 		Hint: "name the directory of a model, or with --system one that is deployed: " + cmp.Or(strings.Join(status.Others, ", "), "there is none")}
-}
-
-// replaceOutput writes a file whole, and keeps its mode and the links to it. A device or pipe is written to, not replaced.
-func replaceOutput(path string, content []byte) error {
-	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return durable.WriteFile(path, content, 0o644)
-	case !info.Mode().IsRegular():
-		return os.WriteFile(path, content, 0o644)
-	}
-	if path, err = filepath.EvalSymlinks(path); err != nil {
-		return err
-	}
-	return durable.WriteFile(path, content, info.Mode().Perm())
 }

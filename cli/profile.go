@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -31,7 +30,7 @@ func newProfileCommand(c *console) *cobra.Command {
 			}
 			file := cmp.Or(output, kind+".pprof")
 			var refused error
-			err := durable.Replace(file, 0o600, func(f *os.File) error { // a wrong path fails before the wait
+			err := writeOutput(file, 0o600, func(f *os.File) error { // a wrong path fails before the wait
 				var profile []byte
 				if profile, refused = client.Profile(cmd.Context(), node, kind, seconds); refused != nil {
 					return refused
