@@ -7,12 +7,23 @@ import (
 	"net/netip"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
 )
 
-// listenUDP opens the node's socket. A wildcard host, even 0.0.0.0, gives a socket for both IPv4 and IPv6.
+// listenUDP opens the node's socket. It outwaits TryPort, so that a diagnosis cannot fail a node's start.
 func listenUDP(bind string) (net.PacketConn, error) {
+	for try := 0; ; try++ {
+		if c, err := bindUDP(bind); !errors.Is(err, syscall.EADDRINUSE) || try > surveyTries {
+			return c, err
+		}
+		time.Sleep(surveyPause)
+	}
+}
+
+// bindUDP opens a socket. A wildcard host, even 0.0.0.0, gives one for both IPv4 and IPv6.
+func bindUDP(bind string) (net.PacketConn, error) {
 	addr, err := net.ResolveUDPAddr("udp", bind)
 	if err != nil {
 		return nil, fmt.Errorf("bind address %q: %w", bind, err)

@@ -222,7 +222,7 @@ func peekCertificate(ctx context.Context, to netip.AddrPort) (*x509.Certificate,
 // TryPort binds a node's socket, and returns those of the nodes whose answers do not arrive there. It holds the port
 // until all have answered, for 2 s at most.
 func TryPort(bind string, nodes []netip.AddrPort) (silent map[netip.AddrPort]bool, err error) {
-	c, err := listenUDP(bind)
+	c, err := bindUDP(bind)
 	if err != nil {
 		return nil, err
 	}

@@ -63,3 +63,17 @@ func TestSurveyOfAnotherProgram_Long(t *testing.T) {
 		t.Errorf("an echo server: %+v, %v", w, err)
 	}
 }
+
+func TestStartOutwaitsATrialOfItsPort(t *testing.T) {
+	t.Parallel()
+	trial, err := bindUDP("127.0.0.39:0") // an address at which no other test takes the port
+	if err != nil {
+		t.Fatal(err)
+	}
+	time.AfterFunc(surveyPause/2, func() { _ = trial.Close() })
+	c, err := listenUDP(trial.LocalAddr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = c.Close()
+}
