@@ -93,7 +93,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/internal/route":        {[]string{"node/access"}, nil},
 	"node/internal/openapi":      {[]string{"model/state", "node/access", "node/api", "node/internal/route"}, []string{"github.com/getkin/kin-openapi"}},
 	"internal/testkit/apicheck":  {nil, []string{"github.com/getkin/kin-openapi"}},
-	"node/internal/https":        {[]string{"model/state", "node/access", "node/api", "node/peer"}, []string{"golang.org/x/net"}},
+	"node/internal/https":        {[]string{"model/health", "model/state", "node/access", "node/api", "node/peer"}, []string{"golang.org/x/net"}},
 	"node/internal/usage":        {[]string{"model/quantity", "model/state", "node/api"}, nil},
 	"node/internal/metrics":      {[]string{"mesh", "model/config", "model/health", "model/plan", "model/state", "node/access", "node/api", "node/internal/usage", "raftfsm", "snapshotstore"}, []string{"github.com/prometheus", "google.golang.org/protobuf"}},
 	"node/internal/tunnel":       {nil, nil},

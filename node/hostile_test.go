@@ -201,7 +201,7 @@ func (h *hostile) routes() {
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
 		"POST /with-files": answered, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
 		"POST /usage": answered, "POST /usage/history": answered, "POST /instance-ports": answered, "POST /metrics": answered, "POST /profile": refused,
-		"GET /outage": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
+		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
 		"POST /state":      refused,                           // of which it is not the custodian
@@ -230,7 +230,7 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
-			case "/usage", "/usage/history", "/instance-ports", "/drill", "/drill-objects", "/sign-https":
+			case "/usage", "/usage/history", "/instance-ports", "/drill", "/drill-objects", "/sign-https", "/https":
 				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)

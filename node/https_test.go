@@ -71,9 +71,22 @@ func (c *httpsCluster) join(name, role string) *testNode {
 	n := runNode(c.T, Config{Dir: nodeDir(c.T), Name: name, Bind: host + ":0", StopServices: true, Allowed: rights.Allowed{Root: true}, Log: testLog().With("at", name),
 		Token: tok.Token, Join: []string{c.leader.mesh.Addr()}, HTTPS: server.HTTPS{Listen: busy.Addr().String(), Names: []string{"ops.test"}}})
 	c.awaitNote(n, "address already in use")
+	c.awaitFailing(true)
 	c.must(busy.Close())
 	c.awaitNote(n, "HTTPS is served")
+	c.awaitFailing(false)
 	return n
+}
+
+// awaitFailing waits until the leader lists the problem of a listener, or none.
+func (c *httpsCluster) awaitFailing(want bool) {
+	await(c.T, time.Minute, func() string {
+		all, err := c.leader.Overview(c.Context(), false)
+		if problems := fmt.Sprint(all.Problems, err); err != nil || strings.Contains(problems, "https_failing") != want {
+			return problems
+		}
+		return ""
+	})
 }
 
 func (c *httpsCluster) awaitNote(n *testNode, want string) {
@@ -218,7 +231,7 @@ func (c *httpsCluster) deployer() {
 			fmt.Fprintln(&record, e.By, e.Message)
 		}
 	}
-	contains(c.T, record.String(), "ann api-tokens board: done", "token:board undeploy: refused", "token:ci deploy", "delete api-tokens/ci: done")
+	contains(c.T, record.String(), "ann api-tokens board: done", "token:board deploy undeploy: refused", "token:ci deploy", "delete api-tokens/ci: done")
 }
 
 func (c *httpsCluster) scraper() {

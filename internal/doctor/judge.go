@@ -174,6 +174,9 @@ func (j *judge) cluster(c Cluster) {
 		}
 		f := j.addf(CodeCluster, cmp.Or(statuses[p.Severity], Warning), "%s", p.Message)
 		f.Problem, f.Remedy = p.Code, cmp.Or(p.Hint, "isonomia status --all")
+		if f.Remedy == "isonomia doctor" {
+			f.Remedy = "isonomia doctor  # on " + quote(p.Node) + " too, if that machine is on"
+		}
 	}
 }
 

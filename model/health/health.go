@@ -51,6 +51,9 @@ const (
 	DrillOverdue Code = "drill_overdue"
 	DataShrunk   Code = "data_shrunk"
 
+	HTTPSFailing        Code = "https_failing"
+	CertificateExpiring Code = "certificate_expiring"
+
 	ReceiverFailing Code = "receiver_failing"
 	ReceiverMuted   Code = "receiver_muted"
 
@@ -78,6 +81,7 @@ var severities = map[Code]Severity{
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
+	HTTPSFailing: Warning, CertificateExpiring: Warning,
 	ReceiverFailing: Warning, ReceiverMuted: Info,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
@@ -111,6 +115,8 @@ type Observations struct {
 	Unanswered map[string]map[string]string
 	// Unheard has the ids of the nodes that were asked and did not answer.
 	Unheard map[string]bool
+	// Listeners has the HTTPS listeners, by node id.
+	Listeners map[string]Listener
 }
 
 // Node is what was observed of a member.

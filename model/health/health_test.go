@@ -50,6 +50,11 @@ func TestProblems(t *testing.T) {
 	dies := func(s *scene) { s.Down("n3"); s.repair() }
 	drained := func(s *scene) { s.Drain("n3", true); s.repair() }
 	n2 := func(seen Node) func(*scene) { return func(s *scene) { s.seen.Nodes["id-n2"] = seen } }
+	listener := func(serving bool, fault string, daysOld, daysLeft int) func(*scene) {
+		return func(s *scene) {
+			s.seen.Listeners = map[string]Listener{"id-n2": {serving, fault, s.seen.Now.AddDate(0, 0, -daysOld), s.seen.Now.AddDate(0, 0, daysLeft)}}
+		}
+	}
 	restarted := func(ago time.Duration) func(*scene) {
 		return func(s *scene) { s.observe("web", Instance{Running: true, Restarts: 4, Started: s.seen.Now.Add(-ago)}) }
 	}
@@ -75,6 +80,11 @@ func TestProblems(t *testing.T) {
 		{"sick and faulty", web, n2(Node{Sick: "disk full", Fault: "diverged"}), []Code{NodeFaulty, NodeSick}, "n2 takes nothing new: disk full"},
 		{"clocks apart", web, n2(Node{ClockOffset: -time.Minute}), []Code{ClockOffset}, "1m0s apart"},
 		{"clocks close", web, n2(Node{ClockOffset: time.Second}), nil, ""},
+		{"a busy port", web, listener(false, "in use", 0, 90), []Code{HTTPSFailing}, "n2 does not serve HTTPS: in use"},
+		{"a certificate with weeks left", web, listener(true, "", 350, 15), nil, ""},
+		{"a short-lived certificate", web, listener(true, "", 4, 2), nil, ""},
+		{"a certificate near its expiry", web, listener(true, "", 77, 13), []Code{CertificateExpiring}, "on n2 is not valid after"},
+		{"an expired certificate", web, listener(true, "expired", 91, -1), []Code{CertificateExpiring, HTTPSFailing}, "cannot replace"},
 		{"one voter", web, func(s *scene) { s.seen.Voters = s.seen.Voters[:1] }, []Code{SingleVoter}, "n1 is the only voter"},
 		{"alone", pinned, func(s *scene) {
 			s.seen.Leader, s.seen.Nodes = "", map[string]Node{"id-n2": {Silent: true}, "id-n3": {Silent: true}}

@@ -12,7 +12,10 @@ import (
 // maxClockOffset is well above the error of a measurement over a slow link. Beyond it, merged logs mislead.
 const maxClockOffset = 5 * time.Second
 
-const seeMembers = "isonomia members"
+const (
+	seeMembers = "isonomia members"
+	seeDoctor  = "isonomia doctor" // it tells a stopped agent from a blocked way
+)
 
 // Quorum counts the voters. Standbys do not count: it takes a quorum to give one a vote.
 type Quorum struct{ Voters, Up int }
@@ -70,21 +73,21 @@ func (e *examination) members() (count int) {
 
 func (e *examination) checkNode(n state.Node) {
 	seen := e.seen.Nodes[n.ID]
-	absent := func(code Code, how string) {
-		e.add(Problem{Code: code, Node: n.Name, Since: seen.GoneSince, Message: n.Name + how, Hint: seeMembers})
+	absent := func(code Code, how, hint string) {
+		e.add(Problem{Code: code, Node: n.Name, Since: seen.GoneSince, Message: n.Name + how, Hint: hint})
 	}
 	switch {
 	case n.Left || n.Removed:
 	case e.seen.Leader == "" && !seen.Silent: // State is out of date, and the node answers
 		e.checkLiveNode(n, seen)
 	case n.Off:
-		absent(NodeDown, " is switched off")
+		absent(NodeDown, " is switched off", seeMembers)
 	case n.Down:
-		absent(NodeDown, " is down, or cannot be reached")
+		absent(NodeDown, " is down, or cannot be reached", seeDoctor)
 	case n.Away > 0 && e.seen.Leader != "":
-		absent(NodeAway, " is without its agent for a while; its services keep running")
+		absent(NodeAway, " is without its agent for a while; its services keep running", seeMembers)
 	case seen.Silent:
-		absent(NodeUnreachable, " does not answer "+e.s.NodeName(e.seen.Self))
+		absent(NodeUnreachable, " does not answer "+e.s.NodeName(e.seen.Self), seeDoctor)
 	default:
 		e.checkLiveNode(n, seen)
 	}
@@ -104,6 +107,7 @@ func (e *examination) checkLiveNode(n state.Node, seen Node) {
 		add(KeeperOutdated, "the keeper on "+n.Name+" is too old to be replaced in place: it enforces no limits, and updates there interrupt clients; "+
 			"replacing it restarts its processes", "isonomia upgrade-keeper "+n.Name)
 	}
+	e.checkListener(n)
 	if offset := seen.ClockOffset.Abs(); offset > maxClockOffset {
 		add(ClockOffset, fmt.Sprintf("the clocks of %s and %s are %v apart", n.Name, e.s.NodeName(e.seen.Self), offset.Round(time.Second)), seeMembers)
 	}

@@ -4,7 +4,10 @@ import (
 	"context"
 	"net/http"
 	"path/filepath"
+	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 	"github.com/isonomia-mesh/isonomia/node/internal/https"
@@ -13,13 +16,32 @@ import (
 // HTTPS has the settings of the optional HTTPS listener.
 type HTTPS = https.Settings
 
-// ServeHTTPS answers holders of API tokens until ctx ends. It reports its failures as events, and tries again.
+// ServeHTTPS answers holders of API tokens until ctx ends. It reports its failures as events and problems, and tries again.
 func (n *Server) ServeHTTPS(ctx context.Context, settings HTTPS, start fresh.Start) {
 	if settings.Listen == "" {
 		return
 	}
 	https.Run(ctx, https.Config{Settings: settings, Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "https.pem"), API: start.Hold(n.handler()),
-		State: n.known.State, Read: n.cfg.Replica.Read, Sign: n.issuer().Sign, Emit: n.cfg.Emit, ErrorLog: quietLog(n.cfg.Log)})
+		State: n.known.State, Read: n.cfg.Replica.Read, Sign: n.issuer().Sign, Emit: n.cfg.Emit, ErrorLog: quietLog(n.cfg.Log),
+		Report: func(l health.Listener) { n.listener.Store(&l) }})
+}
+
+func (n *Server) ownListener(context.Context, struct{}) (health.Listener, error) {
+	if l := n.listener.Load(); l != nil {
+		return *l, nil
+	}
+	return health.Listener{}, nil
+}
+
+// askListeners asks the nodes that are up and have announced a listener.
+func (n *Server) askListeners(ctx context.Context, s *state.State) (listeners map[string]health.Listener, missing map[string]string) {
+	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool {
+		return s.Nodes.At(id).Attributes[access.AttrHTTPS] == "" || n.whyGone(id) != ""
+	})
+	if len(nodes) == 0 {
+		return nil, nil
+	}
+	return gather(ctx, n, nodes, "/https", struct{}{}, n.ownListener)
 }
 
 func (n *Server) issuer() https.Issuer {

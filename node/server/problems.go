@@ -49,9 +49,14 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	}
 	var ports sync.WaitGroup
 	ports.Go(func() { seen.Unanswered, seen.Unheard = n.askUnanswered(ctx, s, only, 0, patience) })
+	var silent map[string]string
+	ports.Go(func() { seen.Listeners, silent = n.askListeners(ctx, s) })
 	observed, unheard := n.askObserved(ctx, s, instances, patience)
 	ports.Wait()
 	maps.Copy(seen.Unheard, unheard)
+	for id := range silent {
+		seen.Unheard[id] = true
+	}
 	for key, o := range observed {
 		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
 			SnapshotFailure: o.SnapshotFailure}

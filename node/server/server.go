@@ -8,11 +8,13 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -94,6 +96,7 @@ type Server struct {
 	endpoints endpointCache
 	recoverer *recovery.Recoverer
 	poll      healthPoll
+	listener  atomic.Pointer[health.Listener] // for HTTPS
 
 	stopping <-chan struct{} // closed when Run is to end
 	leaving  sync.Mutex      // held while a node is taken out: a sequence and its client may both ask for that

@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/dashboard"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/internal/web"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -27,6 +28,7 @@ import (
 const (
 	eventKind      = "https"
 	maxConnections = 512                    // more wait, so that the agent keeps its file descriptors
+	maxPerClient   = 128                    // more are closed, so that one client leaves room for others
 	firstLook      = 50 * time.Millisecond  // a new node soon learns that it is a member
 	lookEvery      = 5 * time.Second        // at the certificate, and at a busy port
 	recheckEvery   = 500 * time.Millisecond // the token of an open request
@@ -44,6 +46,7 @@ type Config struct {
 	Read     func(context.Context) (*state.State, error) // makes State as new as the leader's
 	Sign     func(context.Context, Request) (Answer, error)
 	Emit     func(api.Event)
+	Report   func(health.Listener) // after each look
 	ErrorLog *log.Logger
 }
 
@@ -66,11 +69,23 @@ func Run(ctx context.Context, cfg Config) {
 		if l.cert.Load() != nil && !l.serving.Load() {
 			err = l.listen(ctx, &server)
 		}
+		l.Report(l.condition(err))
 		if status := l.status(err); status != reported && status != "" && ctx.Err() == nil {
 			reported = status
 			l.Emit(api.Event{Kind: eventKind, Message: status})
 		}
 	}
+}
+
+func (l *listener) condition(err error) health.Listener {
+	c := health.Listener{Serving: l.serving.Load()}
+	if err != nil {
+		c.Fault = err.Error()
+	}
+	if cert := l.cert.Load(); cert != nil {
+		c.NotBefore, c.NotAfter = cert.Leaf.NotBefore, cert.Leaf.NotAfter
+	}
+	return c
 }
 
 func (l *listener) status(err error) string {
@@ -90,12 +105,13 @@ func (l *listener) listen(ctx context.Context, server *sync.WaitGroup) error {
 	if err != nil {
 		return err
 	}
+	port = netutil.LimitListener(limitClients(port, maxPerClient), maxConnections)
 	config := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return l.cert.Load(), nil }}
 	l.serving.Store(true)
 	server.Go(func() {
 		defer l.serving.Store(false)
-		if err := web.Serve(ctx, tls.NewListener(netutil.LimitListener(port, maxConnections), config), l, l.ErrorLog); err != nil {
+		if err := web.Serve(ctx, tls.NewListener(port, config), l, l.ErrorLog); err != nil {
 			l.Emit(api.Event{Kind: eventKind, Message: "HTTPS was interrupted: " + err.Error()})
 		}
 	})

@@ -1,0 +1,41 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// A certificate is near its expiry in the last fifth of its life, but no earlier than maxExpiryNotice. Programs renew
+// one when a third is left.
+const (
+	expiryShare     = 5
+	maxExpiryNotice = 14 * 24 * time.Hour
+)
+
+// Listener is what a node says about its HTTPS listener.
+type Listener struct {
+	Serving bool   `json:"serving"`
+	Fault   string `json:"fault,omitempty"` // why it does not serve, or keeps a former certificate
+	// NotBefore and NotAfter are those of the certificate in use.
+	NotBefore time.Time `json:"not_before,omitzero"`
+	NotAfter  time.Time `json:"not_after,omitzero"`
+}
+
+func (e *examination) checkListener(n state.Node) {
+	l := e.seen.Listeners[n.ID]
+	addf := func(code Code, format string, args ...any) {
+		e.add(Problem{Code: code, Node: n.Name, Message: fmt.Sprintf(format, args...), Hint: "isonomia events"})
+	}
+	switch {
+	case l.Fault == "":
+	case l.Serving:
+		addf(HTTPSFailing, "%s cannot replace its certificate for HTTPS: %.500s", n.Name, l.Fault)
+	default:
+		addf(HTTPSFailing, "%s does not serve HTTPS: %.500s", n.Name, l.Fault)
+	}
+	if notice := min(maxExpiryNotice, l.NotAfter.Sub(l.NotBefore)/expiryShare); l.Serving && l.NotAfter.Sub(e.seen.Now) < notice {
+		addf(CertificateExpiring, "the certificate for HTTPS on %s is not valid after %s", n.Name, l.NotAfter.UTC().Format(time.RFC3339))
+	}
+}
