@@ -3,20 +3,25 @@ import assert from "node:assert/strict";
 import { cluster, launch, open } from "./browser.js";
 
 const ROUNDS = 7;
+const WINDOW_MS = 1500; // a new window keeps Chromium busy for a moment, which is not the page's time
 const browser = await launch();
 const [times, complaints] = [{}, []];
 const record = (name, ms) => (times[name] ??= []).push(ms);
 
 /** Returns the time of the frame after the first one in which an element has the text. */
-async function shown(page, selector, text) {
-  const probe = ([selector, text]) =>
-    document.querySelector(selector)?.textContent.includes(text) &&
-    new Promise((resolve) => requestAnimationFrame(() => resolve(Date.now())));
-  return (await page.waitForFunction(probe, [selector, text])).jsonValue();
-}
+const shown = (page, selector, text) =>
+  page.evaluate(
+    async ([selector, text]) => {
+      const frame = () => new Promise(requestAnimationFrame);
+      while (!document.querySelector(selector)?.textContent.includes(text)) await frame();
+      await frame();
+      return Date.now();
+    },
+    [selector, text],
+  );
 
 for (let round = 0; round < ROUNDS; round++) {
-  const page = await open(browser, process.env.DASHBOARD, complaints);
+  const page = await open(browser, process.env.DASHBOARD, complaints, WINDOW_MS);
   record(
     "first-screen-ms",
     (await shown(page, ".system-card", "1,000 services")) - (await page.evaluate(() => performance.timeOrigin)),

@@ -19,7 +19,7 @@ export const launch = () =>
   });
 
 /** Opens a page with an empty cache. Its errors, and its requests to other origins, are added to complaints. */
-export async function open(browser, url, complaints) {
+export async function open(browser, url, complaints, delay = 0) {
   const page = await browser.newPage({
     viewport: { width: 1280, height: 800 },
     reducedMotion: "reduce",
@@ -32,6 +32,7 @@ export async function open(browser, url, complaints) {
     "request",
     (request) => request.url().startsWith(new URL(url).origin) || complaints.push(`request to ${request.url()}`),
   );
+  await page.waitForTimeout(delay);
   await page.goto(url);
   return page;
 }

@@ -3,7 +3,7 @@ import { post } from "../lib/api.js";
 import { html } from "../lib/html.js";
 import { useAnswer, useQuery } from "../lib/query.js";
 import { changesOf, planDetails } from "./changes.js";
-import { sign } from "./status.js";
+import { notice, sign } from "./status.js";
 
 /** @param {string[]} nodes */
 export function useWhatIf(nodes) {
@@ -15,13 +15,31 @@ export function useWhatIf(nodes) {
   );
 }
 
-/** @param {Api["Plan"][]} plans */
-export function forecast(plans) {
+/**
+ * Data cannot be fetched from a failed node, so a service with state leaves it only from a snapshot.
+ * @param {Api["Plan"][]} plans @param {Api["Instance"][]} lost the instances on the failed nodes
+ */
+function lostWrites(plans, lost) {
+  const moved = new Set(
+    plans.flatMap(({ system, changes }) => changes.map(({ service, from }) => `${system} ${service} ${from}`)),
+  );
+  const names = lost
+    .filter(({ managed, system, service, node }) => managed && moved.has(`${system} ${service} ${node}`))
+    .map(({ service }) => service);
+  const text = `${names.join(", ")} would go on from a snapshot.`;
+  return names.length > 0 && notice("warning", html`<p><strong>Recent writes would be missing:</strong> ${text}</p>`);
+}
+
+/** @param {Api["Plan"][]} plans @param {Api["Instance"][]} lost */
+export function forecast(plans, lost) {
   const quorum = plans[0]?.quorum;
   return html`
     <div class="card padded stack">
-      ${quorum && html`<p class="entry">${sign(quorum.lost ? "critical" : "ok")}<span class="grow">${quorum.message}</span></p>`}
-      ${plans.flatMap(changesOf).length === 0 && html`<p class="muted">No service would move.</p>`}${planDetails(plans)}
+      ${quorum?.lost && notice("critical", quorum.message)}
+      ${lostWrites(plans, lost)}
+      ${planDetails(plans)}
+      ${plans.flatMap(changesOf).length === 0 && html`<p class="muted">No service would move.</p>`}
+      ${quorum?.lost === false && html`<p class="row muted small">${sign("ok")}${quorum.message}</p>`}
     </div>
   `;
 }

@@ -1,6 +1,5 @@
 // The frame around the views: navigation, keys, dialogs and messages.
 import { pending } from "../actions/button.js";
-import { ActionForm } from "../actions/dialog.js";
 import { Dialog } from "../components/controls.js";
 import { loaded } from "../components/page.js";
 import { notice } from "../components/status.js";
@@ -8,11 +7,10 @@ import { time } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { h, html, useEffect, useLayoutEffect, useState } from "../lib/html.js";
 import { connect, connection } from "../lib/live.js";
-import { useQuery } from "../lib/query.js";
+import { settle, useQuery } from "../lib/query.js";
 import { route } from "../lib/router.js";
 import { useStore } from "../lib/store.js";
-import { viewAt } from "./pages.js";
-import { Palette } from "./palette.js";
+import { Overview } from "../views/overview.js";
 import { Sidebar } from "./sidebar.js";
 
 const focusView = () => document.querySelector("main")?.focus({ preventScroll: true });
@@ -52,9 +50,20 @@ function Messages({ stale }) {
   `;
 }
 
+/** @param {boolean} wanted */
+function useDeferred(wanted) {
+  const [result, setResult] = useState(/** @type {Result<typeof import("./deferred.js")>} */ ({}));
+  useEffect(() => {
+    if (wanted) settle(import("./deferred.js")).then(setResult);
+  }, [wanted]);
+  return result;
+}
+
 export function Shell() {
   const { path } = useStore(route);
   const overview = useQuery("/v1/systems");
+  const deferred = useDeferred(path !== "/" || Boolean(overview.data));
+  const { ActionForm, Palette } = deferred.data ?? {};
   const action = useStore(pending);
   const [jumping, setJumping] = useState(false);
   const stale = staleReason(useStore(connection).state, overview.error?.code === "unreachable");
@@ -66,16 +75,24 @@ export function Shell() {
     pending.set(null);
     if (overview.data && !document.activeElement?.closest("main")) focusView();
   }, [path]);
+  const view = loaded(overview, (data) =>
+    path === "/" ? h(Overview, { overview: data }) : loaded(deferred, ({ viewAt }) => viewAt(path, data)),
+  );
+  const palette =
+    jumping &&
+    Palette &&
+    h(Dialog, { label: "Jump to", onClose: () => setJumping(false), draw: (close) => h(Palette, { close }) });
   const confirmation =
     action &&
+    ActionForm &&
     h(Dialog, { label: action.title, onClose: () => pending.set(null), draw: (close) => h(ActionForm, { action, close }) });
   return html`
     <div class="shell ${stale && "stale"}">
       <button class="button skip" onClick=${focusView}>Skip to the content</button>
       ${h(Sidebar, { overview: overview.data, path, jump })}
-      <main tabindex="-1">${loaded(overview, (data) => viewAt(path, data))}</main>
+      <main tabindex="-1">${view}</main>
       ${h(Messages, { stale: overview.data ? stale : "" })}
-      ${jumping && h(Dialog, { label: "Jump to", onClose: () => setJumping(false), draw: (close) => h(Palette, { close }) })}
+      ${palette}
       ${confirmation}
     </div>
   `;

@@ -11,8 +11,12 @@ import { html, useState } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { serviceLink, useParam } from "../lib/router.js";
 
-/** @param {Api["Change"] | undefined} change @param {boolean} gone @returns {[verdict: string, text: string] | undefined} */
-function fate(change, gone) {
+/**
+ * @param {Api["Change"] | undefined} change @param {boolean} gone whether its node is clicked away
+ * @returns {[verdict: string, text: string] | undefined}
+ */
+function fate(change, gone, managed = false) {
+  if (change?.action === "move" && gone && managed) return ["warning", `To ${change.node}, from a snapshot`];
   if (change?.action === "move") return ["unknown", `Would move to ${change.node}`];
   if (gone || change?.action === "stop") return ["down", "Would stop"];
   return change && ["warning", `Would ${change.action}`];
@@ -33,15 +37,16 @@ export function Machines({ status }) {
   const away = without.split(",").filter(Boolean);
   const whatIf = useWhatIf(away);
   const plans = whatIf.data?.filter(({ system }) => system === status.system) ?? [];
+  const lost = status.instances.filter(({ node }) => away.includes(node));
   const changes = plans.flatMap(changesOf);
   const instances = Map.groupBy(urgentFirst(status.instances), ({ node }) => node);
   const edges = Map.groupBy(useQuery("/v1/graph", { system: status.system }).data?.edges ?? [], ({ from }) => from);
   const [needed, setNeeded] = useState(/** @type {string[]} */ ([]));
 
   /** @param {Api["Instance"]} instance */
-  function resident({ system, service, node, container, condition, shown_phase, reason }) {
+  function resident({ system, service, node, container, managed, condition, shown_phase, reason }) {
     const change = changes.find((each) => each.service === service && (each.from ?? each.node) === node);
-    const [verdict, text] = (whatIf.data && fate(change, away.includes(node))) ?? [condition, label(shown_phase)];
+    const [verdict, text] = (whatIf.data && fate(change, away.includes(node), managed)) ?? [condition, label(shown_phase)];
     const needs = [...new Set(edges.get(service)?.map(({ to }) => to))];
     const [enter, leave] = [() => setNeeded(needs), () => setNeeded([])];
     return html`
@@ -94,7 +99,7 @@ export function Machines({ status }) {
     away.length > 0 &&
       section(
         `If ${away.join(" and ")} failed`,
-        loaded(whatIf, () => forecast(plans)),
+        loaded(whatIf, () => forecast(plans, lost)),
         html`
           <span class="muted small">A simulation: nothing is changed.</span>
           <button class="link" onClick=${() => setWithout("")}>Reset</button>

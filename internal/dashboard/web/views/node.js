@@ -12,8 +12,12 @@ import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { Instances } from "./instances.js";
 
-/** @param {{node: string}} props */
-const IfItFails = ({ node }) => section(`If ${node} failed`, loaded(useWhatIf([node]), forecast));
+/** @param {{node: string, instances: Api["Instance"][]}} props */
+const IfItFails = ({ node, instances }) =>
+  section(
+    `If ${node} failed`,
+    loaded(useWhatIf([node]), (plans) => forecast(plans, instances)),
+  );
 
 /** @param {Api["Member"]} member */
 function details({ version, rtt, via, note, sick, relays, attributes }) {
@@ -66,7 +70,7 @@ export function NodePage({ overview, node }) {
           ? h(Instances, { instances, namedBy: "Service" })
           : empty("box", "Nothing runs here", "No system that you may see has an instance on this node."),
       ),
-      status === "alive" && h(IfItFails, { node }),
+      status === "alive" && h(IfItFails, { node, instances }),
       section("Machine", details(member)),
     ];
   });

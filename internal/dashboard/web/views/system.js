@@ -1,6 +1,6 @@
 import { rollback } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
-import { deployment } from "../components/deployment.js";
+import { briefProgress, deployment } from "../components/deployment.js";
 import { loaded, notFound, PageHeader, tabs } from "../components/page.js";
 import { problemList } from "../components/problems.js";
 import { badge } from "../components/status.js";
@@ -20,8 +20,9 @@ const VIEWS = new Map(Object.entries({ machines: Machines, services: Services, h
 function page(status, problems, tab) {
   const { system, condition, generation, summary } = status;
   const about = dotted(`Generation ${generation}`, summary);
+  const actions = [condition === "deploying" && briefProgress(status.progress), generation > 1 && actionButton(rollback(system))];
   return [
-    h(PageHeader, { title: system, badge: badge(condition), about, actions: generation > 1 && actionButton(rollback(system)) }),
+    h(PageHeader, { title: system, badge: badge(condition), about, actions }),
     tabs(TABS, tab, (name) => systemLink(system, name)),
     // News come last, so that the graph stays in place while they come and go.
     h(VIEWS.get(tab) ?? Dependencies, { status }),
