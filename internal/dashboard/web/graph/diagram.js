@@ -56,7 +56,8 @@ function boxContent({ name, services }, state) {
 export function Diagram({ boxes, links, status, foldLink }) {
   const [ref, room] = useWidth();
   const [pointed, point] = useState(-1);
-  const shape = { boxes: boxes.length, links, upright: innerWidth < UPRIGHT_BELOW };
+  const longestName = Math.max(...boxes.map(({ name }) => name.length));
+  const shape = { boxes: boxes.length, longestName, links, upright: innerWidth < UPRIGHT_BELOW };
   const { data: layout, error } = useAnswer(() => layOut(shape), JSON.stringify(shape)); // so not when only phases change
   const states = new Map(status.services.map((service) => [service.name, service]));
 

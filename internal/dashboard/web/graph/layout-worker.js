@@ -1,11 +1,13 @@
 // Lays a graph out, off the page's thread.
 import { Graph, layout } from "../third-party/dagre.js";
 
-/** @typedef {{boxes: number, links: {from: number, to: number}[], upright: boolean}} Shape */
+/** @typedef {{boxes: number, longestName: number, links: {from: number, to: number}[], upright: boolean}} Shape */
 /** @typedef {{x: number, y: number}} Point */
 /** @typedef {ReturnType<typeof arrange>} Layout */
 
 const GAP = 24;
+const MAX_WIDTH = 320;
+const CHARACTER = 8; // its width, roughly
 const ARROW = 3; // distance of its tip from the box
 
 /** @param {Point[]} points @param {boolean} upright */
@@ -31,8 +33,9 @@ function edgePath(centres, half, upright) {
 }
 
 /** @param {Shape} shape */
-function arrange({ boxes, links, upright }) {
-  const size = { width: upright ? 124 : 184, height: 64 };
+function arrange({ boxes, longestName, links, upright }) {
+  const [least, padding] = upright ? [124, 50] : [184, 74];
+  const size = { width: Math.min(MAX_WIDTH, Math.max(least, padding + CHARACTER * longestName)), height: 64 };
   const graph = new Graph().setGraph({
     rankdir: upright ? "TB" : "LR",
     nodesep: upright ? GAP / 2 : GAP,
