@@ -29,6 +29,10 @@ func (m *Mesh) serveConn(ctx context.Context, qc *quic.Conn) {
 		m.servePerson(ctx, qc)
 		return
 	}
+	if alpn == alpnPassage {
+		m.servePassage(ctx, qc)
+		return
+	}
 	if alpn == alpnSelf {
 		m.serveSelf(ctx, qc)
 		return

@@ -7,7 +7,7 @@
 // The first byte of a datagram names its protocol:
 //
 //	0x2a            gossip: the byte, then one memberlist packet (encrypted)
-//	0x2b .. 0x2d    an envelope: a ping, or a relayed packet
+//	0x2b .. 0x2f    an envelope: a ping, or a relayed packet
 //	0x40 .. 0xff    QUIC (the fixed bit or the long header bit is set)
 //	anything else   dropped
 //
@@ -16,8 +16,9 @@
 //	isonomia/1        control: gossip streams, raft, feeds, RPC, probes
 //	isonomia-bulk/1   packages and proxied connections, so that they never
 //	                  delay a heartbeat
-//	isonomia-join/1   join requests; the only ALPN that accepts an unknown key
+//	isonomia-join/1   join requests; the only ALPN that serves an unknown key
 //	isonomia-person/1 API calls of people: no hello, and only ProtoPerson streams
+//	isonomia-passage/1 a person asks a worker to carry packets (see Passages)
 //	isonomia-self/1   a node's check for a clone of itself (see twin.go)
 //
 // # Envelopes
@@ -42,6 +43,15 @@
 //
 // An address has 16 bytes and a port. Numbers are big-endian. If a ping has eight more bytes, the pong has the
 // node's clock there, as in a probe. Earlier releases send none.
+//
+// # Passages
+//
+// The worker sends the names of up to 16 managers on one unidirectional stream, or closes the connection. Both ends export
+// 40 bytes from TLS with the label "EXPORTER-isonomia-passage": the passage's name, and the key of its MACs. In its
+// envelopes that name is both sender and receiver, far is a manager, and the payload is a QUIC packet.
+//
+//	hop 0x2e   from the person
+//	hop 0x2f   to the person
 //
 // # Hello
 //

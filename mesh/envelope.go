@@ -14,6 +14,9 @@ const (
 	hopDirect    hop = 0x2b
 	hopToRelay   hop = 0x2c
 	hopFromRelay hop = 0x2d
+
+	hopFromPerson hop = 0x2e
+	hopToPerson   hop = 0x2f
 )
 
 // shortID is the start of a node's id. Two whole ids do not fit beside a QUIC packet.
@@ -54,7 +57,7 @@ func (k macKey) sum(receiver shortID, data []byte) []byte {
 }
 
 func isEnvelope(b []byte) bool {
-	return len(b) > envelopeHead+macSize && hop(b[0]) >= hopDirect && hop(b[0]) <= hopFromRelay
+	return len(b) > envelopeHead+macSize && hop(b[0]) >= hopDirect && hop(b[0]) <= hopToPerson
 }
 
 func (e envelope) seal(key macKey, receiver shortID) []byte {

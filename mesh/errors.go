@@ -20,6 +20,8 @@ var (
 	ErrWrongCluster = errors.New("belongs to another cluster")
 	// ErrUnauthorized: one side does not accept the other as a member.
 	ErrUnauthorized = errors.New("not accepted as a member")
+	// ErrUnknownPerson: a worker carries nothing for that key.
+	ErrUnknownPerson = errors.New("it knows no person with this key")
 	// ErrImpostor: a different node answered at the address.
 	ErrImpostor = errors.New("another node answers there")
 	// ErrUnknownNode: no address is known for the id.

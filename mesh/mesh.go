@@ -41,6 +41,9 @@ type Config struct {
 	Join func(ctx context.Context, peerKey ed25519.PublicKey, request []byte) (reply []byte, err error)
 	// Person returns nil if the holder of that key may use ProtoPerson. Optional: without it all people are refused.
 	Person func(pub ed25519.PublicKey) error
+	// Carry returns the ids of the nodes to which this node carries the connections of the person with that key, or an
+	// error if there is no such person. Optional: without it nothing is carried.
+	Carry func(pub ed25519.PublicKey) (managers []string, err error)
 	// Known returns further nodes to connect to, with addresses to try. It is called often. Optional.
 	Known func() []Peer
 
@@ -79,6 +82,7 @@ type Mesh struct {
 	rejoin    *rejoin
 	joins     chan struct{} // semaphore: one slot per join in progress
 	strangers strangers
+	passages  passages
 	changed   chan struct{} // capacity 1
 
 	keysMu   sync.Mutex // guards lastKeys; held while OnKeys runs
@@ -301,6 +305,7 @@ func (m *Mesh) dropUnused() {
 // Recheck calls Config.Trust or Config.Person again for every link, and closes the links that are now refused. Call it
 // after a node or person was removed.
 func (m *Mesh) Recheck() {
+	m.recheckPassages()
 	for _, l := range m.links.list(func(*link) bool { return true }) {
 		err := error(nil)
 		if l.class == person {

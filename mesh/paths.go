@@ -137,6 +137,10 @@ func (ps *paths) write(b []byte, to netip.AddrPort) {
 // unwrap takes an envelope from the socket. If that holds a packet for this node, unwrap moves the packet to the start
 // of b, and returns its length and its origin. It never blocks.
 func (ps *paths) unwrap(b []byte, from net.Addr) (int, net.Addr) {
+	if hop(b[0]) > hopFromRelay {
+		ps.m.passages.take(b)
+		return 0, from
+	}
 	keys := ps.keys.Load()
 	if keys == nil {
 		return 0, from

@@ -55,6 +55,7 @@ type Visit struct {
 	udp      net.PacketConn
 	tr       *quic.Transport
 	qc       *quic.Conn
+	passage  *quic.Conn // to the worker that carries qc, if one does
 	throttle *throttle
 	// Chain is the certificate chain that the member presented.
 	Chain []*x509.Certificate
@@ -63,7 +64,22 @@ type Visit struct {
 // Call connects a person to the first of addrs (HOST:PORT) that answers. accept returns nil if the server is a member. Errors:
 // ErrUnreachable, and those of accept. If the member refuses the person, the first read returns ErrUnauthorized.
 func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain []*x509.Certificate) error) (*Visit, error) {
-	if len(addrs) == 0 {
+	var endpoints []Endpoint
+	for _, addr := range addrs {
+		endpoints = append(endpoints, Endpoint{Address: addr})
+	}
+	return CallVia(ctx, endpoints, id, accept)
+}
+
+// Endpoint is an address at which a person may reach a manager.
+type Endpoint struct {
+	Address string // HOST:PORT
+	Carried bool   // a worker is there, which is asked to carry the connection
+}
+
+// CallVia is Call for endpoints that may lead through workers. accept sees only the far end. A worker's refusal is ErrUnknownPerson.
+func CallVia(ctx context.Context, endpoints []Endpoint, id *Identity, accept func(chain []*x509.Certificate) error) (*Visit, error) {
+	if len(endpoints) == 0 {
 		return nil, ErrUnreachable
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*handshakeTimeout)
@@ -78,17 +94,13 @@ func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain [
 		}
 		return accept(chain)
 	}
-	v, err := raceEach(ctx, addrs, func(ctx context.Context, addr string) (*Visit, error) {
-		ips, err := resolve(ctx, addr)
+	v, err := raceEach(ctx, endpoints, func(ctx context.Context, at Endpoint) (*Visit, error) {
+		ips, err := resolve(ctx, at.Address)
 		if err != nil {
-			return nil, explainReach(addr, err, time.Now())
+			return nil, explainReach(at.Address, err, time.Now())
 		}
 		return raceEach(ctx, ips, func(ctx context.Context, ip netip.AddrPort) (*Visit, error) {
-			var v *Visit
-			err := diagnosed(ctx, ip, func() (err error) {
-				v, err = callIP(ctx, ip, id, inTurn)
-				return err
-			})
+			v, err := callIP(ctx, ip, at.Carried, id, inTurn)
 			if err != nil {
 				return nil, fmt.Errorf("%v: %w", ip, err)
 			}
@@ -108,28 +120,40 @@ func Call(ctx context.Context, addrs []string, id *Identity, accept func(chain [
 	return v, nil
 }
 
-func callIP(ctx context.Context, to netip.AddrPort, id *Identity, accept func([]*x509.Certificate) error) (_ *Visit, err error) {
+func callIP(ctx context.Context, to netip.AddrPort, carried bool, id *Identity, accept func([]*x509.Certificate) error) (*Visit, error) {
+	udp, err := net.ListenUDP("udp", nil)
+	if err != nil {
+		return nil, fmt.Errorf("open socket: %w", err)
+	}
+	v := &Visit{udp: udp, tr: &quic.Transport{Conn: udp}, throttle: new(throttle)}
+	if carried {
+		err = v.callThrough(ctx, udp, to, id, accept)
+	} else {
+		err = diagnosed(ctx, to, func() (err error) {
+			v.qc, err = v.handshake(ctx, to, alpnPerson, id, accept)
+			return err
+		})
+	}
+	if err != nil {
+		return nil, errors.Join(err, v.Close())
+	}
+	v.Chain = v.qc.ConnectionState().TLS.PeerCertificates
+	return v, nil
+}
+
+func (v *Visit) handshake(ctx context.Context, to netip.AddrPort, alpn string, id *Identity, accept func([]*x509.Certificate) error) (*quic.Conn, error) {
 	cert, err := (&certificates{id: id}).get()
 	if err != nil {
 		return nil, err
 	}
-	v := &Visit{throttle: new(throttle)}
-	if v.udp, err = net.ListenUDP("udp", nil); err != nil {
-		return nil, fmt.Errorf("open socket: %w", err)
-	}
-	v.tr = &quic.Transport{Conn: v.udp}
 	var judged verdict
-	v.qc, err = v.tr.Dial(ctx, net.UDPAddrFromAddrPort(to), &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{alpnPerson}, ServerName: "node.isonomia",
+	qc, err := v.tr.Dial(ctx, net.UDPAddrFromAddrPort(to), &tls.Config{
+		MinVersion: tls.VersionTLS13, NextProtos: []string{alpn}, ServerName: "node.isonomia",
 		InsecureSkipVerify:   true, // accept decides
 		VerifyConnection:     func(cs tls.ConnectionState) error { return judged.note(accept(cs.PeerCertificates)) },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil },
 	}, quicConfig(bulk))
-	if err != nil {
-		return nil, errors.Join(judged.or(err), v.tr.Close(), v.udp.Close())
-	}
-	v.Chain = v.qc.ConnectionState().TLS.PeerCertificates
-	return v, nil
+	return qc, judged.or(err)
 }
 
 // Dial opens a stream to the member's API.
@@ -147,7 +171,13 @@ func (v *Visit) Dial(ctx context.Context) (net.Conn, error) {
 
 // Close ends the connection.
 func (v *Visit) Close() error {
-	return errors.Join(v.qc.CloseWithError(connBye, ""), v.tr.Close(), v.udp.Close())
+	var err error
+	for _, qc := range []*quic.Conn{v.qc, v.passage} {
+		if qc != nil {
+			err = errors.Join(err, qc.CloseWithError(connBye, ""))
+		}
+	}
+	return errors.Join(err, v.tr.Close(), v.udp.Close())
 }
 
 // visitConn is a stream of a Visit as a net.Conn.

@@ -97,6 +97,8 @@ func (m *Mesh) serverTLS() *tls.Config {
 	join := members.Clone()
 	join.NextProtos = []string{alpnJoin}
 	join.VerifyConnection = func(cs tls.ConnectionState) error { _, err := peerKey(cs.PeerCertificates); return err }
+	passage := join.Clone() // servePassage checks the key, so that its refusal differs from that of an earlier release
+	passage.NextProtos = []string{alpnPassage}
 	self := members.Clone()
 	self.NextProtos, self.VerifyConnection = []string{alpnSelf}, m.isSelf
 	people := m.personTLS(members)
@@ -110,6 +112,9 @@ func (m *Mesh) serverTLS() *tls.Config {
 		}
 		if m.cfg.Person != nil && slices.Equal(hello.SupportedProtos, people.NextProtos) {
 			return people, nil
+		}
+		if m.cfg.Carry != nil && slices.Equal(hello.SupportedProtos, passage.NextProtos) {
+			return passage, nil
 		}
 		return members, nil
 	}

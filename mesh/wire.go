@@ -46,6 +46,7 @@ const (
 	alpnBulk    = "isonomia-bulk/1"
 	alpnJoin    = "isonomia-join/1"
 	alpnPerson  = "isonomia-person/1"
+	alpnPassage = "isonomia-passage/1"
 	alpnSelf    = "isonomia-self/1" // between copies of one node
 )
 
