@@ -20,22 +20,11 @@ func isPrivate(name string) bool {
 
 // Warning names the private files that the package in dir would take to the nodes, and what to write. It is "" if there are none.
 func (rules Rules) Warning(dir string) string {
-	var paths, lines []string
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(rel string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil || rel == ".": // sending the package reports errors
-			return nil
-		case rules.Skips(rel, d.IsDir()):
-		case !isPrivate(d.Name()):
-			return nil
-		case !rules.wants(rel, d.IsDir()):
-			paths, lines = append(paths, rel), append(lines, d.Name())
-		}
-		if d.IsDir() {
-			return fs.SkipDir
-		}
-		return nil
-	})
+	paths := rules.unasked(os.DirFS(dir), func(rel string, _ bool) bool { return isPrivate(path.Base(rel)) })
+	var lines []string
+	for _, rel := range paths {
+		lines = append(lines, path.Base(rel))
+	}
 	if len(paths) == 0 {
 		return ""
 	}
@@ -46,4 +35,33 @@ func (rules Rules) Warning(dir string) string {
 	lines = slices.Compact(lines)
 	return fmt.Sprintf("the package in %q takes %s to the nodes. To prevent that, write %s into %s, one name on a line. If it is meant, write !%s",
 		dir, strings.Join(paths, ", "), strings.Join(lines, " and "), filepath.Join(dir, File), strings.Join(lines, " and !"))
+}
+
+// Overlooked returns the entries of a package that the given lines would leave out, and that the rules neither leave out
+// nor ask for by name.
+func (rules Rules) Overlooked(files fs.FS, lines []string) (paths []string, err error) {
+	stricter, err := parse(strings.Join(lines, "\n"))
+	if err != nil {
+		return nil, err
+	}
+	return rules.unasked(files, stricter.Skips), nil
+}
+
+func (rules Rules) unasked(files fs.FS, private func(rel string, isDir bool) bool) (paths []string) {
+	_ = fs.WalkDir(files, ".", func(rel string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || rel == ".": // sending the package reports errors
+			return nil
+		case rules.Skips(rel, d.IsDir()):
+		case !private(rel, d.IsDir()):
+			return nil
+		case !rules.wants(rel, d.IsDir()):
+			paths = append(paths, rel)
+		}
+		if d.IsDir() {
+			return fs.SkipDir
+		}
+		return nil
+	})
+	return paths
 }
