@@ -24,6 +24,23 @@ func (n *Node) letIn(pub ed25519.PublicKey) error {
 	return nil
 }
 
+// carryTo returns the managers to which a worker carries a person's connections. A manager answers people itself.
+func (n *Node) carryTo(pub ed25519.PublicKey) (managers []string, err error) {
+	if !n.admits.Load() {
+		return nil, nil
+	}
+	s := n.known()
+	if !s.People.Has(mesh.NodeID(pub)) {
+		return nil, errors.New("nobody has that key")
+	}
+	for id, node := range s.Nodes.All() {
+		if node.Server && s.IsMember(id) && !s.Nodes.At(n.id.ID).Server {
+			managers = append(managers, id)
+		}
+	}
+	return managers, nil
+}
+
 // enrol registers the key of a person who logs in with a token.
 func (n *Node) enrol(ctx context.Context, key ed25519.PublicKey, req joinRequest) ([]byte, error) {
 	ask := state.Enrol{Token: req.Token, Name: req.Person, ID: mesh.NodeID(key), Key: key, Proof: req.Proof, Now: time.Now().UTC()}

@@ -1,7 +1,7 @@
 // Package login stores a person's credentials for a cluster, and connects to one of the cluster's managers.
 //
 //	DIR/person.key   the person's key, which never leaves the machine
-//	DIR/login.json   the cluster's CA certificate, and the addresses and ids of its managers
+//	DIR/login.json   the cluster's CA certificate, and the addresses and ids of its managers and some workers
 package login
 
 import (
@@ -49,6 +49,31 @@ type Login struct {
 type file struct {
 	api.Entrance
 	Asked time.Time `json:"asked"`
+	// Given is the address that the person logged in at. It may be the only one that they can reach.
+	Given string `json:"given,omitempty"`
+}
+
+// endpoints returns where to try, in order. The given address comes early, so that a person who needs it does not wait for
+// every manager.
+func (f file) endpoints() (endpoints []mesh.Endpoint) {
+	for _, m := range f.Managers {
+		endpoints = append(endpoints, mesh.Endpoint{Address: m.Address})
+	}
+	isGiven := func(e api.Entry) bool { return e.Address == f.Given }
+	direct, carried := mesh.Endpoint{Address: f.Given}, mesh.Endpoint{Address: f.Given, Carried: true}
+	switch second := min(1, len(endpoints)); {
+	case f.Given == "" || slices.ContainsFunc(f.Managers, isGiven):
+	case slices.ContainsFunc(f.Workers, isGiven):
+		endpoints = slices.Insert(endpoints, second, carried)
+	default: // a name or a public address, of either kind of node
+		endpoints = slices.Insert(endpoints, second, carried, direct)
+	}
+	for _, w := range f.Workers {
+		if !isGiven(w) {
+			endpoints = append(endpoints, mesh.Endpoint{Address: w.Address, Carried: true})
+		}
+	}
+	return endpoints
 }
 
 // Dir returns the default directory of a user's login.
@@ -115,8 +140,8 @@ func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
 	if err != nil || (&mesh.CA{Cert: ca}).Fingerprint() != tok.CAFingerprint {
 		return nil, errors.New(addr + " cannot be trusted: its CA is not the one that the token names")
 	}
-	l.file.Managers = append(l.file.Managers, api.Entry{Address: addr}) // the answer may come from a worker, so its ids are not trusted
-	for i := range l.file.Managers {
+	l.file.Given = addr
+	for i := range l.file.Managers { // the answer may come from a worker, so its ids are not trusted
 		l.file.Managers[i].ID = ""
 	}
 	return l, l.refresh(ctx)
@@ -131,7 +156,7 @@ func explain(err error, addr string) error {
 		return &api.Error{Code: api.CodeConflict, Message: addr + " does not belong to the token's cluster, or the CA was replaced after the token was made", Hint: "Ask for a new token: isonomia people invite NAME."}
 	}
 	return &api.Error{Code: api.CodeUnreachable, Message: strings.ReplaceAll(err.Error(), "\n", "; "),
-		Hint: cmp.Or(mesh.Hint(err), "The UDP port of a manager, 7878 by default, has to be reachable.")}
+		Hint: cmp.Or(mesh.Hint(err), "The UDP port of a node, 7878 by default, has to be reachable.")}
 }
 
 // Client returns an API client that authenticates as this person.
@@ -161,11 +186,10 @@ func (l *Login) dial(ctx context.Context) (net.Conn, error) {
 		_ = l.visit.Close()
 		l.visit = nil
 	}
-	var addrs []string
-	for _, m := range l.file.Managers {
-		addrs = append(addrs, m.Address)
+	v, err := mesh.CallVia(ctx, l.file.endpoints(), l.id, l.accept)
+	if errors.Is(err, mesh.ErrUnknownPerson) && !errors.Is(err, mesh.ErrWrongCluster) {
+		return nil, l.explain(mesh.ErrUnauthorized)
 	}
-	v, err := mesh.Call(ctx, addrs, l.id, l.accept)
 	if err != nil {
 		return nil, explain(err, "the cluster")
 	}
@@ -238,7 +262,7 @@ func (l *Login) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.file = file{e, time.Now().UTC()}
+	l.file = file{e, time.Now().UTC(), l.file.Given}
 	b, err := json.MarshalIndent(l.file, "", "  ")
 	if err != nil {
 		return err
@@ -255,7 +279,7 @@ func (l *Login) refreshLater(known file) {
 	if again.refresh(ctx) == nil { // isonomia ui may outlast the managers that it began with
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.file.Managers, l.file.CA = again.file.Managers, again.file.CA
+		l.file.Managers, l.file.Workers, l.file.CA = again.file.Managers, again.file.Workers, again.file.CA
 	}
 }
 

@@ -42,10 +42,10 @@ func Login(c Console) *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
 		Use:   "login NAME@HOST:PORT --token-file FILE",
-		Short: "Log in to a cluster from a machine that is not a node",
-		Long: "Create a key on this machine and register it with a cluster, using a token from isonomia people invite. HOST is any manager of the\n" +
+		Short: "Log in to a cluster from your own machine, or on a worker",
+		Long: "Create a key on this machine and register it with a cluster, using a token from isonomia people invite. HOST is any node of the\n" +
 			"cluster. Later commands then need no --node: they reach a manager over the UDP port that nodes use, and act with your name\n" +
-			"and role. The login is in ~/.config/isonomia; there is one at a time.",
+			"and role. A worker carries the connection if no manager can be reached. The login is in ~/.config/isonomia; there is one at a time.",
 		Example: "  isonomia login ann@n1:7878 --token-file token.txt",
 		Args:    c.Exact(1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {

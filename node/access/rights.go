@@ -45,7 +45,8 @@ type Guard struct {
 	Refuse func(http.ResponseWriter, error)
 	Record func(api.Event) // audits the changes requested here, and all requests refused to a person
 
-	Read func(context.Context) (*state.State, error) // returns State as new as the leader's; needed for API tokens
+	Read    func(context.Context) (*state.State, error) // returns State as new as the leader's; needed for API tokens
+	Address func() string                               // where people log in at this node; optional
 }
 
 // rightOf returns the caller's right, and a description of the caller for a refusal. While there is no leader, a local
@@ -146,7 +147,7 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 		p, _ := s.Principal(by.person)
 		scrapes := p.Role == state.RoleMetrics && needs == Look && slices.Contains(forScrapers, req.URL.Path)
 		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs && !scrapes {
-			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: "Ask an admin, or run this on a manager; isonomia members lists the managers."}
+			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: g.remedy(by, needs, req.URL.Path)}
 		}
 		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !isOfNoSystem(req.URL.Path) {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", ")),
@@ -170,6 +171,19 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 			g.note(req, by, a, outcome)
 		}
 	}
+}
+
+// remedy tells a caller how to get a right. A local caller lacks one only on a worker.
+func (g Guard) remedy(by caller, needs Right, path string) string {
+	if by.person != "" || by.node != "" || by.refused != "" || g.Address == nil || api.ConcernsAskedNode(path) {
+		return "Ask an admin, or run this on a manager; isonomia members lists the managers."
+	}
+	role := state.RoleDeployer
+	if needs == Operate {
+		role = state.RoleAdmin
+	}
+	return fmt.Sprintf("Log in, and repeat the command. On a manager:\n  isonomia people invite NAME --role %s > token.txt\n"+
+		"Then here:\n  isonomia login NAME@%s --token-file token.txt", role, g.Address())
 }
 
 // note records a request, its sender and its outcome.

@@ -63,3 +63,10 @@ func (c *Client) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := c.http.Transport.RoundTrip(req)
 	return resp, c.translate(req.Context(), err)
 }
+
+// NewClientWithTransport returns a client that sends its requests with transport. Errors use socket as the node's name.
+func NewClientWithTransport(socket string, transport http.RoundTripper) *Client {
+	c := NewClientOver(socket, nil)
+	c.http = &http.Client{Transport: transport}
+	return c
+}

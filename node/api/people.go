@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// MaxEntries bounds the managers in an Entrance.
+// MaxEntries bounds the managers, and the workers, in an Entrance.
 const MaxEntries = 16
 
 // Entrance is the answer of GET /v1/entrance: how to reach the cluster's managers, and the caller's role.
@@ -15,8 +15,9 @@ type Entrance struct {
 	Cluster  string   `json:"cluster"`
 	CA       []byte   `json:"ca"` // certificate, DER
 	Managers []Entry  `json:"managers"`
-	Name     string   `json:"name"` // "" for any other caller
-	Role     string   `json:"role"` // admin|deployer|reader
+	Workers  []Entry  `json:"workers,omitempty"` // they carry a person's connection to a manager
+	Name     string   `json:"name"`              // "" for any other caller
+	Role     string   `json:"role"`              // admin|deployer|reader
 	Systems  []string `json:"systems,omitempty"`
 	Caller   *Caller  `json:"caller,omitempty"` // absent in answers of earlier releases
 }
@@ -31,7 +32,7 @@ type Caller struct {
 	Expires    *time.Time `json:"expires,omitempty"` // of an API token
 }
 
-// Entry is a manager that answers people.
+// Entry is a node through which people reach the cluster.
 type Entry struct {
 	ID      string `json:"id"` // of its key
 	Address string `json:"address"`
@@ -75,4 +76,13 @@ func (c *Client) Invite(ctx context.Context, req Invitation) (TokenCreated, erro
 func (c *Client) RevokePerson(ctx context.Context, name string) error {
 	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/people/"+url.PathEscape(name), nil)
 	return err
+}
+
+// ConcernsAskedNode reports whether a path means the very node that gets the request, so that no other can stand in for it.
+func ConcernsAskedNode(path string) bool {
+	switch path {
+	case "/v1/version", "/v1/profile", "/v1/recover", "/v1/recover/site", "/v1/reconstruct":
+		return true
+	}
+	return false
 }

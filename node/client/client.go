@@ -19,7 +19,8 @@ import (
 // Config says how to reach a cluster. The zero value finds it as the command line does.
 type Config struct {
 	// Node is a socket, a node's data directory, the directory of a login, or an https:// URL. The default is
-	// $ISONOMIA_NODE, else the user's own agent, else the user's login, else the machine's agent.
+	// $ISONOMIA_NODE, else the user's own agent, else the user's login, else the machine's agent. What the socket of a
+	// worker would refuse is sent with the user's login.
 	Node string
 	// Token is the API token for a URL. The default is $ISONOMIA_API_TOKEN.
 	Token string
@@ -72,6 +73,10 @@ func (c *Client) connect(cfg Config, goos string) (err error) {
 		}
 	}
 	c.API = api.NewClient(locate.Socket(cfg.Node))
+	if l, err := login.Open(login.Dir(cfg.Getenv)); err == nil {
+		both := &socketAndLogin{socket: c.API, login: l.Client(), cluster: l.Person().Cluster}
+		c.API, c.login = api.NewClientWithTransport(c.API.Socket(), both), l
+	}
 	return nil
 }
 

@@ -43,7 +43,8 @@ func (n *Server) handler() http.Handler {
 }
 
 func (n *Server) guard() access.Guard {
-	return access.Guard{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record, Read: n.cfg.Replica.Read}
+	return access.Guard{Node: n.id.ID, State: n.known.State, Leader: n.fsm.Leader, Refuse: writeError, Record: n.cfg.Record, Read: n.cfg.Replica.Read,
+		Address: func() string { return n.cfg.Mesh.Addr() }}
 }
 
 // handle adapts a function to a handler: its value becomes JSON, its error an api.Error.

@@ -47,8 +47,12 @@ func (n *Server) Entrance(p state.Person) api.Entrance {
 	e := api.Entrance{Cluster: s.Cluster.ID, CA: s.Cluster.CA, Name: p.Name, Role: p.Role, Systems: p.Systems}
 	for id, node := range s.Nodes.All() {
 		addr, known := n.cfg.Mesh.Resolve(id)
-		if known && node.Server && !node.Removed && !node.Left {
+		switch {
+		case !known || node.Removed || node.Left:
+		case node.Server:
 			e.Managers = append(e.Managers, api.Entry{ID: id, Address: addr})
+		case !node.Down && len(e.Workers) < api.MaxEntries:
+			e.Workers = append(e.Workers, api.Entry{ID: id, Address: addr})
 		}
 	}
 	slices.SortFunc(e.Managers, func(a, b api.Entry) int { // this node first, because it is known to answer
