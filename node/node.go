@@ -222,7 +222,7 @@ func (n *Node) openMesh(ctx context.Context) error {
 	var err error
 	n.mesh, err = mesh.Open(ctx, mesh.Config{Identity: n.id, Bind: n.cfg.Bind, Advertise: n.cfg.Advertise, Dir: n.cfg.Dir,
 		Host: func() string { return n.address.hosts().announce },
-		Cert: n.trust.Chain, Trust: n.trust.Accept, Join: n.admit, Person: n.letIn, GossipKey: f.GossipKeys[0], OldGossipKeys: f.GossipKeys[1:],
+		Cert: n.trust.Chain, Trust: n.trust.Accept, Join: n.admit, Person: n.letIn, Carry: n.carryTo, GossipKey: f.GossipKeys[0], OldGossipKeys: f.GossipKeys[1:],
 		OnKeys: func(keys [][]byte) {
 			n.logClose("gossip keys", n.trust.Change(func(f *trust.File) { f.GossipKeys = keys }))
 		},
