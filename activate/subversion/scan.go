@@ -17,7 +17,7 @@ const (
 // scan reads a dump to its end and returns the last revision and the uuid that it names.
 //
 // A dump is records: lines `Name: value` up to an empty one, then as many bytes as Content-length says, then empty
-// lines. Revisions come one after the other.
+// lines. Revisions come one after the other from 0, or there is a single one, as in a snapshot of Dysnomia.
 func scan(r io.Reader) (map[string]string, error) {
 	in := bufio.NewReaderSize(r, maxHeader)
 	facts := map[string]string{}
@@ -37,7 +37,10 @@ func scan(r io.Reader) (map[string]string, error) {
 			facts["uuid"] = v
 		}
 		if v := record["Revision-number"]; v != "" {
-			if v != strconv.FormatInt(next, 10) {
+			if next == 1 && facts["youngest"] != "0" {
+				return nil, fmt.Errorf("the dump has revision %.20q where 0 should be", facts["youngest"])
+			}
+			if next > 0 && v != strconv.FormatInt(next, 10) {
 				return nil, fmt.Errorf("the dump has revision %.20q where %d should be", v, next)
 			}
 			facts["youngest"] = v

@@ -182,6 +182,9 @@ func TestScan(t *testing.T) {
 	if err := errors.Join(err, activate.CompareFacts(map[string]string{"uuid": "u", "youngest": "1"}, facts)); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := scan(strings.NewReader("SVN-fs-dump-format-version: 2\n\nRevision-number: 7\n\n")); err != nil {
+		t.Errorf("a single revision: %v", err)
+	}
 	for _, bad := range []string{"", "\n\n", sample[:len(sample)-2], strings.Replace(sample, "number: 1", "number: 2", 1), strings.Replace(sample, "number: 0", "number: 1", 1),
 		strings.Replace(sample, "length: 12", "length: -1", 1), strings.Replace(sample, "length: 12", "length: 99999999999", 1), "SVN-fs-dump-format-version: 2\n\n"} {
 		if facts, err := scan(strings.NewReader(bad)); err == nil {

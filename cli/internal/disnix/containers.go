@@ -75,6 +75,9 @@ func (c *converter) nodeContainers(t *target) (text string) {
 }
 
 func (c *converter) providedContainers(s *service) (text string) {
+	for _, module := range c.list(s.pkg + "/libexec/dysnomia") {
+		c.note(LeftOut, s.name, "its module %s: the services in its containers use Isonomia's type, or the node's module", module)
+	}
 	for name, settings := range sorted(s.provides) {
 		if c.homes[name] == inProvider {
 			text += block("provides_container", name, table("settings", c.expressions(s.name, c.known(s.name, name, settings))))

@@ -151,7 +151,7 @@ func (c *converter) noteTheRest(root *element) {
 		}
 	}
 	for _, e := range root.unread() {
-		c.note(LeftOut, fmt.Sprint("line ", e.line), "%s, which is nested, repeated or unknown", e.key())
+		c.note(LeftOut, e.path(), "it is a nested set, repeated or unknown")
 	}
 }
 

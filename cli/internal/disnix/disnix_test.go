@@ -77,7 +77,7 @@ func TestConvert(t *testing.T) {
 		`["/bin/postgres", "-D", "a b"] env = { A = "b c" D = "e" }`, `debug = "1" hosts = "a b" module = "tomcat-webapplication"`,
 		`files/www" settings = { stateDirs = "app/uploads" }`, `"Zürich $${x} %%{if}"`,
 		"the name webapp was taken", "was the target Test_1", "not only on those on test-1", "setting timeout", "container idle", "property apiToken",
-		"disks, which", "novelty, which", "package: initialize", "package: ExecStartPre", "the port of gone")
+		"Test_1/properties/disks: it is", "g/novelty: it is", "package: initialize", "package: ExecStartPre", "the port of gone")
 }
 
 func TestConvertWithoutPackages(t *testing.T) {
@@ -98,7 +98,7 @@ func TestBadManifests(t *testing.T) {
 		"inside each other":       strings.Repeat("<a>", 100),
 		`there is no service "x"`: with("<service>a<", "<service>x<"),
 		`there is no target "x"`:  with("<target>test2", "<target>x"),
-		"line 4: the <pkg>":       with("-staffDB", "-x/../../../etc"),
+		"services/a: the <pkg>":   with("-staffDB", "-x/../../../etc"),
 		"is there twice":          with(`name="b"`, `name="a"`),
 	} {
 		if _, err := Convert([]byte(text), nix.Store{Root: t.TempDir()}, nil); err == nil || !strings.Contains(err.Error(), want) {

@@ -26,6 +26,7 @@ type element struct {
 	attrs    []xml.Attr
 	line     int
 	chars    []byte
+	parent   *element
 	children []*element
 	read     bool
 }
@@ -45,7 +46,7 @@ func parse(text []byte) (*element, error) {
 		last := open[len(open)-1]
 		switch t := token.(type) {
 		case xml.StartElement:
-			e := &element{tag: t.Name.Local, attrs: t.Attr}
+			e := &element{tag: t.Name.Local, attrs: t.Attr, parent: last}
 			e.line, _ = d.InputPos()
 			if count++; count > maxElements || len(open) > maxDepth {
 				return nil, e.errorf("more than %d elements, or more than %d inside each other", maxElements, maxDepth)
@@ -71,7 +72,15 @@ func rootOf(document *element) (*element, error) {
 }
 
 func (e *element) errorf(format string, args ...any) error {
-	return fmt.Errorf("line %d: %s", e.line, fmt.Sprintf(format, args...))
+	return fmt.Errorf("line %d, %s: %s", e.line, e.path(), fmt.Sprintf(format, args...))
+}
+
+// path says where an element is: Disnix writes a whole manifest on one line.
+func (e *element) path() string {
+	if e.parent == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s/%.64s", e.parent.path(), e.key())
 }
 
 func (e *element) attr(name string) string {
@@ -104,25 +113,26 @@ func (e *element) all() []*element {
 	return e.children
 }
 
-// values returns an attribute set as a module of Dysnomia finds it in its environment. Nested sets stay unread.
-func (e *element) values() map[string]string {
+// values returns an attribute set as a module of Dysnomia finds it in its environment, with separator between the
+// elements of a list. Nested sets stay unread.
+func (e *element) values(separator string) map[string]string {
 	out := map[string]string{}
 	for _, c := range e.children {
 		if _, twice := out[c.key()]; !twice && c.attr("type") != "attrs" {
-			out[c.key()], c.read = c.value(), true
+			out[c.key()], c.read = c.value(separator), true
 		}
 	}
 	return out
 }
 
-func (e *element) value() string {
+func (e *element) value(separator string) string {
 	switch e.attr("type") {
 	case "list":
 		var parts []string
 		for _, c := range e.all() {
-			parts = append(parts, c.value())
+			parts = append(parts, c.value(separator))
 		}
-		return strings.Join(parts, " ")
+		return strings.Join(parts, separator)
 	case "bool":
 		if strings.TrimSpace(string(e.chars)) == "true" {
 			return "1"

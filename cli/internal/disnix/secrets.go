@@ -9,8 +9,8 @@ const secretWords = `pass(word|wd|phrase)?|pwd?|secret|token|key|credentials?`
 
 var (
 	secretName = regexp.MustCompile(`(?i)passw|secret|token|(` + secretWords + `)\d*$`)
-	// inText finds a password inside a value: in a URL, an assignment, a long option, or -p with something other than a port.
-	inText = regexp.MustCompile(`://[^/\s:]*:\S+@|(?i:(` + secretWords + `)["']?\s*[=:]\s*[^\s/]|-(` + secretWords + `)\s+[^\s/-])|(^|\s)-p\s+\d*[^\s\d/]|PRIVATE KEY`)
+	// inText finds a password inside a value: in a URL, an assignment or a long option.
+	inText = regexp.MustCompile(`://[^/\s:]*:\S+@|(?i:(` + secretWords + `)["']?\s*[=:]\s*[^\s/]|-(` + secretWords + `)\s+[^\s/-])|PRIVATE KEY`)
 	// placeName is the name of a setting that says where a password is.
 	placeName = regexp.MustCompile(`(?i)(file|path|dir)$`)
 )

@@ -93,7 +93,7 @@ func (c *converter) withModule(s *service) form {
 	}
 	c.note(ToDo, s.name, "its nodes need %s", needs)
 	if component := storepath.Name(s.pkg); component != s.name && s.module != types.Wrapper {
-		c.note(Changed, s.name, "its module names a database or other state after the service, no longer %s", component)
+		c.note(Changed, s.name, "its module names its database, if any, after the service, so clients and snapshots that say %s must change", component)
 	}
 	return form{typ: types.Dysnomia, settings: map[string]string{types.DysnomiaModule.String(): s.module}}
 }

@@ -61,7 +61,7 @@ func readSystem(root *element) (*system, error) {
 		if s.targets[e.key()] != nil {
 			return nil, e.errorf("target %q is there twice", e.key())
 		}
-		s.targets[e.key()] = &target{was: e.key(), system: e.text("system"), properties: e.child("properties").values(), containers: readContainers(e.child("containers"))}
+		s.targets[e.key()] = &target{was: e.key(), system: e.text("system"), properties: e.child("properties").values(","), containers: readContainers(e.child("containers"))}
 		for _, tag := range coordinatorOnly {
 			e.child(tag)
 		}
@@ -94,7 +94,7 @@ func readContainers(e *element) containers {
 	out := containers{}
 	for _, c := range e.children {
 		if out[c.key()] == nil {
-			out[c.key()], c.read = c.values(), true
+			out[c.key()], c.read = c.values(" "), true
 		}
 	}
 	return out

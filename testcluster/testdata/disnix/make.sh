@@ -1,12 +1,13 @@
 #!/bin/sh
 # Makes in the current directory what Disnix leaves behind: a Nix store, a manifest, and a state directory of Dysnomia.
 set -eu
+export NIX_REMOTE="$PWD" NIX_CONFIG="build-users-group ="
 S=/nix/store/00000000000000000000000000000000
 
 register() {
 	path=$1
 	shift
-	printf '%s\n' "$path" "" $# "$@" | nix-store --store "$PWD" --option build-users-group "" --register-validity
+	printf '%s\n' "$path" "$(nix-hash --type sha256 ".$path")" 1 "" $# "$@" | nix-store --load-db
 }
 
 # A program whose interpreter and libraries are in the store alone.
