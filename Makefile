@@ -27,6 +27,9 @@ test-long race soak fuzz: TOOLS += dot:graphviz
 # What examples/monitoring is for.
 test-long race soak: TOOLS += promtool:prometheus
 
+# What makes a Nix store with a dynamically linked program, and a snapshot as Dysnomia does.
+test-long race soak: TOOLS += nix-store:nix-bin patchelf:patchelf busybox:busybox xz:xz-utils
+
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 

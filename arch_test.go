@@ -124,6 +124,11 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/doctor":       {[]string{"cli/words", "mesh", "node/api"}, nil},
 	"node/internal/machine": {[]string{"activate/address", "activate/confine", "activate/keeper", "activate/runner", "node/disk"}, []string{"golang.org/x/sys"}},
 
+	"internal/nix":           {[]string{"snapshotstore/tree"}, nil},
+	"activate/dysnomia":      {[]string{"activate", "activate/confine", "activate/keeper", "activate/registry", "activate/runner", "activate/statedir", "model/types"}, nil},
+	"internal/nix/storepath": {nil, nil},
+	"cli/internal/disnix":    {[]string{"cli/words", "model/config", "model/ids", "model/state", "model/types"}, []string{"github.com/ulikunitz/xz"}},
+
 	"internal/locks":  {nil, nil},
 	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.
@@ -180,7 +185,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"cli/numbers":               {[]string{"cli/people", "model/config", "model/ids", "model/state", "node/api"}, []string{"github.com/spf13/cobra"}},
 	"cli/words":                 {nil, nil},
 	"cli/pack":                  {[]string{"model/image", "model/state", "node/api", "snapshotstore/tree"}, []string{"github.com/klauspost/compress", "github.com/google/go-containerregistry"}},
-	"cli":                       {[]string{"cli/...", "node", "node/client", "node/api", "node/build", "model/state", "model/config", "model/image", "model/quantity", "snapshotstore"}, []string{"github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/term", "golang.org/x/sys/windows"}},
+	"cli":                       {[]string{"cli/...", "node", "node/client", "node/api", "node/build", "model/state", "model/config", "model/image", "model/quantity", "snapshotstore", "model/ids", "model/types"}, []string{"github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/term", "golang.org/x/sys/windows"}},
 	"testcluster":               {[]string{"node/api", "testcluster/..."}, []string{"golang.org/x/sys"}},
 	"testcluster/lineservice":   {nil, nil},
 	"testcluster/sqliteservice": {nil, []string{"modernc.org/sqlite"}},
@@ -308,6 +313,7 @@ var startsPrograms = map[string]string{
 	"activate/process":   "health checks and commands beside a service",
 	"activate/statetest": "tests",
 	"node":               "asking whether the machine shuts down",
+	"internal/nix":       "nix-store, for the closure of a package",
 	"internal/upload":    "git, for the modes of files on Windows",
 	"node/build":         "builds, in their sandbox",
 
