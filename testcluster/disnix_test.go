@@ -23,8 +23,9 @@ const busyboxPath = "/nix/store/00000000000000000000000000000000-busybox"
 
 const busyboxJob = `
 service "tools" {
-  type    = "package"
-  package = "` + busyboxPath + `"
+  type      = "package"
+  instances = 1
+  package   = "` + busyboxPath + `"
 }
 
 service "look" {
@@ -97,7 +98,7 @@ func TestFromDisnix_Long(t *testing.T) {
 	if store := run("-libc", "exec", "webapp", "--", "busybox", "ls", "/nix/store"); strings.Contains(store, "0-unrelated") {
 		t.Errorf("more than the closure: %s", store)
 	}
-	run("root:", "exec", "webapp", "--", "busybox", "cat", "passwd")
+	run("root:", "exec", "webapp", "--", "busybox", "cat", busyboxPath+"/passwd")
 	run("wrapper does activate", "logs", "legacy")
 	run("-libc", "exec", "legacy", "--", busyboxPath+"/bin/busybox", "ls", "/nix/store")
 
@@ -105,6 +106,7 @@ func TestFromDisnix_Long(t *testing.T) {
 	edit(`service "legacy"`, busyboxJob+`service "legacy"`)
 	run(`Sent \d+ (B|bytes)`, "deploy", model, "--yes") // the node has the store paths of the new package
 	run("asked", "exec", "webapp", "--", "sh", "-c", "cat $STATE_DIRECTORY/lock")
+	run("-libc", "exec", "tools", "--", "bin/busybox", "ls", "/nix/store")
 	run("-libc/lib/libc.so", "logs", "look")
 	if r := c.Node(1).Exec(t.Context(), "/usr/bin/test", "-e", busyboxPath); r.Code != 1 {
 		t.Errorf("the node itself sees the closure: %+v", r)

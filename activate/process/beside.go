@@ -53,10 +53,7 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 	if b.Terminal != "" {
 		env = append(env, "TERM="+b.Terminal)
 	}
-	argv, err := resolve(dir, b.Argv, env)
-	if err != nil {
-		return 0, err
-	}
+	var argv []string
 	sys := &syscall.SysProcAttr{Setsid: true, Setctty: b.Terminal != "", Pdeathsig: syscall.SIGKILL}
 	if c.User != nil {
 		sys.Credential = &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
@@ -67,6 +64,9 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 		runtime.LockOSThread() // never unlocked, as in Run: the command dies with its thread
 		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil && c.Enter != nil {
 			err = c.Enter()
+		}
+		if err == nil {
+			argv, err = resolve(dir, b.Argv, env)
 		}
 		if err == nil {
 			code, err = runUntil(ctx, &exec.Cmd{Path: argv[0], Args: b.Argv, Env: env, Dir: dir, SysProcAttr: sys, Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr})

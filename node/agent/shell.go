@@ -2,6 +2,7 @@ package agent
 
 import (
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -30,6 +31,9 @@ func shellOf(a *Agent, r state.Instance) (runner.Command, error) {
 	c := runner.Command{Program: "sh"}
 	if r.Spec.Type == types.Package || r.Spec.Type == types.SystemdUnit { // nobody in particular owns these files, and the caller may not be root here
 		c.Dir, c.User = in.Package, runner.Nobody()
+		if closures := confine.Closures(in.Package); closures != nil && confine.CanView() {
+			c.Enter = func() error { return confine.EnterClosures(closures) }
+		}
 		return c, nil
 	}
 	if types.Runs(r.Spec.Type) || !types.Of(r.Spec.Type).StateDir && !types.Of(r.Spec.Type).Owner {
