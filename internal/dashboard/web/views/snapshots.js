@@ -12,6 +12,12 @@ import { Timeline } from "./timeline.js";
 
 /** @param {{system: string, service: string}} props */
 export function Snapshots({ system, service }) {
+  const present = useQuery("/v1/systems")
+    .data?.systems.find((each) => each.system === system)
+    ?.instances.find((instance) => instance.service === service && !instance.obsolete);
+  /** Each type numbers its own snapshots, and a restore takes those of the present one. @param {Api["Snapshot"]} snapshot */
+  const offer = (snapshot) =>
+    present && present.container !== snapshot.container ? muted(`As ${snapshot.container}`) : actionButton(restore(snapshot));
   return loaded(useQuery("/v1/snapshots", { system, service }), (snapshots) => {
     if (snapshots.length === 0) {
       return empty(
@@ -38,7 +44,7 @@ export function Snapshots({ system, service }) {
         ["Copies on", ({ holders }) => holders.join(", ")],
         ["Test restore", ({ verification }) => (verification ? status(verification.verdict) : muted("Not tried"))],
         ["Note", ({ why, verification }) => muted(verification?.reason ?? why), "wide"],
-        ["Restore", (snapshot) => actionButton(restore(snapshot)), "action"],
+        ["Restore", offer, "action"],
       ],
       10,
     );
