@@ -56,3 +56,8 @@ func (a subject) scope(path string) (system, service string) {
 	}
 	return a.System, ""
 }
+
+// maxNoted bounds each part of an audit entry, in characters. Else two large requests would displace the whole log.
+const maxNoted = 2000
+
+func clip(text string) string { return fmt.Sprintf("%.*s", maxNoted, text) }

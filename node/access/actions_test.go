@@ -2,11 +2,13 @@ package access
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -31,6 +33,23 @@ func TestAuditOfActions(t *testing.T) {
 		}
 		if got := e.System + "/" + e.Service + " " + cmp.Or(e.Summary, e.Message); got != want+": done" || err != nil {
 			t.Errorf("%s: %q, %v", request, got, err)
+		}
+	}
+}
+
+func TestRefusalsLeaveRoomInTheAuditLog(t *testing.T) {
+	t.Parallel()
+	body := fmt.Sprintf(`{"system": %q, "service": %[1]q}`, strings.Repeat("x", 1<<16))
+	for role, entries := range map[string]int{state.RoleReader: 1, state.RoleMetrics: 0} {
+		s := &state.State{}
+		s.APITokens = s.APITokens.Set("id", state.APIToken{Role: role})
+		var noted []api.Event
+		guard := Guard{State: func() *state.State { return s }, Leader: func() string { return "" }, Refuse: func(http.ResponseWriter, error) {},
+			Record: func(e api.Event) { noted = append(noted, e) }}
+		req := httptest.NewRequestWithContext(WithToken(t.Context(), s, "id", ""), http.MethodPost, "/v1/restore", strings.NewReader(body))
+		guard.Answer(Deploy, nil)(httptest.NewRecorder(), req)
+		if size := len(fmt.Sprint(noted)); len(noted) != entries || size > 5*maxNoted {
+			t.Errorf("%s: %d entries of %d bytes", role, len(noted), size)
 		}
 	}
 }

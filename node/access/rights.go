@@ -155,7 +155,7 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 		}
 		changes := by.node == "" && isAudited(req, needs)
 		if err != nil {
-			if by.person != "" || changes {
+			if (by.person != "" || changes) && p.Role != state.RoleMetrics { // workers see such tokens, and could flood the log
 				g.note(req, by, a, err.Error())
 			}
 			g.Refuse(w, err)
@@ -193,10 +193,11 @@ func (g Guard) note(req *http.Request, by caller, a subject, outcome string) {
 	if req.Method != http.MethodPost {
 		what = strings.ToLower(req.Method) + " " + what
 	} else if action := a.action(req.URL.Path); action != "" {
-		event.Summary = action + ": " + outcome
+		event.Summary = clip(action) + ": " + clip(outcome)
 	}
-	event.System, event.Service = a.scope(req.URL.Path)
-	event.Message = what + ": " + outcome
+	system, service := a.scope(req.URL.Path)
+	event.System, event.Service = clip(system), clip(service)
+	event.Message = clip(what) + ": " + clip(outcome)
 	g.Record(event)
 }
 
