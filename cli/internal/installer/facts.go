@@ -1,0 +1,154 @@
+//go:build linux
+
+package installer
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
+	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/node"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+)
+
+// unitState returns properties of the unit.
+func unitState(ctx context.Context) (map[string]string, error) {
+	out, err := output(ctx, "", "systemctl", "show", "--property=LoadState,UnitFileState,MainPID,KillMode,ExecStart", unit)
+	properties := map[string]string{}
+	for line := range strings.Lines(out) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		properties[key] = value
+	}
+	return properties, err
+}
+
+// commandLine returns that of the unit's agent, or of the one that would be set up.
+func commandLine(u map[string]string) []string {
+	if line, err := os.ReadFile("/proc/" + u["MainPID"] + "/cmdline"); err == nil && len(line) > 0 {
+		return strings.Split(string(line), "\x00")
+	}
+	if _, rest, ok := strings.Cut(u["ExecStart"], "argv[]="); ok {
+		line, _, _ := strings.Cut(rest, " ; ")
+		return strings.Fields(line)
+	}
+	if exists(configFile) {
+		return []string{"--config", configFile}
+	}
+	return nil
+}
+
+func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) {
+	u, err := unitState(ctx)
+	if err != nil {
+		return f, err
+	}
+	if u["LoadState"] == "masked" {
+		return f, provision.Failf("systemctl unmask isonomia", "the unit %s is masked", unit)
+	}
+	if i.cfg, i.file, err = i.parse(doctor.Process{Args: commandLine(u), WorkDir: "/"}); err != nil {
+		return f, err
+	}
+	agent := node.FindAgent(i.cfg.Dir)
+	f = provision.Facts{Dir: i.cfg.Dir, Left: exists(i.inDir("left")), HasUnit: u["LoadState"] == "loaded", Enabled: u["UnitFileState"] == "enabled",
+		Runs: agent.Runs, ByHand: agent.Runs && strconv.Itoa(agent.PID) != u["MainPID"],
+		StopsServices: i.cfg.StopServices || i.cfg.BackWithin == 0 || u["KillMode"] != "process",
+		Offered:       identify(ctx, i.Offered), Installed: identify(ctx, i.Installed), Running: identify(ctx, programOf(agent.PID))}
+	if f.Offered.Version == "" {
+		return f, errors.New("the program to install does not tell its version")
+	}
+	if err := i.readIdentity(&f); err != nil {
+		return f, err
+	}
+	err = i.nameAndAddress(&f)
+	i.facts, i.pid = f, agent.PID
+	return f, err
+}
+
+func programOf(pid int) string { return fmt.Sprintf("/proc/%d/exe", pid) }
+
+// identify leaves out what it cannot learn: a damaged program is one to replace.
+func identify(ctx context.Context, path string) (p provision.Program) {
+	f, err := os.Open(path)
+	if err != nil {
+		return p
+	}
+	defer f.Close()
+	out, _ := output(ctx, "", path, "version", "--json", "--node", os.DevNull)
+	_ = json.Unmarshal([]byte(out), &p)
+	sum := sha256.New()
+	if _, err := io.Copy(sum, f); err == nil {
+		p.SHA256 = fmt.Sprintf("%x", sum.Sum(nil))
+	}
+	return p
+}
+
+func (i *installer) isMember() bool { return exists(i.inDir("cluster.json")) }
+
+func (i *installer) readIdentity(f *provision.Facts) error {
+	if key := i.inDir("node.key"); exists(key) {
+		id, err := mesh.LoadIdentityFile(key)
+		if err != nil {
+			return err
+		}
+		f.NodeID = id.ID
+	}
+	if !i.isMember() {
+		return nil
+	}
+	cluster, err := trust.Load(i.inDir("cluster.json"))
+	if err == nil {
+		f.Cluster, f.Name = cluster.Get().ID, cluster.Get().Name
+	}
+	return err
+}
+
+// nameAndAddress foresees the agent's choices, and notes what its configuration needs for those of the request.
+func (i *installer) nameAndAddress(f *provision.Facts) error {
+	hostname, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	hostname, _, _ = strings.Cut(strings.ToLower(hostname), ".")
+	host, port, err := net.SplitHostPort(i.cfg.Bind)
+	if err != nil {
+		return fmt.Errorf("its setting bind: %w", err)
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		all, err := hostaddr.List(netip.Addr{})
+		if err != nil {
+			return err
+		}
+		host = hostaddr.Choice{}.Next(all, 0, false).IP.String()
+	}
+	if _, _, err := net.SplitHostPort(i.Advertise); err != nil && i.Advertise != "" {
+		i.Advertise = net.JoinHostPort(strings.Trim(i.Advertise, "[]"), port)
+	}
+	i.addition = ""
+	if i.Name != "" && i.cfg.Name == "" && f.Cluster == "" {
+		i.cfg.Name, i.addition = i.Name, fmt.Sprintf("name = %q\n", i.Name)
+	}
+	if i.Advertise != "" && i.cfg.Advertise == "" && f.Cluster == "" {
+		i.cfg.Advertise, i.addition = i.Advertise, i.addition+fmt.Sprintf("advertise = %q\n", i.Advertise)
+	}
+	f.Name, f.Address = cmp.Or(f.Name, i.cfg.Name, hostname), cmp.Or(i.cfg.Advertise, net.JoinHostPort(host, port))
+	switch {
+	case i.Advertise != "" && i.Advertise != f.Address:
+		return provision.Failf("change advertise in "+cmp.Or(i.file, unit)+" there", "its node has the address %s already", f.Address)
+	case i.addition != "" && f.HasUnit && i.file != configFile:
+		return provision.Failf("set them in that unit, or remove it", "its unit %s does not read %s, so it cannot be given a name or an address", unit, configFile)
+	}
+	return nil
+}

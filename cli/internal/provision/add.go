@@ -1,0 +1,215 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// AddOptions are the arguments of Add.
+type AddOptions struct {
+	Options
+	Role    string   // of the nodes that join
+	Ignore  []string // codes of checks that may fail
+	Person  string   // name for the login to a new cluster
+	KeyFile string   // for its recovery key; "": in Dir
+}
+
+const (
+	aliveWithin = time.Minute
+	incomplete  = "not all is done; the same command continues from here"
+	udpHint     = "let firewalls and security groups pass UDP to that port; --advertise HOST=ADDRESS chooses another address"
+)
+
+type adding struct {
+	run
+	opts    AddOptions
+	cluster cluster
+	founder *machine // the first node of a cluster whose creation is not complete
+}
+
+// Add makes the targets nodes of the client's cluster, or of a new one. It checks all before it changes any.
+func Add(ctx context.Context, o AddOptions) (Report, error) {
+	a := &adding{run: run{Options: o.Options}, opts: o}
+	err := a.plan(ctx)
+	if err == nil {
+		err = a.check(ctx)
+	}
+	if err == nil {
+		err = a.apply(ctx)
+	}
+	a.report.Cluster = a.cluster.id
+	return a.finish(ctx, err)
+}
+
+func (a *adding) plan(ctx context.Context) (err error) {
+	if a.notes, err = readNotes(a.Dir); err != nil {
+		return err
+	}
+	if a.Client != nil {
+		if err := a.askCluster(ctx); err != nil {
+			e := Explain(err)
+			e.Message = fmt.Sprintf("cannot add nodes through %s: %s", a.Client.Socket(), e.Message)
+			e.Hint = strings.TrimSpace(e.Hint + " For a new cluster, move " + filepath.Join(a.Dir, "login.json") + " away.")
+			return e
+		}
+	}
+	if err := a.inspect(ctx, true); err != nil {
+		return err
+	}
+	for _, m := range a.machines {
+		if m.survey.machine == a.notes.Founder && m.facts.Cluster != "" && a.founder == nil {
+			a.founder, a.cluster.id = m, cmp.Or(a.cluster.id, m.facts.Cluster)
+		}
+	}
+	if a.cluster.id == "" {
+		a.founder = a.machines[0]
+	}
+	for i, m := range a.machines {
+		m.steps, m.err = addSteps(m, a.machines[:i], a.cluster)
+	}
+	return cmp.Or(a.failure(unchanged), a.checkKeyFile())
+}
+
+func (a *adding) askCluster(ctx context.Context) error {
+	e, err := a.Client.Entrance(ctx)
+	if err != nil {
+		return err
+	}
+	if e.Name != "" && e.Role != state.RoleAdmin {
+		return &api.Error{Code: api.CodeDenied, Message: "that needs an admin, and you are a " + e.Role}
+	}
+	members, err := a.Client.Members(ctx)
+	a.cluster = cluster{e.Cluster, members.Members}
+	return err
+}
+
+// managers returns the addresses through which a machine can join.
+func (a *adding) managers() (addresses []string) {
+	for _, n := range a.cluster.members {
+		if alive(n) && n.Role != state.RoleWorker {
+			addresses = append(addresses, n.Address)
+		}
+	}
+	return addresses
+}
+
+// check runs the doctor on the new machines, and tries UDP between them and from here.
+func (a *adding) check(ctx context.Context) error {
+	fresh := slices.DeleteFunc(slices.Clone(a.machines), func(m *machine) bool { return m.facts.Cluster != "" })
+	err := a.each(fresh, unchanged, func(m *machine) error {
+		a.sayf(m, "checking %s at %s", m.facts.Name, m.facts.Address)
+		reply, err := m.call(Request{Op: OpDoctor, Peers: a.managers()})
+		if err = cmp.Or(err, a.judge(m, reply.Findings)); err == nil && !m.facts.Runs {
+			_, err = m.call(Request{Op: OpEcho})
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	var echoes []string
+	for _, m := range fresh {
+		if !m.facts.Runs {
+			echoes = append(echoes, m.facts.Address)
+		}
+	}
+	fromHere := sync.OnceValue(func() []string { return Ping(ctx, echoes) })
+	go fromHere()
+	return a.each(a.machines, unchanged, func(m *machine) error {
+		reply, err := m.call(Request{Op: OpPing, Peers: slices.DeleteFunc(slices.Clone(echoes), func(e string) bool { return e == m.facts.Address })})
+		var findings []doctor.Finding
+		silence := func(status doctor.Status, text string) {
+			findings = append(findings, doctor.Finding{Code: doctor.CodePeerUDP, Status: status, Message: text, Remedy: udpHint})
+		}
+		if len(reply.Silent) > 0 {
+			silence(doctor.Failure, "it gets no answer over UDP from "+strings.Join(reply.Silent, ", "))
+		}
+		switch text := "this computer gets no answer over UDP from " + m.facts.Address; {
+		case !slices.Contains(fromHere(), m.facts.Address):
+		case m == a.founder && m.outside(ctx) != m.facts.Address && answers(ctx, m.outside(ctx)):
+			silence(doctor.Warning, text+", so it logs in at "+m.outside(ctx))
+		case m == a.founder:
+			silence(doctor.Failure, text+", and could not log in")
+		case a.opts.Role != state.RoleWorker:
+			silence(doctor.Warning, text+", so its commands depend on other managers")
+		}
+		return cmp.Or(err, a.judge(m, findings))
+	})
+}
+
+func (a *adding) judge(m *machine, findings []doctor.Finding) error {
+	warnings, err := judge(findings, a.opts.Ignore)
+	for _, text := range warnings {
+		a.warn(m, text)
+	}
+	return err
+}
+
+func (a *adding) apply(ctx context.Context) error {
+	if a.DryRun {
+		for _, m := range a.machines {
+			a.sayf(m, "planned: %s", describe(m.steps))
+		}
+		return nil
+	}
+	if m := a.founder; m != nil {
+		if m.err = a.found(ctx, m); m.err != nil {
+			return a.failure(incomplete)
+		}
+	}
+	// Members come first: a join needs their quorum.
+	for _, joining := range []bool{false, true} {
+		group := slices.DeleteFunc(slices.Clone(a.machines), func(m *machine) bool { return slices.Contains(m.steps, StepJoin) != joining })
+		err := a.each(group, incomplete, func(m *machine) error {
+			if m != a.founder {
+				if err := a.setUp(ctx, m); err != nil {
+					return err
+				}
+			}
+			return a.awaitAlive(ctx, m)
+		})
+		if err = cmp.Or(err, a.remember()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *adding) setUp(ctx context.Context, m *machine) error {
+	if a.sayf(m, "%s", describe(m.steps)); m.steps == nil {
+		return nil
+	}
+	req := Request{Op: OpSetUp, Steps: m.steps}
+	if slices.Contains(m.steps, StepJoin) {
+		token, err := a.Client.CreateToken(ctx, api.TokenRequest{Role: a.opts.Role, TTL: requestTimeout})
+		if err != nil {
+			return err
+		}
+		req.Token, req.Peers = token.Token, a.managers()
+	}
+	_, err := m.call(req)
+	return err
+}
+
+func (a *adding) awaitAlive(ctx context.Context, m *machine) error {
+	m.done = wait.Retry(ctx, aliveWithin, pollEvery, func() bool {
+		all, _ := a.Client.Members(ctx) // the hint below leads to the error
+		return slices.ContainsFunc(all.Members, func(n api.Member) bool { return n.ID == m.facts.NodeID && alive(n) })
+	})
+	if !m.done {
+		return Failf("see isonomia members here, and isonomia doctor there", "its agent runs, but the cluster does not see %s alive", m.facts.Name)
+	}
+	a.sayf(m, "node %s is up, version %s", m.facts.Name, m.facts.Running.Version)
+	return nil
+}

@@ -1,0 +1,124 @@
+package provision
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// suitable judges a machine by its survey, and those of the machines before it.
+func suitable(m *machine, earlier []*machine) error {
+	switch {
+	case m.survey.os != "linux":
+		return Failf("", "a node needs Linux, and this machine runs %s", m.survey.os)
+	case !m.survey.systemd:
+		return Failf("start its agent by hand: see docs/CLUSTER.md", "this machine does not run systemd")
+	case m.survey.installed != "" && !strings.HasPrefix(path.Base(m.survey.installed), "isonomia"):
+		return Failf("name the program itself in ExecStart", "its unit isonomia.service runs %s", m.survey.installed)
+	}
+	for _, other := range earlier {
+		if other.survey.instance == m.survey.instance {
+			return Failf("name each machine once", "this is the same machine as %s", other.Destination)
+		}
+	}
+	return nil
+}
+
+// cluster is the one to which machines are added. It is zero if there is none yet.
+type cluster struct {
+	id      string
+	members []api.Member
+}
+
+// addSteps returns what makes a machine a running node of c. earlier are the machines that were named before it.
+func addSteps(m *machine, earlier []*machine, c cluster) (steps []Step, err error) {
+	f := m.facts
+	if err := cmp.Or(mayBelong(f, c), distinct(m, earlier, c)); err != nil {
+		return nil, err
+	}
+	member := f.Cluster != ""
+	if f.ByHand && member {
+		return nil, nil
+	}
+	if f.Installed == (Program{}) || !member && f.Installed != f.Offered { // a member's program is left to an upgrade
+		steps = append(steps, StepInstall)
+	}
+	switch {
+	case !member && c.id == "" && len(earlier) == 0:
+		return append(steps, StepConfigure, StepBootstrap, StepStart), nil
+	case !member:
+		return append(steps, StepConfigure, StepJoin, StepStart), nil
+	case !f.HasUnit:
+		return append(steps, StepConfigure, StepStart), nil
+	case !f.Runs || !f.Enabled:
+		return append(steps, StepStart), nil
+	}
+	return steps, nil
+}
+
+func mayBelong(f Facts, c cluster) error {
+	wipe := "to give up that node and its data: systemctl disable isonomia, reboot, and delete " + f.Dir
+	switch {
+	case f.Cluster != "" && f.Cluster != c.id:
+		return Failf("to extend that cluster, use isonomia login first; "+wipe, "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)
+	case f.Left || slices.ContainsFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID && gone(n) }):
+		return Failf("one that has left returns with isonomia agent --prepare --rejoin and a start of its unit; "+wipe, "node %s has left the cluster, or was removed", f.Name)
+	case f.ByHand && f.Cluster == "":
+		return Failf("stop it", "an agent that systemd did not start uses %s", f.Dir)
+	}
+	return nil
+}
+
+// distinct checks that a machine has a name and an address of its own.
+func distinct(m *machine, earlier []*machine, c cluster) error {
+	const rename = "give it another name: NAME=USER@HOST"
+	f := m.facts
+	switch {
+	case !state.ValidName(f.Name):
+		return Failf(nameHint, "%q cannot be the name of a node", f.Name)
+	case m.Name != "" && m.Name != f.Name:
+		return Failf("leave out "+m.Name+"=", "its node has the name %s already", f.Name)
+	}
+	for _, other := range earlier {
+		switch {
+		case other.facts.Name == f.Name:
+			return Failf(rename, "%s is also the name of %s", f.Name, other.Destination)
+		case other.facts.Address == f.Address:
+			return Failf("choose addresses with --advertise HOST=ADDRESS", "%s is also the address of %s", f.Address, other.Destination)
+		}
+	}
+	for _, n := range c.members {
+		if n.Name == f.Name && n.ID != f.NodeID && n.Status != statusRemoved {
+			return Failf(rename+"; or, if it replaces that node: isonomia remove "+n.Name, "the cluster has another node with the name %s", n.Name)
+		}
+	}
+	return nil
+}
+
+// judge sorts the doctor's findings on a machine that is no member into warnings and an error.
+func judge(findings []doctor.Finding, ignored []string) (warnings []string, err error) {
+	var failures, remedies []string
+	for _, f := range findings {
+		text := fmt.Sprintf("%s (%s)", f.Message, f.Code)
+		if !strings.Contains(text, f.Peer) {
+			text = f.Peer + ": " + text
+		}
+		switch {
+		case f.Code == doctor.CodeAgent: // one that still tries to join is about to be restarted
+		case f.Status == doctor.Failure && !slices.Contains(ignored, string(f.Code)):
+			failures, remedies = append(failures, text), append(remedies, f.Remedy)
+		case f.Status == doctor.Failure || f.Status == doctor.Warning:
+			warnings = append(warnings, text)
+		}
+	}
+	if failures != nil {
+		err = Failf(strings.Join(slices.Compact(remedies), "\n      "), "%s", strings.Join(failures, "\n"))
+	}
+	return warnings, err
+}

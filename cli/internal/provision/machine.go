@@ -1,0 +1,148 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/cli/words"
+)
+
+//go:embed survey.sh
+var surveyScript string
+
+// survey is the output of survey.sh.
+type survey struct {
+	os, arch  string // as Go names them
+	instance  string // differs between any two running machines
+	machine   string // outlasts a reboot
+	systemd   bool
+	format    Format // of its package manager
+	installed string // path of its program
+	sha256    string // of that
+	packaged  bool   // that belongs to a package
+}
+
+func parseSurvey(output string) survey {
+	v := map[string]string{}
+	for line := range strings.Lines(output) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		v[key] = value
+	}
+	return survey{os: strings.ToLower(v["os"]), arch: cmp.Or(map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[v["arch"]], v["arch"]),
+		instance: v["instance"], machine: v["machine"], systemd: v["systemd"] != "", format: Format(v["format"]),
+		installed: v["installed"], sha256: v["sha256"], packaged: v["packaged"] != ""}
+}
+
+// makeStage enters a directory that ends with the shell. It is beside the data directory, because /tmp may forbid
+// programs. A power failure leaves one behind, which a later run removes.
+const makeStage = `find /var/lib -maxdepth 1 -name '.isonomia-stage.*' -mtime +0 -exec rm -rf {} +
+stage=$(mktemp -d /var/lib/.isonomia-stage.XXXXXX) && trap 'rm -rf "$stage"' EXIT && trap 'exit 1' HUP PIPE TERM && cd "$stage" && chmod 755 .`
+
+// unpack has the commands that make ./usr/bin/isonomia of a payload.
+var unpack = map[Format]string{
+	Plain: "mkdir -p usr/bin && gzip -dc <%s >usr/bin/isonomia && chmod 755 usr/bin/isonomia",
+	Deb:   "dpkg-deb -x %s .",
+	RPM:   "if command -v cpio; then rpm2cpio %[1]s | cpio -id --no-absolute-filenames; else rpm2archive - <%[1]s | tar -xzf -; fi",
+}
+
+// requestTimeout exceeds the installer's own limits. It ends a wait for a machine that is stuck while its sshd answers.
+const requestTimeout = 15 * time.Minute
+
+// machine is a Target during a command.
+type machine struct {
+	Target
+	shell    *shell
+	survey   survey
+	facts    Facts
+	steps    []Step
+	done     bool
+	warnings []string
+	err      error
+}
+
+// connect opens a root shell, and surveys the machine.
+func (m *machine) connect(ctx context.Context, password func(destination string, again bool) (string, error)) (err error) {
+	if m.shell, err = startShell(ctx, "ssh", sshArguments(m.Target, password != nil)...); err != nil {
+		return err
+	}
+	uid, err := m.shell.run("id -u")
+	if err == nil && uid != "0" {
+		err = m.shell.sudo(func(again bool) (string, error) {
+			if password == nil {
+				return "", Failf("run this on a terminal, connect as root, or give that user NOPASSWD in sudoers", "sudo asks for a password, and there is no terminal to ask on")
+			}
+			return password(m.Destination, again)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	output, err := m.shell.run(surveyScript)
+	m.survey = parseSurvey(output)
+	return err
+}
+
+// stage sends p, starts the installer and reads the facts. If p is nil, the installed program is the one on offer.
+func (m *machine) stage(p *payload) error {
+	s := Settings{Installed: m.survey.installed, Offered: m.survey.installed, Name: m.Name, Advertise: m.Advertise}
+	if _, err := m.shell.run(makeStage); err != nil {
+		return err
+	}
+	if p != nil {
+		s.Offered, s.Format, s.Package = "./usr/bin/isonomia", p.format, "./isonomia."+cmp.Or(string(p.format), "gz")
+		if err := m.shell.put(s.Package, p.data()); err != nil {
+			return fmt.Errorf("send %s: %w", p.name, err)
+		}
+		if _, err := m.shell.run(fmt.Sprintf(unpack[p.format], s.Package) + " && " + s.Offered + " help >/dev/null"); err != nil {
+			return fmt.Errorf("%s does not run there: %w", p.name, err)
+		}
+	}
+	// The first releases have no installer. For a downgrade to one, the installed program serves.
+	m.shell.begin(fmt.Sprintf(`for program in %s %s ""; do "$program" help node installer >/dev/null 2>&1 && break; done
+if [ "$program" ]; then "$program" node installer %s; else ! echo "that release cannot be installed over SSH"; fi`, quote(s.Offered), quote(s.Installed), quote(m.shell.mark)))
+	if _, err := m.shell.expect(Greeting); err != nil {
+		return err
+	}
+	_, err := m.call(Request{Op: OpFacts, Settings: s})
+	return err
+}
+
+// outside returns the agent's port on the host to which ssh connects. In a cloud, the node's own address is often private.
+func (m *machine) outside(ctx context.Context) string {
+	host, port, _ := net.SplitHostPort(m.facts.Address)
+	settings, _ := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, sshArguments(m.Target, false)...)...).Output() // else the own address stands
+	for line := range strings.Lines(string(settings)) {
+		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "hostname "); ok {
+			host = name
+		}
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// call asks the installer, and keeps the facts of its reply.
+func (m *machine) call(req Request) (reply Reply, err error) {
+	line, err := json.Marshal(req)
+	if err != nil {
+		return reply, err
+	}
+	defer time.AfterFunc(requestTimeout, m.shell.close).Stop()
+	m.shell.send(string(line))
+	answer, output, err := m.shell.await()
+	switch {
+	case err != nil:
+		return reply, err
+	case json.Unmarshal([]byte(answer), &reply) != nil:
+		return reply, Failf("repeat the command", "the installer has ended: %s", words.OneLine(output))
+	case reply.Error != nil:
+		return reply, reply.Error
+	}
+	m.facts = cmp.Or(reply.Facts, m.facts)
+	return reply, nil
+}

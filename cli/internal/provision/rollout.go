@@ -1,0 +1,166 @@
+package provision
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/mod/semver"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Values of api.Member.
+const (
+	statusAlive    = "alive"
+	statusDraining = "draining"
+	statusLeft     = "left"
+	statusRemoved  = "removed"
+	roleLeader     = "leader"
+	roleVoter      = "voter"
+)
+
+func alive(n api.Member) bool { return n.Status == statusAlive || n.Status == statusDraining }
+func gone(n api.Member) bool  { return n.Status == statusLeft || n.Status == statusRemoved }
+func votes(n api.Member) bool { return n.Role == roleLeader || n.Role == roleVoter }
+
+// upgradeTargets completes the given targets with the known ways to nodes. None means all members.
+func upgradeTargets(given []Target, options []string, members []api.Member, known map[string]Target) ([]Target, error) {
+	targets := slices.Clone(given)
+	var unknown []string
+	for _, n := range members {
+		way, ok := known[n.ID]
+		if way.Name = n.Name; options != nil {
+			way.Options = options
+		}
+		i := slices.IndexFunc(given, func(t Target) bool { return t.Destination == n.Name || t.Destination == way.Destination })
+		switch {
+		case gone(n):
+		case ok && i >= 0:
+			targets[i] = way
+		case ok && given == nil:
+			targets = append(targets, way)
+		case given == nil:
+			unknown = append(unknown, n.Name)
+		}
+	}
+	if unknown != nil {
+		return nil, usagef("name the machines once: isonomia node upgrade USER@HOST...", "it is not known how ssh reaches %s", strings.Join(unknown, ", "))
+	}
+	return targets, nil
+}
+
+// upgradeSteps returns what makes a node of c run the offered program.
+func upgradeSteps(m *machine, c cluster, allowDowngrade bool) ([]Step, error) {
+	f := m.facts
+	switch {
+	case f.Cluster == "":
+		return nil, Failf("isonomia node add makes it one", "this machine is not a node")
+	case f.Cluster != c.id:
+		return nil, Failf("", "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)
+	case m.Name != "" && m.Name != f.Name:
+		return nil, Failf("give "+m.Name+"'s machine as USER@HOST", "this machine is node %s, not %s", f.Name, m.Name)
+	case f.Left:
+		return nil, Failf("", "node %s has left the cluster, or was removed", f.Name)
+	case f.ByHand || !f.HasUnit:
+		return nil, Failf("upgrade it by hand: see docs/UPGRADE.md", "its agent does not run as the unit isonomia.service")
+	case f.Running == f.Offered && f.Installed == f.Offered:
+		return nil, nil
+	case f.StopsServices:
+		return nil, Failf("drain it and upgrade it by hand", "a restart would stop its services: the unit has --stop-services or --back-within 0, or lacks KillMode=process")
+	}
+	if has := cmp.Or(f.Running, f.Installed); has != f.Offered && !allowDowngrade {
+		if err := checkNewer(f.Offered.Version, has.Version); err != nil {
+			return nil, err
+		}
+	}
+	if f.Installed == f.Offered {
+		return []Step{StepRestart}, nil
+	}
+	return []Step{StepInstall, StepRestart}, nil
+}
+
+// checkNewer refuses a version that is older, or may be. The first releases have a commit for a version, and precede
+// all that have a number.
+func checkNewer(offered, has string) error {
+	const hint = "add --allow-downgrade to install it anyway"
+	numbered := func(version string) string {
+		if !strings.Contains(version, ".") { // a commit may consist of digits
+			return ""
+		}
+		return "v" + strings.TrimPrefix(version, "v")
+	}
+	a, b := numbered(offered), numbered(has)
+	// go install numbers by date, and make by commits.
+	unrelated := semver.IsValid(a) && semver.IsValid(b) && strings.HasPrefix(a, "v0.0.0-") != strings.HasPrefix(b, "v0.0.0-")
+	switch order := semver.Compare(a, b); {
+	case order == 0 || unrelated:
+		return Failf(hint, "it has %s, and it is not known whether this build of %s is newer", has, offered)
+	case order < 0:
+		return Failf(hint, "it has %s, and %s would be a downgrade", has, offered)
+	}
+	return nil
+}
+
+// view is the cluster at one moment.
+type view struct {
+	members  []api.Member
+	problems []api.Problem
+}
+
+func (v view) member(id string) api.Member {
+	if i := slices.IndexFunc(v.members, func(n api.Member) bool { return n.ID == id }); i >= 0 {
+		return v.members[i]
+	}
+	return api.Member{Status: "unknown"}
+}
+
+// next returns the machine whose turn it is: the one that the cluster needs least.
+func (v view) next(pending []*machine) *machine {
+	need := func(m *machine) int {
+		n := v.member(m.facts.NodeID)
+		if !alive(n) {
+			return -1
+		}
+		return map[string]int{roleVoter: 1, roleLeader: 2}[n.Role]
+	}
+	return slices.MinFunc(pending, func(a, b *machine) int { return need(a) - need(b) })
+}
+
+// mayRestart keeps a quorum. A sole voter cannot, so there changes wait for its return.
+func (v view) mayRestart(id string) error {
+	voters, absent := 0, []string{}
+	for _, n := range v.members {
+		if votes(n) {
+			if voters++; !alive(n) {
+				absent = append(absent, n.Name)
+			}
+		}
+	}
+	if n := v.member(id); votes(n) && alive(n) && len(absent) > 0 && voters-len(absent)-1 <= voters/2 {
+		return Failf("bring them back first, or remove them", "a restart of %s would lose the quorum, because voters are absent: %s", n.Name, strings.Join(absent, ", "))
+	}
+	return nil
+}
+
+// harms are the problems that an upgrade must not add. Others, such as an unconfirmed key, a new release merely notices.
+var harms = []health.Code{health.NoQuorum, health.NodeDown, health.NodeUnreachable, health.NodeAway, health.NodeSick, health.NodeFaulty,
+	health.ServiceUnavailable, health.InstancesMissing, health.InstanceCrashing, health.InstanceUnhealthy, health.InstanceFailed, health.PortUnanswered}
+
+// well returns nil if a node is back with the offered version, and nothing is worse than before.
+func (v view) well(f Facts, before view) error {
+	if n := v.member(f.NodeID); !alive(n) || n.Version != f.Offered.Version {
+		return fmt.Errorf("the cluster sees %s as %s, with version %s", f.Name, n.Status, n.Version)
+	}
+	for _, p := range v.problems {
+		same := func(q api.Problem) bool {
+			return p.Code == q.Code && p.System == q.System && p.Service == q.Service && p.Node == q.Node
+		}
+		if slices.Contains(harms, health.Code(p.Code)) && !slices.ContainsFunc(before.problems, same) {
+			return fmt.Errorf("there is a new problem: %s", p.Message)
+		}
+	}
+	return nil
+}

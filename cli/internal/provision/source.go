@@ -1,0 +1,194 @@
+package provision
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"debug/elf"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/klauspost/compress/gzip"
+
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
+)
+
+const (
+	sumsFile   = "SHA256SUMS"
+	archiveExt = "tar.gz"
+	maxPayload = 512 << 20
+	fromHint   = "run make dist in a clone of Isonomia, and add --from dist"
+)
+
+// Source has the files from which machines can get the program.
+type Source struct {
+	name  string
+	files []sourceFile
+}
+
+type sourceFile struct {
+	path, platform string
+	format         Format
+	load           func() (*payload, error)
+}
+
+// payload is what a machine is sent.
+type payload struct {
+	name   string
+	format Format
+	sha256 string        // of a Plain program
+	data   func() []byte // a package, or a program in gzip
+}
+
+// OpenSource takes a directory of make dist, one of its files, or a program. "" is the running program.
+func OpenSource(from string) (*Source, error) {
+	if from == "" {
+		exe, err := os.Executable()
+		return &Source{name: "this program", files: []sourceFile{newFile(exe, runtime.GOOS+"/"+runtime.GOARCH, Plain, "")}}, err
+	}
+	info, err := os.Stat(from)
+	if err != nil {
+		return nil, usagef(fromHint, "--from: %v", err)
+	}
+	s, dir := &Source{name: from}, from
+	if !info.IsDir() {
+		if arch := programArch(from, info); arch != "" {
+			s.files = []sourceFile{newFile(from, "linux/"+arch, Plain, "")}
+			return s, nil
+		}
+		dir = filepath.Dir(from)
+	}
+	sums, err := textfile.ReadFile(filepath.Join(dir, sumsFile), textfile.MaxSetting)
+	if err != nil {
+		return nil, usagef("archives and packages need the "+sumsFile+" of make dist beside them", "--from %s cannot be verified: %v", from, err)
+	}
+	for _, f := range parseSums(dir, string(sums)) {
+		if _, err := os.Stat(f.path); err == nil && (info.IsDir() || f.path == filepath.Clean(from)) {
+			s.files = append(s.files, f)
+		}
+	}
+	if s.files == nil {
+		return nil, usagef(fromHint, "--from %s has no archive or package that %s lists", from, sumsFile)
+	}
+	return s, nil
+}
+
+// programArch returns "" for a file that is no ELF program.
+func programArch(path string, info fs.FileInfo) string {
+	if !info.Mode().IsRegular() {
+		return ""
+	}
+	f, err := elf.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	return cmp.Or(map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64"}[f.Machine], f.Machine.String())
+}
+
+func parseSums(dir, text string) (files []sourceFile) {
+	line := regexp.MustCompile(`(?m)^([0-9a-f]{64}) [ *](?:\./)?(isonomia_[\w.+~-]+_([a-z]+)_([a-z0-9]+)\.(tar\.gz|deb|rpm))\r?$`)
+	for _, m := range line.FindAllStringSubmatch(text, -1) {
+		files = append(files, newFile(filepath.Join(dir, m[2]), m[3]+"/"+m[4], Format(strings.TrimSuffix(m[5], archiveExt)), m[1]))
+	}
+	return files
+}
+
+func newFile(path, platform string, format Format, sum string) sourceFile {
+	return sourceFile{path, platform, format, sync.OnceValues(func() (*payload, error) { return load(path, format, sum) })}
+}
+
+// choose returns the file for a machine. One that has the program keeps its form; a new one prefers a package.
+func (s *Source) choose(m survey) (sourceFile, error) {
+	var platforms []string
+	fitting := map[Format][]sourceFile{}
+	for _, f := range s.files {
+		if platforms = append(platforms, f.platform); f.platform == m.os+"/"+m.arch {
+			fitting[f.format] = append(fitting[f.format], f)
+		}
+	}
+	if len(fitting) == 0 {
+		slices.Sort(platforms)
+		return sourceFile{}, Failf(fromHint, "wrong architecture: the machine is %s/%s, and %s is for %s", m.os, m.arch, s.name, strings.Join(slices.Compact(platforms), ", "))
+	}
+	format := Plain
+	if m.packaged || m.installed == "" && fitting[m.format] != nil {
+		format = m.format
+	}
+	switch files := fitting[format]; {
+	case len(files) == 1:
+		return files[0], nil
+	case len(files) > 1:
+		return sourceFile{}, Failf("give one of them with --from", "both %s and %s fit", files[0].path, files[1].path)
+	case m.packaged:
+		return sourceFile{}, Failf(fromHint, "%s belongs to a package, and %s has no %s", m.installed, s.name, format)
+	case m.installed != "":
+		return sourceFile{}, Failf("give an archive with --from", "%s was installed without a package, and %s has only packages", m.installed, s.name)
+	}
+	return sourceFile{}, Failf("give an archive with --from", "the machine's package manager cannot install %s", s.name)
+}
+
+func load(path string, format Format, sum string) (*payload, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := readPayload(f)
+	if err == nil && sum != "" && checksum(data) != sum {
+		return nil, Failf("copy or build it again", "%s does not have the checksum that %s lists", path, sumsFile)
+	}
+	if err == nil && strings.HasSuffix(path, archiveExt) {
+		data, err = programIn(data)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", path, err)
+	}
+	p := &payload{name: filepath.Base(path), format: format, data: func() []byte { return data }}
+	if format == Plain {
+		p.sha256, p.data = checksum(data), sync.OnceValue(func() []byte { return compress(data) })
+	}
+	return p, nil
+}
+
+func readPayload(r io.Reader) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxPayload+1))
+	if len(data) > maxPayload {
+		return nil, fmt.Errorf("it is larger than %d MiB", maxPayload>>20)
+	}
+	return data, err
+}
+
+func programIn(archive []byte) ([]byte, error) {
+	plain, err := gzip.NewReader(bytes.NewReader(archive))
+	if err != nil {
+		return nil, err
+	}
+	for entries := tar.NewReader(plain); ; {
+		switch h, err := entries.Next(); {
+		case err == io.EOF:
+			return nil, errors.New("it has no file isonomia")
+		case err != nil:
+			return nil, err
+		case strings.TrimPrefix(h.Name, "./") == "isonomia":
+			return readPayload(entries)
+		}
+	}
+}
+
+func compress(data []byte) []byte {
+	var out bytes.Buffer
+	w := gzip.NewWriter(&out)
+	_, _ = w.Write(data) // a buffer takes everything
+	w.Close()
+	return out.Bytes()
+}

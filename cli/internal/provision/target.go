@@ -1,0 +1,91 @@
+package provision
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Target is a machine, and the way to it.
+type Target struct {
+	Destination string   `json:"destination"`       // as ssh takes it
+	Options     []string `json:"options,omitempty"` // for ssh -o
+	Name        string   `json:"-"`                 // of its node, if given
+	Advertise   string   `json:"-"`
+}
+
+const nameHint = "a node's name has lower-case letters, digits and inner hyphens; give one as NAME=USER@HOST"
+
+// ParseTargets reads arguments of the form [NAME=][USER@]HOST. The keys of advertise are their names or hosts.
+func ParseTargets(args, options []string, advertise map[string]string) ([]Target, error) {
+	var targets []Target
+	for _, arg := range args {
+		t := Target{Destination: arg, Options: options}
+		if name, rest, named := strings.Cut(arg, "="); named {
+			if t.Name, t.Destination = name, rest; !state.ValidName(name) {
+				return nil, usagef(nameHint, "%q cannot be the name of a node", name)
+			}
+		}
+		odd := func(r rune) bool { return r == ' ' || r == ',' || !unicode.IsPrint(r) }
+		if t.host() == "" || strings.ContainsAny(t.Destination[:1], "-@") || strings.ContainsFunc(t.Destination, odd) {
+			return nil, usagef("for example root@10.0.0.1, or a Host of ~/.ssh/config", "%q is not USER@HOST", arg)
+		}
+		if strings.Count(t.host(), ":") == 1 && !strings.HasPrefix(t.Destination, "ssh://") {
+			return nil, usagef("write ssh://"+t.Destination, "ssh takes no port in %q", arg)
+		}
+		targets = append(targets, t)
+	}
+	for key, address := range advertise {
+		i := slices.IndexFunc(targets, func(t Target) bool { return key == t.Name || key == t.host() || key == t.Destination })
+		if i < 0 || key == "" || address == "" {
+			return nil, usagef("for example n1=root@203.0.113.7 --advertise n1=203.0.113.7", "--advertise %s=%s needs one of the machines, and an address", key, address)
+		}
+		targets[i].Advertise = address
+	}
+	return targets, nil
+}
+
+func (t Target) host() string { return t.Destination[strings.LastIndex(t.Destination, "@")+1:] }
+
+// notes are what the commands remember, beside the login.
+type notes struct {
+	Nodes map[string]Target `json:"nodes"` // by id
+	// Founder is the machine on which a cluster was begun from here, until its recovery key is safe. Without it, a
+	// repeated command could not tell that cluster from somebody else's.
+	Founder string `json:"founder,omitempty"`
+}
+
+const notesFile = "machines.json"
+
+func readNotes(dir string) (n notes, err error) {
+	path := filepath.Join(dir, notesFile)
+	text, err := textfile.ReadFile(path, textfile.MaxSetting)
+	if err == nil {
+		err = json.Unmarshal(text, &n)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return n, Failf("mend or delete it: it only says how ssh reaches each node", "read %s: %v", path, err)
+	}
+	if n.Nodes == nil {
+		n.Nodes = map[string]Target{}
+	}
+	return n, nil
+}
+
+func (n notes) write(dir string) error {
+	text, err := json.MarshalIndent(n, "", "  ")
+	if err = cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, notesFile), append(text, '\n'), 0o600)
+}
