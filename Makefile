@@ -19,7 +19,10 @@ TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux pgrep:procps 
 
 # What examples/shop runs.
 PYTHON := /usr/lib/python3/dist-packages
-test-long race soak: TOOLS += nginx:nginx-light /usr/bin/gunicorn:gunicorn curl:curl $(PYTHON)/flask:python3-flask $(PYTHON)/psycopg2:python3-psycopg2 $(PYTHON)/redis:python3-redis
+test-long race soak machines: TOOLS += nginx:nginx-light /usr/bin/gunicorn:gunicorn curl:curl $(PYTHON)/flask:python3-flask $(PYTHON)/psycopg2:python3-psycopg2 $(PYTHON)/redis:python3-redis
+
+# Machines with systemd and sshd.
+test-long race soak machines: TOOLS += systemd-nspawn:systemd-container sudo:sudo
 
 # What draws the output of isonomia graph.
 test-long race soak fuzz: TOOLS += dot:graphviz
@@ -33,7 +36,7 @@ test-long race soak: TOOLS += nix-store:nix-bin patchelf:patchelf busybox:busybo
 # What benchmarks compare with.
 bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy dockerd:docker.io inetd:openbsd-inetd systemd-socket-activate:systemd
 
-.PHONY: help build dist dist-check test test-long ci check lint race race-quick bench fuzz demo twins servers s3-servers soak deps clean
+.PHONY: help build dist dist-check test test-long ci check lint race race-quick bench fuzz demo twins machines servers s3-servers soak deps clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -165,6 +168,9 @@ twins: export ISONOMIA_TWINS_FOR ?= 30m
 twins: deps ## services beside their twins under a plain restart loop, through random faults (ISONOMIA_TWINS_FOR=30m)
 	go test -timeout 0 -v -run TestTwins $(TESTFLAGS) ./testcluster
 
+machines: deps ## three systemd machines over SSH: node add and its faults, examples/shop, an upgrade under load, a reboot
+	ISONOMIA_SOAK=1 go test -timeout 30m -v -run '^TestMachines$$' $(TESTFLAGS) ./testcluster
+
 # The servers beside Debian's that docs/DATABASES.md calls tested, as module:conda-forge packages.
 SERVERS ?= postgresql:postgresql=16 postgresql:postgresql=17 postgresql:postgresql=18 \
   mysql:mysql-server=8.0,mysql-client=8.0 mysql:mysql-server=8.4,mysql-client=8.4 mysql:mysql-server=9,mysql-client=9 \
@@ -190,7 +196,7 @@ s3-servers: ## install SeaweedFS and rclone from conda-forge, for the long tests
 	  "ISONOMIA_TEST_S3_SERVERS=$$dir); tests that need them are skipped, and fail on CI"; fi
 
 soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86_64:qemu-system-x86
-soak: deps build twins servers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
+soak: deps build twins machines servers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -v -run TestGoInstall ./internal/compat
 	ISONOMIA_SOAK=1 go test -timeout 1h ./internal/repository
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm

@@ -121,6 +121,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"cli/internal/diagram": {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},
 	"cli/internal/catalog": {[]string{"cli/internal/diagram", "cli/words", "model/state", "node/api"}, nil},
 
+	"cli/internal/provision": {[]string{"cli/login", "cli/words", "model/health", "model/state", "node/api"}, []string{"github.com/klauspost/compress", "golang.org/x/mod", "golang.org/x/sync"}},
+	"cli/internal/installer": {[]string{"cli/internal/provision", "cli/words", "mesh", "model/state", "node", "node/api", "node/trust"}, nil},
+
 	"internal/doctor":       {[]string{"cli/words", "mesh", "node/api"}, nil},
 	"node/internal/machine": {[]string{"activate/address", "activate/confine", "activate/keeper", "activate/runner", "node/disk"}, []string{"golang.org/x/sys"}},
 

@@ -163,7 +163,9 @@ func TestDocsCommandTable(t *testing.T) {
 				continue
 			}
 			eachCommand(top, func(cmd *cobra.Command) {
-				fmt.Fprintf(&want, "| `%s` | %s |\n", cmd.CommandPath(), cmd.Short)
+				if !cmd.Hidden {
+					fmt.Fprintf(&want, "| `%s` | %s |\n", cmd.CommandPath(), cmd.Short)
+				}
 			})
 		}
 	}

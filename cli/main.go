@@ -97,7 +97,7 @@ func newRootCommand(c *console) *cobra.Command {
 	addGroup(root, groupDeploy, newPlanCommand(c), newDeployCommand(c), newUndeployCommand(c), newRollbackCommand(c), newAbortCommand(c), newRestartCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), newRunCommand(c), newExecCommand(c), modules.Command(c.forModules()), secrets.Command(c.forSecrets()))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
 	addGroup(root, groupLook, newStatusCommand(c), newTopCommand(c), newUICommand(c), newAlertsCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newLogsCommand(c), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))
-	addGroup(root, groupOther, newConfigCommand(c), newVersionCommand(c), newCompletionCommand())
+	addGroup(root, groupOther, newConfigCommand(c), newImportCommand(c), newVersionCommand(c), newCompletionCommand())
 	root.AddCommand(append(agentHelpers(), newManualCommand())...)
 	root.SetHelpCommand(newHelpCommand())
 	foldHelp(root, min(c.width, 100))
