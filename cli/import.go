@@ -113,10 +113,11 @@ type importedSnapshot struct {
 func newImportDysnomiaCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
-		Use:   "dysnomia DIR [SERVICE[=CONTAINER/COMPONENT][@GENERATION]...]",
+		Use:   "dysnomia DIR [SERVICE...]",
 		Short: "Keep snapshots of Dysnomia as snapshots of services",
 		Long: "Read a state directory of Dysnomia, and keep the newest snapshot of each component as a snapshot of the deployed service\n" +
-			"with its name. The services do not change. isonomia restore gives them the data.",
+			"with its name. The services do not change. isonomia restore gives them the data.\n\n" +
+			"SERVICE=CONTAINER/COMPONENT chooses another component. Either form may end with @GENERATION, for an older snapshot.",
 		Example: "  isonomia import dysnomia /var/state/dysnomia\n  isonomia import dysnomia ./dysnomia staff=mysql-production/staffDB@3",
 		Args:    between(1, -1),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {

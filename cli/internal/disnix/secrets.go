@@ -30,7 +30,7 @@ func (c *converter) expressions(owner string, values map[string]string) map[stri
 		key := [3]string{owner, name, value}
 		if c.secrets[key] == "" {
 			c.secrets[key] = c.secretNames.add(strings.TrimLeft(ModelName(owner+"-"+name), "0123456789-"))
-			c.note(ToDo, owner, "%s is not written into the model. Give its whole value to: isonomia secret set %s", name, c.secrets[key])
+			c.note(ToDo, owner, "%s is not written into the model. Give its whole value to: isonomia secret set --system SYSTEM %s", name, c.secrets[key])
 		}
 		out[name] = "secret." + c.secrets[key]
 	}
