@@ -117,9 +117,10 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/sqlite":     {[]string{"activate", "activate/registry", "activate/runner", "activate/statedir", "model/migration", "model/types"}, []string{"modernc.org/sqlite"}},
 	"internal/repository": {[]string{"snapshotstore", "snapshotstore/tree"}, []string{"filippo.io/age", "github.com/fxamacker/cbor", "github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sync"}},
 
-	"internal/graph":       {[]string{"model/config", "model/plan", "model/quantity", "model/state", "model/types", "node/api"}, nil},
-	"cli/internal/diagram": {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},
-	"cli/internal/catalog": {[]string{"cli/internal/diagram", "cli/words", "model/state", "node/api"}, nil},
+	"internal/graph":        {[]string{"model/config", "model/plan", "model/quantity", "model/state", "model/types", "node/api"}, nil},
+	"cli/internal/diagram":  {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},
+	"cli/internal/scaffold": {[]string{"model/config", "model/state"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty", "golang.org/x/text"}},
+	"cli/internal/catalog":  {[]string{"cli/internal/diagram", "cli/words", "model/state", "node/api"}, nil},
 
 	"cli/internal/provision": {[]string{"cli/login", "cli/words", "model/health", "model/state", "node/api"}, []string{"github.com/klauspost/compress", "golang.org/x/mod", "golang.org/x/sync"}},
 	"cli/internal/installer": {[]string{"cli/internal/provision", "cli/words", "mesh", "model/state", "node", "node/api", "node/trust"}, nil},

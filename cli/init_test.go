@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/ignore"
+)
+
+func projectWith(t *testing.T, files map[string]string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestInitWritesAValidModelOnce(t *testing.T) {
+	t.Parallel()
+	for _, dir := range []string{
+		filepath.Join(t.TempDir(), "New Project"),
+		projectWith(t, map[string]string{"Dockerfile": "FROM a"}),
+		projectWith(t, map[string]string{"index.html": "", "page.tmpl": "${x}", ".env": ""}),
+		projectWith(t, map[string]string{"server.js": "", "ca.pem": "", ignore.File: "!ca.pem"}),
+	} {
+		invoke(t, nil, []string{"init", dir}).want(t, 0)
+		invoke(t, nil, []string{"config", "check", dir}).want(t, 0)
+		invoke(t, nil, []string{"config", "fmt", "--check", dir}).want(t, 0)
+		wantContains(t, invoke(t, nil, []string{"init", dir}).err, "services.hcl exists")
+	}
+}
+
+func TestInitKeepsKeysOut(t *testing.T) {
+	t.Parallel()
+	files := map[string]string{"server.js": "", ".git": "", ".env.local": "", "tls.key": "", "clé [1]": "-----BEGIN OPENSSH PRIVATE KEY-----"}
+	dir := projectWith(t, files)
+	invoke(t, nil, []string{"init", dir}).want(t, 0)
+	rules, err := ignore.Load(dir)
+	for name := range files {
+		if omitted := rules.Omits(name); omitted == (name == "server.js") {
+			t.Errorf("%s is left out: %v, %v", name, omitted, err)
+		}
+	}
+
+	files[ignore.File] = ".git"
+	dir = projectWith(t, files)
+	wantContains(t, invoke(t, nil, []string{"init", dir}).err, ".env.local", "tls.key")
+	if entries, _ := os.ReadDir(dir); len(entries) != len(files) {
+		t.Errorf("it wrote something: %v", entries)
+	}
+}

@@ -1,0 +1,164 @@
+package scaffold
+
+import (
+	"cmp"
+	"encoding/json"
+	"path"
+	"slices"
+	"strings"
+)
+
+const copySource = "cp -a . $out"
+
+func (p project) golang() *Guess {
+	if !p.has("go.mod") {
+		return nil
+	}
+	sources := p.find("*.go", "cmd/"+p.name+"/*.go", "cmd/*serve*/*.go", "cmd/web/*.go", "cmd/api/*.go", "cmd/*/*.go", "*/main.go")
+	i := slices.IndexFunc(sources, func(name string) bool {
+		text := p.read(name)
+		return strings.Contains(text, "\nfunc main()") && !strings.Contains(text, "//go:build ignore") && !strings.HasSuffix(name, "_test.go")
+	})
+	if i < 0 {
+		return nil
+	}
+	build := "go build -o $out/bin/" + p.name + " " + Quote(relative(path.Dir(sources[i])))
+	if len(p.processes) > 0 {
+		build = "go build -o $out/bin/ ./..."
+	}
+	return &Guess{Kind: Go, Found: "a Go program (" + sources[i] + ")", build: p.withAssets(build), bin: "bin", command: "bin/" + p.name,
+		network: strings.Contains(p.read("go.mod"), "require") && !p.has("vendor"), fixedPort: fixedPort(p.read(sources[i])),
+		Notes: []string{"The node that builds it needs Go."}}
+}
+
+func (p project) rust() *Guess {
+	manifest := p.read("Cargo.toml")
+	const name = `.*\n(?:[^\[\n].*\n|\n)*?\s*name\s*=\s*["']([\w-]+)` // in the same table
+	program := capture(`(?m)^\[\[bin\]\]`+name, manifest)
+	if program == "" && p.has("src/main.rs") {
+		program = capture(`(?m)^\[package\]`+name, manifest)
+	}
+	if program == "" {
+		return nil
+	}
+	build := "cargo install --no-track --path . --root $out"
+	if p.has("Cargo.lock") {
+		build += " --locked"
+	}
+	return &Guess{Kind: Rust, Found: "a Rust program (Cargo.toml)", build: p.withAssets(build), network: true, bin: "bin", command: "bin/" + program,
+		fixedPort: fixedPort(p.read("src/main.rs")), leaveOut: []string{"/target/"},
+		Notes: []string{"The node that builds it needs cargo in /usr/bin or /usr/local/bin."}}
+}
+
+// withAssets adds to a compiler's command the copying of what programs usually read while they run.
+func (p project) withAssets(compile string) []string {
+	dirs := slices.DeleteFunc([]string{"assets", "migrations", "public", "static", "templates", "views"}, func(dir string) bool { return !p.has(dir) })
+	if len(dirs) == 0 {
+		return []string{compile}
+	}
+	return []string{compile, "cp -a " + strings.Join(dirs, " ") + " $out"}
+}
+
+func (p project) python() *Guess {
+	var install []string
+	if p.has("requirements.txt") {
+		install = []string{"-r", "requirements.txt"}
+	} else if p.has("setup.py") || capture(`(?m)^\[(project|tool\.poetry)\]`, p.read("pyproject.toml")) != "" {
+		install = []string{"."}
+	}
+	app := p.pythonApp()
+	if app.file == "" && install == nil {
+		return nil
+	}
+	if install == nil && app.framework != "" {
+		install = []string{app.framework}
+	}
+	if app.server != "" && len(p.processes) == 0 {
+		install = append(install, app.server)
+	}
+	g := &Guess{Kind: Python, Found: "a Python program (" + cmp.Or(app.file, "its requirements") + ")", requires: "python3", command: app.command,
+		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}}
+	if app.server == "" {
+		g.fixedPort = fixedPort(p.read(app.file))
+	}
+	if install != nil {
+		g.build = []string{copySource, "python3 -m venv $out/.venv", "$out/.venv/bin/pip install " + strings.Join(install, " ")}
+		g.network, g.bin = true, ".venv/bin"
+		if g.command != "" {
+			g.command = g.bin + "/" + g.command
+		}
+		g.note("All nodes need the same version of Python, and the one that builds needs its module venv.")
+	}
+	if app.framework == "django" {
+		g.note("Django needs the nodes in ALLOWED_HOSTS. Add collectstatic to the build, and migrate as a job.")
+	}
+	return g
+}
+
+// pythonApp is how a Python program starts. framework and server are names for pip.
+type pythonApp struct{ file, framework, server, command string }
+
+func (p project) pythonApp() pythonApp {
+	const gunicorn, uvicorn = "gunicorn --bind $LISTEN ", "uvicorn --host $HOST --port $PORT "
+	module := strings.NewReplacer("/__init__.py", "", ".py", "", "/", ".").Replace
+	if wsgi := p.find("*/wsgi.py"); len(wsgi) > 0 && p.has("manage.py") {
+		return pythonApp{wsgi[0], "django", "gunicorn", gunicorn + Quote(module(wsgi[0]))}
+	}
+	scripts := p.find("app.py", "main.py", "server.py")
+	for _, file := range slices.Concat(scripts, p.find("*.py", "*/main.py", "*/app.py", "*/__init__.py")) {
+		text := p.read(file)
+		if app := capture(`(?m)^(\w+)(?:: \w+)? *= *(?:fastapi\.)?FastAPI\(`, text); app != "" {
+			return pythonApp{file, "fastapi", "uvicorn", uvicorn + Quote(module(file)+":"+app)}
+		}
+		app := capture(`(?m)^(\w+)(?:: \w+)? *= *(?:flask\.)?Flask\(`, text)
+		if app == "" && strings.Contains(text, "Flask(") && strings.Contains(text, "\ndef create_app(") {
+			app = "create_app()"
+		}
+		if app != "" {
+			return pythonApp{file, "flask", "gunicorn", gunicorn + Quote(module(file)+":"+app)}
+		}
+	}
+	if len(scripts) == 0 {
+		return pythonApp{}
+	}
+	return pythonApp{file: scripts[0], command: "python3 " + scripts[0]}
+}
+
+func (p project) node() *Guess {
+	var manifest struct {
+		Main                          string
+		Scripts                       struct{ Start, Build string }
+		Dependencies, DevDependencies map[string]any
+	}
+	if json.Unmarshal([]byte(p.read("package.json")), &manifest) != nil && !p.has("server.js") {
+		return nil
+	}
+	g := &Guess{Kind: Node, Found: "a Node.js program", requires: "node", command: manifest.Scripts.Start, leaveOut: []string{"node_modules/"}}
+	mains := p.find("server.js")
+	if !p.has("index.html") { // beside which they are for the browser
+		mains = p.find("server.js", path.Clean(manifest.Main), "app.js", "index.js")
+	}
+	if g.command == "" && len(mains) > 0 {
+		g.command = "node " + Quote(mains[0])
+	}
+	g.fixedPort = fixedPort(g.command + "\n" + p.read(path.Clean(capture(`\bnode (\S+)`, g.command))))
+	if len(manifest.Dependencies)+len(manifest.DevDependencies) == 0 && manifest.Scripts.Build == "" {
+		return g
+	}
+	g.build, g.network, g.bin = []string{"npm install"}, true, "node_modules/.bin"
+	g.note("The node that builds it needs npm.")
+	if p.has("package-lock.json") {
+		g.build = []string{"npm ci"}
+	} else if locks := p.find("pnpm-lock.yaml", "bun.lock*"); len(locks) > 0 {
+		g.note("npm does not read " + locks[0] + ". Change the build if the nodes have your package manager.")
+	}
+	if manifest.Scripts.Build != "" {
+		g.build = append(g.build, "npm run build")
+	}
+	if g.command == "" && len(p.processes) == 0 && manifest.Scripts.Build != "" && p.has("index.html") {
+		g.build = append(g.build, "cp -a dist/. $out")
+		return g.asSite("a static site that npm builds into dist")
+	}
+	g.build = append(g.build, copySource)
+	return g
+}

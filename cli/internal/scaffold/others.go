@@ -1,0 +1,99 @@
+package scaffold
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+)
+
+// process is a line of a Procfile.
+type process struct{ name, command string }
+
+// parseProcfile returns nil unless a process keeps running. The one that becomes the service is first.
+func parseProcfile(text string) (all []process) {
+	for line := range strings.Lines(text) {
+		name, command, _ := strings.Cut(line, ":")
+		if name, command = strings.TrimSpace(name), strings.TrimSpace(command); command != "" && isPlain(name) {
+			all = append(all, process{name, command})
+		}
+	}
+	rank := map[string]int{"web": -1, "release": 1}
+	slices.SortStableFunc(all, func(a, b process) int { return rank[a.name] - rank[b.name] })
+	if len(all) == 0 || all[0].name == "release" {
+		return nil
+	}
+	return all
+}
+
+func (p project) procfile() *Guess {
+	return &Guess{Kind: Procfile, Found: "a program", Notes: []string{"Nothing is built or installed: the nodes need what the command uses."}}
+}
+
+func (g *Guess) useProcfile(all []process) {
+	if len(all) == 0 {
+		return
+	}
+	g.command, g.fixedPort, g.noPort = all[0].command, 0, all[0].name != "web"
+	g.Found += ", started by the Procfile's line " + all[0].name
+	if g.Kind == Rust {
+		g.command = strings.ReplaceAll(g.command, "target/release/", "bin/")
+	}
+	for _, other := range all[1:] {
+		g.note("The Procfile's line " + other.name + " is left out. Add a service or a job for it.")
+	}
+}
+
+func (p project) dockerfile() *Guess {
+	if !p.isFile("Dockerfile") {
+		return nil
+	}
+	const usualPort = 8080
+	lastStage := capture(`(?ims).*^\s*FROM\s(.*)`, p.read("Dockerfile"))
+	exposed := portNumber(capture(`(?im)^\s*EXPOSE\s+(\d+)`, lastStage))
+	g := &Guess{Kind: Dockerfile, Found: "a Dockerfile", fixedPort: cmp.Or(exposed, usualPort)}
+	if exposed == 0 {
+		g.note(fmt.Sprintf("The Dockerfile names no port, so %d is a guess.", usualPort))
+	}
+	g.note("Images need an agent that runs as root. Write .env, .git and " + ImageFile + " into .dockerignore.")
+	return g
+}
+
+func (p project) static() *Guess {
+	pages := p.find("dist/index.html", "_site/index.html", "build/index.html", "index.html", "public/index.html")
+	if len(pages) == 0 {
+		return nil
+	}
+	g := &Guess{dir: path.Dir(pages[0]), leaveOut: []string{".*", "!.well-known"}}
+	return g.asSite("a static site (" + pages[0] + ")")
+}
+
+func (g *Guess) asSite(found string) *Guess {
+	g.Kind, g.Found, g.requires, g.bin, g.command = Static, found, "python3", "", "python3 -m http.server --bind $HOST $PORT"
+	g.note("Python's simple server publishes every file of the package. For a public site use nginx, as examples/shop does.")
+	return g
+}
+
+func (p project) executable() *Guess {
+	programs := slices.DeleteFunc(p.find("*", "bin/*"), func(name string) bool { return !p.runsOnLinux(name) })
+	if len(programs) != 1 {
+		return nil
+	}
+	return &Guess{Kind: Executable, Found: "an executable (" + programs[0] + ")", command: Quote(relative(programs[0]))}
+}
+
+func (p project) runsOnLinux(name string) bool {
+	f, err := p.files.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	const elf = "\x7fELF"
+	head, _ := io.ReadAll(io.LimitReader(f, int64(len(elf))))
+	info, err := f.Stat()
+	return err == nil && info.Mode()&0o111 != 0 && (string(head) == elf || strings.HasPrefix(string(head), "#!"))
+}
+
+func relative(name string) string { return strings.TrimSuffix("./"+name, "/.") }

@@ -1,0 +1,39 @@
+package scaffold
+
+import (
+	"cmp"
+	"io/fs"
+	"regexp"
+	"strings"
+)
+
+// PackageDir returns the directory of the package within the project, or "" if the model has no package.
+func (g Guess) PackageDir() string {
+	if g.Kind == Example || g.Kind == Dockerfile {
+		return ""
+	}
+	return cmp.Or(g.dir, ".")
+}
+
+// Private returns the lines of an ignore file that keep history, passwords and keys out of the package in files. In the
+// two upper levels, keys are also found by their content.
+func Private(files fs.FS) []string {
+	lines := []string{".git", ".hg", ".svn", ".env", ".env.*", "*.env", ".envrc", ".netrc", ".ssh", ".aws", "*.key", "*.pem", "*.p12", "*.pfx",
+		"id_rsa*", "id_ecdsa*", "id_ed25519*", "/token.txt"}
+	key := regexp.MustCompile(`(?m)(\A|"private_key": *")-----BEGIN [A-Z ]*PRIVATE KEY|^AGE-SECRET-KEY-|^//\S+:_auth(Token)?=[^$]`)
+	special := regexp.MustCompile(`[^\w./-]`)
+	p := project{files: files}
+	for _, name := range p.find("*", "*/*") {
+		if key.MatchString(p.read(name)) {
+			lines = append(lines, "/"+special.ReplaceAllString(name, "?"))
+		}
+	}
+	return lines
+}
+
+// Ignore returns the text of the package's ignore file.
+func (g Guess) Ignore(private []string) []byte {
+	return []byte("# What stays on this machine. The patterns are those of .gitignore.\n" +
+		strings.Join(append([]string{"/" + ModelFile, "/*.vars.hcl"}, g.leaveOut...), "\n") +
+		"\n\n# History, passwords and keys. To send one after all, add a line such as !ca.pem\n" + strings.Join(private, "\n") + "\n")
+}

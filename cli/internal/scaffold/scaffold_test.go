@@ -1,0 +1,83 @@
+package scaffold
+
+import (
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// tree makes files from names and texts in turn.
+func tree(pairs ...string) fstest.MapFS {
+	files := fstest.MapFS{}
+	for i := 0; i < len(pairs); i += 2 {
+		files[pairs[i]] = &fstest.MapFile{Data: []byte(pairs[i+1]), Mode: 0o755}
+	}
+	return files
+}
+
+func diagnose(g Guess) config.Diagnostics {
+	_, diags := config.Parse(state.Source{Files: map[string][]byte{ModelFile: g.Model()}}, config.Known{Modules: []string{"process"}})
+	return diags
+}
+
+func TestDetect(t *testing.T) {
+	t.Parallel()
+	const program = "package main\nfunc main() {}\n"
+	for _, c := range []struct {
+		files fstest.MapFS
+		kind  Kind
+		want  string
+	}{
+		{tree(), Example, "Hello"},
+		{tree("go.mod", "", "lib.go", "package lib"), Example, "Hello"},
+		{tree("go.mod", "", "main.go", program+`":8081"`, "Dockerfile", ""), Go, "assign = 8081"},
+		{tree("go.mod", "", "main.go", program+`Getenv("PORT") ":8081"`), Go, `assign = "shared"`},
+		{tree("go.mod", "", "cmd/a/a.go", program, "cmd/server/s.go", program, "static/x", ""), Go, "./cmd/server && cp -a static $out"},
+		{tree("Cargo.toml", "[package]\nauthors = [\"a\"]\n\nname = \"my_app\"\n", "src/main.rs", ""), Rust, `["bin/my_app"]`},
+		{tree("Cargo.toml", "[package]\nname = 'a'\n[[bin]]\nname = 'b'\n"), Rust, `["bin/b"]`},
+		{tree("web.py", "site = Flask(__name__)"), Python, `"web:site"`},
+		{tree("blog/__init__.py", "\ndef create_app():\n a = Flask(1)"), Python, "LISTEN = hostport"},
+		{tree("pyproject.toml", "[project]", "app/main.py", "api = FastAPI()"), Python, "pip install . uvicorn"},
+		{tree("manage.py", "", "shop/wsgi.py", "", "package.json", "{}"), Python, `"shop.wsgi"`},
+		{tree("requirements.txt", "", "Procfile", "release: x\r\nweb: serve ${PORT}\r\n"), Python, `.venv/bin:$PATH; exec serve $${PORT}"`},
+		{tree("package.json", "\ufeff"+`{"main": "./a.js"}`, "a.js", "app.listen(4000)"), Node, "assign = 4000"},
+		{tree("package.json", `{"scripts": {"start": "next start", "build": "b"}}`, "package-lock.json", ""), Node, "npm ci && npm run build"},
+		{tree("package.json", `{"scripts": {"build": "vite build"}}`, "index.html", ""), Static, "dist/."},
+		{tree("package.json", "{}", "index.html", "", "app.js", ""), Static, "http.server"},
+		{tree("public/index.html", ""), Static, `"./public"`},
+		{tree("Procfile", "# web: no\nworker: A=1 ./work"), Procfile, `"-c", "A=1 ./work"`},
+		{tree("Dockerfile", "FROM a\nEXPOSE 1\nfrom b\nexpose 81/tcp\n", "index.html", ""), Dockerfile, "= 81 "},
+		{tree("my server", "\x7fELF", "README", "text"), Executable, "exec './my server'"},
+		{tree("a", "#!/bin/sh", "b", "#!/bin/sh"), Example, "Hello"},
+	} {
+		g := Detect(c.files, "My App")
+		if diags := diagnose(g); g.Kind != c.kind || !strings.Contains(string(g.Model()), c.want) || len(diags) > 0 {
+			t.Errorf("want %s with %s, got %s:\n%s%+v", c.kind, c.want, g.Kind, g.Model(), diags)
+		}
+	}
+}
+
+func TestName(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("a", 62)
+	for text, want := range map[string]string{"_My App.v2 ": "my-app-v2", "Müller": "muller", "店": "app", "/": "app", long + " b": long} {
+		if got := Name(text); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func FuzzModelIsValid(f *testing.F) {
+	f.Add("2048", "Procfile", `web: echo "%{x}" $${y} \`)
+	f.Add("\xff", "package.json", `{"scripts": {"start": " "}}`)
+	f.Add("-", "Dockerfile", "FROM a\nEXPOSE 99999")
+	f.Fuzz(func(t *testing.T, dir, file, text string) {
+		g := Detect(tree(strings.ReplaceAll(file, "/", "_"), text), dir)
+		if diags := diagnose(g); diags.HasErrors() && !strings.ContainsRune(file+text, 0) { // no command can hold a zero
+			t.Errorf("%s%+v", g.Model(), diags)
+		}
+	})
+}
