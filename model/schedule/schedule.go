@@ -1,5 +1,5 @@
-// Package schedule parses cron schedules and computes the times of their runs. All times are UTC, so daylight saving
-// time never repeats or skips an hour.
+// Package schedule parses cron schedules and computes the times of their runs. They are in UTC unless a time
+// zone is given.
 package schedule
 
 import (
@@ -14,6 +14,7 @@ import (
 type Schedule struct {
 	minute, hour, day, month, weekday uint64
 	anyDay, anyWeekday                bool // the field begins with *: then the other one decides alone
+	anyMinute                         bool // that field begins with *
 }
 
 // field is one of the five.
@@ -55,7 +56,7 @@ func Parse(text string) (s Schedule, err error) {
 		}
 	}
 	s.weekday |= s.weekday >> 7 & 1 // 7 is Sunday, too
-	s.anyDay, s.anyWeekday = parts[2][0] == '*', parts[4][0] == '*'
+	s.anyMinute, s.anyDay, s.anyWeekday = parts[0][0] == '*', parts[2][0] == '*', parts[4][0] == '*'
 	if s.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return s, errors.New("there is no such day")
 	}
