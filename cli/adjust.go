@@ -91,7 +91,7 @@ func newScaleCommand(c *console) *cobra.Command {
 	return op.adjustment(&cobra.Command{
 		Use:   "scale SERVICE NUMBER",
 		Short: "Change how many instances of a service run",
-		Long: "Change how many instances of a service run, each on its own node. The next deployment goes back to the\n" +
+		Long: "Change on how many nodes a service runs. The next deployment goes back to the\n" +
 			"number in its model.",
 		Example: "  isonomia scale web 3",
 		Args:    between(2, 2),

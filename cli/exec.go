@@ -19,6 +19,7 @@ func (exitStatus) Error() string { return "the command failed" }
 
 func newExecCommand(c *console) *cobra.Command {
 	var req api.ExecRequest
+	var index int
 	cmd := &cobra.Command{
 		Use:   "exec SERVICE[@NODE] [-- COMMAND [ARGUMENT...]]",
 		Short: "Run a command with a service's user and environment",
@@ -33,10 +34,14 @@ func newExecCommand(c *console) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Service, req.Node, _ = strings.Cut(args[0], "@")
 			req.Command = args[1:]
+			if cmd.Flags().Changed("index") {
+				req.Index = &index
+			}
 			return c.execSurely(cmd, req)
 		},
 	}
 	systemFlag(cmd, &req.System)
+	cmd.Flags().IntVar(&index, "index", 0, "with per_node: the instance with this `NUMBER`")
 	return cmd
 }
 

@@ -146,7 +146,7 @@ func changeTable(changes []api.Change, p painter) *table {
 		if ch.From != "" {
 			where = ch.From + " -> " + ch.Node
 		}
-		t.row(cell{action.sign, paint}, cell{ch.Action, paint}, cell{ch.Service, p.bold}, plain(where), plain(strings.Join(ch.Reasons, "; ")))
+		t.row(cell{action.sign, paint}, cell{ch.Action, paint}, cell{api.InstanceLabel(ch.Service, ch.Index), p.bold}, plain(where), plain(strings.Join(ch.Reasons, "; ")))
 	}
 	return t
 }

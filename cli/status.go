@@ -112,13 +112,13 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
 	for _, in := range sortedInstances(s.Instances) {
 		phase, paint := in.ShownPhase, p.byPhase(in)
-		t.row(plain(in.Service), plain(in.Node), cell{phase, paint}, plain(portList(in.Ports, in.Sockets)), plain(ago(now, in.Since)),
+		t.row(plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in.Ports, in.Sockets)), plain(ago(now, in.Since)),
 			plain(instanceNote(in, s.Generation, now)))
 	}
 	b.WriteString(t.render(width))
 	for _, in := range s.Instances {
 		if in.Output != "" {
-			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(in.Service), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
+			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(api.InstanceLabel(in.Service, in.Index)), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
 		}
 	}
 	return b.String()
@@ -163,7 +163,7 @@ func leaderText(leader string) string {
 // sortedInstances orders by service and node, the newest generation first.
 func sortedInstances(list []api.Instance) []api.Instance {
 	return slices.SortedStableFunc(slices.Values(list), func(a, b api.Instance) int {
-		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(b.Generation, a.Generation))
+		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(b.Generation, a.Generation))
 	})
 }
 

@@ -152,7 +152,7 @@ func phaseLine(in api.Instance, p painter) string {
 	if paint != nil {
 		phase = paint(phase)
 	}
-	line := fmt.Sprintf("  %s on %s: %s", oneLine(in.Service), oneLine(in.Node), phase)
+	line := fmt.Sprintf("  %s on %s: %s", oneLine(api.InstanceLabel(in.Service, in.Index)), oneLine(in.Node), phase)
 	if in.Reason != "" && in.Phase != api.PhaseActive {
 		line += ", " + oneLine(in.Reason)
 	}

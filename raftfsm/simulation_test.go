@@ -21,6 +21,8 @@ import (
 // claims and reports, crash and return; processes die. Processes are the world: the invariants look at them, not at
 // State.
 type sim struct {
+	siblings bool // its models have per_node
+
 	simCounts
 	elected time.Time
 	t       *testing.T
@@ -102,6 +104,7 @@ const simSystem = "default"
 
 func newSim(t *testing.T, seed uint64, nodes int) *sim {
 	s := &sim{t: t, rng: rand.New(rand.NewPCG(seed, 7)), now: time.Unix(1_800_000_000, 0).UTC(), state: &state.State{}, truth: map[string]int{}, pinned: true}
+	s.siblings = seed >= siblingSeeds
 	release := state.StateVersion
 	if seed%4 == 3 {
 		release = 1 // until upgradeNodes
@@ -218,7 +221,9 @@ func (s *sim) simModel(n int, version string, broken string) state.Source {
 		env := ""
 		if i%5 < 4 && i%7 != 6 { // the rest binds its number itself
 			env = "env = { PORT = self.port.http }\n"
-			if s.state.Version >= 3 && s.rng.IntN(2) == 0 {
+			if s.siblings && s.state.Version >= 8 && i%5 != 1 && s.rng.IntN(4) > 0 {
+				fmt.Fprintf(&b, " per_node = %d\n", 1+s.rng.IntN(3))
+			} else if s.state.Version >= 3 && s.rng.IntN(2) == 0 {
 				stored := ""
 				if i%5 == 1 && s.rng.IntN(2) == 0 {
 					stored = "on_idle = \"snapshot\""
@@ -987,6 +992,22 @@ func TestSimulation(t *testing.T) {
 }
 
 const quickSeeds = 16
+
+// siblingSeeds is the first seed with per_node. Those below keep the histories in which they once found faults.
+const siblingSeeds = 1 << 20
+
+func TestSimulatedSiblings_Long(t *testing.T) {
+	seeds := uint64(8)
+	if os.Getenv("ISONOMIA_SOAK") == "1" {
+		seeds = 200
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			simulate(t, siblingSeeds+seed)
+		})
+	}
+}
 
 func TestSimulation_Long(t *testing.T) {
 	end := uint64(60)

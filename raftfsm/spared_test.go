@@ -104,7 +104,7 @@ func isDraining(st *state.State) bool {
 func canBeReplaced(st *state.State, r state.Instance) bool {
 	can := false
 	for _, o := range st.ServiceInstances(r.System, r.Service) {
-		if !o.Obsolete && o.Node == r.Node {
+		if !o.Obsolete && o.Slot() == r.Slot() {
 			return canRun(st, o)
 		}
 		can = can || !o.Obsolete && canRun(st, o)

@@ -30,23 +30,36 @@ type address struct {
 	sides []*door       // see arrange
 	udp   *datagrams    // nil: another process has the UDP port
 
-	mu      sync.Mutex // guards what follows
-	spec    Spec
-	closed  bool
-	leading int    // index of the target that gets new connections; -1: none
-	led     string // id of the target that the kernel or the relay is set up for; "": none
-	last    socket // that target's listening socket
-	way     Way
-	why     string
-	tried   time.Time // the last attempt to have the kernel route to last
-	held    []held
-	woken   string // id of the last target that watchClosely polled
-	relayed int
-	asking  int         // flows of datagrams that wait for an instance
-	called  time.Time   // the last connection to a door, or the last new flow
-	empty   time.Time   // when usage last found no connection at all
-	again   *time.Timer // calls lookAgain
-	pause   time.Duration
+	mu             sync.Mutex // guards what follows
+	spec           Spec
+	closed         bool
+	leading        []route // the targets that get new connections
+	led            []route // those that the kernel or the relay is set up for
+	turn, flowTurn uint    // count relayed connections and flows, which go to the targets in turn
+	way            Way
+	why            string
+	tried          time.Time // the last attempt to have the kernel route to led
+	held           []held
+	woken          string // id of the last target that watchClosely polled
+	relayed        int
+	asking         int         // flows of datagrams that wait for an instance
+	called         time.Time   // the last connection to a door, or the last new flow
+	empty          time.Time   // when usage last found no connection at all
+	again          *time.Timer // calls lookAgain
+	pause          time.Duration
+}
+
+// route is a target with its listening socket.
+type route struct {
+	Target
+	socket socket
+}
+
+func (r route) same(o route) bool { return r.socket.cookie == o.socket.cookie }
+
+// joins reports whether a target would get connections beside those that were chosen before it.
+func (t Target) joins(chosen []route) bool {
+	return len(chosen) == 0 || t.Spread && chosen[0].Spread && len(chosen) < maxSpread
 }
 
 // held is a connection that no instance has yet.
@@ -56,7 +69,7 @@ type held struct {
 }
 
 func newAddress(t *Table, d *door, s Spec) *address {
-	a := &address{t: t, door: d, spec: s, leading: -1, called: time.Now(), slots: make(chan struct{}, maxHeld)}
+	a := &address{t: t, door: d, spec: s, called: time.Now(), slots: make(chan struct{}, maxHeld)}
 	a.again = time.AfterFunc(time.Hour, a.lookAgain)
 	a.again.Stop()
 	if d.path == "" {
@@ -84,8 +97,8 @@ func (a *address) status() Status {
 	if a.way != Kernel || a.t.traffic.byKernel() {
 		s.Traffic = new(a.t.traffic.of(a.door.at.Port()))
 	}
-	if a.leading >= 0 {
-		s.Leading = a.spec.Targets[a.leading].ID
+	if len(a.leading) > 0 {
+		s.Leading = a.leading[0].ID
 	} else if to, ok := a.findReceiver(); ok {
 		s.Leading, s.Way, s.Why = to.ID, Relay, "the program has a UDP socket only"
 	}
@@ -152,12 +165,13 @@ func (a *address) look(pause time.Duration) {
 		return
 	}
 	unsettled := a.find()
-	if a.leading < 0 && len(a.held)+a.asking > 0 {
+	if len(a.leading) == 0 && len(a.held)+a.asking > 0 {
 		a.wakeOne()
 	}
-	if a.leading >= 0 {
-		to := a.spec.Targets[a.leading]
+	if len(a.leading) > 0 {
 		for _, c := range a.held {
+			a.turn++
+			to := a.leading[a.turn%uint(len(a.leading))].Target
 			a.t.work.Go(func() { a.relay(c, to) })
 		}
 		a.held = nil
@@ -220,27 +234,40 @@ func (a *address) lookAgain() {
 	a.look(2 * a.pause)
 }
 
-// find sets leading to the first target that is alive and listens. It reports whether a preferred target is alive and
-// may listen later. It returns false if no target listens: the next connection repeats the search. Called with mu held.
+// find sets leading to the first target that is alive and listens, and those that join it. It reports whether another is alive
+// that would get connections if it listened. It returns false if no target listens: the next connection repeats the search.
+// Called with mu held.
 func (a *address) find() (unsettled bool) {
-	a.leading = -1
-	for i, target := range a.spec.Targets {
-		if !a.t.starts.Alive(target.ID) {
+	a.leading = nil
+	for _, target := range a.spec.Targets {
+		if !target.joins(a.leading) || !a.t.starts.Alive(target.ID) {
 			continue
 		}
-		if a.door.path != "" { // the keeper has made its socket
-			a.leading, a.way = i, Unix
-			return false
+		if r, ok := a.routeTo(target); ok {
+			a.leading = append(a.leading, r)
+		} else {
+			unsettled = true
 		}
-		if s, ok := a.t.sockets.listener(a.behind(target.Port)); ok && (s.cookie == a.last.cookie || a.t.mayHaveMade(target.ID, s)) {
-			a.leading = i
-			a.lead(target, s)
-			return unsettled
-		}
-		unsettled = true
 	}
-	a.leave()
-	return false
+	switch {
+	case len(a.leading) == 0:
+		a.leave()
+		return false
+	case a.door.path != "":
+		a.way = Unix
+	default:
+		a.lead()
+	}
+	return unsettled
+}
+
+// routeTo reports whether a live target listens, and where. Called with mu held.
+func (a *address) routeTo(target Target) (r route, ok bool) {
+	if r.Target = target; a.door.path != "" { // the keeper has made its socket
+		return r, true
+	}
+	r.socket, ok = a.t.sockets.listener(a.behind(target.Port))
+	return r, ok && (slices.ContainsFunc(a.led, r.same) || a.t.mayHaveMade(target.ID, r.socket))
 }
 
 // behind returns the host and port of a target with that instance port.
@@ -248,31 +275,35 @@ func (a *address) behind(port int) netip.AddrPort {
 	return netip.AddrPortFrom(a.door.at.Addr(), uint16(port))
 }
 
-// lead routes new connections to the target, which listens on s: by the kernel if possible, else by relay. Called with mu held.
-func (a *address) lead(to Target, s socket) {
-	if s.cookie == a.last.cookie && (a.way == Relay && time.Since(a.tried) < kernelRetry || a.t.kernel.leads(a.door.at, s)) {
+// lead routes new connections to the leading targets: by the kernel if possible, else by relay. Called with mu held.
+func (a *address) lead() {
+	if slices.EqualFunc(a.leading, a.led, route.same) && (a.way == Relay && time.Since(a.tried) < kernelRetry || a.t.kernel.leads(a.door.at, a.led)) {
 		return
 	}
-	before, last, way := a.led, a.last, a.way
-	a.led, a.last, a.way, a.why, a.tried = to.ID, s, Kernel, "", time.Now()
-	if err := a.t.lead(a, s, to); err != nil {
+	err := a.t.lead(a, a.leading)
+	a.noteLed()
+	a.way, a.why, a.tried = Kernel, "", time.Now()
+	if err != nil {
 		a.way, a.why = Relay, err.Error()
-	}
-	if before != to.ID && way == Kernel {
-		a.t.left(before, last, a.door.at)
 	}
 }
 
 // leave routes new connections to the door. Called with mu held.
 func (a *address) leave() {
-	if a.led == "" {
-		return
+	if a.leading = nil; len(a.led) > 0 {
+		a.t.leave(a)
+		a.noteLed()
 	}
-	a.t.leave(a)
-	if a.way == Kernel {
-		a.t.left(a.led, a.last, a.door.at)
+}
+
+// noteLed records that only the leading targets get connections from now on. Called with mu held.
+func (a *address) noteLed() {
+	for _, was := range a.led {
+		if a.way == Kernel && !slices.ContainsFunc(a.leading, func(r route) bool { return r.ID == was.ID }) {
+			a.t.left(was.ID, was.socket, a.door.at)
+		}
 	}
-	a.led, a.last = "", socket{}
+	a.led = a.leading
 }
 
 // refuse resets a connection that got no instance.

@@ -243,13 +243,14 @@ func (a *address) ask(more int) {
 	a.tellWaiting()
 }
 
-// datagramTarget returns the first target that is alive and has a UDP socket, or else how long to wait for one.
+// datagramTarget returns a target that is alive and has a UDP socket, or else how long to wait for one.
 func (a *address) datagramTarget() (to Target, hold time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.called = time.Now()
+	a.flowTurn++
 	to, ok := a.findReceiver()
-	if ok || a.leading >= 0 { // or the service is up and uses TCP only
+	if ok || len(a.leading) > 0 { // or the service is up and uses TCP only
 		return to, 0
 	}
 	return to, a.spec.Hold
@@ -257,10 +258,14 @@ func (a *address) datagramTarget() (to Target, hold time.Duration) {
 
 // findReceiver is called with mu held.
 func (a *address) findReceiver() (to Target, ok bool) {
+	var chosen []route
 	for _, t := range a.spec.Targets {
-		if a.t.starts.Alive(t.ID) && a.t.sockets.receiver(a.behind(t.Port)) {
-			return t, true
+		if t.joins(chosen) && a.t.starts.Alive(t.ID) && a.t.sockets.receiver(a.behind(t.Port)) {
+			chosen = append(chosen, route{Target: t})
 		}
 	}
-	return Target{}, false
+	if len(chosen) == 0 {
+		return Target{}, false
+	}
+	return chosen[a.flowTurn%uint(len(chosen))].Target, true
 }

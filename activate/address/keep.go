@@ -183,24 +183,19 @@ func (k *kernel) adopt(kept Kept) error {
 		sockets.Close()
 		return fmt.Errorf("take over the link of the BPF program: %w", err)
 	}
-	var calls *ebpf.Map
-	if kept.Calls > 0 {
-		calls, err = ebpf.NewMapFromFD(kept.Calls)
-	} else {
-		calls, err = renew(l, sockets)
-	}
+	calls, err := renew(l, sockets, kept.Calls)
 	if err != nil {
 		l.Close()
 		sockets.Close()
-		return fmt.Errorf("take over the BPF map of calls: %w", err)
+		return fmt.Errorf("replace the BPF program: %w", err)
 	}
 	k.sockets, k.calls, k.link = sockets, calls, l
 	return nil
 }
 
-// renew replaces an older release's BPF program, which records no calls, with this release's.
-func renew(l link.Link, sockets *ebpf.Map) (*ebpf.Map, error) {
-	p, calls, err := load(sockets)
+// renew replaces the inherited BPF program with this release's.
+func renew(l link.Link, sockets *ebpf.Map, inherited int) (*ebpf.Map, error) {
+	p, calls, err := load(sockets, inherited)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ import (
 type kernel struct {
 	mu      sync.Mutex // guards what follows
 	sockets *ebpf.Map  // nil until the first address needs it
-	calls   *ebpf.Map  // by port: when the program last routed a connection, in nanoseconds of CLOCK_MONOTONIC
+	calls   *ebpf.Map  // by port: when the program last routed a connection, in nanoseconds of CLOCK_MONOTONIC; see also widthKey
 	link    link.Link
 	err     error     // why BPF is unavailable
 	retry   time.Time // when to try again
@@ -31,28 +31,34 @@ type kernel struct {
 
 const (
 	maxLed      = 16384 // sockets in the map
+	maxSpread   = 256   // sockets of one address
+	laneShift   = 24    // of the lane in the last word of a key
 	kernelRetry = time.Minute
 )
 
-// key is a connection's destination as the BPF program sees it: IP address, protocol and port.
+// key is a connection's destination as the BPF program sees it: IP address, lane, protocol and port. An address has a
+// lane for each socket that shares its connections. Earlier releases, whose maps a keeper inherits, have only lane 0.
 type key [24]byte
 
-func keyOf(at netip.AddrPort) (k key) {
+func keyOf(at netip.AddrPort, lane int) (k key) {
 	if at.Addr().Is4() {
 		copy(k[0:], at.Addr().AsSlice())
 	} else {
 		copy(k[4:], at.Addr().AsSlice())
 	}
-	binary.NativeEndian.PutUint32(k[20:], unix.IPPROTO_TCP<<16|uint32(at.Port()))
+	binary.NativeEndian.PutUint32(k[20:], uint32(lane)<<laneShift|callsKey(at.Port()))
 	return k
 }
 
 // Offsets in struct bpf_sk_lookup. The address of the other family is 0.
 const (
-	ctxProtocol  = 12
-	ctxLocalIP4  = 40
-	ctxLocalIP6  = 44
-	ctxLocalPort = 60
+	ctxProtocol   = 12
+	ctxRemoteIP4  = 16
+	ctxRemoteIP6  = 20
+	ctxRemotePort = 36
+	ctxLocalIP4   = 40
+	ctxLocalIP6   = 44
+	ctxLocalPort  = 60
 )
 
 // program builds the key on its stack, picks the socket that the map has for it, if any, and records the time.
@@ -61,12 +67,15 @@ func program(sockets, calls *ebpf.Map) asm.Instructions {
 	for i, from := range []int16{ctxLocalIP4, ctxLocalIP6, ctxLocalIP6 + 4, ctxLocalIP6 + 8, ctxLocalIP6 + 12} {
 		code = append(code, asm.LoadMem(asm.R2, asm.R6, from, asm.Word), asm.StoreMem(asm.R10, int16(4*i)-24, asm.R2, asm.Word))
 	}
-	return append(code,
-		asm.LoadMem(asm.R2, asm.R6, ctxProtocol, asm.Word),
-		asm.LSh.Imm(asm.R2, 16),
+	code = append(code,
+		asm.LoadMem(asm.R8, asm.R6, ctxProtocol, asm.Word),
+		asm.LSh.Imm(asm.R8, 16),
 		asm.LoadMem(asm.R3, asm.R6, ctxLocalPort, asm.Word),
-		asm.Or.Reg(asm.R2, asm.R3),
-		asm.StoreMem(asm.R10, -4, asm.R2, asm.Word),
+		asm.Or.Reg(asm.R8, asm.R3),
+	)
+	return append(append(code, chooseLane(calls)...),
+		asm.Or.Reg(asm.R9, asm.R8).WithSymbol("chosen"),
+		asm.StoreMem(asm.R10, -4, asm.R9, asm.Word),
 		asm.LoadMapPtr(asm.R1, sockets.FD()),
 		asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, -24),
 		asm.FnMapLookupElem.Call(),
@@ -75,6 +84,7 @@ func program(sockets, calls *ebpf.Map) asm.Instructions {
 		asm.Mov.Reg(asm.R1, asm.R6), asm.Mov.Reg(asm.R2, asm.R7), asm.Mov.Imm(asm.R3, 0),
 		asm.FnSkAssign.Call(),
 		asm.Mov.Reg(asm.R1, asm.R7), asm.FnSkRelease.Call(),
+		asm.StoreMem(asm.R10, -4, asm.R8, asm.Word),
 		asm.LoadMapPtr(asm.R1, calls.FD()),
 		asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, -4), // the end of the key: protocol and port
 		asm.FnMapLookupElem.Call(),
@@ -84,6 +94,29 @@ func program(sockets, calls *ebpf.Map) asm.Instructions {
 		asm.StoreMem(asm.R7, 0, asm.R0, asm.DWord),
 		asm.Mov.Imm(asm.R0, 1).WithSymbol("pass"), asm.Return(), // 1 is SK_PASS: if no socket was assigned, the normal lookup continues
 	)
+}
+
+// chooseLane leaves the shifted lane in R9, given the context in R6 and callsKey in R8. It hashes the client's address and port.
+// Lanes cannot take turns: with SYN cookies the kernel looks a connection up twice, and must find the same socket.
+func chooseLane(calls *ebpf.Map) asm.Instructions {
+	const mixer = 0x45d9f3b // an odd number that scatters bits well
+	code := asm.Instructions{
+		asm.Mov.Imm(asm.R9, 0),
+		asm.Mov.Reg(asm.R2, asm.R8), asm.Or.Imm(asm.R2, 1<<laneShift), // widthKey
+		asm.StoreMem(asm.R10, -4, asm.R2, asm.Word),
+		asm.LoadMapPtr(asm.R1, calls.FD()),
+		asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, -4),
+		asm.FnMapLookupElem.Call(),
+		asm.JEq.Imm(asm.R0, 0, "chosen"),
+	}
+	for _, from := range []int16{ctxRemotePort, ctxRemoteIP4, ctxRemoteIP6 + 4, ctxRemoteIP6 + 12} {
+		code = append(code,
+			asm.LoadMem(asm.R2, asm.R6, from, asm.Word),
+			asm.Xor.Reg32(asm.R9, asm.R2), asm.Mul.Imm32(asm.R9, mixer),
+			asm.Mov.Reg(asm.R2, asm.R9), asm.RSh.Imm(asm.R2, 16), asm.Xor.Reg32(asm.R9, asm.R2),
+		)
+	}
+	return append(code, asm.LoadMem(asm.R2, asm.R0, 0, asm.DWord), asm.Mod.Reg32(asm.R9, asm.R2), asm.LSh.Imm(asm.R9, laneShift))
 }
 
 // open loads the program and attaches it to the network namespace, once. Called with mu held.
@@ -101,7 +134,7 @@ func (k *kernel) open() (err error) {
 	if err != nil {
 		return fmt.Errorf("make a BPF map of sockets: %w", err)
 	}
-	p, calls, err := load(sockets)
+	p, calls, err := load(sockets, 0)
 	if err != nil {
 		sockets.Close()
 		return err
@@ -121,9 +154,13 @@ func (k *kernel) open() (err error) {
 	return nil
 }
 
-// load makes the program, and the map in which it notes calls.
-func load(sockets *ebpf.Map) (*ebpf.Program, *ebpf.Map, error) {
-	calls, err := ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_calls", Type: ebpf.Hash, KeySize: 4, ValueSize: 8, MaxEntries: maxLed})
+// load makes the program, and the map in which it notes calls unless inherited is the descriptor of one.
+func load(sockets *ebpf.Map, inherited int) (_ *ebpf.Program, calls *ebpf.Map, err error) {
+	if inherited > 0 {
+		calls, err = ebpf.NewMapFromFD(inherited)
+	} else {
+		calls, err = ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_calls", Type: ebpf.Hash, KeySize: 4, ValueSize: 8, MaxEntries: maxLed})
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("make a BPF map of calls: %w", err)
 	}
@@ -138,6 +175,16 @@ func load(sockets *ebpf.Map) (*ebpf.Program, *ebpf.Map, error) {
 
 // callsKey is the end of a key.
 func callsKey(port uint16) uint32 { return unix.IPPROTO_TCP<<16 | uint32(port) }
+
+// widthKey is where the map of calls has the number of a port's lanes. Without an entry there is one.
+func widthKey(port uint16) uint32 { return 1<<laneShift | callsKey(port) }
+
+// width is called with mu held, and an open map.
+func (k *kernel) width(port uint16) int {
+	var n uint64
+	_ = k.calls.Lookup(widthKey(port), &n)
+	return max(1, int(n))
+}
 
 // called returns how long ago the kernel last routed a connection for a port; math.MaxInt64 if it never did. ok is
 // false if that is unknown.
@@ -167,6 +214,7 @@ func (k *kernel) forget(port uint16) {
 	defer k.mu.Unlock()
 	if k.sockets != nil {
 		_ = k.calls.Delete(callsKey(port))
+		_ = k.calls.Delete(widthKey(port))
 	}
 }
 
@@ -183,13 +231,42 @@ func explain(err error) error {
 	return err
 }
 
-// lead routes the connections for each of at to the listening socket s, which one of the processes has open.
-func (k *kernel) lead(at []netip.AddrPort, s socket, pids iter.Seq[int]) error {
+// lead spreads the connections for each of at over the sockets of targets. A lane is filled before it is used, and emptied
+// afterwards, so that no connection comes to a door meanwhile.
+func (k *kernel) lead(at []netip.AddrPort, to []route, starts Starts) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := k.open(); err != nil {
 		return err
 	}
+	before := k.width(at[0].Port())
+	for lane, r := range to {
+		if err := k.fill(at, lane, r.socket, starts.Processes(r.ID)); err != nil {
+			k.empty(at, before, len(to))
+			return err
+		}
+	}
+	if len(to) != before {
+		if err := k.calls.Put(widthKey(at[0].Port()), uint64(len(to))); err != nil {
+			k.empty(at, before, len(to))
+			return fmt.Errorf("spread connections in the kernel: %w", err)
+		}
+	}
+	k.empty(at, len(to), before)
+	return nil
+}
+
+// empty removes the sockets of the lanes from first to end-1. Called with mu held.
+func (k *kernel) empty(at []netip.AddrPort, first, end int) {
+	for _, one := range at {
+		for lane := first; lane < end; lane++ {
+			_ = k.sockets.Delete(keyOf(one, lane))
+		}
+	}
+}
+
+// fill puts the listening socket s, which one of the processes has open, into a lane of each of at. Called with mu held.
+func (k *kernel) fill(at []netip.AddrPort, lane int, s socket, pids iter.Seq[int]) error {
 	syscall.ForkLock.RLock() // a child would keep the socket open for a moment after the program has closed it
 	defer syscall.ForkLock.RUnlock()
 	fd, err := take(s, pids)
@@ -206,19 +283,24 @@ func (k *kernel) lead(at []netip.AddrPort, s socket, pids iter.Seq[int]) error {
 	// The instance's accepted connections have the address's port. They must not prevent the keeper from binding that port again.
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 	for _, one := range at {
-		if err := k.sockets.Put(keyOf(one), uint64(fd)); err != nil {
+		if err := k.sockets.Put(keyOf(one, lane), uint64(fd)); err != nil {
 			return fmt.Errorf("give the socket to the kernel: %w", err)
 		}
 	}
 	return nil
 }
 
-// leads reports whether connections for at go to s.
-func (k *kernel) leads(at netip.AddrPort, s socket) bool {
+// leads reports whether connections for at go to all of these sockets.
+func (k *kernel) leads(at netip.AddrPort, to []route) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	var cookie uint64
-	return k.sockets != nil && k.sockets.Lookup(keyOf(at), &cookie) == nil && cookie == s.cookie
+	for lane, r := range to {
+		var cookie uint64
+		if k.sockets == nil || k.sockets.Lookup(keyOf(at, lane), &cookie) != nil || cookie != r.socket.cookie {
+			return false
+		}
+	}
+	return true
 }
 
 // drop gives connections for each address back to the socket that listens there.
@@ -227,7 +309,7 @@ func (k *kernel) drop(at ...netip.AddrPort) {
 	defer k.mu.Unlock()
 	for _, one := range at {
 		if k.sockets != nil {
-			_ = k.sockets.Delete(keyOf(one))
+			k.empty([]netip.AddrPort{one}, 0, k.width(one.Port()))
 		}
 	}
 }

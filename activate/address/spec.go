@@ -27,6 +27,8 @@ type Spec struct {
 type Target struct {
 	ID   string `json:"id"`   // of its start
 	Port int    `json:"port"` // its instance port, on the address's host or on all hosts
+	// Spread has the target share new connections with the others that have it, when it is their turn. Earlier releases ignore it.
+	Spread bool `json:"spread,omitempty"`
 }
 
 // Way is how connections get from an address to its instance.
@@ -42,7 +44,7 @@ const (
 // Status is an address as it is at the moment.
 type Status struct {
 	Spec
-	Leading string `json:"leading,omitempty"` // id of the start that new connections go to; "": they are held
+	Leading string `json:"leading,omitempty"` // id of the start that new connections go to, or the first of several; "": they are held
 	Way     Way    `json:"way,omitempty"`
 	Why     string `json:"why,omitempty"` // the reason, if Way is Relay
 	Held    int    `json:"held,omitempty"`

@@ -121,12 +121,12 @@ func (t *Table) gaveUp(name string) bool {
 	return err == nil && t.giveUp(at)
 }
 
-// lead has the kernel route the connections of an address and of its side doors to a target's socket.
-func (t *Table) lead(a *address, s socket, to Target) error {
+// lead has the kernel route the connections of an address and of its side doors to the sockets of targets.
+func (t *Table) lead(a *address, to []route) error {
 	t.sides.mu.Lock()
 	defer t.sides.mu.Unlock()
-	at := append(t.arrange(a, s, uint16(to.Port)), a.door.at)
-	err := t.kernel.lead(at, s, t.starts.Processes(to.ID))
+	at := append(t.arrange(a, to[0].socket, uint16(to[0].Port)), a.door.at)
+	err := t.kernel.lead(at, to, t.starts)
 	if err != nil {
 		t.kernel.drop(at...)
 	}

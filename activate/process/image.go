@@ -249,7 +249,10 @@ func makeVolume(in activate.Instance, files *os.Root, volume string, user *keepe
 		err = give(fresh, user)
 	}
 	if err == nil {
-		err = os.Rename(fresh, dir) // whole, or not at all
+		err = os.Rename(fresh, dir)      // whole, or not at all
+		if errors.Is(err, fs.ErrExist) { // a sibling was faster
+			return os.RemoveAll(fresh)
+		}
 	}
 	return err
 }

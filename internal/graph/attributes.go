@@ -25,6 +25,7 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 		}
 	}
 	add("instances", instancesText(s, scaled))
+	add("per node", perNodeText(s.PerNode))
 	origins := each(s.Packages, func(p config.Package) string { return originText(m, p) })
 	switch {
 	case s.HasImage():
@@ -36,6 +37,9 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 	}
 	add("ports", each(s.Ports, portText)...)
 	add("runs", demandText(s.OnDemand))
+	if s.OnDemand != nil {
+		add("time zone", s.OnDemand.TimeZone)
+	}
 	add("health check", healthText(m, s.Health))
 	add("state", stateTexts(s.State)...)
 	add("requires", each(s.Requires, types.Requirement.String)...)
@@ -69,6 +73,16 @@ func instancesText(s *config.Service, scaled map[string]int) string {
 		return "one on each node"
 	}
 	return strconv.Itoa(s.Instances)
+}
+
+func perNodeText(n int) string {
+	switch n {
+	case 0:
+		return ""
+	case config.PerCore:
+		return "one for each core"
+	}
+	return strconv.Itoa(n)
 }
 
 // originText shows only the host of a URL: a token may be in its login, its path or its query.

@@ -24,11 +24,23 @@ func OfModel(system string, m *config.Model) api.Graph {
 		for _, node := range pins {
 			g.Nodes = append(g.Nodes, api.GraphNode{Name: node})
 			if s.Instances == len(pins) || s.All && len(s.Constraints) == 0 {
-				g.Services[i].Instances = append(g.Services[i].Instances, api.GraphInstance{Node: node, Reasons: []string{"it is pinned to this node"}})
+				g.Services[i].Instances = append(g.Services[i].Instances, pinnedTo(node, s)...)
 			}
 		}
 	}
 	return sorted(g)
+}
+
+// pinnedTo returns the instances of a service on a node. A model does not know a node's cores: one instance stands for all.
+func pinnedTo(node string, s *config.Service) (instances []api.GraphInstance) {
+	for index := range max(1, s.PerNode) {
+		r := api.GraphInstance{Node: node, Reasons: []string{"it is pinned to this node"}}
+		if s.PerNode > 0 {
+			r.Index = &index
+		}
+		instances = append(instances, r)
+	}
+	return instances
 }
 
 // OfState describes a deployed system. in is its newest intent, m that intent's model, and instances are those that
@@ -46,7 +58,7 @@ func OfState(s *state.State, in state.Intent, m *config.Model, instances []api.I
 			index[r.Service] = len(g.Services)
 			g.Services = append(g.Services, api.GraphService{Name: r.Service, Type: r.Container, Managed: r.Managed, Obsolete: true, Attributes: []api.GraphAttribute{}})
 		}
-		instance := api.GraphInstance{Node: r.Node, Row: r.Row, Phase: r.Phase, Obsolete: r.Obsolete, Ports: r.Ports, Reasons: []string{}}
+		instance := api.GraphInstance{Node: r.Node, Row: r.Row, Index: r.Index, Phase: r.Phase, Obsolete: r.Obsolete, Ports: r.Ports, Reasons: []string{}}
 		for _, reason := range reasons[r.Row] {
 			instance.Reasons = append(instance.Reasons, m.Redact(reason))
 		}
@@ -120,7 +132,7 @@ func sorted(g api.Graph) api.Graph {
 	slices.SortFunc(g.Services, func(a, b api.GraphService) int { return cmp.Compare(a.Name, b.Name) })
 	for _, s := range g.Services {
 		slices.SortFunc(s.Instances, func(a, b api.GraphInstance) int {
-			return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Row, b.Row))
+			return cmp.Or(cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(a.Row, b.Row))
 		})
 	}
 	slices.SortFunc(g.Edges, func(a, b api.GraphEdge) int {

@@ -36,6 +36,7 @@ type Scope struct {
 	State               string                // self.state; "": there is none
 	Secrets             Secrets               // secret.NAME
 	Credentials         bool                  // self.credentials: the instance is given secrets as files
+	Index               *int                  // self.index; nil: there is none
 	// PortTexts, unless nil, are the values of self.port.NAME instead of Ports: the numbers are known only when the
 	// instance starts.
 	PortTexts map[string]string
@@ -130,7 +131,7 @@ func checkAndRun(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *R
 
 // names returns everything that an expression may refer to.
 func (s Scope) names() names {
-	n := names{service: s.Service, state: s.State != "", files: s.Files, secrets: s.Secrets, credentials: s.Credentials, ports: state.SortedKeys(s.Ports), ids: state.SortedKeys(s.IDs), deps: map[string]depNames{}, attrs: state.SortedKeys(s.NodeAttrs), placed: s.Node}
+	n := names{service: s.Service, index: s.Index != nil, state: s.State != "", files: s.Files, secrets: s.Secrets, credentials: s.Credentials, ports: state.SortedKeys(s.Ports), ids: state.SortedKeys(s.IDs), deps: map[string]depNames{}, attrs: state.SortedKeys(s.NodeAttrs), placed: s.Node}
 	for alias, instances := range s.Deps {
 		d := depNames{service: alias, empty: len(instances) == 0}
 		if !d.empty {
@@ -195,6 +196,9 @@ func (s Scope) context(references []hcl.Traversal, with late) *hcl.EvalContext {
 		}
 		if s.State != "" {
 			self[types.ProcessState] = cty.StringVal(s.State)
+		}
+		if s.Index != nil {
+			self[selfIndex] = cty.NumberIntVal(int64(*s.Index))
 		}
 		if s.Files {
 			self["files"] = cty.StringVal(state.FilesPlaceholder)
@@ -431,6 +435,7 @@ type names struct {
 	service string
 	state   bool // it has a program, and so a state directory
 	files   bool // it is given files
+	index   bool // it has per_node
 	secrets Secrets
 	seen    string // the attribute being checked, if other users of the node can see its value
 
@@ -502,6 +507,12 @@ func (n names) checkSelf(path []step, rep *Reporter) {
 	}
 	if n.state {
 		extra = append(extra, types.ProcessState)
+	}
+	if n.index {
+		extra = append(extra, selfIndex)
+	} else if len(path) > 1 && path[1].name == selfIndex {
+		rep.fail(path[1].at, "Add per_node = 2, or remove self.index.", "service %q has no per_node, and so no index", n.service)
+		return
 	}
 	if n.credentials {
 		extra = append(extra, "credentials")

@@ -2,12 +2,16 @@ package config
 
 import (
 	"cmp"
+	"path"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/schedule"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/suggest"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -40,15 +44,44 @@ func (r *reader) timetable(d *OnDemand, c content) {
 	if a := c.has("every"); a != nil && d.Schedule != "" {
 		r.rep.fail(a.expr.Range(), "Remove one of them.", "a service has either schedule or every")
 	}
+	if a := c.has("time_zone"); a != nil {
+		if d.TimeZone = r.timeZone(a); c.has("schedule") == nil && c.has("every") == nil {
+			r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove it.`, "time_zone is for schedule or every, and there is neither")
+		}
+	}
+}
+
+func (r *reader) timeZone(a *attribute) string {
+	name, ok := r.stringOf(a, "Europe/Berlin")
+	if !ok {
+		return ""
+	}
+	if _, err := schedule.Zone(name); err != nil {
+		r.rep.fail(a.expr.Range(), zoneHint(name), "%v", err)
+	}
+	return name
+}
+
+func zoneHint(wrong string) string {
+	names := schedule.ZoneNames()
+	city := strings.ReplaceAll(path.Base(wrong), " ", "_")
+	meant := suggest.Name(wrong, names)
+	if i := slices.IndexFunc(names, func(name string) bool { return strings.EqualFold(path.Base(name), city) }); i >= 0 {
+		meant = names[i]
+	}
+	if meant == "" || strings.ContainsAny(wrong, "0123456789") { // Etc/GMT+2 is two hours behind UTC
+		return `Write an IANA name, such as "Europe/Berlin" or "America/New_York".`
+	}
+	return "Did you mean " + strconv.Quote(meant) + "?"
 }
 
 // scheduled reads a schedule that is given directly in the service block. A job with a schedule does not run in
 // deployments. It becomes a process that sleeps between its runs.
 func (r *reader) scheduled(d *serviceDecl, c content) {
-	switch a := cmp.Or(c.has("schedule"), c.has("every"), c.has("overlap")); {
+	switch a := cmp.Or(c.has("schedule"), c.has("every"), c.has("overlap"), c.has("time_zone")); {
 	case a == nil || d.badType:
-	case a.name == "overlap":
-		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove it.`, "service %q has overlap and no schedule", d.Name)
+	case a.name == "overlap", a.name == "time_zone" && d.OnDemand == nil:
+		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove it.`, "service %q has %s and no schedule", d.Name, a.name)
 	case !types.Runs(d.Type):
 		r.rep.fail(a.nameAt, `Remove it. For snapshots, write state { every = "1h" }.`, "a service of type %q has no %s", d.Type, a.name)
 	case d.OnDemand != nil:
@@ -113,7 +146,7 @@ func (r *reader) schedule(a *attribute) string {
 		return ""
 	}
 	if _, err := schedule.Parse(text); err != nil {
-		r.rep.fail(a.expr.Range(), `Write minute, hour, day of the month, month and day of the week, in UTC: "30 3 * * mon-fri".`, "schedule = %q is no timetable: %v", text, err)
+		r.rep.fail(a.expr.Range(), `Write minute, hour, day of the month, month and day of the week: "30 3 * * mon-fri".`, "schedule = %q is no timetable: %v", text, err)
 	}
 	return text
 }

@@ -27,6 +27,7 @@ type serviceDecl struct {
 	exprs       []boundExpr
 	badType     bool      // its type is missing or wrong; already reported
 	instancesAt hcl.Range // of the attribute; of the header where there is none
+	perNodeAt   hcl.Range
 	exclusiveAt hcl.Range
 	stateAt     hcl.Range
 	healthPort  located
@@ -82,6 +83,7 @@ func (p *parser) service(b block) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
 	}
 	p.instances(d, c.has("instances"))
+	p.perNode(d, c.has("per_node"))
 	if name, ok := p.read.stringOf(c.has("container"), "postgres"); ok {
 		d.container = located{name, c.has("container").expr.Range()}
 	}

@@ -72,6 +72,7 @@ type Service struct {
 
 	Instances int  // default 1; 0 when All
 	All       bool // one on every node that fits
+	PerNode   int  // instances on each of its nodes, or PerCore; 0 if the model does not say
 
 	// IDs are the resources beside ports of which it has a number, in name order.
 	IDs []string
@@ -171,6 +172,7 @@ type OnDemand struct {
 	MaxMemory int64
 	Schedule  string        // a timetable, as schedule.Parse reads it
 	Every     time.Duration // from one run to the next
+	TimeZone  string        // of both, as schedule.Zone reads it; "" = UTC
 	Stored    bool          // its state is a snapshot while it sleeps
 	Queue     bool          // a run that is due during another one follows it
 	Range     hcl.Range

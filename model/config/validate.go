@@ -34,6 +34,7 @@ func (p *parser) validate() {
 		checkExclusive(p.rep, d)
 		p.checkAccept(d)
 		p.checkOnDemand(d)
+		checkPerNode(p.rep, d)
 	}
 	p.checkPins()
 	p.checkPlacement()
@@ -303,7 +304,7 @@ func dryRun(rep *Reporter, e boundExpr, ctx *hcl.EvalContext) {
 
 // namesFor returns the names that the expressions of a service may refer to.
 func namesFor(services map[string]*serviceDecl, d *serviceDecl) names {
-	n := names{service: d.Name, state: types.Runs(d.Type), files: d.Run != nil && d.Run.Files != nil, credentials: d.Run != nil && len(d.Run.Secrets) > 0, ports: d.portNames(), ids: d.IDs, deps: map[string]depNames{}, others: map[string]bool{}}
+	n := names{service: d.Name, index: d.PerNode != 0, state: types.Runs(d.Type), files: d.Run != nil && d.Run.Files != nil, credentials: d.Run != nil && len(d.Run.Secrets) > 0, ports: d.portNames(), ids: d.IDs, deps: map[string]depNames{}, others: map[string]bool{}}
 	for _, l := range d.links {
 		target, ok := services[l.target.text]
 		switch {
@@ -352,6 +353,9 @@ func (n names) unknownContext(instances int) *hcl.EvalContext {
 	}
 	if n.files {
 		self["files"] = cty.UnknownVal(cty.String)
+	}
+	if n.index {
+		self[selfIndex] = cty.UnknownVal(cty.Number)
 	}
 	if n.credentials {
 		self["credentials"] = cty.UnknownVal(cty.String)

@@ -31,14 +31,14 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 		if !r.Answers() {
 			continue
 		}
-		change := plan.Change{Action: plan.ActKeep, Service: r.Service, Node: r.Node, Reasons: []string{"it keeps serving"}}
+		change := plan.Change{Action: plan.ActKeep, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it keeps serving"}}
 		if why := endsWithoutQuorum(s, r); why != "" {
 			change.Action, change.Reasons = plan.ActStop, []string{why}
 		}
 		p.Changes = append(p.Changes, change)
 		for _, on := range r.DependsOn {
 			if d, ok := s.Dependency(on); ok && change.Action == plan.ActKeep && endsWithoutQuorum(s, d) != "" {
-				p.Warnings = append(p.Warnings, fmt.Sprintf("%s on %s would run without %s on %s", r.Service, s.NodeName(r.Node), d.Service, s.NodeName(d.Node)))
+				p.Warnings = append(p.Warnings, fmt.Sprintf("%s on %s would run without %s on %s", r.Label(), s.NodeName(r.Node), d.Service, s.NodeName(d.Node)))
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func Unstoppable(s *state.State, p plan.Plan) (warnings []string) {
 	}
 	for _, key := range keys {
 		if r := s.Instances.At(key); s.Nodes.At(r.Node).Down && mayRunOn(s, r) {
-			warnings = append(warnings, fmt.Sprintf("%s may still be running on %s, which is down: it is stopped there once the node is reached", r.Service, s.NodeName(r.Node)))
+			warnings = append(warnings, fmt.Sprintf("%s may still be running on %s, which is down: it is stopped there once the node is reached", r.Label(), s.NodeName(r.Node)))
 		}
 	}
 	return warnings

@@ -63,8 +63,12 @@ func (e *examination) checkInstance(r *state.Instance) {
 	seen, observed := e.seen.Instances[r.Key]
 	add := func(code Code, since time.Time, what, why string) {
 		node := e.s.NodeName(r.Node)
-		e.add(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Since: since,
-			Message: withReason(r.Service+" on "+node+" "+what, why), Hint: "isonomia logs " + r.Service + " --on " + node})
+		subject := ""
+		if r.PerNode {
+			subject = r.Label()
+		}
+		e.add(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Subject: subject, Since: since,
+			Message: withReason(r.Label()+" on "+node+" "+what, why), Hint: "isonomia logs " + r.Service + " --on " + node})
 	}
 	switch {
 	case r.Obsolete || r.Halted != "":
@@ -113,23 +117,26 @@ func Counts(s *state.State, seen Observations, system string) map[string]Count {
 
 // count also returns what is missing. Obsolete instances serve too, until their successors are ready.
 func (e *examination) count(system, service string, wanted Wanted) (_ Count, gaps []gap) {
-	serving, placed := map[string]bool{}, 0
+	serving, placed, nodes := map[state.Slot]bool{}, 0, 0
 	for _, r := range e.s.ServiceInstances(system, service) {
 		if !r.Obsolete && (r.Job || r.Halted != "") {
 			return Count{}, nil // it is not meant to be running
 		}
 		g, lacks := e.gapOf(r)
 		if !lacks {
-			serving[r.Node] = true
+			serving[r.Slot()] = true
 		}
 		if r.Obsolete {
 			continue
+		}
+		if r.Index == 0 {
+			nodes++
 		}
 		if placed++; lacks && !g.expected {
 			gaps = append(gaps, g)
 		}
 	}
-	want := max(placed, wanted.instances[service])
+	want := placed + max(0, wanted.instances[service]-nodes)*max(1, placed/max(1, nodes)) // a missing node would have as many as the others
 	if placed < want {
 		gaps = append(gaps, e.unplaced(system, service, wanted))
 	}

@@ -86,10 +86,10 @@ type composer struct {
 	bound     map[string]*group // by service: what must be on one node
 	numbers   *allotter
 	reserved  map[string]state.Reservation
-	instances map[string]map[string]*state.InstanceSpec // service -> node -> instance
-	settled   map[string]map[string]string              // service/node -> settings; nil while they are evaluated
-	existing  map[serviceOn][]*state.Instance           // in State, without savers
-	restarts  map[serviceOn]uint64                      // Spec.Restarted of the instances in Compose.Prefer
+	instances map[string]map[state.Slot]*state.InstanceSpec // by service
+	settled   map[string]map[string]string                  // service/node -> settings; nil while they are evaluated
+	existing  map[serviceOn][]*state.Instance               // in State, without savers
+	restarts  map[state.Slot]uint64                         // Spec.Restarted of the instances in Compose.Prefer
 	secrets   config.Secrets
 	warnings  []string
 	diags     config.Diagnostics
@@ -103,7 +103,7 @@ type serviceOn struct{ service, node string }
 func (in Compose) composer() *composer {
 	in.Model = scaled(in.Model, in.Scaled)
 	n := len(in.Model.Services)
-	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[string]*state.InstanceSpec, n),
+	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[state.Slot]*state.InstanceSpec, n),
 		settled: make(map[string]map[string]string, n), secrets: secretsOf(in.State, in.System, in.Adapt)}
 	c.used = usage{steps: config.Budget{Unlimited: in.Adapt}, processes: map[string]int{}}
 	c.choose()
@@ -235,9 +235,11 @@ func nodeHint(name string, members []string) string {
 func (c *composer) recall() {
 	n := len(c.services)
 	c.previous, c.preferred = make(map[string][]string, n), make(map[string]state.Reservation, n)
-	c.existing, c.restarts = make(map[serviceOn][]*state.Instance, n), map[serviceOn]uint64{}
+	c.existing, c.restarts = make(map[serviceOn][]*state.Instance, n), map[state.Slot]uint64{}
 	prefer := func(r state.InstanceSpec) {
-		c.previous[r.Service] = append(c.previous[r.Service], r.Node)
+		if !r.PerNode || !slices.Contains(c.previous[r.Service], r.Node) {
+			c.previous[r.Service] = append(c.previous[r.Service], r.Node)
+		}
 		for _, res := range instanceReservations(r) {
 			c.preferred[res.Key()] = res
 		}
@@ -259,7 +261,7 @@ func (c *composer) recall() {
 	}
 	for _, r := range c.in.Prefer {
 		prefer(r)
-		c.restarts[serviceOn{r.Service, r.Node}] = r.Spec.Restarted
+		c.restarts[r.Slot()] = r.Spec.Restarted
 	}
 }
 
@@ -304,47 +306,60 @@ func dependenciesFirst(services []*config.Service) []*config.Service {
 }
 
 func (c *composer) resolve(s *config.Service) {
-	c.instances[s.Name] = map[string]*state.InstanceSpec{}
+	c.instances[s.Name] = map[state.Slot]*state.InstanceSpec{}
 	if c.settleJob(s) {
 		return
 	}
 	homes, hasPeers := c.homes(s), c.hasPeers(s)
 	for _, node := range c.where[s.Name] {
-		if c.hopeless() {
-			return
-		}
-		deps := c.dependencies(s, node)
-		r := state.InstanceSpec{System: c.in.System, Service: s.Name, Node: node, Container: s.Type, Spec: c.spec(s, node),
-			DependsOn: namesOf(deps, keyOf), After: slices.Clone(s.ActivatesAfter), Needs: s.Needs}
-		if c.in.State.Version >= 3 {
-			for _, program := range s.Requires {
-				r.Requires = append(r.Requires, program.String())
+		for index := range c.perNode(s, node) {
+			if c.hopeless() {
+				return
+			}
+			problems := len(c.diags)
+			r := c.resolveInstance(s, node, index)
+			r.Home, r.HasPeers = homes[node], hasPeers
+			c.instances[s.Name][r.Slot()] = r
+			if c.diags[problems:].HasErrors() || !c.allowsSiblings(s, r) {
+				break
 			}
 		}
-		r.Guest, r.Home, r.HasPeers = s.Container, homes[node], hasPeers
-		r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
-		r.Exclusive = c.exclusive(s, node)
-		if r.Managed {
-			r.Spec.Timeline, r.Copies = c.in.timeline(s.Name, r.Container), copyMode(s.Type)
-		}
-		if r.Spec.Restarted = c.restarted(r); c.in.Restart.of(r) {
-			r.Args = c.in.Restart.Args
-		}
-		if r.OnDemand = onDemand(c.in.State, s); c.firstEdition() && r.OnDemand == nil {
-			c.asFirstEdition(s, &r)
-		} else if c.updates(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
-			c.forUpdates(s, &r, deps)
-		}
-		c.checkOnDemand(s, r)
-		checkRights(c, s, r)
-		checkSockets(c, s, r.Spec)
-		if r.Key == "" {
-			r.Key = c.key(r)
-		}
-		r.Halted = c.halted(r)
-		c.checkLimits(s, r)
-		c.instances[s.Name][node] = &r
 	}
+}
+
+func (c *composer) resolveInstance(s *config.Service, node string, index int) *state.InstanceSpec {
+	deps := c.dependencies(s, node)
+	r := state.InstanceSpec{System: c.in.System, Service: s.Name, Node: node, Container: s.Type, Spec: c.spec(s, node, index), PerNode: s.PerNode != 0, Index: index,
+		DependsOn: namesOf(deps, keyOf), After: slices.Clone(s.ActivatesAfter), Needs: s.Needs}
+	if c.in.State.Version >= 3 {
+		for _, program := range s.Requires {
+			r.Requires = append(r.Requires, program.String())
+		}
+	}
+	r.Guest = s.Container
+	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
+	r.Exclusive = c.exclusive(s, node)
+	if r.Managed {
+		r.Spec.Timeline, r.Copies = c.in.timeline(s.Name, r.Container), copyMode(s.Type)
+	}
+	if r.Spec.Restarted = c.restarted(r); c.in.Restart.of(r) {
+		r.Args = c.in.Restart.Args
+	}
+	if r.OnDemand = onDemand(c.in.State, s); c.firstEdition() && r.OnDemand == nil {
+		c.asFirstEdition(s, &r)
+	} else if c.updates(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
+		c.forUpdates(s, &r, deps)
+	}
+	tellIndex(&r)
+	c.checkOnDemand(s, r)
+	checkRights(c, s, r)
+	checkSockets(c, s, r.Spec)
+	if r.Key == "" {
+		r.Key = c.key(r)
+	}
+	r.Halted = c.halted(r)
+	c.checkLimits(s, r)
+	return &r
 }
 
 func copyMode(typ string) state.CopyMode {
@@ -390,9 +405,9 @@ func (c *composer) dependencies(s *config.Service, node string) []state.Instance
 	return out
 }
 
-// instance returns the resolved instance of a service on a node, or the zero value.
+// instance returns the first resolved instance of a service on a node, or the zero value.
 func (c *composer) instance(service, node string) state.InstanceSpec {
-	if r := c.instances[service][node]; r != nil {
+	if r := c.instances[service][state.Slot{Service: service, Node: node}]; r != nil {
 		return *r
 	}
 	return state.InstanceSpec{}
@@ -521,8 +536,9 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 	return out
 }
 
-func (c *composer) spec(s *config.Service, node string) state.Spec {
+func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 	sc := c.scope(s, node)
+	sc.Index = shownIndex(s, index)
 	ports, scopes := c.portNumbers(s, node)
 	uid := c.reserved[state.Reservation{System: c.in.System, Service: s.Name, Resource: "uids"}.Key()].Number
 	system := config.SystemOf(sc.NodeAttrs)

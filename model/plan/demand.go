@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -9,6 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
+// timeZoneVersion is the State version from which every member knows OnDemand.TimeZone.
+const timeZoneVersion = 8
+
 // onDemand returns when an instance of a service sleeps; nil: never.
 func onDemand(s *state.State, of *config.Service) *state.OnDemand {
 	if of.OnDemand == nil || s.Version < 3 {
@@ -16,7 +20,7 @@ func onDemand(s *state.State, of *config.Service) *state.OnDemand {
 	}
 	d := of.OnDemand
 	return &state.OnDemand{Idle: d.Idle, MinUptime: d.MinUptime, MaxAge: d.MaxAge, MaxMemory: d.MaxMemory,
-		Schedule: d.Schedule, Every: d.Every, Queue: d.Queue, Stored: d.Stored}
+		Schedule: d.Schedule, Every: d.Every, TimeZone: d.TimeZone, Queue: d.Queue, Stored: d.Stored}
 }
 
 // checkOnDemand refuses an on-demand service whose connections the keeper could not hold while it sleeps.
@@ -26,6 +30,8 @@ func (c *composer) checkOnDemand(s *config.Service, r state.InstanceSpec) {
 	case c.in.State.Version < 3:
 		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q cannot sleep yet: a node of the cluster runs an older release", s.Name),
 			"Upgrade all nodes first; isonomia members shows their releases.")
+	case s.OnDemand.TimeZone != "" && c.in.State.Version < timeZoneVersion:
+		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q has time_zone, which not all nodes support yet", s.Name), upgradeHint)
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:
 		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q binds its port itself, so connections cannot wait for it while it sleeps", s.Name),
 			`Give the program its port by self.port.NAME, in command or env, or a socket by listen = "fds" in the port block.`)
@@ -67,7 +73,9 @@ func describeDemand(d *state.OnDemand) string {
 	case d == nil:
 		return "it runs always"
 	case d.Schedule != "":
-		return fmt.Sprintf("it runs at %q, UTC", d.Schedule)
+		return fmt.Sprintf("it runs at %q, %s", d.Schedule, cmp.Or(d.TimeZone, "UTC"))
+	case d.TimeZone != "":
+		return fmt.Sprintf("it runs every %s, %s", shortTime(d.Every), d.TimeZone)
 	case d.Every > 0:
 		return fmt.Sprintf("it runs every %s", shortTime(d.Every))
 	}

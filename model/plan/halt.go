@@ -54,7 +54,7 @@ func (c *composer) wake(services []*config.Service) {
 // halt records that an existing instance is stopped, or started again.
 func (p *Plan) halt(r state.InstanceSpec) {
 	p.Halts = append(p.Halts, state.Halt{Instance: r.Key, On: r.Halted != ""})
-	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Reasons: []string{"it was stopped, and starts again"}}
+	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it was stopped, and starts again"}}
 	if r.Halted != "" {
 		c.Action, c.Reasons = ActStop, []string{"it stays stopped until it is started"}
 	}
@@ -116,14 +116,15 @@ func Scaling(parse config.Parser, s *state.State, in state.Intent, service strin
 	}
 	if have := len(instancesOf(manifest, service)); have < n {
 		return Plan{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("service %q can have %d instances at most", service, have),
-			"A node runs one instance of a service at most. isonomia plan --explain says which nodes may not run it, and why.")}
+			"That number counts nodes; per_node in the model gives each more instances. isonomia plan --explain says which nodes may not run it, and why.")}
 	}
 	return adjustment(s, in, manifest), nil
 }
 
+// instancesOf returns the first instance of a service on each of its nodes.
 func instancesOf(m Manifest, service string) (of []state.InstanceSpec) {
 	for _, r := range m.Instances {
-		if r.Service == service {
+		if r.Service == service && r.Index == 0 {
 			of = append(of, r)
 		}
 	}

@@ -18,29 +18,25 @@ func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
 		old := s.Specs.Ref(key)
 		gone[old.Service] = append(gone[old.Service], old)
 	}
-	var inPlace, elsewhere []*state.InstanceSpec // the former choose their predecessors first
+	refilled := map[state.Slot]bool{}
 	for _, key := range g.Added {
-		r := s.Specs.Ref(key)
-		if slices.ContainsFunc(gone[r.Service], func(old *state.InstanceSpec) bool { return old.Node == r.Node }) {
-			inPlace = append(inPlace, r)
-		} else {
-			elsewhere = append(elsewhere, r)
-		}
+		refilled[s.Specs.Ref(key).Slot()] = true
 	}
-	for _, r := range slices.Concat(inPlace, elsewhere) {
-		old, _ := takePair(gone, *r)
-		changes = append(changes, pastChange(s, old, *r))
+	for _, key := range g.Added {
+		r := s.Specs.At(key)
+		old, _ := takePair(gone, r, refilled)
+		changes = append(changes, pastChange(s, old, r))
 	}
 	for _, service := range state.SortedKeys(gone) {
 		for _, old := range gone[service] {
-			changes = append(changes, Change{Action: ActStop, Service: service, Node: old.Node})
+			changes = append(changes, Change{Action: ActStop, Service: service, Node: old.Node, Index: old.ShownIndex()})
 		}
 	}
 	slices.SortStableFunc(changes, func(a, b Change) int {
 		if a.Service != b.Service {
 			return cmp.Compare(a.Service, b.Service)
 		}
-		return cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node))
+		return cmp.Or(cmp.Compare(s.NodeName(a.Node), s.NodeName(b.Node)), cmp.Compare(a.index(), b.index()))
 	})
 	return changes, true
 }
@@ -48,9 +44,9 @@ func ChangesOf(s *state.State, g state.Generation) (changes []Change, ok bool) {
 // pastChange compares only the specs, because nodes and custodies have changed since. old may be nil.
 func pastChange(s *state.State, old *state.InstanceSpec, r state.InstanceSpec) Change {
 	if old == nil {
-		return Change{Action: ActStart, Service: r.Service, Node: r.Node}
+		return Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex()}
 	}
-	c, before := Change{Action: ActRestart, Service: r.Service, Node: r.Node}, *old
+	c, before := Change{Action: ActRestart, Service: r.Service, Node: r.Node, Index: r.ShownIndex()}, *old
 	if old.Node != r.Node {
 		c.Action, c.From = ActMove, old.Node
 		before.Spec.Host, before.Spec.Restarted = r.Spec.Host, r.Spec.Restarted

@@ -27,7 +27,7 @@ func (c *composer) bringHome() {
 }
 
 func (c *composer) shouldReturn(s *config.Service, spare *state.Instance) bool {
-	old := c.former(s.Name, spare.Home)
+	old := c.former(state.Slot{Service: s.Name, Node: spare.Home})
 	if old == nil || c.current(s.Name, old.Node) != nil || slices.Contains(c.previous[s.Name], old.Node) {
 		return false
 	}
@@ -37,10 +37,10 @@ func (c *composer) shouldReturn(s *config.Service, spare *state.Instance) bool {
 	return old.HasFixedPort() || s.State != nil || old.IsDisplaced() && (!spare.Answers() || c.isStillUsed(old))
 }
 
-// former returns the newest obsolete instance of a service on a node whose process may still serve there, or nil.
-func (c *composer) former(service, node string) (newest *state.Instance) {
-	for _, r := range c.existing[serviceOn{service, node}] {
-		if (r.IsDisplaced() || r.Obsolete && r.Serves()) && (newest == nil || r.Last > newest.Last) {
+// former returns the newest obsolete instance in a slot whose process may still serve there, or nil.
+func (c *composer) former(slot state.Slot) (newest *state.Instance) {
+	for _, r := range c.existing[serviceOn{slot.Service, slot.Node}] {
+		if r.Index == slot.Index && (r.IsDisplaced() || r.Obsolete && r.Serves()) && (newest == nil || r.Last > newest.Last) {
 			newest = r
 		}
 	}
@@ -73,7 +73,7 @@ func (c *composer) returnHome(s *config.Service, spare *state.Instance) {
 
 // recallDisplaced prefers the numbers of a displaced instance, so that it gets its old key if it is placed there again.
 func (c *composer) recallDisplaced(r *state.Instance) {
-	if c.in.Prefer != nil || c.current(r.Service, r.Node) != nil || c.former(r.Service, r.Node) != r {
+	if c.in.Prefer != nil || c.current(r.Service, r.Node) != nil || c.former(r.Slot()) != r {
 		return
 	}
 	for _, res := range instanceReservations(r.InstanceSpec) {
@@ -82,10 +82,10 @@ func (c *composer) recallDisplaced(r *state.Instance) {
 		}
 	}
 	if !c.wasRestartedSince(r) {
-		c.restarts[serviceOn{r.Service, r.Node}] = r.Spec.Restarted
+		c.restarts[r.Slot()] = r.Spec.Restarted
 		return
 	}
-	c.restarts[serviceOn{r.Service, r.Node}] = c.in.State.Systems.At(r.System).Generation
+	c.restarts[r.Slot()] = c.in.State.Systems.At(r.System).Generation
 }
 
 // wasRestartedSince reports whether the spare of displaced instance r was restarted. r must not undo that by returning.

@@ -41,7 +41,7 @@ func (c *composer) settleJob(s *config.Service) bool {
 	c.where[s.Name] = nil
 	for _, old := range c.in.State.ServiceInstances(c.in.System, s.Name) {
 		if c.in.Jobs == JobsStay && old.Job && !old.Obsolete && (old.Phase == state.Done || c.in.Adapt) {
-			c.instances[s.Name][old.Node] = &old.InstanceSpec
+			c.instances[s.Name][old.Slot()] = &old.InstanceSpec
 			c.where[s.Name] = append(c.where[s.Name], old.Node)
 		}
 	}

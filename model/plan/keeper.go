@@ -17,7 +17,7 @@ func needsCurrentKeeper(s *config.Service) bool {
 	if l.Tmp == state.TmpShared {
 		l.Tmp = ""
 	}
-	return l != state.Launch{} || s.OnDemand != nil && (len(s.Ports) > 0 || s.OnDemand.MaxMemory > 0)
+	return l != state.Launch{} || s.PerNode != 0 && len(s.Ports) > 0 || s.OnDemand != nil && (len(s.Ports) > 0 || s.OnDemand.MaxMemory > 0)
 }
 
 // oldKeeper is the reason that plans give for what a node's keeper cannot do.

@@ -21,7 +21,8 @@ func (p *Plan) ExplainPauses(s *state.State, hasFiles map[string]bool) {
 		if c.Action != ActRestart && c.Action != ActMove {
 			continue
 		}
-		r := replacement{c, f.gone[serviceOn{c.Service, cmp.Or(c.From, c.Node)}], f.added[serviceOn{c.Service, c.Node}]}
+		from := state.Slot{Service: c.Service, Node: cmp.Or(c.From, c.Node), Index: c.index()}
+		r := replacement{c, f.gone[from], f.added[state.Slot{Service: c.Service, Node: c.Node, Index: from.Index}]}
 		if c.Pause = f.stopsFirst(r, hasFiles[r.old.Key]); c.Pause != "" && !r.next.Job && !r.next.IsJob() {
 			f.block(c.Service, c.Service)
 		}
@@ -49,8 +50,8 @@ type portOn struct {
 
 type pauseFinder struct {
 	s         *state.State
-	gone      map[serviceOn]*state.Instance
-	added     map[serviceOn]*state.InstanceSpec
+	gone      map[state.Slot]*state.Instance
+	added     map[state.Slot]*state.InstanceSpec
 	withdrawn map[string]string   // entries of DependsOn whose users must stop first, with their service
 	takers    map[portOn]string   // the service whose new instance gets a port
 	waiters   map[string][]string // by service: those whose instances start after it, or stop before it
@@ -58,19 +59,19 @@ type pauseFinder struct {
 }
 
 func newPauseFinder(s *state.State, p *Plan) *pauseFinder {
-	f := &pauseFinder{s: s, gone: map[serviceOn]*state.Instance{}, added: map[serviceOn]*state.InstanceSpec{}, withdrawn: map[string]string{},
+	f := &pauseFinder{s: s, gone: map[state.Slot]*state.Instance{}, added: map[state.Slot]*state.InstanceSpec{}, withdrawn: map[string]string{},
 		takers: map[portOn]string{}, waiters: map[string][]string{}, blockedBy: map[string]string{}}
 	changed := specs{}
 	for _, key := range p.Gone {
 		r := s.Instances.Ref(key)
-		f.gone[serviceOn{r.Service, r.Node}], f.withdrawn[key], changed[key] = r, r.Service, &r.InstanceSpec
+		f.gone[r.Slot()], f.withdrawn[key], changed[key] = r, r.Service, &r.InstanceSpec
 		if r.Exclusive || r.Managed {
 			f.withdrawn[r.Place()] = r.Service
 		}
 	}
 	for i := range p.Added {
 		r := &p.Added[i]
-		f.added[serviceOn{r.Service, r.Node}], changed[r.Key] = r, r
+		f.added[r.Slot()], changed[r.Key] = r, r
 		delete(f.withdrawn, r.Place())
 		for _, port := range r.Spec.Ports {
 			f.takers[portOn{port, r.Node}] = r.Service
@@ -105,6 +106,7 @@ func (f *pauseFinder) stopsFirst(r replacement, hasFiles bool) string {
 	switch {
 	case f.s.Nodes.At(r.old.Node).Down:
 		return "its node is down"
+	case f.siblingServes(r):
 	case alone != "" && (r.Action == ActRestart || r.next.Managed || r.next.Exclusive || r.next.Update == nil):
 		return alone
 	case hasFiles && r.Action == ActRestart:
@@ -129,6 +131,15 @@ func (f *pauseFinder) stopsFirst(r replacement, hasFiles bool) string {
 		}
 	}
 	return ""
+}
+
+// siblingServes reports whether a node has more instances, before and after, than are replaced at once.
+func (f *pauseFinder) siblingServes(r replacement) bool {
+	if !r.old.PerNode || !r.next.PerNode {
+		return false
+	}
+	spare := state.Slot{Service: r.Service, Node: r.Node, Index: max(1, r.next.Update.AtOnce)}
+	return f.gone[spare] != nil && f.added[spare] != nil
 }
 
 // addressChange returns which address stops answering, or "". Dependents get the new one, but other clients do not.

@@ -146,7 +146,7 @@ func (l *layout) poseNodes(costAttribute string) {
 
 func (l *layout) poseItem(i int) {
 	u := l.units[i]
-	it := placement.Item{Name: u.name(), Size: len(u.services), Copies: u.services[0].Instances, Everywhere: u.services[0].All}
+	it := placement.Item{Name: u.name(), Size: len(u.services), Copies: u.services[0].Instances, Everywhere: u.services[0].All, DemandOn: l.demandsByNode(u)}
 	if len(l.problem.Dimensions) > 0 {
 		for _, s := range u.services {
 			if len(s.Needs) > 0 && it.Demand == nil {

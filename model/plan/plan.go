@@ -33,9 +33,17 @@ type Change struct {
 	Service string
 	Node    string // id: where it will be, or was for a stop
 	From    string // id, for a move
+	Index   *int   // among its siblings; nil without per_node
 	Reasons []string
 	// Pause says why a restart or a move interrupts the service; "" if it does not, and for other actions.
 	Pause string
+}
+
+func (c *Change) index() int {
+	if c.Index == nil {
+		return 0
+	}
+	return *c.Index
 }
 
 // Plan has the changes from the newest generation to a manifest. It is shown, compared by digest, and turned into commands.
@@ -122,7 +130,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
 	if old.Phase == state.Failed {
 		p.Retry = append(p.Retry, r.Key)
-		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Reasons: []string{"it failed: " + old.Reason}})
+		p.Changes = append(p.Changes, Change{Action: ActRetry, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"it failed: " + old.Reason}})
 	}
 	if !slices.Equal(old.After, r.After) {
 		p.Order = append(p.Order, state.Order{Instance: r.Key, After: r.After})
@@ -185,9 +193,13 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 	for _, k := range p.Gone {
 		gone[now[k].Service] = append(gone[now[k].Service], now[k])
 	}
+	refilled := map[state.Slot]bool{}
 	for _, r := range p.Added {
-		old, paired := takePair(gone, r)
-		c := Change{Service: r.Service, Node: r.Node}
+		refilled[r.Slot()] = true
+	}
+	for _, r := range p.Added {
+		old, paired := takePair(gone, r, refilled)
+		c := Change{Service: r.Service, Node: r.Node, Index: r.ShownIndex()}
 		switch {
 		case !paired && r.OnDemand != nil:
 			c.Action, c.Reasons = ActStart, []string{"it is new", describeDemand(r.OnDemand)}
@@ -218,23 +230,25 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			why = "one instance less"
 		}
 		for _, r := range gone[service] {
-			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Reasons: []string{why}})
+			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{why}})
 		}
 	}
 	slices.SortStableFunc(p.Changes, func(a, b Change) int {
 		if a.Service != b.Service {
 			return strings.Compare(a.Service, b.Service)
 		}
-		return strings.Compare(s.NodeName(a.Node), s.NodeName(b.Node))
+		return cmp.Or(strings.Compare(s.NodeName(a.Node), s.NodeName(b.Node)), cmp.Compare(a.index(), b.index()))
 	})
 }
 
-// takePair takes the old instance that r replaces: the one on the same node, else any of the service.
-func takePair(gone map[string][]*state.InstanceSpec, r state.InstanceSpec) (*state.InstanceSpec, bool) {
+// takePair takes the old instance that r replaces: the one in its slot, else one with its index whose own slot is not refilled.
+func takePair(gone map[string][]*state.InstanceSpec, r state.InstanceSpec, refilled map[state.Slot]bool) (*state.InstanceSpec, bool) {
 	instances := gone[r.Service]
-	i := slices.IndexFunc(instances, func(o *state.InstanceSpec) bool { return o.Node == r.Node })
-	if i < 0 {
-		i = len(instances) - 1
+	i := slices.IndexFunc(instances, func(o *state.InstanceSpec) bool { return o.Slot() == r.Slot() })
+	for k, o := range slices.Backward(instances) {
+		if i < 0 && o.Index == r.Index && !refilled[o.Slot()] {
+			i = k
+		}
 	}
 	if i < 0 {
 		return nil, false
@@ -298,6 +312,10 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("its command changed")
 	}
 	for _, k := range changedKeys(x.Env, y.Env) {
+		if k == indexVariable && a.PerNode != b.PerNode {
+			add("per_node changed")
+			continue
+		}
 		add("env %s changed", k)
 	}
 	for _, k := range changedKeys(x.Files, y.Files) {

@@ -15,13 +15,14 @@ import (
 type Restart struct {
 	Services []string
 	Node     string // id: only there; "" = everywhere
+	Index    *int   // only that one of the siblings; nil = all
 	// Useless says that the old instances do not serve anyway, so the new ones skip their trial.
 	Useless bool
 	Args    []string // for the run of a job
 }
 
 func (r *Restart) of(i state.InstanceSpec) bool {
-	return r.names(i.Service) && (r.Node == "" || r.Node == i.Node)
+	return r.names(i.Service) && (r.Node == "" || r.Node == i.Node) && (r.Index == nil || *r.Index == i.Index)
 }
 
 func (r *Restart) names(service string) bool { return r != nil && slices.Contains(r.Services, service) }
@@ -47,11 +48,11 @@ func (c *composer) restarted(r state.InstanceSpec) uint64 {
 		return c.in.State.Systems.At(r.System).Generation + 1
 	}
 	on := serviceOn{r.Service, r.Node}
-	if generation, preferred := c.restarts[on]; preferred {
+	if generation, preferred := c.restarts[r.Slot()]; preferred {
 		return generation
 	}
 	for _, old := range c.existing[on] {
-		if !old.Obsolete {
+		if !old.Obsolete && old.Index == r.Index {
 			return old.Spec.Restarted
 		}
 	}

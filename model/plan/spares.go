@@ -16,10 +16,10 @@ import (
 // isAwaited reports whether a node is down, and may run its instances again when it comes back.
 func (c *composer) isAwaited(id string) bool { return slices.Contains(c.awaited, id) }
 
-// current returns the newest generation's instance of a service on a node, or nil.
+// current returns the newest generation's first instance of a service on a node, or nil.
 func (c *composer) current(service, node string) *state.Instance {
 	for _, r := range c.existing[serviceOn{service, node}] {
-		if !r.Obsolete {
+		if !r.Obsolete && r.Index == 0 {
 			return r
 		}
 	}

@@ -92,7 +92,7 @@ func (p *Plan) stopRule(old *state.Update, r state.InstanceSpec) {
 	}
 	if len(reasons) > 0 {
 		p.StopRules = append(p.StopRules, state.StopRule{Instance: r.Key, Drain: u.Drain, Lock: u.Lock, Unlock: u.Unlock, LockFor: u.LockFor})
-		p.Changes = append(p.Changes, Change{Action: ActChange, Service: r.Service, Node: r.Node, Reasons: reasons})
+		p.Changes = append(p.Changes, Change{Action: ActChange, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: reasons})
 	}
 }
 
@@ -111,7 +111,7 @@ func (c *composer) float(s *config.Service, r *state.InstanceSpec) {
 		return
 	}
 	sc := c.scope(s, r.Node)
-	sc.PortTexts = map[string]string{}
+	sc.Index, sc.PortTexts = r.ShownIndex(), map[string]string{}
 	for _, p := range s.Ports {
 		sc.PortTexts[p.Name] = state.PortPlaceholder(p.Name)
 	}

@@ -16,6 +16,7 @@ type Address struct {
 	Name      string   // of the port
 	Path      string   // for a Unix socket, its path; "" for a network port
 	Instances []string // keys of the instances that may get connections, in order of preference
+	Spread    []string // those of Instances that share the connections; nil: the first gets all
 }
 
 // Addresses returns the addresses that a node should have for the given ports, sorted by port. With no ports it returns
@@ -24,7 +25,7 @@ type Address struct {
 func Addresses(s *state.State, self string, ports map[string]int, ill map[string]string, well map[string]time.Time, now time.Time) []Address {
 	last := func(r *state.Instance) bool {
 		since, seen := well[r.Key]
-		return ill[r.Key] != "" || meetsPeers(*r) || r.Trial && (!seen || now.Before(callersAfter(*r, since)))
+		return ill[r.Key] != "" || meetsPeers(*r) || r.PerNode && !seen || r.Trial && (!seen || now.Before(callersAfter(*r, since)))
 	}
 	all, asked := len(ports) == 0, slices.Collect(maps.Values(ports))
 	held := map[int][]*state.Instance{}
@@ -49,14 +50,34 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 		})
 		a := Address{Host: at[0].Spec.Host, Port: port, Name: state.PortName(*at[0], port)}
 		a.Path = at[0].Spec.Sockets[a.Name]
+		var open []*state.Instance
 		for _, r := range at {
 			if r.Phase == state.Active || r.Phase == state.Lost || r.ServedIn != 0 || wakes(*r) || meetsPeers(*r) { // the process of a lost instance may still run
-				a.Instances = append(a.Instances, r.Key)
+				a.Instances, open = append(a.Instances, r.Key), append(open, r)
 			}
 		}
+		a.Spread = spread(open, last)
 		out = append(out, a)
 	}
 	return out
+}
+
+// spread returns the keys of the first instance and its siblings, one for each index; nil if it has none. Those for which last
+// is true take part only if there are no others.
+func spread(preferred []*state.Instance, last func(*state.Instance) bool) (keys []string) {
+	if len(preferred) < 2 {
+		return nil
+	}
+	first, taken := preferred[0], map[int]bool{}
+	for _, r := range preferred {
+		if !taken[r.Index] && r.System == first.System && r.Service == first.Service && last(r) == last(first) {
+			keys, taken[r.Index] = append(keys, r.Key), true
+		}
+	}
+	if len(keys) < 2 {
+		return nil
+	}
+	return keys
 }
 
 // wakes reports whether an instance gets connections as soon as it listens, or is started by them. That requires that

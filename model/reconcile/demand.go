@@ -140,7 +140,9 @@ func (t *turn) run(r state.Instance) (due time.Time, missed int) {
 		return time.Time{}, 0
 	}
 	if due, missed = schedule.Last(next, r.Passed, t.now); due.IsZero() {
-		t.wakeAt(next(r.Passed))
+		if at := next(r.Passed); !at.IsZero() {
+			t.wakeAt(at)
+		}
 		return due, 0
 	}
 	return due, missed - 1
@@ -148,17 +150,24 @@ func (t *turn) run(r state.Instance) (due time.Time, missed int) {
 
 // NextRun returns a function that computes the next scheduled run after a time; nil for an instance without a schedule.
 func NextRun(d *state.OnDemand) func(time.Time) time.Time {
-	switch {
-	case !d.Timed():
+	if !d.Timed() {
 		return nil
-	case d.Every > 0:
-		return func(t time.Time) time.Time { return t.Truncate(d.Every).Add(d.Every) } // so "1h" runs at each full hour
+	}
+	zone := time.UTC
+	if d.TimeZone != "" {
+		var err error
+		if zone, err = schedule.Zone(d.TimeZone); err != nil {
+			return nil // only a later release knows it
+		}
+	}
+	if d.Every > 0 {
+		return schedule.Every(d.Every, zone)
 	}
 	table, err := schedule.Parse(d.Schedule)
 	if err != nil {
 		return nil // cannot happen: the parser refuses such a model
 	}
-	return table.Next
+	return table.In(zone)
 }
 
 // called reports whether a client waits at an address of the instance.

@@ -130,10 +130,10 @@ func goesFirst(s *State, r, o Instance) bool {
 	return !o.Job && !o.Obsolete && !o.Answers() && o.Halted == "" && !isDispensable(s, o) && !doesWithout(s, r, o)
 }
 
-// placeFree holds when no other instance of the same service, node and container is alive.
+// placeFree holds when no other instance of the same service, node and container is alive, other than siblings.
 func placeFree(s *State, r Instance) string {
 	for o := range s.refsUnder(r.System + "/" + r.Service + "/") {
-		if o.Key != r.Key && o.Node == r.Node && o.Container == r.Container && o.Phase.Alive() && !beside(r, *o) {
+		if o.Key != r.Key && o.Node == r.Node && o.Container == r.Container && o.Phase.Alive() && !beside(r, *o) && !areSiblings(&r, o) {
 			return fmt.Sprintf("the %s it replaces is %s", o.Service, o.Phase)
 		}
 	}
@@ -145,7 +145,7 @@ func portsFree(s *State, r Instance) string {
 	for _, name := range SortedKeys(r.Spec.Ports) {
 		n := r.Spec.Ports[name]
 		for o := range s.PortHolders(r.Node, n) {
-			if o.Key != r.Key && !beside(r, o) {
+			if o.Key != r.Key && !beside(r, o) && !areSiblings(&r, &o) {
 				return fmt.Sprintf("port %d is still %s of %s, which is %s", n, PortName(o, n), o.Service, o.Phase)
 			}
 		}

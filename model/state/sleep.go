@@ -17,7 +17,7 @@ type OnDemand struct {
 	// stops as soon as it is unused, or is replaced if that causes no downtime.
 	MaxAge    time.Duration `cbor:"3,keyasint,omitempty" json:",omitempty"`
 	MaxMemory int64         `cbor:"4,keyasint,omitempty" json:",omitempty"`
-	// Schedule is a cron schedule in UTC, and Every the time between two runs. With neither, the instance starts only
+	// Schedule is a cron schedule, and Every the time between two runs. With neither, the instance starts only
 	// when it is called. With one of them it runs until it exits, unless it has ports.
 	Schedule string        `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	Every    time.Duration `cbor:"6,keyasint,omitempty" json:",omitempty"`
@@ -25,6 +25,8 @@ type OnDemand struct {
 	Queue bool `cbor:"7,keyasint,omitempty" json:",omitempty"`
 	// Stored keeps a managed state as a snapshot while the instance sleeps. Its node then need not keep the files, or even be up.
 	Stored bool `cbor:"8,keyasint,omitempty" json:",omitempty"`
+	// TimeZone is the IANA name of the zone of Schedule and Every; "" = UTC. Since Version 8.
+	TimeZone string `cbor:"9,keyasint,omitempty" json:",omitempty"`
 }
 
 // Timed reports whether an instance runs on a schedule. d may be nil.

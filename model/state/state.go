@@ -300,6 +300,9 @@ type InstanceSpec struct {
 	Home string `cbor:"46,keyasint,omitempty" json:",omitempty"`
 	// HasPeers says that services which it connects to also connect to it. It is not in the key. Since Version 6.
 	HasPeers bool `cbor:"47,keyasint,omitempty" json:",omitempty"`
+	// PerNode says that the instance may have siblings on its node, and Index tells them apart, from 0. Since Version 8.
+	PerNode bool `cbor:"48,keyasint,omitempty" json:",omitempty"`
+	Index   int  `cbor:"49,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,

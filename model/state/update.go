@@ -86,13 +86,18 @@ func (s *State) Dependency(on string) (Instance, bool) {
 }
 
 // inPlace returns the newest generation's instance in a place, among all instances of a service.
-func inPlace(all []Instance, node, container, place string) (Instance, bool) {
+func inPlace(all []Instance, node, container, place string) (r Instance, found bool) {
 	for _, o := range all {
 		if !o.Obsolete && o.Node == node && o.Container == container && o.Place() == place {
-			return o, true
+			if !o.PerNode {
+				return o, true
+			}
+			if !found || standsForPlace(o.Phase, r.Phase) {
+				r, found = o, true
+			}
 		}
 	}
-	return Instance{}, false
+	return r, found
 }
 
 // Serves reports whether the instance is active and past its trial, or sleeps until it is called.
@@ -100,9 +105,9 @@ func (r Instance) Serves() bool {
 	return r.Phase == Active && !r.Trial || r.Phase == Sleeping && r.OnDemand != nil
 }
 
-// samePlace reports whether two instances are of one service, on one node and in one container.
+// samePlace reports whether two instances are of one service, on one node and in one container, and are no siblings.
 func samePlace(a, b Instance) bool {
-	return a.System == b.System && a.Service == b.Service && a.Node == b.Node && a.Container == b.Container
+	return a.System == b.System && a.Service == b.Service && a.Node == b.Node && a.Container == b.Container && a.Index == b.Index
 }
 
 // beside reports whether new instance r may run at the same time as obsolete instance o in the same place.
@@ -145,7 +150,7 @@ func itsTurn(s *State, r Instance) string {
 	if tried < max(1, r.Update.AtOnce) {
 		return ""
 	}
-	return fmt.Sprintf("%s on %s is replaced first", busy.Service, s.NodeName(busy.Node))
+	return fmt.Sprintf("%s on %s is replaced first", busy.Label(), s.NodeName(busy.Node))
 }
 
 // keptUp returns why obsolete instance r must keep serving; "" if it may stop. It waits for its successor to prove itself, or
@@ -221,7 +226,7 @@ func othersChange(s *State, all []Instance, r Instance) string {
 	if without < max(1, r.Update.AtOnce) {
 		return ""
 	}
-	return fmt.Sprintf("%s on %s is replaced first", other.Service, s.NodeName(other.Node))
+	return fmt.Sprintf("%s on %s is replaced first", other.Label(), s.NodeName(other.Node))
 }
 
 // served reports whether an obsolete instance is serving in o's place.
@@ -304,7 +309,7 @@ func isEnding(s *State, r Instance) bool {
 // the place then keep running.
 func replaced(r Instance, all []Instance) bool {
 	o, ok := inPlace(all, r.Node, r.Container, r.Place())
-	return ok && o.Key != r.Key
+	return ok && o.Key != r.Key && (r.Obsolete || !r.PerNode)
 }
 
 // PortPlaceholder returns the placeholder for the port on which an instance listens. Only its node knows the number.

@@ -181,13 +181,20 @@ func (a *addresses) recall(ctx context.Context) error {
 	return nil
 }
 
+// keeperRenewed has the addresses read again: the keeper's earlier program may have ignored parts of them.
+func (a *addresses) keeperRenewed() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.boot = ""
+}
+
 // targets returns the starts of an address's instances. a.mu is held.
 func (a *addresses) targets(w reconcile.Address) []keeper.Target {
 	var out []keeper.Target
 	for _, inst := range w.Instances {
 		start, ports := a.own.startOf(inst)
 		if _, away := a.away[inst]; start != "" && ports[w.Name] != 0 && !away {
-			out = append(out, keeper.Target{ID: start, Port: ports[w.Name]})
+			out = append(out, keeper.Target{ID: start, Port: ports[w.Name], Spread: slices.Contains(w.Spread, inst)})
 		}
 	}
 	return out

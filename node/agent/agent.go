@@ -84,6 +84,9 @@ type Config struct {
 
 // emit records an event of a service.
 func (c Config) emit(kind string, r state.InstanceSpec, format string, args ...any) {
+	if r.PerNode {
+		format = fmt.Sprintf("index %d: %s", r.Index, format)
+	}
 	c.Emit(api.Event{Kind: kind, System: r.System, Service: r.Service, Message: fmt.Sprintf(format, args...)})
 }
 

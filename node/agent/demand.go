@@ -293,7 +293,7 @@ func (o *own) isUsed(inst string) {
 func (o *own) wornOut(s *state.State) map[string]string {
 	out := map[string]string{}
 	for inst, why := range o.worn {
-		if time.Now().After(o.revived[s.Instances.At(inst).Place()].notBefore) {
+		if time.Now().After(o.revived[revivalKey(s.Instances.At(inst).InstanceSpec)].notBefore) {
 			out[inst] = why
 		}
 	}

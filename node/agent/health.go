@@ -130,6 +130,9 @@ func (i *instances) setHealth(inst string, err error, began time.Time) {
 	case err == nil && ill && r.Phase == state.Active:
 		i.cfg.emit("healthy", r.InstanceSpec, "healthy again, after: %s", before)
 	}
+	if r.PerNode && ill != (err != nil) {
+		i.wake() // its share of the connections changes
+	}
 }
 
 // setHealth notes what the last probe said, and returns what the one before it complained of.
@@ -151,6 +154,9 @@ func (o *own) setHealth(inst string, err error, began time.Time) (before string,
 	o.ill[inst] = now
 	return before, ill
 }
+
+// revivalKey is the same for an instance and its successors, but not for its siblings.
+func revivalKey(r state.InstanceSpec) string { return r.Place() + r.Label() }
 
 // excuse starts the time until an unhealthy instance is restarted anew.
 func (o *own) excuse(inst string, now time.Time) {
@@ -232,7 +238,7 @@ func (o *own) complaints(least int) map[string]string {
 func (o *own) unwell(s *state.State) map[string]reconcile.Unwell {
 	out := map[string]reconcile.Unwell{}
 	for inst, now := range o.ill {
-		out[inst] = reconcile.Unwell{Since: now.since, Why: now.why, Sure: now.sure, NotBefore: o.revived[s.Instances.At(inst).Place()].notBefore}
+		out[inst] = reconcile.Unwell{Since: now.since, Why: now.why, Sure: now.sure, NotBefore: o.revived[revivalKey(s.Instances.At(inst).InstanceSpec)].notBefore}
 	}
 	return out
 }
@@ -243,7 +249,7 @@ func (o *own) restartAt(r state.Instance, now illness) time.Time {
 	if !ever || r.Obsolete {
 		return time.Time{}
 	}
-	return latest(now.since.Add(after), o.revived[r.Place()].notBefore)
+	return latest(now.since.Add(after), o.revived[revivalKey(r.InstanceSpec)].notBefore)
 }
 
 func latest(a, b time.Time) time.Time {
@@ -271,10 +277,10 @@ func (o *own) revive(r state.InstanceSpec, err error) {
 	after, _ := plan.RestartAfter(r)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	now, v := time.Now(), o.revived[r.Place()]
+	now, v := time.Now(), o.revived[revivalKey(r)]
 	if err != nil {
 		v.notBefore = now.Add(refusedPause)
-		o.revived[r.Place()] = v
+		o.revived[revivalKey(r)] = v
 		return
 	}
 	if now.Sub(v.last) > revivedMemory+longestPause {
@@ -282,7 +288,7 @@ func (o *own) revive(r state.InstanceSpec, err error) {
 	}
 	v.times, v.last = v.times+1, now
 	v.notBefore = now.Add(min(after<<min(v.times, 10), longestPause))
-	o.revived[r.Place()] = v
+	o.revived[revivalKey(r)] = v
 }
 
 // revive has the leader replace an instance that runs and does not work.

@@ -61,6 +61,8 @@ func (a *Agent) renewKeeper(ctx context.Context) {
 		err := a.cfg.Keeper.Replace(ctx, a.cfg.Program)
 		switch {
 		case err == nil:
+			a.addresses.keeperRenewed()
+			a.wake()
 			a.cfg.Log.Info("the keeper runs this release now")
 			a.cfg.Emit(api.Event{Kind: "keeper", Message: "the keeper runs this release now; its services went on"})
 			return

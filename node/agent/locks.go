@@ -62,6 +62,7 @@ func (l *UpgradeLocks) lockOld(ctx context.Context, s *state.State, r state.Inst
 		var err error
 		switch {
 		case !reconcile.RunsOut(s, old) && !l.mustAsk(s, old):
+		case !isLocker(r, old, all):
 		case old.Node == l.instances.cfg.Node:
 			err = l.lock(ctx, s, old)
 		case !slices.ContainsFunc(all, func(o state.Instance) bool { return o.Node == old.Node && !o.Obsolete }):
@@ -74,6 +75,12 @@ func (l *UpgradeLocks) lockOld(ctx context.Context, s *state.State, r state.Inst
 		}
 	}
 	return nil
+}
+
+// isLocker reports whether r is the one among its siblings that locks old: the one with its index, or else the first.
+func isLocker(r, old state.Instance, all []state.Instance) bool {
+	follows := func(o state.Instance) bool { return o.Node == r.Node && o.Index == old.Index && !o.Obsolete }
+	return r.Index == old.Index || r.Index == 0 && !slices.ContainsFunc(all, follows)
 }
 
 // lockRequest asks a node to lock one of its instances.

@@ -294,8 +294,10 @@ func (o *own) notice(s *state.State) {
 	now := time.Now()
 	well := make(map[string]time.Time, len(o.well))
 	for inst, r := range s.Instances.Refs(o.node + "/") {
+		_, busy := o.running[inst]
 		switch since, known := o.well[inst]; {
 		case !o.seen[inst].Running:
+		case r.PerNode && busy && !known: // after a crash, its siblings serve until it is ready
 		case r.Phase == state.Active && !known:
 			well[inst] = now
 		case r.Phase == state.Active:

@@ -107,6 +107,8 @@ type Instance struct {
 	Ready      bool      `json:"ready"`       // it is not obsolete, and works as far as is known
 	// Dispensable says that it is lost and its service has other instances. Nothing waits for it.
 	Dispensable bool `json:"dispensable,omitempty"`
+	// Index tells apart the instances of a service on one node, from 0. It is absent without per_node.
+	Index *int `json:"index,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.
@@ -321,6 +323,8 @@ type Change struct {
 	Reasons []string `json:"reasons"`
 	// Pause is why clients have to wait while a service restarts or moves; absent if nobody notices.
 	Pause string `json:"pause,omitempty"`
+	// Index is as in Instance.
+	Index *int `json:"index,omitempty"`
 }
 
 // Plan is the answer of POST /v1/plan. Digest names the resulting manifest. A deploy sends it back, and is refused as

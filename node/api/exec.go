@@ -30,6 +30,8 @@ type ExecRequest struct {
 	Node     string        `json:"node,omitempty"`     // name; "" = one that runs the service
 	Command  []string      `json:"command"`            // empty: a shell among the service's data
 	Terminal *TerminalSize `json:"terminal,omitempty"` // the command gets a terminal
+	// Index chooses among the instances of a service with per_node; absent = the first that runs.
+	Index *int `json:"index,omitempty"`
 }
 
 // TerminalSize is the size of the caller's terminal.

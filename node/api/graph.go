@@ -42,6 +42,8 @@ type GraphInstance struct {
 	Obsolete bool           `json:"obsolete,omitempty"`
 	Ports    map[string]int `json:"ports,omitempty"`
 	Reasons  []string       `json:"reasons"` // what holds it on this node now
+	// Index is as in Instance.
+	Index *int `json:"index,omitempty"`
 }
 
 // GraphEdge says that the service From needs the service To.

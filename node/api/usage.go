@@ -42,6 +42,8 @@ type InstanceUsage struct {
 	Restarts *int      `json:"restarts,omitempty"` // as in Instance
 	// Traffic is that of the service's addresses on the node. During an update, only the newest instance there has it.
 	Traffic *TrafficRate `json:"traffic,omitempty"`
+	// Index is as in Instance.
+	Index *int `json:"index,omitempty"`
 }
 
 // TrafficRate is Traffic per second.

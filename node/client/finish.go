@@ -60,7 +60,7 @@ func (c *Client) checkAlive(ctx context.Context, system, but string) error {
 func (c *Client) noteStopped(s api.Status) {
 	for _, in := range s.Instances {
 		if in.StoppedBy != "" {
-			c.note(words.OneLine(fmt.Sprintf("%s on %s stays stopped, by %s. To start it: isonomia start %s", in.Service, in.Node, in.StoppedBy, in.Service)))
+			c.note(words.OneLine(fmt.Sprintf("%s on %s stays stopped, by %s. To start it: isonomia start %s", api.InstanceLabel(in.Service, in.Index), in.Node, in.StoppedBy, in.Service)))
 		}
 	}
 }

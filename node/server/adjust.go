@@ -190,14 +190,14 @@ func planReplacement(s *state.State, useless string) (change, error) {
 	if err != nil {
 		return change{}, err
 	}
-	return restart(s, in, plan.Restart{Services: []string{r.Service}, Node: r.Node, Useless: true})
+	return restart(s, in, plan.Restart{Services: []string{r.Service}, Node: r.Node, Index: &r.Index, Useless: true})
 }
 
 // replace asks the leader to restart a local instance that runs but does not work.
 func (n *deploys) replace(ctx context.Context, r state.Instance, why string) error {
 	req := origin{Origin: n.id.ID, Useless: r.Key}
 	req.System, req.Proposal = r.System, fmt.Sprintf("unwell/%s/%d", r.Key, r.Claim)
-	req.Why = fmt.Sprintf("%s on %s: %s", r.Service, n.fsm.State().NodeName(r.Node), why)
+	req.Why = fmt.Sprintf("%s on %s: %s", r.Label(), n.fsm.State().NodeName(r.Node), why)
 	rep, err := n.askLeader(ctx, req)
 	if err == nil {
 		awaitIndex(ctx, n.fsm, rep.Index)

@@ -291,7 +291,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	}
 	p.Warnings = hinted(u.plan.Warnings)
 	for _, c := range u.plan.Changes {
-		a := api.Change{Action: string(c.Action), Service: c.Service, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: c.Pause}
+		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: c.Pause}
 		if c.From != "" {
 			a.From = s.NodeName(c.From)
 		}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -94,14 +95,14 @@ func runningInstance(s *state.State, here string, req api.ExecRequest) (state.In
 		if r.Phase == state.Sleeping {
 			hint = "It sleeps: connect to it, and it starts."
 		}
-		if r.Phase == state.Active && (node == "" || r.Node == node) {
+		if r.Phase == state.Active && (node == "" || r.Node == node) && (req.Index == nil || r.Index == *req.Index) {
 			found = append(found, r)
 		}
 	}
 	if len(found) == 0 {
-		return state.Instance{}, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: req.Service + " does not run at the moment", Hint: hint}
+		return state.Instance{}, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: api.InstanceLabel(req.Service, req.Index) + " does not run at the moment", Hint: hint}
 	}
-	slices.SortStableFunc(found, func(a, b state.Instance) int { return preference(a, here) - preference(b, here) })
+	slices.SortStableFunc(found, func(a, b state.Instance) int { return cmp.Or(preference(a, here)-preference(b, here), a.Index-b.Index) })
 	return found[0], nil
 }
 

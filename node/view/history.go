@@ -17,7 +17,7 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 	}
 	out := &api.GenerationDiff{Summary: countChanges(changes), Changes: []api.Change{}, Omitted: max(0, len(changes)-limit)}
 	for _, c := range changes[:len(changes)-out.Omitted] {
-		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
+		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
 			Reasons: append([]string{}, c.Reasons...)})
 	}
 	return out

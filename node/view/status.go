@@ -24,7 +24,7 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 		out.Instances[i] = Instance(still, r, seen)
 	}
 	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
-		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Generation, b.Generation))
+		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(a.Generation, b.Generation))
 	})
 	return out.Assessed()
 }

@@ -180,6 +180,9 @@ func (p *page) entry(s api.GraphService) {
 	p.printf(`</dl>`)
 	for _, r := range diagram.OnePerNode(s) {
 		facts := []string{r.Phase}
+		if n := diagram.CountOn(s, r.Node); n > 1 {
+			facts = append(facts, words.Count(n, "instance"))
+		}
 		for _, name := range state.SortedKeys(r.Ports) {
 			facts = append(facts, fmt.Sprintf("%s %d", name, r.Ports[name]))
 		}

@@ -1,6 +1,7 @@
 package diagram
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -46,16 +47,27 @@ func ByMachine(g api.Graph) Diagram {
 	return d
 }
 
-// OnePerNode returns a service's instances without those that are being replaced on their node.
+// OnePerNode returns a service's instances without those that are being replaced on their node. One stands for its
+// siblings: a failed one, if there is any.
 func OnePerNode(s api.GraphService) (instances []api.GraphInstance) {
 	for _, r := range s.Instances {
 		if last := len(instances) - 1; last < 0 || instances[last].Node != r.Node {
 			instances = append(instances, r)
-		} else if !r.Obsolete {
+		} else if was := instances[last]; !r.Obsolete && (was.Obsolete || !hasFailed(was)) {
 			instances[last] = r
 		}
 	}
 	return instances
+}
+
+// CountOn returns how many instances a service is to have on a node.
+func CountOn(s api.GraphService, node string) (n int) {
+	for _, r := range s.Instances {
+		if r.Node == node && !r.Obsolete {
+			n++
+		}
+	}
+	return n
 }
 
 // NodeTitle returns a node's name, with what is unusual about it.
@@ -75,6 +87,9 @@ func instanceID(service, node string) string { return ServiceID(service) + "@" +
 
 func instanceBox(s api.GraphService, r api.GraphInstance) Box {
 	b := Box{ID: instanceID(s.Name, r.Node), Title: s.Name, Note: s.Type, Shape: ShapeOf(s), Outside: r.Obsolete, Broken: hasFailed(r)}
+	if n := CountOn(s, r.Node); n > 1 {
+		b.Note += fmt.Sprintf(" × %d", n)
+	}
 	if r.Phase != "" && r.Phase != string(state.Active) {
 		b.Note += ", " + r.Phase
 	}

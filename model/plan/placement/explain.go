@@ -27,7 +27,7 @@ func (s *Solver) Obstacle(i, n int) string {
 		return ""
 	}
 	it := s.p.Items[i]
-	for d, want := range it.Demand {
+	for d, want := range it.demand(n) {
 		if want > 0 && s.free[n][d] < want {
 			return fmt.Sprintf("no room: it needs %s, and %s of %s is free", s.amount(d, want), s.bare(d, max(s.free[n][d], 0)), s.bare(d, at(s.p.Nodes[n].Capacity, d)))
 		}

@@ -82,7 +82,9 @@ type Item struct {
 	Name   string
 	Size   int     // instances that a copy stands for
 	Demand []int64 // of a copy; nil: nothing
-	Copies int     // wanted, each on a node of its own
+	// DemandOn, unless nil, has the demand of a copy by node. Demand is then the least that it can be.
+	DemandOn [][]int64
+	Copies   int // wanted, each on a node of its own
 	// Everywhere asks for a copy on every allowed node that has room, instead of Copies.
 	Everywhere bool
 	Allowed    []int // nodes, ascending; may be shared between items
@@ -91,6 +93,13 @@ type Item struct {
 	Fixed    []int // nodes where it stays, regardless of capacity and rules
 	// Weight is the cost of moving a copy, at least 1.
 	Weight int64
+}
+
+func (it *Item) demand(node int) []int64 {
+	if it.DemandOn != nil {
+		return it.DemandOn[node]
+	}
+	return it.Demand
 }
 
 // Domain groups nodes that may fail together: those with the same value. A node with a negative value is alone.

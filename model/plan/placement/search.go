@@ -240,7 +240,7 @@ func (x *search) bulk(i int) int64 {
 // another copy.
 func (x *search) crowded(sl slot) bool {
 	s := x.s
-	for d, want := range s.p.Items[sl.item].Demand {
+	for d, want := range s.p.Items[sl.item].demand(sl.node) {
 		if want > 0 && s.free[sl.node][d] < 0 {
 			return true
 		}
@@ -463,12 +463,12 @@ func (x *search) weight(set []slot) (w int64) {
 func (x *search) lack(i, n int, gone []slot) []int64 {
 	lack := make([]int64, len(x.s.p.Dimensions))
 	for d := range lack {
-		if want := at(x.s.p.Items[i].Demand, d); want > 0 {
+		if want := at(x.s.p.Items[i].demand(n), d); want > 0 {
 			lack[d] = want - x.s.free[n][d]
 		}
 		for _, g := range gone {
 			if g.node == n {
-				lack[d] -= at(x.s.p.Items[g.item].Demand, d)
+				lack[d] -= at(x.s.p.Items[g.item].demand(n), d)
 			}
 		}
 	}
@@ -506,7 +506,7 @@ func (e *eviction) choose(from int, chosen []slot, lack []int64) {
 	for k := from; k < len(e.could); k++ {
 		left := slices.Clone(lack)
 		for d := range left {
-			left[d] -= at(e.x.s.p.Items[e.could[k].item].Demand, d)
+			left[d] -= at(e.x.s.p.Items[e.could[k].item].demand(e.could[k].node), d)
 		}
 		e.choose(k+1, append(slices.Clone(chosen), e.could[k]), left)
 	}
@@ -517,7 +517,7 @@ func (e *eviction) minimal(chosen []slot, lack []int64) bool {
 	for _, sl := range chosen {
 		needed := false
 		for d, l := range lack {
-			if at(e.x.s.p.Items[sl.item].Demand, d) > -l {
+			if at(e.x.s.p.Items[sl.item].demand(sl.node), d) > -l {
 				needed = true
 			}
 		}

@@ -226,7 +226,7 @@ func (s *Solver) fits(i, n int) bool {
 }
 
 func (s *Solver) room(i, n int) bool {
-	for d, want := range s.p.Items[i].Demand {
+	for d, want := range s.p.Items[i].demand(n) {
 		if want > 0 && s.free[n][d] < want {
 			return false
 		}
@@ -267,7 +267,7 @@ func (s *Solver) take(i, n, sign int) {
 	it := &s.p.Items[i]
 	s.load[n] += sign * it.Size
 	s.used[n] += sign
-	for d, want := range it.Demand {
+	for d, want := range it.demand(n) {
 		s.free[n][d] -= int64(sign) * want
 	}
 }

@@ -54,7 +54,7 @@ func (a *attempt) verifyFor(r state.InstanceSpec) state.Argv {
 func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
 	m = Member{Spec: r, Places: []Place{placeOf(a.then, r)}}
 	for _, other := range a.then.ServiceInstances(r.System, r.Service) {
-		if other.Node != r.Node && !other.Obsolete {
+		if other.Node != r.Node && !other.Obsolete && other.Index == 0 {
 			m.Places = append(m.Places, placeOf(a.then, other.InstanceSpec))
 		}
 	}

@@ -33,26 +33,27 @@ type Target struct {
 	Instance state.Instance
 }
 
-// Targets returns one target for each endpoint and node with an active instance. During an update that is the new one.
+// Targets returns one target for each endpoint, node and index with an active instance. During an update that is the new one.
 func Targets(s *state.State, system string, endpoints []Endpoint) (all []Target) {
 	for _, e := range endpoints {
-		byNode := map[string]state.Instance{}
+		bySlot := map[string]state.Instance{}
 		for _, r := range s.ServiceInstances(system, e.Service) {
-			if _, taken := byNode[r.Node]; r.Phase == state.Active && r.Spec.Ports[e.Port] != 0 && (!taken || !r.Obsolete) {
-				byNode[r.Node] = r
+			slot := r.Node + "/" + strconv.Itoa(r.Index)
+			if _, taken := bySlot[slot]; r.Phase == state.Active && r.Spec.Ports[e.Port] != 0 && (!taken || !r.Obsolete) {
+				bySlot[slot] = r
 			}
 		}
-		for _, node := range state.SortedKeys(byNode) {
-			all = append(all, Target{e, byNode[node]})
+		for _, slot := range state.SortedKeys(bySlot) {
+			all = append(all, Target{e, bySlot[slot]})
 		}
 	}
 	return all
 }
 
 // Direct reports whether scrapes must go to the process's own port. At the address they would wake the service and
-// keep it awake, or, if the port is shared, might be answered by another instance.
+// keep it awake, or, with siblings or a shared port, might be answered by another instance.
 func (t *Target) Direct() bool {
-	return t.Instance.Spec.Floating && (t.Instance.OnDemand != nil || t.Instance.Spec.Scopes[t.Port] == state.PortShared)
+	return t.Instance.Spec.Floating && (t.Instance.OnDemand != nil || t.Instance.PerNode || t.Instance.Spec.Scopes[t.Port] == state.PortShared)
 }
 
 // Group returns the target for Prometheus, given the ports of the instance's process. Its labels outlast updates.
@@ -64,7 +65,7 @@ func (t *Target) Group(s *state.State, own map[string]int) (_ api.TargetGroup, o
 	}
 	path, query, _ := strings.Cut(t.Path, "?")
 	labels := map[string]string{"__metrics_path__": path, labelSystem: r.System, labelService: r.Service, labelNode: node,
-		"instance": r.System + "/" + r.Service + ":" + t.Port + "@" + node}
+		"instance": r.System + "/" + r.Label() + ":" + t.Port + "@" + node}
 	params, _ := url.ParseQuery(query) // the model's parser has checked it
 	for name := range params {
 		labels["__param_"+name] = params.Get(name)

@@ -52,7 +52,7 @@ func (n *Node) collectServices(c *collector) {
 		sent           = define("sent_bytes_total", "Bytes to clients, counted when a connection closes.")
 	)
 	for name, r := range usage.Newest(n.State, n.ID) {
-		labels, needs := []string{name.System, name.Name}, usage.Amounts(r.Needs)
+		labels, needs := []string{name.System, name.Name}, usage.ReservedWith(n.State, r)
 		reservedCPU.ifKnown(needs.CPU, labels...)
 		reservedMemory.ifKnown(needs.Memory, labels...)
 		if t, ok := n.Usage.Services[name]; ok {

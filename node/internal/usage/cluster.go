@@ -24,7 +24,7 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 				continue
 			}
 			said := readings[id].Instances[key]
-			i := api.InstanceUsage{System: r.System, Service: r.Service, Node: n.Name, Row: key, Phase: string(r.Phase), Reserved: Amounts(r.Needs), Used: said.Used, Restarts: said.Restarts}
+			i := api.InstanceUsage{System: r.System, Service: r.Service, Node: n.Name, Row: key, Index: r.ShownIndex(), Phase: string(r.Phase), Reserved: Amounts(r.Needs), Used: said.Used, Restarts: said.Restarts}
 			if r.Rests() {
 				i.Phase = string(state.Stopped)
 			}
@@ -36,20 +36,36 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 	}
 	slices.SortFunc(out.Nodes, func(a, b api.NodeUsage) int { return cmp.Compare(a.Node, b.Node) })
 	slices.SortStableFunc(out.Instances, func(a, b api.InstanceUsage) int {
-		return cmp.Or(cmp.Compare(a.System, b.System), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node))
+		return cmp.Or(cmp.Compare(a.System, b.System), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index))
 	})
 	return out
 }
 
-// Newest returns the newest instance of each service on a node.
+// Newest returns the newest instance of each service on a node, and of siblings the first.
 func Newest(s *state.State, node string) map[Service]*state.Instance {
 	newest := map[Service]*state.Instance{}
 	for _, r := range s.Instances.Refs(node + "/") {
-		if name := (Service{r.System, r.Service}); newest[name] == nil || !r.Obsolete {
+		if name := (Service{r.System, r.Service}); newest[name] == nil || !r.Obsolete && r.Index == 0 {
 			newest[name] = r
 		}
 	}
 	return newest
+}
+
+// ReservedWith returns what an instance and its siblings need together.
+func ReservedWith(s *state.State, r *state.Instance) api.Resources {
+	if !r.PerNode {
+		return Amounts(r.Needs)
+	}
+	sum := map[string]int64{}
+	for _, o := range s.ServiceInstances(r.System, r.Service) {
+		if o.Node == r.Node && o.Obsolete == r.Obsolete {
+			for name, amount := range o.Needs {
+				sum[name] += amount
+			}
+		}
+	}
+	return Amounts(sum)
 }
 
 // Capacity returns what a node has announced, which is what placement divides.

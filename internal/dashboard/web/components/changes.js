@@ -4,19 +4,19 @@ import { html } from "../lib/html.js";
 import { icon } from "./icon.js";
 import { bounded } from "./lists.js";
 import { notice } from "./status.js";
-import { muted } from "./text.js";
+import { indexMark, muted } from "./text.js";
 
 /** @type {Record<string, [tone: string, shape: IconName]>} */
 const ACTIONS = { start: ["good", "plus"], stop: ["bad", "minus"], move: ["busy", "arrow-right"], keep: ["quiet", "check"] };
 
 /** @param {Api["Change"]} change */
-function changeRow({ action, service, node, from, reasons, pause }) {
+function changeRow({ action, service, index, node, from, reasons, pause }) {
   const [tone, shape] = ACTIONS[action] ?? ["busy", "rotate-cw"];
   return html`
     <li>
       <span class="badge" data-tone=${tone}>${icon(shape)}${label(action)}</span>
       <span>
-        <strong>${service}</strong>
+        <strong>${service}${indexMark(index)}</strong>
         ${node && muted(from ? ` from ${from} to ${node}` : ` on ${node}`)}
       </span>
       <span class="muted">${[...reasons, pause && `clients wait: ${pause}`].filter(Boolean).join("; ")}</span>

@@ -35,6 +35,9 @@ export const serviceName = ({ system, service }, tab = "") => html`
   <a class="strong" href=${serviceLink(system, service, tab)}>${muted(`${system} / `)}${service}</a>
 `;
 
+/** What follows the name of an instance with per_node. @param {number | undefined} index */
+export const indexMark = (index) => index !== undefined && muted(`[${index}]`);
+
 /** @param {{text: string}} props */
 function CopyButton({ text }) {
   const [copied, setCopied] = useState(false);

@@ -1,7 +1,7 @@
 // The table of instances, of a service or of a node.
 import { table } from "../components/lists.js";
 import { status, urgentFirst } from "../components/status.js";
-import { copyable, dotted, muted, nodeName, serviceName, time } from "../components/text.js";
+import { copyable, dotted, indexMark, muted, nodeName, serviceName, time } from "../components/text.js";
 import { html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { totalUsed } from "./services.js";
@@ -32,7 +32,7 @@ export function Instances({ instances, namedBy }) {
   return table(
     urgentFirst(instances),
     [
-      [namedBy, (instance) => (namedBy === "Node" ? nodeName(instance.node) : serviceName(instance))],
+      [namedBy, (instance) => [namedBy === "Node" ? nodeName(instance.node) : serviceName(instance), indexMark(instance.index)]],
       ["Status", phase],
       ["Addresses", addresses, "wide"],
       ["Processor", ({ row }) => totalUsed(usage.get(row), "cpu"), "number"],

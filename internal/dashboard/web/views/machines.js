@@ -4,7 +4,7 @@ import { icon } from "../components/icon.js";
 import { bounded } from "../components/lists.js";
 import { loaded, section } from "../components/page.js";
 import { badge, look, sign, urgentFirst } from "../components/status.js";
-import { muted, nodeName } from "../components/text.js";
+import { indexMark, muted, nodeName } from "../components/text.js";
 import { forecast, useWhatIf } from "../components/whatif.js";
 import { label } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
@@ -23,10 +23,10 @@ function fate(change, gone, managed = false) {
 }
 
 /** @param {Api["Change"]} change */
-const newcomer = ({ service, from }) => html`
+const newcomer = ({ service, index, from }) => html`
   <div class="resident newcomer row" data-tone="busy">
     ${icon("arrow-right")}
-    <strong class="grow clip">${service}</strong>
+    <strong class="grow clip">${service}${indexMark(index)}</strong>
     ${from ? `From ${from}` : "Would start"}
   </div>
 `;
@@ -44,8 +44,8 @@ export function Machines({ status }) {
   const [needed, setNeeded] = useState(/** @type {string[]} */ ([]));
 
   /** @param {Api["Instance"]} instance */
-  function resident({ system, service, node, container, managed, condition, shown_phase, reason }) {
-    const change = changes.find((each) => each.service === service && (each.from ?? each.node) === node);
+  function resident({ system, service, index, node, container, managed, condition, shown_phase, reason }) {
+    const change = changes.find((each) => each.service === service && each.index === index && (each.from ?? each.node) === node);
     const [verdict, text] = (whatIf.data && fate(change, away.includes(node), managed)) ?? [condition, label(shown_phase)];
     const needs = [...new Set(edges.get(service)?.map(({ to }) => to))];
     const [enter, leave] = [() => setNeeded(needs), () => setNeeded([])];
@@ -62,7 +62,7 @@ export function Machines({ status }) {
       >
         ${sign(verdict, "")}
         <div class="grow clip">
-          <strong>${service}</strong>
+          <strong>${service}${indexMark(index)}</strong>
           <p class="muted clip">${needs.length > 0 ? `needs ${needs.join(", ")}` : container}</p>
         </div>
         ${muted(text)}

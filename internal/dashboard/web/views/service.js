@@ -42,7 +42,7 @@ function description({ name, type, group, attributes, instances }, edges, status
     ...others,
   ]);
   const places = list(
-    instances,
+    instances.filter(({ index }) => !index),
     ({ node, reasons }) => html`
       <div class="entry small">
         ${nodeName(node)}
@@ -78,11 +78,12 @@ export function Service({ overview, system, service, tab }) {
   const state = status?.services.find(({ name }) => name === service);
   const instances = status?.instances.filter((instance) => instance.service === service) ?? [];
   const managed = instances.some((instance) => instance.managed);
+  const nodes = instances.filter(({ obsolete, index }) => !obsolete && !index).length;
   const graph = useQuery("/v1/graph", { system }).data;
   const described = graph?.services.find(({ name }) => name === service);
   const actions = state && [
     (state.condition === "stopped" ? start : restart)(system, service),
-    managed ? snapshot(system, service) : scale(system, service, state.wanted),
+    managed ? snapshot(system, service) : scale(system, service, nodes),
   ];
 
   function content() {

@@ -1,0 +1,67 @@
+package config
+
+import (
+	"slices"
+
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// PerCore is the value of Service.PerNode for one instance for each core of a node.
+const PerCore = -1
+
+// selfIndex is the attribute of self that only a service with per_node has.
+const selfIndex = "index"
+
+func (p *parser) perNode(d *serviceDecl, a *attribute) {
+	v, ok := p.read.value(a)
+	if !ok {
+		return
+	}
+	d.PerNode, d.perNodeAt = 1, a.nameAt // after a mistake too, so that self.index is not reported as another
+	switch {
+	case !v.IsNull() && v.Type() == cty.Number:
+		if n, ok := p.read.inRange(v, a, 1, state.MaxPerNode); ok {
+			d.PerNode = n
+		}
+	case !v.IsNull() && v.Type() == cty.String && v.AsString() == state.AttrCores:
+		d.PerNode = PerCore
+	default:
+		p.rep.fail(a.expr.Range(), `Write per_node = 4, without quotes, or per_node = "cores".`, `per_node must be a number or "cores"`)
+	}
+}
+
+func checkPerNode(rep *Reporter, d *serviceDecl) {
+	if d.PerNode == 0 || d.badType {
+		return
+	}
+	if why, hint := whyOnePerNode(d); why != "" {
+		rep.fail(d.perNodeAt, hint, "service %q cannot have per_node: %s", d.Name, why)
+	}
+}
+
+// whyOnePerNode returns why a node can run only one instance of a service, or "".
+func whyOnePerNode(d *serviceDecl) (why, hint string) {
+	const remove = "Remove per_node."
+	switch {
+	case d.Type == types.Job || d.OnDemand != nil && (d.OnDemand.Schedule != "" || d.OnDemand.Every > 0):
+		return "one process does each of its runs", remove
+	case d.Type != types.Process:
+		return "it is no process and no image", remove
+	case d.State != nil:
+		return "its state belongs to one process", "Keep the data in a database, or remove per_node."
+	case d.Exclusive != nil && *d.Exclusive:
+		return "it is exclusive, so only one may run", "Remove one of the two."
+	case d.OnDemand != nil:
+		return "it runs on demand, and a connection wakes only one instance", remove
+	case len(d.provided) > 0:
+		return "it provides a container, whose services live in one process", remove
+	case slices.ContainsFunc(d.Ports, func(p *Port) bool { return p.Bound }):
+		return "it binds its port itself, which only one process can", "Remove listen, and give the program its port by self.port.NAME."
+	case slices.ContainsFunc(d.IDs, func(resource string) bool { return resource != "uids" }):
+		return "its instances on a node would get the same ids", "Compute the number from self.index, or remove per_node."
+	}
+	return "", ""
+}
