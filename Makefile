@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-VERSION ?= $(shell packaging/version)
+VERSION ?= $(shell internal/packaging/version)
 export CGO_ENABLED ?= 0
 # All targets compile with the same flags. Otherwise a fresh machine compiles every library twice, which takes minutes.
 # -count=1: go's cache of test results knows nothing of the installed servers, and listing the files that tests opened is slow.
@@ -53,7 +53,7 @@ dist: deps ## packages, archives and SHA256SUMS in dist/, for each OS/ARCH of TA
 	for target in $(TARGETS); do echo "== $$target"; \
 	  [ $$target = $$native ] || build $$target "$(CROSSFLAGS)"; \
 	  case $$target in linux/*) formats='tar.gz deb rpm';; windows/*) formats=zip;; *) formats=tar.gz;; esac; \
-	  NATIVE=bin/dist/$$native packaging/pack $$version $$target bin/dist/$$target $$new $$formats >/dev/null; done; \
+	  NATIVE=bin/dist/$$native internal/packaging/pack $$version $$target bin/dist/$$target $$new $$formats >/dev/null; done; \
 	(cd $$new && sha256sum isonomia_* >SHA256SUMS); mkdir -p $(DIST); rm -f $(DIST)/isonomia_*; mv $$new/* $(DIST); ls -1 $(DIST)/*
 
 # Programs that nobody runs compile faster without optimisation. They stay out of dist/, so that nobody installs them.
@@ -63,7 +63,7 @@ dist-check: CROSSFLAGS := -gcflags=all='-dwarf=false -N -l'
 dist-check: TOOLS = zip:zip unzip:unzip rpm:rpm
 test-long race: TOOLS += rpm:rpm
 dist-check: deps dist ## a quicker make dist into bin/, and a check of each file
-	packaging/check $(VERSION) $(DIST) $(TARGETS)
+	internal/packaging/check $(VERSION) $(DIST) $(TARGETS)
 
 deps: ## install by apt what the tests need and this machine lacks
 	@missing=(); dirs=$$(echo /usr/lib/postgresql/*/bin | tr ' ' :); for p in $(TOOLS); do \
@@ -104,7 +104,7 @@ ci: ## what CI runs, with the time of each target
 	    $(MAKE) --no-print-directory $$target || failed+=" $$target"; echo "== make $$target took $$((SECONDS - began)) s"; done; \
 	  [ -z "$$failed" ] || { echo "== FAILED:$$failed"; return 1; }; }; \
 	log=$$(mktemp); trap 'rm -f $$log' EXIT; status=0; \
-	run demo || status=1; \
+	run demo dashboard-tools || status=1; \
 	(renice -n 19 $$BASHPID >/dev/null; run lint dist-check) >$$log 2>&1 & aside=$$!; \
 	run test test-long race-quick || status=1; \
 	wait $$aside || status=1; cat $$log; exit $$status

@@ -184,7 +184,7 @@ func (l *sshLab) program(version string) string {
 // dist returns a directory like that of make dist.
 func (l *sshLab) dist(version string) string {
 	dir := filepath.Join(l.dir, "dist-"+version)
-	const script = `DEB_COMPRESSION=none ../packaging/pack "$0" "$1" "$2" "$3" deb tar.gz; cd "$3"; sha256sum isonomia_* >SHA256SUMS`
+	const script = `DEB_COMPRESSION=none ../internal/packaging/pack "$0" "$1" "$2" "$3" deb tar.gz; cd "$3"; sha256sum isonomia_* >SHA256SUMS`
 	if out, err := exec.Command("sh", "-ec", script, version, "linux/"+runtime.GOARCH, l.program(version), dir).CombinedOutput(); err != nil {
 		l.t.Fatalf("%v\n%s", err, out)
 	}

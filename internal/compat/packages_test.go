@@ -44,7 +44,7 @@ func TestPackages_Long(t *testing.T) {
 	needPrograms(t, "dpkg", "rpm")
 	dir := t.TempDir()
 	for _, version := range []string{"1.0.0-dev.9.gabc", "1.0.0"} {
-		run(t, present, []string{"DEB_COMPRESSION=none", "RPM_COMPRESSION=zstd:1"}, "packaging/pack", version, "linux/"+runtime.GOARCH, testcluster.Build(t), dir, "deb", "rpm")
+		run(t, present, []string{"DEB_COMPRESSION=none", "RPM_COMPRESSION=zstd:1"}, "internal/packaging/pack", version, "linux/"+runtime.GOARCH, testcluster.Build(t), dir, "deb", "rpm")
 	}
 	for _, format := range []string{"deb", "rpm"} {
 		t.Run(format, func(t *testing.T) {
@@ -63,7 +63,7 @@ func TestPrintedUnits_Long(t *testing.T) {
 func TestVersionsSort(t *testing.T) {
 	t.Parallel()
 	needPrograms(t, "dpkg")
-	script, err := filepath.Abs(filepath.Join(present, "packaging/version"))
+	script, err := filepath.Abs(filepath.Join(present, "internal/packaging/version"))
 	if err != nil {
 		t.Fatal(err)
 	}
