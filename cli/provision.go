@@ -100,7 +100,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 				return err
 			}
 			report, err := provision.Add(cmd.Context(), o)
-			return f.conclude(c, report, err, "ready. Next: isonomia deploy DIR")
+			return f.conclude(c, report, err, "ready.")
 		},
 	}
 	f.register(cmd)

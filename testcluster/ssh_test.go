@@ -78,7 +78,7 @@ func (l *sshLab) members(version string) []api.Member {
 	l.t.Helper()
 	var all api.Members
 	Await(l.t, "the members", labTimeout, func() error {
-		l.query("members", &all)
+		l.query("members", &all.Members)
 		if len(all.Members) != len(l.names) || slices.ContainsFunc(all.Members, func(n api.Member) bool { return n.Status != "alive" || n.Version != version }) {
 			return fmt.Errorf("%+v", all)
 		}
@@ -92,14 +92,11 @@ func TestMachines(t *testing.T) {
 	if os.Getenv("ISONOMIA_SOAK") == "" {
 		t.Skip("make machines runs it")
 	}
-	t.Run("faults", func(t *testing.T) {
-		l := newSSHLab(t, 3)
-		l.refusals()
-		l.mixedInstallations()
-	})
+	t.Run("refusals", func(t *testing.T) { newSSHLab(t, 3).refusals() })
+	t.Run("mixed", func(t *testing.T) { newSSHLab(t, 3).mixedInstallations() })
 	t.Run("shop", func(t *testing.T) {
 		l := newSSHLab(t, 3)
-		first, second := l.dist("0.1.0-dev"), l.dist("0.2.0-dev")
+		first, second := l.dist("0.1.0-dev", "deb"), l.dist("0.2.0-dev", "deb")
 		shop, _ := filepath.Abs("../examples/shop")
 		began := time.Now()
 		l.isonomia(0, "node add root@m1 root@m2 root@m3 --from "+first)
@@ -148,7 +145,7 @@ func (l *sshLab) refusals() {
 
 // mixedInstallations has an archive, a package that is there already, starts that fail, and another cluster.
 func (l *sshLab) mixedInstallations() {
-	files := l.dist("0.1.0-dev") + "/isonomia_0.1.0-dev_linux_" + runtime.GOARCH
+	files := l.dist("0.1.0-dev", "deb tar.gz") + "/isonomia_0.1.0-dev_linux_" + runtime.GOARCH
 	allow := l.beforeAgent("m1", "false")
 	for _, format := range []string{".deb", ".tar.gz"} {
 		l.isonomia(1, "node add one=m1 --from "+files+format, "The installation was undone")

@@ -33,13 +33,14 @@ type sshLab struct {
 // labSSH stands before the real ssh. It notes its pid for each destination, and with $CUT ends its input early.
 const labSSH = `#!/bin/sh
 for word; do destination=$last last=$word; done
-echo $$ >"$HOME/$destination.pid"
+echo $$ >"$HOME/${destination##*/}.pid"
 [ "$CUT" = "$destination" ] || exec /usr/bin/ssh -F "$HOME/config" "$@"
 dd bs=64k count=50 status=none | /usr/bin/ssh -F "$HOME/config" "$@"
 `
 
 func newSSHLab(t *testing.T, machines int) *sshLab {
 	Require(t)
+	Build(t)
 	needs(t, "/usr/bin/systemd-nspawn", "/usr/sbin/sshd", "/usr/bin/ssh", "/usr/bin/sudo")
 	l := &sshLab{t: t, dir: t.TempDir()}
 	var err error
@@ -93,6 +94,7 @@ func (l *sshLab) start(cmd *exec.Cmd) (finish func() (string, error)) {
 	var out boundedBuffer
 	cmd.Env = append(cmd.Env, "HOME="+l.dir, "USER=kim", "PATH="+l.dir+":/usr/bin:/bin")
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = cmp.Or[io.Writer](cmd.Stdout, &out), cmp.Or[io.Writer](cmd.Stderr, &out), time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // ssh must not find the terminal of whoever runs the test
 	l.check(l.net.sw.start(cmd, []space{spaceNet, spaceMount, spacePID}))
 	limit := time.AfterFunc(labTimeout, func() { cmd.Process.Kill() })
 	return func() (string, error) {
@@ -182,10 +184,10 @@ func (l *sshLab) program(version string) string {
 }
 
 // dist returns a directory like that of make dist.
-func (l *sshLab) dist(version string) string {
+func (l *sshLab) dist(version, formats string) string {
 	dir := filepath.Join(l.dir, "dist-"+version)
-	const script = `DEB_COMPRESSION=none ../internal/packaging/pack "$0" "$1" "$2" "$3" deb tar.gz; cd "$3"; sha256sum isonomia_* >SHA256SUMS`
-	if out, err := exec.Command("sh", "-ec", script, version, "linux/"+runtime.GOARCH, l.program(version), dir).CombinedOutput(); err != nil {
+	const script = `DEB_COMPRESSION=none ../internal/packaging/pack "$0" "$1" "$2" "$3" $4; cd "$3"; sha256sum isonomia_* >SHA256SUMS`
+	if out, err := exec.Command("sh", "-ec", script, version, "linux/"+runtime.GOARCH, l.program(version), dir, formats).CombinedOutput(); err != nil {
 		l.t.Fatalf("%v\n%s", err, out)
 	}
 	return dir

@@ -16,8 +16,8 @@ mkdir -p usr etc root home/ann var/lib/dpkg/info var/lib/dpkg/updates var/log/ng
 mkdir -m 1777 var/tmp
 touch var/lib/dpkg/status
 for link in bin sbin lib lib64; do ln -s usr/$link $link; done
-mkdir "$dir/upper" "$dir/work"
-mount -t overlay -o "lowerdir=/usr,upperdir=$dir/upper,workdir=$dir/work" overlay usr
+mkdir /run/upper /run/work # DIR may be on an overlay itself
+mount -t overlay -o "lowerdir=/usr,upperdir=/run/upper,workdir=/run/work" overlay usr
 rm -rf usr/lib/systemd/system/*.wants usr/lib/systemd/system-generators usr/sbin/policy-rc.d \
 	usr/bin/isonomia usr/local/bin/isonomia usr/lib/systemd/system/isonomia.service
 

@@ -186,19 +186,22 @@ func (a *adding) apply(ctx context.Context) error {
 	return nil
 }
 
-func (a *adding) setUp(ctx context.Context, m *machine) error {
+func (a *adding) setUp(ctx context.Context, m *machine) (err error) {
 	if a.sayf(m, "%s", describe(m.steps)); m.steps == nil {
 		return nil
 	}
 	req := Request{Op: OpSetUp, Steps: m.steps}
+	var token api.TokenCreated
 	if slices.Contains(m.steps, StepJoin) {
-		token, err := a.Client.CreateToken(ctx, api.TokenRequest{Role: a.opts.Role, TTL: requestTimeout})
-		if err != nil {
+		if token, err = a.Client.CreateToken(ctx, api.TokenRequest{Role: a.opts.Role, TTL: requestTimeout}); err != nil {
 			return err
 		}
 		req.Token, req.Peers = token.Token, a.managers()
 	}
-	_, err := m.call(req)
+	reply, err := m.call(req)
+	if reply.Error != nil && token.ID != "" { // without a reply, the machine may still be joining
+		_ = a.Client.RevokeToken(ctx, token.ID) // it expires soon anyway
+	}
 	return err
 }
 

@@ -187,8 +187,8 @@ func programIn(archive []byte) ([]byte, error) {
 
 func compress(data []byte) []byte {
 	var out bytes.Buffer
-	w := gzip.NewWriter(&out)
-	_, _ = w.Write(data) // a buffer takes everything
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // the level is valid
+	_, _ = w.Write(data)                              // a buffer takes everything
 	w.Close()
 	return out.Bytes()
 }

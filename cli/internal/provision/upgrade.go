@@ -63,7 +63,10 @@ func (u *upgrading) plan(ctx context.Context) (err error) {
 	for _, m := range u.machines {
 		m.steps, m.err = upgradeSteps(m, cluster{entrance.Cluster, all.Members}, u.opts.AllowDowngrade)
 	}
-	return cmp.Or(u.failure(unchanged), u.remember())
+	if err := u.failure(unchanged); err != nil || u.DryRun {
+		return err
+	}
+	return u.remember()
 }
 
 func (u *upgrading) apply(ctx context.Context) error {
