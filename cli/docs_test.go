@@ -54,10 +54,10 @@ func TestDocsModels(t *testing.T) {
 	}
 }
 
-// TestTypesAreDocumented compares the table of docs/MODEL.md with that of the types: their settings and outputs.
+// TestTypesAreDocumented compares the table of docs/TYPES.md with that of the types: their settings and outputs.
 func TestTypesAreDocumented(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join("..", "docs", "MODEL.md"))
+	text, err := os.ReadFile(filepath.Join("..", "docs", "TYPES.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestTypesAreDocumented(t *testing.T) {
 	for _, name := range types.Names() {
 		typ := types.Of(name)
 		if got, want := rows[name], fmt.Sprint([2][]string{typ.SettingNames(), typ.OutputNames()}); got != want {
-			t.Errorf("type %s has the settings and outputs %s, and docs/MODEL.md says %s", name, want, got)
+			t.Errorf("type %s has the settings and outputs %s, and docs/TYPES.md says %s", name, want, got)
 		}
 	}
 }

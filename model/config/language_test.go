@@ -16,20 +16,21 @@ import (
 // tableMark stands before a table of the documentation that is made from package language.
 var tableMark = regexp.MustCompile(`(?m)^<!-- block: ([a-z_ ]+) -->\n`)
 
-// TestLanguageIsDocumented holds the tables of the documentation against the table of the parser; -update writes them. docs/MODEL.md has
-// all of them.
+// TestLanguageIsDocumented holds the tables of the documentation against the table of the parser; -update writes them. Every block
+// has one.
 func TestLanguageIsDocumented(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../../docs/*.md")
 	if err != nil || len(pages) < 5 {
 		t.Fatalf("%d pages: %v", len(pages), err)
 	}
+	var found []string
 	for _, page := range pages {
 		raw, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, found := string(raw), []string{}
+		text := string(raw)
 		var now strings.Builder
 		for {
 			at := tableMark.FindStringSubmatchIndex(text)
@@ -54,10 +55,10 @@ func TestLanguageIsDocumented(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for _, name := range language.Names() {
-			if filepath.Base(page) == "MODEL.md" && !slices.Contains(found, name) {
-				t.Errorf("%s has no line <!-- block: %s -->, with an empty line after it", page, name)
-			}
+	}
+	for _, name := range language.Names() {
+		if !slices.Contains(found, name) {
+			t.Errorf("no page has a line <!-- block: %s -->, with an empty line after it", name)
 		}
 	}
 }
