@@ -165,6 +165,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordStopRule()
 	s.recordOutage()
 	s.recordFallBack()
+	s.recordSiblings()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)
@@ -444,4 +445,20 @@ func (s *sim) recordBounds() {
 		strays = append(strays, state.TakeSnapshot{Foreign: true, Epoch: s.state.Nodes.At(n).Epoch, Snapshot: state.Snapshot{System: simSystem, Service: "old", Container: "fileset", ID: fmt.Sprint(i), Node: n, At: s.now, Stray: true}})
 	}
 	s.apply(strays...)
+}
+
+// recordSiblings deploys and updates services with per_node.
+func (s *sim) recordSiblings() {
+	s.siblings = true
+	defer func() { s.siblings = false }()
+	for _, version := range []string{"siblings", "their-update"} {
+		s.deploy(version, s.simModel(6, version, ""))
+		s.await(10 * time.Minute)
+	}
+	for _, r := range s.state.Instances.All() {
+		if r.Index > 0 {
+			return
+		}
+	}
+	s.t.Fatal("the log has no siblings")
 }
