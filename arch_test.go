@@ -119,7 +119,8 @@ var allowed = map[string]struct{ ours, others []string }{
 
 	"internal/graph":        {[]string{"model/config", "model/plan", "model/quantity", "model/state", "model/types", "node/api"}, nil},
 	"cli/internal/diagram":  {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},
-	"cli/internal/scaffold": {[]string{"model/config", "model/state"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty", "golang.org/x/text"}},
+	"cli/internal/hcltext":  {},
+	"cli/internal/scaffold": {[]string{"cli/internal/hcltext", "model/config", "model/state"}, []string{"golang.org/x/text"}},
 	"cli/internal/catalog":  {[]string{"cli/internal/diagram", "cli/words", "model/state", "node/api"}, nil},
 
 	"cli/internal/provision": {[]string{"cli/login", "cli/words", "model/health", "model/state", "node/api"}, []string{"github.com/klauspost/compress", "golang.org/x/mod", "golang.org/x/sync"}},
@@ -131,7 +132,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/nix":           {[]string{"snapshotstore/tree"}, nil},
 	"activate/dysnomia":      {[]string{"activate", "activate/confine", "activate/keeper", "activate/registry", "activate/runner", "activate/statedir", "model/types"}, nil},
 	"internal/nix/storepath": {nil, nil},
-	"cli/internal/disnix":    {[]string{"cli/words", "model/config", "model/ids", "model/state", "model/types"}, []string{"github.com/ulikunitz/xz"}},
+	"cli/internal/disnix":    {[]string{"cli/internal/hcltext", "cli/words", "model/config", "model/ids", "model/state", "model/types"}, []string{"github.com/ulikunitz/xz"}},
 
 	"internal/locks":  {nil, nil},
 	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},

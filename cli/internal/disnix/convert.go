@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/cli/words"
 	"github.com/isonomia-mesh/isonomia/internal/nix"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -125,7 +126,7 @@ func (c *converter) node(t *target) string {
 		case name == "name" || !identifier.MatchString(name) || slices.Contains(state.FactNames(), name):
 			c.note(LeftOut, t.name, "property %s: the name is reserved or not valid", name)
 		default:
-			properties[name] = quote(value)
+			properties[name] = hcltext.Quote(value)
 		}
 	}
 	return block("node", t.name, table("properties", properties)+c.nodeContainers(t))

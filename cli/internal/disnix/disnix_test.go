@@ -18,6 +18,7 @@ import (
 	"github.com/ulikunitz/xz"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/internal/nix"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ids"
@@ -132,9 +133,9 @@ func FuzzQuote(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		e, diags := hclsyntax.ParseExpression([]byte(quote(text)), "", hcl.InitialPos)
+		e, diags := hclsyntax.ParseExpression([]byte(hcltext.Quote(text)), "", hcl.InitialPos)
 		if v, _ := e.Value(nil); diags.HasErrors() || utf8.ValidString(text) && !v.RawEquals(cty.StringVal(text)) {
-			t.Errorf("%q is written as %s and read as %#v: %v", text, quote(text), v, diags)
+			t.Errorf("%q is written as %s and read as %#v: %v", text, hcltext.Quote(text), v, diags)
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/internal/textfile"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -197,7 +198,7 @@ func (c *converter) run(s *service, p program) string {
 	text := "run {\ncommand = " + list(c.withoutPasswords(s, p.command)) + "\n"
 	for name, value := range sorted(map[string]string{"dir": p.dir, "umask": p.umask}) {
 		if value != "" {
-			text += name + " = " + quote(value) + "\n"
+			text += name + " = " + hcltext.Quote(value) + "\n"
 		}
 	}
 	return text + table("env", c.expressions(s.name, p.env)) + "}\n"

@@ -3,6 +3,8 @@ package disnix
 import (
 	"regexp"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 )
 
 const secretWords = `pass(word|wd|phrase)?|pwd?|secret|token|key|credentials?`
@@ -24,7 +26,7 @@ func isSecret(name, value string) bool {
 func (c *converter) expressions(owner string, values map[string]string) map[string]string {
 	out := map[string]string{}
 	for name, value := range sorted(values) {
-		if out[name] = quote(value); !isSecret(name, value) {
+		if out[name] = hcltext.Quote(value); !isSecret(name, value) {
 			continue
 		}
 		key := [3]string{owner, name, value}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -29,7 +30,7 @@ type form struct {
 
 func (c *converter) service(s *service) string {
 	f := c.formOf(s)
-	text := "type = " + quote(f.typ) + "\n" + c.packageOf(s, f)
+	text := "type = " + hcltext.Quote(f.typ) + "\n" + c.packageOf(s, f)
 	switch n := len(nodes(s.mappings)); {
 	case n == 0:
 		c.note(ToDo, s.name, "the manifest does not say where it is deployed. Pin it, or remove it")
@@ -40,11 +41,11 @@ func (c *converter) service(s *service) string {
 		c.note(ToDo, s.name, "was in several containers of one target, and is in one now. Add a service for each other")
 	}
 	if c.homes[s.module] == inProvider && len(s.mappings) > 0 {
-		text += "container = " + quote(s.mappings[0].provider.name) + "\n"
+		text += "container = " + hcltext.Quote(s.mappings[0].provider.name) + "\n"
 	}
 	settings := c.settings(s, f.typ)
 	for name, value := range f.settings {
-		settings[name] = cmp.Or(settings[name], quote(value))
+		settings[name] = cmp.Or(settings[name], hcltext.Quote(value))
 	}
 	text += c.dependencies(s, f) + table("settings", settings) + c.ports(s, f)
 	if f.typ == types.Process {
@@ -119,7 +120,7 @@ func (c *converter) database(s *service, dir, suffix string, settings map[string
 func (c *converter) packageOf(s *service, f form) string {
 	byPlatform, differs := map[string]string{}, false
 	for _, m := range s.mappings {
-		pkg, platform := quote(path.Join(m.pkg, f.below)), platforms[m.target.system]
+		pkg, platform := hcltext.Quote(path.Join(m.pkg, f.below)), platforms[m.target.system]
 		if platform == "" && m.target.system != "" {
 			c.note(ToDo, s.name, "its target %s has the system %s, which no node can have. Build it for Linux", m.target.name, m.target.system)
 		} else if platform != "" {
@@ -130,7 +131,7 @@ func (c *converter) packageOf(s *service, f form) string {
 	case f.noFiles:
 		return ""
 	case !differs:
-		return "package = " + quote(path.Join(s.pkg, f.below)) + "\n"
+		return "package = " + hcltext.Quote(path.Join(s.pkg, f.below)) + "\n"
 	case f.typ == types.Process && s.module != types.Process:
 		c.note(ToDo, s.name, "its run block has the store paths of %s. Choose those of the other platforms by node.arch", s.pkg)
 	}

@@ -4,41 +4,15 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"unicode"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-// quote returns an HCL string with exactly this text.
-func quote(text string) string { return `"` + escape(text) + `"` }
-
-// escape is quote without the marks. Unlike hclwrite it copes with "$${", and an interpolation may follow its result.
-func escape(text string) string {
-	var b strings.Builder
-	for i, r := range text {
-		isSign := r == '$' || r == '%'
-		switch {
-		case r == '"' || r == '\\':
-			b.WriteString(`\` + string(r))
-		case r == '\n':
-			b.WriteString(`\n`)
-		case isSign && strings.HasPrefix(text[i+1:], "{"):
-			b.WriteString(string(r) + string(r))
-		case isSign && (i+1 == len(text) || text[i+1] == '$' || text[i+1] == '%'):
-			fmt.Fprintf(&b, `\u%04x`, r)
-		case !unicode.IsPrint(r):
-			fmt.Fprintf(&b, `\U%08x`, r)
-		default:
-			b.WriteRune(r)
-		}
-	}
-	return b.String()
-}
 
 func list(texts []string) string {
 	quoted := make([]string, len(texts))
 	for i, text := range texts {
-		quoted[i] = quote(text)
+		quoted[i] = hcltext.Quote(text)
 	}
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
@@ -54,7 +28,7 @@ func table(name string, expressions map[string]string) string {
 	for _, key := range state.SortedKeys(expressions) {
 		written := key
 		if !identifier.MatchString(key) || key == "for" {
-			written = quote(key)
+			written = hcltext.Quote(key)
 		}
 		fmt.Fprintf(&b, "%s = %s\n", written, expressions[key])
 	}
@@ -62,5 +36,5 @@ func table(name string, expressions map[string]string) string {
 }
 
 func block(kind, label, body string) string {
-	return fmt.Sprintf("%s %s {\n%s}\n", kind, quote(label), body)
+	return fmt.Sprintf("%s %s {\n%s}\n", kind, hcltext.Quote(label), body)
 }

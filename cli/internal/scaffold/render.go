@@ -7,9 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/hcl/v2/hclwrite"
-	"github.com/zclconf/go-cty/cty"
-
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
@@ -158,7 +156,7 @@ func (g Guess) arguments() string {
 func inShell(line string) string { return `["sh", "-c", ` + literal(line) + "]" }
 
 func literal(text string) string {
-	return string(hclwrite.TokensForValue(cty.StringVal(strings.ToValidUTF8(text, "?"))).Bytes())
+	return hcltext.Quote(strings.ToValidUTF8(text, "?"))
 }
 
 func isPlain(word string) bool { return regexp.MustCompile(`^[\w./:=,+@-]+$`).MatchString(word) }

@@ -1,0 +1,34 @@
+// Package hcltext writes any text as a string of HCL, for commands that generate models.
+package hcltext
+
+import (
+	"fmt"
+	"strings"
+	"unicode"
+)
+
+// Quote returns an HCL string with exactly this text.
+func Quote(text string) string { return `"` + Escape(text) + `"` }
+
+// Escape is Quote without the marks. Unlike hclwrite it copes with "$${", and an interpolation may follow its result.
+func Escape(text string) string {
+	var b strings.Builder
+	for i, r := range text {
+		isSign := r == '$' || r == '%'
+		switch {
+		case r == '"' || r == '\\':
+			b.WriteString(`\` + string(r))
+		case r == '\n':
+			b.WriteString(`\n`)
+		case isSign && strings.HasPrefix(text[i+1:], "{"):
+			b.WriteString(string(r) + string(r))
+		case isSign && (i+1 == len(text) || text[i+1] == '$' || text[i+1] == '%'):
+			fmt.Fprintf(&b, `\u%04x`, r)
+		case !unicode.IsPrint(r):
+			fmt.Fprintf(&b, `\U%08x`, r)
+		default:
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
+}
