@@ -75,6 +75,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/wait":            {nil, nil},
 	"internal/unixnet":         {nil, []string{"golang.org/x/sys"}},
 	"internal/procfile":        {nil, []string{"golang.org/x/sys"}},
+	"internal/ownthread":       {nil, nil},
 	"internal/priority":        {nil, []string{"golang.org/x/sys"}},
 	"internal/testkit":         {nil, []string{"golang.org/x/sys"}},
 	"internal/testkit/release": {nil, []string{"golang.org/x/sys"}},

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -27,7 +28,7 @@ func TestStoreLeavesTheMachineAlone(t *testing.T) {
 	}
 	closures, own := []string{with("a"), with("b")}, with("own")
 	for at, also := range map[string]string{own: "own", "/isonomia-absent/store": storepath.RootLink + own + "/own"} {
-		err := onOwnThread(func() error {
+		err := ownthread.Run(func() error {
 			leave, err := func() {}, unix.Unshare(unix.CLONE_FS)
 			if err == nil {
 				leave, err = visit(func() error { return unix.Unshare(unix.CLONE_NEWNS) })

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 )
 
 // Root is the root file system of a program that runs from a container image. It has the image's files, which the program may
@@ -37,7 +39,7 @@ type Bind struct {
 // Make creates the mount namespace, in which nothing runs yet. The image's files are root's on disk; in the namespace
 // they belong to the user that owner maps to user 0. If owner is nil, they stay root's.
 func (r Root) Make(owner *os.File, u User) (ns *os.File, err error) {
-	err = onOwnThread(func() error {
+	err = ownthread.Run(func() error {
 		ns, err = r.build(owner, u)
 		return err
 	})

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -61,7 +62,7 @@ func TestRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ns.Close()
-	err = onOwnThread(func() error {
+	err = ownthread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_FS); err != nil {
 			return err
 		}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 )
 
 // View is the machine's file system with a private /tmp, /var/tmp and /proc.
@@ -29,7 +29,7 @@ var shared = []string{"/tmp", "/var/tmp"}
 
 // CanView reports whether this process may create mount namespaces. Root may, except in some containers.
 func CanView() bool {
-	return os.Geteuid() == 0 && onOwnThread(func() error {
+	return os.Geteuid() == 0 && ownthread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
 			return err
 		}
@@ -48,16 +48,6 @@ func (v View) Enter() (leave func(), err error) {
 		return nil, err
 	}
 	return leave, nil
-}
-
-// onOwnThread calls f on a thread that ends afterwards, so that changes to the thread's namespaces end too.
-func onOwnThread(f func() error) error {
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked
-		done <- f()
-	}()
-	return <-done
 }
 
 func (v View) mount() error {

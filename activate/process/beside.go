@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 )
 
 // Beside is an operator's command that runs in the environment of a service's program.
@@ -33,13 +33,10 @@ type Beside struct {
 // Run runs the command with the environment, user, working directory, namespaces and cgroup of process pid. So the command ends with the
 // service at the latest. It returns the exit code, or 128 plus the number of the signal. The command dies with ctx, and with the agent.
 func (b Beside) Run(ctx context.Context, pid int) (code int, err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked: the thread ends with this function, and with it the namespaces that it entered
+	err = ownthread.Run(func() (err error) {
 		code, err = b.run(ctx, pid)
-	}()
-	<-done
+		return err
+	})
 	return code, err
 }
 
@@ -58,10 +55,7 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 	if c.User != nil {
 		sys.Credential = &syscall.Credential{Uid: c.User.UID, Gid: c.User.GID, Groups: c.User.Groups}
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked, as in Run: the command dies with its thread
+	err = ownthread.Run(func() (err error) {
 		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil && c.Enter != nil {
 			err = c.Enter()
 		}
@@ -71,8 +65,8 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 		if err == nil {
 			code, err = runUntil(ctx, &exec.Cmd{Path: argv[0], Args: b.Argv, Env: env, Dir: dir, SysProcAttr: sys, Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr})
 		}
-	}()
-	<-done
+		return err
+	})
 	return code, err
 }
 

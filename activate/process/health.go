@@ -14,7 +14,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -24,6 +23,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -216,12 +216,7 @@ func probeCommand(in activate.Instance) (probe, error) {
 		if l := in.Spec.Launch; pid != 0 && (l.Image || l.Own != "" || id.user != nil) { // there it finds the service's own port numbers, and its children end with the service
 			defer bornBeside(&attr, pid)()
 		}
-		done := make(chan error)
-		go func() {
-			runtime.LockOSThread() // never unlocked: PDEATHSIG fires when the thread that forked ends, and this one sees what the instance does
-			done <- runProbe(ctx, cmd, pid)
-		}()
-		return <-done
+		return ownthread.Run(func() error { return runProbe(ctx, cmd, pid) }) // PDEATHSIG fires when the thread that forked ends
 	}, nil
 }
 

@@ -24,6 +24,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 )
 
 const (
@@ -199,14 +201,16 @@ func Into(ctx context.Context, c Command, path string, keep func(w io.Writer, r 
 // launch starts cmd and waits for it on a dedicated thread. The program inherits that thread's view, and dies with the thread.
 func launch(ctx context.Context, cmd *exec.Cmd, v *View, enter func() error) (ended chan error, err error) {
 	started, ended := make(chan error), make(chan error, 1)
-	go onOwnThread(func() {
-		applyPriority(ctx)
-		err := startIn(cmd, v, enter)
-		started <- err
-		if err == nil {
-			ended <- cmd.Wait()
-		}
-	})
+	go func() {
+		ended <- ownthread.Run(func() error {
+			applyPriority(ctx)
+			err := startIn(cmd, v, enter)
+			if started <- err; err != nil {
+				return err
+			}
+			return cmd.Wait()
+		})
+	}()
 	if err := <-started; err != nil || v == nil {
 		return ended, err
 	}

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -35,20 +34,6 @@ var system = []string{"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/lib
 
 // scratch is where the view is built, in a mount namespace that only the program has.
 const scratch = "/etc"
-
-// onOwnThread calls f on a thread that ends afterwards, so f's changes to the thread reach only f's children. It never
-// uses the first thread, which represents the whole process in /proc/self.
-func onOwnThread(f func()) {
-	runtime.LockOSThread()
-	if unix.Gettid() != unix.Getpid() {
-		f()
-		return // without UnlockOSThread the thread ends
-	}
-	done := make(chan struct{})
-	go func() { defer close(done); onOwnThread(f) }()
-	<-done
-	runtime.UnlockOSThread()
-}
 
 // with returns the view plus a program, its directories, and the lib and share directories beside them.
 func (v *View) with(program string, dirs []string) *View {
