@@ -150,6 +150,9 @@ func (o offline) collides(r state.Instance) bool {
 		case other == nil:
 			return r.Exclusive
 		case other.System == r.System && other.Service == r.Service:
+			if r.PerNode && other.PerNode && r.Index != other.Index { // siblings, whatever the order of their updates
+				return false
+			}
 			return r.Alone || state.WhyAlone(r.InstanceSpec, *other) != ""
 		}
 		for _, port := range other.Spec.Ports {

@@ -196,3 +196,17 @@ func TestTimeZoneReachesTheNode(t *testing.T) {
 		}
 	}
 }
+
+func TestPerNodeStartsAllWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	for order, hasFiles := range map[string]bool{"start-first": true, "stop-first": false} {
+		c := newOutage(t, 1, siblings(3, 1, `update { order = "`+order+`" }`), "")
+		for _, r := range c.S.ServiceInstances("default", "web") {
+			r.Alone = hasFiles
+			c.S.Instances = c.S.Instances.Set(r.Key, r)
+		}
+		if started := bootOrder(c.S, nil); len(started) != 3 {
+			t.Errorf("%s: only %v", order, started)
+		}
+	}
+}
