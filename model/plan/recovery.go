@@ -292,6 +292,9 @@ func (c *recoverer) describe(m Manifest, old []state.InstanceSpec) {
 		had[r.Service] = slices.AppendSeq(had[r.Service], maps.Values(r.Spec.Ports))
 	}
 	for _, r := range m.Instances {
+		if r.Index > 0 { // siblings share their node and their ports
+			continue
+		}
 		s := c.services[r.Service]
 		s.Nodes = append(s.Nodes, r.Node)
 		for _, port := range state.SortedKeys(r.Spec.Ports) {

@@ -196,3 +196,12 @@ func TestRecoveryIsNotRolledBack(t *testing.T) {
 		t.Errorf("%s, %s; b waits for %q", now.Where(), now.Intent(1).Outcome, why)
 	}
 }
+
+func TestRecoveryNamesTheNodeOfSiblingsOnce(t *testing.T) {
+	t.Parallel()
+	old, now := siteOf(t, "n1"), siteOf(t, "m1")
+	old.Run(modeltest.Service("a", "per_node = 2"))
+	if p := commitRecovery(t, now, recoveryOf(t, old, now)); now.Where() != "a@m1 a@m1" || len(p.Services[0].Nodes) != 1 {
+		t.Errorf("%s, reported as %v", now.Where(), p.Services[0].Nodes)
+	}
+}
