@@ -202,3 +202,21 @@ func TestSnapshots(t *testing.T) {
 		t.Error("one of two components with the same name was chosen")
 	}
 }
+
+func TestPasswordsInCommands(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]string{
+		"--requirepass hunter2 --port 1":   "--requirepass REMOVED --port 1",
+		"--masterauth hunter2":             "--masterauth REMOVED",
+		"--db_password hunter2":            "--db_password REMOVED",
+		"--db.password hunter2":            "--db.password REMOVED",
+		"-apiKey hunter2":                  "-apiKey REMOVED",
+		"web:hunter2@tcp(db:3306)/staff":   "REMOVED",
+		"--sslkey /etc/key --no-pass -v 1": "--sslkey /etc/key --no-pass -v 1",
+	} {
+		c := &converter{noted: map[Note]bool{}}
+		if got := strings.Join(c.withoutPasswords(&service{}, strings.Fields("run "+args))[1:], " "); got != want {
+			t.Errorf("%s became %s", args, got)
+		}
+	}
+}

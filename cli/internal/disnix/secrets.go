@@ -7,12 +7,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 )
 
-const secretWords = `pass(word|wd|phrase)?|pwd?|secret|token|key|credentials?`
+const secretWords = `pass(word|wd|phrase)?|pwd?|secret|token|key|credentials?|masterauth`
 
 var (
 	secretName = regexp.MustCompile(`(?i)passw|secret|token|(` + secretWords + `)\d*$`)
-	// inText finds a password inside a value: in a URL, an assignment or a long option.
-	inText = regexp.MustCompile(`://[^/\s:]*:\S+@|(?i:(` + secretWords + `)["']?\s*[=:]\s*[^\s/]|-(` + secretWords + `)\s+[^\s/-])|PRIVATE KEY`)
+	// inText finds a password inside a value: in a URL, a DSN of MySQL, an assignment or a long option.
+	inText = regexp.MustCompile(`://[^/\s:]*:\S+@|:\S+@(tcp|unix)\(|(?i:(` + secretWords + `)["']?\s*[=:]\s*[^\s/]|-[\w.]*(` + secretWords + `)\s+[^\s/-])|PRIVATE KEY`)
 	// placeName is the name of a setting that says where a password is.
 	placeName = regexp.MustCompile(`(?i)(file|path|dir)$`)
 )
