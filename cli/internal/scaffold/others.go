@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -93,7 +94,8 @@ func (p project) runsOnLinux(name string) bool {
 	const elf = "\x7fELF"
 	head, _ := io.ReadAll(io.LimitReader(f, int64(len(elf))))
 	info, err := f.Stat()
-	return err == nil && info.Mode()&0o111 != 0 && (string(head) == elf || strings.HasPrefix(string(head), "#!"))
+	mayRun := err == nil && info.Mode()&0o111 != 0 || runtime.GOOS == "windows" // which has no execute bits
+	return mayRun && (string(head) == elf || strings.HasPrefix(string(head), "#!"))
 }
 
 func relative(name string) string { return strings.TrimSuffix("./"+name, "/.") }
