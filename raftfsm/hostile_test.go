@@ -110,6 +110,9 @@ func (h *hostile) forge(c state.Command) state.Command {
 	v := reflect.New(reflect.TypeOf(c)).Elem()
 	v.Set(reflect.ValueOf(c))
 	h.change("", v)
+	if was, ok := c.(state.Enrol); ok { // the leader refuses an id that is not the key's before the log: see node's TestHostileWorker_Long
+		v.FieldByName("ID").SetString(was.ID)
+	}
 	return v.Interface().(state.Command)
 }
 
