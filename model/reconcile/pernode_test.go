@@ -123,6 +123,17 @@ func TestPerNodeOutlivesAnOutage(t *testing.T) {
 	}
 }
 
+func TestPerNodeSparesStartTogether(t *testing.T) {
+	t.Parallel()
+	o := newOutage(t, 3, siblings(3, 1, "instances = 2"), `web = ["n1", "n2"]`)
+	o.stalled = "web"
+	o.Down("n2")
+	o.pass(time.Hour)
+	if starting := slices.Collect(o.S.InstancesOn("id-n3", "default", state.Starting)); len(starting) != 3 {
+		t.Errorf("%d of 3 spares start: %s", len(starting), o.Where())
+	}
+}
+
 func TestPerNodeReservesForEach(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewCluster(t, 2)

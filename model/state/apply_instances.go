@@ -56,7 +56,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 			}
 		}
 	} else {
-		r = Instance{InstanceSpec: spec, First: g.Number, Phase: Planned, At: at, Trial: onTrial(s, spec)}
+		r = Instance{InstanceSpec: spec, First: g.Number, Phase: Planned, At: at, Trial: onTrial(s, spec, g.Kind)}
 		if g.Kind == KindRun && spec.Spec.Restarted == g.Number {
 			r.Run.Generation = g.Number
 		}
@@ -75,12 +75,14 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 }
 
 // onTrial reports whether a new instance starts on trial. It does if another instance of its service is serving.
-func onTrial(s *State, spec InstanceSpec) bool {
+func onTrial(s *State, spec InstanceSpec, kind string) bool {
 	if spec.Update == nil || spec.Update.Steady == 0 {
 		return false
 	}
+	// Trials take turns. A node that stands in for another would need minutes to start a known program on all its cores.
+	known := spec.PerNode && (kind == KindAdapt || kind == KindScale)
 	for o := range s.refsUnder(spec.System + "/" + spec.Service + "/") {
-		if o.Serves() {
+		if o.Serves() && (!known || o.Slot() == spec.Slot()) {
 			return true
 		}
 	}
