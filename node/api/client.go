@@ -275,6 +275,9 @@ func decodeError(status int, raw []byte) *Error {
 		if e.Code == "" {
 			e.Code = CodeFailed
 		}
+		if e.Code == CodeNotFound && e.Hint == "" && strings.HasPrefix(e.Message, "there is no ") && strings.Contains(e.Message, " /v1/") {
+			e.Hint = "The node may run an earlier release: compare with isonomia version, and upgrade it."
+		}
 		return e
 	}
 	text := strings.TrimSpace(string(raw[:min(len(raw), 200)]))
