@@ -149,7 +149,8 @@ race: deps ## all tests under the race detector
 	CGO_ENABLED=1 go test -race -timeout 60m ./...
 
 CONCURRENT := ./internal/locks ./internal/wait ./mesh ./activate/address ./activate/keeper ./activate/process ./node/agent/reports \
-  ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/tunnel ./node/internal/alerts ./node/internal/backup
+  ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/tunnel ./node/internal/alerts ./node/internal/backup \
+  ./node/internal/usage ./node/internal/https ./internal/web
 race-quick: deps ## the race detector on the concurrent packages whose tests are quick
 	CGO_ENABLED=1 go test -race -vet off -timeout 20m -skip $(LONG) $(CONCURRENT)
 

@@ -5,8 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"io"
-	"io/fs"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/hint"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -81,13 +80,13 @@ func TestHintsCanBePasted(t *testing.T) {
 func eachText(t *testing.T, visit func(at token.Position, text string, within []string)) {
 	t.Helper()
 	files := token.NewFileSet()
-	err := filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, ".go") || strings.Contains(path, "test") {
-			return err
+	for _, path := range testkit.SourceFiles(t, "..", ".go") {
+		if strings.Contains(path, "test") {
+			continue
 		}
 		file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
 		if err != nil {
-			return err
+			t.Fatal(err)
 		}
 		ast.PreorderStack(file, nil, func(n ast.Node, stack []ast.Node) bool {
 			if literal, ok := n.(*ast.BasicLit); ok && strings.Contains(literal.Value, "isonomia ") {
@@ -100,10 +99,6 @@ func eachText(t *testing.T, visit func(at token.Position, text string, within []
 			}
 			return true
 		})
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

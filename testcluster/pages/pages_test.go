@@ -1,12 +1,13 @@
 package pages
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 var (
@@ -18,9 +19,8 @@ var (
 // TestLinks follows every link of every Markdown file to a file of this repository, and to the heading that it names.
 func TestLinks(t *testing.T) {
 	t.Parallel()
-	const root = "../.."
-	for _, name := range markdownFiles(t, root) {
-		text, err := os.ReadFile(filepath.Join(root, name))
+	for _, name := range testkit.SourceFiles(t, "../..", ".md") {
+		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -29,7 +29,7 @@ func TestLinks(t *testing.T) {
 			if strings.Contains(file, "://") {
 				continue
 			}
-			target := filepath.Join(root, name)
+			target := name
 			if file != "" {
 				target = filepath.Join(filepath.Dir(target), file)
 			}
@@ -40,27 +40,6 @@ func TestLinks(t *testing.T) {
 			}
 		}
 	}
-}
-
-// markdownFiles skips hidden directories: CI keeps a whole Debian system in one.
-func markdownFiles(t *testing.T, root string) []string {
-	t.Helper()
-	var names []string
-	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.IsDir() && name != "." && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata"):
-			return fs.SkipDir
-		case filepath.Ext(name) == ".md":
-			names = append(names, name)
-		}
-		return nil
-	})
-	if err != nil || len(names) == 0 {
-		t.Fatalf("%d Markdown files in %s: %v", len(names), root, err)
-	}
-	return names
 }
 
 func hasHeading(t *testing.T, file, anchor string) bool {
