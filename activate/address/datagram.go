@@ -128,7 +128,7 @@ func (d *datagrams) begin(from netip.AddrPort) *flow {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(d.a.t.ctx)
-	f := &flow{client: from, cancel: cancel}
+	f := &flow{client: from, cancel: cancel, last: time.Now()} // attend may look before send has set it
 	if d.flows == nil {
 		d.flows = map[netip.AddrPort]*flow{}
 	}

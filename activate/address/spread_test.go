@@ -63,18 +63,23 @@ func TestSpreadDatagrams(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)
 	b.set(0, b.startSpread("a b", "LISTEN=datagrams")...)
+	answered := false
 	b.awaitShares("a b", func() string {
 		c, err := net.Dial("udp", net.JoinHostPort(b.host, "8000"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(2 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
 		fmt.Fprint(c, "who")
 		name := make([]byte, 1)
 		if _, err := c.Read(name); err != nil {
+			if answered {
+				t.Fatalf("the first datagram of a client was lost: %v", err)
+			}
 			return err.Error()
 		}
+		answered = true
 		return string(name)
 	})
 }
