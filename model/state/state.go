@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 8
+const StateVersion = 9
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
@@ -303,6 +303,8 @@ type InstanceSpec struct {
 	// PerNode says that the instance may have siblings on its node, and Index tells them apart, from 0. Since Version 8.
 	PerNode bool `cbor:"48,keyasint,omitempty" json:",omitempty"`
 	Index   int  `cbor:"49,keyasint,omitempty" json:",omitempty"`
+	// Network says how others find the instance, and who may. nil: all its ports are public. Since Version 9.
+	Network *Network `cbor:"50,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,

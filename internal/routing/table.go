@@ -1,0 +1,119 @@
+// Package routing derives from State where the connections of a node's services go. It does no I/O.
+package routing
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// Table is all that one node knows about the traffic between services. The agent computes it, the keeper gives its Redirects and
+// Closed ports to the kernel, and the proxy follows its Routes. It is stored as JSON, so fields are only added.
+type Table struct {
+	Node      string          `json:"node"`            // this node's id
+	Peers     map[string]Peer `json:"peers,omitempty"` // the other members, by node id
+	Routes    []Route         `json:"routes,omitempty"`
+	Redirects []Redirect      `json:"redirects,omitempty"`
+	Closed    []ClosedPort    `json:"closed,omitempty"`
+	Names     []Name          `json:"names,omitempty"`
+}
+
+// Peer is another member.
+type Peer struct {
+	Name string `json:"name"`
+	Down bool   `json:"down,omitempty"`
+	// Addresses are where its mesh listens, as HOST:PORT. State does not have them, so the agent adds them.
+	Addresses []string `json:"addresses,omitempty"`
+}
+
+// Target names a port of a service, in the same way on every node.
+type Target struct {
+	System  string `json:"system"`
+	Service string `json:"service"`
+	Port    string `json:"port"`
+	Node    string `json:"node,omitempty"` // only the instances on the node with this id; "" = all
+}
+
+// RouteID numbers a Route on its node. A number stays with its Target, and is not soon given to another.
+type RouteID uint32
+
+// Route says where the connections for a Target go.
+type Route struct {
+	ID RouteID `json:"id"`
+	Target
+	// Upstreams has one entry for each node that may get connections, best first.
+	Upstreams []Upstream `json:"upstreams,omitempty"`
+	// Expected says that connections wait while no upstream takes them. Otherwise the service is stopped or has failed, and they are refused.
+	Expected bool `json:"expected,omitempty"`
+	// Fenced has the ids of nodes from which the service was taken over. Open connections to them must be reset.
+	Fenced []string `json:"fenced,omitempty"`
+	// Shared is the number of a shared port that this node passes on to others; 0 = it does not.
+	Shared  int     `json:"shared,omitempty"`
+	Systems Systems `json:"systems,omitempty"`
+}
+
+// Upstream is the address of a service on one node.
+type Upstream struct {
+	Node    string `json:"node"`
+	Address string `json:"address"` // HOST:PORT, which only that node's proxy dials
+	// Distance is 0 on this node, 1 in its zone, and 2 elsewhere.
+	Distance int `json:"distance,omitempty"`
+	// LastResort marks an upstream that is ill, on trial, leaving or on a silent node.
+	LastResort bool `json:"last_resort,omitempty"`
+	// Version changes when other instances may be behind Address. A pool must then retire its connections.
+	Version string `json:"version"`
+}
+
+// Systems are those whose services may connect; none = everybody.
+type Systems []string
+
+// Admit reports whether the services of a system may connect.
+func (s Systems) Admit(system string) bool { return len(s) == 0 || slices.Contains(s, system) }
+
+// Redirect changes the destination when a service of this node connects or sends to From. That is a virtual address, or the address
+// of a service on another machine.
+type Redirect struct {
+	From  netip.AddrPort `json:"from"`
+	Route RouteID        `json:"route"`
+	// Direct is the address of a healthy instance on this node. If it is valid, connections go there and not to the proxy.
+	Direct  netip.AddrPort `json:"direct,omitzero"`
+	Systems Systems        `json:"systems,omitempty"`
+}
+
+// ClosedPort is an address of this node that no other machine may reach, and of its own services only those of Systems.
+type ClosedPort struct {
+	Host    string  `json:"host"`
+	Port    int     `json:"port"`
+	Systems Systems `json:"systems"`
+}
+
+// Name is a virtual address and what it is called.
+type Name struct {
+	Address netip.Addr `json:"address"`
+	System  string     `json:"system"`
+	Service string     `json:"service"`
+	Node    string     `json:"node,omitempty"` // as in Target
+	Full    string     `json:"full"`           // valid in every system
+	Short   []string   `json:"short"`          // valid in System
+}
+
+// The proxy has one listener on the loopback device, the front. The address at which a connection arrives there names its route.
+const (
+	frontBits = 22
+	// MaxRouteID is the highest RouteID; the lowest is 1.
+	MaxRouteID RouteID = 1<<frontBits - 1
+)
+
+// Front returns the route's address in 127.128.0.0/10.
+func (id RouteID) Front() netip.Addr {
+	return netip.AddrFrom4([4]byte{127, 128 | byte(id>>16), byte(id >> 8), byte(id)})
+}
+
+// RouteAt is the inverse of Front.
+func RouteAt(front netip.Addr) (RouteID, bool) {
+	if front = front.Unmap(); !front.Is4() {
+		return 0, false
+	}
+	b := front.As4()
+	id := (RouteID(b[1])<<16 | RouteID(b[2])<<8 | RouteID(b[3])) & MaxRouteID
+	return id, id != 0 && id.Front() == front
+}
