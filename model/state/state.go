@@ -183,6 +183,8 @@ type System struct {
 	Settled    uint64 `cbor:"4,keyasint"` // newest settled intent, 0 = none
 	// Moves is how many states may move at once, from the newest generation's model; 0 = MovesAtOnce.
 	Moves int `cbor:"5,keyasint,omitempty"`
+	// Published is nil for a system without an ingress. Since Version 9.
+	Published *Published `cbor:"6,keyasint,omitempty" json:",omitempty"`
 }
 
 // Outcome of an intent or a generation.

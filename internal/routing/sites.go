@@ -1,0 +1,107 @@
+package routing
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/subtle"
+	"net/netip"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Site is an ingress as one node's proxy serves it. It is stored as JSON, so fields are only added.
+type Site struct {
+	System string `json:"system"`
+	// Hosts are in lower case and in ASCII. "*." stands for one label, and an exact host wins. The first one names the site.
+	Hosts []string      `json:"hosts"`
+	TLS   state.TLSMode `json:"tls"`   // unless it is off, HTTP redirects to HTTPS
+	Paths []Path        `json:"paths"` // the longest prefix first; a request that matches none gets 404
+	// TrustedProxies may name the client: by X-Forwarded-For or, with ProxyProtocol, by a PROXY header.
+	TrustedProxies []netip.Prefix `json:"trusted_proxies,omitempty"`
+	ProxyProtocol  bool           `json:"proxy_protocol,omitempty"`
+	// Maintenance answers with 503 and MaintenancePage (HTML; "" = the built-in one), except to clients in MaintenanceAllow.
+	Maintenance      bool           `json:"maintenance,omitempty"`
+	MaintenancePage  string         `json:"maintenance_page,omitempty"`
+	MaintenanceAllow []netip.Prefix `json:"maintenance_allow,omitempty"`
+}
+
+// Path says what happens to the requests below a prefix. It has Backends or a Redirect.
+type Path struct {
+	Prefix      string                 `json:"prefix"` // "/", or whole segments without a final slash: /api does not match /apiary
+	StripPrefix bool                   `json:"strip_prefix,omitempty"`
+	Backends    []Backend              `json:"backends,omitempty"`
+	Protocol    state.UpstreamProtocol `json:"protocol,omitempty"`
+	// Redirect is a URL or a path, without a query. The rest of the request's path after Prefix, and its query, are appended.
+	Redirect       string            `json:"redirect,omitempty"`
+	RedirectStatus int               `json:"redirect_status,omitempty"`
+	Allow          []netip.Prefix    `json:"allow,omitempty"`        // none = all clients
+	Users          Users             `json:"users,omitempty"`        // none = no authentication
+	Headers        map[string]string `json:"headers,omitempty"`      // set in responses, by canonical name; "" removes one
+	MaxBody        int64             `json:"max_body,omitempty"`     // bytes; 0 = no limit
+	IdleTimeout    time.Duration     `json:"idle_timeout,omitempty"` // the longest silence within a request; 0 = the default
+}
+
+// Backend is a Target with its share of the requests.
+type Backend struct {
+	Target
+	Weight int `json:"weight"` // at least 1
+}
+
+// Users has the SHA-256 of each user's password. It is nil for a password that the node cannot read yet.
+type Users map[string][]byte
+
+// Admit checks a password in constant time.
+func (u Users) Admit(user, password string) bool {
+	sum := sha256.Sum256([]byte(password))
+	return subtle.ConstantTimeCompare(u[user], sum[:]) == 1
+}
+
+// SecretReader returns the value of a secret, or nil if this node cannot read it.
+type SecretReader func(system, name string) []byte
+
+// Sites returns what the node with the id self serves.
+func Sites(s *state.State, self string, secret SecretReader) []Site {
+	var sites []Site
+	for _, sys := range s.Systems.All() {
+		for _, in := range sys.Ingresses() {
+			if !in.ServedBy(s.Nodes.At(self)) {
+				continue
+			}
+			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: networks(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,
+				Maintenance: in.Maintenance.On, MaintenancePage: in.Maintenance.Page, MaintenanceAllow: networks(in.Maintenance.Allow)}
+			for _, p := range in.Paths {
+				site.Paths = append(site.Paths, sitePath(sys.Name, p, secret))
+			}
+			sites = append(sites, site)
+		}
+	}
+	return sites
+}
+
+func sitePath(system string, p state.IngressPath, secret SecretReader) Path {
+	path := Path{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Protocol: p.Protocol, Redirect: p.Redirect, RedirectStatus: p.RedirectStatus,
+		Allow: networks(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout}
+	for _, b := range p.Backends {
+		path.Backends = append(path.Backends, Backend{Target{System: system, Service: b.Service, Port: b.Port}, b.Weight})
+	}
+	if len(p.BasicAuth) > 0 {
+		path.Users = Users{}
+	}
+	for user, name := range p.BasicAuth {
+		path.Users[user] = nil
+		if password := bytes.TrimRight(secret(system, name), "\r\n"); len(password) > 0 {
+			sum := sha256.Sum256(password)
+			path.Users[user] = sum[:]
+		}
+	}
+	return path
+}
+
+func networks(texts []string) (prefixes []netip.Prefix) {
+	for _, text := range texts {
+		p, _ := netip.ParsePrefix(text) // the parser has checked it, and an invalid prefix contains no address
+		prefixes = append(prefixes, p)
+	}
+	return prefixes
+}

@@ -1,0 +1,120 @@
+package state
+
+import (
+	"slices"
+	"time"
+)
+
+// Ingress publishes services of a system under host names. Since Version 9.
+type Ingress struct {
+	// Hosts are in lower case and in ASCII, and may begin with "*." for one label. The first one names the ingress.
+	Hosts []string `cbor:"1,keyasint" json:"hosts"`
+	// Paths has the longest prefix first. Each is complete: it inherits nothing.
+	Paths []IngressPath `cbor:"2,keyasint" json:"paths"`
+	TLS   IngressTLS    `cbor:"3,keyasint" json:"tls"`
+	// Nodes has the names of the nodes that serve it; none = all.
+	Nodes []string `cbor:"4,keyasint,omitempty" json:"nodes,omitempty"`
+	// TrustedProxies are the networks of balancers that may name the client: by X-Forwarded-For or, with ProxyProtocol, by that.
+	TrustedProxies []string `cbor:"5,keyasint,omitempty" json:"trusted_proxies,omitempty"`
+	ProxyProtocol  bool     `cbor:"6,keyasint,omitempty" json:"proxy_protocol,omitempty"`
+
+	Maintenance Maintenance `cbor:"7,keyasint,omitzero" json:"maintenance,omitzero"`
+}
+
+// IngressPath says what happens to the requests below a prefix. It has Backends or a Redirect.
+type IngressPath struct {
+	Prefix      string           `cbor:"1,keyasint" json:"prefix"` // "/", or whole segments without a final slash
+	StripPrefix bool             `cbor:"2,keyasint,omitempty" json:"strip_prefix,omitempty"`
+	Backends    []IngressBackend `cbor:"3,keyasint,omitempty" json:"backends,omitempty"`
+	Protocol    UpstreamProtocol `cbor:"4,keyasint,omitempty" json:"protocol,omitempty"`
+	// Redirect is a URL or a path. What follows Prefix in the request is appended to it.
+	Redirect       string            `cbor:"5,keyasint,omitempty" json:"redirect,omitempty"`
+	RedirectStatus int               `cbor:"6,keyasint,omitempty" json:"redirect_status,omitempty"`
+	Allow          []string          `cbor:"7,keyasint,omitempty" json:"allow,omitempty"`      // networks of clients; none = all
+	BasicAuth      map[string]string `cbor:"8,keyasint,omitempty" json:"basic_auth,omitempty"` // user -> name of the secret
+	Headers        map[string]string `cbor:"9,keyasint,omitempty" json:"headers,omitempty"`    // of responses; "" removes one
+	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // bytes; 0 = no limit
+	IdleTimeout    time.Duration     `cbor:"11,keyasint,omitempty" json:"idle_timeout,omitempty"`
+}
+
+// IngressBackend is a port of a service, with its share of the requests.
+type IngressBackend struct {
+	Service string `cbor:"1,keyasint" json:"service"`
+	Port    string `cbor:"2,keyasint" json:"port"`
+	Weight  int    `cbor:"3,keyasint" json:"weight"` // at least 1
+}
+
+// UpstreamProtocol is what the ingress speaks to a service.
+type UpstreamProtocol string
+
+// Upstream protocols.
+const (
+	UpstreamHTTP UpstreamProtocol = "http"
+	UpstreamH2C  UpstreamProtocol = "h2c" // HTTP/2 without TLS, which gRPC needs
+)
+
+// Maintenance is the page that an ingress shows in place of its services.
+type Maintenance struct {
+	On    bool     `cbor:"1,keyasint,omitempty" json:"on,omitempty"`
+	Page  string   `cbor:"2,keyasint,omitempty" json:"page,omitempty"`  // HTML; "" = the built-in page
+	Allow []string `cbor:"3,keyasint,omitempty" json:"allow,omitempty"` // networks that still reach the services
+}
+
+// TLSMode says where the certificates of an ingress come from.
+type TLSMode string
+
+// TLS modes.
+const (
+	TLSAuto  TLSMode = "auto"  // ACME
+	TLSLocal TLSMode = "local" // the cluster's local CA
+	TLSOwn   TLSMode = "own"   // secrets
+	TLSOff   TLSMode = "off"   // plain HTTP
+)
+
+// IngressTLS says how an ingress gets its certificates.
+type IngressTLS struct {
+	Mode TLSMode `cbor:"1,keyasint" json:"mode"`
+	// Certificate and Key name the secrets of TLSOwn, which hold PEM.
+	Certificate string `cbor:"2,keyasint,omitempty" json:"certificate,omitempty"`
+	Key         string `cbor:"3,keyasint,omitempty" json:"key,omitempty"`
+	// DNSHook names the hook that writes the records of DNS-01; "" = HTTP-01.
+	DNSHook string `cbor:"4,keyasint,omitempty" json:"dns_hook,omitempty"`
+	// DNSEnv is the hook's environment. SecretPlaceholder stands for secrets, which only managers get.
+	DNSEnv map[string]string `cbor:"5,keyasint,omitempty" json:"dns_env,omitempty"`
+}
+
+// Name returns the first host.
+func (in Ingress) Name() string { return in.Hosts[0] }
+
+// ServedBy reports whether a node answers requests for the ingress.
+func (in Ingress) ServedBy(n Node) bool {
+	return !n.Removed && (len(in.Nodes) == 0 || slices.Contains(in.Nodes, n.Name))
+}
+
+// Published has the ingresses of a system, in the order of their names.
+type Published struct {
+	// Wanted are those of the newest generation.
+	Wanted []Ingress `cbor:"1,keyasint,omitempty"`
+	// Former are earlier ones that stay in force until the services of Wanted are up.
+	Former []Ingress `cbor:"2,keyasint,omitempty"`
+	// Maintenance has what operators have switched, by the name of the ingress. It overrides the model.
+	Maintenance map[string]bool `cbor:"3,keyasint,omitempty"`
+}
+
+// Ingresses returns the ingresses that are in force. No host occurs twice, also among systems.
+func (sys System) Ingresses() []Ingress {
+	if sys.Published == nil {
+		return nil
+	}
+	return sys.Published.Wanted
+}
+
+// IngressSecret returns the newest version of a secret that a node can read. A new value needs no deployment.
+func (s *State) IngressSecret(system, name, node string) (SecretVersion, bool) {
+	for _, v := range slices.Backward(s.Secrets.At(SecretKey(system, name)).Versions) {
+		if v.Box != nil && v.Readers[node] != nil {
+			return v, true
+		}
+	}
+	return SecretVersion{}, false
+}
