@@ -136,6 +136,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/nix/storepath": {nil, nil},
 	"cli/internal/disnix":    {[]string{"cli/internal/hcltext", "cli/words", "model/config", "model/ids", "model/state", "model/types"}, []string{"github.com/ulikunitz/xz"}},
 
+	"internal/accesslog":    {nil, nil},
+	"node/internal/ingress": {[]string{"model/state"}, []string{"github.com/pires/go-proxyproto", "github.com/quic-go/quic-go", "golang.org/x/net", "golang.org/x/sys"}},
+
 	"internal/locks":  {nil, nil},
 	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.

@@ -1,0 +1,104 @@
+package accesslog
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+)
+
+// MaxRead is the most entries that Read returns.
+const MaxRead = 10_000
+
+// Query selects entries. An empty field selects all.
+type Query struct {
+	System    string
+	Host      string // an entry's Host or Site
+	Service   string
+	MinStatus int
+	Since     time.Time // requests that ended at this time or later
+	After     Cursor    // entries that were written after the Read that returned it
+	Limit     int       // only the last so many
+}
+
+// Cursor is a position in a log: a segment's number, and below it an offset.
+type Cursor int64
+
+const offsetBits = 24
+
+// Read returns the last entries that match, in the order in which their requests ended, and the end of the log.
+func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
+	numbers, err := segments(dir)
+	if err != nil {
+		return nil, 0, fmt.Errorf("read the access log: %w", err)
+	}
+	if q.Limit <= 0 || q.Limit > MaxRead {
+		q.Limit = MaxRead
+	}
+	end = q.After
+	for _, n := range slices.Backward(numbers) {
+		start := Cursor(n) << offsetBits
+		from := max(start, q.After)
+		lines, written, err := readLines(dir, n, int64(from-start))
+		if errors.Is(err, fs.ErrNotExist) { // a writer has just removed it
+			break
+		} else if err != nil {
+			return nil, 0, fmt.Errorf("read the access log: %w", err)
+		}
+		end = max(end, from+Cursor(len(lines)))
+		if written.Add(time.Second).Before(q.Since) { // the clock of files is coarse
+			break
+		}
+		if entries = q.collect(entries, lines); len(entries) == q.Limit || q.After >= start {
+			break
+		}
+	}
+	slices.Reverse(entries)
+	return entries, end, nil
+}
+
+// readLines returns the whole lines of a segment from an offset on, and when it was last written.
+func readLines(dir string, n int, offset int64) ([]byte, time.Time, error) {
+	f, err := os.OpenInRoot(dir, segmentPath("", n)) // the reader has more rights than the writer
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	data := make([]byte, max(0, min(info.Size(), 1<<offsetBits-1)-offset))
+	if _, err := f.ReadAt(data, offset); err != nil && err != io.EOF {
+		return nil, time.Time{}, err
+	}
+	return data[:bytes.LastIndexByte(data, '\n')+1], info.ModTime(), nil
+}
+
+// collect appends the entries of lines that match, the last first. It skips lines that a crash or a full disk has cut.
+func (q Query) collect(entries []Entry, lines []byte) []Entry {
+	system, host, service := []byte(q.System), []byte(q.Host), []byte(q.Service)
+	for len(lines) > 0 && len(entries) < q.Limit {
+		start := bytes.LastIndexByte(lines[:len(lines)-1], '\n') + 1
+		line := lines[start:]
+		lines = lines[:start]
+		if !bytes.Contains(line, system) || !bytes.Contains(line, host) || !bytes.Contains(line, service) { // far cheaper than parsing
+			continue
+		}
+		var e Entry
+		if json.Unmarshal(line, &e) == nil && q.matches(e) {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}
+
+func (q Query) matches(e Entry) bool {
+	return (q.System == "" || q.System == e.System) && (q.Host == "" || q.Host == e.Host || q.Host == e.Site) &&
+		(q.Service == "" || q.Service == e.Service) && e.Status >= q.MinStatus && !e.Time.Add(e.Duration).Before(q.Since)
+}

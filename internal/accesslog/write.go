@@ -1,0 +1,128 @@
+package accesslog
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	flushDelay = 100 * time.Millisecond
+	maxPending = 8192 // entries that wait for the disk
+	batchSize  = 256 << 10
+	maxText    = 1024 // of a field that the client chooses
+)
+
+// Writer appends to a log. It has no goroutine and no open file while nothing is added.
+type Writer struct {
+	dir     string
+	log     *slog.Logger
+	dropped atomic.Uint64
+
+	mu      sync.Mutex // guards pending
+	pending []Entry
+
+	flushing sync.Mutex // guards the rest; taken before mu
+	spare    []Entry
+	lines    bytes.Buffer
+	failing  bool
+}
+
+// NewWriter returns a writer for the log in dir, which it creates with the first entry.
+func NewWriter(dir string, log *slog.Logger) *Writer { return &Writer{dir: dir, log: log} }
+
+// Add queues an entry. It never waits for the disk: if too many entries do, it drops this one.
+func (w *Writer) Add(e Entry) {
+	for _, text := range [...]*string{&e.ID, &e.Method, &e.Host, &e.Path, &e.UserAgent} {
+		if len(*text) > maxText {
+			*text = (*text)[:maxText] + "..."
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch len(w.pending) {
+	case 0:
+		time.AfterFunc(flushDelay, w.Flush)
+	case maxPending / 8:
+		go w.Flush()
+	case maxPending:
+		w.dropped.Add(1)
+		return
+	}
+	w.pending = append(w.pending, e)
+}
+
+// Dropped returns how many entries were lost.
+func (w *Writer) Dropped() uint64 { return w.dropped.Load() }
+
+// Flush writes the queued entries.
+func (w *Writer) Flush() {
+	w.flushing.Lock()
+	defer w.flushing.Unlock()
+	w.mu.Lock()
+	entries := w.pending
+	w.pending, w.spare = w.spare[:0], entries
+	w.mu.Unlock()
+	defer clear(entries)
+
+	encoder := json.NewEncoder(&w.lines)
+	encoder.SetEscapeHTML(false)
+	for rest := entries; len(rest) > 0; {
+		w.lines.Reset()
+		n := 0
+		for ; n < len(rest) && w.lines.Len() < batchSize; n++ {
+			_ = encoder.Encode(&rest[n]) // fails only after the year 9999
+		}
+		err := appendLines(w.dir, w.lines.Bytes())
+		if err != nil {
+			w.dropped.Add(uint64(n))
+			if !w.failing {
+				w.log.Warn("the access log loses entries", "err", err)
+			}
+		}
+		rest, w.failing = rest[n:], err != nil
+	}
+}
+
+// appendLines uses one write, which the kernel does not mix with another process's.
+func appendLines(dir string, lines []byte) error {
+	path, size, err := currentSegment(dir)
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	var last [1]byte
+	if n, _ := f.ReadAt(last[:], size-1); n == 1 && last[0] != '\n' { // a cut line must not spoil the next
+		lines = slices.Insert(lines, 0, '\n')
+	}
+	_, err = f.Write(lines)
+	return errors.Join(err, f.Close())
+}
+
+// currentSegment returns the segment to append to. If that is a new one, it removes the oldest.
+func currentSegment(dir string) (path string, size int64, err error) {
+	numbers, err := segments(dir)
+	if err != nil {
+		return "", 0, err
+	}
+	if len(numbers) == 0 {
+		return segmentPath(dir, 1), 0, os.MkdirAll(dir, 0o700)
+	}
+	newest := numbers[len(numbers)-1]
+	if info, err := os.Stat(segmentPath(dir, newest)); err == nil && info.Size() < segmentSize {
+		return segmentPath(dir, newest), info.Size(), nil
+	}
+	for _, n := range numbers[:max(0, len(numbers)+1-keptSegments)] {
+		os.Remove(segmentPath(dir, n))
+	}
+	return segmentPath(dir, newest+1), 0, nil
+}
