@@ -15,6 +15,7 @@ type Table struct {
 	Redirects []Redirect      `json:"redirects,omitempty"`
 	Closed    []ClosedPort    `json:"closed,omitempty"`
 	Names     []Name          `json:"names,omitempty"`
+	LastRoute RouteID         `json:"last_route,omitempty"` // the number that was given out last
 }
 
 // Peer is another member.

@@ -6,12 +6,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ServesShared reports whether an instance may get the connections of its shared port of that name. The process of a
-// lost instance may still run, and without a quorum State cannot learn that it does.
+// Serves reports whether an instance may get the connections for its service. The process of a lost instance may still run,
+// and without a quorum State cannot learn that it does.
+func Serves(r state.Instance) bool {
+	mayRun := (r.Phase == state.Lost || r.ServedIn != 0) && !r.Obsolete && r.Halted == "" || r.IsDisplaced() && !r.Exclusive
+	return r.Answers() || mayRun
+}
+
+// ServesShared reports whether an instance may get the connections of its shared port of that name.
 func ServesShared(r state.Instance, port string) bool {
 	_, has := r.Spec.Ports[port]
-	mayRun := (r.Phase == state.Lost || r.ServedIn != 0) && !r.Obsolete && r.Halted == "" || r.IsDisplaced() && !r.Exclusive
-	return has && r.Spec.Scopes[port] == state.PortShared && (r.Answers() || mayRun)
+	return has && r.Spec.Scopes[port] == state.PortShared && Serves(r)
 }
 
 // Upstreams returns the instances, on all nodes, that may get the connections of a shared port.

@@ -1,0 +1,129 @@
+package routing
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// fitness orders the instances of a service, the best first.
+type fitness int
+
+const (
+	fit      fitness = iota
+	obsolete         // healthy, but about to be replaced
+	onTrial
+	doubtful // ill, on a silent node, or waiting for its peers
+	absent
+)
+
+func (b *builder) fitness(r *state.Instance) fitness {
+	switch {
+	case r.HasPeers && r.Phase == state.Starting:
+		return doubtful
+	case !reconcile.Serves(*r):
+		return absent
+	case !r.Answers() || b.local.Ill[r.Key] != "":
+		return doubtful
+	case r.Trial:
+		return onTrial
+	case r.Obsolete:
+		return obsolete
+	}
+	return fit
+}
+
+// route returns the route to the given instances, which all have the target's port.
+func (b *builder) route(target Target, instances []*state.Instance) Route {
+	port := state.Reservation{System: target.System, Service: target.Service, Name: target.Port}
+	route := Route{ID: b.number(target), Target: target, Fenced: b.fenced(target, instances)}
+	route.Systems = admitted(instances, func(*state.Instance) string { return target.Port })
+	// The port of one node refuses connections where it would without the proxy.
+	route.Expected = reconcile.Expected(b.s, port) &&
+		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))
+	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitness(r) == fit })
+	for _, here := range byNode(instances) {
+		best := slices.MinFunc(here, func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
+		fitness := b.fitness(best)
+		if fitness == absent && target.Node == "" || slices.Contains(route.Fenced, best.Node) {
+			continue
+		}
+		route.Upstreams = append(route.Upstreams, Upstream{
+			Node: best.Node, Address: net.JoinHostPort(best.Spec.Host, strconv.Itoa(best.Spec.Ports[target.Port])),
+			Distance: b.distance(best.Node), LastResort: fitness > obsolete || replaced && leave(here), Version: version(here),
+		})
+		if port.Number = best.Spec.Ports[target.Port]; target.Node == "" && route.Shared == 0 &&
+			best.Spec.Scopes[target.Port] == state.PortShared && reconcile.Relays(b.s, b.local.Node, port) {
+			route.Shared = port.Number
+		}
+	}
+	slices.SortStableFunc(route.Upstreams, func(x, y Upstream) int { return cmp.Compare(b.rank(x), b.rank(y)) })
+	return route
+}
+
+// Distances of upstreams.
+const (
+	sameNode = iota
+	sameZone
+	elsewhere
+	distances
+)
+
+func (b *builder) rank(u Upstream) int {
+	switch {
+	case b.table.Peers[u.Node].Down:
+		return u.Distance + 2*distances
+	case u.LastResort:
+		return u.Distance + distances
+	}
+	return u.Distance
+}
+
+func (b *builder) distance(node string) int {
+	switch {
+	case node == b.local.Node:
+		return sameNode
+	case b.s.Nodes.At(node).Attributes[state.AttrZone] == b.s.Nodes.At(b.local.Node).Attributes[state.AttrZone]:
+		return sameZone
+	}
+	return elsewhere
+}
+
+// leave reports whether the instances on one node have no successor there.
+func leave(here []*state.Instance) bool {
+	return !slices.ContainsFunc(here, func(r *state.Instance) bool { return !r.Obsolete })
+}
+
+func version(here []*state.Instance) string {
+	sum := fnv.New64a()
+	for _, r := range here {
+		_, _ = fmt.Fprintln(sum, r.Key, r.Phase, r.Claim, r.Trial, r.Obsolete) // a hash takes all
+	}
+	return strconv.FormatUint(sum.Sum64(), 36)
+}
+
+// fenced returns the nodes on which an exclusive service may still run although another has taken it over.
+func (b *builder) fenced(target Target, instances []*state.Instance) []string {
+	if !slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Exclusive }) {
+		return nil
+	}
+	before := b.previous[target] // State forgets a node that was removed
+	nodes := slices.Concat(b.down, before.Fenced)
+	for _, u := range before.Upstreams {
+		nodes = append(nodes, u.Node)
+	}
+	slices.Sort(nodes)
+	var fenced []string
+	for _, node := range slices.Compact(nodes) {
+		if reconcile.TakenOver(b.s, state.InstanceSpec{System: target.System, Service: target.Service, Node: node, Exclusive: true}) {
+			fenced = append(fenced, node)
+		}
+	}
+	return fenced
+}
