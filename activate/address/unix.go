@@ -8,10 +8,10 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"runtime"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
 )
 
@@ -48,15 +48,12 @@ func dialAs(ctx context.Context, client *net.UnixConn, path string) (c net.Conn,
 	if peer.UID == os.Geteuid() {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked: the thread ends with its other user
+	err = ownthread.Run(func() (err error) {
 		if err = become(peer); err == nil {
 			c, err = new(net.Dialer).DialContext(ctx, "unix", path)
 		}
-	}()
-	<-done
+		return err
+	})
 	return c, err
 }
 
