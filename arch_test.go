@@ -67,6 +67,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/compat":          {nil, nil},
 	"internal/dashboard":       {nil, nil},
 	"internal/hint":            {nil, nil},
+	"internal/shellword":       {nil, nil},
 	"internal/hostaddr":        {nil, nil},
 	"internal/memo":            {nil, nil},
 	"internal/textfile":        {nil, []string{"golang.org/x/text"}},

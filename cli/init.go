@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -115,7 +116,7 @@ func (c *console) stepsAfterInit(g scaffold.Guess, dir string) (steps []string) 
 	if strings.HasPrefix(dir, "-") {
 		dir = "./" + dir
 	}
-	word := scaffold.Quote(filepath.ToSlash(dir))
+	word := shellword.Quote(filepath.ToSlash(dir))
 	if g.Kind == scaffold.Dockerfile {
 		steps = []string{"docker build -t " + g.Service + " " + word, "docker save -o " + word + "/" + scaffold.ImageFile + " " + g.Service}
 		word += " --var image=./" + scaffold.ImageFile

@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"net"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -65,7 +65,7 @@ const noStart = "The agent will not start."
 func (j *judge) node(n Node) {
 	switch {
 	case n.ConfigErr != nil && n.File != "":
-		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(noStart, "${EDITOR:-vi} "+quote(n.File))
+		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(noStart, "${EDITOR:-vi} "+shellword.Quote(n.File))
 	case n.ConfigErr != nil:
 		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(noStart, "isonomia agent --help")
 	case n.File != "":
@@ -73,11 +73,11 @@ func (j *judge) node(n Node) {
 	}
 	if n.Owner != "" {
 		j.addf(CodeUser, Warning, "the node in %s belongs to %s", n.Dir, n.Owner).
-			advise("Its kernel features, disk, port and keeper were not checked.", "sudo -u "+quote(n.Owner)+" isonomia doctor --data "+quote(n.Dir))
+			advise("Its kernel features, disk, port and keeper were not checked.", "sudo -u "+shellword.Quote(n.Owner)+" isonomia doctor --data "+shellword.Quote(n.Dir))
 	}
 	switch {
 	case n.IdentityErr != nil:
-		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(noStart, "ls -l "+quote(n.Dir)+`  # see "A data directory is damaged" in docs/RUNBOOK.md`)
+		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(noStart, "ls -l "+shellword.Quote(n.Dir)+`  # see "A data directory is damaged" in docs/RUNBOOK.md`)
 	case n.Member:
 		j.addf(CodeIdentity, OK, "the node's key and its cluster file are in order")
 	}
@@ -85,11 +85,11 @@ func (j *judge) node(n Node) {
 	j.agent(n)
 	switch k := n.Keeper; {
 	case k.Err != nil:
-		j.addf(CodeKeeper, Failure, "the keeper does not answer: %v", k.Err).advise(noServices, "sudo tail "+quote(n.Dir+"/keeper.log"))
+		j.addf(CodeKeeper, Failure, "the keeper does not answer: %v", k.Err).advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
 	case k.Runs:
 		j.addf(CodeKeeper, OK, "the keeper answers (pid %d)", k.PID)
 	case j.Cluster.Err == nil && n.Owner == "":
-		j.addf(CodeKeeper, Failure, "the agent has no keeper").advise(noServices, "sudo tail "+quote(n.Dir+"/keeper.log"))
+		j.addf(CodeKeeper, Failure, "the agent has no keeper").advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
 	}
 }
 
@@ -106,7 +106,7 @@ func (j *judge) port(n Node) {
 			advise("Unless a NAT has that address, other nodes cannot connect to it.", "ip -brief address  # compare with --advertise, and check the firewall")
 	case !n.PortTried:
 	case errors.Is(n.PortErr, syscall.EADDRINUSE):
-		j.addf(CodePort, Failure, "another program uses UDP %s", n.Bind).advise(noStart, "sudo ss -ulpn sport = "+quote(":"+port)+"  # stop it, or choose another --bind")
+		j.addf(CodePort, Failure, "another program uses UDP %s", n.Bind).advise(noStart, "sudo ss -ulpn sport = "+shellword.Quote(":"+port)+"  # stop it, or choose another --bind")
 	case n.PortErr != nil:
 		j.addf(CodePort, Failure, "%v", n.PortErr).advise(noStart, "ip -brief address  # give --bind one of these, and a port above 1023")
 	default:
@@ -116,11 +116,11 @@ func (j *judge) port(n Node) {
 
 func (j *judge) agent(n Node) {
 	const unmanaged = "This node takes no part in the cluster, and nothing here is repaired."
-	command := "isonomia agent --data " + quote(n.Dir)
+	command := "isonomia agent --data " + shellword.Quote(n.Dir)
 	if n.File != "" {
-		command += " --config " + quote(n.File)
+		command += " --config " + shellword.Quote(n.File)
 	}
-	start, restart := command+"  # add its usual flags", "pgrep -af "+quote("isonomia agent")+"  # stop it, and start it again"
+	start, restart := command+"  # add its usual flags", "pgrep -af "+shellword.Quote("isonomia agent")+"  # stop it, and start it again"
 	if n.Unit {
 		start, restart = "sudo systemctl start isonomia", "sudo systemctl restart isonomia"
 	}
@@ -155,7 +155,7 @@ func (j *judge) login(l Login) {
 	case l.Err == nil && !slices.ContainsFunc(j.Peers, func(p Peer) bool { return p.PresentedID != "" }):
 		j.addf(CodeLogin, Failure, "no manager can be reached").advise(effect, "isonomia members  # on a node: have the addresses changed?")
 	default:
-		j.addf(CodeLogin, Failure, "%v", err).advise(effect, "isonomia people invite "+quote(cmp.Or(l.Name, "NAME"))+"  # by an admin; then log in again")
+		j.addf(CodeLogin, Failure, "%v", err).advise(effect, "isonomia people invite "+shellword.Quote(cmp.Or(l.Name, "NAME"))+"  # by an admin; then log in again")
 	}
 }
 
@@ -175,18 +175,9 @@ func (j *judge) cluster(c Cluster) {
 		f := j.addf(CodeCluster, cmp.Or(statuses[p.Severity], Warning), "%s", p.Message)
 		f.Problem, f.Remedy = p.Code, cmp.Or(p.Hint, "isonomia status --all")
 		if f.Remedy == "isonomia doctor" {
-			f.Remedy = "isonomia doctor  # on " + quote(p.Node) + " too, if that machine is on"
+			f.Remedy = "isonomia doctor  # on " + shellword.Quote(p.Node) + " too, if that machine is on"
 		}
 	}
-}
-
-// quote makes one word for a shell. Addresses in remedies come from other nodes.
-func quote(word string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:"
-	if word != "" && strings.Trim(word, safe) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // withoutPath drops the name of a temporary file from an error.

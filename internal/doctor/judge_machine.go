@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 )
 
 const (
@@ -110,7 +111,7 @@ func (j *judge) disk(d Disk) {
 		j.addf(CodeDataWrite, Failure, "the disk of %s has not answered within %v", dir, Timeout).advise(noWrites, "sudo dmesg --level=err,warn | tail")
 		return
 	}
-	mount := `"$(stat -c %m ` + quote(d.Path) + `)"`
+	mount := `"$(stat -c %m ` + shellword.Quote(d.Path) + `)"`
 	if d.WriteErr == nil {
 		j.addf(CodeDataWrite, OK, "%s can be written", dir)
 	} else {
@@ -123,7 +124,7 @@ func (j *judge) disk(d Disk) {
 		j.fileSystem(d, mount)
 	}
 	for _, closed := range d.Closed {
-		j.addf(CodeDataAccess, Warning, "other users cannot enter %s", closed).advise("Services may not reach their packages and their state.", "sudo chmod o+x "+quote(closed))
+		j.addf(CodeDataAccess, Warning, "other users cannot enter %s", closed).advise("Services may not reach their packages and their state.", "sudo chmod o+x "+shellword.Quote(closed))
 	}
 }
 
@@ -132,11 +133,11 @@ func writeRemedy(err error, dir, mount string) string {
 	case errors.Is(err, syscall.EROFS):
 		return "sudo mount -o remount,rw " + mount + "  # first look for disk errors in dmesg"
 	case errors.Is(err, fs.ErrPermission):
-		return `sudo install -d -o "$(id -u)" ` + quote(dir)
+		return `sudo install -d -o "$(id -u)" ` + shellword.Quote(dir)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return "df -h --output=avail,iavail " + mount + "  # free some space"
 	}
-	return "namei -l " + quote(dir) + "  # or choose another --data"
+	return "namei -l " + shellword.Quote(dir) + "  # or choose another --data"
 }
 
 func (j *judge) room(code Code, total, free, reserve int64, amount, remedy string) {

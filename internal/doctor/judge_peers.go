@@ -6,6 +6,8 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 )
 
 const (
@@ -60,7 +62,7 @@ func (j *judge) peerUDP(p Peer) bool {
 		_, own, _ := net.SplitHostPort(j.Node.Bind)
 		j.addf(CodePeerUDP, Warning, "%s answers this machine, but not the agent's port", p.Address).advise(effect, j.openPort(own)+" here")
 	case p.RTT > slowRoundTrip:
-		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, rounded(p.RTT)).advise("Nodes may take each other for failed.", "tracepath -n "+quote(host))
+		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, rounded(p.RTT)).advise("Nodes may take each other for failed.", "tracepath -n "+shellword.Quote(host))
 	case p.RTT == 0:
 		j.addf(CodePeerUDP, OK, "%s answers small packets", p.Address)
 	default:
@@ -73,20 +75,20 @@ func (j *judge) reachRemedy(p Peer) string {
 	host, port, _ := net.SplitHostPort(p.Address)
 	switch {
 	case errors.As(p.Err, new(*net.DNSError)):
-		return "getent hosts " + quote(host) + "  # correct the name, or use the IP address"
+		return "getent hosts " + shellword.Quote(host) + "  # correct the name, or use the IP address"
 	case errors.Is(p.Err, syscall.ECONNREFUSED), p.Status == "away", p.Status == "off":
 		return "sudo systemctl start isonomia  # on that machine"
 	case errors.Is(p.Err, syscall.EPERM):
-		return "sudo nft list ruleset  # allow outgoing UDP to port " + quote(port)
+		return "sudo nft list ruleset  # allow outgoing UDP to port " + shellword.Quote(port)
 	case errors.Is(p.Err, syscall.ENETUNREACH), errors.Is(p.Err, syscall.EHOSTUNREACH):
-		return "ip route get " + quote(host) + "  # and check that the machine is on"
+		return "ip route get " + shellword.Quote(host) + "  # and check that the machine is on"
 	}
 	return j.openPort(port) + " on both machines and between them, if that one is on"
 }
 
 // openPort returns a command that ends in a comment, to which the caller adds where to run it.
 func (j *judge) openPort(port string) string {
-	rule := quote(port + "/udp")
+	rule := shellword.Quote(port + "/udp")
 	switch {
 	case j.Node != nil && j.Node.Firewall == "ufw":
 		return "sudo ufw allow " + rule + "  #"
@@ -98,7 +100,7 @@ func (j *judge) openPort(port string) string {
 
 func (j *judge) peerMTU(p Peer) {
 	host, _, _ := net.SplitHostPort(p.Address)
-	remedy := "tracepath -n " + quote(host) + "  # raise the MTU of the narrowest link to 1280"
+	remedy := "tracepath -n " + shellword.Quote(host) + "  # raise the MTU of the narrowest link to 1280"
 	if p.Status == "alive" { // gossip's probes are small, so that proves nothing
 		p.Status = ""
 	}

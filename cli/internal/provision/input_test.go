@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 )
 
 func TestParseTargets(t *testing.T) {
@@ -80,7 +82,7 @@ func TestShellDoesNotRunData(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		data := bytes.Repeat([]byte(": >"+quote(dir+"/ran")+"\n"), 10000)
+		data := bytes.Repeat([]byte(": >"+shellword.Quote(dir+"/ran")+"\n"), 10000)
 		wantError(t, s.put(dir+"/it's", data), "")
 		wantError(t, s.put(dir+"/missing/file", data), "missing/file")
 		_, err = s.run("true")

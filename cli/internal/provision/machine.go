@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 )
 
 //go:embed survey.sh
@@ -106,7 +107,7 @@ func (m *machine) stage(p *payload) error {
 	}
 	// The first releases have no installer. For a downgrade to one, the installed program serves.
 	m.shell.begin(fmt.Sprintf(`for program in %s %s ""; do "$program" help node installer >/dev/null 2>&1 && break; done
-if [ "$program" ]; then "$program" node installer %s; else ! echo "that release cannot be installed over SSH"; fi`, quote(s.Offered), quote(s.Installed), quote(m.shell.mark)))
+if [ "$program" ]; then "$program" node installer %s; else ! echo "that release cannot be installed over SSH"; fi`, shellword.Quote(s.Offered), shellword.Quote(s.Installed), shellword.Quote(m.shell.mark)))
 	if _, err := m.shell.expect(Greeting); err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -126,7 +127,7 @@ func (s *shell) run(script string) (output string, err error) {
 
 // put writes a file, and checks what has arrived.
 func (s *shell) put(name string, data []byte) error {
-	s.begin(fmt.Sprintf("%s && head -c %d | { cat >%[3]s || ! cat >/dev/null; } && sha256sum <%[3]s", s.signal("ready"), len(data), quote(name)))
+	s.begin(fmt.Sprintf("%s && head -c %d | { cat >%[3]s || ! cat >/dev/null; } && sha256sum <%[3]s", s.signal("ready"), len(data), shellword.Quote(name)))
 	if _, err := s.expect("ready"); err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func (s *shell) put(name string, data []byte) error {
 
 // sudo continues in a shell of root. It sends a password only when sudo asks for one.
 func (s *shell) sudo(password func(again bool) (string, error)) error {
-	s.send("{ sudo -S -p " + quote("\n"+s.mark+"password\n") + " sh -c " + quote(s.signal("ok")+"; exec sh") + "; " + s.signal("failed") + "; exit; }")
+	s.send("{ sudo -S -p " + shellword.Quote("\n"+s.mark+"password\n") + " sh -c " + shellword.Quote(s.signal("ok")+"; exec sh") + "; " + s.signal("failed") + "; exit; }")
 	for again := false; ; again = true {
 		signal, output, err := s.await()
 		if err != nil || signal == "ok" {
@@ -156,7 +157,5 @@ func (s *shell) sudo(password func(again bool) (string, error)) error {
 		s.send(typed)
 	}
 }
-
-func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
 func checksum(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }

@@ -6,6 +6,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 )
 
 const copySource = "cp -a . $out"
@@ -22,7 +24,7 @@ func (p project) golang() *Guess {
 	if i < 0 {
 		return nil
 	}
-	build := "go build -o $out/bin/" + p.name + " " + Quote(relative(path.Dir(sources[i])))
+	build := "go build -o $out/bin/" + p.name + " " + shellword.Quote(relative(path.Dir(sources[i])))
 	if len(p.processes) > 0 {
 		build = "go build -o $out/bin/ ./..."
 	}
@@ -102,20 +104,20 @@ func (p project) pythonApp() pythonApp {
 	const gunicorn, uvicorn = "gunicorn --bind $LISTEN ", "uvicorn --host $HOST --port $PORT "
 	module := strings.NewReplacer("/__init__.py", "", ".py", "", "/", ".").Replace
 	if wsgi := p.find("*/wsgi.py"); len(wsgi) > 0 && p.has("manage.py") {
-		return pythonApp{wsgi[0], "django", "gunicorn", gunicorn + Quote(module(wsgi[0]))}
+		return pythonApp{wsgi[0], "django", "gunicorn", gunicorn + shellword.Quote(module(wsgi[0]))}
 	}
 	scripts := p.find("app.py", "main.py", "server.py")
 	for _, file := range slices.Concat(scripts, p.find("*.py", "*/main.py", "*/app.py", "*/__init__.py")) {
 		text := p.read(file)
 		if app := capture(`(?m)^(\w+)(?:: \w+)? *= *(?:fastapi\.)?FastAPI\(`, text); app != "" {
-			return pythonApp{file, "fastapi", "uvicorn", uvicorn + Quote(module(file)+":"+app)}
+			return pythonApp{file, "fastapi", "uvicorn", uvicorn + shellword.Quote(module(file)+":"+app)}
 		}
 		app := capture(`(?m)^(\w+)(?:: \w+)? *= *(?:flask\.)?Flask\(`, text)
 		if app == "" && strings.Contains(text, "Flask(") && strings.Contains(text, "\ndef create_app(") {
 			app = "create_app()"
 		}
 		if app != "" {
-			return pythonApp{file, "flask", "gunicorn", gunicorn + Quote(module(file)+":"+app)}
+			return pythonApp{file, "flask", "gunicorn", gunicorn + shellword.Quote(module(file)+":"+app)}
 		}
 	}
 	if len(scripts) == 0 {
@@ -139,7 +141,7 @@ func (p project) node() *Guess {
 		mains = p.find("server.js", path.Clean(manifest.Main), "app.js", "index.js")
 	}
 	if g.command == "" && len(mains) > 0 {
-		g.command = "node " + Quote(mains[0])
+		g.command = "node " + shellword.Quote(mains[0])
 	}
 	g.fixedPort = fixedPort(g.command + "\n" + p.read(path.Clean(capture(`\bnode (\S+)`, g.command))))
 	if len(manifest.Dependencies)+len(manifest.DevDependencies) == 0 && manifest.Scripts.Build == "" {

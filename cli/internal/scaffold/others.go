@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 )
 
 // process is a line of a Procfile.
@@ -17,7 +19,7 @@ type process struct{ name, command string }
 func parseProcfile(text string) (all []process) {
 	for line := range strings.Lines(text) {
 		name, command, _ := strings.Cut(line, ":")
-		if name, command = strings.TrimSpace(name), strings.TrimSpace(command); command != "" && isPlain(name) {
+		if name, command = strings.TrimSpace(name), strings.TrimSpace(command); command != "" && shellword.IsPlain(name) {
 			all = append(all, process{name, command})
 		}
 	}
@@ -82,7 +84,7 @@ func (p project) executable() *Guess {
 	if len(programs) != 1 {
 		return nil
 	}
-	return &Guess{Kind: Executable, Found: "an executable (" + programs[0] + ")", command: Quote(relative(programs[0]))}
+	return &Guess{Kind: Executable, Found: "an executable (" + programs[0] + ")", command: shellword.Quote(relative(programs[0]))}
 }
 
 func (p project) runsOnLinux(name string) bool {

@@ -3,11 +3,11 @@ package scaffold
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
@@ -136,7 +136,7 @@ func (g Guess) runBlock() string {
 func (g Guess) arguments() string {
 	words := strings.Fields(g.command)
 	simple := len(words) > 0 && !strings.Contains(words[0], "=") && !strings.ContainsAny(g.command, ";&|(\n")
-	needsShell := func(word string) bool { return !isPlain(word) && (g.noPort || fromModel[word] == "") }
+	needsShell := func(word string) bool { return !shellword.IsPlain(word) && (g.noPort || fromModel[word] == "") }
 	if simple && !slices.ContainsFunc(words, needsShell) && (g.bin == "" || words[0] == "node" || strings.HasPrefix(words[0], g.bin+"/")) {
 		for i, word := range words {
 			words[i] = cmp.Or(fromModel[word], literal(word))
@@ -157,14 +157,4 @@ func inShell(line string) string { return `["sh", "-c", ` + literal(line) + "]" 
 
 func literal(text string) string {
 	return hcltext.Quote(strings.ToValidUTF8(text, "?"))
-}
-
-func isPlain(word string) bool { return regexp.MustCompile(`^[\w./:=,+@-]+$`).MatchString(word) }
-
-// Quote makes text one word for a shell.
-func Quote(text string) string {
-	if isPlain(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
