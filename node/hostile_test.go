@@ -396,6 +396,8 @@ func (h *hostile) states(generation uint64) {
 		h.refused("a pin on another's snapshot", state.PinSnapshot{Component: component, Node: h.w.id.ID, ID: snap.ID})
 		h.refused("the result of a drill", state.RecordDrills{Component: component})
 		h.refused("a receiver", state.ConfigureAlerts{SetReceiver: &state.Receiver{Name: "mine"}})
+		h.refused("a CA", state.SetIssuers{Settings: &state.ACMESettings{Directory: "local"}})
+		h.refused("a certificate", state.RecordCertificate{Certificate: state.Certificate{Host: "shop.test"}})
 		h.refused("an API token", state.CreateAPIToken{Token: state.APIToken{ID: "mine", Role: state.RoleAdmin}})
 		h.refused("a revocation", state.RevokeAPIToken{ID: "theirs"})
 		h.refused("an alert", state.RecordAlerts{Set: []state.Alert{{ID: "a"}}})

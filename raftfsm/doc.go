@@ -56,6 +56,8 @@
 //	                                                55 RecordAlerts
 //	                                                56 CreateAPIToken
 //	                                                57 RevokeAPIToken
+//	                                                58 SetIssuers
+//	                                                59 RecordCertificate
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -85,6 +87,7 @@
 //	21 remotes      22 offsite
 //	23 drills
 //	24 receivers    25 silences      26 alerts        27 api-tokens
+//	28 certificates
 //
 // # Forwarded proposal, and its reply
 //

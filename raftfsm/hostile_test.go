@@ -176,7 +176,7 @@ func (h *hostile) others(next *state.State) string {
 	none := func(string) bool { return false }
 	found := []string{
 		differs("node", h.s.Nodes, next.Nodes, mine), differs("removal", h.s.Removed, next.Removed, none), differs("token", h.s.Tokens, next.Tokens, none),
-		differs("API token", h.s.APITokens, next.APITokens, none),
+		differs("API token", h.s.APITokens, next.APITokens, none), differs("certificate", h.s.Certificates, next.Certificates, none),
 		differs("person", h.s.People, next.People, none), differs("system", h.s.Systems, next.Systems, none), differs("intent", h.s.Intents, next.Intents, none),
 		differs("instance", h.s.Instances, next.Instances, mine), differs("specification", h.s.Specs, next.Specs, none),
 		differs("reservation", h.s.Reservations, next.Reservations, none), differs("build", h.s.Builds, next.Builds, none),

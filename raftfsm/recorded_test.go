@@ -395,6 +395,9 @@ func (s *sim) recordMembers() {
 	s.accept(set, state.RemoveSecret{System: simSystem, Name: "db"}, state.SetRecovery{Recovery: state.Recovery{Recipient: "age", Sealed: []byte("sealed")}, CA: s.state.Cluster.CA},
 		state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Managers: []byte("m")}}, state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Readers: map[string][]byte{"n": []byte("s")}}})
 	s.accept(state.Configure{Timing: state.TimingWAN})
+	s.accept(state.SetIssuers{Settings: &state.ACMESettings{Email: "ops@example.org"}, Account: &state.ACMEAccount{Key: []byte("box")}, Local: &state.LocalCA{Root: "pem"}},
+		state.RecordCertificate{Certificate: state.Certificate{Host: "shop.test", System: simSystem, Issued: state.IssuedCertificate{Chain: "pem", NotAfter: s.now}}})
+	s.accept(state.RecordCertificate{Certificate: s.state.Certificates.At("shop.test"), Drop: true})
 	ops := state.ConfigureAlerts{SetReceiver: &state.Receiver{Name: "ops", Kind: state.ReceiverMail, Box: []byte("box"), At: s.now}}
 	s.accept(ops, state.RecordAlerts{Set: []state.Alert{{ID: "a", Fired: s.now, Deliveries: map[string]state.Delivery{"ops": state.DeliveryDone}}},
 		Failures: map[string]state.ReceiverFailure{"ops": {Reason: "refused", Since: s.now}}})

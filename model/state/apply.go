@@ -145,6 +145,10 @@ func (t *tx) apply(c Command) Result {
 		return t.configureAlerts(c)
 	case RecordAlerts:
 		return t.recordAlerts(c)
+	case SetIssuers:
+		return t.setIssuers(c)
+	case RecordCertificate:
+		return t.recordCertificate(c)
 	case Configure:
 		return t.configure(c)
 	case SetLeasePolicies:

@@ -111,6 +111,12 @@ const (
 	MaxPastDrills  = 10  // of one component
 )
 
+// CertificatesVersion is the first version of State that has certificates for the ingress.
+const CertificatesVersion = 9
+
+// MaxCertificates is how many hosts may have a certificate. Unused ones make room for new ones.
+const MaxCertificates = 5000
+
 // APITokensVersion is the first version of State that has API tokens.
 const APITokensVersion = 8
 

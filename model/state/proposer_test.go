@@ -38,6 +38,7 @@ func said() map[string]struct {
 		"SetRemote": {state.SetRemote{}, false}, "RemoveRemote": {state.RemoveRemote{}, false}, "ClaimRemote": {state.ClaimRemote{}, false}, "RequestTask": {state.RequestTask{}, false}, "RecordTask": {state.RecordTask{}, false},
 		"ConfigureAlerts": {state.ConfigureAlerts{}, false}, "RecordAlerts": {state.RecordAlerts{}, false},
 		"CreateAPIToken": {state.CreateAPIToken{}, false}, "RevokeAPIToken": {state.RevokeAPIToken{}, false},
+		"SetIssuers": {state.SetIssuers{}, false}, "RecordCertificate": {state.RecordCertificate{}, false},
 		"Enrol": {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
 		"SetSecret": {state.SetSecret{}, false}, "RemoveSecret": {state.RemoveSecret{}, false}, "SealSecrets": {state.SealSecrets{}, false}, "SetRecovery": {state.SetRecovery{}, false}, "KeepStateKey": {state.KeepStateKey{}, false},
 	}

@@ -51,6 +51,8 @@ type State struct {
 	Silences  Table[Silence]  // by id
 	Alerts    Table[Alert]    // by id; empty without receivers
 
+	Certificates Table[Certificate] // by host, since Version 9
+
 	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey
 	Dependents Table[struct{}] // index: see InstanceSpec.DependentKeys
@@ -105,6 +107,7 @@ type Cluster struct {
 	ServerSQL []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
 
 	AlertTiming AlertTiming `cbor:"15,keyasint,omitzero" json:",omitzero"`
+	Issuers     Issuers     `cbor:"16,keyasint,omitzero" json:",omitzero"`
 }
 
 // Node is a member as admitted. Facts that change by themselves (its address, whether gossip hears it) are not in

@@ -32,6 +32,7 @@ func drawState(t *rapid.T) *state.State {
 	fill(t, &s.APITokens, nil)
 	fill(t, &s.Secrets, nil)
 	fill(t, &s.Receivers, nil)
+	fill(t, &s.Certificates, nil)
 	fill(t, &s.Silences, nil)
 	fill(t, &s.Alerts, nil)
 	fill(t, &s.Keys, nil)

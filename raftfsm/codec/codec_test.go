@@ -161,6 +161,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.RequestTask](t)
 	case state.RecordTask:
 		return draw[state.RecordTask](t)
+	case state.SetIssuers:
+		return draw[state.SetIssuers](t)
+	case state.RecordCertificate:
+		return draw[state.RecordCertificate](t)
 	case state.ConfigureAlerts:
 		return draw[state.ConfigureAlerts](t)
 	case state.RecordAlerts:
@@ -195,7 +199,7 @@ func TestKindsArePinned(t *testing.T) {
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
-		CreateAPIToken RevokeAPIToken`)
+		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -209,7 +213,7 @@ func TestKindsArePinned(t *testing.T) {
 func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
-		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens`)
+		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

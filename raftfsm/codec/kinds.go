@@ -73,6 +73,8 @@ var kinds = []kind{
 	kindOf[state.RecordAlerts](55),
 	kindOf[state.CreateAPIToken](56),
 	kindOf[state.RevokeAPIToken](57),
+	kindOf[state.SetIssuers](58),
+	kindOf[state.RecordCertificate](59),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -44,6 +44,7 @@ var tables = []table{
 	tableOf(25, "silences", func(s *state.State) *state.Table[state.Silence] { return &s.Silences }),
 	tableOf(26, "alerts", func(s *state.State) *state.Table[state.Alert] { return &s.Alerts }),
 	tableOf(27, "api-tokens", func(s *state.State) *state.Table[state.APIToken] { return &s.APITokens }),
+	tableOf(28, "certificates", func(s *state.State) *state.Table[state.Certificate] { return &s.Certificates }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {
