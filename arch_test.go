@@ -74,6 +74,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/splice":          {nil, []string{"golang.org/x/sys"}},
 	"internal/web":             {[]string{"node/api"}, nil},
 	"internal/wait":            {nil, nil},
+	"internal/handoff":         {nil, []string{"golang.org/x/sys"}},
 	"internal/unixnet":         {nil, []string{"golang.org/x/sys"}},
 	"internal/procfile":        {nil, []string{"golang.org/x/sys"}},
 	"internal/ownthread":       {nil, nil},

@@ -28,6 +28,7 @@ type keeper struct {
 	minders  sync.WaitGroup // of the starts that are not Exited
 
 	addresses *address.Table
+	proxy     *proxy
 	meter     meter
 
 	mu        sync.Mutex // guards what follows; never held while waiting
@@ -54,6 +55,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	}
 	k.addresses = address.New(behind{k})
 	k.addresses.Count(g.Root)
+	k.proxy = newProxy(h.dir, c, log)
 	k.loadAllowance()
 	return k
 }

@@ -104,6 +104,7 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 		k.addresses.LoadTraffic(trafficFile(h.dir))
 	}
 	l, boot, err := k.inherit(left)
+	k.proxy.inherit(left)
 	stopReaping = children.reap()
 	if l == nil && err == nil {
 		l, err = listen(h.dir)
@@ -206,6 +207,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	debug.FreeOSMemory()
 	waitForEnd(h, s, ends)
 	k.stopAll(func(Spec) time.Duration { return 0 })
+	k.proxy.close()
 	if !h.replaced() {
 		_ = os.Remove(socketPath(h.dir))
 	}

@@ -49,6 +49,9 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == "tell" {
 		tell(strings.Join(os.Args[2:], "\n"))
 	}
+	if len(os.Args) == 3 && os.Args[1] == "proxy" {
+		standInProxy(os.Args[2])
+	}
 	if len(os.Args) == 3 && os.Args[1] == "serve" {
 		serve(os.Args[2])
 	}

@@ -204,6 +204,11 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		return s.answerOne(c, req)
 	case opSetAddress, opDropAddress, opAddresses, opConnections, opUsage:
 		return s.answerAddress(c, req)
+	case opSetProxy:
+		s.k.proxy.set(req.ProxySockets)
+		fallthrough
+	case opProxy:
+		return send(c, reply{Proxy: s.k.proxy.status()})
 	case opMeasure:
 		return s.answerMeasure(c)
 	case opOwner:

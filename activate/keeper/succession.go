@@ -53,6 +53,7 @@ type will struct {
 	Starts    []bequest    `json:"starts"`
 	Armed     []Spec       `json:"armed,omitempty"`
 	Addresses address.Kept `json:"addresses"`
+	Proxy     keptProxy    `json:"proxy"`
 }
 
 // bequest describes one start in a will.
@@ -124,6 +125,8 @@ func (k *keeper) tryProgram(path string) error {
 // tryReplace executes the program if the keeper is idle. Otherwise it returns what the keeper is busy with.
 func (s *server) tryReplace(program *os.File) (busy string, err error) {
 	k := s.k
+	k.proxy.mu.Lock()
+	defer k.proxy.mu.Unlock()
 	still.Lock()
 	defer still.Unlock()
 	busy, thaw := k.addresses.Freeze()
@@ -234,6 +237,9 @@ func (s *server) write(open *inheritance) (w will, err error) {
 	for _, id := range slices.Sorted(maps.Keys(k.armed)) {
 		w.Armed = append(w.Armed, k.armed[id])
 	}
+	if w.Proxy, err = k.proxy.bequeath(open); err != nil {
+		return w, err
+	}
 	w.Addresses, err = k.addresses.Keep(open.add)
 	return w, err
 }
@@ -297,6 +303,7 @@ func readWill() (*will, error) {
 	if w.Version > willVersion {
 		return nil, fmt.Errorf("its will has version %d", w.Version)
 	}
+	w.Proxy.closeOnExec()
 	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket)
 	for _, b := range w.Starts {
 		kept = append(kept, b.Output[0], b.Output[1], b.Notify)

@@ -266,6 +266,8 @@ type request struct {
 	Program string `json:"program,omitempty"`
 	// Address is the address to set. Other operations use only its host and port.
 	Address *Address `json:"address,omitempty"`
+	// ProxySockets are those of set_proxy, by name.
+	ProxySockets map[string]ProxySocket `json:"proxy_sockets,omitempty"`
 }
 
 // graceOf returns the grace time that a shutdown gives to a start.
@@ -292,6 +294,7 @@ type reply struct {
 	Usage       *AddressUsage   `json:"usage,omitempty"`
 	Callers     []int           `json:"callers,omitempty"`
 	Memory      int64           `json:"memory,omitempty"`
+	Proxy       ProxyStatus     `json:"proxy,omitzero"`
 	// Measured and Traffic answer measure.
 	Measured []Measurement         `json:"measured,omitempty"`
 	Traffic  []address.PortTraffic `json:"traffic,omitempty"`
@@ -380,7 +383,7 @@ func parseRequest(body []byte) (request, error) {
 		return request{}, fmt.Errorf("%w: a value of %q is out of range", ErrBadRequest, r.Op)
 	}
 	switch r.Op {
-	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure:
+	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opSetProxy, opProxy:
 	case opStop, opForget, opTail, opConnections, opPause, opMemory:
 		if r.ID == "" {
 			return request{}, fmt.Errorf("%w: %s without an id", ErrBadRequest, r.Op)

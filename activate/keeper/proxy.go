@@ -1,0 +1,330 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+)
+
+const (
+	opSetProxy = "set_proxy"
+	opProxy    = "proxy"
+
+	proxyFirstPause = 20 * time.Millisecond
+	proxyMostPause  = 5 * time.Second
+	proxySteady     = time.Minute // without a crash, after which earlier ones are forgotten
+)
+
+// ProxyStatus is what the keeper knows about the node's proxy.
+type ProxyStatus struct {
+	PID       int               `json:"pid,omitempty"`       // of the process that takes new connections; 0: none runs
+	Listening map[string]string `json:"listening,omitempty"` // HOST:PORT by the name of the socket
+	Failed    map[string]string `json:"failed,omitempty"`    // why a socket could not be opened, by its name
+	Crashes   int               `json:"crashes,omitempty"`   // in quick succession, up to now
+	LastCrash string            `json:"last_crash,omitempty"`
+}
+
+// SetProxy has the keeper hold exactly these sockets, and run the proxy as soon as a client arrives at one. A socket that is
+// given as before stays open; one that failed is tried again. Without sockets the proxy drains and ends. An older keeper
+// returns ErrUnknownOp.
+func (c *Client) SetProxy(ctx context.Context, sockets map[string]ProxySocket) (ProxyStatus, error) {
+	r, err := c.call(ctx, request{Op: opSetProxy, ProxySockets: sockets})
+	return r.Proxy, err
+}
+
+// Proxy returns the status of the proxy.
+func (c *Client) Proxy(ctx context.Context) (ProxyStatus, error) {
+	r, err := c.call(ctx, request{Op: opProxy})
+	return r.Proxy, err
+}
+
+// proxy holds the sockets of the node's proxy, and runs it on demand: see node/internal/proxy.
+type proxy struct {
+	dir      string
+	children *children
+	log      *slog.Logger
+	minders  sync.WaitGroup
+
+	mu        sync.Mutex // guards what follows; taken before children.mu
+	sockets   map[string]heldSocket
+	failed    map[string]string
+	processes map[int]string // the name of the control socket by pid, also of those that drain
+	pid       int            // of the one that has the sockets
+	channel   *net.UnixConn  // to that one
+	watch     *os.File       // readable when a client waits; nil while a proxy runs
+	pause     wait.Backoff
+	notBefore time.Time
+	crashes   int
+	lastCrash string
+	closed    bool
+}
+
+func newProxy(dir string, c *children, log *slog.Logger) *proxy {
+	return &proxy{dir: dir, children: c, log: log, sockets: map[string]heldSocket{}, processes: map[int]string{},
+		pause: wait.Backoff{First: proxyFirstPause, Most: proxyMostPause}}
+}
+
+func (p *proxy) set(wanted map[string]ProxySocket) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return
+	}
+	for name, have := range p.sockets {
+		if wanted[name] != have.Spec {
+			have.close()
+			delete(p.sockets, name)
+			p.hand(name)
+		}
+	}
+	p.failed = map[string]string{}
+	for name, spec := range wanted {
+		if _, have := p.sockets[name]; have {
+			continue
+		}
+		s, err := spec.open()
+		if err != nil {
+			p.failed[name] = err.Error()
+			continue
+		}
+		p.sockets[name] = s
+		p.hand(name)
+	}
+	if len(p.sockets) == 0 {
+		p.dismiss()
+	}
+	p.awaitClient()
+}
+
+// hand gives a socket to the running proxy, or takes it back. Called with mu held.
+func (p *proxy) hand(name string) {
+	if p.channel == nil {
+		return
+	}
+	if err := handoff.Send(p.channel, name, p.sockets[name].FDs); err != nil {
+		p.log.Warn("the proxy takes no socket", "error", err)
+		p.children.signal(p.pid, syscall.SIGKILL)
+	}
+}
+
+// dismiss has the running proxy drain. Called with mu held.
+func (p *proxy) dismiss() {
+	if p.channel != nil {
+		_ = p.channel.Close()
+	}
+	p.channel, p.pid = nil, 0
+}
+
+// awaitClient starts the proxy when a client waits, unless it runs. It replaces an earlier call. Called with mu held.
+func (p *proxy) awaitClient() {
+	if p.watch != nil {
+		_ = p.watch.Close()
+		p.watch = nil
+	}
+	if p.pid != 0 || len(p.sockets) == 0 {
+		return
+	}
+	watch, err := watchSockets(p.sockets)
+	if err != nil {
+		p.log.Warn("starting the proxy without waiting for a client", "error", err)
+	}
+	p.watch = watch
+	time.AfterFunc(time.Until(p.notBefore), func() {
+		awaitReadable(watch)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.watch != watch || p.pid != 0 || len(p.sockets) == 0 {
+			return
+		}
+		if err := p.start(); err != nil {
+			p.crashed(err.Error())
+		}
+		p.awaitClient()
+	})
+}
+
+// start runs this program as the proxy, which gives up root by itself: its user may have no access to the program's file.
+// Called with mu held.
+func (p *proxy) start() error {
+	ours, theirs, err := handoff.Pair()
+	if err != nil {
+		return err
+	}
+	defer theirs.Close()
+	name := fmt.Sprintf("%x%s", randomBytes(), handoff.ControlSuffix)
+	pid, exit, err := p.fork(theirs, name)
+	if err != nil {
+		p.removeControl(name)
+		return errors.Join(err, ours.Close())
+	}
+	p.pid, p.channel = pid, ours
+	p.mind(pid, name, exit)
+	for name := range p.sockets {
+		p.hand(name)
+	}
+	return nil
+}
+
+// fork needs no room on the disk: without a log or a control socket the proxy still serves.
+func (p *proxy) fork(channel *os.File, controlName string) (int, <-chan syscall.WaitStatus, error) {
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer null.Close()
+	orNull := func(f *os.File, err error) *os.File {
+		if err != nil {
+			p.log.Warn("preparing the proxy", "error", err)
+			return null
+		}
+		return f
+	}
+	log := orNull(os.OpenFile(filepath.Join(p.dir, handoff.LogName), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
+	control := orNull(listenForControl(handoff.Dir(p.dir), controlName))
+	defer closeAll([]*os.File{log, control})
+	attr := &syscall.ProcAttr{Dir: "/", Sys: &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL},
+		Files: []uintptr{null.Fd(), log.Fd(), log.Fd(), handoff.ChannelFD: channel.Fd(), handoff.ControlFD: control.Fd()}}
+	return p.children.fork("/proc/self/exe", []string{os.Args[0], "proxy", p.dir}, attr, -1, nil)
+}
+
+func listenForControl(dir, name string) (f *os.File, err error) {
+	err = underDir(dir, name, func(path string) error {
+		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
+		if err != nil {
+			return err
+		}
+		defer l.Close()
+		l.SetUnlinkOnClose(false)
+		f, err = l.File()
+		return err
+	})
+	return f, err
+}
+
+func (p *proxy) removeControl(name string) { _ = os.Remove(filepath.Join(handoff.Dir(p.dir), name)) }
+
+// mind notes a process until it ends. Called with mu held.
+func (p *proxy) mind(pid int, control string, exit <-chan syscall.WaitStatus) {
+	p.processes[pid] = control
+	began := time.Now()
+	p.minders.Go(func() {
+		ws := <-exit
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.removeControl(control)
+		delete(p.processes, pid)
+		if pid == p.pid {
+			p.dismiss()
+			p.crashed(activate.Exit{Code: ws.ExitStatus(), Signal: max(0, int(ws.Signal())), After: time.Since(began)}.String())
+			p.awaitClient()
+		}
+	})
+}
+
+// crashed delays the next start. Called with mu held.
+func (p *proxy) crashed(how string) {
+	if time.Since(p.notBefore) > proxySteady {
+		p.crashes = 0
+		p.pause.Reset()
+		p.log.Warn("the proxy has failed; the next client starts it again", "how", how)
+	}
+	p.crashes++
+	p.lastCrash, p.notBefore = how, time.Now().Add(p.pause.Next())
+}
+
+func (p *proxy) status() ProxyStatus {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	st := ProxyStatus{PID: p.pid, Listening: map[string]string{}, Failed: p.failed}
+	for name, s := range p.sockets {
+		st.Listening[name] = s.Address
+	}
+	if time.Since(p.notBefore) <= proxySteady {
+		st.Crashes, st.LastCrash = p.crashes, p.lastCrash
+	}
+	return st
+}
+
+// proxyFarewell is how long the proxy may finish requests when the keeper ends. The node's own services have stopped by then.
+const proxyFarewell = time.Second
+
+func (p *proxy) close() {
+	p.set(nil)
+	p.mu.Lock()
+	p.closed = true
+	pids := slices.Collect(maps.Keys(p.processes))
+	p.mu.Unlock()
+	kill := time.AfterFunc(proxyFarewell, func() {
+		for _, pid := range pids {
+			p.children.signal(pid, syscall.SIGKILL)
+		}
+	})
+	defer kill.Stop()
+	ended := make(chan struct{})
+	go func() { p.minders.Wait(); close(ended) }()
+	wait.For(context.Background(), killPatience, ended)
+}
+
+// keptProxy is the proxy's part of a will. The channel is not in it: exec closes it, so the proxy of the old program drains, and
+// the next client starts that of the new one.
+type keptProxy struct {
+	Sockets   map[string]heldSocket `json:"sockets,omitempty"`
+	Processes map[int]string        `json:"processes,omitempty"`
+}
+
+// bequeath is called with mu and children.mu held.
+func (p *proxy) bequeath(open *inheritance) (kept keptProxy, err error) {
+	kept = keptProxy{Sockets: map[string]heldSocket{}, Processes: maps.Clone(p.processes)}
+	maps.DeleteFunc(kept.Processes, func(pid int, _ string) bool { return p.children.live[pid] == nil })
+	for name, s := range p.sockets {
+		s.FDs = slices.Clone(s.FDs)
+		for i, fd := range s.FDs {
+			if s.FDs[i], err = open.add(fd); err != nil {
+				return kept, err
+			}
+		}
+		kept.Sockets[name] = s
+	}
+	return kept, nil
+}
+
+func (kept keptProxy) closeOnExec() {
+	for _, s := range kept.Sockets {
+		for _, fd := range s.FDs {
+			unix.CloseOnExec(fd)
+		}
+	}
+}
+
+// inherit takes over from the keeper's previous program, if any, and removes the control sockets of dead proxies.
+func (p *proxy) inherit(w *will) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if w != nil {
+		maps.Copy(p.sockets, w.Proxy.Sockets)
+		for pid, control := range w.Proxy.Processes {
+			p.mind(pid, control, p.children.adopt(pid))
+		}
+	}
+	for _, name := range handoff.Controls(p.dir) {
+		if !slices.Contains(slices.Collect(maps.Values(p.processes)), name) {
+			p.removeControl(name)
+		}
+	}
+	p.awaitClient()
+}

@@ -1,0 +1,138 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// ProxySocket is an address at which the keeper listens for the proxy.
+type ProxySocket struct {
+	Host string `json:"host,omitempty"` // "": all addresses
+	Port int    `json:"port,omitempty"` // 0: any free one, the same for TCP and UDP
+	TCP  bool   `json:"tcp,omitempty"`
+	UDP  bool   `json:"udp,omitempty"`
+	// Loopback limits it to IPv4 on the loopback device.
+	Loopback bool `json:"loopback,omitempty"`
+}
+
+// heldSocket has bare descriptors: with Go's own, each of the proxy's clients would wake the keeper.
+type heldSocket struct {
+	Spec    ProxySocket `json:"spec"`
+	Address string      `json:"address"`
+	FDs     []int       `json:"fds"`
+}
+
+func (h *heldSocket) close() {
+	for _, fd := range h.FDs {
+		_ = unix.Close(fd)
+	}
+}
+
+// keep adds the descriptor of a socket, and closes the original.
+func (h *heldSocket) keep(socket io.Closer, at net.Addr) error {
+	defer socket.Close()
+	raw, err := socket.(syscall.Conn).SyscallConn()
+	if err != nil {
+		return err
+	}
+	return control(raw, func(fd int) error {
+		fd, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+		if err == nil {
+			h.Address, h.FDs = at.String(), append(h.FDs, fd)
+		}
+		return err
+	})
+}
+
+func control(raw syscall.RawConn, f func(fd int) error) (failed error) {
+	err := raw.Control(func(fd uintptr) { failed = f(int(fd)) })
+	return errors.Join(err, failed)
+}
+
+func (s ProxySocket) open() (heldSocket, error) {
+	const attempts = 10 // at a number that is free for both protocols
+	for attempt := 1; ; attempt++ {
+		h := heldSocket{Spec: s, Address: net.JoinHostPort(s.Host, strconv.Itoa(s.Port))}
+		err := h.listen()
+		if err == nil {
+			return h, nil
+		}
+		if h.close(); s.Port != 0 || attempt == attempts {
+			return heldSocket{}, err
+		}
+	}
+}
+
+// datagramBuffer is what QUIC asks for. Only root may exceed the machine's limit, so the proxy cannot set it.
+const datagramBuffer = 7 << 20
+
+func (h *heldSocket) listen() error {
+	var how net.ListenConfig
+	how.SetMultipathTCP(false) // the kernel leads no connections to such sockets
+	tcp, udp := "tcp", "udp"
+	if h.Spec.Loopback {
+		tcp, udp = "tcp4", "udp4"
+		how.Control = func(_, _ string, raw syscall.RawConn) error {
+			return control(raw, func(fd int) error { return unix.BindToDevice(fd, "lo") })
+		}
+	}
+	if h.Spec.TCP {
+		l, err := how.Listen(context.Background(), tcp, h.Address)
+		if err != nil {
+			return err
+		}
+		if err := h.keep(l, l.Addr()); err != nil {
+			return err
+		}
+	}
+	if !h.Spec.UDP {
+		return nil
+	}
+	c, err := how.ListenPacket(context.Background(), udp, h.Address)
+	if err != nil {
+		return err
+	}
+	if err := h.keep(c, c.LocalAddr()); err != nil {
+		return err
+	}
+	fd := h.FDs[len(h.FDs)-1]
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, datagramBuffer)
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, datagramBuffer)
+	// The datagram that starts the proxy must already carry its destination.
+	return os.NewSyscallError("setsockopt", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_PKTINFO, 1))
+}
+
+// watchSockets returns a file that is readable while one of the sockets is.
+func watchSockets(sockets map[string]heldSocket) (*os.File, error) {
+	all, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("epoll_create", err)
+	}
+	err = unix.SetNonblock(all, true)
+	for _, s := range sockets {
+		for _, fd := range s.FDs {
+			err = errors.Join(err, unix.EpollCtl(all, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN}))
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, unix.Close(all))
+	}
+	return os.NewFile(uintptr(all), "the proxy's sockets"), nil
+}
+
+// awaitReadable also returns if the file is closed or nil.
+func awaitReadable(watch *os.File) {
+	if raw, err := watch.SyscallConn(); err == nil {
+		_ = raw.Read(func(fd uintptr) bool {
+			n, _ := unix.EpollWait(int(fd), make([]unix.EpollEvent, 1), 0)
+			return n != 0
+		})
+	}
+}
