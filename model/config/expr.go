@@ -52,6 +52,8 @@ type DepScope struct {
 	Sockets             map[string]string
 	Outputs             map[string]string // of its module: dep.ALIAS.NAME
 	Chosen              bool              // dep.ALIAS stands for this instance; if none is chosen, for the first
+	// Virtual, if the instance is chosen, is what dep.ALIAS shows instead of it. dep.ALIAS.all has the instance itself.
+	Virtual *DepScope
 }
 
 // EvalStrings evaluates an expression to a list of strings. Numbers and booleans become strings: "8080", "true".
@@ -241,19 +243,26 @@ func depValue(instances []DepScope, with late) cty.Value {
 	all := make([]cty.Value, len(instances))
 	var first map[string]cty.Value
 	for i, d := range instances {
-		m := d.value(with)
-		for k, v := range d.Outputs { // "port" may be an output, if services of the type have no ports of their own
-			if (k != types.ProcessState || with.states) && (k != types.LoginURL || with.urls) {
-				m[k] = cty.StringVal(v)
-			}
-		}
+		m := d.withOutputs(with)
 		all[i] = cty.ObjectVal(m)
 		if i == 0 || d.Chosen {
-			first = maps.Clone(m)
+			if first = maps.Clone(m); d.Virtual != nil {
+				first = d.Virtual.withOutputs(with)
+			}
 		}
 	}
 	first["all"] = kind.List(all)
 	return cty.ObjectVal(first)
+}
+
+func (d DepScope) withOutputs(with late) map[string]cty.Value {
+	m := d.value(with)
+	for k, v := range d.Outputs { // "port" may be an output, if services of the type have no ports of their own
+		if (k != types.ProcessState || with.states) && (k != types.LoginURL || with.urls) {
+			m[k] = cty.StringVal(v)
+		}
+	}
+	return m
 }
 
 func (d DepScope) value(with late) map[string]cty.Value {

@@ -169,7 +169,7 @@ func firstSyntaxError(diags hcl.Diagnostics) hcl.Diagnostics {
 // decode reads the blocks of all files into the model.
 func (p *parser) decode(files []*hcl.File) {
 	var blocks []block
-	var systems []*attribute
+	var systems, exposes []*attribute
 	services := 0
 	for _, f := range files {
 		top := p.read.content(f.Body, shape("model", "a model"))
@@ -177,8 +177,12 @@ func (p *parser) decode(files []*hcl.File) {
 		if a := top.has("system"); a != nil {
 			systems = append(systems, a)
 		}
+		if a := top.has("expose"); a != nil {
+			exposes = append(exposes, a)
+		}
 	}
 	p.namedValues(blocks)
+	p.defaultExpose(exposes)
 	for _, a := range systems {
 		p.system(a)
 	}

@@ -36,6 +36,7 @@ type serviceDecl struct {
 	provided    []provided
 	uses        []step // packages that its attribute uses names
 	ids         []located
+	aliases     []located
 	builtWith   []step // packages that its build names
 }
 
@@ -78,6 +79,7 @@ func (p *parser) service(b block) {
 		d.uses = append(d.uses, step{name: s.text, at: s.at})
 	}
 	d.ids = p.read.stringsOf(c.has("ids"), nil)
+	d.aliases = p.networkNames(c.has("aliases"))
 	p.links(d, c)
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
@@ -347,6 +349,7 @@ func (p *parser) port(d *serviceDecl, b block) {
 	}
 	p.read.protocol(port, c.has("protocol"))
 	p.read.metrics(port, c.has("metrics"))
+	p.exposure(d, port, c)
 }
 
 const maxMetricsPath = 1024

@@ -28,12 +28,27 @@ func (s *Service) Reads(alias, attribute string) bool {
 	return s.readings()[reading{alias, attribute}]
 }
 
+// ReadsAny is Reads for several attributes. It also counts a reference whose alias is computed.
+func (s *Service) ReadsAny(alias string, attributes ...string) bool {
+	return slices.ContainsFunc(attributes, func(name string) bool { return s.Reads(alias, name) || s.Reads(anyElement, name) })
+}
+
+// ReadsAddress reports whether the address of a dependency may end up in a value of the service. In doubt it does.
+func (s *Service) ReadsAddress(alias string) bool {
+	return s.ReadsAny(alias, "host", "port", "address", types.LoginURL, "all", anyElement)
+}
+
 func (s *Service) readings() map[reading]bool {
 	found := map[reading]bool{}
 	for _, e := range s.Expressions() {
 		node, ok := e.(hclsyntax.Node)
 		if !ok || syntax.IsLiteral(e) {
 			continue
+		}
+		for _, t := range syntax.Variables(e) {
+			if path := append(stepsOf(t), step{name: anyElement}); path[0].name == "dep" && len(t) <= 2 {
+				found[reading{path[1].name, anyElement}] = true
+			}
 		}
 		l := loops{map[string][]string{}, map[*hclsyntax.AnonSymbolExpr][]string{}}
 		_ = hclsyntax.VisitAll(node, func(n hclsyntax.Node) hcl.Diagnostics {
@@ -42,7 +57,7 @@ func (s *Service) readings() map[reading]bool {
 			case len(path) > 1 && path[0] == "self":
 				found[reading{"", path[1]}] = true
 			case len(path) > 4 && path[0] == "dep" && path[2] == "all":
-				found[reading{path[1], path[4]}] = true
+				found[reading{path[1], path[4]}], found[reading{path[1], "all"}] = true, true
 			case len(path) > 2 && path[0] == "dep":
 				found[reading{path[1], path[2]}] = true
 			}

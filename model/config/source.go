@@ -29,6 +29,11 @@ type Model struct {
 	Distribution Distribution
 	Edition      Edition
 
+	// Expose is the default of the ports: ExposeCluster, ExposePublic, or "" if the model does not say.
+	Expose string
+	// NetworkAttribute is the first expose, allow or aliases in the model; zero if there is none.
+	NetworkAttribute Named
+
 	redactor *strings.Replacer // nil without sensitive variables
 }
 
@@ -83,6 +88,8 @@ type Service struct {
 	Health *Health
 	Update Update
 	State  *state.StatePolicy
+	// Network has its closed ports and its aliases; nil: there are none.
+	Network *state.Network
 	// OnDemand makes the service run only while it is used; nil: it always runs.
 	OnDemand *OnDemand
 	// Exclusive allows one instance at most, even while machines cannot reach each other. nil means: if the service's
@@ -123,6 +130,7 @@ type Port struct {
 	Protocol string // of a socket that is handed over: ProtocolUDP or ProtocolUnix; else TCP
 	Accept   string // as state.Launch has it
 	To       int    // the fixed port that the program always binds; 0: it uses self.port
+	Expose   string // its own or the model's; "": public, because neither says
 	Metrics  string // the path at which it serves metrics to Prometheus; "": none. It is in no instance's spec.
 	Range    hcl.Range
 }

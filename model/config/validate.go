@@ -24,6 +24,7 @@ func (p *parser) validate() {
 	p.enterContainers()
 	checkPackages(p)
 	checkIDs(p)
+	p.checkAliases()
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		p.checkLinks(d)

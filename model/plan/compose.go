@@ -111,6 +111,7 @@ func (in Compose) composer() *composer {
 	c.checkTypes()
 	c.checkDescriptions()
 	c.checkMetrics()
+	c.checkNetworkVersion()
 	c.lookUpNodes()
 	return c
 }
@@ -336,7 +337,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 			r.Requires = append(r.Requires, program.String())
 		}
 	}
-	r.Guest = s.Container
+	r.Guest, r.Network = s.Container, s.Network
 	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
 	r.Exclusive = c.exclusive(s, node)
 	if r.Managed {

@@ -21,6 +21,9 @@ func DigestInstances(instances []state.InstanceSpec, reserved []state.Reservatio
 		if r.OnDemand != nil {
 			parts = append(parts, r.OnDemand)
 		}
+		if r.Network != nil {
+			parts = append(parts, r.Network)
+		}
 		_ = enc.Encode(parts) // writing to a hash does not fail
 	}
 	keys := make([]string, len(reserved))

@@ -59,6 +59,7 @@ type Plan struct {
 	Halts     []state.Halt
 	Demands   []state.Demand
 	StopRules []state.StopRule
+	Rewires   []state.Rewire
 	Reserve   []state.Reservation
 	Release   []state.Reservation
 	Counters  map[string]int
@@ -73,7 +74,7 @@ type Plan struct {
 
 // Empty reports whether the plan changes nothing.
 func (p Plan) Empty() bool {
-	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
+	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Rewires)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
 
 // specs has the instances of a generation by their keys. Its values must not be changed.
@@ -144,6 +145,7 @@ func (p *Plan) keep(s *state.State, old *state.Instance, r state.InstanceSpec) {
 	if s.Version >= 4 {
 		p.stopRule(old.Update, r)
 	}
+	p.rewire(old.InstanceSpec, r)
 }
 
 // tellMoves returns a warning if more states move than the budget of moves allows at once.
@@ -380,6 +382,9 @@ func fromTo(a, b int) string {
 }
 
 func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
+	a.Follows = slices.DeleteFunc(slices.Clone(a.Follows), func(service string) bool { return !slices.Contains(b.Follows, service) })
+	b.Follows = a.Follows
+	a.DependsOn, b.DependsOn = a.FixedDependencies(), b.FixedDependencies()
 	was := func(on string) string { return dependedOn(on, now[on]) }
 	is := func(on string) string { return dependedOn(on, wanted[on]) }
 	var out []string
@@ -550,6 +555,10 @@ func (s *splitter) changes(p Plan) {
 	for _, r := range p.StopRules {
 		s.room(encodedSize(r))
 		s.cur.StopRules = append(s.cur.StopRules, r)
+	}
+	for _, w := range p.Rewires {
+		s.room(encodedSize(w))
+		s.cur.Rewires = append(s.cur.Rewires, w)
 	}
 	for _, r := range p.Release {
 		s.room(len(r.Key()) + 4)

@@ -117,12 +117,13 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 	return true
 }
 
-// restore returns the manifest with exactly these instances. After, OnDemand and Update are not in the key, so a later
+// restore returns the manifest with exactly these instances. After, Network, OnDemand and Update are not in the key, so a later
 // intent may have changed them in State. They are taken from the intent's model instead.
 func restore(s *state.State, in state.Intent, parsed *config.Model, instances []state.InstanceSpec, returns []state.Return) Manifest {
 	for i, r := range instances {
 		if service := parsed.Service(r.Service); service != nil {
 			instances[i].After, instances[i].OnDemand = slices.Clone(service.ActivatesAfter), onDemand(s, service)
+			instances[i].Network = service.Network
 			if r.Update != nil && s.Version >= 4 {
 				instances[i].Update = withStopRule(*r.Update, service, s.Version)
 			}

@@ -163,6 +163,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 		t.halt(part.Halts, cmp.Or(b.By, "an operator"))
 		t.demand(part.Demands, b.At)
 		t.setStopRules(part.StopRules)
+		t.rewire(part.Rewires)
 		for _, key := range part.Retry {
 			if r, ok := t.s.Instances.Get(key); ok && r.Phase == Failed {
 				t.replan(r, "tried again")

@@ -247,7 +247,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 }
 
 // use sets Custody.Used when r becomes active, because clients can now reach data that have a new schema. That concerns
-// the data of r's dependencies, and r's own data if nothing depends on r.
+// the data of r's dependencies, and r's own data if nothing depends on r or a dependent is active already.
 func (t *tx) use(r Instance) {
 	data := []Instance{}
 	for _, on := range r.DependsOn {
@@ -255,7 +255,7 @@ func (t *tx) use(r Instance) {
 			data = append(data, d)
 		}
 	}
-	if r.Managed && !hasDependents(t.s, r) {
+	if r.Managed && (!hasDependents(t.s, r) || hasActiveFollower(t.s, r)) {
 		data = append(data, r)
 	}
 	for _, d := range data {

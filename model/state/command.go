@@ -208,6 +208,8 @@ type Part struct {
 	Demands   []Demand               `cbor:"15,keyasint,omitempty"`
 	StopRules []StopRule             `cbor:"16,keyasint,omitempty"` // since Version 4
 	Schemas   map[string]Schema      `cbor:"30,keyasint,omitempty"` // see Intent
+	// Rewires count since Version 9.
+	Rewires []Rewire `cbor:"50,keyasint,omitempty" json:",omitempty"`
 	// Recovered counts only in a generation of KindRecover.
 	Recovered []RecoveredState `cbor:"31,keyasint,omitempty" json:",omitempty"`
 }

@@ -56,7 +56,7 @@ func servesOn(s *State, r Instance) bool {
 // hasOutdatedSchema reports whether r could reach data that it was not made for: one of its dependencies has been
 // migrated or restored in place.
 func hasOutdatedSchema(s *State, r Instance) bool {
-	return slices.ContainsFunc(r.DependsOn, func(on string) bool {
+	return followsOtherData(s, r) || slices.ContainsFunc(r.DependsOn, func(on string) bool {
 		if _, ok := s.Dependency(on); ok {
 			return false
 		}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"net/netip"
@@ -30,6 +31,14 @@ func (r InstanceSpec) Admitted(port string) []string {
 	return append([]string{r.System}, r.Network.Allow[port]...)
 }
 
+// Aliases returns the further names of the instance's service.
+func (r InstanceSpec) Aliases() []string {
+	if r.Network == nil {
+		return nil
+	}
+	return r.Network.Aliases
+}
+
 // Domain ends the full names of services. ICANN has reserved it for private use.
 const Domain = "internal"
 
@@ -44,7 +53,7 @@ func VirtualAddress(name string) netip.Addr {
 }
 
 // VirtualPorts returns the numbers of the instance's network ports at the service's virtual address. A number is the one that the
-// program or the model fixes. A private port changes in a move, so it gets the usual number for its name, or a hash of the name.
+// program or the model fixes. A private port changes in a move, so it gets the usual number for its type or name, or a hash of the name.
 func (s Spec) VirtualPorts() map[string]int {
 	const firstHashed, hashed = 9000, 1000 // beside the range of private ports, whose present numbers work too
 	numbers, taken, own := map[string]int{}, map[int]bool{}, s.Launch.OwnPorts()
@@ -62,7 +71,7 @@ func (s Spec) VirtualPorts() map[string]int {
 	}
 	for _, name := range private {
 		sum := sha256.Sum256([]byte(name))
-		n := usualPorts[name]
+		n := cmp.Or(usualPorts[s.Type], usualPorts[name])
 		for next := firstHashed + int(binary.BigEndian.Uint16(sum[:]))%hashed; n == 0 || taken[n]; next++ {
 			n = next
 		}

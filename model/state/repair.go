@@ -113,10 +113,10 @@ func doesWithout(s *State, r, d Instance) bool {
 	}))
 }
 
-// MissesOthers reports whether r needs an instance whose node is down or has only just come back: a peer, or a
+// MissesOthers reports whether r needs an instance that is moving, or whose node is down or has only just come back: a peer, or a
 // dependency at any depth. If r is unhealthy meanwhile, a restart would not help.
 func MissesOthers(s *State, r Instance) bool {
-	return needsAny(s, r, func(o Instance) bool { return o.Phase == Lost || o.ServedIn != 0 }, map[string]bool{})
+	return awaitsMove(s, r) || needsAny(s, r, func(o Instance) bool { return o.Phase == Lost || o.ServedIn != 0 || awaitsMove(s, o) }, map[string]bool{})
 }
 
 // NeedsOtherNodes is MissesOthers for a node that is cut off, and cannot know which of the others it reaches.

@@ -308,8 +308,10 @@ type InstanceSpec struct {
 	// PerNode says that the instance may have siblings on its node, and Index tells them apart, from 0. Since Version 8.
 	PerNode bool `cbor:"48,keyasint,omitempty" json:",omitempty"`
 	Index   int  `cbor:"49,keyasint,omitempty" json:",omitempty"`
-	// Network says how others find the instance, and who may. nil: all its ports are public. Since Version 9.
+	// Network says how others find the instance, and who may. nil: all its ports are public. It is not in the key. Since Version 9.
 	Network *Network `cbor:"50,keyasint,omitempty" json:",omitempty"`
+	// Follows names the dependencies whose move does not restart the instance, sorted: see follow.go. Since Version 9.
+	Follows []string `cbor:"51,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,

@@ -258,7 +258,7 @@ func yields(s *State, r Instance) bool {
 			}
 		}
 	}
-	return false
+	return followsOtherData(s, r)
 }
 
 // goesOn reports whether anything else in the system is making progress or could. If not, a waiting instance would wait for ever.

@@ -29,6 +29,7 @@ type Attribute struct {
 var Blocks = byName(
 	Block{Name: "model", Blocks: []string{"service", "variable", "locals", "node", "ids", "distribution"}, Attributes: []Attribute{
 		{"system", "the name of the system, unless `--system` is given", `"shop"`, "`\"default\"`"},
+		{"expose", "the default for all ports: see [Who can connect](NETWORK.md#who-can-connect)", `"cluster"`, "`\"public\"`"},
 	}},
 	Block{Name: "service", Label: "NAME", Blocks: []string{"build", "port", "run", "update", "on_demand", "health", "state", "provides_container", "resources", "constraint", "anti_affinity"}, Attributes: []Attribute{
 		{"type", "what the service is: see [Types](TYPES.md#types)", `"process"`, "must be given"},
@@ -39,6 +40,7 @@ var Blocks = byName(
 		{"uses", "packages whose programs are put into the service's `PATH`: see [Files that several services need](PACKAGES.md#files-that-several-services-need)", `["python"]`, "none"},
 		{"ids", "resources from which the service gets a number, as `self.id.RESOURCE`: see [ids](MODEL.md#ids-resource)", `["uids"]`, "none"},
 		{"requires", "programs that a node must have to run the service. If a node turns out to lack one, the service moves to another", `["nginx", "python3 >= 3.11"]`, ""},
+		{"aliases", "more [names](NETWORK.md#names) under which the services of its system find it", `["database"]`, "none"},
 		{"depends_on", "services that start before this one and stop after it. A map gives them aliases: in the example, `store` is `dep.db`", `{ db = "store" }`, "none"},
 		{"connects_to", "services whose address this one needs; the start order does not matter", `["store"]`, "none"},
 		{"activates_after", "services that start before this one; their address is not needed", `["store"]`, "none"},
@@ -61,6 +63,8 @@ var Blocks = byName(
 	}},
 	Block{Name: "port", Label: "NAME", Attributes: []Attribute{
 		{"assign", "`\"private\"`, `\"shared\"` or a number: see below", `"shared"`, "`\"private\"`"},
+		{"expose", "[who can connect](NETWORK.md#who-can-connect). `\"cluster\"`: the services of its system, and the ingress. `\"public\"`: everybody", `"cluster"`, "as at the top of the model, else `\"public\"`"},
+		{"allow", "with `expose = \"cluster\"`: other systems whose services may connect", `["monitoring"]`, "none"},
 		{"listen", "`\"service\"`: the program binds the number itself. `\"fds\"`: it inherits a listening socket", `"fds"`, "it listens on `self.port`"},
 		{"protocol", "the kind of socket that the program inherits: `\"tcp\"`, `\"udp\"` or `\"unix\"`", `"udp"`, "`\"tcp\"`"},
 		{"to", "the fixed port on which the program always listens, as programs in images do: see [Images](PACKAGES.md#images)", `80`, "it listens on `self.port`"},

@@ -1,0 +1,150 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Values of the attribute expose.
+const (
+	ExposeCluster = "cluster"
+	ExposePublic  = "public"
+)
+
+const (
+	maxNetworkNames = 64  // in one list of aliases or of allowed systems
+	maxHostName     = 253 // RFC 1035
+)
+
+// networkAttribute notes where the model first has an attribute that older releases cannot parse.
+func (p *parser) networkAttribute(a *attribute) *attribute {
+	if a != nil && p.model.NetworkAttribute.Name == "" {
+		p.model.NetworkAttribute = Named{a.name, a.nameAt}
+	}
+	return a
+}
+
+func (p *parser) exposeOf(a *attribute) string {
+	return p.read.oneOf(p.networkAttribute(a), []string{ExposeCluster, ExposePublic}, "", "expose cannot be %q")
+}
+
+// defaultExpose reads expose at the top of a model, which one of the files may give.
+func (p *parser) defaultExpose(given []*attribute) {
+	for i, a := range given {
+		if i > 0 {
+			p.rep.fail(a.nameAt, "Remove one of the two: it holds for all files.", "the model sets expose twice")
+		}
+		a.expr = p.read.named(a.expr)
+		p.model.Expose = p.exposeOf(a)
+	}
+}
+
+// exposure reads who may connect to a port.
+func (p *parser) exposure(d *serviceDecl, port *Port, c content) {
+	expose, allow := c.has("expose"), c.has("allow")
+	if port.Expose = p.model.Expose; expose != nil {
+		port.Expose = p.exposeOf(expose)
+	}
+	systems := p.allowedSystems(allow)
+	switch {
+	case port.Protocol == ProtocolUnix:
+		if expose != nil || allow != nil {
+			p.rep.fail(port.Range, "Remove expose and allow.", "port %q is a Unix socket, which answers on its own node only", port.Name)
+		}
+	case port.Expose == ExposeCluster:
+		n := d.network()
+		at, _ := slices.BinarySearch(n.Closed, port.Name)
+		n.Closed = slices.Insert(n.Closed, at, port.Name)
+		if len(systems) > 0 {
+			if n.Allow == nil {
+				n.Allow = map[string][]string{}
+			}
+			n.Allow[port.Name] = systems
+		}
+	case len(systems) > 0:
+		p.rep.fail(allow.nameAt, `Write expose = "cluster", or remove allow.`, "port %q is public, so allow would keep nobody out", port.Name)
+	}
+}
+
+func (d *serviceDecl) network() *state.Network {
+	if d.Network == nil {
+		d.Network = &state.Network{}
+	}
+	return d.Network
+}
+
+func (p *parser) networkNames(a *attribute) []located {
+	names := p.read.stringsOf(p.networkAttribute(a), nil)
+	if len(names) > maxNetworkNames {
+		p.rep.fail(a.nameAt, "Remove some.", "%s has %d names; the limit is %d", a.name, len(names), maxNetworkNames)
+		return nil
+	}
+	return names
+}
+
+func (p *parser) allowedSystems(a *attribute) (systems []string) {
+	for _, name := range p.networkNames(a) {
+		if !state.ValidSystem(name.text) {
+			p.rep.fail(name.at, `Name other systems of this cluster, not addresses: allow = ["monitoring"].`, "%.80q cannot be the name of a system", name.text)
+		}
+		systems = append(systems, name.text)
+	}
+	slices.Sort(systems)
+	return slices.Compact(systems)
+}
+
+// checkAliases gives the services their aliases. In a system, each name leads to one service.
+func (p *parser) checkAliases() {
+	owners := map[string]string{}
+	for _, s := range p.model.Services {
+		d := p.services[s.Name]
+		for _, alias := range d.aliases {
+			if why, hint := p.badAlias(d, alias.text, owners[alias.text]); why != "" {
+				p.rep.fail(alias.at, hint, "%.80q cannot be an alias of service %q: %s", alias.text, d.Name, why)
+				continue
+			}
+			owners[alias.text] = d.Name
+			n := d.network()
+			n.Aliases = append(n.Aliases, alias.text)
+			slices.Sort(n.Aliases)
+		}
+	}
+}
+
+// badAlias returns why a service cannot have an alias; "" if it can. owner is the service that has it already.
+func (p *parser) badAlias(d *serviceDecl, alias, owner string) (why, hint string) {
+	const another = "Choose another name, or remove it."
+	_, parent, _ := strings.Cut(alias, ".")
+	switch {
+	case !isHostName(alias):
+		return "it is no host name", "Use a to z, 0 to 9 and, inside, hyphens, underscores and dots."
+	case alias == "localhost" || strings.HasSuffix(alias, "."+state.Domain):
+		return "the name is reserved", another
+	case p.services[alias] != nil:
+		return "a service has that name", another
+	case p.services[parent] != nil:
+		return fmt.Sprintf("such names belong to the instances of %q", parent), another
+	case owner != "":
+		return fmt.Sprintf("it is an alias of %q already", owner), another
+	case !d.Listens() && d.Container == "":
+		return "the service has no port", `Add port "main" {}, or remove aliases.`
+	}
+	return "", ""
+}
+
+// isHostName allows underscores, which the names in Compose files have.
+func isHostName(name string) bool {
+	isBad := func(label string) bool { return !state.ValidName(strings.ReplaceAll(label, "_", "-")) }
+	return len(name) <= maxHostName && strings.Trim(name, "0123456789.") != "" && !slices.ContainsFunc(strings.Split(name, "."), isBad)
+}
+
+// Listens reports whether the service has a port that is no Unix socket.
+func (s *Service) Listens() bool {
+	return slices.ContainsFunc(s.Ports, func(p *Port) bool { return p.Protocol != ProtocolUnix })
+}
+
+// HasClosedPort reports whether one of the service's ports has expose = "cluster".
+func (s *Service) HasClosedPort() bool { return s.Network != nil && len(s.Network.Closed) > 0 }
