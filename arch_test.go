@@ -96,6 +96,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/internal/route":        {[]string{"node/access"}, nil},
 	"node/internal/openapi":      {[]string{"model/state", "node/access", "node/api", "node/internal/route"}, []string{"github.com/getkin/kin-openapi"}},
 	"internal/testkit/apicheck":  {nil, []string{"github.com/getkin/kin-openapi"}},
+	"internal/testkit/acmetest":  {nil, []string{"github.com/letsencrypt/pebble", "github.com/miekg/dns"}},
 	"node/internal/https":        {[]string{"model/health", "model/state", "node/access", "node/api", "node/peer"}, []string{"golang.org/x/net"}},
 	"node/internal/usage":        {[]string{"model/quantity", "model/state", "node/api"}, nil},
 	"node/internal/metrics":      {[]string{"mesh", "model/config", "model/health", "model/plan", "model/state", "node/access", "node/api", "node/internal/usage", "raftfsm", "snapshotstore"}, []string{"github.com/prometheus", "google.golang.org/protobuf"}},
@@ -182,7 +183,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/version": {nil, nil},
 	"internal/poll":    {nil, nil},
 
-	"node/internal/recovery": {[]string{"model/config", "model/plan", "model/state", "node/api", "node/internal/alerts", "node/internal/backup", "node/secrets", "node/trust", "raftfsm/codec", "snapshotstore"}, nil},
+	"node/internal/recovery": {[]string{"model/config", "model/plan", "model/state", "node/api", "node/internal/alerts", "node/internal/backup", "node/internal/certificates", "node/secrets", "node/trust", "raftfsm/codec", "snapshotstore"}, nil},
+
+	"node/internal/certificates": {[]string{"activate/runner", "model/health", "model/plan", "model/state", "node/api", "node/internal/notify", "node/peer", "node/secrets", "node/trust"}, []string{"github.com/mholt/acmez"}},
 
 	"node": {[]string{"activate/...", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"},
 		[]string{"golang.org/x/sync", "golang.org/x/sys", "github.com/fxamacker/cbor"}},

@@ -1,0 +1,197 @@
+// Package acmetest runs pebble, the ACME server that Let's Encrypt makes for tests, with a name server of its own.
+package acmetest
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"log"
+	"math/big"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/letsencrypt/pebble/v2/ca"
+	"github.com/letsencrypt/pebble/v2/db"
+	"github.com/letsencrypt/pebble/v2/va"
+	"github.com/letsencrypt/pebble/v2/wfe"
+)
+
+// Beginnings of pebble's paths.
+const (
+	PathAccount   = "/sign-me-up"
+	PathNewOrder  = "/order-plz"
+	PathChallenge = "/chalZ/"
+	PathFinalize  = "/finalize-order/"
+)
+
+const (
+	loopback    = "127.0.0.1"
+	dialTimeout = 3 * time.Second
+)
+
+// Config describes a CA. Only Dial is required.
+type Config struct {
+	Host   string                   // to listen on; default: loopback
+	Inside func(func() error) error // runs a function in the network namespace of Host
+	// Dial reaches port 80 of the addresses that SetHost was given.
+	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	Lifetime time.Duration     // of certificates; default: 90 days
+	EAB      map[string]string // keys by id, one of which an account then needs
+}
+
+// CA is a running pebble.
+type CA struct {
+	Directory     string         // URL
+	DirectoryRoot string         // PEM, for the connection to Directory
+	Resolver      string         // IP:PORT of the name server
+	Roots         *x509.CertPool // of the certificates that it issues
+	// Records is a directory with a file for each name that has TXT records, one a line. The name ends with a dot.
+	Records string
+
+	cfg   Config
+	store *db.MemoryStore
+
+	mu        sync.Mutex // guards what follows
+	hosts     map[string][]netip.Addr
+	log       strings.Builder
+	intercept func(http.ResponseWriter, *http.Request, http.Handler)
+}
+
+// Start runs a CA until the test ends.
+func Start(t testing.TB, cfg Config) *CA {
+	t.Helper()
+	for name, value := range map[string]string{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"} {
+		check(t, os.Setenv(name, value)) //nolint:usetesting // parallel tests all set the same values
+	}
+	if cfg.Inside == nil {
+		cfg.Inside = func(f func() error) error { return f() }
+	}
+	cfg.Host = cmp.Or(cfg.Host, loopback)
+	c := &CA{cfg: cfg, store: db.NewMemoryStore(), hosts: map[string][]netip.Addr{}, Roots: x509.NewCertPool()}
+	for id, key := range cfg.EAB {
+		check(t, c.store.AddExternalAccountKeyByID(id, key))
+	}
+	visits, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.ParseIP(loopback)})
+	check(t, err)
+	serve(t, visits, c.visit)
+
+	logger := log.New(logWriter{c}, "", 0)
+	lifetime := uint64(cmp.Or(cfg.Lifetime, 90*24*time.Hour).Seconds())
+	issuer := ca.New(logger, c.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: lifetime}})
+	c.Roots.AddCert(issuer.GetRootCert(0).Cert)
+	validator := va.New(logger, int(netip.MustParseAddrPort(visits.Addr().String()).Port()), 0, false, c.serveDNS(t), c.store)
+	front := wfe.New(logger, c.store, validator, issuer, []string{"pebble.test"}, false, len(cfg.EAB) > 0, 0, 0)
+	c.serveDirectory(t, front.Handler())
+	return c
+}
+
+func (c *CA) serveDirectory(t testing.TB, pebble http.Handler) {
+	t.Helper()
+	public, key, err := ed25519.GenerateKey(nil)
+	check(t, err)
+	template := &x509.Certificate{NotAfter: time.Now().AddDate(1, 0, 0), IPAddresses: []net.IP{net.ParseIP(c.cfg.Host)}}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
+	check(t, err)
+	var l net.Listener
+	check(t, c.cfg.Inside(func() (err error) {
+		l, err = tls.Listen("tcp4", c.cfg.Host+":0", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
+		return err
+	}))
+	c.Directory = "https://" + l.Addr().String() + wfe.DirectoryPath
+	c.DirectoryRoot = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	serve(t, l, func(w http.ResponseWriter, r *http.Request) {
+		c.mu.Lock()
+		intercept := c.intercept
+		c.mu.Unlock()
+		if intercept == nil {
+			pebble.ServeHTTP(w, r)
+		} else {
+			intercept(w, r, pebble)
+		}
+	})
+}
+
+// Intercept gives all requests to f from now on; nil ends that.
+func (c *CA) Intercept(f func(w http.ResponseWriter, r *http.Request, pebble http.Handler)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.intercept = f
+}
+
+// visit passes pebble's request for a challenge to every address of the host. All that are up must give the same answer.
+func (c *CA) visit(w http.ResponseWriter, r *http.Request) {
+	host, _, _ := net.SplitHostPort(r.Host)
+	answers := map[string]bool{}
+	for _, address := range c.addresses(host) {
+		transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			return c.cfg.Dial(ctx, network, net.JoinHostPort(address.String(), "80"))
+		}}
+		out := r.Clone(r.Context())
+		out.URL.Scheme, out.URL.Host, out.Host = "http", host, host
+		if resp, err := transport.RoundTrip(out); err == nil {
+			body, _ := io.ReadAll(resp.Body)
+			_ = resp.Body.Close()
+			answers[string(body)] = true
+		}
+	}
+	for answer := range answers {
+		_, _ = io.WriteString(w, answer)
+	}
+}
+
+// SetRenewalWindow changes what ARI says about the certificate with a hexadecimal serial number.
+func (c *CA) SetRenewalWindow(serial string, start, end time.Time) error {
+	number, _ := new(big.Int).SetString(serial, 16)
+	return c.store.SetARIResponse(number, fmt.Sprintf(`{"suggestedWindow": {"start": %q, "end": %q}}`, start.Format(time.RFC3339), end.Format(time.RFC3339)))
+}
+
+// Accounts counts the accounts that were made.
+func (c *CA) Accounts() int { return c.logged("accounts in memory") }
+
+// Orders counts the orders that were made.
+func (c *CA) Orders() int { return c.logged("Added order") }
+
+// Replacements counts the orders that named the certificate which they replace.
+func (c *CA) Replacements() int { return c.logged("is a replacement of") }
+
+func (c *CA) logged(text string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return strings.Count(c.log.String(), text)
+}
+
+type logWriter struct{ ca *CA }
+
+func (w logWriter) Write(line []byte) (int, error) {
+	w.ca.mu.Lock()
+	defer w.ca.mu.Unlock()
+	return w.ca.log.Write(line)
+}
+
+func serve(t testing.TB, l net.Listener, handler http.HandlerFunc) {
+	t.Helper()
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
+	go func() { _ = server.Serve(l) }()
+	t.Cleanup(func() { _ = server.Close() })
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

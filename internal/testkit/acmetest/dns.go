@@ -1,0 +1,67 @@
+package acmetest
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/miekg/dns"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+// SetHost replaces the IPv4 addresses of a name.
+func (c *CA) SetHost(name string, addresses ...netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hosts[dns.Fqdn(name)] = addresses
+}
+
+func (c *CA) addresses(name string) []netip.Addr {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hosts[dns.Fqdn(name)]
+}
+
+// serveDNS starts the Resolver. It returns the address of a second one for pebble, in which all hosts lead to visit.
+func (c *CA) serveDNS(t testing.TB) string {
+	t.Helper()
+	c.Records = testkit.OpenDir(t)
+	check(t, os.Chmod(c.Records, 0o777)) // hooks run as nobody
+	var packets net.PacketConn
+	check(t, c.cfg.Inside(func() (err error) {
+		packets, err = net.ListenPacket("udp4", c.cfg.Host+":0")
+		return err
+	}))
+	streams, err := net.Listen("tcp4", loopback+":0")
+	check(t, err)
+	t.Cleanup(func() { _, _ = packets.Close(), streams.Close() })
+	toVisit := func(string) []netip.Addr { return []netip.Addr{netip.MustParseAddr(loopback)} }
+	go func() { _ = dns.ActivateAndServe(nil, packets, c.zone(c.addresses)) }()
+	go func() { _ = dns.ActivateAndServe(streams, nil, c.zone(toVisit)) }()
+	c.Resolver = packets.LocalAddr().String()
+	return streams.Addr().String()
+}
+
+func (c *CA) zone(addresses func(name string) []netip.Addr) dns.HandlerFunc {
+	return func(w dns.ResponseWriter, query *dns.Msg) {
+		reply, q := new(dns.Msg).SetReply(query), query.Question[0]
+		reply.Authoritative, reply.RecursionAvailable = true, true
+		header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET}
+		switch q.Qtype {
+		case dns.TypeA:
+			for _, address := range addresses(q.Name) {
+				reply.Answer = append(reply.Answer, &dns.A{Hdr: header, A: address.AsSlice()})
+			}
+		case dns.TypeTXT:
+			text, _ := os.ReadFile(filepath.Join(c.Records, q.Name))
+			for value := range strings.FieldsSeq(string(text)) {
+				reply.Answer = append(reply.Answer, &dns.TXT{Hdr: header, Txt: []string{value}})
+			}
+		}
+		_ = w.WriteMsg(reply)
+	}
+}
