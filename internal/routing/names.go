@@ -1,0 +1,24 @@
+package routing
+
+import (
+	"slices"
+	"strings"
+)
+
+// loopbackNames mean the machine itself, whatever a service is called.
+var loopbackNames = []string{"localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"}
+
+// In returns what the services of a system call the address, in lower case and the full name first.
+func (n Name) In(system string) []string {
+	const maxLength = 253
+	names := []string{strings.ToLower(n.Full)}
+	if n.System == system {
+		for _, name := range n.Short {
+			names = append(names, strings.ToLower(name))
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		return name == "" || len(name) > maxLength || slices.Contains(loopbackNames, name) ||
+			strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != ""
+	})
+}
