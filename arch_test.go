@@ -142,6 +142,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/accesslog":    {nil, nil},
 	"node/internal/ingress": {[]string{"model/state"}, []string{"github.com/pires/go-proxyproto", "github.com/quic-go/quic-go", "golang.org/x/net", "golang.org/x/sys"}},
 
+	"internal/hosts":         {nil, []string{"golang.org/x/sys"}},
+	"node/internal/resolver": {nil, []string{"github.com/miekg/dns", "golang.org/x/net"}},
+
 	"internal/locks":  {nil, nil},
 	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.
@@ -174,7 +177,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/secrets":         {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/agent/data":      {[]string{"activate", "activate/runner", "model/state", "model/types", "snapshotstore", "snapshotstore/directory", "node/disk"}, nil},
 	"node/agent/reports":   {[]string{"model/state"}, nil},
-	"node/agent":           {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/internal/drill", "node/internal/sandbox", "node/internal/usage", "snapshotstore", "node/api", "node/disk", "node/peer"}, nil},
+	"node/agent":           {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/internal/drill", "node/internal/resolver", "node/internal/sandbox", "node/internal/usage", "snapshotstore", "node/api", "node/disk", "node/peer"}, nil},
 	"node/server":          {[]string{"activate/confine", "activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor", "github.com/prometheus/client_golang"}},
 
 	"node/client":      {[]string{"cli/login", "cli/pack", "cli/source", "cli/words", "model/config", "model/image", "model/state", "model/types", "node/api", "snapshotstore/tree"}, nil},

@@ -16,11 +16,11 @@ import (
 
 // View is the machine's file system with a private /tmp, /var/tmp and /proc.
 type View struct {
-	// Tmp is mounted at /tmp and /var/tmp. In the shared ones, another user could guess a file name and create it first.
+	// Tmp is mounted at /tmp and /var/tmp, unless it is "". In the shared ones, another user could guess a file name and create it first.
 	Tmp string
 	// Keep are directories that stay visible even if they are below /tmp or /var/tmp.
 	Keep []string
-	// Closures are directories with store paths, which appear in /nix/store. With them, Tmp may be "".
+	// Closures are directories with store paths, which appear in /nix/store.
 	Closures []string
 }
 
@@ -58,9 +58,9 @@ func (v View) mount() error {
 		if err := mountStore(storepath.Dir, v.Closures); err != nil {
 			return fmt.Errorf("give the service its %s: %w", storepath.Dir, err)
 		}
-		if v.Tmp == "" {
-			return nil
-		}
+	}
+	if v.Tmp == "" {
+		return nil
 	}
 	tmp, err := unix.Open(v.Tmp, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {

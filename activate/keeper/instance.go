@@ -167,7 +167,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	}
 	var exit <-chan syscall.WaitStatus
 	in.started = time.Now()
-	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), view: k.viewOf(spec, root), user: user, group: in.group})
+	in.pid, exit, err = k.children.run(forkJob{path: argv[0], argv: argv, attr: attr, mask: spec.umask(), view: k.withNames(in, k.viewOf(spec, root)), user: user, group: in.group})
 	relative.main = in.pid
 	in.group.Born()
 	if in.pid != 0 { // the agent's may be lower, so that it outlives services when memory is short
@@ -186,7 +186,7 @@ func (k *keeper) viewOf(spec Spec, root *os.File) func() (leave func(), err erro
 	switch {
 	case root != nil:
 		return func() (func(), error) { return confine.Enter(root) }
-	case spec.Tmp != "" && k.views, len(spec.Closures) > 0:
+	case spec.Tmp != "" && k.views, len(spec.Closures) > 0, k.givesNames(spec):
 		return confine.View{Tmp: spec.Tmp, Keep: []string{k.home.dir}, Closures: spec.Closures}.Enter
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/hosts"
 )
 
 // maxInstances is how many starts are kept, the exited ones that nobody has forgotten included.
@@ -22,6 +23,7 @@ type keeper struct {
 	home     *home
 	groups   *confine.Tree
 	views    bool // the keeper can give starts their own mount namespaces
+	hosts    *hosts.Files
 	children *children
 	lease    *leaseClock
 	log      *slog.Logger
@@ -49,7 +51,7 @@ type sharedLog struct {
 
 func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.Logger) *keeper {
 	k := &keeper{
-		home: h, children: c, groups: g, views: confine.CanView(), lease: l, log: log,
+		home: h, children: c, groups: g, views: confine.CanView(), hosts: hosts.New(h.dir), lease: l, log: log,
 		instances: map[string]*instance{}, starting: map[string]chan struct{}{}, armed: map[string]Spec{},
 		logs: map[string]*sharedLog{}, watchers: map[*watcher]struct{}{},
 	}

@@ -203,6 +203,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	k.log.Info("keeper is ready", "pid", os.Getpid(), "cgroups", k.groups.Root != "", "limits", confine.Held())
 	served := make(chan struct{})
 	go func() { defer close(served); s.serve(l) }()
+	go k.followNames()
 	go k.watchLease() // until run closes the timer
 	debug.FreeOSMemory()
 	waitForEnd(h, s, ends)

@@ -162,6 +162,10 @@ type Spec struct {
 	Root *confine.Root `json:"root,omitempty"`
 	// Closures are directories with store paths, which the program sees in /nix/store.
 	Closures []string `json:"closures,omitempty"`
+	// Names is the system whose names the program finds in /etc/hosts; "": it has the machine's file.
+	Names string `json:"names,omitempty"`
+	// Namespace is set by the keeper when it gives the program those names.
+	Namespace confine.Namespace `json:"namespace,omitempty"`
 	// Own maps port numbers that are fixed in the program to instance ports.
 	Own []Own `json:"own,omitempty"`
 	// Leased says that the start may run only while the node has a lease. See Lease.
@@ -441,6 +445,9 @@ func (s *Spec) check() error {
 	}
 	if s.LogName == "" || len(s.LogName) > 200 || s.LogName[0] == '.' || strings.ContainsAny(s.LogName, "/\n") {
 		return bad("log name %.40q", s.LogName)
+	}
+	if s.Names != "" && !state.ValidSystem(s.Names) {
+		return bad("names of the system %.40q", s.Names)
 	}
 	if s.Grace < 0 {
 		return bad("grace %v", s.Grace)

@@ -24,6 +24,7 @@ func environ(in activate.Instance, id identity, notify string) ([]string, error)
 		"PATH": defaultPath, "HOME": id.home, "USER": id.name, "LANG": "C.UTF-8",
 		"TMPDIR": tempDir(in),
 	}
+	bypassNSCD(env, in, id)
 	for name, v := range in.Spec.Env {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.ContainsRune(v, 0) || !utf8.ValidString(v) {
 			return nil, fmt.Errorf("environment variable %q: not a name or value that a program can have", name)

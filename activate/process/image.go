@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/hosts"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -181,13 +182,16 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	return nil
 }
 
-// machineFiles returns the files that replace the image's in /etc: hosts, resolv.conf, and passwd and group with the instance's user.
+// machineFiles returns the files that replace the image's in /etc: those for looking up names, and passwd and group with the instance's user.
 func machineFiles(files *os.Root, c image.Config, in activate.Instance, user *keeper.User) map[string]string {
-	out := map[string]string{}
+	out := map[string]string{"hosts": "127.0.0.1 localhost\n"}
 	for _, name := range []string{"resolv.conf", "hosts"} {
 		if text, err := os.ReadFile(filepath.Join("/etc", name)); err == nil {
 			out[name] = string(text)
 		}
+	}
+	if order := readAccounts(files, "etc/nsswitch.conf"); hosts.FilesFirst(order) != order {
+		out["nsswitch.conf"] = hosts.FilesFirst(order)
 	}
 	if user.UID == 0 {
 		return out
