@@ -1,0 +1,166 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/internal/splice"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	routeLag    = 2 * time.Second        // the kernel may learn of a route before the proxy does
+	addressLag  = 100 * time.Millisecond // the keeper may learn later than the proxy that a shared port is not passed on
+	acceptPause = 100 * time.Millisecond
+)
+
+// ServeFront serves connections whose local address names their route. It returns when l is closed and they have ended.
+// The end of ctx closes l and resets them.
+func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) {
+	var conns sync.WaitGroup
+	defer conns.Wait()
+	accept(ctx, l, func(c net.Conn) {
+		id, ok := routing.RouteAt(c.LocalAddr().(*net.TCPAddr).AddrPort().Addr())
+		if !ok {
+			splice.Reset(c)
+			return
+		}
+		conns.Go(func() { f.Serve(ctx, id, c) })
+	})
+}
+
+// Serve leads a client to an upstream of a route, and returns when its connection has ended. The end of ctx resets it.
+func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Conn) {
+	if r := f.awaitRoute(ctx, client, func(t *table) *route { return t.byID[id] }); r != nil {
+		f.serve(ctx, search{target: r.Target}, client)
+	}
+}
+
+// SharedTargets returns the shared ports of all systems.
+func SharedTargets(s *state.State) (targets []routing.Target) {
+	for _, r := range s.Reservations.All() {
+		if r.Resource == "ports" && r.Scope == state.PortShared {
+			targets = append(targets, routing.Target{System: r.System, Service: r.Service, Port: r.Name})
+		}
+	}
+	return slices.Compact(targets)
+}
+
+// ServeShared is like ServeFront, for a listener behind this node's address of a shared port.
+func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target routing.Target) {
+	var conns sync.WaitGroup
+	defer conns.Wait()
+	accept(ctx, l, func(c net.Conn) {
+		conns.Go(func() {
+			r := f.awaitRoute(ctx, c, func(t *table) *route { return t.byTarget[target] })
+			if r == nil {
+				return
+			}
+			if len(r.Systems) > 0 && !fromThisMachine(c) {
+				f.refuse(c)
+				return
+			}
+			if r.Shared == 0 { // the client may come round again; not at full speed
+				wait.For(ctx, addressLag)
+			}
+			f.serve(ctx, search{target: target, shared: true}, c)
+		})
+	})
+}
+
+func fromThisMachine(c net.Conn) bool {
+	from := c.RemoteAddr().(*net.TCPAddr).IP
+	return from.IsLoopback() || from.Equal(c.LocalAddr().(*net.TCPAddr).IP)
+}
+
+// awaitRoute returns the route of a client, or refuses it. The clients of unknown routes are bounded like those of one service.
+func (f *Forwarder) awaitRoute(ctx context.Context, client net.Conn, find func(*table) *route) *route {
+	splice.Guard(client)
+	if r := find(f.table.Load()); r != nil {
+		return r
+	}
+	if release, ok := f.slots.take("", ""); ok {
+		defer release()
+		if t := f.awaitTable(ctx, routeLag, func(t *table) bool { return find(t) != nil }); t != nil {
+			return find(t)
+		}
+	}
+	f.refuse(client)
+	return nil
+}
+
+// refuse resets a client: an orderly end would look like an empty answer.
+func (f *Forwarder) refuse(client net.Conn) {
+	f.counts.refused.Add(1)
+	splice.Reset(client)
+}
+
+func (f *Forwarder) takeSlot(target routing.Target) (release func(), err error) {
+	release, ok := f.slots.take(target.System, target.Service)
+	if ok {
+		return release, nil
+	}
+	if f.counts.overLimit.Add(1); f.cfg.AtLimit != nil {
+		f.cfg.AtLimit(target)
+	}
+	return nil, errors.New("too many connections")
+}
+
+func (f *Forwarder) serve(ctx context.Context, s search, client net.Conn) {
+	release, err := f.takeSlot(s.target)
+	if err != nil {
+		splice.Reset(client)
+		return
+	}
+	defer release()
+	o := f.connect(ctx, s)
+	if o.err != nil {
+		f.cfg.Log.Debug("no upstream took a client", "service", s.target.Service, "port", s.target.Port, "err", o.err)
+		f.refuse(client)
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer f.watch(func(t *table) bool {
+		if s.datagrams { // no instance ends a flow when it leaves
+			now, _ := t.upstream(s.target, o.upstream.Node)
+			return now.Address != o.upstream.Address || now.LastResort && !o.upstream.LastResort
+		}
+		return t.cutOff(s.target, o.upstream.Node)
+	}, func() { splice.Reset(client); cancel() })()
+	o.stream.Join(ctx, client)
+}
+
+// accept takes connections until the listener fails or ctx ends. It then closes the listener, so that nobody waits there.
+func accept(ctx context.Context, l net.Listener, take func(net.Conn)) {
+	defer l.Close()
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	for {
+		switch c, err := l.Accept(); {
+		case err == nil:
+			take(c)
+		case isTemporary(err):
+			wait.For(ctx, acceptPause)
+		default:
+			return
+		}
+	}
+}
+
+// isTemporary reports whether accepting may succeed later: a connection was given up before it was taken, or there are no
+// descriptors at the moment.
+func isTemporary(err error) bool {
+	for _, e := range []error{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EINTR} {
+		if errors.Is(err, e) {
+			return true
+		}
+	}
+	return false
+}
