@@ -400,6 +400,7 @@ func (h *hostile) states(generation uint64) {
 		h.refused("a certificate", state.RecordCertificate{Certificate: state.Certificate{Host: "shop.test"}})
 		h.refused("an API token", state.CreateAPIToken{Token: state.APIToken{ID: "mine", Role: state.RoleAdmin}})
 		h.refused("a revocation", state.RevokeAPIToken{ID: "theirs"})
+		h.refused("a maintenance page", state.SetMaintenance{System: "default", On: true})
 		h.refused("an alert", state.RecordAlerts{Set: []state.Alert{{ID: "a"}}})
 		h.refused("a fall-back", state.FallBack{Component: component, Snapshot: snap.Generation, To: h.w.id.ID})
 		h.refused("a copy that nobody asked for", state.HoldSnapshots{Node: h.w.id.ID, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}})

@@ -58,6 +58,7 @@
 //	                                                57 RevokeAPIToken
 //	                                                58 SetIssuers
 //	                                                59 RecordCertificate
+//	                                                60 SetMaintenance
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version

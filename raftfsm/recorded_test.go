@@ -395,6 +395,7 @@ func (s *sim) recordMembers() {
 	s.accept(set, state.RemoveSecret{System: simSystem, Name: "db"}, state.SetRecovery{Recovery: state.Recovery{Recipient: "age", Sealed: []byte("sealed")}, CA: s.state.Cluster.CA},
 		state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Managers: []byte("m")}}, state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Readers: map[string][]byte{"n": []byte("s")}}})
 	s.accept(state.Configure{Timing: state.TimingWAN})
+	s.recordIngress()
 	s.accept(state.SetIssuers{Settings: &state.ACMESettings{Email: "ops@example.org"}, Account: &state.ACMEAccount{Key: []byte("box")}, Local: &state.LocalCA{Root: "pem"}},
 		state.RecordCertificate{Certificate: state.Certificate{Host: "shop.test", System: simSystem, Issued: state.IssuedCertificate{Chain: "pem", NotAfter: s.now}}})
 	s.accept(state.RecordCertificate{Certificate: s.state.Certificates.At("shop.test"), Drop: true})
@@ -407,6 +408,17 @@ func (s *sim) recordMembers() {
 	}
 	node := s.state.Nodes.At("node01")
 	s.accept(state.From{Node: node.ID}, state.UpdateNode{ID: node.ID, Host: node.Host, Attributes: node.Attributes, Version: node.Version, StateMax: node.StateMax})
+}
+
+// recordIngress publishes a host in a system of its own, switches its maintenance page, and replaces it.
+func (s *sim) recordIngress() {
+	for base, host := range []string{"old.test", "new.test"} {
+		in := state.Ingress{Hosts: []string{host}, Paths: []state.IngressPath{{Prefix: "/", Redirect: "https://shop.test"}}}
+		s.accept(state.Begin{Proposal: host, System: "site", Base: uint64(base), Kind: state.KindDeploy, At: s.now},
+			state.Part{Proposal: host, Ingresses: []state.Ingress{in}, IngressChanges: []state.IngressChange{{Action: state.IngressAdd, Name: host}}},
+			state.Commit{Proposal: host, Parts: 1}, state.SetMaintenance{System: "site", Hosts: in.Hosts, On: true})
+		s.accept(state.Finish{System: "site", Intent: uint64(base + 1), Generation: uint64(base + 1), Outcome: state.Settled})
+	}
 }
 
 // recordRefusals says everything once more, when most of it does not fit any more.

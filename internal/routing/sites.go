@@ -69,7 +69,7 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 				continue
 			}
 			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: networks(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,
-				Maintenance: in.Maintenance.On, MaintenancePage: in.Maintenance.Page, MaintenanceAllow: networks(in.Maintenance.Allow)}
+				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: networks(in.Maintenance.Allow)}
 			for _, p := range in.Paths {
 				site.Paths = append(site.Paths, sitePath(sys.Name, p, secret))
 			}

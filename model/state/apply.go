@@ -16,6 +16,7 @@ func Apply(s *State, index uint64, cmds []Command) (*State, []Result) {
 			t.from = from.Node
 		} else {
 			results[i] = t.apply(c)
+			switchIngresses(t.s)
 		}
 		results[i].Index = index
 	}
@@ -125,6 +126,8 @@ func (t *tx) apply(c Command) Result {
 		return t.createAPIToken(c)
 	case RevokeAPIToken:
 		return t.revokeAPIToken(c)
+	case SetMaintenance:
+		return t.setMaintenance(c)
 	case SetSecret:
 		return t.setSecret(c)
 	case RemoveSecret:

@@ -77,7 +77,7 @@ func (t *tx) commit(c Commit) Result {
 	if len(p.Parts) != c.Parts {
 		return refuse(ErrInvalid, "%d of %d parts arrived", len(p.Parts), c.Parts)
 	}
-	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p), overwrites(t.s, p)); why != "" {
+	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p), overwrites(t.s, p), ingressTaken(t.s, p)); why != "" {
 		t.s.Pending = t.s.Pending.Delete(c.Proposal)
 		return refuse(ErrStale, "%s", why)
 	}
@@ -129,6 +129,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	g := Generation{System: b.System, Number: sys.Generation, Base: b.Base, Intent: intent.Number, Kind: b.Kind,
 		By: b.By, Why: b.Why, At: b.At, Digest: b.Digest}
 	g.Opened = opensAtOnce(t.s, g)
+	g.Ingress = publish(t.s, p)
 	for _, part := range p.Parts {
 		releaseNumbers(t.s, part)
 	}
@@ -313,6 +314,7 @@ func (t *tx) finish(c Finish) Result {
 		}
 		sys.Settled, in.Retries = in.Number, 0
 		t.s.Systems = t.s.Systems.Set(sys.Name, sys)
+		settlePublished(t.s, sys)
 	}
 	in.Outcome, in.Reason, in.Next, in.Abort = c.Outcome, c.Reason, c.Next, ""
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)

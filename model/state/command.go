@@ -212,6 +212,9 @@ type Part struct {
 	Rewires []Rewire `cbor:"50,keyasint,omitempty" json:",omitempty"`
 	// Recovered counts only in a generation of KindRecover.
 	Recovered []RecoveredState `cbor:"31,keyasint,omitempty" json:",omitempty"`
+	// If any part has IngressChanges, the Ingresses of all parts replace those of the system. Since Version 9.
+	Ingresses      []Ingress       `cbor:"40,keyasint,omitempty" json:",omitempty"`
+	IngressChanges []IngressChange `cbor:"41,keyasint,omitempty" json:",omitempty"`
 }
 
 // Halt stops an instance that stays in the generation, or starts it again, in the name of the generation's author.

@@ -117,6 +117,15 @@ const CertificatesVersion = 9
 // MaxCertificates is how many hosts may have a certificate. Unused ones make room for new ones.
 const MaxCertificates = 5000
 
+// IngressVersion is the first version of State that has ingresses.
+const IngressVersion = 9
+
+// The ports that no service can have on a node that serves an ingress.
+const (
+	HTTPPort  = 80
+	HTTPSPort = 443
+)
+
 // APITokensVersion is the first version of State that has API tokens.
 const APITokensVersion = 8
 

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -91,22 +92,65 @@ func (in Ingress) ServedBy(n Node) bool {
 	return !n.Removed && (len(in.Nodes) == 0 || slices.Contains(in.Nodes, n.Name))
 }
 
-// Published has the ingresses of a system, in the order of their names.
-type Published struct {
-	// Wanted are those of the newest generation.
-	Wanted []Ingress `cbor:"1,keyasint,omitempty"`
-	// Former are earlier ones that stay in force until the services of Wanted are up.
-	Former []Ingress `cbor:"2,keyasint,omitempty"`
-	// Maintenance has what operators have switched, by the name of the ingress. It overrides the model.
-	Maintenance map[string]bool `cbor:"3,keyasint,omitempty"`
+// Backends returns the backends of all paths.
+func (in Ingress) Backends() (all []IngressBackend) {
+	for _, p := range in.Paths {
+		all = append(all, p.Backends...)
+	}
+	return all
 }
 
-// Ingresses returns the ingresses that are in force. No host occurs twice, also among systems.
-func (sys System) Ingresses() []Ingress {
-	if sys.Published == nil {
-		return nil
+// servingSecrets returns the secrets that the serving nodes need. Those of TLS are for the leader.
+func (in Ingress) servingSecrets() (names []string) {
+	for _, p := range in.Paths {
+		names = slices.AppendSeq(names, maps.Values(p.BasicAuth))
 	}
-	return sys.Published.Wanted
+	return names
+}
+
+// Secrets returns the sorted names of the secrets that the ingress uses.
+func (in Ingress) Secrets() []string {
+	names := in.servingSecrets()
+	if in.TLS.Mode == TLSOwn {
+		names = append(names, in.TLS.Certificate, in.TLS.Key)
+	}
+	for _, text := range in.TLS.DNSEnv {
+		names = append(names, SecretsIn(text)...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// IngressesUsing returns the sorted names of the system's ingresses that use a secret.
+func (sys System) IngressesUsing(secret string) (names []string) {
+	for _, in := range sys.AllIngresses() {
+		if slices.Contains(in.Secrets(), secret) {
+			names = append(names, in.Name())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// UnsealedIngressSecrets is UnsealedSecrets for the nodes that serve ingresses.
+func UnsealedIngressSecrets(s *State) (missing []SecretSeal) {
+	for _, sys := range s.Systems.All() {
+		users := map[string][]Ingress{}
+		for _, in := range sys.AllIngresses() {
+			for _, name := range in.servingSecrets() {
+				users[name] = append(users[name], in)
+			}
+		}
+		for _, name := range SortedKeys(users) {
+			v := s.Secrets.At(SecretKey(sys.Name, name)).Newest()
+			for id, n := range s.Nodes.Refs("") {
+				if v.Box != nil && v.Readers[id] == nil && slices.ContainsFunc(users[name], func(in Ingress) bool { return in.ServedBy(*n) }) {
+					missing = append(missing, SecretSeal{System: sys.Name, Name: name, Number: v.Number, Node: id})
+				}
+			}
+		}
+	}
+	return missing
 }
 
 // IngressSecret returns the newest version of a secret that a node can read. A new value needs no deployment.

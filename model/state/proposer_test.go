@@ -39,7 +39,8 @@ func said() map[string]struct {
 		"ConfigureAlerts": {state.ConfigureAlerts{}, false}, "RecordAlerts": {state.RecordAlerts{}, false},
 		"CreateAPIToken": {state.CreateAPIToken{}, false}, "RevokeAPIToken": {state.RevokeAPIToken{}, false},
 		"SetIssuers": {state.SetIssuers{}, false}, "RecordCertificate": {state.RecordCertificate{}, false},
-		"Enrol": {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
+		"SetMaintenance": {state.SetMaintenance{}, false},
+		"Enrol":          {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
 		"SetSecret": {state.SetSecret{}, false}, "RemoveSecret": {state.RemoveSecret{}, false}, "SealSecrets": {state.SealSecrets{}, false}, "SetRecovery": {state.SetRecovery{}, false}, "KeepStateKey": {state.KeepStateKey{}, false},
 	}
 }

@@ -173,6 +173,9 @@ func (t *tx) removeSecret(c RemoveSecret) Result {
 	if users := SecretUsers(t.s, c.System, c.Name); len(users) > 0 {
 		return refuse(ErrConflict, "secret %s is used by %s", c.Name, strings.Join(users, ", "))
 	}
+	if users := t.s.Systems.At(c.System).IngressesUsing(c.Name); len(users) > 0 {
+		return refuse(ErrConflict, "secret %s is used by ingress %s", c.Name, strings.Join(users, ", "))
+	}
 	t.s.Secrets = t.s.Secrets.Delete(key)
 	return Result{}
 }

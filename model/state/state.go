@@ -269,6 +269,8 @@ type Generation struct {
 	Why    string    `cbor:"10,keyasint"`
 	At     time.Time `cbor:"11,keyasint"`
 	Digest string    `cbor:"12,keyasint"` // of the manifest
+	// Ingress says how its ingresses differ from those of its base. Since Version 9.
+	Ingress []IngressChange `cbor:"13,keyasint,omitempty" json:",omitempty"`
 }
 
 // InstanceSpec is the decided part of an instance: it never changes under the same key.

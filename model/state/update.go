@@ -179,6 +179,9 @@ func keptUp(s *State, r Instance, all []Instance) string {
 			}
 		}
 	}
+	if why == "" {
+		why = stillPublished(s, r, all)
+	}
 	if why != "" && !goesOn(s, r.System) && (inTheWay(s, r) || !somethingInTheWay(s, r.System)) {
 		return ""
 	}

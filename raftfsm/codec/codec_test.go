@@ -173,6 +173,8 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.CreateAPIToken](t)
 	case state.RevokeAPIToken:
 		return draw[state.RevokeAPIToken](t)
+	case state.SetMaintenance:
+		return draw[state.SetMaintenance](t)
 	case state.Configure:
 		return draw[state.Configure](t)
 	case state.SetLeasePolicies:
@@ -199,7 +201,7 @@ func TestKindsArePinned(t *testing.T) {
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
-		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate`)
+		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

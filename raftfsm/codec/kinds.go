@@ -75,6 +75,7 @@ var kinds = []kind{
 	kindOf[state.RevokeAPIToken](57),
 	kindOf[state.SetIssuers](58),
 	kindOf[state.RecordCertificate](59),
+	kindOf[state.SetMaintenance](60),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -1,0 +1,103 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+)
+
+// IngressConflict says that an ingress cannot have a host, or shares a port with a service.
+type IngressConflict struct {
+	System, Ingress string
+	// Host is claimed by the system Owner; "" for a conflict with Port.
+	Host, Owner string
+	Port        Reservation
+}
+
+// Describe words the conflict for an operator.
+func (c IngressConflict) Describe(s *State) string {
+	if c.Host != "" {
+		return fmt.Sprintf("host %s belongs to system %s", c.Host, c.Owner)
+	}
+	where := "every node"
+	if c.Port.Node != "" {
+		where = s.NodeName(c.Port.Node)
+	}
+	return fmt.Sprintf("ingress %s of system %s and service %s of system %s both need port %d on %s", c.Ingress, c.System, c.Port.Service, c.Port.System, c.Port.Number, where)
+}
+
+// HostOwner returns the system that claims exactly this host; "" if none does.
+func (s *State) HostOwner(host string) string {
+	for name, sys := range s.Systems.All() {
+		if _, claims := slices.BinarySearch(sys.published().Claimed, host); claims {
+			return name
+		}
+	}
+	return ""
+}
+
+// FindIngressConflict checks a generation with these ingresses and these changes of reservations.
+func FindIngressConflict(s *State, system string, wanted []Ingress, reserve []Reservation, release []string) (IngressConflict, bool) {
+	for _, in := range wanted {
+		for _, host := range in.Hosts {
+			if owner := s.HostOwner(host); owner != "" && owner != system {
+				return IngressConflict{System: system, Ingress: in.Name(), Host: host, Owner: owner}, true
+			}
+		}
+	}
+	kept := slices.DeleteFunc(webPortHolders(s), func(r Reservation) bool {
+		return slices.Contains(release, r.Key()) || slices.ContainsFunc(reserve, func(n Reservation) bool { return n.Key() == r.Key() })
+	})
+	for _, r := range slices.Concat(kept, reserve) {
+		if c, found := IngressAt(s, system, wanted, r); found && (c.System == system || r.System == system) {
+			return c, true
+		}
+	}
+	return IngressConflict{}, false
+}
+
+// IngressAt finds an ingress that listens on a reserved port. wanted stands for the ingresses of system.
+func IngressAt(s *State, system string, wanted []Ingress, r Reservation) (IngressConflict, bool) {
+	if r.Resource != "ports" || r.Number != HTTPPort && r.Number != HTTPSPort {
+		return IngressConflict{}, false
+	}
+	if name := occupant(s, wanted, r); name != "" {
+		return IngressConflict{System: system, Ingress: name, Port: r}, true
+	}
+	for _, other := range s.Systems.All() {
+		if name := occupant(s, other.AllIngresses(), r); name != "" && other.Name != system {
+			return IngressConflict{System: other.Name, Ingress: name, Port: r}, true
+		}
+	}
+	return IngressConflict{}, false
+}
+
+func webPortHolders(s *State) []Reservation {
+	return append(s.NumberHolders("ports", HTTPPort, ""), s.NumberHolders("ports", HTTPSPort, "")...)
+}
+
+// occupant names the ingress that listens on a reservation of HTTPPort or HTTPSPort; "" = none.
+func occupant(s *State, ingresses []Ingress, r Reservation) string {
+	for _, in := range ingresses {
+		if (r.Number == HTTPPort || in.TLS.Mode != TLSOff) && (r.Node == "" || in.ServedBy(s.Nodes.At(r.Node))) {
+			return in.Name()
+		}
+	}
+	return ""
+}
+
+// ingressTaken describes a conflict that arose since the proposer planned; "" = none. No repair is held up by one.
+func ingressTaken(s *State, p Pending) string {
+	wanted, changes := ingressesOf(s, p)
+	if p.Begin.Intent != 0 && len(changes) == 0 {
+		return ""
+	}
+	var reserve []Reservation
+	var release []string
+	for _, part := range p.Parts {
+		reserve, release = append(reserve, part.Reserve...), append(release, part.Release...)
+	}
+	if c, found := FindIngressConflict(s, p.Begin.System, wanted, reserve, release); found {
+		return c.Describe(s)
+	}
+	return ""
+}
