@@ -93,6 +93,8 @@ var frames = map[string]string{
 	"anti_affinity":           "service \"x\" {\n type = \"sqlite-database\"\n anti_affinity {\n%s\n<services: services = [\"web\"]>\n}\n}",
 	"variable":                "variable \"x\" {\n%s\n<default: default = [\"b\"]>\n}",
 	"validation":              "variable \"x\" {\n default = \"a\"\n validation {\n%s\n<condition: condition = true>\n<error_message: error_message = \"no\">\n}\n}",
+	"ingress":                 published + "ingress \"shop.example.org\" {\n%s\n" + destinationLines + "<-proxy_protocol: trusted_proxies = [\"all\"]>\n<-key: certificate = secret.c>\n<-certificate: key = secret.k>\n<-dns_env: dns_hook = \"x\">\n}",
+	"path":                    published + "ingress \"shop.example.org\" {\n path \"/x\" {\n%s\n" + destinationLines + "}\n}",
 	"locals":                  "locals {\n%s\n}",
 	"node":                    "node \"n1\" {\n%s\n}",
 	"container":               "node \"n1\" {\n container \"postgresql-database\" {\n%s\n}\n}",
@@ -100,6 +102,11 @@ var frames = map[string]string{
 	"distribution":            "distribution {\n%s\n<strategy|resource|minimize|move_cost: strategy = \"spread\">\n<-resource: strategy = \"lowest-bidder\">\n<-minimize|move_cost: strategy = \"optimal\">\n}",
 	"distribution constraint": "distribution {\n constraint {\n%s\n<attribute|expression|distinct_property: attribute = \"zone\">\n<value|expression|distinct_property: value = \"a\">\n}\n}",
 }
+
+const (
+	published        = "service \"api\" {\n type = \"process\"\n port \"admin\" {}\n run { command = [\"x\"] }\n}\nservice \"next\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n}\n"
+	destinationLines = "<service|weights|redirect|redirect_status: service = \"api\">\n<-redirect_status: redirect = \"https://a.org\">\n"
+)
 
 var optionalLine = regexp.MustCompile(`<(-?)([a-z_|]+): (.*)>`)
 

@@ -211,6 +211,7 @@ func (p *parser) decode(files []*hcl.File) {
 			p.distribution(b)
 		}
 	}
+	p.ingresses(blocks)
 	slices.SortFunc(p.model.Services, func(a, b *Service) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(p.model.Nodes, func(a, b *NodeDecl) int { return strings.Compare(a.Name, b.Name) })
 }

@@ -23,6 +23,7 @@ const (
 type Model struct {
 	System       string               // default name of the system; "" = none
 	Services     []*Service           // in name order
+	Ingresses    []Ingress            // in name order
 	Nodes        []*NodeDecl          // in name order
 	Inventory    map[string]*NodeDecl // by node name: from inventories; Nodes overrides it
 	IDs          map[string]IDRanges  // by resource: "ports", "uids"; absent means the defaults

@@ -57,6 +57,7 @@ type Manifest struct {
 	// Moved says why an instance leaves a node, by service and node id (movedKey).
 	Moved      map[string]string
 	Placements []Placement // of the services to explain
+	Ingresses  []state.Ingress
 }
 
 // upgradeHint is the hint for a model that uses a feature which some members do not support yet.
@@ -91,6 +92,7 @@ type composer struct {
 	existing  map[serviceOn][]*state.Instance               // in State, without savers
 	restarts  map[state.Slot]uint64                         // Spec.Restarted of the instances in Compose.Prefer
 	secrets   config.Secrets
+	ingresses []state.Ingress
 	warnings  []string
 	diags     config.Diagnostics
 	used      usage
@@ -106,6 +108,7 @@ func (in Compose) composer() *composer {
 	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[state.Slot]*state.InstanceSpec, n),
 		settled: make(map[string]map[string]string, n), secrets: secretsOf(in.State, in.System, in.Adapt)}
 	c.used = usage{steps: config.Budget{Unlimited: in.Adapt}, processes: map[string]int{}}
+	c.ingresses = ingresses(in.Model, in.Excluded)
 	c.choose()
 	c.checkNodes()
 	c.checkTypes()
@@ -113,6 +116,7 @@ func (in Compose) composer() *composer {
 	c.checkMetrics()
 	c.checkNetworkVersion()
 	c.lookUpNodes()
+	c.checkIngresses()
 	return c
 }
 
@@ -140,7 +144,11 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 		}
 	}
 	c.wake(services)
-	return c.manifest(), c.problems()
+	m := c.manifest()
+	if !in.Adapt {
+		c.diags = append(c.diags, ingressConflicts(in.State, in.System, in.Model, m)...)
+	}
+	return m, c.problems()
 }
 
 func (c *composer) lookUpNodes() {
@@ -654,6 +662,7 @@ func (c *composer) manifest() Manifest {
 	}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(m.Instances, SortedValues(c.reserved))
+	m.publish(c.ingresses)
 	return m
 }
 

@@ -16,7 +16,7 @@ const (
 	JobsGone             // for a rollback: the manifest has no jobs
 )
 
-// Deployment composes the manifest of a deployment. If the deployment changes anything, all jobs run.
+// Deployment composes the manifest of a deployment. If the deployment changes any service, all jobs run.
 func (in Compose) Deployment() (Manifest, config.Diagnostics) {
 	in.Jobs = JobsRun
 	m, diags := in.Run()
@@ -26,7 +26,7 @@ func (in Compose) Deployment() (Manifest, config.Diagnostics) {
 			jobs = append(jobs, s.Name)
 		}
 	}
-	if diags.HasErrors() || len(jobs) == 0 || Diff(in.State, in.System, m).Empty() {
+	if diags.HasErrors() || len(jobs) == 0 || Diff(in.State, in.System, m).keepsServices() {
 		return m, diags
 	}
 	in.Restart = &Restart{Services: jobs}

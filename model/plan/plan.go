@@ -70,10 +70,15 @@ type Plan struct {
 	Moved     map[string]string // as in Manifest
 	// Placements say why services are where they are, if that was asked for.
 	Placements []Placement
+	// Ingresses replace those of the system if there are IngressChanges.
+	Ingresses      []state.Ingress
+	IngressChanges []state.IngressChange
 }
 
 // Empty reports whether the plan changes nothing.
-func (p Plan) Empty() bool {
+func (p Plan) Empty() bool { return p.keepsServices() && len(p.IngressChanges) == 0 }
+
+func (p Plan) keepsServices() bool {
 	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Rewires)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
 
@@ -121,9 +126,12 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 		p.Counters = m.Counters
 	}
 	p.Policies = changedPolicies(s, system, m.Policies)
+	if p.IngressChanges = diffIngresses(s.Systems.At(system).WantedIngresses(), m.Ingresses); len(p.IngressChanges) > 0 {
+		p.Ingresses = m.Ingresses
+	}
 	p.explain(s, now, wanted)
 	p.ExplainPauses(s, nil)
-	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s))
+	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellIngresses(s))
 	return p
 }
 
@@ -476,6 +484,7 @@ func (p Plan) Commands(pr Draft) []state.Command {
 		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant}
 	s := splitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.changes(p)
+	s.ingresses(p)
 	for _, name := range state.SortedKeys(pr.Source.Files) {
 		s.file(name, pr.Source.Files[name])
 	}

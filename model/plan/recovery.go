@@ -81,7 +81,7 @@ func (r Recovery) Run() (RecoveryPlan, config.Diagnostics) {
 	c.scaleDown()
 	c.compose.Model = transplanted(c.model, c.fit)
 	m, diags := c.compose.Run()
-	if diags.HasErrors() {
+	if diags = append(diags, ingressConflicts(r.State, r.System, c.model, m)...); diags.HasErrors() {
 		return RecoveryPlan{}, diags
 	}
 	m.Returns = nil

@@ -75,11 +75,13 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 		return Manifest{}, diags
 	}
 	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && CheckLoads(s, specs, returns) == nil {
-		return restore(s, in, m, specs, returns), nil
+		back := restore(s, in, m, specs, returns)
+		return back, ingressConflicts(s, system, m, back)
 	}
 	again := composeParsed(s, in, m)
 	again.Prefer, again.Returns, again.Jobs = specs, returns, JobsGone
-	return again.Run()
+	back, diags := again.Run()
+	return back, append(diags, ingressConflicts(s, system, m, back)...)
 }
 
 // IntentInstances returns the instances of an intent's newest generation; complete is false if some are not kept any more.
@@ -140,5 +142,6 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 	m := Manifest{Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(instances, SortedValues(c.reserved))
+	m.publish(ingresses(parsed, in.Excluded))
 	return m
 }

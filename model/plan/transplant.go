@@ -41,6 +41,10 @@ func transplanted(m *config.Model, t state.Transplant) *config.Model {
 	for service, pins := range m.Distribution.Pin {
 		out.Distribution.Pin[service] = names.all(pins)
 	}
+	out.Ingresses = slices.Clone(m.Ingresses)
+	for i, in := range m.Ingresses {
+		out.Ingresses[i].Nodes = names.all(in.Nodes)
+	}
 	out.Services = nil
 	for _, s := range m.Services {
 		out.Services = append(out.Services, new(*s))

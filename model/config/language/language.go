@@ -27,7 +27,7 @@ type Attribute struct {
 
 // Blocks has all blocks, by name. "model" is the top level of a file. A block that differs inside another block is named "OUTER INNER".
 var Blocks = byName(
-	Block{Name: "model", Blocks: []string{"service", "variable", "locals", "node", "ids", "distribution"}, Attributes: []Attribute{
+	Block{Name: "model", Blocks: []string{"service", "ingress", "variable", "locals", "node", "ids", "distribution"}, Attributes: []Attribute{
 		{"system", "the name of the system, unless `--system` is given", `"shop"`, "`\"default\"`"},
 		{"expose", "the default for all ports: see [Who can connect](NETWORK.md#who-can-connect)", `"cluster"`, "`\"public\"`"},
 	}},
@@ -160,6 +160,7 @@ var Blocks = byName(
 		{"condition", "a condition that the value must meet", `var.x != "b"`, "must be given"},
 		{"error_message", "the message to show if the condition is false", `"It cannot be b."`, "must be given"},
 	}},
+	ingress, ingressPath,
 	Block{Name: "locals", Any: Attribute{"NAME", "the value of `local.NAME`", `"shop-${var.stage}"`, ""}},
 	Block{Name: "node", Label: "NAME", Blocks: []string{"container"}, Attributes: []Attribute{
 		{"properties", "more attributes of the node: see [PLACEMENT.md](PLACEMENT.md)", `{ zone = "a" }`, ""},

@@ -1,0 +1,37 @@
+package language
+
+import "slices"
+
+// requestAttributes may stand in an ingress and in its paths.
+var requestAttributes = []Attribute{
+	{"service", "the service that gets the requests", `"api"`, ""},
+	{"port", "the name of its port", `"admin"`, "the only one, or `\"http\"`"},
+	{"weights", "instead of `service`: several services, each with its share of the requests", `{ api = 90, next = 10 }`, ""},
+	{"redirect", "instead of `service`: a URL or a path. The rest of the request's path, and its query, are appended", `"https://example.org"`, ""},
+	{"redirect_status", "301, 302, 303, 307 or 308", `302`, "308"},
+	{"protocol", "what the service speaks: `\"http\"`, or HTTP/2 without TLS: `\"h2c\"` or `\"grpc\"`", `"grpc"`, "`\"http\"`"},
+	{"allow", "the addresses and networks of the clients that are let in", `["10.0.0.0/8"]`, "`[\"all\"]`"},
+	{"basic_auth", "users and their passwords, which must be secrets", `{ staff = secret.staff }`, "`{}`: no password"},
+	{"headers", "headers to set in responses; `\"\"` removes one", `{ X-Frame-Options = "DENY" }`, ""},
+	{"max_body", "the largest body of a request", `"10MiB"`, "`\"unlimited\"`"},
+	{"idle_timeout", "the longest silence within a request or its response", `"1h"`, "`\"5m\"`"},
+}
+
+var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path"}, Attributes: slices.Concat(requestAttributes, []Attribute{
+	{"hosts", "further hosts; all of them, if the label has no dot", `["www.example.org"]`, ""},
+	{"nodes", "the nodes that serve it", `["n1", "n2"]`, "all"},
+	{"tls", "where certificates come from: `\"auto\"` (ACME), `\"local\"` (the cluster's own CA) or `\"own\"`. `\"off\"`: plain HTTP", `"local"`, "`\"auto\"`; `\"own\"` with `certificate`"},
+	{"certificate", "for `\"own\"`: the secret with the certificate chain, as PEM", `secret.shop-chain`, ""},
+	{"key", "for `\"own\"`: the secret with its private key, as PEM", `secret.shop-key`, ""},
+	{"dns_hook", "for `\"auto\"`: the name of the hook that answers DNS-01 challenges, which wildcards need", `"cloudflare"`, "HTTP-01"},
+	{"dns_env", "environment variables for that hook", `{ CF_TOKEN = secret.cloudflare }`, ""},
+	{"trusted_proxies", "the addresses and networks of load balancers whose `X-Forwarded-For` is believed", `["10.0.0.0/24"]`, "none"},
+	{"proxy_protocol", "these balancers name the client by the PROXY protocol", `true`, "`false`"},
+	{"maintenance", "answer with the maintenance page, and status 503", `true`, "`false`"},
+	{"maintenance_page", "that page, as HTML; usually `file(\"maintenance.html\")`", `"<h1>Back soon</h1>"`, "a plain page"},
+	{"maintenance_allow", "clients that reach the services during maintenance", `["192.0.2.7"]`, "none"},
+})}
+
+var ingressPath = Block{Name: "path", Label: "/PREFIX", Attributes: slices.Concat(requestAttributes, []Attribute{
+	{"strip_prefix", "the service gets the path without the prefix", `true`, "`false`"},
+})}

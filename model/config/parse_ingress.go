@@ -1,0 +1,209 @@
+package config
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Limits of ingresses. Bytes are counted after paths have inherited their settings.
+const (
+	maxIngressBytes    = 128 << 10 // so that one fits into an entry of the log
+	maxAllIngressBytes = 1 << 20
+	maxIngressPaths    = 100
+	maxMaintenancePage = 64 << 10
+)
+
+// Ingress is an ingress block. Nothing in it depends on placement.
+type Ingress struct {
+	state.Ingress
+	Range hcl.Range
+}
+
+// ingresses reads the ingress blocks. The services must have been read.
+func (p *parser) ingresses(blocks []block) {
+	hosts, total := map[string]hcl.Range{}, 0
+	for _, b := range blocks {
+		if b.kind != "ingress" || p.rep.full() {
+			continue
+		}
+		in := p.ingress(b, hosts)
+		size := ingressSize(in)
+		if total += size; size > maxIngressBytes || total > maxAllIngressBytes {
+			p.rep.fail(b.at, "Use shorter lists, or wildcards in place of many hosts.", "an ingress may have %d KB, and those of a model %d KB together", maxIngressBytes>>10, maxAllIngressBytes>>10)
+			return
+		}
+		if len(in.Hosts) > 0 {
+			p.model.Ingresses = append(p.model.Ingresses, Ingress{in, b.at})
+		}
+	}
+	slices.SortFunc(p.model.Ingresses, func(a, b Ingress) int { return strings.Compare(a.Name(), b.Name()) })
+}
+
+func ingressSize(in state.Ingress) int {
+	page := len(in.Maintenance.Page) // JSON would inflate HTML
+	in.Maintenance.Page = ""
+	encoded, _ := json.Marshal(in) // plain data
+	return page + len(encoded)
+}
+
+func (p *parser) ingress(b block, hosts map[string]hcl.Range) state.Ingress {
+	r := p.read
+	c := r.content(b.body, shape("ingress", fmt.Sprintf("ingress %q", b.name.text)))
+	in := state.Ingress{Hosts: r.hosts(b, c.has("hosts"), hosts), Paths: p.ingressPaths(b, c), TLS: r.ingressTLS(c), Maintenance: r.maintenance(c),
+		TrustedProxies: r.networks(c.has("trusted_proxies")), ProxyProtocol: r.boolOf(c.has("proxy_protocol"), false)}
+	for _, name := range r.stringsOf(c.has("nodes"), nil) {
+		if checkName(p.rep, "node", name) {
+			in.Nodes = append(in.Nodes, name.text)
+		}
+	}
+	r.refuseEmpty(c.has("nodes"), in.Nodes, "Name a node, or remove it to serve on all.")
+	slices.Sort(in.Nodes)
+	if in.ProxyProtocol && len(in.TrustedProxies) == 0 {
+		p.rep.fail(c.has("proxy_protocol").nameAt, `Add the balancer's addresses: trusted_proxies = ["10.0.0.0/24"].`, "proxy_protocol needs trusted_proxies")
+	}
+	if i := slices.IndexFunc(in.Hosts, isIPAddress); i >= 0 && in.TLS.Mode != state.TLSOff {
+		p.rep.fail(b.at, `Use a name, or write tls = "off".`, "%s is an IP address, and HTTPS needs a name", in.Hosts[i])
+	}
+	for _, from := range in.Paths {
+		if redirectsToItself(in, from) {
+			p.rep.fail(b.at, "Redirect to another host, or to a path that has a service.", "path %s of %s would redirect to itself for ever", from.Prefix, c.what)
+		}
+	}
+	return in
+}
+
+// refuseEmpty refuses a list that could mean all as well as none. After another error it may only seem empty.
+func (r *reader) refuseEmpty(a *attribute, list []string, hint string) {
+	if a != nil && len(list) == 0 && !r.rep.list.HasErrors() {
+		r.rep.fail(a.expr.Range(), hint, "%s is empty", a.name)
+	}
+}
+
+// hosts reads the label and the attribute hosts. A label cannot have a variable, so one without a dot is only a name.
+func (r *reader) hosts(b block, a *attribute, seen map[string]hcl.Range) (hosts []string) {
+	written := r.stringsOf(a, nil)
+	if strings.ContainsAny(b.name.text, ".:/*") || strings.EqualFold(b.name.text, "localhost") {
+		written = slices.Insert(written, 0, b.name)
+	} else if a == nil {
+		r.rep.fail(b.name.at, `Write ingress "shop.example.org", or add hosts = [var.host].`, "ingress %q has no host", b.name.text)
+	}
+	for _, x := range written {
+		host, err := CanonicalHost(x.text)
+		switch first, twice := seen[host]; {
+		case err != nil:
+			r.rep.fail(x.at, `Write only the name: "shop.example.org" or "*.example.org".`, "%.100q cannot be a host: %v", x.text, err)
+		case !twice:
+			hosts, seen[host] = append(hosts, host), x.at
+		case !slices.Contains(hosts, host):
+			r.rep.add(Diagnostic{Summary: fmt.Sprintf("host %s is in two ingresses", host), Hint: `Use one ingress, with a block such as path "/api" { ... }.`,
+				Subject: toRange(x.at), Related: []Range{Noted(first, "the first")}})
+		}
+	}
+	r.refuseEmpty(a, hosts, "Name a host.")
+	return hosts
+}
+
+func (r *reader) maintenance(c content) state.Maintenance {
+	m := state.Maintenance{On: r.boolOf(c.has("maintenance"), false), Allow: r.networks(c.has("maintenance_allow"))}
+	a := c.has("maintenance_page")
+	switch m.Page, _ = r.stringOf(a, "<h1>Back soon</h1>"); {
+	case len(m.Page) > maxMaintenancePage:
+		r.rep.fail(a.expr.Range(), "Load its pictures from another host.", "maintenance_page has more than %d KB", maxMaintenancePage>>10)
+	case strings.HasSuffix(m.Page, ".html") && !strings.ContainsAny(m.Page, " <"):
+		r.rep.fail(a.expr.Range(), fmt.Sprintf("Write maintenance_page = file(%q).", m.Page), "maintenance_page is the page itself, not the name of a file")
+	}
+	return m
+}
+
+// ingressTLS ignores the attributes of other modes, so that a variable can choose the mode.
+func (r *reader) ingressTLS(c content) state.IngressTLS {
+	own := state.IngressTLS{Mode: state.TLSOwn, Certificate: r.secretOf(c.has("certificate")), Key: r.secretOf(c.has("key"))}
+	auto := state.IngressTLS{Mode: state.TLSAuto, DNSEnv: map[string]string{}}
+	if auto.DNSHook, _ = r.stringOf(c.has("dns_hook"), "cloudflare"); auto.DNSHook != "" {
+		checkName(r.rep, "DNS hook", located{auto.DNSHook, c.has("dns_hook").expr.Range()})
+	}
+	if a := c.has("dns_env"); a != nil && c.has("dns_hook") == nil {
+		r.rep.fail(a.nameAt, `Add dns_hook = "NAME".`, "dns_env needs dns_hook")
+	}
+	for _, x := range r.pairsWithSecrets(c.has("dns_env")) {
+		auto.DNSEnv[x.key.text] = x.value.text
+	}
+	mode, given := state.TLSAuto, c.has("tls")
+	for _, name := range []string{"certificate", "key"} {
+		if a := c.has(name); a != nil {
+			mode, given = state.TLSOwn, a
+		}
+	}
+	modes := []string{string(state.TLSAuto), string(state.TLSLocal), string(state.TLSOwn), string(state.TLSOff)}
+	switch mode = state.TLSMode(r.oneOf(c.has("tls"), modes, string(mode), "tls cannot be %q")); mode {
+	case state.TLSAuto:
+		return auto
+	case state.TLSOwn:
+		if c.has("certificate") == nil || c.has("key") == nil {
+			r.rep.fail(given.nameAt, "Write certificate = secret.NAME and key = secret.NAME.", "a certificate of your own needs both certificate and key")
+		}
+		return own
+	default:
+		return state.IngressTLS{Mode: mode}
+	}
+}
+
+// withSecrets is constant for an attribute that may name secrets.
+func (r *reader) withSecrets(a *attribute) (*hcl.EvalContext, bool) {
+	if a == nil {
+		return nil, false
+	}
+	before, references := r.rep.count(), syntax.Variables(a.expr)
+	for _, t := range references {
+		if path := stepsOf(t); path[0].name == "secret" {
+			names{}.checkSecret(path, r.rep)
+		} else {
+			r.rep.fail(path[0].at, "Write secret.NAME, var.NAME or a text in quotes.", "%s is not known here", path[0].name)
+		}
+	}
+	if checkBlind(a.expr, r.rep); r.rep.count() > before {
+		return nil, false
+	}
+	return r.constant(a.expr, map[string]cty.Value{"secret": Secrets{}.value(references)})
+}
+
+func (r *reader) pairsWithSecrets(a *attribute) []pair {
+	ctx, ok := r.withSecrets(a)
+	if !ok {
+		return nil
+	}
+	return r.pairsIn(a, ctx.Variables)
+}
+
+// secretOf reads an attribute whose value is secret.NAME, and returns the name.
+func (r *reader) secretOf(a *attribute) string {
+	ctx, ok := r.withSecrets(a)
+	if !ok {
+		return ""
+	}
+	v, ok := ValueOf(a.expr, ctx, r.rep)
+	if !ok {
+		return ""
+	}
+	text, ok := item{value: v, at: a.expr.Range()}.text(r.rep)
+	if !ok {
+		return ""
+	}
+	return r.secretName(a.name, located{text, a.expr.Range()})
+}
+
+func (r *reader) secretName(what string, value located) string {
+	if found := state.SecretsIn(value.text); len(found) == 1 && state.ValidSecret(found[0]) && value.text == state.SecretPlaceholder(found[0]) {
+		return found[0]
+	}
+	r.rep.fail(value.at, "Run isonomia secret set NAME, and write secret.NAME here.", "%s must be a secret, because every node can read the model", what)
+	return ""
+}

@@ -1,0 +1,269 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/hashicorp/hcl/v2"
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/suggest"
+)
+
+const (
+	maxWeight         = 1_000_000
+	permanentRedirect = 308
+	protocolGRPC      = "grpc" // another name for h2c
+	destinationHint   = `Add service = "NAME", weights or redirect.`
+)
+
+// ingressPaths reads the path blocks, and the ingress's own attributes as the path "/". Each inherits from the nearest
+// one that encloses it, so that a block for /admin/upload does not lose the password of /admin.
+func (p *parser) ingressPaths(b block, c content) (paths []state.IngressPath) {
+	if len(c.blocks) > maxIngressPaths {
+		p.rep.fail(b.at, "Let a service tell them apart.", "%s has more than %d paths", c.what, maxIngressPaths)
+		return nil
+	}
+	root, seen := p.ingressPath(c, state.IngressPath{Prefix: "/", Protocol: state.UpstreamHTTP}), map[string]hcl.Range{}
+	if hasDestination(c) {
+		paths, seen[`path "/"`] = append(paths, root), b.at
+	} else if len(c.blocks) == 0 {
+		p.rep.fail(b.at, destinationHint, "%s leads nowhere", c.what)
+	}
+	slices.SortStableFunc(c.blocks, func(a, b block) int { return len(a.name.text) - len(b.name.text) })
+	for _, inner := range c.blocks {
+		inherited, prefix := root, p.read.pathPrefix(inner.name)
+		for _, outer := range paths {
+			if covers(outer.Prefix, prefix) {
+				inherited = outer
+			}
+		}
+		inherited.Prefix = prefix
+		own := p.read.content(inner.body, shape("path", fmt.Sprintf("path %q", inherited.Prefix)))
+		switch {
+		case hasDestination(own):
+		case len(inherited.Backends) == 0:
+			p.rep.fail(inner.at, destinationHint, "%s leads nowhere", own.what)
+		case inherited.StripPrefix:
+			p.rep.fail(inner.at, destinationHint, "%s cannot inherit a service whose prefix is stripped", own.what)
+		}
+		if firstOf(p.rep, seen, inner, own.what) {
+			paths = append(paths, p.ingressPath(own, inherited))
+		}
+	}
+	slices.SortFunc(paths, func(a, b state.IngressPath) int {
+		return cmp.Or(len(b.Prefix)-len(a.Prefix), strings.Compare(a.Prefix, b.Prefix))
+	})
+	return paths
+}
+
+func hasDestination(c content) bool {
+	return cmp.Or(c.has("service"), c.has("weights"), c.has("redirect")) != nil
+}
+
+func (r *reader) pathPrefix(label located) string {
+	prefix := cmp.Or(strings.TrimSuffix(label.text, "/"), label.text)
+	if !path.IsAbs(prefix) || path.Clean(prefix) != prefix || strings.ContainsAny(prefix, `*?#%\;`) || strings.ContainsFunc(prefix, isBlankOrHidden) {
+		r.rep.fail(label.at, `Write path "/api", without patterns or escapes: it covers /api and all below.`, "%.100q cannot be a path", label.text)
+	}
+	return prefix
+}
+
+func isBlankOrHidden(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
+
+// ingressPath returns out with the attributes that c has.
+func (p *parser) ingressPath(c content, out state.IngressPath) state.IngressPath {
+	r := p.read
+	p.destination(c, &out)
+	protocols := []string{string(state.UpstreamHTTP), string(state.UpstreamH2C), protocolGRPC}
+	if out.Protocol = state.UpstreamProtocol(r.oneOf(c.has("protocol"), protocols, string(out.Protocol), "protocol cannot be %q")); out.Protocol == protocolGRPC {
+		out.Protocol = state.UpstreamH2C
+	}
+	out.StripPrefix = r.boolOf(c.has("strip_prefix"), false)
+	out.IdleTimeout = r.durationOf(c.has("idle_timeout"), time.Second, 24*time.Hour, out.IdleTimeout)
+	out.MaxBody = r.maxBody(c.has("max_body"), out.MaxBody)
+	out.Headers = r.headers(c.has("headers"), out.Headers)
+	if a := c.has("allow"); a != nil {
+		out.Allow = r.networks(a)
+		r.refuseEmpty(a, out.Allow, `Name a network, or write ["all"].`)
+	}
+	if a := c.has("basic_auth"); a != nil {
+		out.BasicAuth = r.basicAuth(a)
+	}
+	return out
+}
+
+func (p *parser) destination(c content, out *state.IngressPath) {
+	r := p.read
+	if hasDestination(c) {
+		out.Backends, out.Redirect, out.RedirectStatus = nil, "", 0
+	}
+	switch {
+	case c.has("redirect") != nil:
+		r.refuseBeside(c, "redirect", "service", "weights", "port", "strip_prefix")
+		out.Redirect, out.RedirectStatus = r.redirect(c.has("redirect")), r.redirectStatus(c.has("redirect_status"))
+	case c.has("redirect_status") != nil:
+		p.rep.fail(c.has("redirect_status").nameAt, "Add redirect, or remove it.", "redirect_status needs redirect")
+	case c.has("weights") != nil:
+		r.refuseBeside(c, "weights", "service")
+		out.Backends = p.weights(c.has("weights"), c.has("port"))
+	case c.has("service") != nil:
+		if name, ok := r.stringOf(c.has("service"), "web"); ok {
+			out.Backends = []state.IngressBackend{{Service: name, Port: p.backendPort(located{name, c.has("service").expr.Range()}, c.has("port")), Weight: 1}}
+		}
+	case c.has("port") != nil:
+		p.rep.fail(c.has("port").nameAt, `Add service = "NAME".`, "port needs service or weights beside it")
+	}
+}
+
+func (p *parser) weights(a, port *attribute) (backends []state.IngressBackend) {
+	before := p.rep.count()
+	for _, x := range p.read.pairsOf(a) {
+		weight, err := strconv.Atoi(x.value.text)
+		if err != nil || weight < 0 || weight > maxWeight {
+			p.rep.fail(x.value.at, fmt.Sprintf("Use a whole number from 0 to %d.", maxWeight), "a weight cannot be %q", x.value.text)
+		}
+		if name := p.backendPort(x.key, port); weight > 0 {
+			backends = append(backends, state.IngressBackend{Service: x.key.text, Port: name, Weight: weight})
+		}
+	}
+	if len(backends) == 0 && p.rep.count() == before {
+		p.rep.fail(a.expr.Range(), "Write weights = { web = 90, next = 10 }.", "no service has a weight above 0")
+	}
+	slices.SortFunc(backends, func(a, b state.IngressBackend) int { return strings.Compare(a.Service, b.Service) })
+	return backends
+}
+
+// backendPort returns the port that gets a service's requests: the given one, the only one, or "http".
+func (p *parser) backendPort(service located, given *attribute) string {
+	d := p.services[service.text]
+	if d == nil {
+		p.rep.fail(service.at, suggest.WayOut(service.text, p.serviceNames(), "Add it to the model."), "there is no service %q", service.text)
+		return ""
+	}
+	var ports []string
+	for _, port := range d.Ports {
+		if port.Protocol != ProtocolUDP && port.Protocol != ProtocolUnix {
+			ports = append(ports, port.Name)
+		}
+	}
+	switch {
+	case len(ports) == 0:
+		p.rep.fail(service.at, `Add port "http" {} to the service.`, "service %q has no TCP port", d.Name)
+	case given != nil:
+		return p.read.oneOf(given, ports, "", "service "+strconv.Quote(d.Name)+" has no TCP port %q")
+	case len(ports) == 1:
+		return ports[0]
+	case !slices.Contains(ports, "http"):
+		p.rep.fail(service.at, fmt.Sprintf("Choose one: port = %q.", ports[0]), "service %q has several ports: %s", d.Name, strings.Join(ports, ", "))
+	}
+	return "http"
+}
+
+func (r *reader) redirect(a *attribute) string {
+	text, ok := r.stringOf(a, "https://example.org")
+	if !ok {
+		return ""
+	}
+	if u, err := url.Parse(text); err == nil && !strings.ContainsAny(text, `?#\`) && !strings.ContainsFunc(text, isBlankOrHidden) {
+		if path.IsAbs(text) && !strings.HasPrefix(text, "//") {
+			return u.String()
+		}
+		if host, err := CanonicalHost(u.Hostname()); err == nil && host[0] != '*' && u.User == nil && (u.Scheme == "http" || u.Scheme == "https") {
+			u.Host = strings.Replace(u.Host, u.Hostname(), host, 1)
+			return u.String()
+		}
+	}
+	r.rep.fail(a.expr.Range(), `Write "https://example.org" or "/new", without a query: the request's own is kept.`, "cannot redirect to %.100q", text)
+	return ""
+}
+
+func (r *reader) redirectStatus(a *attribute) int {
+	status := r.intOf(a, 301, permanentRedirect, permanentRedirect)
+	if status >= 304 && status <= 306 {
+		r.rep.fail(a.expr.Range(), "Use 301, 302, 303, 307 or 308.", "%d is not the status of a redirect", status)
+	}
+	return status
+}
+
+func (r *reader) maxBody(a *attribute, otherwise int64) int64 {
+	text, ok := r.stringOf(a, "10MiB")
+	if !ok {
+		return otherwise
+	}
+	if text == "unlimited" {
+		return 0
+	}
+	n, err := quantity.Parse(text)
+	if err != nil || n < quantity.Milli || strings.HasSuffix(text, "m") { // nginx's megabytes would be thousandths
+		r.rep.fail(a.expr.Range(), `Write "512KiB", "10MiB", "2GiB" or "unlimited".`, "max_body = %q is no size", text)
+	}
+	return n / quantity.Milli
+}
+
+func (r *reader) headers(a *attribute, inherited map[string]string) map[string]string {
+	if a == nil {
+		return inherited
+	}
+	out := map[string]string{}
+	maps.Copy(out, inherited)
+	for _, x := range r.pairsOf(a) {
+		name := canonicalHeader(x.key.text)
+		switch out[name] = strings.TrimSpace(x.value.text); {
+		case !httpguts.ValidHeaderFieldName(name):
+			r.rep.fail(x.key.at, "Use letters, digits and hyphens, without the colon.", "%q cannot be the name of a header", x.key.text)
+		case !httpguts.ValidHeaderFieldValue(out[name]):
+			r.rep.fail(x.value.at, "Write it on one line.", "header %s has a control character", name)
+		case slices.Contains([]string{"Connection", "Content-Length", "Keep-Alive", "Trailer", "Transfer-Encoding", "Upgrade"}, name):
+			r.rep.fail(x.key.at, "Remove it.", "only the ingress itself can set header %s", name)
+		}
+	}
+	return out
+}
+
+// canonicalHeader spells a name as net/http does, which a pure package cannot import.
+func canonicalHeader(name string) string {
+	words := strings.Split(strings.ToLower(name), "-")
+	for i, word := range words {
+		if word != "" {
+			words[i] = strings.ToUpper(word[:1]) + word[1:]
+		}
+	}
+	return strings.Join(words, "-")
+}
+
+func (r *reader) basicAuth(a *attribute) map[string]string {
+	users := map[string]string{}
+	for _, x := range r.pairsWithSecrets(a) {
+		user := x.key.text
+		if user == "" || strings.Contains(user, ":") || strings.ContainsFunc(user, isBlankOrHidden) || len(state.SecretsIn(user)) > 0 {
+			r.rep.fail(x.key.at, "Write it out, without colons and blanks.", "%q cannot be the name of a user", user)
+		}
+		users[user] = r.secretName("a password", x.value)
+	}
+	return users
+}
+
+// redirectsToItself reports whether a path would get the requests that it has redirected. Browsers remember such a loop.
+func redirectsToItself(in state.Ingress, from state.IngressPath) bool {
+	to, err := url.Parse(from.Redirect)
+	if err != nil || from.Redirect == "" || to.Host != "" && (!slices.Contains(in.Hosts, to.Host) || to.Scheme == "https" && in.TLS.Mode == state.TLSOff) {
+		return false
+	}
+	i := slices.IndexFunc(in.Paths, func(p state.IngressPath) bool { return covers(p.Prefix, to.Path) })
+	return i >= 0 && in.Paths[i].Prefix == from.Prefix
+}
+
+func covers(prefix, below string) bool {
+	return prefix == "/" || strings.HasPrefix(below+"/", prefix+"/")
+}

@@ -1,0 +1,127 @@
+package config
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func parseIngress(name, text string) (*Model, Diagnostics) {
+	return Parse(state.Source{Files: map[string][]byte{name: []byte(text), "services.hcl": []byte(published)}}, testKnown())
+}
+
+const fullIngress = `
+variable "host" { default = "Bücher.Example." }
+variable "staging" { default = true }
+ingress "shop" {
+  hosts      = [var.host, "*.${var.host}"]
+  weights    = { api = 0, next = 10 }
+  basic_auth = var.staging ? { ann = secret.ann } : {}
+  headers    = { x-frame-options = "DENY" }
+  max_body   = "1KiB"
+  path "/admin/upload" { max_body = "unlimited" }
+  path "/admin/" {
+    service      = "api"
+    protocol     = "grpc"
+    allow        = ["10.1.2.3/8", "::1"]
+    idle_timeout = "1h"
+  }
+  path "/old" {
+    redirect   = "https://Bücher.example:8443/neu"
+    basic_auth = {}
+  }
+}`
+
+func TestIngressPathsInherit(t *testing.T) {
+	t.Parallel()
+	m, diags := parseIngress("i.hcl", fullIngress)
+	if len(diags) > 0 {
+		t.Fatal(diags)
+	}
+	root := state.IngressPath{Prefix: "/", Backends: []state.IngressBackend{{Service: "next", Port: "http", Weight: 10}}, Protocol: state.UpstreamHTTP,
+		BasicAuth: map[string]string{"ann": "ann"}, Headers: map[string]string{"X-Frame-Options": "DENY"}, MaxBody: 1024}
+	admin, old := root, root
+	admin.Prefix, admin.Backends, admin.Protocol = "/admin", []state.IngressBackend{{Service: "api", Port: "admin", Weight: 1}}, state.UpstreamH2C
+	admin.Allow, admin.IdleTimeout = []string{"10.0.0.0/8", "::1/128"}, time.Hour
+	upload := admin
+	upload.Prefix, upload.MaxBody = "/admin/upload", 0
+	old.Prefix, old.Backends, old.BasicAuth, old.Redirect, old.RedirectStatus = "/old", nil, nil, "https://xn--bcher-kva.example:8443/neu", 308
+	want := state.Ingress{Hosts: []string{"xn--bcher-kva.example", "*.xn--bcher-kva.example"}, TLS: state.IngressTLS{Mode: state.TLSAuto}, Paths: []state.IngressPath{upload, admin, old, root}}
+	if diff := cmp.Diff(want, m.Ingresses[0].Ingress, cmpopts.EquateEmpty()); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestIngressInJSON(t *testing.T) {
+	t.Parallel()
+	m, diags := parseIngress("i.hcl.json", `{"ingress": {"a.org": {"certificate": "${secret.c}", "key": "${secret.k}", "path": {"/x": {"service": "api"}}}}}`)
+	if len(diags) > 0 {
+		t.Fatal(diags)
+	}
+	if in := m.Ingresses[0]; in.TLS.Mode != state.TLSOwn || strings.Join(in.Secrets(), " ") != "c k" || len(in.Paths) != 1 {
+		t.Errorf("%+v", in)
+	}
+}
+
+func TestIngressErrors(t *testing.T) {
+	t.Parallel()
+	host := func(label string) string { return `ingress "` + label + `" { service = "api" }` + "\n" }
+	body := func(text string) string { return "ingress \"a.org\" {\n" + text + "\n}" }
+	with := func(text string) string { return body("service = \"api\"\n" + text) }
+	for text, want := range map[string]string{
+		host("https://a.org"): "a scheme", host("a.org:443"): "a port", host("a.*.org"): "first label", host("a..org"): "labels",
+		host("a b.org"): "labels", host("-a.org"): "labels", host("*."): "first label", host("shop"): "has no host", host("10.0.0.1"): "needs a name",
+		host("a.org") + host("A.ORG."):                "in two ingresses",
+		body(""):                                      "leads nowhere",
+		body(`service = "apo"`):                       "no service",
+		body(`weights = { api = 0 }`):                 "above 0",
+		body(`weights = { api = 0.5 }`):               "weight cannot",
+		body(`redirect = "example.org"`):              "cannot redirect",
+		body(`redirect = "//example.org"`):            "cannot redirect",
+		body(`redirect = "https://a.org/x"`):          "for ever",
+		with(`path "/a" { redirect = "/a/b" }`):       "for ever",
+		with(`redirect = "https://b.org"`):            "means nothing",
+		with(`port = "http"`):                         "no TCP port",
+		with(`allow = []`):                            "is empty",
+		with(`allow = ["10.0.0.0/33"]`):               "no network",
+		with(`basic_auth = { ann = "hunter2" }`):      "must be a secret",
+		with(`basic_auth = { ann = "x${secret.a}" }`): "must be a secret",
+		with(`basic_auth = { "a:b" = secret.a }`):     "name of a user",
+		with(`headers = { X = secret.a }`):            "not known here",
+		with(`headers = { X = "a\nb" }`):              "control character",
+		with(`headers = { content-length = 1 }`):      "only the ingress",
+		with(`max_body = "2000m"`):                    "no size",
+		with(`tls = "own"`):                           "needs both",
+		with(`key = secret.k`):                        "needs both",
+		with(`proxy_protocol = true`):                 "needs trusted_proxies",
+		with(`maintenance_page = "down.html"`):        "not the name",
+		with(`path "/api/*" {}`):                      "cannot be a path",
+		with(`path "api" {}`):                         "cannot be a path",
+		with(`path "/" {}`):                           "twice",
+	} {
+		_, diags := parseIngress("i.hcl", text)
+		if len(diags) != 1 || !strings.Contains(diags[0].Summary, want) || diags[0].Hint == "" || diags[0].Subject.File != "i.hcl" {
+			t.Errorf("%s\ngot %v, want %q with a place and a hint", text, diags, want)
+		}
+	}
+}
+
+func FuzzIngress(f *testing.F) {
+	f.Add(fullIngress)
+	f.Fuzz(func(t *testing.T, text string) {
+		m, _ := parseSource(state.Source{Files: map[string][]byte{"i.hcl": []byte(published + text)}}, testKnown())
+		if m == nil {
+			return
+		}
+		for _, in := range m.Ingresses {
+			if again, err := CanonicalHost(in.Name()); err != nil || again != in.Name() || len(in.Paths) == 0 {
+				t.Errorf("%+v: %q, %v", in, again, err)
+			}
+		}
+	})
+}

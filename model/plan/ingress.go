@@ -1,0 +1,112 @@
+package plan
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ingresses returns those of a model without the excluded services. A path that loses its services stays, or its requests would
+// go to another one. An ingress that loses all goes.
+func ingresses(m *config.Model, excluded []string) (out []state.Ingress) {
+	for _, declared := range m.Ingresses {
+		in := declared.Ingress
+		in.Paths = slices.Clone(in.Paths)
+		for i, p := range in.Paths {
+			in.Paths[i].Backends = slices.DeleteFunc(slices.Clone(p.Backends), func(b state.IngressBackend) bool { return slices.Contains(excluded, b.Service) })
+		}
+		if len(in.Backends()) > 0 || len(declared.Backends()) == 0 {
+			out = append(out, in)
+		}
+	}
+	return out
+}
+
+// publish adds ingresses to a manifest and to its digest.
+func (m *Manifest) publish(ingresses []state.Ingress) {
+	if m.Ingresses = ingresses; len(ingresses) > 0 {
+		encoded, _ := json.Marshal(ingresses) // plain data
+		sum := sha256.Sum256(append(encoded, m.Digest...))
+		m.Digest = hex.EncodeToString(sum[:16])
+	}
+}
+
+// checkIngresses refuses ingresses that need what the cluster does not have.
+func (c *composer) checkIngresses() {
+	if c.in.Adapt {
+		return
+	}
+	s, rep := c.in.State, &config.Reporter{}
+	var members []string
+	for _, id := range c.nodes {
+		if s.IsMember(id) {
+			members = append(members, s.NodeName(id))
+		}
+	}
+	for _, in := range c.in.Model.Ingresses {
+		if s.Version < state.IngressVersion {
+			c.fail(in.Range, "the model has an ingress, which not all nodes support yet", upgradeHint)
+			return
+		}
+		for _, name := range in.Nodes {
+			if !slices.Contains(members, name) && !c.hopeless() {
+				c.fail(in.Range, fmt.Sprintf("ingress %s names node %q, which is not a member of the cluster", in.Name(), name), nodeHint(name, members))
+			}
+		}
+		for _, name := range in.Secrets() {
+			if c.secrets.Versions[name] == 0 {
+				config.NoSecret(name, in.Range, c.secrets, rep)
+			}
+		}
+	}
+	c.diags = append(c.diags, rep.Result()...)
+}
+
+// ingressConflicts refuses the manifest of a new intent that Apply would refuse.
+func ingressConflicts(s *state.State, system string, model *config.Model, m Manifest) config.Diagnostics {
+	c, found := state.FindIngressConflict(s, system, m.Ingresses, m.Reserve, m.Release)
+	if !found {
+		return nil
+	}
+	at, hint := config.NoRange, "Give the service another port and publish it with an ingress, or keep them apart with the ingress's attribute nodes."
+	if i := slices.IndexFunc(model.Ingresses, func(in config.Ingress) bool { return in.Name() == c.Ingress }); i >= 0 {
+		at = model.Ingresses[i].Range
+	} else if service := model.Service(c.Port.Service); service != nil {
+		at = service.Range
+	}
+	if c.Host != "" {
+		hint = fmt.Sprintf("Deploy %s without it first. Systems that share a model need hosts = [var.host], and a label without a dot.", c.Owner)
+	}
+	return config.Diagnostics{config.Problem(at, c.Describe(s), hint)}
+}
+
+// tellIngresses warns of changed ingresses that will not get the requests that one expects.
+func (p *Plan) tellIngresses(s *state.State) (warnings []string) {
+	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
+	for _, in := range p.Ingresses {
+		for _, host := range in.Hosts {
+			_, domain, _ := strings.Cut(host, ".")
+			if owner := s.HostOwner("*." + domain); owner != "" && owner != p.System && s.HostOwner(host) == "" {
+				warn("%s takes its requests away from *.%s of system %s", host, domain, owner)
+			}
+		}
+		if len(in.Nodes) > 0 && !slices.ContainsFunc(in.Nodes, func(name string) bool { _, member := s.NodeByName(name); return member }) {
+			warn("no node serves %s: its attribute nodes names no member", in.Name())
+		}
+		if in.TLS.Mode == state.TLSOff && len(in.TrustedProxies) == 0 && len(in.Secrets()) > 0 {
+			warn("%s asks for passwords without TLS, so they can be read on the way", in.Name())
+		}
+		for _, name := range in.Secrets() {
+			if !s.Secrets.Has(state.SecretKey(p.System, name)) && p.Base > 0 { // a recovery brings its secrets later
+				warn("%s needs a secret that was removed: isonomia secret set %s", in.Name(), name)
+			}
+		}
+	}
+	return warnings
+}

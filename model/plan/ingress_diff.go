@@ -1,0 +1,125 @@
+package plan
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// maxIngressReasons bounds what the history keeps of one change.
+const maxIngressReasons = 10
+
+// diffIngresses returns the changes from old to wanted, in the order of their names.
+func diffIngresses(old, wanted []state.Ingress) (changes []state.IngressChange) {
+	gone := map[string]state.Ingress{}
+	for _, in := range old {
+		gone[in.Name()] = in
+	}
+	for _, in := range wanted {
+		was, had := gone[in.Name()]
+		delete(gone, in.Name())
+		c := state.IngressChange{Action: state.IngressUpdate, Name: in.Name()}
+		switch {
+		case !had:
+			c.Action, c.Reasons = state.IngressAdd, slices.Concat(pathDifferences(nil, in.Paths), hostDifferences(in.Hosts[:1], in.Hosts))
+		case sameJSON(&was, &in):
+			continue
+		default:
+			c.Reasons = slices.Concat(pathDifferences(was.Paths, in.Paths), hostDifferences(was.Hosts, in.Hosts))
+			was.Paths, was.Hosts = in.Paths, in.Hosts
+			for _, name := range changedFields(was, in) {
+				c.Reasons = append(c.Reasons, name+" changed")
+			}
+		}
+		if more := len(c.Reasons) - maxIngressReasons; more > 1 {
+			c.Reasons = append(c.Reasons[:maxIngressReasons], fmt.Sprintf("%d more", more))
+		}
+		changes = append(changes, c)
+	}
+	for _, name := range state.SortedKeys(gone) {
+		changes = append(changes, state.IngressChange{Action: state.IngressRemove, Name: name})
+	}
+	slices.SortFunc(changes, func(a, b state.IngressChange) int { return strings.Compare(a.Name, b.Name) })
+	return changes
+}
+
+func hostDifferences(old, wanted []string) (out []string) {
+	for _, host := range wanted {
+		if !slices.Contains(old, host) {
+			out = append(out, "also "+host)
+		}
+	}
+	for _, host := range old {
+		if !slices.Contains(wanted, host) {
+			out = append(out, "no longer "+host)
+		}
+	}
+	return out
+}
+
+func pathDifferences(old, wanted []state.IngressPath) (out []string) {
+	gone := map[string]state.IngressPath{}
+	for _, p := range old {
+		gone[p.Prefix] = p
+	}
+	for _, p := range slices.Backward(wanted) {
+		was, had := gone[p.Prefix]
+		delete(gone, p.Prefix)
+		if !had || !slices.Equal(was.Backends, p.Backends) || was.Redirect != p.Redirect {
+			out = append(out, p.Prefix+" "+describeDestination(p))
+		}
+		was.Backends, was.Redirect = p.Backends, p.Redirect
+		if names := changedFields(was, p); had && len(names) > 0 {
+			out = append(out, fmt.Sprintf("%s of %s changed", strings.Join(names, ", "), p.Prefix))
+		}
+	}
+	for _, prefix := range state.SortedKeys(gone) {
+		out = append(out, "path "+prefix+" is removed")
+	}
+	return out
+}
+
+func describeDestination(p state.IngressPath) string {
+	switch {
+	case p.Redirect != "":
+		return "redirects to " + p.Redirect
+	case len(p.Backends) == 0:
+		return "has no service"
+	case len(p.Backends) == 1:
+		return "goes to " + p.Backends[0].Service + ":" + p.Backends[0].Port
+	}
+	var shares []string
+	for _, b := range p.Backends {
+		shares = append(shares, fmt.Sprintf("%s:%s (weight %d)", b.Service, b.Port, b.Weight))
+	}
+	return "goes to " + strings.Join(shares, " and ")
+}
+
+// changedFields compares two structs by their JSON, whose keys are the names of the model's attributes.
+func changedFields[T any](a, b T) []string {
+	fields := func(v T) map[string]string {
+		var raw map[string]json.RawMessage
+		encoded, _ := json.Marshal(v) // plain data
+		_ = json.Unmarshal(encoded, &raw)
+		texts := map[string]string{}
+		for name, value := range raw {
+			texts[name] = string(value)
+		}
+		return texts
+	}
+	return changedKeys(fields(a), fields(b))
+}
+
+func (s *splitter) ingresses(p Plan) {
+	for _, in := range p.Ingresses {
+		s.room(encodedSize(in))
+		s.cur.Ingresses = append(s.cur.Ingresses, in)
+	}
+	for _, c := range p.IngressChanges {
+		s.room(encodedSize(c))
+		s.cur.IngressChanges = append(s.cur.IngressChanges, c)
+	}
+}
