@@ -16,6 +16,8 @@ type Table struct {
 	Closed    []ClosedPort    `json:"closed,omitempty"`
 	Names     []Name          `json:"names,omitempty"`
 	LastRoute RouteID         `json:"last_route,omitempty"` // the number that was given out last
+	// Agent is where this node's agent takes the connections that must go through the mesh, as HOST:PORT.
+	Agent string `json:"agent,omitempty"`
 }
 
 // Peer is another member.
