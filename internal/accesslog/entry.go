@@ -28,7 +28,7 @@ type Entry struct {
 	ResponseBytes int64   `json:"response_bytes"`
 	UserAgent     string  `json:"user_agent,omitempty"`
 	System        string  `json:"system,omitempty"`
-	Site          string  `json:"site,omitempty"` // the host as the model has it, perhaps with a wildcard
+	Site          string  `json:"site,omitempty"` // the first host of its ingress
 	Service       string  `json:"service,omitempty"`
 	Upstream      string  `json:"upstream,omitempty"` // the id of the node that got the request
 	Retries       int     `json:"retries,omitempty"`

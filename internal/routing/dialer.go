@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"net"
+	"time"
 )
 
 // Dialer is what the ingress needs of the proxy to reach services.
@@ -13,3 +14,6 @@ type Dialer interface {
 	// connection, so another upstream may be tried.
 	DialUpstream(ctx context.Context, target Target, upstream Upstream) (net.Conn, error)
 }
+
+// PoolAge is how long the ingress sends new requests over a connection to a service. An instance that is about to stop must wait longer.
+const PoolAge = 2 * time.Second
