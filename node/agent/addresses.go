@@ -27,13 +27,13 @@ type addresses struct {
 	mu    sync.Mutex // guards what follows; held while the keeper is asked, so that an older wish never replaces a newer one
 	boot  string     // boot id of the keeper that set describes
 	set   map[int]keeper.Address
-	taken map[int]string         // by port: the last logged reason why it could not be bound
-	relay map[int]keeper.Address // by shared port: the address with this agent's relay as its target
-	away  map[string]struct{}    // instances that take no new connections, whatever State says: they are being stopped
+	taken map[int]string      // by port: the last logged reason why it could not be bound
+	relay map[int]relayed     // by shared port
+	away  map[string]struct{} // instances that take no new connections, whatever State says: they are being stopped
 }
 
 func newAddresses(cfg Config, o *own) *addresses {
-	return &addresses{node: cfg.Node, keeper: cfg.Keeper, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]keeper.Address{}, away: map[string]struct{}{}}
+	return &addresses{node: cfg.Node, keeper: cfg.Keeper, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]relayed{}, away: map[string]struct{}{}}
 }
 
 // arrange makes the keeper route addresses to instances, according to State and their health. It covers the given ports, or all ports if
@@ -49,12 +49,12 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 	for _, w := range reconcile.Addresses(s, a.node, ports, ill, well, time.Now()) {
 		wanted[w.Port] = keeper.Address{Host: w.Host, Port: w.Port, Path: w.Path, Targets: a.targets(w)}
 	}
-	for port, relayed := range a.relay {
+	for port, relay := range a.relay {
 		if w, ok := wanted[port]; ok {
-			w.Targets = append(w.Targets, relayed.Targets...)
+			w.Targets = append(w.Targets, a.relayTarget(relay))
 			wanted[port] = w
 		} else if len(ports) == 0 || slices.Contains(slices.Collect(maps.Values(ports)), port) {
-			wanted[port] = relayed
+			wanted[port] = keeper.Address{Host: relay.host, Port: port, Targets: []keeper.Target{a.relayTarget(relay)}}
 		}
 	}
 	present := maps.Keys(a.set)
@@ -130,10 +130,31 @@ func (a *Agent) LeadShared(ctx context.Context, number, to int) (held bool) {
 // removes that target.
 func (a *Agent) RouteShared(ctx context.Context, host string, number, to int) (held bool) {
 	defer a.wake()
-	return a.addresses.route(ctx, host, number, to) == nil && to != 0
+	return a.addresses.route(ctx, host, number, to, false) == nil && to != 0
 }
 
-func (a *addresses) route(ctx context.Context, host string, number, to int) error {
+// RouteSharedToProxy is RouteShared for a port that the keeper holds for the proxy.
+func (a *Agent) RouteSharedToProxy(ctx context.Context, host string, number, to int) (held bool) {
+	defer a.wake()
+	return a.addresses.route(ctx, host, number, to, true) == nil && to != 0
+}
+
+// relayed is where the clients of a shared port go if no instance on this node takes them.
+type relayed struct {
+	host  string
+	port  int
+	proxy bool // the socket is the keeper's, not the agent's
+}
+
+func (a *addresses) relayTarget(r relayed) keeper.Target {
+	pid := os.Getpid()
+	if r.proxy {
+		pid = a.keeper.PID()
+	}
+	return keeper.Target{ID: keeper.ProcessTarget(pid), Port: r.port}
+}
+
+func (a *addresses) route(ctx context.Context, host string, number, to int, proxy bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.relay, number)
@@ -150,17 +171,19 @@ func (a *addresses) route(ctx context.Context, host string, number, to int) erro
 		}
 		delete(a.set, number)
 	}
-	relay := keeper.Target{ID: keeper.ProcessTarget(os.Getpid()), Port: to}
+	relay := relayed{host, to, proxy}
 	w := keeper.Address{Host: host, Port: number, Targets: slices.Clone(a.set[number].Targets)}
-	w.Targets = slices.DeleteFunc(w.Targets, func(t keeper.Target) bool { return t.ID == relay.ID })
+	w.Targets = slices.DeleteFunc(w.Targets, func(t keeper.Target) bool {
+		return t.ID == keeper.ProcessTarget(os.Getpid()) || t.ID == keeper.ProcessTarget(a.keeper.PID())
+	})
 	if to != 0 {
-		w.Targets = append(w.Targets, relay)
+		w.Targets = append(w.Targets, a.relayTarget(relay))
 	}
 	if err := a.keeper.SetAddress(ctx, w); err != nil {
 		return err
 	}
 	if a.set[number] = w; to != 0 {
-		a.relay[number] = keeper.Address{Host: host, Port: number, Targets: []keeper.Target{relay}}
+		a.relay[number] = relay
 	}
 	return nil
 }

@@ -1,17 +1,17 @@
-// Package relay serves the shared ports of services that run on other nodes.
+// Package relay is the agent's part in forwarding connections. It carries them through the mesh where TCP does not get through,
+// and opens the shared ports of services that run on other nodes.
 //
-// A shared port accepts connections on every node. On a node with an instance, the instance has the port. On every
-// other node the agent listens behind the keeper's address, and relays each connection through the mesh to a node with
-// an instance. State alone determines which nodes listen.
+// A shared port accepts connections on every node. On a node with an instance, the instance has the port. On every other node
+// the keeper's address leads to the proxy, or, if there is none, to a listener of the agent. State alone determines which nodes listen.
 package relay
 
 import (
 	"context"
-	"errors"
+	"crypto/ed25519"
 	"fmt"
 	"log/slog"
-	"math"
 	"net"
+	"net/netip"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -19,12 +19,13 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
-	"github.com/isonomia-mesh/isonomia/internal/splice"
+	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/internal/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/forward"
 	"github.com/isonomia-mesh/isonomia/node/internal/tunnel"
 )
 
@@ -57,6 +58,12 @@ type Config struct {
 	Lead func(ctx context.Context, number, to int) (held bool)
 	Emit func(api.Event)
 	Log  *slog.Logger
+
+	// The rest is for an agent with a proxy, which also calls Complete and Follow.
+	Key       ed25519.PrivateKey         // this node's
+	Addresses func(node string) []string // where another node's mesh listens
+	// RouteToProxy is like Route, for a port that the keeper holds for the proxy.
+	RouteToProxy func(ctx context.Context, host string, number, to int) (held bool)
 }
 
 // Relay serves this node's side of all shared ports.
@@ -69,29 +76,47 @@ type Relay struct {
 	index    uint64           // of the State that ports matches
 	arranged chan struct{}    // closed and replaced whenever index is set
 
-	slots     slots
-	reported  atomic.Int64 // when refused connections were last an event, Unix seconds
-	budget    tunnel.Budget
-	latencies latencies
-	sessions  sync.Map // *session by the id of its tunnel
-	exclusive sync.Map // for each connection to an exclusive instance: *state.InstanceSpec to the func that resets it
-	conns     sync.WaitGroup
+	engine   *forward.Forwarder
+	proxy    proxy
+	reported atomic.Int64 // when refused connections were last an event, Unix seconds
+	budget   tunnel.Budget
+	sessions sync.Map // *session by the id of its tunnel
+	conns    sync.WaitGroup
 }
 
 // port is one shared port that this node answers for another.
 type port struct {
 	r       state.Reservation
 	host    string
-	behind  bool          // l is behind the keeper's address
-	l       net.Listener  // nil while the number cannot be had
-	ended   chan struct{} // closed when nothing accepts from l any more
-	problem string        // why l is nil
+	socket  netip.AddrPort // the proxy's for this port, if it has one
+	behind  bool           // the keeper's address leads to l, or to socket if l is nil
+	l       *listener
+	problem string // why the number cannot be had
 	wait    time.Duration
 	retry   time.Time
 }
 
+func (p *port) answered() bool { return p.behind || p.l != nil }
+
+// listener has freed its port when any call of Close returns.
+type listener struct {
+	*net.TCPListener
+	closing sync.Once
+}
+
+func (l *listener) Close() error {
+	l.closing.Do(func() { unixnet.Release(l.TCPListener) })
+	return nil
+}
+
+func targetOf(r state.Reservation) routing.Target {
+	return routing.Target{System: r.System, Service: r.Service, Port: r.Name}
+}
+
 // New returns a Relay that answers nothing before Run.
-func New(cfg Config) *Relay {
+func New(cfg Config) *Relay { return newRelay(cfg, maxConnections) }
+
+func newRelay(cfg Config, connections int) *Relay {
 	if cfg.Known == nil {
 		cfg.Known = func() *state.State { return cfg.Replica.State() }
 	}
@@ -100,7 +125,13 @@ func New(cfg Config) *Relay {
 			return cfg.Lead != nil && cfg.Lead(ctx, number, to)
 		}
 	}
-	return &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), slots: slots{free: maxConnections, taken: map[[2]string]int{}}}
+	r := &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), proxy: proxy{changed: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}}
+	engine := forward.Config{Mesh: r.reach, MaxConnections: connections, AtLimit: r.reportLimit, Log: cfg.Log}
+	if cfg.Key != nil {
+		engine.Credentials, _ = forward.Credentials(cfg.Key) // whoever gives them to the proxy reports an error
+	}
+	r.engine, _ = forward.New(engine) // fails only for damaged credentials
+	return r
 }
 
 // Run keeps this node's ports as State wants them, and serves the streams of other nodes' relays, until ctx ends.
@@ -109,16 +140,24 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 	server.Go(func() { r.serve(ctx, streams) })
 	changed, stop := r.cfg.Replica.Watch()
 	defer stop()
+	defer r.engine.Close()
+	if r.cfg.Key != nil {
+		server.Go(func() { r.serveProxy(ctx) })
+		if len(forward.SharedTargets(r.cfg.Known())) > 0 { // their clients should not come to the agent meanwhile
+			wait.For(ctx, firstTable, r.proxy.changed)
+		}
+	}
 	for ctx.Err() == nil {
 		began := time.Now()
 		again := r.arrange(ctx)
-		r.resetTakenOver(r.cfg.Known())
 		wait.Rest(ctx, began)
-		wait.Until(ctx, again, changed)
+		wait.Until(ctx, again, changed, r.proxy.changed)
 	}
 	r.mu.Lock()
-	for key := range r.ports {
-		r.drop(key)
+	for key, p := range r.ports {
+		if p.l != nil { // the proxy's ports outlast the agent
+			r.drop(key)
+		}
 	}
 	r.mu.Unlock()
 	server.Wait()
@@ -152,22 +191,24 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.cfg.Known() // under the lock: never older than the State that Release was called for
-	wanted, host := wantedPorts(s, r.cfg.Node, r.shared.Get(s.Reservations, sharedPorts)), s.ListenHost(r.cfg.Node)
+	shared := r.shared.Get(s.Reservations, sharedPorts)
+	wanted, host, sockets := wantedPorts(s, r.cfg.Node, shared), s.ListenHost(r.cfg.Node), r.proxySockets()
+	r.buildTable(s, len(shared) > 0)
 	for key, have := range r.ports {
-		if want, ok := wanted[key]; !ok || want != have.r || host != have.host {
+		if want, ok := wanted[key]; !ok || want != have.r || host != have.host || sockets[targetOf(want)] != have.socket {
 			r.drop(key)
 		}
 	}
 	for key, want := range wanted {
 		have := r.ports[key]
 		if have == nil {
-			have = &port{r: want, host: host}
+			have = &port{r: want, host: host, socket: sockets[targetOf(want)]}
 			r.ports[key] = have
 		}
-		if have.l == nil && !time.Now().Before(have.retry) {
+		if !have.answered() && !time.Now().Before(have.retry) {
 			r.open(ctx, have)
 		}
-		if have.l == nil && (again.IsZero() || have.retry.Before(again)) {
+		if !have.answered() && (again.IsZero() || have.retry.Before(again)) {
 			again = have.retry
 		}
 	}
@@ -191,13 +232,18 @@ func (r *Relay) open(ctx context.Context, p *port) {
 	if p.problem != "" {
 		r.emit(p.r, "answered here again")
 	}
-	p.l, p.ended, p.problem, p.wait = l, make(chan struct{}), "", 0
-	r.conns.Go(func() { r.accept(ctx, p.r, l, p.ended) })
+	if p.problem, p.wait = "", 0; l != nil {
+		p.l = &listener{TCPListener: l.(*net.TCPListener)}
+		r.conns.Go(func() { r.engine.ServeShared(ctx, p.l, targetOf(p.r)) })
+	}
 }
 
 // listen listens behind the keeper's address, which holds the clients while neither the relay nor an instance takes them.
-// If the keeper cannot have the port, listen tries to bind it.
+// If the keeper cannot have the port, listen tries to bind it. It returns nil if the proxy listens instead.
 func (r *Relay) listen(ctx context.Context, p *port) (net.Listener, error) {
+	if p.behind = p.socket.IsValid() && r.cfg.RouteToProxy(ctx, p.host, p.r.Number, int(p.socket.Port())); p.behind {
+		return nil, nil
+	}
 	var plain net.ListenConfig
 	plain.SetMultipathTCP(false) // the kernel cannot steer connections to such a socket
 	l, err := plain.Listen(ctx, "tcp", net.JoinHostPort(p.host, "0"))
@@ -209,13 +255,6 @@ func (r *Relay) listen(ctx context.Context, p *port) (net.Listener, error) {
 	}
 	_ = l.Close()
 	return plain.Listen(ctx, "tcp", net.JoinHostPort(p.host, strconv.Itoa(p.r.Number)))
-}
-
-// listens reports whether the clients of a shared port may come to the relay.
-func (r *Relay) listens(of state.Reservation) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.ports[of.Key()] != nil
 }
 
 // describeBind finds out which process has the number.
@@ -238,10 +277,11 @@ func (r *Relay) drop(key string) {
 		ctx, cancel := context.WithTimeout(context.Background(), dialPatience)
 		defer cancel()
 		r.cfg.Route(ctx, p.host, p.r.Number, 0)
-		_ = p.l.(*net.TCPListener).SetDeadline(time.Now().Add(lastArrivals)) // then accept closes it
+		if p.l != nil {
+			_ = p.l.SetDeadline(time.Now().Add(lastArrivals)) // then the engine closes it
+		}
 	} else if p.l != nil {
-		unixnet.Release(p.l)
-		<-p.ended
+		_ = p.l.Close()
 	}
 }
 
@@ -260,136 +300,16 @@ func (r *Relay) Release(inst state.InstanceSpec) {
 	}
 }
 
-// accept takes clients' connections until the listener is closed.
-func (r *Relay) accept(ctx context.Context, of state.Reservation, l net.Listener, ended chan<- struct{}) {
-	defer close(ended)
-	defer context.AfterFunc(ctx, func() { unixnet.Release(l) })()
-	for turn := 0; ; turn = (turn + 1) % math.MaxInt32 {
-		c, err := l.Accept()
-		if err != nil {
-			if ctx.Err() == nil && isTemporary(err) {
-				wait.For(ctx, 100*time.Millisecond)
-				continue
-			}
-			_ = l.Close() // nothing accepts any more: clients are refused, not kept waiting
-			return
-		}
-		splice.Guard(c)
-		release, ok := r.slots.take(of.System, of.Service)
-		if !ok {
-			splice.Reset(c)
-			r.reportLimit(of)
-			continue
-		}
-		r.conns.Go(func() {
-			defer release()
-			r.relay(ctx, of, turn, c)
-		})
-	}
-}
-
-func (r *Relay) reportLimit(of state.Reservation) {
+func (r *Relay) reportLimit(target routing.Target) {
 	now, last := time.Now().Unix(), r.reported.Load()
-	if now-last >= int64(limitEvents/time.Second) && r.reported.CompareAndSwap(last, now) {
-		r.emit(of, fmt.Sprintf("at its limit: it has its share of the %d connections that a node relays", maxConnections))
+	if now-last < int64(limitEvents/time.Second) || !r.reported.CompareAndSwap(last, now) {
+		return
 	}
-}
-
-func (r *Relay) reachThrough(ctx context.Context, node string, req request) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialPatience)
-	defer cancel()
-	c, err := r.cfg.Dial(ctx, node)
-	if err != nil {
-		return nil, err
-	}
-	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
-	err = ask(c, req)
-	if !stop() && err == nil {
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		splice.Reset(c)
-		return nil, fmt.Errorf("node %.8s: %w", node, err)
-	}
-	return c, nil
-}
-
-// serve answers other nodes' relays until ctx ends.
-func (r *Relay) serve(ctx context.Context, l net.Listener) {
-	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
-	defer stop()
-	for {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		r.conns.Go(func() {
-			if err := r.serveOne(ctx, c); err != nil {
-				r.cfg.Log.Debug("serving a relay", "err", err)
-				_ = refuse(c, err.Error())
-			}
-		})
-	}
-}
-
-// serveOne serves a stream to its end, or returns why it is refused.
-func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
-	_ = c.SetDeadline(time.Now().Add(2 * dialPatience))
-	req, err := readRequest(c)
-	if err != nil {
-		return err
-	}
-	if req.verb == verbResume || req.verb == verbCheck {
-		return r.serveSession(c, req)
-	}
-	release, ok := r.slots.take(req.system, req.service)
-	if !ok {
-		return errors.New("too many connections")
-	}
-	defer release()
-	near, err := r.dialInstance(ctx, req)
-	if err != nil {
-		return err
-	}
-	if req.verb == verbPlain {
-		agree(c)
-		splice.Join(ctx, near, c)
-		return nil
-	}
-	s := r.newSession(req.tunnel, peerOf(c), near, verbCheck)
-	agree(c)
-	s.run(ctx, c)
-	return nil
-}
-
-// dialInstance connects to this node's own instance. Only shared ports of active instances can be reached. The asking node
-// may be a little ahead of this one's State.
-func (r *Relay) dialInstance(ctx context.Context, req request) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialPatience)
-	defer cancel()
-	addr, err := ownAddress(r.cfg.Known(), r.cfg.Node, req)
-	if err != nil {
-		changed, stop := r.cfg.Replica.Watch()
-		defer stop()
-		for end := time.Now().Add(time.Second); err != nil && time.Now().Before(end) && ctx.Err() == nil; {
-			wait.Until(ctx, end, changed)
-			addr, err = ownAddress(r.cfg.Known(), r.cfg.Node, req)
+	for _, of := range sharedPorts(r.cfg.Known().Reservations) {
+		if targetOf(of) == target {
+			r.emit(of, fmt.Sprintf("at its limit: it has its share of the %d connections that a node relays", maxConnections))
 		}
 	}
-	if err != nil {
-		return nil, err
-	}
-	return new(net.Dialer).DialContext(ctx, "tcp", addr)
-}
-
-// ownAddress is the address of a node's own instance that is active, or wakes when it is called.
-func ownAddress(s *state.State, self string, req request) (string, error) {
-	for _, inst := range s.ServiceInstances(req.system, req.service) {
-		if inst.Node == self && reconcile.ServesShared(inst, req.port) {
-			return net.JoinHostPort(inst.Spec.Host, strconv.Itoa(inst.Spec.Ports[req.port])), nil
-		}
-	}
-	return "", fmt.Errorf("no active instance of %s/%s here has a shared port %q", req.system, req.service, req.port)
 }
 
 // Unanswered returns the shared ports that this node should answer and cannot, by reservation key, with the reason.

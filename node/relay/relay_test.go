@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/forward"
 )
 
 // sharedState is a State with the nodes a, b, c (b and c in one zone) and instances of a service "web" with shared port 3000.
@@ -90,33 +92,13 @@ func floating(r state.Instance) state.Instance {
 	return r
 }
 
-func TestOnlySharedPortsOfActiveInstancesCanBeReached(t *testing.T) {
-	t.Parallel()
-	s := sharedState(inst("b", state.Active, false), inst("c", state.Prepared, false))
-	ok := request{verbPlain, "default", "web", "http", ""}
-	if addr, err := ownAddress(s, "b", ok); err != nil || addr != "host-b:3000" {
-		t.Error(addr, err)
-	}
-	for name, req := range map[string]request{"private": {verbPlain, "default", "web", "debug", ""}, "unknown": {verbPlain, "default", "web", "x", ""},
-		"service": {verbPlain, "default", "we", "http", ""}, "system": {verbPlain, "other", "web", "http", ""}} {
-		if addr, err := ownAddress(s, "b", req); err == nil {
-			t.Errorf("%s: %s", name, addr)
-		}
-	}
-	for _, self := range []string{"a", "c"} {
-		if addr, err := ownAddress(s, self, ok); err == nil {
-			t.Errorf("%s: %s", self, addr)
-		}
-	}
-}
-
 func FuzzRequest(f *testing.F) {
-	for _, seed := range []string{"1 default/web/http", "1 a/b", "2 a/b/c/ID", "3 ID", "4 ID", "2 a/b/c", "1 a//c", "1 a/b/c/d", "", "1 a/b\x00/c", "1 a/b/ü"} {
+	for _, seed := range []string{"1 default/web/http", "1 a/b", "2 a/b/c/ID", "3 ID", "4 ID", "5 node=a/ID", "2 a/b/c", "1 a//c", "1 a/b/c/d", "", "1 a/b\x00/c", "1 a/b/ü"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
 		req, err := parseRequest(line)
-		if err == nil && req.line() != line+"\n" {
+		if err == nil && req.line() != line {
 			t.Errorf("%q reads as %+v", line, req)
 		}
 	})
@@ -204,6 +186,7 @@ type world struct {
 	streams  map[string]net.Listener
 	addr     string     // of the shared port on a
 	ends     chan error // how the instance's connections ended
+	limit    int        // of connections
 
 	cut    atomic.Bool
 	failed atomic.Int64 // dials that got no answer
@@ -299,11 +282,12 @@ func (w *world) blip() {
 	}
 }
 
-func (w *world) start(id string, adjust ...func(*Relay)) *Relay {
-	r := New(Config{Node: id, Replica: w.replicas[id], Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler), Dial: w.dial})
+func (w *world) start(id string, adjust ...func(*Config)) *Relay {
+	cfg := Config{Node: id, Replica: w.replicas[id], Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler), Dial: w.dial}
 	for _, f := range adjust {
-		f(r)
+		f(&cfg)
 	}
+	r := newRelay(cfg, cmp.Or(w.limit, maxConnections))
 	var ended sync.WaitGroup
 	w.t.Cleanup(ended.Wait)
 	ended.Go(func() { _ = r.Run(w.t.Context(), w.streams[id]) })
@@ -366,9 +350,7 @@ func TestTunnelToASilentNodeIsGivenUp(t *testing.T) {
 		w.blip()
 		end(w, c)
 		if !wait.Retry(t.Context(), time.Minute, time.Millisecond, func() bool {
-			a.slots.mu.Lock()
-			defer a.slots.mu.Unlock()
-			return a.slots.free == maxConnections
+			return a.engine.Stats().Open == 0
 		}) {
 			t.Errorf("%s: the connection keeps its slot", name)
 		}
@@ -384,7 +366,8 @@ func TestTakeOverResetsConnections(t *testing.T) {
 	w.start("b")
 	c := awaitTalk(t, w.addr)
 	defer c.Close()
-	s := sharedState(inst("c", state.Starting, false))
+	only.Node, only.Phase = "c", state.Starting
+	s := sharedState(only)
 	s.Nodes = s.Nodes.Set("b", state.Node{ID: "b", Down: true})
 	w.set(s)
 	if _, err := io.ReadAll(c); !errors.Is(err, syscall.ECONNRESET) {
@@ -395,7 +378,7 @@ func TestTakeOverResetsConnections(t *testing.T) {
 func TestNewConnectionsAvoidASilentNode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.set(sharedState(inst("b", state.Active, false), inst("c", state.Active, false)))
+	w.set(sharedState(inst("b", state.Active, false), inst("c", state.Active, false))) // c is nearer
 	w.start("a")
 	w.start("b")
 	awaitTalk(t, w.addr).Close()
@@ -417,7 +400,7 @@ func TestPortsOpenFromTheJournal(t *testing.T) {
 	kept := w.replicas["a"].State()
 	w.set(&state.State{})
 	for _, id := range []string{"a", "b"} {
-		w.start(id, func(r *Relay) { r.cfg.Known = func() *state.State { return kept } })
+		w.start(id, func(c *Config) { c.Known = func() *state.State { return kept } })
 	}
 	awaitTalk(t, w.addr).Close()
 }
@@ -428,7 +411,7 @@ func TestNodeOfAnEarlierReleaseIsReached(t *testing.T) {
 	w.start("a")
 	go func() {
 		for c, err := w.streams["b"].Accept(); err == nil; c, err = w.streams["b"].Accept() {
-			if line, _ := readLine(c); line == "1 default/web/http" {
+			if line, _ := forward.ReadLine(c); line == "1 default/web/http" {
 				io.WriteString(c, "+\n")
 				io.Copy(c, c)
 			} else {
@@ -514,14 +497,12 @@ func TestUnansweredWaitsForTheIndex(t *testing.T) {
 func TestConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	a, _, addr := w.start("a", func(r *Relay) { r.slots.free = 4 }), w.start("b"), w.addr
+	w.limit = 4
+	_, _, addr := w.start("a"), w.start("b"), w.addr
 	open := []net.Conn{awaitTalk(t, addr), awaitTalk(t, addr)}
 	if c, err := talk(addr); err == nil {
 		c.Close()
 		t.Error("a connection beyond the limit was relayed")
-	}
-	if _, ok := a.slots.take("default", "other"); !ok {
-		t.Error("one service has taken all slots")
 	}
 	for _, c := range open {
 		c.Close()
@@ -534,7 +515,8 @@ func TestOnlySharedPortsAreServed(t *testing.T) {
 	w := newWorld(t)
 	a, _, addr := w.start("a"), w.start("b"), w.addr
 	awaitTalk(t, addr).Close()
-	for _, req := range []request{{verbPlain, "default", "web", "debug", ""}, {verbPlain, "default", "none", "http", ""}} {
+	listen(t, w.hosts["b"]+":8000")
+	for _, req := range []request{{verbPlain, "default", "web", "debug", "", ""}, {verbPlain, "default", "none", "http", "", ""}} {
 		if c, err := a.reachThrough(t.Context(), "b", req); err == nil {
 			c.Close()
 			t.Errorf("%+v was reached", req)
@@ -545,8 +527,8 @@ func TestOnlySharedPortsAreServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	io.WriteString(c, strings.Repeat("x", maxLine))
-	if line, err := readLine(c); err != nil || !strings.HasPrefix(line, "-") {
+	io.WriteString(c, strings.Repeat("x", forward.MaxLine))
+	if line, err := forward.ReadLine(c); err != nil || !strings.HasPrefix(line, "-") {
 		t.Errorf("%q, %v", line, err)
 	}
 }

@@ -8,11 +8,15 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/internal/forward"
 	"github.com/isonomia-mesh/isonomia/node/internal/tunnel"
 )
 
-// resumeWithin is how long a connection outlasts the silence of the other node.
-const resumeWithin = 5 * time.Minute
+const (
+	resumeWithin = 5 * time.Minute       // how long a connection outlasts the silence of the other node
+	firstPause   = 20 * time.Millisecond // between two attempts; it doubles
+	lastPause    = time.Second
+)
 
 // session keeps a tunnel supplied with streams.
 type session struct {
@@ -48,10 +52,7 @@ func (s *session) run(ctx context.Context, stream net.Conn) {
 
 func (s *session) carry(stream net.Conn) {
 	s.Carry(stream)
-	select {
-	case s.lost <- struct{}{}:
-	default:
-	}
+	signal(s.lost)
 }
 
 // restore reports whether the tunnel got another stream.
@@ -93,7 +94,7 @@ func (r *Relay) serveSession(c net.Conn, req request) error {
 	if !ok || s.node != peerOf(c) {
 		return errNoTunnel
 	}
-	if agree(c); req.verb == verbResume {
+	if forward.Agree(c); req.verb == verbResume {
 		s.carry(c)
 	}
 	_ = c.Close()

@@ -1,13 +1,10 @@
 package relay
 
 import (
-	"errors"
-	"fmt"
 	"io"
-	"net"
 	"strings"
-	"syscall"
-	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/internal/forward"
 )
 
 // A stream of mesh.ProtoProxy begins with a request and its answer:
@@ -16,13 +13,12 @@ import (
 //	2 SYSTEM/SERVICE/PORT/ID\n   connect to an instance; the frames of a new tunnel follow
 //	3 ID\n                       the frames of that tunnel continue on this stream
 //	4 ID\n                       does that tunnel still exist? Nothing follows.
+//	5 REQUEST/ID\n               like 2, with the request of a link. 1 and 2 reach only shared ports.
 //
 //	+\n                          agreed
 //	-REASON\n                    refused; the stream ends
 //
 // A line has at most 512 bytes. Nothing follows a request before its answer.
-
-const maxLine = 512
 
 // verb is the first word of a request.
 type verb string
@@ -32,22 +28,20 @@ const (
 	verbOpen   verb = "2"
 	verbResume verb = "3"
 	verbCheck  verb = "4"
+	verbRoute  verb = "5"
 )
 
-// refusal is the reason in an answer. The texts of these two are part of the protocol.
-type refusal string
-
+// The texts of these refusals are part of the protocol.
 const (
-	errMalformed refusal = "the request for a port is malformed"
-	errNoTunnel  refusal = "no such tunnel"
+	errMalformed = forward.ErrMalformed
+	errNoTunnel  = forward.Refusal("no such tunnel")
 )
-
-func (r refusal) Error() string { return string(r) }
 
 // request names a port of a service, a tunnel, or both.
 type request struct {
 	verb                          verb
 	system, service, port, tunnel string
+	route                         string // a forward.Request
 }
 
 // fields returns the parts that the request's verb has.
@@ -57,6 +51,8 @@ func (r *request) fields() []*string {
 		return []*string{&r.system, &r.service, &r.port}
 	case verbOpen:
 		return []*string{&r.system, &r.service, &r.port, &r.tunnel}
+	case verbRoute:
+		return []*string{&r.route, &r.tunnel}
 	case verbResume, verbCheck:
 		return []*string{&r.tunnel}
 	}
@@ -68,7 +64,7 @@ func (r request) line() string {
 	for _, field := range r.fields() {
 		parts = append(parts, *field)
 	}
-	return string(r.verb) + " " + strings.Join(parts, "/") + "\n"
+	return string(r.verb) + " " + strings.Join(parts, "/")
 }
 
 // parseRequest reads a first line without its end.
@@ -89,64 +85,9 @@ func parseRequest(line string) (request, error) {
 }
 
 func readRequest(r io.Reader) (request, error) {
-	line, err := readLine(r)
+	line, err := forward.ReadLine(r)
 	if err != nil {
 		return request{}, err
 	}
 	return parseRequest(line)
-}
-
-// readLine reads up to the end of a line and not a byte further.
-func readLine(r io.Reader) (string, error) {
-	var line []byte
-	for b := make([]byte, 1); len(line) < maxLine; {
-		if _, err := io.ReadFull(r, b); err != nil {
-			return "", fmt.Errorf("read a line of the relay: %w", err)
-		}
-		if b[0] == '\n' {
-			return string(line), nil
-		}
-		line = append(line, b[0])
-	}
-	return "", fmt.Errorf("a line of the relay is longer than %d bytes", maxLine)
-}
-
-// ask asks for a port and waits until it is connected.
-func ask(c net.Conn, req request) error {
-	if _, err := io.WriteString(c, req.line()); err != nil {
-		return err
-	}
-	answer, err := readLine(c)
-	switch {
-	case err != nil:
-		return err
-	case answer == "+":
-		return nil
-	}
-	return refusal(strings.ToValidUTF8(strings.TrimPrefix(answer, "-"), "?"))
-}
-
-// agree answers a request. If the stream is broken, its next reader finds that out.
-func agree(c net.Conn) {
-	_, _ = io.WriteString(c, "+\n")
-	_ = c.SetDeadline(time.Time{})
-}
-
-// refuse answers with a reason and ends the stream.
-func refuse(c net.Conn, why string) error {
-	why = strings.ReplaceAll(why, "\n", " ")
-	_ = c.SetWriteDeadline(time.Now().Add(time.Second))
-	_, err := io.WriteString(c, "-"+why[:min(len(why), maxLine-2)]+"\n")
-	return errors.Join(err, c.Close())
-}
-
-// isTemporary reports whether accepting may succeed later: a connection was given up before it was taken, or there are no
-// descriptors at the moment.
-func isTemporary(err error) bool {
-	for _, e := range []error{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EINTR} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
 }

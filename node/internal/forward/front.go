@@ -43,8 +43,14 @@ func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Co
 	}
 }
 
-// SharedTargets returns the shared ports of all systems.
+// Version is the first version of State in which all nodes know links, and their requests on the mesh.
+const Version = 9
+
+// SharedTargets returns the shared ports of all systems, if the proxy serves them.
 func SharedTargets(s *state.State) (targets []routing.Target) {
+	if s.Version < Version {
+		return nil
+	}
 	for _, r := range s.Reservations.All() {
 		if r.Resource == "ports" && r.Scope == state.PortShared {
 			targets = append(targets, routing.Target{System: r.System, Service: r.Service, Port: r.Name})

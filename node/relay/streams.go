@@ -1,0 +1,134 @@
+package relay
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/internal/splice"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/forward"
+)
+
+// opened is a tunnel that the other node has agreed to, and that has no client yet.
+type opened struct {
+	r        *Relay
+	id, node string
+	stream   net.Conn
+}
+
+func (o opened) Join(ctx context.Context, client net.Conn) {
+	o.r.newSession(o.id, o.node, client, verbResume).run(ctx, o.stream)
+}
+
+func (o opened) Reset() { splice.Reset(o.stream) }
+
+// reach connects to another node's upstream through its agent, in a way that its release knows.
+func (r *Relay) reach(ctx context.Context, to forward.Request) (forward.Stream, error) {
+	s := r.cfg.Known()
+	req := request{verb: verbRoute, route: to.String(), system: to.Target.System, service: to.Target.Service, port: to.Target.Port, tunnel: rand.Text()}
+	if s.Version < forward.Version && !to.Datagrams {
+		req.verb = verbOpen
+		if inst, ok := sharing(s, to.Node, to.Target); ok && s.Nodes.At(to.Node).Away > 0 { // only its keeper runs
+			d := net.Dialer{Timeout: dialPatience}
+			c, err := d.DialContext(ctx, "tcp", net.JoinHostPort(s.AnnouncedHost(inst), strconv.Itoa(inst.Spec.Ports[req.port])))
+			return forward.Plain{Conn: c}, err
+		}
+	}
+	c, err := r.reachThrough(ctx, to.Node, req)
+	if req.verb == verbOpen && errors.Is(err, errMalformed) {
+		req.verb = verbPlain
+		c, err = r.reachThrough(ctx, to.Node, req)
+		return forward.Plain{Conn: c}, err
+	}
+	return opened{r, req.tunnel, to.Node, c}, err
+}
+
+// sharing returns an instance on a node for which the target is a shared port.
+func sharing(s *state.State, node string, target routing.Target) (state.InstanceSpec, bool) {
+	all := s.ServiceInstances(target.System, target.Service)
+	i := slices.IndexFunc(all, func(r state.Instance) bool { return r.Node == node && r.Spec.Scopes[target.Port] == state.PortShared })
+	if i < 0 {
+		return state.InstanceSpec{}, false
+	}
+	return all[i].InstanceSpec, true
+}
+
+func (r *Relay) reachThrough(ctx context.Context, node string, req request) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialPatience)
+	defer cancel()
+	c, err := r.cfg.Dial(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
+	err = forward.Ask(c, req.line())
+	if !stop() && err == nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		splice.Reset(c)
+		return nil, err
+	}
+	return c, nil
+}
+
+// serve answers other nodes' relays until ctx ends.
+func (r *Relay) serve(ctx context.Context, l net.Listener) {
+	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
+	defer stop()
+	for {
+		c, err := l.Accept()
+		if err != nil {
+			return
+		}
+		r.conns.Go(func() {
+			if err := r.serveOne(ctx, c); err != nil {
+				r.cfg.Log.Debug("serving a relay", "err", err)
+				forward.Refuse(c, err)
+			}
+		})
+	}
+}
+
+// serveOne serves a stream to its end, or returns why it is refused.
+func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
+	_ = c.SetDeadline(time.Now().Add(2 * dialPatience))
+	req, err := readRequest(c)
+	if err != nil {
+		return err
+	}
+	to := forward.Request{Target: routing.Target{System: req.system, Service: req.service, Port: req.port}, Node: r.cfg.Node, Insist: true}
+	switch req.verb {
+	case verbResume, verbCheck:
+		return r.serveSession(c, req)
+	case verbRoute:
+		if to, err = forward.ParseRequest(req.route); err != nil {
+			return err
+		}
+	default:
+		if _, ok := sharing(r.cfg.Known(), r.cfg.Node, to.Target); !ok {
+			return fmt.Errorf("no instance of %s/%s here has a shared port %q", req.system, req.service, req.port)
+		}
+	}
+	from := peerOf(c)
+	if from == "" { // not a stream of the mesh: whoever gave Run the listener vouches for it
+		from = r.cfg.Node
+	}
+	return r.engine.Receive(ctx, from, to, func(ctx context.Context, instance net.Conn) {
+		if req.verb == verbPlain {
+			forward.Agree(c)
+			splice.Join(ctx, instance, c)
+			return
+		}
+		s := r.newSession(req.tunnel, peerOf(c), instance, verbCheck)
+		forward.Agree(c)
+		s.run(ctx, c)
+	})
+}
