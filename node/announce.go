@@ -41,7 +41,7 @@ func (n *Node) announceLoop(ctx context.Context) error {
 		case err != nil:
 			n.log.Debug("announcing", "err", err)
 			wait.For(ctx, retry.Next())
-		case told:
+		case told && !n.awaitsRedirects():
 			wait.Until(ctx, time.Now().Add(time.Minute), n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed)
 		default:
 			wait.For(ctx, factsEvery, n.disk.Changed(), n.agent.PortTaken(), n.agent.Lacks.Found(), n.agent.Servers.Changed(), n.keeperStarted, n.address.changed)
@@ -55,6 +55,9 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	now := selfNode(n.cfg, n.id, n.address.hosts(), have.Attributes)
 	if n.oldKeeper.Load() {
 		maps.Copy(now.Attributes, map[string]string{state.AttrKeeper: state.OldKeeper, state.AttrLimits: state.None, state.AttrImages: "no"})
+	}
+	if delete(now.Attributes, state.AttrNetwork); n.redirects(ctx, have) {
+		now.Attributes[state.AttrNetwork] = "yes"
 	}
 	if n.fsm.State().Version >= 3 {
 		now.Taken = n.agent.PortsTaken(ctx, have)

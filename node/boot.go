@@ -98,6 +98,9 @@ func bootstrap(cfg Config, id *mesh.Identity, address *addressWatch) (*trust.Clu
 func selfNode(cfg Config, id *mesh.Identity, at hostPair, announced map[string]string) state.Node {
 	n := state.Node{ID: id.ID, Name: cfg.Name, Server: os.Geteuid() == 0, Key: id.Public(), SealKey: id.SealPub, Attributes: facts.Of(cfg.Dir, cfg.Attributes, announced, cfg.Allowed),
 		Host: at.announce, Version: Version, StateMax: state.StateVersion}
+	if announced == nil && machineRedirects() {
+		n.Attributes[state.AttrNetwork] = "yes"
+	}
 	if at.listen != at.announce {
 		n.Attributes[state.AttrListen] = at.listen
 	}

@@ -73,7 +73,8 @@ type Node struct {
 	known   func() *state.State // the newest committed State: raft's, or the journal's
 	rebuild *rebuild.Rebuilder
 
-	oldKeeper     atomic.Bool   // see state.OldKeeper
+	oldKeeper     atomic.Bool // see state.OldKeeper
+	redirecting   redirectsFact
 	keeperStarted chan struct{} // capacity 1: oldKeeper may have changed
 
 	restarted bool   // the agent has restarted within this process

@@ -102,6 +102,13 @@ func (g *Group) Born() {
 // HoldsFamily reports whether the group is a cgroup v2, which holds all descendants of its first process.
 func (g *Group) HoldsFamily() bool { return g.dir != "" }
 
+// ID returns the number by which BPF programs know a group that holds a family.
+func (g *Group) ID() (uint64, error) {
+	var st unix.Stat_t
+	err := unix.Stat(g.dir, &st)
+	return st.Ino, os.NewSyscallError("stat", err)
+}
+
 // PIDs returns the processes of the family.
 func (g *Group) PIDs() (list []int) {
 	procs, _ := os.ReadFile(filepath.Join(g.dir, "cgroup.procs"))

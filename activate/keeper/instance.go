@@ -29,6 +29,7 @@ type instance struct {
 	started time.Time
 	group   *confine.Group // nil: it has ended before this program became the keeper
 	family  family
+	hooked  uint64 // the id of its cgroup, if that is under the network's rules
 	out     *output
 	base    uint64 // lines the log had lost before this start
 	notify  *net.UnixConn
@@ -83,6 +84,7 @@ func (k *keeper) launch(spec Spec, log *logFile) (_ *instance, err error) {
 		stops: make(chan time.Duration, 1), said: make(chan struct{}, 1), gone: make(chan struct{})}
 	defer func() {
 		if err != nil {
+			k.unhook(in)
 			in.discard()
 		}
 	}()
@@ -144,6 +146,9 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	in.family = relative
 	if in.group.HoldsFamily() {
 		in.family, sys.UseCgroupFD, sys.CgroupFD = group{in.group}, true, int(in.group.FD.Fd())
+	}
+	if err := k.hook(in); err != nil {
+		return nil, err
 	}
 	root, err := k.rootOf(spec)
 	if err != nil {
@@ -224,6 +229,7 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 	}
 	notices.Wait()
 	k.meter.keepLast(in)
+	k.unhook(in)
 	in.group.Close()
 	in.out.say("ended %s: %v", in.spec.ID, *in.exit)
 	in.out.finish(drainPatience)

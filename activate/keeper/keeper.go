@@ -32,6 +32,7 @@ type keeper struct {
 	addresses *address.Table
 	proxy     *proxy
 	meter     meter
+	network   network
 
 	mu        sync.Mutex // guards what follows; never held while waiting
 	closing   bool
@@ -58,6 +59,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	k.addresses = address.New(behind{k})
 	k.addresses.Count(g.Root)
 	k.proxy = newProxy(h.dir, c, log)
+	k.openNetwork()
 	k.loadAllowance()
 	return k
 }

@@ -211,6 +211,12 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		return send(c, reply{Proxy: s.k.proxy.status()})
 	case opMeasure:
 		return s.answerMeasure(c)
+	case opRedirects:
+		return send(c, reply{Redirects: s.k.network.works()})
+	case opSetNetwork:
+		if err := s.k.network.receive(req.ID, req.Part); err != nil {
+			return err
+		}
 	case opOwner:
 		id, err := s.k.owner(req.PID)
 		if err != nil {

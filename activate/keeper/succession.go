@@ -20,6 +20,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/sockhook"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 )
 
@@ -41,19 +42,20 @@ var ErrBusy = errors.New("the keeper is busy")
 
 // will is what one program leaves to the next. Later versions add fields; a program refuses a version that it does not know.
 type will struct {
-	Version   int          `json:"version"`
-	Boot      string       `json:"boot"`
-	Lock      int          `json:"lock"`   // descriptor, as all ints that follow
-	Socket    int          `json:"socket"` // that clients connect to
-	Base      string       `json:"base,omitempty"`
-	Cgroups   string       `json:"cgroups,omitempty"`
-	Former    string       `json:"former,omitempty"`
-	Lease     Lease        `json:"lease"`
-	Extended  Extensions   `json:"extensions,omitempty"`
-	Starts    []bequest    `json:"starts"`
-	Armed     []Spec       `json:"armed,omitempty"`
-	Addresses address.Kept `json:"addresses"`
-	Proxy     keptProxy    `json:"proxy"`
+	Version   int           `json:"version"`
+	Boot      string        `json:"boot"`
+	Lock      int           `json:"lock"`   // descriptor, as all ints that follow
+	Socket    int           `json:"socket"` // that clients connect to
+	Base      string        `json:"base,omitempty"`
+	Cgroups   string        `json:"cgroups,omitempty"`
+	Former    string        `json:"former,omitempty"`
+	Lease     Lease         `json:"lease"`
+	Extended  Extensions    `json:"extensions,omitempty"`
+	Starts    []bequest     `json:"starts"`
+	Armed     []Spec        `json:"armed,omitempty"`
+	Addresses address.Kept  `json:"addresses"`
+	Hooks     sockhook.Kept `json:"hooks,omitzero"`
+	Proxy     keptProxy     `json:"proxy"`
 }
 
 // bequest describes one start in a will.
@@ -127,6 +129,8 @@ func (s *server) tryReplace(program *os.File) (busy string, err error) {
 	k := s.k
 	k.proxy.mu.Lock()
 	defer k.proxy.mu.Unlock()
+	k.network.mu.Lock()
+	defer k.network.mu.Unlock()
 	still.Lock()
 	defer still.Unlock()
 	busy, thaw := k.addresses.Freeze()
@@ -240,6 +244,9 @@ func (s *server) write(open *inheritance) (w will, err error) {
 	if w.Proxy, err = k.proxy.bequeath(open); err != nil {
 		return w, err
 	}
+	if w.Hooks, err = k.network.hooks.Keep(open.add); err != nil {
+		return w, err
+	}
 	w.Addresses, err = k.addresses.Keep(open.add)
 	return w, err
 }
@@ -305,6 +312,7 @@ func readWill() (*will, error) {
 	}
 	w.Proxy.closeOnExec()
 	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket)
+	kept = slices.AppendSeq(kept, maps.Values(w.Hooks.Maps))
 	for _, b := range w.Starts {
 		kept = append(kept, b.Output[0], b.Output[1], b.Notify)
 	}
@@ -346,6 +354,9 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 		if err := k.lease.renew(w.Lease); err != nil {
 			k.log.Error("taking over the lease", "error", err)
 		}
+	}
+	if err := k.network.hooks.Adopt(w.Hooks); err != nil {
+		k.log.Error("taking over redirects and closed ports", "error", err)
 	}
 	for _, b := range w.Starts {
 		if err := k.adopt(b); err != nil {
@@ -402,6 +413,7 @@ func (k *keeper) adopt(b bequest) error {
 	if in.group = g; g.HoldsFamily() {
 		in.family = group{g}
 	}
+	failed = errors.Join(failed, k.hook(in))
 	_ = in.family.still(false) // the timer that would end a pause is gone
 	if b.Watched {
 		in.mu.Lock()

@@ -72,6 +72,8 @@ const (
 	opMemory      = "memory"
 	opMeasure     = "measure"
 	opArm         = "arm"
+	opSetNetwork  = "set_network"
+	opRedirects   = "redirects"
 )
 
 // Error codes of the wire and the sentinels that they stand for on both sides. Never renamed, never reused.
@@ -168,6 +170,14 @@ type Spec struct {
 	Namespace confine.Namespace `json:"namespace,omitempty"`
 	// Own maps port numbers that are fixed in the program to instance ports.
 	Own []Own `json:"own,omitempty"`
+	// System is that of the service. It decides which closed ports the processes reach.
+	System string `json:"system,omitempty"`
+	// Closed are the service's ports that are closed at its start. What Client.SetNetwork says about them comes first.
+	Closed []int `json:"closed,omitempty"`
+	// Floating says that Ports are not the declared ones, and so are closed.
+	Floating bool `json:"floating,omitempty"`
+	// OwnNetwork exempts a program with a network namespace of its own from redirects and closed ports.
+	OwnNetwork bool `json:"own_network,omitempty"`
 	// Leased says that the start may run only while the node has a lease. See Lease.
 	Leased bool `json:"leased,omitempty"`
 	// Woken is set by the keeper when it arms the start.
@@ -270,6 +280,8 @@ type request struct {
 	Program string `json:"program,omitempty"`
 	// Address is the address to set. Other operations use only its host and port.
 	Address *Address `json:"address,omitempty"`
+	// Part is that of set_network. All parts of a table have one ID.
+	Part tablePart `json:"part,omitzero"`
 	// ProxySockets are those of set_proxy, by name.
 	ProxySockets map[string]ProxySocket `json:"proxy_sockets,omitempty"`
 }
@@ -300,8 +312,9 @@ type reply struct {
 	Memory      int64           `json:"memory,omitempty"`
 	Proxy       ProxyStatus     `json:"proxy,omitzero"`
 	// Measured and Traffic answer measure.
-	Measured []Measurement         `json:"measured,omitempty"`
-	Traffic  []address.PortTraffic `json:"traffic,omitempty"`
+	Measured  []Measurement         `json:"measured,omitempty"`
+	Traffic   []address.PortTraffic `json:"traffic,omitempty"`
+	Redirects bool                  `json:"redirects,omitempty"`
 	// LeasedUntil answers extend.
 	LeasedUntil time.Duration `json:"until_ns,omitempty"`
 }
@@ -387,8 +400,8 @@ func parseRequest(body []byte) (request, error) {
 		return request{}, fmt.Errorf("%w: a value of %q is out of range", ErrBadRequest, r.Op)
 	}
 	switch r.Op {
-	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opSetProxy, opProxy:
-	case opStop, opForget, opTail, opConnections, opPause, opMemory:
+	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opRedirects, opSetProxy, opProxy:
+	case opStop, opForget, opTail, opConnections, opPause, opMemory, opSetNetwork:
 		if r.ID == "" {
 			return request{}, fmt.Errorf("%w: %s without an id", ErrBadRequest, r.Op)
 		}

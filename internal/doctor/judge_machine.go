@@ -43,6 +43,8 @@ var features = []struct {
 		"findmnt -t cgroup2 || sudo mount -t cgroup2 none /sys/fs/cgroup  # must be rw; needs Linux 5.14", delegated},
 	{CodePortMap, "fixed ports of programs can be mapped", "ports cannot be mapped", "Services with `to` in a port block do not start.",
 		"uname -r  # needs Linux 5.8; a container needs CAP_BPF and CAP_NET_ADMIN", ""},
+	{CodeClosedPorts, "services have names, and ports can be closed", "ports cannot be closed", "Other machines reach every port here. Its services cannot use names, and their connections are not encrypted.",
+		"uname -r  # needs Linux 5.14 and cgroup v2; a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN", asRoot},
 	{CodeSecrets, "secrets can be kept in memory", "neither /run nor /dev/shm is a writable tmpfs", "Services with secrets do not start here.",
 		"sudo mount -t tmpfs tmpfs /dev/shm", ""},
 }

@@ -34,6 +34,12 @@ const OldKeeper = "old"
 // HasOldKeeper reports whether the node announces OldKeeper.
 func (n Node) HasOldKeeper() bool { return n.Attributes[AttrKeeper] == OldKeeper }
 
+// AttrNetwork is "yes", or absent. Models do not see it, so no expression changes when an upgrade brings it.
+const AttrNetwork = "isonomia_network"
+
+// Redirects reports whether the node's keeper redirects the connections of services, and closes ports.
+func (n Node) Redirects() bool { return n.Attributes[AttrNetwork] == "yes" }
+
 // None is the value of AttrLimits, AttrDysnomia, AttrServers and AttrAllows for an empty list.
 const None = "none"
 

@@ -116,7 +116,10 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Spec.Health = &activate.Health{HTTP: h.HTTP, TCP: h.TCP, Command: h.Command, Port: h.Port, Timeout: h.Timeout}
 	}
 	in = i.withSecrets(s, r, in).WithPlaces()
-	for _, port := range r.Spec.Ports {
+	for name, port := range r.Spec.Ports {
+		if r.Closes(name) && r.Spec.Sockets[name] == "" {
+			in.Spec.Closed = append(in.Spec.Closed, port)
+		}
 		for o := range s.PortHolders(i.cfg.Node, port) {
 			if o.Obsolete {
 				in.Replaces = append(in.Replaces, o.Key)

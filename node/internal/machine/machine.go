@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -23,8 +24,10 @@ func TryKernel(agent int) *doctor.Machine {
 	if m.Root {
 		m.Features[doctor.CodeMounts] = refusedUnless(confine.CanView())
 	}
+	m.Features[doctor.CodeClosedPorts] = doctor.ErrRefused
 	err := confine.TryGroup(func(group *os.File) {
 		if m.Root {
+			m.Features[doctor.CodeClosedPorts] = keeper.TryNetwork(group)
 			m.Features[doctor.CodePortMap] = address.GiveOwn(group, []address.Own{{Says: 80, Gets: 8000}}, false)
 		}
 	})

@@ -1,0 +1,171 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/routing"
+)
+
+const (
+	maxPart  = maxFrame / 2 // bytes of a table in one request; base64 adds a third
+	maxTable = 32 << 20
+)
+
+// tablePart is a piece of the JSON of a sockhook.Table.
+type tablePart struct {
+	Offset int    `json:"offset"`
+	Data   []byte `json:"data"`
+	Last   bool   `json:"last,omitempty"`
+}
+
+// SetNetwork has the kernel apply a table's redirects and closed ports. frontPort and dnsPort are those of the proxy; 0 = none.
+// The table survives the agent, not the keeper. A keeper that cannot redirect ignores it, and an older one returns ErrUnknownOp.
+func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
+	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort}
+	for _, name := range table.Names {
+		t.Virtual = append(t.Virtual, name.Address)
+	}
+	whole, err := json.Marshal(t)
+	for id, at := rand.Text(), 0; err == nil && at < len(whole); at += maxPart {
+		end := min(at+maxPart, len(whole))
+		_, err = c.call(ctx, request{Op: opSetNetwork, ID: id, Part: tablePart{Offset: at, Data: whole[at:end], Last: end == len(whole)}})
+	}
+	return err
+}
+
+// publicPorts returns the ports of the node's own services that are not closed.
+func publicPorts(table routing.Table) (ports []uint16) {
+	for _, route := range table.Routes {
+		for _, u := range route.Upstreams {
+			_, digits, _ := net.SplitHostPort(u.Address)
+			if port, err := strconv.ParseUint(digits, 10, 16); err == nil && u.Node == table.Node && len(route.Systems) == 0 {
+				ports = append(ports, uint16(port))
+			}
+		}
+	}
+	return ports
+}
+
+// Redirects reports whether the keeper can redirect connections and close ports. An older keeper returns ErrUnknownOp.
+func (c *Client) Redirects(ctx context.Context) (bool, error) {
+	r, err := c.call(ctx, request{Op: opRedirects})
+	return r.Redirects, err
+}
+
+// TryNetwork returns why a keeper could not redirect connections and close ports. The caller removes the empty control group afterwards.
+func TryNetwork(group *os.File) error { return sockhook.Try(group) }
+
+// network is the keeper's side of names and closed ports.
+type network struct {
+	hooks *sockhook.Hooks
+	works func() bool // the same for as long as the program runs
+
+	mu     sync.Mutex // guards what follows; held while a table is applied
+	upload string     // the id of the table that is arriving
+	parts  []byte
+}
+
+func (k *keeper) openNetwork() {
+	k.network.hooks = sockhook.New(slices.DeleteFunc([]string{k.groups.Root, k.groups.Former}, func(dir string) bool {
+		_, err := os.Stat(dir)
+		return err != nil
+	})...)
+	k.network.works = sync.OnceValue(func() bool {
+		err := tryHooks(k.groups)
+		if err != nil {
+			k.log.Info("connections are not redirected, and no port is closed", "reason", err)
+		}
+		return err == nil
+	})
+}
+
+func tryHooks(groups *confine.Tree) error {
+	if groups.Root == "" {
+		return errors.New("there are no control groups of version 2")
+	}
+	g, err := groups.Group("try hooks", confine.Limits{})
+	if err != nil {
+		return err
+	}
+	defer g.Close()
+	return sockhook.Try(g.FD)
+}
+
+// receive collects the parts of a table, and applies it with the last one.
+func (n *network) receive(id string, p tablePart) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if p.Offset == 0 {
+		n.upload, n.parts = id, nil
+	}
+	switch {
+	case id != n.upload || p.Offset != len(n.parts):
+		return fmt.Errorf("%w: the transfer of the table was interrupted", ErrBusy)
+	case p.Offset+len(p.Data) > maxTable:
+		n.parts = nil
+		return fmt.Errorf("%w: a table of more than %d bytes", ErrBadRequest, maxTable)
+	}
+	if n.parts = append(n.parts, p.Data...); !p.Last {
+		return nil
+	}
+	var t sockhook.Table
+	err := json.Unmarshal(n.parts, &t)
+	n.parts = nil
+	if err := cmp.Or(err, t.Check()); err != nil {
+		return fmt.Errorf("%w: %w", ErrBadRequest, err)
+	}
+	if !n.works() {
+		return nil
+	}
+	return n.hooks.Set(t)
+}
+
+// hook puts a start under the rules. Where that fails although the node can do it, the start must not run: its ports would be open.
+func (k *keeper) hook(in *instance) (err error) {
+	if !in.group.HoldsFamily() || !k.network.works() {
+		return nil
+	}
+	if in.hooked, err = in.group.ID(); err == nil {
+		err = k.network.hooks.Add(in.hooked, in.spec.forHooks())
+	}
+	if err != nil {
+		return fmt.Errorf("close the service's ports: %w", err)
+	}
+	return nil
+}
+
+func (k *keeper) unhook(in *instance) {
+	if err := k.network.hooks.Remove(in.hooked); err != nil {
+		k.log.Warn("the ports of an ended start stay closed", "id", in.spec.ID, "error", err)
+	}
+}
+
+func (s Spec) forHooks() sockhook.Start {
+	st := sockhook.Start{System: s.System, Closed: slices.Clone(s.Closed), CloseAll: s.Root != nil, Exempt: s.OwnNetwork}
+	floating := s.Floating
+	if s.System == "" { // it has passed through an earlier release, where handed sockets may have the declared numbers
+		st.System, floating = filepath.Base(s.LogDir), s.Launch.Sockets == ""
+	}
+	for _, p := range s.Own {
+		st.Open = append(st.Open, p.Gets)
+	}
+	for name, port := range s.Ports {
+		if floating && s.Sockets[name] == "" {
+			st.Closed = append(st.Closed, port)
+		}
+	}
+	return st
+}
