@@ -34,11 +34,11 @@ func serve(at string) {
 	}
 }
 
-var hosts atomic.Int32
+var hostsTaken atomic.Int32
 
 // ownHost is a loopback address that no other test has.
 func ownHost() string {
-	n := int(hosts.Add(1)) + 100*os.Getpid()
+	n := int(hostsTaken.Add(1)) + 100*os.Getpid()
 	return fmt.Sprintf("127.%d.%d.%d", 128+n>>16&0x7f, n>>8&0xff, n&0xff)
 }
 
