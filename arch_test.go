@@ -87,7 +87,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/address":         {[]string{"model/types", "activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":         {nil, []string{"golang.org/x/sys"}},
 	"activate/keeper/logs":     {nil, nil},
-	"activate/keeper":          {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
+	"activate/keeper":          {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/internal/sockhook", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
 	"activate/acceptor":        {nil, nil},
 	"activate/process":         {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
 
@@ -109,6 +109,8 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/remote":            {nil, []string{"github.com/minio/minio-go", "github.com/pkg/sftp", "golang.org/x/crypto", "golang.org/x/sync", "golang.org/x/time"}},
 	"internal/remote/remotetest": {nil, []string{"github.com/johannesboyne/gofakes3", "github.com/minio/minio-go", "golang.org/x/crypto"}},
 	"cli/internal/remotelogin":   {nil, []string{"github.com/spf13/pflag", "golang.org/x/crypto"}},
+
+	"activate/internal/sockhook": {nil, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.
 	"activate/runner":     {nil, []string{"golang.org/x/sys"}},
