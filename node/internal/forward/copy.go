@@ -97,6 +97,9 @@ func (s socket) WriteTo(w io.Writer) (int64, error)  { return pump(w, s.TCPConn)
 func (s socket) Reset()                              { splice.Reset(s.TCPConn) }
 func (s socket) Close() error                        { return (&splice.End{Conn: s.TCPConn}).Close() }
 
+// limitUnsent keeps a reader that stalls from tying up megabytes in the kernel.
+func limitUnsent(c net.Conn) { (&splice.End{Conn: c}).LimitUnsent(2 * chunk) }
+
 // Plain is a Stream whose connection carries the client's bytes as they are.
 type Plain struct{ Conn net.Conn }
 
@@ -106,6 +109,7 @@ func (p Plain) Join(ctx context.Context, client net.Conn) {
 		splice.Guard(tcp)
 		p.Conn = socket{tcp}
 	}
+	limitUnsent(client)
 	splice.Join(ctx, client, p.Conn)
 }
 

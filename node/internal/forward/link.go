@@ -31,6 +31,7 @@ type link struct {
 // newLink takes tls.Client or tls.Server as side.
 func (f *Forwarder) newLink(c *net.TCPConn, side func(net.Conn, *tls.Config) *tls.Conn, cfg *tls.Config) *link {
 	_ = c.SetKeepAliveConfig(keepAlive)
+	limitUnsent(c)
 	r := &records{TCPConn: c, in: newReader(c), counts: &f.counts}
 	return &link{Conn: c, tls: side(r, cfg), records: r}
 }
