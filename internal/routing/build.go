@@ -72,7 +72,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 func listening(s *state.State) []service {
 	instances := map[[2]string][]*state.Instance{}
 	for _, r := range s.Instances.Refs("") {
-		if len(r.Spec.Ports) > len(r.Spec.Sockets) {
+		if r = hosted(s, r); len(r.Spec.Ports) > len(r.Spec.Sockets) {
 			key := [2]string{r.System, r.Service}
 			instances[key] = append(instances[key], r)
 		}

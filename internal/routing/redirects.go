@@ -54,6 +54,10 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 		}
 		b.claim(redirect, virtual, r.Spec.VirtualPorts()[route.Port], by+isVirtualPort)
 		b.claim(redirect, virtual, r.Spec.Ports[route.Port], by)
+		if r.Guest != "" && usualPort(r) != 0 { // the real address is its server's
+			b.claim(redirect, virtual, usualPort(r), by)
+			continue
+		}
 		if route.Node == "" || b.s.Version < proxyVersion {
 			continue
 		}

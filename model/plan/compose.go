@@ -134,6 +134,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	}
 	c.numbers = newAllotter(in.State, func(r state.Reservation) bool { return r.System == in.System })
 	c.reserve()
+	c.checkVirtualAddresses()
 	if c.diags.HasErrors() {
 		return Manifest{}, c.problems()
 	}
@@ -360,6 +361,8 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 		c.forUpdates(s, &r, deps)
 	}
 	tellIndex(&r)
+	c.follow(s, &r, deps)
+	c.checkReach(s, node)
 	c.checkOnDemand(s, r)
 	checkRights(c, s, r)
 	checkSockets(c, s, r.Spec)
@@ -368,6 +371,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	}
 	r.Halted = c.halted(r)
 	c.checkLimits(s, r)
+	c.tellPublicMoves(s, r)
 	return &r
 }
 
@@ -403,15 +407,20 @@ func (c *composer) dependencies(s *config.Service, node string) []state.Instance
 	var out []state.InstanceSpec
 	for _, alias := range state.SortedKeys(s.DependsOn) {
 		target := s.DependsOn[alias]
-		nodes := c.preferredNodes(target, node)
-		if !s.UsesAll(alias) && len(nodes) > 1 {
-			nodes = []string{c.chosenNode(serviceOn{s.Name, node}, target, nodes)}
-		}
-		for _, n := range nodes {
+		for _, n := range c.usedNodes(s, node, alias, target) {
 			out = append(out, c.instance(target, n))
 		}
 	}
 	return out
+}
+
+// usedNodes returns the nodes of those instances of target that s on a node knows as dep.ALIAS.
+func (c *composer) usedNodes(s *config.Service, node, alias, target string) []string {
+	nodes := c.preferredNodes(target, node)
+	if !s.UsesAll(alias) && len(nodes) > 1 {
+		return []string{c.chosenNode(serviceOn{s.Name, node}, target, nodes)}
+	}
+	return nodes
 }
 
 // instance returns the first resolved instance of a service on a node, or the zero value.
@@ -486,8 +495,13 @@ func (c *composer) depScopes(s *config.Service, alias, target, from string) []co
 		out = append(out, config.DepScope{Host: c.depHost(serviceOn{user, from}, serviceOn{target, id}), Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
 		c.addConnection(s, alias, out[len(out)-1], id)
 	}
+	chosen := 0
 	if len(nodes) > 1 {
-		out[slices.Index(nodes, c.chosenNode(serviceOn{user, from}, target, nodes))].Chosen = true
+		chosen = slices.Index(nodes, c.chosenNode(serviceOn{user, from}, target, nodes))
+		out[chosen].Chosen = true
+	}
+	if len(nodes) > 0 && c.isVirtual(s, from, alias, t) {
+		out[chosen].Virtual = c.virtualScope(s, alias, out[chosen], nodes[chosen])
 	}
 	return out
 }
@@ -696,5 +710,5 @@ func (c *composer) exclusive(s *config.Service, node string) bool {
 	if s.State != nil && s.State.Managed {
 		return true
 	}
-	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool { return c.instance(u.target.Name, node).Exclusive })
+	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool { return !u.closed && c.instance(u.target.Name, node).Exclusive })
 }

@@ -26,14 +26,26 @@ type group struct {
 type localUse struct {
 	service, target *config.Service
 	alias, output   string
+	closed          bool // it reads no local output, but the address of a closed port: see closedUses
 	at              hcl.Range
 }
 
 func (u localUse) String() string {
+	if u.closed {
+		return "a closed port"
+	}
 	if u.output == "" {
 		return "the container"
 	}
 	return fmt.Sprintf("dep.%s.%s", u.alias, u.output)
+}
+
+// wayOut ends a hint with how the two services could be on different nodes.
+func (u localUse) wayOut() string {
+	if u.closed {
+		return `give the port expose = "public".`
+	}
+	return "do not use an output that is valid on one node only."
 }
 
 // localUses returns a service's uses of local outputs, one for each service that it uses.
@@ -48,7 +60,7 @@ func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 		some = some || target(alias) != nil && len(types.Of(target(alias).Type).Outputs) > 0
 	}
 	if !some {
-		return out
+		return append(out, closedUses(named, s)...)
 	}
 	for _, e := range s.Expressions() {
 		for _, t := range e.Variables() {
@@ -58,6 +70,7 @@ func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 			}
 		}
 	}
+	out = append(out, closedUses(named, s)...)
 	slices.SortStableFunc(out, func(a, b localUse) int { return strings.Compare(a.target.Name, b.target.Name) })
 	return slices.CompactFunc(out, func(a, b localUse) bool { return a.target == b.target })
 }
@@ -168,7 +181,7 @@ func (c *composer) apart(g *group) {
 		c.warn("%s; they wait for a node", summary)
 		return
 	}
-	d := config.Problem(u.at, summary, "Pin both to the same node, or do not use an output that is valid on one node only.")
+	d := config.Problem(u.at, summary, "Pin both to the same node, or "+u.wayOut())
 	d.Detail = fmt.Sprintf("%s is valid only on the node of %s. %s may run on: %s. %s may run on: %s.", u, u.target.Name,
 		u.service.Name, c.in.nodeNames(c.fitting(u.service)), u.target.Name, c.in.nodeNames(c.fitting(u.target)))
 	if len(g.members) > 2 {
@@ -217,7 +230,7 @@ func (c *composer) checkUse(u localUse) {
 			continue
 		case !slices.Contains(c.where[u.target.Name], id):
 			d := config.Problem(u.at, fmt.Sprintf("service %q would be on %s, where there is no %q, of which it uses %s", u.service.Name, n.Name, u.target.Name, u),
-				"Give both as many instances, or do not use an output that is valid on one node only.")
+				"Give both as many instances, or "+u.wayOut())
 			d.Detail = fmt.Sprintf("%s is valid only on the node of %s.", u, u.target.Name)
 			d.Related = []config.Range{c.in.placedBy(u.service), c.in.placedBy(u.target)}
 			c.diags = append(c.diags, d)

@@ -147,6 +147,7 @@ func addressChange(r replacement) string {
 	old, next := r.old.Spec, r.next.Spec
 	for _, name := range state.SortedKeys(old.Ports) {
 		switch {
+		case r.old.Closes(name) && next.Ports[name] != 0: // it has no other clients
 		case old.Scopes[name] != state.PortShared && old.Host != next.Host:
 			return "its address changes"
 		case state.PortName(state.Instance{InstanceSpec: *r.next}, old.Ports[name]) == "":

@@ -131,7 +131,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	}
 	p.explain(s, now, wanted)
 	p.ExplainPauses(s, nil)
-	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellIngresses(s))
+	p.Warnings = slices.Concat(p.Warnings, p.tellMoves(wanted), p.tellStored(s, wanted), p.tellRights(s), p.tellAdoptions(s), tellSQLRights(s, wanted), p.tellUnheld(s), p.tellPasswords(s), p.tellUnclosed(s, wanted), p.tellIngresses(s))
 	return p
 }
 
@@ -376,7 +376,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	if out = append(out, dependencyReasons(a, b, now, wanted)...); len(out) == 0 && x.Restarted != y.Restarted {
 		out = []string{"it starts anew"}
 	}
-	return out
+	return append(out, networkChanges(a, b)...)
 }
 
 func fromTo(a, b int) string {
@@ -390,9 +390,7 @@ func fromTo(a, b int) string {
 }
 
 func dependencyReasons(a, b state.InstanceSpec, now, wanted specs) []string {
-	a.Follows = slices.DeleteFunc(slices.Clone(a.Follows), func(service string) bool { return !slices.Contains(b.Follows, service) })
-	b.Follows = a.Follows
-	a.DependsOn, b.DependsOn = a.FixedDependencies(), b.FixedDependencies()
+	a.DependsOn, b.DependsOn = comparedDependencies(a, b, now), comparedDependencies(b, a, wanted)
 	was := func(on string) string { return dependedOn(on, now[on]) }
 	is := func(on string) string { return dependedOn(on, wanted[on]) }
 	var out []string

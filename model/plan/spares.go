@@ -139,7 +139,7 @@ func (c *composer) waitsOut(user, lost serviceOn) bool {
 		return false
 	}
 	u, r := c.current(user.service, user.node), c.current(lost.service, lost.node)
-	return u != nil && r != nil && u.Phase == state.Active && u.First <= r.ServedIn
+	return u != nil && r != nil && u.Phase == state.Active && u.First <= r.ServedIn && !slices.Contains(u.Follows, lost.service)
 }
 
 // mayWaitOn reports whether a node is down and the model still allows unit i there.
