@@ -116,6 +116,9 @@ func newSim(t *testing.T, seed uint64, nodes int) *sim {
 		id := fmt.Sprintf("node%02d", i+1)
 		n := state.Node{ID: id, Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Server: true, Epoch: 1, Key: []byte{byte(i)}, StateMax: release,
 			Attributes: map[string]string{state.DataAttribute: "/data"}}
+		if seed >= rewiringSeeds {
+			n.Attributes[state.AttrNetwork] = "yes"
+		}
 		if i == 0 {
 			s.apply(state.Init{Cluster: state.Cluster{ID: "sim"}, Node: n})
 		} else {
@@ -669,7 +672,7 @@ func (s *sim) started(n *simNode, b simStep) {
 	for first := s.log[r.Claim-1].Instances.At(r.Key); first.Phase == state.Starting; first = s.log[r.Claim-1].Instances.At(r.Key) {
 		r.Claim = first.Claim // the gate is not asked again for a claim that is repeated after a lost answer
 	}
-	for _, on := range r.DependsOn {
+	for _, on := range s.log[r.Claim].Instances.At(r.Key).DependsOn { // it may have been rewired since
 		counted, _ := s.log[r.Claim].Dependency(on) // the one that the claim was accepted for
 		if counted.Phase == state.Lost && s.log[r.Claim].Instances.At(r.Key).ServedIn != 0 {
 			continue // it was serving before its own node went down
@@ -756,6 +759,7 @@ func (s *sim) check() {
 	if files, user := s.state.Specs.At(exclusive["files"]).Node, s.state.Specs.At(exclusive["user"]).Node; files != "" && user != "" && files != user {
 		s.fatal("the files are in use on %s, and a program writes to their copy on %s", files, user)
 	}
+	s.checkFollowers()
 	s.checkState()
 }
 
