@@ -75,7 +75,7 @@ func (p project) static() *Guess {
 
 func (g *Guess) asSite(found string) *Guess {
 	g.Kind, g.Found, g.requires, g.bin, g.command = Static, found, "python3", "", "python3 -m http.server --bind $HOST $PORT"
-	g.note("Python's simple server publishes every file of the package. For a public site use nginx, as examples/shop does.")
+	g.note("Python's simple server publishes every file of the package. For a public site use a server such as nginx.")
 	return g
 }
 
