@@ -203,7 +203,9 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	k.log.Info("keeper is ready", "pid", os.Getpid(), "cgroups", k.groups.Root != "", "limits", confine.Held())
 	served := make(chan struct{})
 	go func() { defer close(served); s.serve(l) }()
-	go k.followNames()
+	ctx, stopFollowing := context.WithCancel(context.Background())
+	defer stopFollowing()
+	go k.followNames(ctx)
 	go k.watchLease() // until run closes the timer
 	debug.FreeOSMemory()
 	waitForEnd(h, s, ends)

@@ -57,13 +57,13 @@ func mountLinks(spec Spec, links map[string]string) (err error) {
 	return err
 }
 
-// followNames passes changes on to the running starts, until the process ends.
-func (k *keeper) followNames() {
+// followNames passes changes on to the running starts, until ctx ends.
+func (k *keeper) followNames(ctx context.Context) {
 	if !k.views {
 		return
 	}
 	wasOK := true
-	k.hosts.Follow(context.Background(), func(machineChanged bool) bool {
+	k.hosts.Follow(ctx, func(machineChanged bool) bool {
 		ok := true
 		for _, s := range k.list("") {
 			in, err := k.find(s.ID) // waits for a launch, which may have read the old names
