@@ -126,7 +126,7 @@ func (c *scratchSite) open(ctx context.Context) (err error) {
 	}
 	c.agent = New(Config{Dir: c.Dir, Packages: filepath.Join(c.Dir, "packages"), Node: drillNode, Allowed: c.Allowed, Keeper: k, Log: log, Emit: func(api.Event) {},
 		Secrets: secrets, Replica: fixedReplica{state: c.state}, States: data.New(data.Config{Node: drillNode, Objects: c.store, Fetch: damaged, Log: log})})
-	return nil
+	return c.giveNames(ctx)
 }
 
 // asState returns a State in which all members are on drillNode.

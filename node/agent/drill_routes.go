@@ -34,7 +34,7 @@ func (c *scratchSite) route(ctx context.Context, m drill.Member, in activate.Ins
 	}
 	for _, place := range m.Places {
 		for name, port := range place.Ports {
-			for _, host := range place.Hosts {
+			for _, host := range append(slices.Clone(place.Hosts), c.entranceOf(m).String()) {
 				if host != in.Spec.Host {
 					forward(ctx, hostPort(host, port), hostPort(in.Spec.Host, in.Spec.Ports[name]))
 				}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/backup"
@@ -24,6 +25,9 @@ func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
 	c := a.then.Cluster
 	a.order = Order{ID: rand.Text(), Version: a.then.Version, Cluster: state.Cluster{ID: c.ID, StoreKey: c.StoreKey, ServerSQL: c.ServerSQL},
 		Verify: a.verifyFor(subject).Words(), Timeout: baseTimeout}
+	a.order.Names = slices.DeleteFunc(routing.Build(a.then, routing.Local{}, routing.Table{}).Names, func(n routing.Name) bool {
+		return n.Node != "" && n.System != subject.System // the order stays small
+	})
 	a.members, a.unconfined = plan.DrillMembers(a.then, subject)
 	for _, service := range a.unconfined {
 		a.notef("%s cannot be cut off from production, and was left out", service)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -19,9 +20,10 @@ import (
 // Order is all that a node needs for a drill, from the backup's State. It has secrets, and is never written to a disk.
 type Order struct {
 	ID      string
-	Version int           // of State
-	Cluster state.Cluster // without the managers' part
-	Members []Member      // in the order of their start, the subject last
+	Version int            // of State
+	Cluster state.Cluster  // without the managers' part
+	Members []Member       // in the order of their start, the subject last
+	Names   []routing.Name // of all services: some programs do not start if a name is unknown
 	Verify  []string
 	Timeout time.Duration
 }

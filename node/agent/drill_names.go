@@ -1,0 +1,92 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/internal/hosts"
+	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/resolver"
+)
+
+// giveNames has the names and virtual addresses of the members lead to them. A drill has no proxy, so those of other services lead nowhere.
+func (c *scratchSite) giveNames(ctx context.Context) error {
+	k := c.agent.cfg.Keeper
+	if can, err := k.Redirects(ctx); !can || len(c.Names) == 0 {
+		return err
+	}
+	dnsPort, err := c.serveNames(ctx)
+	if err != nil {
+		return err
+	}
+	table := routing.Table{Names: c.Names}
+	for _, name := range c.Names {
+		if m, ok := c.listenerOf(name); ok {
+			table.Redirects = append(table.Redirects, redirectsTo(m, name.Address, c.entranceOf(m))...)
+		}
+	}
+	return cmp.Or(hosts.Write(c.Dir, c.Names), k.SetNetwork(ctx, table, 0, dnsPort))
+}
+
+// serveNames answers DNS queries for the rest of the process.
+func (c *scratchSite) serveNames(ctx context.Context) (port int, err error) {
+	system := c.Subject().Spec.System
+	tcp, err := new(net.ListenConfig).Listen(ctx, "tcp", hostPort(routing.ResolverAddress(system).String(), 0))
+	if err != nil {
+		return 0, err
+	}
+	udp, err := new(net.ListenConfig).ListenPacket(ctx, "udp", tcp.Addr().String())
+	if err != nil {
+		return 0, err
+	}
+	r, systemAt := resolver.New(nil), func(netip.Addr) string { return system }
+	r.SetNames(c.Names)
+	go func() { _ = r.Serve(tcp, systemAt) }()
+	go func() { _ = r.ServePacket(udp, systemAt) }()
+	return tcp.Addr().(*net.TCPAddr).Port, nil
+}
+
+func (c *scratchSite) indexOf(service string) int {
+	return slices.IndexFunc(c.Members, func(m drill.Member) bool { return m.Spec.Service == service })
+}
+
+// listenerOf returns the member that takes the connections for a name. For a database that is its server.
+func (c *scratchSite) listenerOf(name routing.Name) (_ drill.Member, ok bool) {
+	i := c.indexOf(name.Service)
+	if i >= 0 && types.Of(c.Members[i].Spec.Spec.Type).HasLogin() && c.Members[i].Spec.Guest != "" {
+		i = c.indexOf(c.Members[i].Spec.Guest)
+	}
+	if i < 0 || name.System != c.Members[i].Spec.System {
+		return drill.Member{}, false
+	}
+	return c.Members[i], true
+}
+
+// entranceOf returns the IPv4 address to which redirects lead for a member. If its host is none, route passes connections on.
+func (c *scratchSite) entranceOf(m drill.Member) netip.Addr {
+	if host, _ := netip.ParseAddr(m.Spec.Spec.Host); host.Is4() && !host.IsUnspecified() {
+		return host
+	}
+	i := c.indexOf(m.Spec.Service)
+	return netip.AddrFrom4([4]byte{127, 63, byte(i >> 8), byte(i)})
+}
+
+// redirectsTo leads the virtual and the real port numbers of a member from one address to another.
+func redirectsTo(m drill.Member, from, to netip.Addr) []routing.Redirect {
+	const anyRoute = 1 // only a proxy would read it
+	byNumber := map[int]routing.Redirect{}
+	for _, place := range append(slices.Clone(m.Places), drill.Place{Ports: m.Spec.Spec.VirtualPorts()}) {
+		for port, number := range place.Ports {
+			if own := m.Spec.Spec.Ports[port]; own != 0 && m.Spec.Spec.Sockets[port] == "" {
+				byNumber[number] = routing.Redirect{Route: anyRoute, From: netip.AddrPortFrom(from, uint16(number)), Direct: netip.AddrPortFrom(to, uint16(own))}
+			}
+		}
+	}
+	return slices.Collect(maps.Values(byNumber))
+}
