@@ -53,9 +53,12 @@ type address struct {
 type route struct {
 	Target
 	socket socket
+	twin   socket // its second listener, for all addresses of the other family; cookie 0: none
 }
 
-func (r route) same(o route) bool { return r.socket.cookie == o.socket.cookie }
+func (r route) same(o route) bool {
+	return r.socket.cookie == o.socket.cookie && r.twin.cookie == o.twin.cookie
+}
 
 // joins reports whether a target would get connections beside those that were chosen before it.
 func (t Target) joins(chosen []route) bool {
@@ -267,7 +270,27 @@ func (a *address) routeTo(target Target) (r route, ok bool) {
 		return r, true
 	}
 	r.socket, ok = a.t.sockets.listener(a.behind(target.Port))
+	if ok && a.hasSides(r.socket) {
+		r.twin = a.twinOf(r.socket)
+	}
 	return r, ok && (slices.ContainsFunc(a.led, r.same) || a.t.mayHaveMade(target.ID, r.socket))
+}
+
+// hasSides reports whether the address of a listener gets side doors. Nodes that are told apart by a loopback address share their machine.
+func (a *address) hasSides(s socket) bool {
+	return s.local.Addr().IsUnspecified() && !a.door.at.Addr().IsLoopback()
+}
+
+// twinOf finds the other socket of a program that listens on both 0.0.0.0 and ::, as nginx and sshd do.
+func (a *address) twinOf(s socket) socket {
+	other := netip.IPv4Unspecified()
+	if a.door.at.Addr().Is4() {
+		other = netip.IPv6Unspecified()
+	}
+	if twin, ok := a.t.sockets.listener(netip.AddrPortFrom(other, s.local.Port())); ok && twin.family != s.family && (twin.family == unix.AF_INET) == other.Is4() && twin.uid == s.uid {
+		return twin
+	}
+	return socket{}
 }
 
 // behind returns the host and port of a target with that instance port.
@@ -301,6 +324,9 @@ func (a *address) noteLed() {
 	for _, was := range a.led {
 		if a.way == Kernel && !slices.ContainsFunc(a.leading, func(r route) bool { return r.ID == was.ID }) {
 			a.t.left(was.ID, was.socket, a.door.at)
+			if was.twin.cookie != 0 {
+				a.t.left(was.ID, was.twin, a.door.at)
+			}
 		}
 	}
 	a.led = a.leading

@@ -40,8 +40,12 @@ func serve(at, name string) {
 	if os.Getenv("LISTEN") == "datagrams" {
 		serveDatagrams(at, name)
 	}
+	network := "tcp"
+	if os.Getenv("LISTEN") == "each family" {
+		network = "tcp6"
+	}
 	listen := func() net.Listener {
-		l, err := (&net.ListenConfig{Control: options}).Listen(context.Background(), "tcp", at)
+		l, err := (&net.ListenConfig{Control: options}).Listen(context.Background(), network, at)
 		if err != nil {
 			panic(err)
 		}
@@ -82,6 +86,10 @@ func serve(at, name string) {
 				fmt.Fprintln(c, "open")
 			}
 		}
+	}
+	if network == "tcp6" {
+		network = "tcp4"
+		go accept(listen(), answer)
 	}
 	if os.Getenv("LISTEN") == "workers" {
 		go accept(listen(), func(c *net.TCPConn) {
@@ -709,6 +717,26 @@ func TestAllAddressesOfAMachine(t *testing.T) {
 	if err := errors.Join(err, next.Adopt(kept)); err != nil || len(next.doors()) != len(others) {
 		t.Errorf("%d doors were taken over: %v", len(next.doors()), err)
 	}
+}
+
+func TestASocketForEachFamily(t *testing.T) {
+	if !ownNamespace(t) {
+		return
+	}
+	b := newBench(t)
+	b.host = "10.77.0.1"
+	both := b.startAt("v1", "", 20001, "LISTEN=each family")
+	b.set(0, both)
+	b.expect("v1")
+	b.count(both, 0)
+	hosts := []string{b.host, "127.0.0.1", "::1", "fd77::1"}
+	for _, host := range hosts {
+		c := b.dialTo(net.JoinHostPort(host, "8000"))
+		if from := c.ask("from"); from != c.LocalAddr().String() {
+			t.Errorf("%s: not led by the kernel, from %s", host, from)
+		}
+	}
+	b.count(both, len(hosts))
 }
 
 func TestIPv6(t *testing.T) {

@@ -118,15 +118,14 @@ type sides struct {
 	asked *net.UnixListener   // nil before the first door
 }
 
-// arrange gives a a door on every IP address at which the instance's socket s is reachable, and closes its other side
+// arrange gives a a door on every IP address at which the instance is reachable, and closes its other side
 // doors. It returns the places of the side doors. It skips places that another program has. Called with mu held.
-func (t *Table) arrange(a *address, s socket, port uint16) (at []netip.AddrPort) {
+func (t *Table) arrange(a *address, to route) (at []netip.AddrPort) {
 	wanted := map[netip.AddrPort]bool{}
-	// Nodes that are told apart by a loopback address share their machine.
-	if s.local.Addr().IsUnspecified() && !a.door.at.Addr().IsLoopback() {
+	if a.hasSides(to.socket) {
 		for _, host := range localAddresses() {
-			reached, ok := t.sockets.listener(netip.AddrPortFrom(host, port))
-			if ok && reached.cookie == s.cookie && host != a.door.at.Addr() && !t.sides.given[host] {
+			reached, ok := t.sockets.listener(netip.AddrPortFrom(host, uint16(to.Port)))
+			if ok && (reached.cookie == to.socket.cookie || reached.cookie == to.twin.cookie) && host != a.door.at.Addr() && !t.sides.given[host] {
 				wanted[netip.AddrPortFrom(host, a.door.at.Port())] = true
 			}
 		}

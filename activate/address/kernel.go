@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -241,7 +242,7 @@ func (k *kernel) lead(at []netip.AddrPort, to []route, starts Starts) error {
 	}
 	before := k.width(at[0].Port())
 	for lane, r := range to {
-		if err := k.fill(at, lane, r.socket, starts.Processes(r.ID)); err != nil {
+		if err := k.fillBoth(at, lane, r, starts.Processes(r.ID)); err != nil {
 			k.empty(at, before, len(to))
 			return err
 		}
@@ -263,6 +264,19 @@ func (k *kernel) empty(at []netip.AddrPort, first, end int) {
 			_ = k.sockets.Delete(keyOf(one, lane))
 		}
 	}
+}
+
+// fillBoth is fill for a target that may have a socket for each family. Called with mu held.
+func (k *kernel) fillBoth(at []netip.AddrPort, lane int, r route, pids iter.Seq[int]) error {
+	forTwin := func(one netip.AddrPort) bool {
+		return r.twin.cookie != 0 && one.Addr().Is4() == (r.twin.family == unix.AF_INET)
+	}
+	if others := slices.DeleteFunc(slices.Clone(at), func(one netip.AddrPort) bool { return !forTwin(one) }); len(others) > 0 {
+		if err := k.fill(others, lane, r.twin, pids); err != nil {
+			return err
+		}
+	}
+	return k.fill(slices.DeleteFunc(slices.Clone(at), forTwin), lane, r.socket, pids)
 }
 
 // fill puts the listening socket s, which one of the processes has open, into a lane of each of at. Called with mu held.

@@ -30,6 +30,9 @@ const (
 // maxOwn is how many undeclared ports a program may bind.
 const maxOwn = 1024
 
+// reversed marks the keys of giver.gets that are real ports, and lead to the requested ones.
+const reversed = 1 << 16
+
 // GiveOwn remaps the ports that the processes of a control group bind. The kernel changes the port in bind(2) before it
 // checks for conflicts and privileges. So every service can bind port 80, without privileges and without a network
 // namespace. The mapping ends with the group.
@@ -60,8 +63,10 @@ func GiveOwn(group *os.File, ports []Own, all bool) (err error) {
 	g.attach(ebpf.CGroupSockAddr, ebpf.AttachCGroupInet4Bind, g.exchange(nil, ports, true))
 	g.attach(ebpf.CGroupSockAddr, ebpf.AttachCGroupInet6Bind, g.exchange(nil, ports, true))
 	if all || len(inside) > 0 {
-		g.attach(ebpf.CGroupSockAddr, ebpf.AttachCGroupInet4Connect, g.exchange(ifLoopback4(), inside, false))
+		g.attach(ebpf.CGroupSockAddr, ebpf.AttachCGroupInet4Connect, g.exchange(ifLoopback4(addrIP4), inside, false))
 		g.attach(ebpf.CGroupSockAddr, ebpf.AttachCGroupInet6Connect, g.exchange(ifLoopback6(), inside, false))
+		g.attach(ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetSockname, g.restore(inside))
+		g.attach(ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetSockname, g.restore(inside))
 	}
 	return g.err
 }
@@ -76,7 +81,7 @@ type giver struct {
 
 func (g *giver) makeMaps() (err error) {
 	if g.asked, err = ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_asked", Type: ebpf.LRUHash, KeySize: 8, ValueSize: 4, MaxEntries: maxOwn}); err == nil {
-		g.gets, err = ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_gets", Type: ebpf.Hash, KeySize: 4, ValueSize: 4, MaxEntries: maxOwn})
+		g.gets, err = ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_gets", Type: ebpf.Hash, KeySize: 4, ValueSize: 4, MaxEntries: 2 * maxOwn})
 	}
 	if err != nil {
 		return fmt.Errorf("make a BPF map of port numbers: %w", err)
@@ -141,6 +146,25 @@ func (g *giver) exchange(begin asm.Instructions, ports []Own, binds bool) asm.In
 	return append(code, asm.Mov.Imm(asm.R0, 1).WithSymbol("out"), asm.Return())
 }
 
+// restore returns a program that has getsockname(2) show the requested port.
+func (g *giver) restore(ports []Own) asm.Instructions {
+	code := asm.Instructions{asm.Mov.Reg(asm.R6, asm.R1), asm.LoadMem(asm.R2, asm.R6, addrPort, asm.Word)}
+	for _, p := range ports {
+		code = append(code, asm.Mov.Imm(asm.R3, asNetwork(p.Says)), asm.JEq.Imm(asm.R2, asNetwork(p.Gets), "found"))
+	}
+	if g.gets == nil {
+		code = append(code, asm.Ja.Label("out"))
+	} else {
+		code = append(code,
+			asm.Or.Imm(asm.R2, reversed), asm.StoreMem(asm.R10, -4, asm.R2, asm.Word),
+			asm.LoadMapPtr(asm.R1, g.gets.FD()), asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, -4),
+			asm.FnMapLookupElem.Call(),
+			asm.JEq.Imm(asm.R0, 0, "out"),
+			asm.LoadMem(asm.R3, asm.R0, 0, asm.Word))
+	}
+	return append(code, asm.StoreMem(asm.R6, addrPort, asm.R3, asm.Word).WithSymbol("found"), asm.Mov.Imm(asm.R0, 1).WithSymbol("out"), asm.Return())
+}
+
 // remember returns a program that records which port a socket got for the requested one.
 func (g *giver) remember() asm.Instructions {
 	return asm.Instructions{
@@ -154,6 +178,10 @@ func (g *giver) remember() asm.Instructions {
 		asm.LoadMapPtr(asm.R1, g.gets.FD()), asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, -12),
 		asm.Mov.Reg(asm.R3, asm.R10), asm.Add.Imm(asm.R3, -16), asm.Mov.Imm(asm.R4, 0),
 		asm.FnMapUpdateElem.Call(),
+		asm.LoadMem(asm.R2, asm.R10, -16, asm.Word), asm.Or.Imm(asm.R2, reversed), asm.StoreMem(asm.R10, -16, asm.R2, asm.Word),
+		asm.LoadMapPtr(asm.R1, g.gets.FD()), asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, -16),
+		asm.Mov.Reg(asm.R3, asm.R10), asm.Add.Imm(asm.R3, -12), asm.Mov.Imm(asm.R4, 0),
+		asm.FnMapUpdateElem.Call(),
 		asm.LoadMapPtr(asm.R1, g.asked.FD()), asm.Mov.Reg(asm.R2, asm.R10), asm.Add.Imm(asm.R2, -8),
 		asm.FnMapDeleteElem.Call(),
 		asm.Mov.Imm(asm.R0, 1).WithSymbol("out"), asm.Return(),
@@ -165,21 +193,25 @@ func asNetwork(port int) int32 {
 	return int32(binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, uint16(port))))
 }
 
-// ifLoopback4 ends the program unless the address is 127.0.0.0/8.
-func ifLoopback4() asm.Instructions {
-	return asm.Instructions{asm.LoadMem(asm.R2, asm.R1, addrIP4, asm.Byte), asm.JNE.Imm(asm.R2, 127, "out")}
+func word(b ...byte) int32 { return int32(binary.NativeEndian.Uint32(b)) }
+
+// ifLoopback4 ends the program unless the address at that offset is 0.0.0.0 or in 127.0.0.0/8. 127.0.0.11 is the name server's, also
+// for a program that binds port 53 itself.
+func ifLoopback4(offset int16) asm.Instructions {
+	return asm.Instructions{
+		asm.LoadMem(asm.R2, asm.R1, offset, asm.Word).WithSymbol("IPv4"), asm.JEq.Imm(asm.R2, 0, "ports"), asm.JEq.Imm(asm.R2, word(127, 0, 0, 11), "out"),
+		asm.LoadMem(asm.R2, asm.R1, offset, asm.Byte), asm.JNE.Imm(asm.R2, 127, "out"),
+	}
 }
 
-// ifLoopback6 ends the program unless the address is ::1 or IPv4-mapped loopback, ::ffff:127.0.0.0/104.
+// ifLoopback6 ends the program unless the address is :: or ::1, or an IPv4-mapped one that passes ifLoopback4.
 func ifLoopback6() asm.Instructions {
-	word := func(b ...byte) int32 { return int32(binary.NativeEndian.Uint32(b)) }
-	return asm.Instructions{
+	return append(asm.Instructions{
 		asm.LoadMem(asm.R2, asm.R1, addrIP6, asm.Word), asm.JNE.Imm(asm.R2, 0, "out"),
 		asm.LoadMem(asm.R2, asm.R1, addrIP6+4, asm.Word), asm.JNE.Imm(asm.R2, 0, "out"),
-		asm.LoadMem(asm.R2, asm.R1, addrIP6+8, asm.Word), asm.JEq.Imm(asm.R2, word(0, 0, 0xff, 0xff), "mapped"),
+		asm.LoadMem(asm.R2, asm.R1, addrIP6+8, asm.Word), asm.JEq.Imm32(asm.R2, word(0, 0, 0xff, 0xff), "IPv4"),
 		asm.JNE.Imm(asm.R2, 0, "out"),
-		asm.LoadMem(asm.R2, asm.R1, addrIP6+12, asm.Word), asm.JEq.Imm(asm.R2, word(0, 0, 0, 1), "ports"),
+		asm.LoadMem(asm.R2, asm.R1, addrIP6+12, asm.Word), asm.JEq.Imm(asm.R2, word(0, 0, 0, 1), "ports"), asm.JEq.Imm(asm.R2, 0, "ports"),
 		asm.Ja.Label("out"),
-		asm.LoadMem(asm.R2, asm.R1, addrIP6+12, asm.Byte).WithSymbol("mapped"), asm.JNE.Imm(asm.R2, 127, "out"),
-	}
+	}, ifLoopback4(addrIP6+12)...)
 }

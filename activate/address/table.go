@@ -125,7 +125,7 @@ func (t *Table) gaveUp(name string) bool {
 func (t *Table) lead(a *address, to []route) error {
 	t.sides.mu.Lock()
 	defer t.sides.mu.Unlock()
-	at := append(t.arrange(a, to[0].socket, uint16(to[0].Port)), a.door.at)
+	at := append(t.arrange(a, to[0]), a.door.at)
 	err := t.kernel.lead(at, to, t.starts)
 	if err != nil {
 		t.kernel.drop(at...)
