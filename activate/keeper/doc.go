@@ -48,6 +48,8 @@
 //	{"op":"addresses"}                    -> {"addresses":[...]}   with an address: only that one, if it exists
 //	{"op":"connections","id":I}           -> {"connections":N}  incoming connections of this start
 //	{"op":"usage","address":{"host":H,"port":P}} -> {"usage":{...}}   open connections, and the time since the last one
+//	{"op":"redirects"}                    -> {"redirects":B}    whether it can redirect connections and close ports
+//	{"op":"set_network","id":I,"part":{...}} -> {}              a piece of the table of redirects and closed ports; the last applies it
 //	{"op":"memory","id":I}                -> {"memory":N}       anonymous memory of its processes, in bytes
 //	{"op":"measure"}                      -> {"measured":[...],"traffic":[...]}   processor time and memory of all starts; traffic by port
 //	{"op":"callers"}                      -> {"callers":[P...]} ... ports at which a client waits for an instance, then every change
