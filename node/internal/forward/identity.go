@@ -59,7 +59,8 @@ func (id *identity) config(admit func(node string) bool) *tls.Config {
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
 		ServerName:         "node.isonomia",                            // sent in clear text, so it identifies no node
 		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection decides
-		ClientSessionCache: tls.NewLRUClientSessionCache(1),
+		DynamicRecordSizingDisabled: true,
+		ClientSessionCache:          tls.NewLRUClientSessionCache(1),
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 || !s.DidResume && !vouchedFor(s.PeerCertificates[0]) {
 				return errors.New("the certificate is not that of a node's proxy")

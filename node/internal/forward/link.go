@@ -82,15 +82,18 @@ func (l *link) Write(b []byte) (total int, err error) {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	for total < len(b) {
+		end := min(len(b), total+chunk)
 		l.records.gather()
-		n, err := l.tls.Write(b[total:min(len(b), total+chunk)])
+		for at := total; at < end && err == nil; at += recordSize {
+			_, err = l.tls.Write(b[at:min(end, at+recordSize)])
+		}
 		if flushErr := l.records.flush(); err == nil {
 			err = flushErr
 		}
 		if err != nil {
 			return total, err
 		}
-		total += n
+		total = end
 	}
 	return total, nil
 }
@@ -137,15 +140,32 @@ type records struct {
 
 	in        *reader
 	unread    []byte
-	impatient bool // a read that would wait times out
+	header    int    // how much of the present record's header was read
+	rest      uint16 // how much of its body was not
+	impatient bool   // a read that would wait times out
 
 	mu       sync.Mutex // guards what follows: reading may write an alert
 	out      *buffer    // nil unless records are being gathered
 	gathered []byte
 }
 
-// sip is the most that TLS gets at a time. It never shrinks its buffer, which would otherwise grow to twice a record's size.
-const sip = 2 << 10
+// TLS never shrinks its buffer for input. It stays at a few kilobytes, and not 40, if records are small and come one at a time.
+const (
+	recordSize = 3 << 10
+	headerSize = 5 // ends with the record's length in two bytes
+)
+
+// within returns how many of the next bytes belong to the present record, and counts them as read.
+func (r *records) within(next []byte) (n int) {
+	for ; r.header < headerSize && n < len(next); n, r.header = n+1, r.header+1 {
+		r.rest = r.rest<<8 | uint16(next[n])
+	}
+	body := min(len(next)-n, int(r.rest))
+	if r.rest -= uint16(body); r.header == headerSize && r.rest == 0 {
+		r.header = 0
+	}
+	return n + body
+}
 
 func (r *records) Read(b []byte) (n int, err error) {
 	if len(r.unread) == 0 {
@@ -157,7 +177,7 @@ func (r *records) Read(b []byte) (n int, err error) {
 		}
 		r.counts.bytesReceived.Add(uint64(len(r.unread)))
 	}
-	n = copy(b[:min(len(b), sip)], r.unread)
+	n = copy(b, r.unread[:r.within(r.unread[:min(len(b), len(r.unread))])])
 	if r.unread = r.unread[n:]; len(r.unread) == 0 {
 		r.unread = nil
 		r.in.release()
