@@ -39,7 +39,7 @@ bench: TOOLS += rsync:rsync restic:restic borg:borgbackup haproxy:haproxy docker
 .PHONY: help build dist dist-check test test-long ci check lint race race-quick bench fuzz demo twins machines servers s3-servers soak deps clean
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/isonomia
 	go build $(BUILDFLAGS) -ldflags "-s -w -X github.com/isonomia-mesh/isonomia/node.Version=$(VERSION) -X github.com/isonomia-mesh/isonomia/cli.linkedVersion=$(VERSION)" -o $(BIN) .
@@ -150,12 +150,28 @@ race: deps ## all tests under the race detector
 
 CONCURRENT := ./internal/locks ./internal/wait ./mesh ./activate/address ./activate/keeper ./activate/process ./node/agent/reports \
   ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/tunnel ./node/internal/alerts ./node/internal/backup \
-  ./node/internal/usage ./node/internal/https ./internal/web
+  ./node/internal/usage ./node/internal/https ./internal/web ./node/internal/ingress ./internal/accesslog
 race-quick: deps ## the race detector on the concurrent packages whose tests are quick
 	CGO_ENABLED=1 go test -race -vet off -timeout 20m -skip $(LONG) $(CONCURRENT)
 
 bench: deps build ## benchmarks, compared as ratios in one run
 	go test -run '^$$' -bench . -benchtime 1s -timeout 60m ./...
+
+# What the ingress is compared with and checked by. Debian's Caddy is years old, and starts a server when it is installed.
+CADDY_VERSION := 2.11.2
+CADDY_DIR := $(CURDIR)/bin/tools/caddy-$(CADDY_VERSION)
+.PHONY: caddy h2spec
+bench: TOOLS += h2load:nghttp2-client openssl:openssl
+bench: export PATH := $(CADDY_DIR)/bin:$(PATH)
+bench: caddy
+caddy:
+	@[ -x "$(CADDY_DIR)/bin/caddy" ] || micromamba create -qy -p "$(CADDY_DIR)" --override-channels -c conda-forge caddy=$(CADDY_VERSION) || \
+	  echo "missing: caddy (install it, or micromamba); benchmarks that need it are skipped"
+
+soak: h2spec
+h2spec: ## check the HTTP/2 of the ingress with h2spec
+	GOBIN="$(CURDIR)/bin/tools" go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
+	PATH="$(CURDIR)/bin/tools:$$PATH" ISONOMIA_SOAK=1 go test -v -run TestH2spec ./node/internal/ingress
 
 FUZZTIME ?= 20s
 # go's fuzzer fails now and then with "context deadline exceeded" at the end of its time, with no failing input: golang/go#75804.

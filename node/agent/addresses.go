@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -227,7 +228,7 @@ func (a *addresses) targets(w reconcile.Address) []keeper.Target {
 const shortDrain = 250 * time.Millisecond
 
 // drain routes new connections away from an instance that is about to stop, and waits up to Update.Drain for open ones to end. It waits
-// only shortDrain if the instance is unhealthy, or if new connections have no other instance to go to.
+// only shortDrain if the instance is unhealthy, or if new connections have no other instance to go to, unless an ingress needs more.
 func (a *addresses) drain(ctx context.Context, s *state.State, r state.Instance) {
 	a.holdBack(ctx, s, r)
 	start, _ := a.own.startOf(r.Key)
@@ -236,7 +237,7 @@ func (a *addresses) drain(ctx context.Context, s *state.State, r state.Instance)
 	}
 	patience := r.Update.Drain
 	if ill, _ := a.own.conditions(); ill[r.Key] != "" || !a.othersServe(r) {
-		patience = min(patience, shortDrain)
+		patience = max(min(patience, shortDrain), routing.IngressDrain(s, r))
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -14,7 +14,7 @@ var requestAttributes = []Attribute{
 	{"basic_auth", "users and their passwords, which must be secrets", `{ staff = secret.staff }`, "`{}`: no password"},
 	{"headers", "headers to set in responses; `\"\"` removes one", `{ X-Frame-Options = "DENY" }`, ""},
 	{"max_body", "the largest body of a request", `"10MiB"`, "`\"unlimited\"`"},
-	{"idle_timeout", "the longest silence within a request or its response", `"1h"`, "`\"5m\"`"},
+	{"idle_timeout", "the longest silence within a request or its response", `"1h"`, "1 minute for a client, 5 until a response begins, then none"},
 }
 
 var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path"}, Attributes: slices.Concat(requestAttributes, []Attribute{
