@@ -36,6 +36,7 @@ type agentFlags struct {
 	backWithin                          time.Duration
 	serviceLog                          node.ServiceLog
 	https, httpsCert, httpsKey          string
+	ingress                             node.IngressPorts
 	httpsNames                          []string
 }
 
@@ -85,6 +86,8 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.httpsNames, "https-name", nil, "a further host `NAME` or IP address under which clients reach --https (repeatable)")
 	flags.StringVar(&f.httpsCert, "https-cert", "", "PEM `FILE` with your own certificate and its chain, reloaded when it changes (default: the cluster signs one)")
 	flags.StringVar(&f.httpsKey, "https-key", "", "PEM `FILE` with the key of --https-cert")
+	flags.IntVar(&f.ingress.HTTP, "ingress-http-port", 0, "`PORT` on which ingresses are served by HTTP (default 80; 8080 without the right to bind that)")
+	flags.IntVar(&f.ingress.HTTPS, "ingress-https-port", 0, "`PORT` on which ingresses are served by HTTPS, TCP and UDP (default 443; 8443 without the right to bind that)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
 	flags.IntVar(&f.serviceLog.Rate, "service-log-rate", 0, "`LINES` a second that are kept of a service's stdout, and of its stderr (default 10000)")
 	flags.IntVar(&f.serviceLog.Burst, "service-log-burst", 0, "`LINES` that a service may write at once, before that rate applies (default 200000)")
@@ -168,7 +171,7 @@ func ownVersion() string { return node.Version }
 
 // agentHelpers returns the hidden commands that an agent starts.
 func agentHelpers() []*cobra.Command {
-	return []*cobra.Command{newKeeperCommand(), newAcceptCommand(), newBuildSandboxCommand()}
+	return []*cobra.Command{newKeeperCommand(), newProxyCommand(), newAcceptCommand(), newBuildSandboxCommand()}
 }
 
 func newKeeperCommand() *cobra.Command {
@@ -184,6 +187,17 @@ func newKeeperCommand() *cobra.Command {
 			}
 			return node.RunKeeper(args[0])
 		},
+	}
+}
+
+func newProxyCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "proxy DIR",
+		Short:   "Carry the traffic between services, and serve ingresses; started by the keeper",
+		Example: "  isonomia proxy /var/lib/isonomia",
+		Hidden:  true,
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(_ *cobra.Command, args []string) error { return node.RunProxy(args[0]) },
 	}
 }
 
@@ -243,6 +257,12 @@ func (f *agentFlags) nodeConfig(given func(flag string) bool) (node.Config, erro
 		if given(v.flag) || *v.field == "" {
 			*v.field = v.value
 		}
+	}
+	if given("ingress-http-port") {
+		cfg.Ingress.HTTP = f.ingress.HTTP
+	}
+	if given("ingress-https-port") {
+		cfg.Ingress.HTTPS = f.ingress.HTTPS
 	}
 	if given("service-log-rate") {
 		cfg.ServiceLog.Rate = f.serviceLog.Rate

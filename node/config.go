@@ -42,6 +42,7 @@ type Config struct {
 	LogFormat  string            // text (default) or json
 	ServiceLog ServiceLog        // how much output of services is kept
 	HTTPS      server.HTTPS      // the listener for browsers and programs; default: none
+	Ingress    IngressPorts      // default: 80 and 443
 	Rejoin     bool              // come back after having left
 	// StopServices stops the services and the keeper when the agent exits.
 	StopServices bool
@@ -80,6 +81,8 @@ type configFile struct {
 	HTTPSNames        []string          `hcl:"https_names,optional"`
 	HTTPSCert         string            `hcl:"https_cert,optional"`
 	HTTPSKey          string            `hcl:"https_key,optional"`
+	IngressHTTPPort   int               `hcl:"ingress_http_port,optional"`
+	IngressHTTPSPort  int               `hcl:"ingress_https_port,optional"`
 }
 
 // ErrTokenFile means that only the token_file of a configuration could not be read. LoadConfig returns the rest with it.
@@ -100,6 +103,7 @@ func LoadConfig(path string) (Config, error) {
 	}
 	c := Config{Dir: f.Data, Bind: f.Bind, Advertise: f.Advertise, Name: f.Name, Join: f.Join, Attributes: f.Attributes, LogFormat: f.LogFormat,
 		HTTPS:      server.HTTPS{Listen: f.HTTPS, Names: f.HTTPSNames, CertFile: f.HTTPSCert, KeyFile: f.HTTPSKey},
+		Ingress:    IngressPorts{HTTP: f.IngressHTTPPort, HTTPS: f.IngressHTTPSPort},
 		ServiceLog: ServiceLog{Rate: f.ServiceLogRate, Burst: f.ServiceLogBurst, Size: f.ServiceLogSize},
 		Allowed:    rights.Allowed{Root: f.AllowRoot, Capabilities: f.AllowCapabilities, Paths: f.AllowPaths}}
 	if f.TokenFile != "" {
@@ -145,7 +149,7 @@ func (c Config) complete() (Config, error) {
 		return c, fmt.Errorf("resolve %q: %w", c.Dir, err)
 	}
 	c.Dir = dir
-	if err := errors.Join(c.Allowed.Check(), c.HTTPS.Check()); err != nil {
+	if err := errors.Join(c.Allowed.Check(), c.HTTPS.Check(), c.Ingress.Check()); err != nil {
 		return c, err
 	}
 	if _, err := c.ServiceLog.allowance(); err != nil {

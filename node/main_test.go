@@ -20,6 +20,8 @@ func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) == 3 && os.Args[1] == "keeper":
 		testkit.Exit(RunKeeper(os.Args[2]))
+	case len(os.Args) == 3 && os.Args[1] == "proxy":
+		testkit.Exit(RunProxy(os.Args[2]))
 	case len(os.Args) == 2 && os.Args[1] == "build-sandbox":
 		testkit.Exit(build.RunSandbox())
 	case len(os.Args) == 2 && os.Args[1] == "echo-service":

@@ -30,6 +30,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/network"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/leader"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -67,6 +68,7 @@ type Node struct {
 	content *content.Store
 	builds  *build.Builder
 	relay   *relay.Relay
+	network *network.Network
 	leader  *leader.Leader
 	disk    *disk.Watch
 	journal journal.File
@@ -131,7 +133,7 @@ func run(ctx context.Context, cfg Config, restarted bool) error {
 // open starts the parts of the agent in the order in which they need each other. They are closed in the reverse order.
 func (n *Node) open(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		n.openDir, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.openAgent, n.bootstrapRaft,
+		n.openDir, n.openIdentity, n.openStore, n.openMesh, n.openRaft, n.openKeeper, n.openNetwork, n.openAgent, n.bootstrapRaft,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -354,7 +356,7 @@ func (n *Node) openAgent(context.Context) error {
 	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, Log: n.log})
 	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
-		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, NewerState: n.rebuild.Newer,
+		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, NewerState: n.rebuild.Newer, Routes: n.network,
 		Replica: recalling{replica, n.known}, Keeper: n.keeper, States: n.states, Peers: n.peers, Log: n.log,
 		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
@@ -362,7 +364,7 @@ func (n *Node) openAgent(context.Context) error {
 		}})
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Name: n.cfg.Name, Version: Version, Keeper: n.keeper.PID, Log: n.log, Identity: n.id, Mesh: n.mesh, Replica: replica,
 		Store: n.store, Peers: n.peers, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Relay: n.relay, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
-		Journal: n.journal, Known: n.known, GoneSince: n.leader.GoneSince, AllowRoot: n.cfg.Allowed.Root,
+		Journal: n.journal, Known: n.known, GoneSince: n.leader.GoneSince, AllowRoot: n.cfg.Allowed.Root, Network: n.network,
 		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, FaultOf: faultOf, Announce: n.proposeFacts, GrantLease: n.leader.GrantLease})
 	n.admits.Store(true)
 	return nil
@@ -380,6 +382,7 @@ func (n *Node) serve(told context.Context) error {
 	run(func(ctx context.Context) error { return n.api.Run(ctx, n.socket, start) })
 	run(func(ctx context.Context) error { n.api.ServeHTTPS(ctx, n.cfg.HTTPS, start); return nil })
 	run(n.agent.Run)
+	run(n.network.Run)
 	run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })
 	run(n.content.Run)
 	run(func(ctx context.Context) error { return n.journal.Keep(ctx, n.fsm, n.log) })

@@ -189,7 +189,7 @@ func (m *machine) signalAgent(sig syscall.Signal) error {
 	return errors.New("no process of an agent")
 }
 
-// signalKeepers signals every isonomia process but the agent; there may be none.
+// signalKeepers signals every isonomia process but the agent and the proxy; there may be none.
 func (m *machine) signalKeepers(sig syscall.Signal) error {
 	h, err := m.running()
 	if err != nil {

@@ -35,8 +35,10 @@ func (p Process) isIsonomia() bool {
 
 func (p Process) isAgent() bool { return p.isIsonomia() && p.Args[1] == "agent" }
 
-// isKeeper reports whether it is isonomia, but not the agent.
-func (p Process) isKeeper() bool { return p.isIsonomia() && p.Args[1] != "agent" }
+// isKeeper reports whether it is isonomia, but neither the agent nor the proxy.
+func (p Process) isKeeper() bool { return p.isIsonomia() && p.Args[1] != "agent" && !p.isProxy() }
+
+func (p Process) isProxy() bool { return p.isIsonomia() && p.Args[1] == "proxy" }
 
 // processes lists everything on the host but PID 1.
 func (h *host) processes() ([]Process, error) {

@@ -87,9 +87,12 @@ func (p *proxy) set(wanted map[string]ProxySocket) {
 	}
 	for name, have := range p.sockets {
 		if wanted[name] != have.Spec {
-			have.close()
 			delete(p.sockets, name)
 			p.hand(name)
+			if have.Spec.TCP { // a service may want the port before the proxy has closed its copy
+				_ = unix.Shutdown(have.FDs[0], unix.SHUT_RD)
+			}
+			have.close()
 		}
 	}
 	p.failed = map[string]string{}

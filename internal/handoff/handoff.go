@@ -24,6 +24,8 @@ const (
 )
 
 const (
+	// UID is the user and group of a proxy whose keeper is root. It lies below the default range of services.
+	UID = 69998
 	// ControlSuffix ends the name of each proxy's control socket.
 	ControlSuffix = ".control"
 	// LogName is the file in the data directory that gets the proxy's output.

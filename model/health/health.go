@@ -54,6 +54,9 @@ const (
 	HTTPSFailing        Code = "https_failing"
 	CertificateExpiring Code = "certificate_expiring"
 
+	ProxyFailing     Code = "proxy_failing"
+	IngressPortTaken Code = "ingress_port_taken"
+
 	ReceiverFailing Code = "receiver_failing"
 	ReceiverMuted   Code = "receiver_muted"
 
@@ -82,6 +85,7 @@ var severities = map[Code]Severity{
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
 	HTTPSFailing: Warning, CertificateExpiring: Warning,
+	ProxyFailing: Critical, IngressPortTaken: Warning,
 	ReceiverFailing: Warning, ReceiverMuted: Info,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
@@ -117,6 +121,8 @@ type Observations struct {
 	Unheard map[string]bool
 	// Listeners has the HTTPS listeners, by node id.
 	Listeners map[string]Listener
+	// Proxies has what the nodes say about their proxies, by node id.
+	Proxies map[string]Proxy
 }
 
 // Node is what was observed of a member.

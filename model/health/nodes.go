@@ -108,6 +108,7 @@ func (e *examination) checkLiveNode(n state.Node, seen Node) {
 			"replacing it restarts its processes", "isonomia upgrade-keeper "+n.Name)
 	}
 	e.checkListener(n)
+	e.checkProxy(n)
 	if offset := seen.ClockOffset.Abs(); offset > maxClockOffset {
 		add(ClockOffset, fmt.Sprintf("the clocks of %s and %s are %v apart", n.Name, e.s.NodeName(e.seen.Self), offset.Round(time.Second)), seeMembers)
 	}

@@ -66,6 +66,7 @@ type Config struct {
 	Keeper  *keeper.Client
 	States  *data.Store // of services
 	Peers   *peer.Client
+	Routes  Routes // optional
 	Log     *slog.Logger
 
 	Emit         func(api.Event)
@@ -248,9 +249,10 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	return wake
 }
 
-// arrange gives the keeper the terms of the leases, and the addresses.
+// arrange gives the keeper the terms of the leases, the routes and the addresses.
 func (a *Agent) arrange(ctx context.Context, s *state.State) {
 	untold := len(a.terms.permits.all()) > 0 && a.extend(ctx) != nil
+	a.followRoutes(ctx, s)
 	if a.addresses.arrange(ctx, s, nil) || untold {
 		a.wakeLater(time.Second)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -69,7 +70,7 @@ func checkID(allowed rights.Allowed, id int) error {
 		return nil
 	}
 	whose := holderOfID(id)
-	if whose == "" && id >= firstFreeID && id != parked.UID && id != os.Getegid() {
+	if whose == "" && id >= firstFreeID && id != parked.UID && id != handoff.UID && id != os.Getegid() {
 		return nil
 	}
 	return fmt.Errorf("its user id %d belongs to %s on this node: choose another range in the block ids \"uids\" (or isonomia agent --allow-root)", id, cmp.Or(whose, "the system"))

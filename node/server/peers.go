@@ -144,6 +144,7 @@ func (n *Server) peerRoutes() http.Handler {
 	mux.HandleFunc("POST /usage/history", handle(asked(n.ownUsageHistory)))
 	mux.HandleFunc("POST /instance-ports", handle(asked(n.ownInstancePorts)))
 	mux.HandleFunc("POST /https", handle(asked(n.ownListener)))
+	mux.HandleFunc("POST /proxy", handle(asked(n.ownProxy)))
 	mux.HandleFunc("POST /metrics", n.handleBytes(n.handleMetrics))
 	mux.HandleFunc("POST /profile", n.handleBytes(n.ofManager(handleProfile)))
 	mux.HandleFunc("POST /hold", n.handleBytes(n.ofManager(n.cfg.Content.Hold)))

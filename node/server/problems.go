@@ -49,12 +49,16 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	}
 	var ports sync.WaitGroup
 	ports.Go(func() { seen.Unanswered, seen.Unheard = n.askUnanswered(ctx, s, only, 0, patience) })
-	var silent map[string]string
+	var silent, silentProxies map[string]string
 	ports.Go(func() { seen.Listeners, silent = n.askListeners(ctx, s) })
+	ports.Go(func() { seen.Proxies, silentProxies = n.askProxies(ctx, s) })
 	observed, unheard := n.askObserved(ctx, s, instances, patience)
 	ports.Wait()
 	maps.Copy(seen.Unheard, unheard)
 	for id := range silent {
+		seen.Unheard[id] = true
+	}
+	for id := range silentProxies {
 		seen.Unheard[id] = true
 	}
 	for key, o := range observed {

@@ -26,6 +26,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/alerts"
 	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/network"
 	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
 	"github.com/isonomia-mesh/isonomia/node/internal/usage"
 	"github.com/isonomia-mesh/isonomia/node/journal"
@@ -67,6 +68,7 @@ type Config struct {
 	Announce     func(context.Context, state.UpdateNode) error // proposes a node's facts
 	GrantLease   func(ctx context.Context, node string, epoch uint64) error
 
+	Network   *network.Network            // optional
 	Journal   journal.File                // optional: its time is the age of Known
 	Known     func() *state.State         // optional: see journal.File.Recall
 	GoneSince func(node string) time.Time // optional: returns since when a node has been down or away

@@ -1,0 +1,38 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Proxy is what a node says about its proxy.
+type Proxy struct {
+	// HTTP and HTTPS are the ports on which the ingress listens; 0 = it does not.
+	HTTP  int `json:"http,omitempty"`
+	HTTPS int `json:"https,omitempty"`
+	// Unbound says why the ingress cannot listen, by port and protocol, such as "443/udp".
+	Unbound   map[string]string `json:"unbound,omitempty"`
+	Fault     string            `json:"fault,omitempty"` // why the newest routes are not in force
+	Crashes   int               `json:"crashes,omitempty"`
+	LastCrash string            `json:"last_crash,omitempty"`
+}
+
+// proxyCrashLoop is the number of crashes in quick succession that is a problem.
+const proxyCrashLoop = 3
+
+func (e *examination) checkProxy(n state.Node) {
+	p := e.seen.Proxies[n.ID]
+	for port, why := range p.Unbound {
+		e.add(Problem{Code: IngressPortTaken, Node: n.Name, Subject: port, Hint: "isonomia ports",
+			Message: fmt.Sprintf("the ingress cannot listen on port %.20s of %s: %.500s; free the port, or give the agent --ingress-http-port and --ingress-https-port", port, n.Name, why)})
+	}
+	switch {
+	case p.Crashes >= proxyCrashLoop:
+		e.add(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
+			Message: fmt.Sprintf("the proxy of %s keeps failing: %.500s; see proxy.log in its data directory", n.Name, p.LastCrash)})
+	case p.Fault != "":
+		e.add(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
+			Message: fmt.Sprintf("%s cannot update its routes between services: %.500s", n.Name, p.Fault)})
+	}
+}
