@@ -114,6 +114,7 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 			fmt.Fprintf(&b, "\n%s\n", strings.Join(fold(pauses, width), "\n"))
 		}
 		b.WriteString(planPorts(plan, p, width))
+		b.WriteString(planPublic(plan.Public, width))
 		if summary := planSummary(plan); summary != "" {
 			fmt.Fprintf(&b, "\n%s\n", strings.Join(fold(summary, width), "\n"))
 		}
@@ -188,6 +189,22 @@ func planPorts(plan api.Plan, p painter, width int) string {
 		t.row(cell{"-", p.red}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(r.Name), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
 	}
 	return "\nReservations:\n\n" + t.render(width)
+}
+
+// planPublic names the ports to which anybody can connect.
+func planPublic(ports []api.Reservation, width int) string {
+	const most = 20
+	var names []string
+	for _, r := range ports {
+		names = append(names, oneLine(r.Service+"."+r.Name))
+	}
+	if names = slices.Compact(names); len(names) == 0 {
+		return ""
+	}
+	if len(names) > most {
+		names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+	}
+	return "\n" + strings.Join(fold("Public ports: "+strings.Join(names, ", ")+".", width), "\n") + "\n"
 }
 
 // planPlacements returns the output of --explain. Nodes with the same reason share a row.

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,7 +84,41 @@ func renderPorts(ports []api.Reservation, p painter, width int) string {
 		}
 		t.row(plain(r.Resource), plain(strconv.Itoa(r.Number)), plain(system), plain(r.Service), plain(r.Name), plain(r.Scope), plain(r.Node), plain(portWay(r)), cell{portNote(r), p.yellow})
 	}
-	return t.render(width)
+	return t.render(width) + renderReach(sorted, several, p, width)
+}
+
+// renderReach returns a table of who can connect to each port, and by which names. Full names tell several systems apart.
+func renderReach(ports []api.Reservation, several bool, p painter, width int) string {
+	reach, openOn := map[string]*api.Reach{}, map[string][]string{}
+	for _, r := range ports {
+		if r.Reach == nil {
+			continue
+		}
+		port := r.Service + "." + r.Name
+		if several {
+			port = r.System + "/" + port
+		}
+		reach[port], openOn[port] = r.Reach, append(openOn[port], r.Reach.OpenOn...)
+	}
+	if len(reach) == 0 {
+		return ""
+	}
+	var t table
+	t.head(p, "PORT", "BY NAME", "ALIASES", "WHO CAN CONNECT")
+	for _, port := range slices.Sorted(maps.Keys(reach)) {
+		r, clients := reach[port], plain("anybody")
+		if nodes := openOn[port]; len(nodes) > 0 {
+			clients = cell{"anybody: " + strings.Join(nodes, ", ") + " cannot close it", p.yellow}
+		} else if len(r.Systems) > 0 {
+			clients = plain("services of " + strings.Join(r.Systems, ", "))
+		}
+		name := r.Name
+		if several {
+			name = r.FullName
+		}
+		t.row(plain(port), plain(name+":"+strconv.Itoa(r.VirtualPort)), plain(strings.Join(r.Aliases, " ")), clients)
+	}
+	return "\n" + t.render(width)
 }
 
 // portWay returns how connections reach the service, or "several" if that differs between nodes.

@@ -32,6 +32,7 @@ func samplePlan() api.Plan {
 			{Service: "homework", Name: "web", Resource: "ports", Number: 3001, Scope: "shared"},
 		},
 		Released: []api.Reservation{{Service: "old", Name: "http", Resource: "ports", Number: 8001, Scope: "private", Node: "n1"}},
+		Public:   []api.Reservation{{Service: "proxy", Name: "http", Node: "n1"}, {Service: "proxy", Name: "http", Node: "n2"}},
 		Warnings: []string{"fewer than three nodes: no failover"},
 	}
 }
@@ -70,6 +71,9 @@ func TestGoldenText(t *testing.T) {
 		{Generation: 10, Base: 9, Intent: 8, Kind: "deploy", At: before(49 * time.Hour), By: "bob@laptop", Outcome: "rolled_back", Why: "web on n2: health check answered 500 for 30 s"},
 	}
 	ports := append(samplePlan().Ports, api.Reservation{Service: "proxy", Name: "http", Resource: "ports", Number: 3002, Scope: "shared", NotAnswering: []string{"n2", "n3"}}, api.Reservation{Service: "staff", Name: "self", Resource: "uids", Number: 70000, Scope: "shared"})
+	ports[0].Reach = &api.Reach{Expose: "cluster", Systems: []string{"shop"}, Name: "homework", VirtualPort: 80}
+	ports[1].Reach = &api.Reach{Expose: "cluster", Systems: []string{"shop"}, OpenOn: []string{"n3"}, Name: "homework", VirtualPort: 3001}
+	ports[2].Reach = &api.Reach{Expose: "public", Name: "proxy", Aliases: []string{"www"}, VirtualPort: 3002}
 	tokens := []api.Token{
 		{ID: "7Q2K", Role: "node", UsesLeft: 2, Expires: epoch.Add(59 * time.Minute), Created: before(time.Minute), By: "alice@desk"},
 		{ID: "9XZA", Role: "node", UsesLeft: 0, Expires: before(time.Minute), Created: before(2 * time.Hour), By: "bob@laptop"},

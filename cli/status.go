@@ -112,7 +112,7 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
 	for _, in := range sortedInstances(s.Instances) {
 		phase, paint := in.ShownPhase, p.byPhase(in)
-		t.row(plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in.Ports, in.Sockets)), plain(ago(now, in.Since)),
+		t.row(plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
 			plain(instanceNote(in, s.Generation, now)))
 	}
 	b.WriteString(t.render(width))
@@ -209,12 +209,15 @@ func instanceNote(in api.Instance, newest uint64, now time.Time) string {
 }
 
 // portList returns "8001" for a single port, "admin=8001 http=8002" for several.
-func portList(ports map[string]int, sockets map[string]string) string {
+func portList(in api.Instance) string {
+	ports := in.Ports
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(ports)) {
 		at := fmt.Sprint(ports[name])
-		if sockets[name] != "" {
+		if in.Sockets[name] != "" {
 			at = "unix"
+		} else if in.ClosedPorts[name] != 0 {
+			at += "(cluster)"
 		}
 		if len(ports) == 1 {
 			return at

@@ -108,6 +108,9 @@ func portText(p *config.Port) string {
 	if p.Protocol != "" {
 		how += ", " + p.Protocol
 	}
+	if p.Expose != "" && p.Protocol != config.ProtocolUnix {
+		how += ", " + p.Expose
+	}
 	return p.Name + " (" + how + ")"
 }
 

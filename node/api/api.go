@@ -95,6 +95,8 @@ type Instance struct {
 	NextRun *time.Time `json:"next_run,omitempty"`
 	// Sockets are the paths of those Ports that are Unix sockets: nothing listens on their numbers.
 	Sockets map[string]string `json:"sockets,omitempty"`
+	// ClosedPorts has the virtual port for each of Ports with expose = "cluster". Outsiders cannot reach these at Address.
+	ClosedPorts map[string]int `json:"closed_ports,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
 	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
@@ -168,6 +170,8 @@ type Reservation struct {
 	NotAnswering []string `json:"not_answering,omitempty"`
 	// Ways says how connections get to the service, where the number is an address. A service that binds it itself has none.
 	Ways []PortWay `json:"ways,omitempty"`
+	// Reach is set by GET /v1/ports for a network port that an instance has.
+	Reach *Reach `json:"reach,omitempty"`
 }
 
 // PortWay is how connections to a number of a node get to the service.
@@ -345,6 +349,8 @@ type Plan struct {
 	Released  []Reservation `json:"released,omitempty"`
 	Warnings  []string      `json:"warnings,omitempty"`
 	Fetch     int64         `json:"fetch_bytes,omitempty"`
+	// Public are all ports of the system that the model leaves open to everybody. An empty plan does not list them.
+	Public []Reservation `json:"public,omitempty"`
 	// SQL says which files of the databases' packages run, and which do not.
 	SQL []SQLPlan `json:"sql,omitempty"`
 	// Placements are the requested explanations.

@@ -38,6 +38,8 @@ type change struct {
 	same bool
 	// strangers are the services that would stop because the model seems to belong to another system.
 	strangers []string
+	// public is as in api.Plan.
+	public []state.Reservation
 	// selfContained is as in api.Plan.
 	selfContained bool
 }
@@ -97,6 +99,9 @@ func planModel(s *state.State, system string, parsed *config.Model, d plan.Draft
 	if d.Kind == state.KindDeploy {
 		u.strangers = plan.Strangers(s, system, m)
 	}
+	if d.Kind == state.KindDeploy && !u.same {
+		u.plan.Warnings = append(u.plan.Warnings, plan.ExposureWarnings(s, parsed)...)
+	}
 	if d.Scaled == nil {
 		u.plan.Warnings = append(u.plan.Warnings, unscaled(s, system, parsed)...)
 	}
@@ -123,6 +128,9 @@ func newChange(s *state.State, system string, m plan.Manifest, d plan.Draft) cha
 	sameText := maps.EqualFunc(in.Source.Files, d.Source.Files, sameFile) && maps.Equal(in.Packages, d.Packages) &&
 		slices.Equal(in.Excluded, d.Excluded) && (in.Source.Transplant == nil) == (d.Source.Transplant == nil)
 	u.same = u.plan.Empty() && (sameText && ok || !ok && len(m.Instances) == 0) && in.Abort == ""
+	if !u.same {
+		u.public = plan.PublicPorts(m)
+	}
 	return u
 }
 
@@ -296,6 +304,9 @@ func apiPlan(s *state.State, u change) api.Plan {
 			a.From = s.NodeName(c.From)
 		}
 		p.Changes = append(p.Changes, a)
+	}
+	for _, r := range u.public {
+		p.Public = append(p.Public, view.Reservation(s, r))
 	}
 	kept := map[string]bool{}
 	for _, r := range u.plan.Reserve {

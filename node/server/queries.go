@@ -88,10 +88,12 @@ func ownedBy(node string, said map[string]agent.Observation) map[string]agent.Ob
 func (n *Server) getPorts(r *http.Request) (any, error) {
 	s := n.known.State()
 	unanswered, ways := n.notAnswering(r.Context(), s, "", 0), n.ways(r.Context(), s)
+	s = s.Still()
 	out := []api.Reservation{}
 	for key, r := range s.Reservations.All() {
 		a := view.Reservation(s, r)
 		a.Ways, a.Last = view.Ways(s, r, ways), s.Counters.At(r.Counter())
+		a.Reach = view.Reach(s, r)
 		a.NotAnswering = slices.Sorted(maps.Keys(unanswered[key]))
 		out = append(out, a)
 	}

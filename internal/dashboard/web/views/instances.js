@@ -7,11 +7,13 @@ import { useQuery } from "../lib/query.js";
 import { totalUsed } from "./services.js";
 
 /** @param {Api["Instance"]} instance */
-function addresses({ address, ports, sockets }) {
+function addresses({ service, address, ports, sockets, closed_ports }) {
   const host = address.includes(":") ? `[${address}]` : address;
-  return Object.entries(ports ?? {}).map(
-    ([name, port]) => html`<div class="row address">${muted(name)}${copyable(sockets?.[name] ?? `${host}:${port}`)}</div>`,
-  );
+  return Object.entries(ports ?? {}).map(([name, port]) => {
+    const closed = closed_ports?.[name];
+    const at = closed ? `${service}:${closed}` : (sockets?.[name] ?? `${host}:${port}`);
+    return html`<div class="row address">${muted(closed ? `${name}, cluster only` : name)}${copyable(at)}</div>`;
+  });
 }
 
 /** @param {Api["Instance"]} instance */

@@ -1,0 +1,43 @@
+package view
+
+import (
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Reach returns who can connect to a reserved port, and by which names. It is nil if no instance has it as a network port.
+func Reach(s *state.State, res state.Reservation) *api.Reach {
+	if res.Resource != "ports" {
+		return nil
+	}
+	for _, r := range s.ServiceInstances(res.System, res.Service) {
+		if r.Obsolete || r.Spec.Ports[res.Name] == 0 || r.Spec.Sockets[res.Name] != "" || res.Node != "" && res.Node != r.Node {
+			continue
+		}
+		full := state.FullName(r.System, r.Service)
+		reach := &api.Reach{Expose: config.ExposePublic, Systems: r.Admitted(res.Name), OpenOn: plan.OpenOn(s, r.InstanceSpec, res.Name),
+			Name: r.Service, Aliases: r.Aliases(), FullName: full,
+			VirtualAddress: state.VirtualAddress(full).String(), VirtualPort: r.Spec.VirtualPorts()[res.Name]}
+		if r.Closes(res.Name) {
+			reach.Expose = config.ExposeCluster
+		}
+		return reach
+	}
+	return nil
+}
+
+// closedPorts returns the virtual ports of an instance's closed ports, by name.
+func closedPorts(r state.InstanceSpec) map[string]int {
+	if r.Network == nil {
+		return nil
+	}
+	ports := r.Spec.VirtualPorts()
+	for name := range ports {
+		if !r.Closes(name) {
+			delete(ports, name)
+		}
+	}
+	return ports
+}
