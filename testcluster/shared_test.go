@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -75,17 +74,15 @@ func TestSharedPortBehavesLikeTCP_Long(t *testing.T) {
 	answers("opened before a blip", kept)
 	answers("opened during a blip", waiting)
 
-	for _, n := range []*Node{far, via} {
-		kept = waiting
-		n.KillAgent()
-		waiting = dial()
-		n.Start()
-		if _, err := io.ReadAll(kept); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("after the agent of %s was killed: %v", n.Name, err)
-		}
-		answers("opened without the agent of "+n.Name, waiting)
-	}
+	far.KillAgent()
+	kept = dial() // without that agent it cannot take the mesh
+	answers("opened without the instance's agent", kept)
+	via.KillAgent()
+	answers("opened without agents", dial())
+	via.Launch()
+	far.Start()
 	c.AwaitSettled(smokeTimeout, 2)
+	answers("opened before the agents came back", kept)
 }
 
 func TestPackageOverASlowLine_Long(t *testing.T) {

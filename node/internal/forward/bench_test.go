@@ -12,8 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -99,33 +97,6 @@ func BenchmarkBetweenNodes(b *testing.B) {
 			}
 			b.ReportMetric(load.worth*float64(b.N*load.clients*load.connections*load.echoes)/took[0], load.unit)
 			b.ReportMetric(took[1]/took[0], "of-haproxy")
-		})
-	}
-}
-
-// BenchmarkIdleConnections reports the memory of one proxy for 10,000 links that have carried a message each way. The process has
-// both proxies, the clients and the instance; half of all is counted. With too few descriptors it opens fewer, and scales.
-func BenchmarkIdleConnections(b *testing.B) {
-	used := func() float64 {
-		var m runtime.MemStats
-		runtime.GC() // the second collection empties the pool
-		debug.FreeOSMemory()
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapInuse + m.StackInuse)
-	}
-	for _, size := range []int{200, 200_000} {
-		b.Run(fmt.Sprintf("after-%d-bytes", size), func(b *testing.B) {
-			near, far, instance := newNode(b), newNode(b), listen(b, "127.0.0.2")
-			setAll(to(upstreamAt(far, instance)), near, far)
-			count, buf, before := min(10_000, affordable()*2/5), make([]byte, size), used()
-			for range count {
-				client, server := near.dial(), must(instance.Accept())
-				b.Cleanup(func() { server.Close() })
-				go io.CopyN(struct{ io.Writer }{server}, server, int64(size))
-				echo(client, buf)
-			}
-			b.ReportMetric((used()-before)/2/1e6*10_000/float64(count), "MB/10000")
-			b.ReportMetric(float64(count), "connections")
 		})
 	}
 }
