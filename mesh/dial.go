@@ -219,6 +219,9 @@ func (m *Mesh) candidates(id string) []string {
 	return addrs[:min(len(addrs), maxCandidates)]
 }
 
+// Addresses returns each host:port at which a node may be, the best first.
+func (m *Mesh) Addresses(id string) []string { return m.candidates(id) }
+
 // dialAddr connects to the node at addr and exchanges hellos. An empty want accepts any member. The returned link is already in m.links.
 func (m *Mesh) dialAddr(ctx context.Context, addr, want string, c class) (*link, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)

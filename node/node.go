@@ -270,7 +270,10 @@ func (n *Node) openRaft(context.Context) error {
 	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: recalling{n.fsm, n.known}, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery, RecoveryOf: n.upkeep.RecoveryOf,
 		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.api.AskKey(ctx, component) }})
 	n.relay = relay.New(relay.Config{Node: n.id.ID, Replica: n.fsm, Emit: n.emit, Log: n.log,
-		Known: n.known,
+		Known: n.known, Key: n.id.Key, Addresses: n.mesh.Addresses,
+		RouteToProxy: func(ctx context.Context, host string, number, to int) bool {
+			return n.agent.RouteSharedToProxy(ctx, host, number, to)
+		},
 		Route: func(ctx context.Context, host string, number, to int) bool {
 			return n.agent.RouteShared(ctx, host, number, to)
 		},

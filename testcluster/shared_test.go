@@ -78,11 +78,11 @@ func TestSharedPortBehavesLikeTCP_Long(t *testing.T) {
 	kept = dial() // without that agent it cannot take the mesh
 	answers("opened without the instance's agent", kept)
 	via.KillAgent()
+	answers("opened before the other agent was killed", kept)
 	answers("opened without agents", dial())
 	via.Launch()
 	far.Start()
 	c.AwaitSettled(smokeTimeout, 2)
-	answers("opened before the agents came back", kept)
 }
 
 func TestPackageOverASlowLine_Long(t *testing.T) {

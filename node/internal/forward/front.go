@@ -43,12 +43,9 @@ func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Co
 	}
 }
 
-// Version is the first version of State in which all nodes know links, and their requests on the mesh.
-const Version = 9
-
 // SharedTargets returns the shared ports of all systems, if the proxy serves them.
 func SharedTargets(s *state.State) (targets []routing.Target) {
-	if s.Version < Version {
+	if s.Version < routing.ProxyVersion {
 		return nil
 	}
 	for _, r := range s.Reservations.All() {
