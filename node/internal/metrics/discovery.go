@@ -51,9 +51,11 @@ func Targets(s *state.State, system string, endpoints []Endpoint) (all []Target)
 }
 
 // Direct reports whether scrapes must go to the process's own port. At the address they would wake the service and
-// keep it awake, or, with siblings or a shared port, might be answered by another instance.
+// keep it awake, or, with siblings or a shared port, might be answered by another instance. A closed port is reached only
+// through the proxy, which keeps to the node.
 func (t *Target) Direct() bool {
-	return t.Instance.Spec.Floating && (t.Instance.OnDemand != nil || t.Instance.PerNode || t.Instance.Spec.Scopes[t.Port] == state.PortShared)
+	relayed := t.Instance.Spec.Scopes[t.Port] == state.PortShared && !t.Instance.Closes(t.Port)
+	return t.Instance.Spec.Floating && (t.Instance.OnDemand != nil || t.Instance.PerNode || relayed)
 }
 
 // Group returns the target for Prometheus, given the ports of the instance's process. Its labels outlast updates.
@@ -66,6 +68,9 @@ func (t *Target) Group(s *state.State, own map[string]int) (_ api.TargetGroup, o
 	path, query, _ := strings.Cut(t.Path, "?")
 	labels := map[string]string{"__metrics_path__": path, labelSystem: r.System, labelService: r.Service, labelNode: node,
 		"instance": r.System + "/" + r.Label() + ":" + t.Port + "@" + node}
+	if r.Closes(t.Port) {
+		labels["__meta_isonomia_expose"] = config.ExposeCluster
+	}
 	params, _ := url.ParseQuery(query) // the model's parser has checked it
 	for name := range params {
 		labels["__param_"+name] = params.Get(name)

@@ -155,6 +155,12 @@ func TestServiceTargets(t *testing.T) {
 			}
 		}
 	}
+	c.Run("expose = \"cluster\"\n" + model)
+	for _, target := range Targets(c.S, "default", Endpoints(modeltest.Parse(t, model))) {
+		if g, ok := target.Group(c.S, nil); !ok || g.Labels["__meta_isonomia_expose"] != "cluster" {
+			t.Errorf("closed: %+v", g)
+		}
+	}
 	c.S.Version = 7
 	if _, diags := c.Compose(model); !strings.Contains(fmt.Sprint(diags), "not all nodes support") {
 		t.Errorf("beside older nodes: %v", diags)
