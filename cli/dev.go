@@ -214,7 +214,19 @@ func (d *devCluster) start(ctx context.Context, n int) error {
 			return err
 		}
 	}
-	return d.awaitMembers(ctx, n)
+	if err := d.awaitMembers(ctx, n); err != nil {
+		return err
+	}
+	return d.await(ctx, func() error { return useLocalCA(ctx, first.Client) })
+}
+
+// useLocalCA keeps a trial with a real host name away from Let's Encrypt, unless a directory was chosen in an earlier run.
+func useLocalCA(ctx context.Context, client *api.Client) error {
+	settings, err := client.CertificateSettings(ctx)
+	if err == nil && settings.Default {
+		_, err = client.SetCertificateSettings(ctx, api.CertificateSettingsRequest{Directory: new("local")})
+	}
+	return err
 }
 
 // awaitMembers waits until the first node sees all of them alive and all of them answer.

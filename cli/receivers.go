@@ -193,7 +193,7 @@ func (f receiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRe
 	if f.url == "-" && f.secret == "-" {
 		return usagef("Put one of them into a file.", "the URL and the secret cannot both come from standard input")
 	}
-	urls, err := c.readReceiverFile(ctx, f.url, "URL")
+	urls, err := c.readSettingFile(ctx, f.url, "URL")
 	if err != nil {
 		return err
 	}
@@ -202,15 +202,15 @@ func (f receiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRe
 			e.URLs = append(e.URLs, line)
 		}
 	}
-	if e.Secret, err = c.readReceiverFile(ctx, f.secret, "secret"); err != nil {
+	if e.Secret, err = c.readSettingFile(ctx, f.secret, "secret"); err != nil {
 		return err
 	}
-	e.CA, err = c.readReceiverFile(ctx, f.ca, "certificate")
+	e.CA, err = c.readSettingFile(ctx, f.ca, "certificate")
 	return err
 }
 
-// readReceiverFile returns the text of a file, of standard input for "-", and nothing for "".
-func (c *console) readReceiverFile(ctx context.Context, file, what string) (_ string, err error) {
+// readSettingFile returns the text of a file, of standard input for "-", and nothing for "".
+func (c *console) readSettingFile(ctx context.Context, file, what string) (_ string, err error) {
 	var text []byte
 	switch file {
 	case "":
@@ -233,5 +233,5 @@ func (c *console) readReceiverFile(ctx context.Context, file, what string) (_ st
 	if trimmed := strings.TrimSpace(string(text)); trimmed != "" {
 		return trimmed, nil
 	}
-	return "", usagef("See isonomia alerts receiver add --help.", "the %s is empty", what)
+	return "", usagef("See --help.", "the %s is empty", what)
 }

@@ -53,6 +53,10 @@ const (
 
 	HTTPSFailing        Code = "https_failing"
 	CertificateExpiring Code = "certificate_expiring"
+	CertificateExpired  Code = "certificate_expired"
+	CertificateFailing  Code = "certificate_failing"
+	CertificateMissing  Code = "certificate_missing"
+	DNSRecordWrong      Code = "dns_record_wrong"
 
 	ProxyFailing     Code = "proxy_failing"
 	IngressPortTaken Code = "ingress_port_taken"
@@ -85,6 +89,7 @@ var severities = map[Code]Severity{
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
 	HTTPSFailing: Warning, CertificateExpiring: Warning,
+	CertificateExpired: Critical, CertificateFailing: Warning, CertificateMissing: Critical, DNSRecordWrong: Warning,
 	ProxyFailing: Critical, IngressPortTaken: Warning,
 	ReceiverFailing: Warning, ReceiverMuted: Info,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
@@ -158,6 +163,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 		e.checkSystem(system, wanted)
 	}
 	e.checkSharedPorts()
+	e.checkCertificates()
 	for _, r := range s.Remotes.All() {
 		e.checkRemote(r)
 	}

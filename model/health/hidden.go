@@ -19,6 +19,8 @@ var displacedBy = map[Code][]Code{
 	SnapshotUntried:    {SnapshotBad},
 	BackupFailing:      {RemoteReadOnly},
 	DrillOverdue:       {DrillUntried},
+
+	CertificateExpiring: {CertificateExpired},
 }
 
 // Hidden returns a test for alerts whose problems are not in present: might the problem still be there, unseen? A

@@ -14,6 +14,10 @@ const (
 	maxExpiryNotice = 14 * 24 * time.Hour
 )
 
+func nearExpiry(notBefore, notAfter, now time.Time) bool {
+	return notAfter.Sub(now) < min(maxExpiryNotice, notAfter.Sub(notBefore)/expiryShare)
+}
+
 // Listener is what a node says about its HTTPS listener.
 type Listener struct {
 	Serving bool   `json:"serving"`
@@ -35,7 +39,7 @@ func (e *examination) checkListener(n state.Node) {
 	default:
 		addf(HTTPSFailing, "%s does not serve HTTPS: %.500s", n.Name, l.Fault)
 	}
-	if notice := min(maxExpiryNotice, l.NotAfter.Sub(l.NotBefore)/expiryShare); l.Serving && l.NotAfter.Sub(e.seen.Now) < notice {
+	if l.Serving && nearExpiry(l.NotBefore, l.NotAfter, e.seen.Now) {
 		addf(CertificateExpiring, "the certificate for HTTPS on %s is not valid after %s", n.Name, l.NotAfter.UTC().Format(time.RFC3339))
 	}
 }

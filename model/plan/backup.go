@@ -119,6 +119,12 @@ func SetupDigest(s *state.State) string {
 	for id := range s.People.Refs("") {
 		fmt.Fprintln(h, id)
 	}
+	for host, c := range s.Certificates.Refs("") {
+		fmt.Fprintln(h, host, c.Issued.Serial)
+	}
+	if revision := s.Cluster.Issuers.Settings.Revision; revision != 0 {
+		fmt.Fprintln(h, revision)
+	}
 	for name := range s.Receivers.Refs("") {
 		fmt.Fprintln(h, name)
 	}

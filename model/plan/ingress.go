@@ -108,5 +108,5 @@ func (p *Plan) tellIngresses(s *state.State) (warnings []string) {
 			}
 		}
 	}
-	return warnings
+	return append(warnings, certificateNotes(s, p.System, p.Ingresses)...)
 }

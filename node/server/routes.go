@@ -47,6 +47,7 @@ func (n *Server) routeGroups() []route.Group {
 		{Name: "Backups", Summary: "Copies outside the cluster, and the proof that they can be restored.", Routes: n.backupRoutes()},
 		{Name: "Recovery", Summary: "Rebuild a cluster after a loss.", Routes: n.recoveryRoutes()},
 		{Name: "Secrets", Summary: "Values that only their services get.", Routes: n.secretRoutes()},
+		{Name: "Certificates", Summary: "HTTPS for the hosts of the ingress.", Routes: n.certificateRoutes()},
 		{Name: "Alerts", Summary: "Who is told of problems, and when.", Routes: n.alertRoutes()},
 		{Name: "Metrics", Summary: "What nodes and services use, also for Prometheus.", Routes: n.metricsRoutes()},
 		{Name: "Cluster", Summary: "Nodes and settings.", Routes: n.clusterRoutes()},
@@ -351,6 +352,43 @@ func (n *Server) secretRoutes() []route.Route {
 		ID: "removeSecret", Summary: "Remove a secret",
 		Params: route.Params{route.Path("name", "The secret."), systemParam},
 		Answer: route.Empty(),
+	}}
+}
+
+func (n *Server) certificateRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/certificates", Right: access.Look, Handler: n.known.query(n.getCertificates),
+		ID: "listCertificates", Summary: "List the certificates",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.Certificate](),
+	}, {
+		Pattern: "POST /v1/certificates/renew", Right: access.Deploy, Handler: handle(asked(n.renewCertificate)),
+		ID: "renewCertificate", Summary: "Try for a new certificate now",
+		Details: "The attempt has ended when the list no longer shows the host as `renewing`.",
+		Body:    route.JSON[api.RenewRequest]("name"), Answer: route.JSON[api.Certificate](),
+	}, {
+		Pattern: "GET /v1/certificates/root", Right: access.Look, Handler: n.known.query(n.getLocalRoot),
+		ID: "getLocalRoot", Summary: "Get the root of the local CA",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[api.LocalRoot](),
+	}, {
+		Pattern: "GET /v1/certificates/settings", Right: access.Look, Handler: n.known.query(n.getCertificateSettings),
+		ID: "getCertificateSettings", Summary: "Show the CA and the DNS hooks",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[api.CertificateSettings](),
+	}, {
+		Pattern: "POST /v1/certificates/settings", Right: access.Operate, Handler: handle(asked(n.setCertificateSettings)),
+		ID: "setCertificateSettings", Summary: "Change where certificates are ordered",
+		Body: route.JSON[api.CertificateSettingsRequest](), Answer: route.JSON[api.CertificateSettings](),
+	}, {
+		Pattern: "POST /v1/certificates/hooks", Right: access.Operate, Handler: handle(asked(n.certificates.SetHook)),
+		ID: "setDNSHook", Summary: "Add or replace a DNS hook",
+		Body: route.JSON[api.DNSHook]("name", "command"), Answer: route.JSON[api.CertificateSettings](),
+	}, {
+		Pattern: "DELETE /v1/certificates/hooks/{name}", Right: access.Operate, Handler: handle(n.deleteDNSHook),
+		ID: "removeDNSHook", Summary: "Remove a DNS hook",
+		Params: route.Params{route.Path("name", "The hook.")},
+		Answer: route.JSON[api.CertificateSettings](),
 	}}
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/fresh"
 	"github.com/isonomia-mesh/isonomia/node/internal/alerts"
 	"github.com/isonomia-mesh/isonomia/node/internal/backup"
+	"github.com/isonomia-mesh/isonomia/node/internal/certificates"
 	"github.com/isonomia-mesh/isonomia/node/internal/drill"
 	"github.com/isonomia-mesh/isonomia/node/internal/network"
 	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
@@ -100,6 +101,8 @@ type Server struct {
 	poll      healthPoll
 	listener  atomic.Pointer[health.Listener] // for HTTPS
 
+	certificates *certificates.Manager
+
 	stopping <-chan struct{} // closed when Run is to end
 	leaving  sync.Mutex      // held while a node is taken out: a sequence and its client may both ask for that
 }
@@ -119,6 +122,7 @@ func New(cfg Config) *Server {
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
 		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
 	n.backups = n.newBackups()
+	n.certificates = n.newCertificates()
 	return n
 }
 
@@ -133,6 +137,8 @@ func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })
 	g.Go(func() error { n.fsm.Lead(ctx, n.drills.Lead); return nil })
 	g.Go(func() error { n.fsm.Lead(ctx, n.backups.Lead); return nil })
+	g.Go(func() error { n.fsm.Lead(ctx, n.certificates.Lead); return nil })
+	g.Go(func() error { return n.certificates.Run(ctx) })
 	return g.Wait()
 }
 

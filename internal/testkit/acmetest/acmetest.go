@@ -28,17 +28,13 @@ import (
 	"github.com/letsencrypt/pebble/v2/wfe"
 )
 
-// Beginnings of pebble's paths.
-const (
-	PathAccount   = "/sign-me-up"
-	PathNewOrder  = "/order-plz"
-	PathChallenge = "/chalZ/"
-	PathFinalize  = "/finalize-order/"
-)
+// PathNewOrder is where pebble takes orders.
+const PathNewOrder = "/order-plz"
 
 const (
 	loopback    = "127.0.0.1"
 	dialTimeout = 3 * time.Second
+	lifetime    = 90 * 24 * 60 * 60 // of certificates, in seconds
 )
 
 // Config describes a CA. Only Dial is required.
@@ -46,9 +42,9 @@ type Config struct {
 	Host   string                   // to listen on; default: loopback
 	Inside func(func() error) error // runs a function in the network namespace of Host
 	// Dial reaches port 80 of the addresses that SetHost was given.
-	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
-	Lifetime time.Duration     // of certificates; default: 90 days
-	EAB      map[string]string // keys by id, one of which an account then needs
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	EAB  map[string]string // keys by id, one of which an account then needs
+	Zone []string          // further records of the name server, as in a zone file
 }
 
 // CA is a running pebble.
@@ -88,7 +84,6 @@ func Start(t testing.TB, cfg Config) *CA {
 	serve(t, visits, c.visit)
 
 	logger := log.New(logWriter{c}, "", 0)
-	lifetime := uint64(cmp.Or(cfg.Lifetime, 90*24*time.Hour).Seconds())
 	issuer := ca.New(logger, c.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: lifetime}})
 	c.Roots.AddCert(issuer.GetRootCert(0).Cert)
 	validator := va.New(logger, int(netip.MustParseAddrPort(visits.Addr().String()).Port()), 0, false, c.serveDNS(t), c.store)

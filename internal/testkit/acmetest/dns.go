@@ -51,6 +51,11 @@ func (c *CA) zone(addresses func(name string) []netip.Addr) dns.HandlerFunc {
 		reply, q := new(dns.Msg).SetReply(query), query.Question[0]
 		reply.Authoritative, reply.RecursionAvailable = true, true
 		header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET}
+		for _, line := range c.cfg.Zone {
+			if rr, err := dns.NewRR(line); err == nil && rr.Header().Name == q.Name && rr.Header().Rrtype == q.Qtype {
+				reply.Answer = append(reply.Answer, rr)
+			}
+		}
 		switch q.Qtype {
 		case dns.TypeA:
 			for _, address := range addresses(q.Name) {

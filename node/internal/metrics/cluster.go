@@ -44,6 +44,14 @@ func (k *Cluster) collect(c *collector) {
 	k.collectProblems(c)
 	k.collectSystems(c)
 	k.collectBackups(c)
+	k.collectCertificates(c)
+}
+
+func (k *Cluster) collectCertificates(c *collector) {
+	expiry := c.metric("cluster_certificate_expiry_timestamp_seconds", "When the certificate of a host of the ingress expires.", labelSystem, "host")
+	for host, need := range plan.CertificateNeeds(k.State) {
+		expiry.time(k.State.Certificates.At(host).Issued.NotAfter, need.System, host)
+	}
 }
 
 func (k *Cluster) collectProblems(c *collector) {

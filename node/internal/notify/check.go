@@ -104,6 +104,6 @@ func (t Target) checkCommand() error {
 	case len(t.Command) == 0 || !filepath.IsAbs(t.Command[0]):
 		return errors.New("a command must begin with the absolute path of a program that all managers have")
 	}
-	_, err := t.commandUser()
+	_, err := CommandUser(t.User, t.AllowRoot)
 	return err
 }

@@ -16,7 +16,7 @@ import (
 
 // command passes what services wrote on stdin only, where no shell expands it.
 func (t Target) command(ctx context.Context, n api.Notification) error {
-	as, err := t.commandUser()
+	as, err := CommandUser(t.User, t.AllowRoot)
 	if err != nil {
 		return err
 	}
@@ -32,20 +32,20 @@ func (t Target) command(ctx context.Context, n api.Notification) error {
 	return err
 }
 
-// commandUser follows the rule for services: only the node's own configuration gives away root, or the agent's group,
+// CommandUser follows the rule for services: only the node's own configuration gives away root, or the agent's group,
 // which may use its socket.
-func (t Target) commandUser() (*runner.User, error) {
-	if t.User == "" {
+func CommandUser(name string, allowRoot bool) (*runner.User, error) {
+	if name == "" {
 		return runner.Nobody(), nil
 	}
-	u, err := user.Lookup(t.User)
+	u, err := user.Lookup(name)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("this node has no user %.40q", t.User)
+		return nil, fmt.Errorf("this node has no user %.40q", name)
 	case os.Geteuid() != 0 && u.Uid != strconv.Itoa(os.Geteuid()):
-		return nil, fmt.Errorf("an agent that is not root cannot run a command as %s", t.User)
-	case os.Geteuid() == 0 && !t.AllowRoot && (u.Uid == "0" || u.Gid == "0" || u.Gid == strconv.Itoa(os.Getegid())):
-		return nil, fmt.Errorf("user %s has the id or the group of the agent: choose another one (or isonomia agent --allow-root on all managers)", t.User)
+		return nil, fmt.Errorf("an agent that is not root cannot run a command as %s", name)
+	case os.Geteuid() == 0 && !allowRoot && (u.Uid == "0" || u.Gid == "0" || u.Gid == strconv.Itoa(os.Getegid())):
+		return nil, fmt.Errorf("user %s has the id or the group of the agent: choose another one (or isonomia agent --allow-root on all managers)", name)
 	}
-	return runner.LookupUser(t.User), nil
+	return runner.LookupUser(name), nil
 }

@@ -223,7 +223,11 @@ func (t *site) setup(s *state.State, managers [][]byte) ([]state.Command, error)
 	if err != nil {
 		return nil, err
 	}
-	cmds := t.receivers(s, managers)
+	cmds, err := t.certificates(s, managers)
+	if err != nil {
+		return nil, err
+	}
+	cmds = append(cmds, t.receivers(s, managers)...)
 	for _, cfg := range remotes {
 		if have, ok := s.Remotes.Get(cfg.Name); !ok {
 			cmds, t.out.Remotes = append(cmds, state.SetRemote{Config: cfg}), append(t.out.Remotes, cfg.Name)

@@ -1,0 +1,58 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func (e *examination) checkCertificates() {
+	for host, need := range plan.CertificateNeeds(e.s) {
+		if _, examined := e.seen.Systems[need.System]; examined {
+			e.checkCertificate(need, e.s.Certificates.At(host))
+		}
+	}
+}
+
+func (e *examination) checkCertificate(need plan.CertificateNeed, c state.Certificate) {
+	addf := func(code Code, since time.Time, format string, args ...any) {
+		e.add(Problem{Code: code, System: need.System, Subject: c.Host, Since: since, Message: fmt.Sprintf(format, args...), Hint: CertificateHint(need)})
+	}
+	if c.DNS.Wrong() {
+		addf(DNSRecordWrong, c.DNS.Since, "%s; %s", c.DNS.Fault, DNSAdvice(e.s, need))
+	}
+	switch {
+	case c.Failure.Count == 0:
+	case c.Issued.Chain == "":
+		addf(CertificateMissing, c.Failure.Since, "%s has no certificate: %s", c.Host, c.Failure.Reason)
+	default:
+		addf(CertificateFailing, c.Failure.Since, "the certificate of %s cannot be replaced: %s", c.Host, c.Failure.Reason)
+	}
+	switch end := c.Issued.NotAfter; {
+	case c.Issued.Chain == "":
+	case e.seen.Now.After(end):
+		addf(CertificateExpired, end, "the certificate of %s expired at %s", c.Host, end.UTC().Format(time.RFC3339))
+	case nearExpiry(c.Issued.NotBefore, end, e.seen.Now):
+		addf(CertificateExpiring, time.Time{}, "the certificate of %s is not valid after %s", c.Host, end.UTC().Format(time.RFC3339))
+	}
+}
+
+// CertificateHint returns the command that gives a host a new certificate.
+func CertificateHint(need plan.CertificateNeed) string {
+	if need.Source == state.FromSecrets {
+		return "isonomia secret set " + need.Ingress.TLS.Certificate + " --file FILE"
+	}
+	return "isonomia certificates renew " + need.Host
+}
+
+// DNSAdvice says where the name of a host should lead.
+func DNSAdvice(s *state.State, need plan.CertificateNeed) string {
+	for _, n := range s.Nodes.All() {
+		if need.Ingress.ServedBy(n) && n.Takes() {
+			return fmt.Sprintf("it must lead to port 80 of a node that serves it, such as %s (%s)", n.Name, n.Host)
+		}
+	}
+	return "no node that serves it is up"
+}

@@ -1,0 +1,170 @@
+package plan
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Values of state.ACMESettings.Directory with a meaning of their own.
+const (
+	LetsEncrypt        = "https://acme-v02.api.letsencrypt.org/directory" // the default
+	LetsEncryptStaging = "https://acme-staging-v02.api.letsencrypt.org/directory"
+	LocalDirectory     = "local" // no ACME: the local CA signs for all hosts
+)
+
+// CertificateNeed says how a host is to get its certificate. It is zero for a host that needs none.
+type CertificateNeed struct {
+	Host    string
+	System  string
+	Ingress state.Ingress
+	Source  state.CertificateSource
+	Origin  string // see state.IssuedCertificate
+	Inputs  string // see state.CertificateFailure
+}
+
+// ByHTTP reports whether a CA will visit the host.
+func (n CertificateNeed) ByHTTP() bool {
+	return n.Source == state.FromACME && n.Ingress.TLS.DNSHook == "" && !strings.HasPrefix(n.Host, "*.")
+}
+
+// CertificateNeeds returns the needs of all ingresses that are in force or will be, by host.
+func CertificateNeeds(s *state.State) map[string]CertificateNeed {
+	needs := map[string]CertificateNeed{}
+	for name, sys := range s.Systems.Refs("") {
+		for _, need := range certificateNeeds(s, name, sys.AllIngresses()) {
+			if inForce, twice := needs[need.Host]; twice { // it decides, but the coming nodes get the key already
+				coming := need.Ingress.Nodes
+				if need = inForce; len(coming) == 0 {
+					need.Ingress.Nodes = nil
+				} else if len(need.Ingress.Nodes) > 0 {
+					need.Ingress.Nodes = slices.Concat(need.Ingress.Nodes, coming)
+				}
+			}
+			needs[need.Host] = need
+		}
+	}
+	return needs
+}
+
+func certificateNeeds(s *state.State, system string, ingresses []state.Ingress) (needs []CertificateNeed) {
+	issuers := s.Cluster.Issuers
+	directory := cmp.Or(issuers.Settings.Directory, LetsEncrypt)
+	for _, in := range ingresses {
+		secrets := tlsSecretVersions(s, system, in.TLS)
+		for _, host := range in.Hosts {
+			n := CertificateNeed{Host: host, System: system, Ingress: in, Source: state.FromACME, Origin: directory}
+			switch {
+			case in.TLS.Mode == state.TLSOff:
+				continue
+			case in.TLS.Mode == state.TLSOwn:
+				n.Source, n.Origin = state.FromSecrets, secrets
+			case in.TLS.Mode == state.TLSLocal || !mayOrder(directory, host):
+				n.Source, n.Origin = state.FromLocalCA, LocalOrigin(issuers.Local)
+			}
+			n.Inputs = shortDigest(n.Source, issuers.Settings.Revision, secrets, in.TLS, in.Nodes)
+			needs = append(needs, n)
+		}
+	}
+	return needs
+}
+
+// LocalOrigin returns the Origin of the certificates that a local CA signs.
+func LocalOrigin(ca state.LocalCA) string { return shortDigest(ca.Root) }
+
+func tlsSecretVersions(s *state.State, system string, tls state.IngressTLS) string {
+	names, parts := []string{tls.Certificate, tls.Key}, []any{system}
+	for _, variable := range state.SortedKeys(tls.DNSEnv) {
+		names = append(names, state.SecretsIn(tls.DNSEnv[variable])...)
+	}
+	for _, name := range names {
+		v := s.Secrets.At(state.SecretKey(system, name)).Newest()
+		parts = append(parts, name, v.Number, v.At.Unix())
+	}
+	return shortDigest(parts...)
+}
+
+func shortDigest(parts ...any) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, parts...)))
+}
+
+// reservedDomains belong to nobody on the internet.
+var reservedDomains = []string{"alt", "arpa", "corp", "example", "example.com", "example.net", "example.org", "home", "internal", "intranet",
+	"invalid", "lan", "local", "localdomain", "onion", "private", "test"}
+
+// reservedNetworks are not routed on the internet, although netip does not call them private.
+var reservedNetworks = []string{"100.64.0.0/10", "192.0.2.0/24", "198.18.0.0/15", "198.51.100.0/24", "203.0.113.0/24", "240.0.0.0/4", "2001:db8::/32"}
+
+// mayOrder reports whether the CA could issue for a host. Any CA but Let's Encrypt may be a private one.
+func mayOrder(directory, host string) bool {
+	under := func(domain string) bool { return strings.HasSuffix("."+host, "."+domain) }
+	if directory == LocalDirectory || under("localhost") {
+		return false
+	}
+	return !isLetsEncrypt(directory) || strings.Contains(strings.TrimPrefix(host, "*."), ".") && !slices.ContainsFunc(reservedDomains, under)
+}
+
+// CAMayReach reports false if the CA is known to be public, and the address is not.
+func CAMayReach(directory string, address netip.Addr) bool {
+	return !isLetsEncrypt(directory) || address.IsGlobalUnicast() && !address.IsPrivate() &&
+		!slices.ContainsFunc(reservedNetworks, func(network string) bool { return netip.MustParsePrefix(network).Contains(address) })
+}
+
+func isLetsEncrypt(directory string) bool {
+	return directory == LetsEncrypt || directory == LetsEncryptStaging
+}
+
+// DNSHookFor returns a hook, if the system may use it with these variables.
+func DNSHookFor(s *state.State, system, name string, env map[string]string) (state.DNSHook, error) {
+	const remedy = "see isonomia certificates hook set --help"
+	hook, known := s.Cluster.Issuers.Settings.Hooks[name]
+	switch {
+	case name == "":
+		return hook, fmt.Errorf("a wildcard needs a dns_hook: %s", remedy)
+	case !known:
+		return hook, fmt.Errorf("the cluster has no DNS hook %q: %s", name, remedy)
+	case len(hook.Systems) > 0 && !slices.Contains(hook.Systems, system):
+		return hook, fmt.Errorf("system %s may not use the DNS hook %s: %s", system, name, remedy)
+	}
+	for _, variable := range state.SortedKeys(env) {
+		if !slices.Contains(hook.Env, variable) {
+			return hook, fmt.Errorf("the DNS hook %s does not take the variable %s: %s", name, variable, remedy)
+		}
+	}
+	return hook, nil
+}
+
+// certificateNotes tell a person who deploys ingresses where new certificates will come from.
+func certificateNotes(s *state.State, system string, ingresses []state.Ingress) (notes []string) {
+	hosts := map[string][]string{} // by note
+	for _, n := range certificateNeeds(s, system, ingresses) {
+		if note := certificateNote(s, n); note != "" {
+			hosts[note] = append(hosts[note], n.Host)
+		}
+	}
+	for _, note := range state.SortedKeys(hosts) {
+		notes = append(notes, strings.Join(hosts[note], ", ")+": "+note)
+	}
+	return notes
+}
+
+func certificateNote(s *state.State, n CertificateNeed) string {
+	if n.Source == state.FromACME && !n.ByHTTP() {
+		if _, err := DNSHookFor(s, n.System, n.Ingress.TLS.DNSHook, n.Ingress.TLS.DNSEnv); err != nil {
+			return "no certificate can be ordered, because " + err.Error()
+		}
+	}
+	switch {
+	case s.Certificates.At(n.Host).Issued.Origin == n.Origin:
+	case isLetsEncrypt(n.Origin):
+		return "the certificate comes from Let's Encrypt, which makes the name public. By deploying you accept its terms: https://letsencrypt.org/repository/"
+	case n.Source == state.FromLocalCA && n.Ingress.TLS.Mode != state.TLSLocal:
+		return "the certificate comes from the cluster's local CA, which clients must be told to trust: isonomia certificates root"
+	}
+	return ""
+}

@@ -1,0 +1,85 @@
+package certificates
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// logIn gives the client the cluster's account. Its key is in the log before the CA hears of it, so a repetition finds the same account.
+func (m *Manager) logIn(ctx context.Context, c *client) error {
+	m.registering.Lock()
+	defer m.registering.Unlock()
+	s := m.cfg.Known()
+	keys, err := m.keyring(s)
+	if err != nil {
+		return err
+	}
+	have, settings := s.Cluster.Issuers.Account, s.Cluster.Issuers.Settings
+	key := keys.openKey(have.Key, forAccount)
+	if key == nil {
+		have = state.ACMEAccount{Revision: have.Revision}
+		if key, have.Key, err = m.newKey(forAccount); err != nil {
+			return err
+		}
+		if err := m.propose(ctx, state.SetIssuers{Account: &have}); err != nil {
+			return err
+		}
+		have.Revision = m.cfg.Known().Cluster.Issuers.Account.Revision
+	}
+	c.account = acme.Account{PrivateKey: key, Location: have.URL}
+	if settings.Email != "" {
+		c.account.Contact = []string{"mailto:" + settings.Email}
+	}
+	switch {
+	case have.URL == "" || have.Directory != c.Directory:
+		err = m.register(ctx, c, acme.EAB{KeyID: settings.EABKeyID, MACKey: string(keys.open(settings.EABKey, forEAB))})
+	case have.Email != settings.Email:
+		_, err = c.UpdateAccount(ctx, c.account)
+	default:
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	have.Directory, have.URL, have.Email = c.Directory, c.account.Location, settings.Email
+	return m.propose(ctx, state.SetIssuers{Account: &have})
+}
+
+func (m *Manager) register(ctx context.Context, c *client, eab acme.EAB) error {
+	directory, err := c.GetDirectory(ctx)
+	if err != nil {
+		return err
+	}
+	meta := cmp.Or(directory.Meta, &acme.DirectoryMeta{})
+	account := acme.Account{PrivateKey: c.account.PrivateKey, Contact: c.account.Contact, TermsOfServiceAgreed: true}
+	if eab.MACKey != "" {
+		err = account.SetExternalAccountBinding(ctx, &c.Client, eab)
+	} else if meta.ExternalAccountRequired {
+		err = as(plan.SetbackInput, errors.New("the CA needs an external account: isonomia certificates settings --eab-key-id ID --eab-key-file FILE"))
+	}
+	if err != nil {
+		return err
+	}
+	if account, err = c.NewAccount(ctx, account); err != nil {
+		return err
+	}
+	c.account.Location = account.Location
+	m.cfg.Emit(api.Event{Kind: api.EventCertificate,
+		Message: health.PlainText("the cluster has the ACME account "+account.Location+", under the CA's terms "+meta.TermsOfService, maxReason)})
+	return nil
+}
+
+// forgetAccount has the next attempt register again. A private CA may have lost its database.
+func (m *Manager) forgetAccount(ctx context.Context) error {
+	have := m.cfg.Known().Cluster.Issuers.Account
+	have.URL = ""
+	return m.propose(ctx, state.SetIssuers{Account: &have})
+}

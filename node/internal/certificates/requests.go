@@ -1,0 +1,129 @@
+package certificates
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const (
+	changeTries = 5 // while the leader changes the same record
+	maxHooks    = 32
+)
+
+// change proposes what decide makes of the newest State, unless that is nil.
+func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.Command, error)) error {
+	for try := 1; ; try++ {
+		s, err := m.cfg.Replica.Read(ctx)
+		if err != nil {
+			return err
+		}
+		if s.Version < state.CertificatesVersion {
+			return &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know certificates",
+				Hint: "Upgrade every node first; isonomia members shows their versions."}
+		}
+		c, err := decide(s)
+		if err != nil || c == nil {
+			return err
+		}
+		err = m.cfg.Propose(ctx, c)
+		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == changeTries {
+			return err
+		}
+	}
+}
+
+// Renew has the leader try for a new certificate now, in spite of its back-off and of its doubts about DNS.
+func (m *Manager) Renew(ctx context.Context, host string, may func(system string) bool) (out api.Certificate, err error) {
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	err = m.change(ctx, func(s *state.State) (state.Command, error) {
+		need, needed := plan.CertificateNeeds(s)[host]
+		k := plan.CertificateCase{Need: need, Have: s.Certificates.At(host), Now: time.Now()}
+		k.Have, out = k.Tidied(), describe(s, k)
+		switch earliest := k.EarliestRequest(); {
+		case !needed || !may(need.System):
+			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no ingress of yours has HTTPS for %.260q", host), Hint: "See isonomia certificates."}
+		case need.Source == state.FromSecrets:
+			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "Replace it there: " + hintFor(need)}
+		case earliest.After(k.Now):
+			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the CA's rate limits allow no attempt for %s before %s", host, stamp(earliest)),
+				Hint: "What is due is tried again by itself."}
+		case out.Renewing && k.Have.Order.Account != "":
+			return nil, nil
+		}
+		k.Have.Requested = true
+		out = describe(s, k)
+		return state.RecordCertificate{Certificate: k.Have}, nil
+	})
+	return out, err
+}
+
+// Configure changes the settings. It needs the managers' keys.
+func (m *Manager) Configure(ctx context.Context, req api.CertificateSettingsRequest) (api.CertificateSettings, error) {
+	err := m.change(ctx, func(s *state.State) (state.Command, error) {
+		have := s.Cluster.Issuers
+		settings, eabKey, err := changedSettings(have.Settings, req)
+		if err != nil {
+			return nil, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "See isonomia certificates settings --help."}
+		}
+		if eabKey != "" {
+			settings.EABKey, err = m.seal([]byte(eabKey), forEAB)
+		}
+		c := state.SetIssuers{Settings: &settings}
+		if req.NewAccount {
+			c.Account = &state.ACMEAccount{Revision: have.Account.Revision}
+		}
+		if req.NewRoot {
+			c.Local = &state.LocalCA{Revision: have.Local.Revision}
+		}
+		return c, err
+	})
+	return Settings(m.cfg.Known()), err
+}
+
+// SetHook adds or replaces a hook.
+func (m *Manager) SetHook(ctx context.Context, h api.DNSHook) (api.CertificateSettings, error) {
+	return m.changeHooks(ctx, func(_ *state.State, hooks map[string]state.DNSHook) error {
+		if err := checkHook(h, m.cfg.AllowRoot); err != nil {
+			return &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "See isonomia certificates hook set --help."}
+		}
+		hooks[h.Name] = state.DNSHook{Command: h.Command, User: h.User, Env: h.Env, Systems: h.Systems, Wait: cmp.Or(h.Wait, defaultHookWait)}
+		if len(hooks) > maxHooks {
+			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("a cluster has at most %d DNS hooks", maxHooks)}
+		}
+		return nil
+	})
+}
+
+// RemoveHook refuses a hook that is in use: that would show only when a renewal fails.
+func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateSettings, error) {
+	return m.changeHooks(ctx, func(s *state.State, hooks map[string]state.DNSHook) error {
+		if _, known := hooks[name]; !known {
+			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no DNS hook %.70q", name), Hint: "See isonomia certificates settings."}
+		}
+		for host, need := range plan.CertificateNeeds(s) {
+			if need.Ingress.TLS.DNSHook == name {
+				return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s of system %s uses the DNS hook %s", host, need.System, name), Hint: "Deploy that without it first."}
+			}
+		}
+		delete(hooks, name)
+		return nil
+	})
+}
+
+func (m *Manager) changeHooks(ctx context.Context, edit func(*state.State, map[string]state.DNSHook) error) (api.CertificateSettings, error) {
+	err := m.change(ctx, func(s *state.State) (state.Command, error) {
+		settings := s.Cluster.Issuers.Settings
+		settings.Hooks = maps.Collect(maps.All(settings.Hooks))
+		return state.SetIssuers{Settings: &settings}, edit(s, settings.Hooks)
+	})
+	return Settings(m.cfg.Known()), err
+}

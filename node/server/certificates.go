@@ -1,0 +1,73 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/certificates"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+func (n *Server) newCertificates() *certificates.Manager {
+	return certificates.New(certificates.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "certificates.json"), AllowRoot: n.cfg.AllowRoot,
+		Log: n.cfg.Log, Emit: n.cfg.Emit, Replica: n.cfg.Replica, Known: n.known.State, Propose: n.Propose, Keys: n.cfg.Upkeep.ManagersKeys,
+		Dial: new(net.Dialer).DialContext,
+		Publish: func(ctx context.Context, all routing.Certificates) error {
+			if n.cfg.Network == nil {
+				return errors.New("this node has no proxy")
+			}
+			return n.cfg.Network.SetCertificates(ctx, all)
+		},
+		AskInstall: func(ctx context.Context, node string, index uint64) error {
+			_, err := peer.Ask[struct{}](ctx, n.cfg.Peers, node, http.MethodPost, "/challenges", index)
+			return err
+		},
+		AskKeys: func(ctx context.Context, node string, hosts []string) (map[string]routing.Certificate, error) {
+			return peer.Ask[map[string]routing.Certificate](ctx, n.cfg.Peers, node, http.MethodPost, "/certificate-keys", hosts)
+		}})
+}
+
+func (n *Server) installChallenges(ctx context.Context, index uint64) (struct{}, error) {
+	if err := access.OfManager(ctx, n.known.State()); err != nil {
+		return struct{}{}, err
+	}
+	return struct{}{}, n.certificates.Install(ctx, index)
+}
+
+func (n *Server) certificateKeys(ctx context.Context, hosts []string) (map[string]routing.Certificate, error) {
+	return n.certificates.KeysFor(access.Node(ctx), hosts)
+}
+
+func (n *Server) getCertificates(r *http.Request) (any, error) {
+	s := n.known.State()
+	return certificates.List(s, time.Now(), func(system string) bool { return access.MaySee(r.Context(), s, system) }), nil
+}
+
+func (n *Server) getLocalRoot(*http.Request) (any, error) { return certificates.Root(n.known.State()) }
+
+func (n *Server) getCertificateSettings(*http.Request) (any, error) {
+	return certificates.Settings(n.known.State()), nil
+}
+
+func (n *Server) renewCertificate(ctx context.Context, req api.RenewRequest) (api.Certificate, error) {
+	return n.certificates.Renew(ctx, req.Name, func(system string) bool { return access.MaySee(ctx, n.known.State(), system) })
+}
+
+func (n *Server) setCertificateSettings(ctx context.Context, req api.CertificateSettingsRequest) (api.CertificateSettings, error) {
+	out, err := fromLeader(ctx, n.door, "/v1/certificates/settings", req, n.certificates.Configure)
+	if err == nil {
+		_, _ = n.cfg.Replica.Read(ctx) // so that the next plan on this node knows them
+	}
+	return out, err
+}
+
+func (n *Server) deleteDNSHook(r *http.Request) (any, error) {
+	return n.certificates.RemoveHook(r.Context(), r.PathValue("name"))
+}
