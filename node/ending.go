@@ -96,6 +96,7 @@ func (n *Node) goAway() error {
 func (n *Node) switchOff() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopWithin)
 	defer cancel()
+	n.network.Withdraw(ctx)
 	if err := errors.Join(n.agent.StopAll(ctx), n.stopServices()); err != nil {
 		return err
 	}

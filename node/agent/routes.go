@@ -2,6 +2,8 @@ package agent
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -23,11 +25,26 @@ func (a *Agent) followRoutes(ctx context.Context, s *state.State) {
 }
 
 // awaitRoutes holds a step back until an instance that starts would reach its dependencies, and no route leads to one that stops.
-func (a *Agent) awaitRoutes(ctx context.Context, s *state.State, st reconcile.Step) {
+func (a *Agent) awaitRoutes(ctx context.Context, s *state.State, st reconcile.Step, claim uint64) {
+	if claim != 0 && (st.Kind == reconcile.StepStop || st.Kind == reconcile.StepSave) && leavesClients(s, s.Instances.At(st.Instance)) {
+		brief, cancel := context.WithTimeout(ctx, claimDelay)
+		defer cancel()
+		awaitClaim(brief, a.cfg.Replica, claim) // s is from before it
+		s = a.cfg.Replica.State()
+		a.followRoutes(ctx, s)
+	}
 	switch st.Kind {
 	case reconcile.StepStart, reconcile.StepRepair, reconcile.StepArm, reconcile.StepStop, reconcile.StepSave:
 		if a.cfg.Routes != nil {
 			a.cfg.Routes.Await(ctx, s)
 		}
 	}
+}
+
+// claimDelay is how long a stop waits for its accepted claim to arrive in this node's State.
+const claimDelay = 5 * time.Second
+
+// leavesClients reports whether the clients of an instance may have to go to another node. Its address would hold them in vain.
+func leavesClients(s *state.State, r state.Instance) bool {
+	return len(r.Spec.Ports) > 0 && slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(other state.Instance) bool { return other.Node != r.Node })
 }

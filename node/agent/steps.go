@@ -21,7 +21,7 @@ import (
 func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, claim uint64) {
 	r := s.Instances.At(st.Instance)
 	r.Claim = cmp.Or(claim, r.Claim)
-	a.awaitRoutes(ctx, s, st)
+	a.awaitRoutes(ctx, s, st, claim)
 	if !a.mark(ctx, s, st, r) {
 		return
 	}

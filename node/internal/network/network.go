@@ -75,6 +75,9 @@ func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]str
 	n.mu.Lock()
 	before := n.wanted
 	boot, sameKeys := n.cfg.Keeper.Boot(), func(_, _ string) bool { return true }
+	if boot == before.keeper && before.state != nil && before.state.Newer(s) { // a step has overtaken the agent's loop
+		s = before.state
+	}
 	if s != n.wanted.state || boot != n.wanted.keeper || !maps.EqualFunc(ill, n.wanted.ill, sameKeys) {
 		n.wanted = input{n.wanted.version + 1, s, ill, boot}
 		signal(n.changed)
