@@ -12,6 +12,8 @@
 //	MODES        comma-separated misbehaviour, see parseModes
 //	ISONOMIA_SERVICE, ISONOMIA_NODE, ISONOMIA_EPOCH, STATE_DIRECTORY: set by the agent
 //
+// /call?HOST:PORT answers 200 if the service there is healthy.
+//
 // Served: /healthz (200 or 503), /state (GET reads, POST appends a line to $STATE_DIRECTORY/state), /deps (200 if each
 // dependency answers now). /stay is a connection that echoes lines until one side ends. Any other path returns one line
 // with this process's name.

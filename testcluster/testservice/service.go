@@ -214,7 +214,11 @@ func (s *service) stay(conn net.Conn, r *bufio.Reader) {
 }
 
 func (s *service) answer(method, path string, body []byte) (code int, text string) {
-	switch path, _, _ = strings.Cut(path, "?"); path {
+	switch path, query, _ := strings.Cut(path, "?"); path {
+	case "/call":
+		if code, err := request(query, "GET", "/healthz", nil, time.Minute); err != nil || code != 200 {
+			return 502, fmt.Sprintln(code, err)
+		}
 	case "/healthz":
 		if s.modes.lame > 0 && time.Since(s.born) > lameAfter {
 			time.Sleep(s.modes.lame)
