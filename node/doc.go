@@ -14,6 +14,7 @@
 //	store/         objects of packages and snapshots (package snapshotstore)
 //	packages/ID/   unpacked packages, read-only
 //	keeper.*       files of the keeper
+//	proxy/         routes, certificates and access log of the proxy; proxy.log is its own log
 //	state/         data of services, in SYSTEM/SERVICE ($STATE_DIRECTORY)
 //	run/, logs/    runtime files and logs of services
 //	build/         the build sandbox and its cache

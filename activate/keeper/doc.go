@@ -50,6 +50,8 @@
 //	{"op":"usage","address":{"host":H,"port":P}} -> {"usage":{...}}   open connections, and the time since the last one
 //	{"op":"redirects"}                    -> {"redirects":B}    whether it can redirect connections and close ports
 //	{"op":"set_network","id":I,"part":{...}} -> {}              a piece of the table of redirects and closed ports; the last applies it
+//	{"op":"set_proxy","proxy_sockets":{...}} -> {"proxy":{...}} holds exactly these sockets for the proxy
+//	{"op":"proxy"}                        -> {"proxy":{...}}    their addresses, its process and its crashes
 //	{"op":"memory","id":I}                -> {"memory":N}       anonymous memory of its processes, in bytes
 //	{"op":"measure"}                      -> {"measured":[...],"traffic":[...]}   processor time and memory of all starts; traffic by port
 //	{"op":"callers"}                      -> {"callers":[P...]} ... ports at which a client waits for an instance, then every change

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// proxyVersion is the first version of State at which every node has a proxy.
-const proxyVersion = 9
+// ProxyVersion is the first version of State at which every node has a proxy.
+const ProxyVersion = 9
 
 // claim is a redirect with its right to the address, which several routes may want during a deployment.
 type claim struct {
@@ -58,7 +58,7 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 			b.claim(redirect, virtual, usualPort(r), by)
 			continue
 		}
-		if route.Node == "" || b.s.Version < proxyVersion {
+		if route.Node == "" || b.s.Version < ProxyVersion {
 			continue
 		}
 		for _, host := range b.addresses(b.s.AnnouncedHost(r.InstanceSpec)) {

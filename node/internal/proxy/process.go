@@ -13,6 +13,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/handoff"
@@ -126,7 +127,8 @@ func (p *process) run(channel *net.UnixConn) error {
 func (p *process) serve(ctx context.Context, s handoff.Socket) {
 	logged := func(serve func() error) {
 		p.serving.Go(func() {
-			if err := serve(); err != nil && !errors.Is(err, net.ErrClosed) {
+			// A listener that the keeper has shut down gives EINVAL.
+			if err := serve(); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, syscall.EINVAL) {
 				p.log.Warn("a socket is served no more", "socket", s.Name, "err", err)
 			}
 		})
