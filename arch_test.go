@@ -52,7 +52,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"model/config/limits":      {[]string{"model/config/internal/eval"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/config/syntax":      {[]string{"model/config/internal/eval", "model/config/limits", "model/config/written"}, []string{"github.com/hashicorp/hcl"}},
 	"model/config/written":     {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
-	"model/config":             {[]string{"model/rights", "model/config/...", "model/ids", "model/state", "model/types", "model/schedule", "model/suggest", "model/screen", "model/quantity", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
+	"model/config":             {[]string{"model/rights", "model/config/...", "model/ids", "model/state", "model/types", "model/schedule", "model/suggest", "model/screen", "model/quantity", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty", "golang.org/x/net"}},
 	"model/migration":          {[]string{"model/state"}, nil},
 	"model/plan":               {[]string{"model/rights", "model/state", "model/types", "model/config", "model/suggest", "model/quantity", "model/ids", "model/migration", "model/plan/placement"}, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 	"model/plan/placement":     {nil, nil},
@@ -99,7 +99,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/testkit/acmetest":  {nil, []string{"github.com/letsencrypt/pebble", "github.com/miekg/dns"}},
 	"node/internal/https":        {[]string{"model/health", "model/state", "node/access", "node/api", "node/peer"}, []string{"golang.org/x/net"}},
 	"node/internal/usage":        {[]string{"model/quantity", "model/state", "node/api"}, nil},
-	"node/internal/metrics":      {[]string{"mesh", "model/config", "model/health", "model/plan", "model/state", "node/access", "node/api", "node/internal/usage", "raftfsm", "snapshotstore"}, []string{"github.com/prometheus", "google.golang.org/protobuf"}},
+	"node/internal/metrics":      {[]string{"mesh", "model/config", "model/health", "model/plan", "model/state", "node/access", "node/api", "node/internal/usage", "node/internal/proxy", "raftfsm", "snapshotstore"}, []string{"github.com/prometheus", "google.golang.org/protobuf"}},
 	"node/internal/forward":      {[]string{"mesh", "model/state"}, []string{"golang.org/x/net", "golang.org/x/sys", "golang.org/x/time"}},
 	"node/internal/proxy":        {[]string{"node/internal/forward", "node/internal/ingress", "node/internal/resolver"}, []string{"golang.org/x/net", "golang.org/x/sys"}},
 	"node/internal/network":      {[]string{"activate", "activate/keeper", "model/config", "model/health", "model/plan", "model/state", "node/internal/forward", "node/internal/metrics", "node/internal/proxy"}, nil},
@@ -309,6 +309,9 @@ func TestModelIsPure(t *testing.T) {
 		}
 		for _, imp := range f.Imports {
 			name, _ := strconv.Unquote(imp.Path.Value)
+			if name == "net/netip" || name == "net/url" { // they only parse
+				continue
+			}
 			if slices.ContainsFunc(barred, func(b string) bool { return name == b || strings.HasPrefix(name, b+"/") }) {
 				t.Errorf("%s imports %s", path, name)
 			}

@@ -84,6 +84,9 @@ func renderGeneration(system string, e api.HistoryEntry, p painter, width int) s
 	default:
 		text = "\n" + changeTable(e.Diff.Changes, p).render(width)
 	}
+	if e.Diff != nil {
+		text += renderIngressChanges(e.Diff.Ingress, p, width)
+	}
 	f := e.Failure
 	if f == nil {
 		return text

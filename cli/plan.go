@@ -110,6 +110,7 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 		if changes := changeTable(slices.DeleteFunc(slices.Clone(plan.Changes), isKeep), p).render(width); changes != "" {
 			b.WriteString("\n" + changes)
 		}
+		b.WriteString(renderIngressChanges(plan.Ingress, p, width))
 		if pauses := planPauses(plan); pauses != "" {
 			fmt.Fprintf(&b, "\n%s\n", strings.Join(fold(pauses, width), "\n"))
 		}

@@ -89,7 +89,7 @@ func systemFlag(cmd *cobra.Command, system *string) {
 }
 
 func renderStatus(s api.Status, now time.Time, p painter, width int) string {
-	text := statusLine(s, now, p, width) + "\n"
+	text := statusLine(s, now, p, width) + "\n" + renderURLs(s, p)
 	if len(s.Instances) > 0 {
 		text += "\n" + renderInstances(s, now, p, width)
 	}

@@ -60,6 +60,9 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 		w.sayf("%s in %s: %s of %s.", w.paint().green("Done"), took, active, oneLine(strings.Join(d.Services, ", ")))
 	} else {
 		w.sayf("%s: generation %d, %s, in %s.", w.paint().green("Settled"), last.Status.Generation, active, took)
+		if urls := renderURLs(last.Status, w.paint()); urls != "" {
+			w.sayf("%s", strings.TrimSpace(urls))
+		}
 	}
 	return last, nil
 }

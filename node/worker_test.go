@@ -85,6 +85,7 @@ func TestWorkerDecidesNothing(t *testing.T) {
 		{"POST", "/v1/compose", replacement{deploy, "nobody's"}}, {"POST", "/v1/exec", api.ExecRequest{Service: "echo", Command: []string{"id"}}},
 		{"POST", "/v1/snapshots", api.SnapshotRequest{Service: "echo"}}, {"GET", "/v1/logs?service=echo", nil}, {"GET", "/v1/snapshots/archive?service=echo", nil},
 		{"POST", "/v1/recover", api.RecoverRequest{}}, {"POST", "/hold", nil}, {"POST", "/handover", nil}, {"POST", "/shun", nil},
+		{"POST", "/access-log", struct{}{}}, {"GET", "/v1/ingress/log", nil},
 		{"POST", "/warm", [3]string{"default", "database", "process"}},
 	} {
 		body, _ := json.Marshal(ask.body)
@@ -119,7 +120,7 @@ func TestWorkerDecidesNothing(t *testing.T) {
 func TestRights(t *testing.T) {
 	t.Parallel()
 	may := map[string]bool{"GET /v1/version": true, "GET /v1/members": true, "GET /v1/cluster": true, "GET /v1/infrastructure": true, "GET /v1/status": true, "GET /v1/ports": true,
-		"GET /v1/usage": true, "GET /v1/usage/history": true, "GET /metrics": true, "GET /v1/discovery/nodes": true, "GET /v1/discovery/services": true,
+		"GET /v1/ingress": true, "GET /v1/usage": true, "GET /v1/usage/history": true, "GET /metrics": true, "GET /v1/discovery/nodes": true, "GET /v1/discovery/services": true,
 		"GET /v1/history": true, "GET /v1/graph": true, "GET /v1/systems": true, "GET /v1/tokens": true, "GET /v1/snapshots": true, "GET /v1/watch": true, "POST /v1/plan": true, "POST /v1/whatif": true,
 		"GET /v1/backup/status": true, "GET /v1/backup/remotes": true, "GET /v1/backup/progress": true, "GET /v1/alerts": true,
 		"GET /v1/certificates": true, "GET /v1/certificates/root": true, "GET /v1/certificates/settings": true,

@@ -105,6 +105,8 @@ func (c Console) said(s api.SecretSet) string {
 	switch {
 	case s.Unchanged:
 		return fmt.Sprintf("%s has that value already.\n", s.Name)
+	case len(s.Services) == 0 && len(s.Ingresses) > 0:
+		return fmt.Sprintf("%s is changed. These ingresses get it without a restart: %s.\n", s.Name, strings.Join(s.Ingresses, ", "))
 	case len(s.Services) == 0:
 		return fmt.Sprintf("%s is set. A model names it as secret.%s.\n", s.Name, s.Name)
 	}
@@ -133,7 +135,7 @@ func list(c Console) *cobra.Command {
 				var rows [][]string
 				for _, s := range all {
 					newest := s.Versions[0]
-					rows = append(rows, []string{s.Name, fmt.Sprint(s.Version), c.Duration(c.Now().Sub(newest.At)) + " ago", newest.By, strings.Join(s.Services, ", "), strings.Join(s.Nodes, ", ")})
+					rows = append(rows, []string{s.Name, fmt.Sprint(s.Version), c.Duration(c.Now().Sub(newest.At)) + " ago", newest.By, strings.Join(append(s.Services, s.Ingresses...), ", "), strings.Join(s.Nodes, ", ")})
 				}
 				return c.Table([]string{"NAME", "VERSION", "SET", "BY", "SERVICES", "WORKERS THAT CAN READ IT"}, rows)
 			})

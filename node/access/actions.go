@@ -19,7 +19,12 @@ type actionDetails struct {
 	TakeOver   bool   `json:"take_over"`
 	Force      bool   `json:"force"`
 	Undo       bool   `json:"undo"`
+
+	On    bool     `json:"on"`
+	Hosts []string `json:"hosts"`
 }
+
+const maintenancePath = "/v1/ingress/maintenance"
 
 // action returns a POST to a path in the words of the command line; "" if the path and the subject say it all.
 func (a subject) action(path string) string {
@@ -34,6 +39,8 @@ func (a subject) action(path string) string {
 	switch route := api.StepRoute(path); {
 	case route == api.StepDrain && a.Undo:
 		return "undo the drain of " + a.Node
+	case path == maintenancePath:
+		return strings.TrimSpace("maintenance " + cmp.Or(when(a.On, "on"), "off") + " " + strings.Join(a.Hosts, " "))
 	case route == api.StepSnapshot:
 		return "snapshot " + a.Service
 	case route == api.StepRestore:
@@ -51,7 +58,7 @@ func (a subject) scope(path string) (system, service string) {
 	if service = a.Service; len(a.Services) == 1 {
 		service = a.Services[0]
 	}
-	if service != "" || api.StepRoute(path) == api.StepDeploy {
+	if service != "" || api.StepRoute(path) == api.StepDeploy || path == maintenancePath {
 		return cmp.Or(a.System, api.DefaultSystem), service
 	}
 	return a.System, ""

@@ -112,7 +112,7 @@ func about(r *http.Request) (a subject, err error) {
 // ofNoSystem are the paths that concern the whole cluster. Their handlers filter data about systems with MaySee.
 var ofNoSystem = []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
 	"/v1/backups", "/v1/backup/status", "/v1/backup/remotes", "/v1/backup/progress", "/v1/usage", "/v1/usage/history", "/v1/openapi.json",
-	"/v1/changes", "/v1/timeline", "/v1/drain/plan",
+	"/v1/changes", "/v1/timeline", "/v1/drain/plan", "/v1/ingress",
 	"/v1/certificates", "/v1/certificates/renew", "/v1/certificates/root", "/v1/certificates/settings",
 	"/v1/ca", "/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/alerts", "/v1/sequence"}
 
@@ -132,6 +132,12 @@ func MaySee(ctx context.Context, s *state.State, system string) bool {
 	person := callerOf(ctx).person
 	p, known := s.Principal(person)
 	return person == "" || known && (system == "" || p.May(system))
+}
+
+// MaySeeAll reports whether the caller is not limited to some systems.
+func MaySeeAll(ctx context.Context, s *state.State) bool {
+	p, _ := s.Principal(callerOf(ctx).person)
+	return MaySee(ctx, s, "") && len(p.Systems) == 0
 }
 
 // Answer wraps a handler so that it serves only callers with the right needs.

@@ -126,6 +126,9 @@ type Status struct {
 	Stale      bool       `json:"stale"` // read from this node's own State without asking the leader
 	Warning    string     `json:"warning,omitempty"`
 	Instances  []Instance `json:"instances"`
+	// URLs are those of the system's ingresses. Those in Maintenance show the maintenance page.
+	URLs        []string `json:"urls,omitempty"`
+	Maintenance []string `json:"maintenance,omitempty"`
 	// Systems names the systems that are deployed, if this one is not.
 	Systems []string `json:"systems,omitempty"`
 	// Others are the other systems of which something is deployed.
@@ -351,6 +354,8 @@ type Plan struct {
 	Fetch     int64         `json:"fetch_bytes,omitempty"`
 	// Public are all ports of the system that the model leaves open to everybody. An empty plan does not list them.
 	Public []Reservation `json:"public,omitempty"`
+	// Ingress has the ingresses that are added, changed or removed.
+	Ingress []IngressChange `json:"ingress,omitempty"`
 	// SQL says which files of the databases' packages run, and which do not.
 	SQL []SQLPlan `json:"sql,omitempty"`
 	// Placements are the requested explanations.

@@ -12,9 +12,11 @@ import (
 
 // GenerationDiff is what a generation changed. Its reasons name attributes, and omit their values.
 type GenerationDiff struct {
-	Summary string   `json:"summary"`           // "2 added, 1 moved"; "" if it kept all instances
+	Summary string   `json:"summary"`           // "2 added, 1 moved"; "" if it kept all instances and ingresses
 	Changes []Change `json:"changes"`           // start|stop|restart|move
 	Omitted int      `json:"omitted,omitempty"` // further changes: ask for this generation alone
+
+	Ingress []IngressChange `json:"ingress,omitempty"`
 }
 
 // DeployFailure is the instance for which a deployment was rolled back.

@@ -15,6 +15,8 @@ type Secret struct {
 	Services []string        `json:"services"` // that are given it
 	Nodes    []string        `json:"nodes"`    // that could read its present value, beside managers
 	Versions []SecretVersion `json:"versions"` // the newest first
+
+	Ingresses []string `json:"ingresses,omitempty"` // that use it, by their first hosts
 }
 
 // SecretVersion says who gave a secret a value.
@@ -43,6 +45,8 @@ type SecretSet struct {
 	Services  []string `json:"services"`  // that start anew with it
 	Index     uint64   `json:"index"`
 	Warning   string   `json:"warning,omitempty"` // about bytes of the value that an editor does not show
+
+	Ingresses []string `json:"ingresses,omitempty"` // that use it, by their first hosts
 }
 
 // SecretValue is the answer to POST /v1/secrets/reveal.

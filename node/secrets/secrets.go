@@ -78,6 +78,7 @@ func (v *Vault) Set(ctx context.Context, req api.SecretRequest) (out api.SecretS
 	for range setTries {
 		s := v.cfg.Replica.State()
 		out = api.SecretSet{System: req.System, Name: req.Name, Services: state.SecretUsers(s, req.System, req.Name), Warning: hiddenBytes(req)}
+		out.Ingresses = s.Systems.At(req.System).IngressesUsing(req.Name)
 		newest := s.Secrets.At(state.SecretKey(req.System, req.Name)).Newest()
 		if out.Version = newest.Number; newest.Box != nil {
 			if have, err := v.reveal(s, req.System, req.Name, newest); err == nil && bytes.Equal(have, req.Value) {
@@ -216,10 +217,10 @@ const maxSeals = 1000
 // Seals returns the commands that give nodes access to their services' secrets, and that create missing passwords. It
 // works only on the leader.
 func (v *Vault) Seals(s *state.State) (cmds []state.Command, err error) {
-	if !v.needed.Get(s.Specs, needSecrets) {
-		return nil, nil
+	missing, out, made := state.UnsealedIngressSecrets(s), state.SealSecrets{}, map[string]bool{}
+	if v.needed.Get(s.Specs, needSecrets) {
+		missing = append(state.UnsealedSecrets(s), missing...)
 	}
-	missing, out, made := state.UnsealedSecrets(s), state.SealSecrets{}, map[string]bool{}
 	for _, seal := range missing[:min(len(missing), maxSeals)] {
 		if key := state.SecretKey(seal.System, seal.Name); !s.Secrets.Has(key) {
 			if made[key] {
@@ -303,6 +304,7 @@ func List(s *state.State, system string) []api.Secret {
 	out := []api.Secret{}
 	for _, secret := range s.Secrets.Prefix(state.SecretKey(system, "")) {
 		row := api.Secret{System: system, Name: secret.Name, Version: secret.Newest().Number, Services: state.SecretUsers(s, system, secret.Name), Nodes: []string{}}
+		row.Ingresses = s.Systems.At(system).IngressesUsing(secret.Name)
 		for id := range secret.Newest().Readers {
 			if !s.Nodes.At(id).Server {
 				row.Nodes = append(row.Nodes, s.NodeName(id))

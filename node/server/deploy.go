@@ -297,6 +297,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 		}
 		return out
 	}
+	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
 	p.Warnings = hinted(u.plan.Warnings)
 	for _, c := range u.plan.Changes {
 		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: c.Pause}
@@ -326,7 +327,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	if len(u.strangers) > 0 {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("this model has nothing to do with what runs as system %s, and would stop it; --system NAME deploys it beside that", p.System))
 	}
-	if len(p.Changes) == 0 && !u.same {
+	if len(p.Changes)+len(p.Ingress) == 0 && !u.same {
 		p.Warnings = append(p.Warnings, "only the model's text changed: nothing is started or stopped")
 	}
 	return p

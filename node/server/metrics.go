@@ -67,6 +67,11 @@ func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families
 	reports := cluster || metrics.Reporter(s, n.fsm.Leader(), alive) == n.id.ID
 	reading, _ := n.ownUsage(ctx, struct{}{})
 	node := metrics.Node{ID: n.id.ID, Version: n.cfg.Version, State: s, Usage: reading, Raft: n.fsm.Stats(), Store: n.cfg.Store.Stats()}
+	if n.cfg.Network != nil {
+		brief, cancel := context.WithTimeout(ctx, scrapePatience/4)
+		defer cancel()
+		node.Proxy, _ = n.cfg.Network.Stats(brief) // without an answer its series are absent
+	}
 	for _, id := range presentNodes(s) {
 		if id != n.id.ID {
 			sample, _ := n.cfg.Mesh.Sample(id)

@@ -33,6 +33,7 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 // status adds what this node knows of the cluster to the status of a system.
 func (n *Server) status(s *state.State, system string, seen map[string]agent.Observation, stale bool) api.Status {
 	out := view.Status(s, system, seen)
+	n.addURLs(s, &out)
 	out.Stale, out.Warning = stale, cmp.Or(n.members.faults(s, n.members.gossip()), fewNodes(s))
 	out.Sick, out.OldKeepers = n.members.sickNodes(s), oldKeepers(s)
 	if l := n.fsm.Leader(); l != "" {

@@ -42,6 +42,7 @@ func (n *Server) routeGroups() []route.Group {
 	return []route.Group{
 		{Name: "Status", Summary: "What runs, and what is wrong.", Routes: n.statusRoutes()},
 		{Name: "Deployments", Summary: "Plan a change, deploy it, and watch it settle.", Routes: n.deploymentRoutes()},
+		{Name: "Ingress", Summary: "Published hosts, and the requests to them.", Routes: n.ingressRoutes()},
 		{Name: "Packages", Summary: "Upload and build the files of services.", Routes: n.packageRoutes()},
 		{Name: "Snapshots", Summary: "Save and restore the state of services.", Routes: n.snapshotRoutes()},
 		{Name: "Backups", Summary: "Copies outside the cluster, and the proof that they can be restored.", Routes: n.backupRoutes()},
@@ -159,6 +160,28 @@ func (n *Server) deploymentRoutes() []route.Route {
 	}, {
 		Pattern: "POST /v1/compose", Right: access.Look, Handler: handle(n.deploys.postCompose),
 		Internal: true, // passes a deployment to the leader
+	}}
+}
+
+func (n *Server) ingressRoutes() []route.Route {
+	return []route.Route{{
+		Pattern: "GET /v1/ingress", Right: access.Look, Handler: n.known.query(n.getIngresses),
+		ID: "listIngresses", Summary: "List the ingresses that are in force",
+		Params: route.Params{onlySystemParam, staleHeader},
+		Answer: route.JSON[[]api.Ingress](),
+	}, {
+		Pattern: "GET /v1/ingress/log", Right: access.See, Handler: handle(n.getAccessLog),
+		ID: "getAccessLog", Summary: "Read the access log of all nodes",
+		Details: "To follow it, ask again with the answer's `cursor` as `after`.",
+		Params: route.Params{systemParam, route.Query[bool]("all", "All systems, and unknown hosts. It needs rights to all systems."), onlyServiceParam,
+			route.Query[string]("host", "Only requests for this host."), route.Query[string]("node", "Only requests that arrived at this node."),
+			route.Query[uint]("status", "Only this status and higher ones."), route.Query[time.Time]("since", "Only requests that ended from this time on."),
+			route.Query[uint]("tail", "Only so many of the newest, at most 10000. Default: 100."), route.Query[string]("after", "Only what is newer than the answer with this `cursor`.")},
+		Answer: route.JSON[api.AccessLog](),
+	}, {
+		Pattern: "POST /v1/ingress/maintenance", Right: access.Deploy, Handler: handle(n.postMaintenance),
+		ID: "setMaintenance", Summary: "Switch the maintenance page of a system's ingresses",
+		Body: route.JSON[api.MaintenanceRequest](), Answer: route.JSON[[]api.Ingress](),
 	}}
 }
 

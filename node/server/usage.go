@@ -27,7 +27,11 @@ func (n *Server) newMeter() *usage.Meter {
 // gather puts a question to nodes at once; local answers it for this one. It returns the answers, and the reasons why
 // others are missing, by node id. A node that is known to be gone is not waited for.
 func gather[Q, A any](ctx context.Context, n *Server, nodes []string, path string, question Q, local func(context.Context, Q) (A, error)) (map[string]A, map[string]string) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, observePatience))
+	return gatherWithin(ctx, n, observePatience, nodes, path, question, local)
+}
+
+func gatherWithin[Q, A any](ctx context.Context, n *Server, patience time.Duration, nodes []string, path string, question Q, local func(context.Context, Q) (A, error)) (map[string]A, map[string]string) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, patience))
 	defer cancel()
 	answers, missing := map[string]A{}, map[string]string{}
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(id string) bool {

@@ -16,6 +16,9 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 		return nil
 	}
 	out := &api.GenerationDiff{Summary: countChanges(changes), Changes: []api.Change{}, Omitted: max(0, len(changes)-limit)}
+	if out.Ingress = IngressChanges(g.Ingress); len(out.Ingress) > 0 {
+		out.Summary = strings.TrimPrefix(out.Summary+", ingress changed", ", ")
+	}
 	for _, c := range changes[:len(changes)-out.Omitted] {
 		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
 			Reasons: append([]string{}, c.Reasons...)})

@@ -28,7 +28,11 @@ func Settled(s *state.State, system string) bool {
 // Systems returns the sorted names of the systems that have instances.
 func Systems(s *state.State) []string {
 	var names []string
-	for name := range s.Systems.All() {
+	for name, sys := range s.Systems.All() {
+		if len(sys.Ingresses()) > 0 { // redirects need no service
+			names = append(names, name)
+			continue
+		}
 		for range s.ByService.Prefix(name + "/") {
 			names = append(names, name)
 			break

@@ -20,7 +20,7 @@ var requestAttributes = []Attribute{
 var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path"}, Attributes: slices.Concat(requestAttributes, []Attribute{
 	{"hosts", "further hosts; all of them, if the label has no dot", `["www.example.org"]`, ""},
 	{"nodes", "the nodes that serve it", `["n1", "n2"]`, "all"},
-	{"tls", "where certificates come from: `\"auto\"` (ACME), `\"local\"` (the cluster's own CA) or `\"own\"`. `\"off\"`: plain HTTP", `"local"`, "`\"auto\"`; `\"own\"` with `certificate`"},
+	{"tls", "where certificates come from: `\"auto\"` (ACME), `\"local\"` (the local CA) or `\"own\"`. `\"off\"`: plain HTTP", `"local"`, "`\"auto\"`; `\"own\"` with `certificate`"},
 	{"certificate", "for `\"own\"`: the secret with the certificate chain, as PEM", `secret.shop-chain`, ""},
 	{"key", "for `\"own\"`: the secret with its private key, as PEM", `secret.shop-key`, ""},
 	{"dns_hook", "for `\"auto\"`: the name of the hook that answers DNS-01 challenges, which wildcards need", `"cloudflare"`, "HTTP-01"},

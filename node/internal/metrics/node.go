@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/proxy"
 	"github.com/isonomia-mesh/isonomia/node/internal/usage"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -19,6 +20,7 @@ type Node struct {
 	Raft        raftfsm.Stats
 	Peers       []Peer
 	Store       snapshotstore.Stats
+	Proxy       proxy.Stats
 }
 
 // Peer is another member, as the mesh knows it.
@@ -34,6 +36,7 @@ func (n *Node) collect(c *collector) {
 	n.collectMachine(c)
 	n.collectRaft(c)
 	n.collectMesh(c)
+	n.collectProxy(c)
 	c.metric("store_objects", "Objects of packages and snapshots in the store.")(float64(n.Store.Objects))
 	c.metric("store_damaged_objects", "Objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
 	c.metric("store_disk_bytes", "Size of the store on the disk.")(float64(n.Store.Disk))

@@ -1,0 +1,188 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/hint"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func newIngressCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:               "ingress",
+		Short:             "List the published hosts, with their certificates, paths and services",
+		Example:           "  isonomia ingress\n  isonomia ingress --json | jq -r '.[].urls[]'",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	system := cmd.Flags().String("system", "", "only the system with this `NAME`")
+	_ = cmd.RegisterFlagCompletionFunc("system", cobra.NoFileCompletions)
+	cmd.RunE = c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
+		all, err := client.Ingresses(cmd.Context(), *system)
+		switch {
+		case err != nil:
+			return err
+		case c.json:
+			return printList(c, all)
+		case len(all) == 0:
+			fmt.Fprint(c.out, c.nothing("Nothing is published. In a model: ingress \"shop.example.org\" { service = \"web\" }\n"))
+			return nil
+		}
+		var parts []string
+		for _, in := range all {
+			parts = append(parts, renderIngress(in, c.paint(), c.wrapWidth()))
+		}
+		_, err = fmt.Fprint(c.out, strings.Join(parts, "\n"))
+		return err
+	})
+	cmd.AddCommand(newAccessLogCommand(c), newMaintenanceCommand(c))
+	return cmd
+}
+
+func newMaintenanceCommand(c *console) *cobra.Command {
+	var req api.MaintenanceRequest
+	cmd := &cobra.Command{
+		Use:   "maintenance on|off [HOST...]",
+		Short: "Show the maintenance page in place of a system's services, or end that",
+		Long: "Switch the maintenance page of all ingresses of a system, or of those with these hosts. The services keep running.\n" +
+			"The switch lasts through deployments.",
+		Example:           "  isonomia ingress maintenance on --system shop\n  isonomia ingress maintenance off shop.example.org --system shop",
+		ValidArgsFunction: oneArgument(cobra.FixedCompletions([]string{"on", "off"}, cobra.ShellCompDirectiveNoFileComp)),
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 || args[0] != "on" && args[0] != "off" {
+				return usagef("for example: isonomia ingress maintenance on", "the first argument must be on or off")
+			}
+			return nil
+		},
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
+			if req.On, req.Hosts = args[0] == "on", args[1:]; len(req.Hosts) == 0 {
+				if err := c.sureOfSystem(cmd.Context(), cmd, client, nil); err != nil {
+					return err
+				}
+			}
+			all, err := client.SetMaintenance(cmd.Context(), req)
+			if err != nil {
+				return err
+			}
+			if c.json {
+				return printList(c, all)
+			}
+			for _, in := range all {
+				c.sayf("%s: maintenance is %s.", oneLine(strings.Join(in.Hosts, ", ")), map[bool]string{true: "on", false: "off"}[in.Maintenance])
+			}
+			return nil
+		}),
+	}
+	systemFlag(cmd, &req.System)
+	return cmd
+}
+
+func renderIngress(in api.Ingress, p painter, width int) string {
+	hosts, paths := table{}, table{words.Table{Indent: "  "}}
+	var serving, warnings []string
+	for i, url := range in.URLs {
+		note := plain("no TLS")
+		if i < len(in.Certificates) {
+			note = certificateCell(in.Certificates[i], p)
+			if dns := in.Certificates[i].DNS; dns != "" {
+				warnings = append(warnings, dns)
+			}
+		}
+		hosts.row(cell{url, p.bold}, note)
+	}
+	for _, n := range in.Nodes {
+		if n.Fault == "" {
+			serving = append(serving, n.Name)
+		} else {
+			warnings = append(warnings, "node "+n.Name+": "+n.Fault)
+		}
+	}
+	if in.Maintenance {
+		warnings = append(warnings, hint.ForSystem(in.System, "visitors see the maintenance page; to end that: isonomia ingress maintenance off"))
+	}
+	paths.head(p, "PATH", "GOES TO", "ON", "RULES")
+	for _, path := range in.Paths {
+		addPathRows(&paths, path, p)
+	}
+	about := fmt.Sprintf("  System %s, served by %s.\n", oneLine(in.System), oneLine(cmp.Or(strings.Join(serving, ", "), "no node")))
+	return hosts.render(width) + about + paths.render(width) + renderWarnings(warnings, p, width)
+}
+
+func certificateCell(c api.Certificate, p painter) cell {
+	if c.State == api.CertificateValid {
+		return cell{fmt.Sprintf("certificate (%s) valid until %s", c.Source, c.NotAfter.Format(time.DateOnly)), p.green}
+	}
+	return cell{strings.TrimSuffix(fmt.Sprintf("certificate (%s) %s: %s", c.Source, c.State, c.Failure), ": "), p.yellow}
+}
+
+func addPathRows(t *table, path api.IngressPath, p painter) {
+	rules := plain(pathRules(path))
+	if path.Redirect != "" {
+		t.row(plain(path.Prefix), plain("redirect to "+path.Redirect), plain(""), rules)
+	} else if len(path.Backends) == 0 {
+		t.row(plain(path.Prefix), cell{"an undeployed service", p.red}, plain(""), rules)
+	}
+	for _, b := range path.Backends {
+		to, on := b.Service+":"+b.Port, plain(strings.Join(b.Upstreams, ", "))
+		if len(path.Backends) > 1 {
+			to += fmt.Sprintf(" (%.3g%%)", 100*b.Share)
+		}
+		if len(b.Upstreams) == 0 {
+			on = cell{"no instance is up", p.red}
+		}
+		t.row(plain(path.Prefix), plain(to), on, rules)
+	}
+}
+
+func pathRules(path api.IngressPath) string {
+	var rules []string
+	add := func(applies bool, rule string) {
+		if applies {
+			rules = append(rules, rule)
+		}
+	}
+	add(path.StripPrefix, "prefix stripped")
+	add(path.Protocol != "http", path.Protocol)
+	add(len(path.Allow) > 0, "from "+strings.Join(path.Allow, ", "))
+	add(len(path.Users) > 0, "password of "+strings.Join(path.Users, ", "))
+	add(path.MaxBody > 0, "up to "+words.ByteSize(path.MaxBody))
+	return strings.Join(rules, "; ")
+}
+
+// renderIngressChanges returns a paragraph of a plan or of a generation; "" without changes.
+func renderIngressChanges(changes []api.IngressChange, p painter, width int) string {
+	if len(changes) == 0 {
+		return ""
+	}
+	t := table{words.Table{Indent: "  "}}
+	for _, ch := range changes {
+		like := actionNamed(map[string]string{"add": "start", "change": "restart", "remove": "stop"}[ch.Action])
+		paint := func(text string) string { return like.paint(p, text) }
+		t.row(cell{like.sign, paint}, cell{ch.Action, paint}, cell{"ingress " + ch.Host, p.bold}, plain(strings.Join(ch.Reasons, "; ")))
+	}
+	return "\n" + t.render(width)
+}
+
+// renderURLs returns a line for each of a system's first URLs.
+func renderURLs(s api.Status, p painter) string {
+	const most = 10
+	var b strings.Builder
+	for _, url := range s.URLs[:min(most, len(s.URLs))] {
+		b.WriteString("Published at " + p.cyan(oneLine(url)))
+		if slices.Contains(s.Maintenance, url) {
+			b.WriteString(p.yellow(" (shows the maintenance page)"))
+		}
+		b.WriteString("\n")
+	}
+	if len(s.URLs) > most {
+		fmt.Fprintf(&b, "and at %d more: %s\n", len(s.URLs)-most, hint.ForSystem(s.System, "isonomia ingress"))
+	}
+	return b.String()
+}

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+const accessLogPoll = 500 * time.Millisecond
+
+func newAccessLogCommand(c *console) *cobra.Command {
+	var query api.AccessLogQuery
+	var since string
+	var follow bool
+	cmd := &cobra.Command{
+		Use:   "log",
+		Short: "Show the requests that the ingress has answered, from all nodes",
+		Long: "Show the requests to a system's hosts: time, node, client, status, request, the bytes in the bodies of request and\n" +
+			"response, duration, and the service that answered.",
+		Example:           "  isonomia ingress log -f --system shop\n  isonomia ingress log --all --status 500 --since 1h\n  isonomia ingress log --json | jq .response_bytes",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) (err error) {
+			if query.Since, err = parseTimeFlag("--since", since, c.now()); err != nil {
+				return err
+			}
+			return endOfStream(cmd.Context(), c.showAccessLog(cmd.Context(), client, query, follow))
+		}),
+	}
+	flags := cmd.Flags()
+	systemFlag(cmd, &query.System)
+	flags.BoolVar(&query.All, "all", false, "the requests to all systems, and to unknown hosts")
+	flags.BoolVarP(&follow, "follow", "f", false, "keep showing new requests until Ctrl-C")
+	flags.IntVar(&query.Tail, "tail", 100, "start with the newest `N` requests, at most 10000")
+	flags.StringVar(&since, "since", "", "only requests since this `TIME`: RFC 3339, or how long ago, for example 15m")
+	flags.StringVar(&query.Host, "host", "", "only requests for this `HOST`")
+	flags.StringVar(&query.Service, "service", "", "only requests for this `SERVICE`")
+	flags.IntVar(&query.MinStatus, "status", 0, "only responses with this `STATUS` or a higher one")
+	flags.StringVar(&query.Node, "on", "", "only requests that arrived at this `NODE`")
+	_ = cmd.RegisterFlagCompletionFunc("on", completeNodes(c))
+	_ = cmd.RegisterFlagCompletionFunc("service", completeServices(c))
+	return cmd
+}
+
+func (c *console) showAccessLog(ctx context.Context, client *api.Client, query api.AccessLogQuery, follow bool) error {
+	warn := func(text string) { fmt.Fprint(c.err, renderWarnings([]string{text}, painter{c.colorErr}, 0)) }
+	var told map[string]string
+	for {
+		log, err := client.AccessLog(ctx, query)
+		if err != nil {
+			return err
+		}
+		for _, node := range slices.Sorted(maps.Keys(log.Missing)) {
+			if told[node] == "" {
+				warn("the requests of " + node + " are missing: " + log.Missing[node])
+			}
+		}
+		if log.Truncated && len(log.Entries) != query.Tail {
+			warn("there are too many requests, and some are left out; select fewer")
+		}
+		for _, e := range log.Entries {
+			if err := c.showAccessEntry(e); err != nil {
+				return err
+			}
+		}
+		if !follow {
+			return nil
+		}
+		told, query.After, query.Tail = log.Missing, log.Cursor, -1
+		wait.For(ctx, accessLogPoll)
+	}
+}
+
+func (c *console) showAccessEntry(e api.AccessEntry) error {
+	if c.json {
+		return c.printLine(e)
+	}
+	_, err := fmt.Fprintln(c.out, c.paint().dim(c.clock(e.At)), accessLine(e, c.paint()))
+	return err
+}
+
+func accessLine(e api.AccessEntry, p painter) string {
+	paint := p.green
+	if e.Status >= http.StatusInternalServerError {
+		paint = p.red
+	} else if e.Status >= http.StatusBadRequest {
+		paint = p.yellow
+	}
+	line := fmt.Sprintf("%s %s %s %s %s in=%d out=%d %.1fms", p.cyan(logField(e.Node)), logField(e.Client), paint(strconv.Itoa(e.Status)),
+		logField(e.Method), logField(e.Host+e.Path), e.RequestBytes, e.ResponseBytes, 1000*e.Seconds)
+	if e.Upstream != "" {
+		line += " " + logField(e.Service+"@"+e.Upstream)
+	}
+	if e.Failure != "" {
+		line += " " + p.yellow(logField(e.Failure))
+	}
+	return line
+}
+
+// logField escapes a stranger's text, so that it can neither drive a terminal nor forge a field or a line.
+func logField(text string) string {
+	quoted := strconv.QuoteToASCII(text)
+	return strings.ReplaceAll(quoted[1:len(quoted)-1], " ", `\x20`)
+}

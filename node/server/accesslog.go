@@ -1,0 +1,147 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/accesslog"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/proxy"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+const (
+	accessLogPatience = 10 * time.Second      // a search may read a node's whole log
+	accessLogBytes    = 32 << 20              // of the entries in an answer
+	accessPageBytes   = peer.MaxBody - 64<<10 // of those from one node
+	cursorBegan       = "_"                   // no node has this name
+)
+
+// accessQuery is what every node is asked.
+type accessQuery struct {
+	accesslog.Query
+	// Cursors has each node's position by its name, and under cursorBegan the time of the first request.
+	Cursors url.Values
+}
+
+// accessPage is one node's answer.
+type accessPage struct {
+	Entries   []accesslog.Entry
+	End       accesslog.Cursor
+	Truncated bool
+}
+
+func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error) {
+	v := r.URL.Query()
+	if q.System, q.Service = systemOf(v.Get("system")), v.Get("service"); v.Get("all") != "" {
+		if q.System = ""; !access.MaySeeAll(r.Context(), s) {
+			return q, &api.Error{Code: api.CodeDenied, Message: "refused: you may see only some systems", Hint: "Name one with --system."}
+		}
+	} else if !s.Systems.Has(q.System) {
+		return q, noIngress(q.System, "")
+	}
+	if text := v.Get("host"); text != "" {
+		if q.Host, err = config.CanonicalHost(text); err != nil {
+			return q, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.100q cannot be a host: %v", text, err)}
+		}
+	}
+	if q.Cursors, err = url.ParseQuery(v.Get("after")); err != nil || len(q.Cursors) > 0 && !q.Cursors.Has(cursorBegan) {
+		return q, &api.Error{Code: api.CodeUsage, Message: "after is not the cursor of an earlier answer"}
+	}
+	var badTail, badStatus error
+	q.Limit, badTail = intParam(r, "tail", 100)
+	q.MinStatus, badStatus = intParam(r, "status", 0)
+	q.Since, err = timeParam(r, "since")
+	q.Limit = min(q.Limit, accesslog.MaxRead)
+	return q, cmp.Or(badTail, badStatus, err)
+}
+
+// getAccessLog asks all nodes, because any of them may have served the system once.
+func (n *Server) getAccessLog(r *http.Request) (any, error) {
+	s, began := n.known.State(), time.Now()
+	q, err := parseAccessQuery(r, s)
+	nodes := presentNodes(s)
+	if err == nil && r.URL.Query().Get("node") != "" {
+		nodes = make([]string, 1)
+		nodes[0], err = n.nodeParam(r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	pages, missing := gatherWithin(r.Context(), n, accessLogPatience, nodes, "/access-log", q, n.ownAccessLog)
+	if !q.Cursors.Has(cursorBegan) {
+		q.Cursors.Set(cursorBegan, strconv.FormatInt(began.UnixMilli(), 10))
+	}
+	out := mergeAccessLogs(s, q, pages)
+	for id, why := range missing {
+		if !s.Nodes.At(n.id.ID).Server {
+			why = "only a manager may ask it"
+		}
+		out.Missing[s.NodeName(id)] = why
+	}
+	return out, nil
+}
+
+func mergeAccessLogs(s *state.State, q accessQuery, pages map[string]accessPage) api.AccessLog {
+	out, all := api.AccessLog{Missing: map[string]string{}}, []api.AccessEntry{}
+	for _, id := range state.SortedKeys(pages) {
+		q.Cursors.Set(s.NodeName(id), strconv.FormatInt(int64(pages[id].End), 10))
+		out.Truncated = out.Truncated || pages[id].Truncated
+		for _, e := range pages[id].Entries {
+			all = append(all, accessEntry(s, id, e))
+		}
+	}
+	ended := func(e api.AccessEntry) time.Time { return e.At.Add(time.Duration(e.Seconds * float64(time.Second))) }
+	slices.SortStableFunc(all, func(a, b api.AccessEntry) int { return ended(a).Compare(ended(b)) })
+	out.Entries, out.Cursor = lastThatFit(all[max(0, len(all)-q.Limit):], accessLogBytes), q.Cursors.Encode()
+	out.Truncated = out.Truncated || len(out.Entries) < len(all)
+	return out
+}
+
+func accessEntry(s *state.State, node string, e accesslog.Entry) api.AccessEntry {
+	return api.AccessEntry{At: e.Time, Seconds: e.Duration.Seconds(), Node: s.NodeName(node), ID: e.ID, Client: e.Client.String(), User: e.User,
+		Protocol: e.Protocol, TLS: e.TLS, Method: e.Method, Host: e.Host, Path: e.Path, Status: e.Status, RequestBytes: e.RequestBytes,
+		ResponseBytes: e.ResponseBytes, UserAgent: e.UserAgent, System: e.System, Site: e.Site, Service: e.Service, Upstream: s.NodeName(e.Upstream),
+		Retries: e.Retries, Failure: string(e.Failure)}
+}
+
+func (n *Server) handleAccessLog(ctx context.Context, q accessQuery) (accessPage, error) {
+	if err := access.OfManager(ctx, n.known.State()); err != nil {
+		return accessPage{}, err
+	}
+	return n.ownAccessLog(ctx, q)
+}
+
+func (n *Server) ownAccessLog(_ context.Context, q accessQuery) (accessPage, error) {
+	if position, err := strconv.ParseUint(q.Cursors.Get(n.cfg.Name), 10, 63); err == nil {
+		q.After = accesslog.Cursor(position)
+	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorBegan), 10, 64); err == nil { // this node has not answered before
+		q.Since = time.UnixMilli(began)
+	}
+	q.Limit = max(q.Limit, 1) // 0 would mean all
+	entries, end, err := accesslog.Read(proxy.Home(n.cfg.Dir).AccessLog(), q.Query)
+	fitting := lastThatFit(entries, accessPageBytes)
+	return accessPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries)}, err
+}
+
+// lastThatFit keeps clients with long paths from making an answer too large to be read.
+func lastThatFit[T any](entries []T, limit int) []T {
+	size := 0
+	for i, e := range slices.Backward(entries) {
+		encoded, _ := json.Marshal(e) // it was decoded from JSON
+		if size += len(encoded); size > limit {
+			return entries[i+1:]
+		}
+	}
+	return entries
+}

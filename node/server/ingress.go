@@ -1,0 +1,129 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/certificates"
+	"github.com/isonomia-mesh/isonomia/node/view"
+)
+
+func (n *Server) getIngresses(r *http.Request) (any, error) {
+	s := n.known.State()
+	return n.ingresses(r.Context(), s, shownSystems(r, s)), nil
+}
+
+func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(system string) bool) []api.Ingress {
+	all, nodes := []api.Ingress{}, presentNodes(s)
+	slices.SortFunc(nodes, func(a, b string) int { return cmp.Compare(s.NodeName(a), s.NodeName(b)) })
+	proxies, missing := gather(ctx, n, nodes, "/proxy", struct{}{}, n.ownProxy)
+	byHost := map[string]api.Certificate{}
+	for _, c := range certificates.List(s, time.Now(), shown) {
+		byHost[c.Host] = c
+	}
+	for _, sys := range s.Systems.All() {
+		if !shown(sys.Name) {
+			continue
+		}
+		for _, in := range sys.Ingresses() {
+			out := api.Ingress{System: sys.Name, Hosts: in.Hosts, URLs: n.ingressURLs(s, in), TLS: string(in.TLS.Mode), Certificates: certificatesOf(in, byHost),
+				Maintenance: sys.InMaintenance(in), Paths: view.IngressPaths(s, sys.Name, in), Nodes: []api.IngressNode{}}
+			for _, id := range nodes {
+				if node := s.Nodes.At(id); in.ServedBy(node) {
+					out.Nodes = append(out.Nodes, api.IngressNode{Name: node.Name, Host: node.Host, Fault: cmp.Or(missing[id], listenFault(in, proxies[id]))})
+				}
+			}
+			all = append(all, out)
+		}
+	}
+	return all
+}
+
+func certificatesOf(in state.Ingress, byHost map[string]api.Certificate) []api.Certificate {
+	all := []api.Certificate{}
+	for _, host := range in.Hosts {
+		if in.TLS.Mode != state.TLSOff {
+			all = append(all, byHost[host])
+		}
+	}
+	return all
+}
+
+func listenFault(in state.Ingress, p health.Proxy) string {
+	if ports := state.SortedKeys(p.Unbound); len(ports) > 0 {
+		return fmt.Sprintf("it cannot listen on port %.20s: %.500s", ports[0], p.Unbound[ports[0]])
+	}
+	if p.Fault == "" && (p.HTTP == 0 || p.HTTPS == 0 && in.TLS.Mode != state.TLSOff) {
+		return "it does not listen yet"
+	}
+	return fmt.Sprintf("%.500s", p.Fault)
+}
+
+// ingressURLs have this node's ports if it serves the ingress: those of isonomia dev are not the usual ones.
+func (n *Server) ingressURLs(s *state.State, in state.Ingress) []string {
+	var plain, secure int
+	if n.cfg.Network != nil && in.ServedBy(s.Nodes.At(n.id.ID)) {
+		plain, secure = n.cfg.Network.IngressPorts()
+	}
+	return view.IngressURLs(in, plain, secure)
+}
+
+func (n *Server) addURLs(s *state.State, status *api.Status) {
+	sys := s.Systems.At(status.System)
+	for _, in := range sys.Ingresses() {
+		urls := n.ingressURLs(s, in)
+		if status.URLs = append(status.URLs, urls...); sys.InMaintenance(in) {
+			status.Maintenance = append(status.Maintenance, urls...)
+		}
+	}
+}
+
+func (n *Server) postMaintenance(r *http.Request) (any, error) {
+	req, err := decode[api.MaintenanceRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	c, err := maintenanceCommand(n.known.State(), req)
+	if err == nil {
+		err = n.Propose(r.Context(), c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return n.ingresses(r.Context(), n.known.State(), func(system string) bool { return system == c.System }), nil
+}
+
+// maintenanceCommand refuses a system without an ingress, and so any State that is too old for the command.
+func maintenanceCommand(s *state.State, req api.MaintenanceRequest) (state.SetMaintenance, error) {
+	c := state.SetMaintenance{System: systemOf(req.System), On: req.On}
+	if len(s.Systems.At(c.System).AllIngresses()) == 0 {
+		return c, noIngress(c.System, "")
+	}
+	for _, text := range req.Hosts {
+		host, err := config.CanonicalHost(text)
+		if err != nil || s.HostOwner(host) != c.System {
+			return c, noIngress(c.System, fmt.Sprintf(" for %.100q", text))
+		}
+		c.Hosts = append(c.Hosts, host)
+	}
+	if len(req.Hosts) == 0 {
+		for _, in := range s.Systems.At(c.System).AllIngresses() {
+			c.Hosts = append(c.Hosts, in.Name())
+		}
+	}
+	slices.Sort(c.Hosts)
+	c.Hosts = slices.Compact(c.Hosts)
+	return c, nil
+}
+
+func noIngress(system, detail string) error {
+	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %.80s has no ingress%s", system, detail), Hint: "Check the host, and name its system with --system."}
+}

@@ -1,0 +1,63 @@
+package view
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// IngressURLs returns a URL for each host, at a node with these ports; 0 = the usual one.
+func IngressURLs(in state.Ingress, httpPort, httpsPort int) (urls []string) {
+	scheme, port, usual, suffix := "https://", httpsPort, state.HTTPSPort, ""
+	if in.TLS.Mode == state.TLSOff {
+		scheme, port, usual = "http://", httpPort, state.HTTPPort
+	}
+	if port != 0 && port != usual {
+		suffix = ":" + strconv.Itoa(port)
+	}
+	for _, host := range in.Hosts {
+		urls = append(urls, scheme+host+suffix)
+	}
+	return urls
+}
+
+// IngressPaths joins the paths of an ingress with the nodes of their services.
+func IngressPaths(s *state.State, system string, in state.Ingress) []api.IngressPath {
+	paths := []api.IngressPath{}
+	for _, p := range in.Paths {
+		out := api.IngressPath{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Backends: []api.IngressBackend{}, Protocol: string(p.Protocol),
+			Redirect: p.Redirect, Allow: p.Allow, Users: state.SortedKeys(p.BasicAuth), MaxBody: p.MaxBody}
+		total := 0
+		for _, b := range p.Backends {
+			total += b.Weight
+		}
+		for _, b := range p.Backends {
+			out.Backends = append(out.Backends, api.IngressBackend{Service: b.Service, Port: b.Port, Share: float64(b.Weight) / float64(total), Upstreams: answering(s, system, b.Service)})
+		}
+		paths = append(paths, out)
+	}
+	slices.SortFunc(paths, func(a, b api.IngressPath) int { return strings.Compare(a.Prefix, b.Prefix) })
+	return paths
+}
+
+func answering(s *state.State, system, service string) []string {
+	nodes := []string{}
+	for _, r := range s.ServiceInstances(system, service) {
+		if r.Answers() || r.Serves() && r.Halted == "" {
+			nodes = append(nodes, s.NodeName(r.Node))
+		}
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+// IngressChanges converts the changes of a plan or a generation.
+func IngressChanges(changes []state.IngressChange) (out []api.IngressChange) {
+	for _, c := range changes {
+		out = append(out, api.IngressChange{Action: string(c.Action), Host: c.Name, Reasons: append([]string{}, c.Reasons...)})
+	}
+	return out
+}
