@@ -7,7 +7,14 @@ import { notice } from "./status.js";
 import { indexMark, muted } from "./text.js";
 
 /** @type {Record<string, [tone: string, shape: IconName]>} */
-const ACTIONS = { start: ["good", "plus"], stop: ["bad", "minus"], move: ["busy", "arrow-right"], keep: ["quiet", "check"] };
+const ACTIONS = {
+  start: ["good", "plus"],
+  add: ["good", "plus"],
+  remove: ["bad", "minus"],
+  stop: ["bad", "minus"],
+  move: ["busy", "arrow-right"],
+  keep: ["quiet", "check"],
+};
 
 /** @param {Api["Change"]} change */
 function changeRow({ action, service, index, node, from, reasons, pause }) {
@@ -28,8 +35,13 @@ function changeRow({ action, service, index, node, from, reasons, pause }) {
 export const changeList = (changes, first = 12) =>
   changes.length > 0 && bounded(changes, first, (shown) => html`<ul class="changes">${shown.map(changeRow)}</ul>`);
 
+/** @param {Api["IngressChange"][]} changes @returns {Api["Change"][]} */
+export const ingressChanges = (changes = []) =>
+  changes.map(({ action, host, reasons }) => ({ action, service: host, node: "", reasons }));
+
 /** @param {Api["Plan"]} plan */
-export const changesOf = (plan) => (plan.outlook ?? plan.changes).filter(({ action }) => action !== "keep");
+export const changesOf = (plan) =>
+  [...(plan.outlook ?? plan.changes), ...ingressChanges(plan.ingress)].filter(({ action }) => action !== "keep");
 
 /** @param {Api["Plan"][]} plans @param {string[]} warnings besides those of the plans */
 export function planDetails(plans, warnings = []) {

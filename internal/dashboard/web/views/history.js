@@ -1,7 +1,7 @@
 // The generations of a system, each with its changes.
 import { rollback } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
-import { changeList } from "../components/changes.js";
+import { changeList, ingressChanges } from "../components/changes.js";
 import { bounded } from "../components/lists.js";
 import { empty, loaded, section } from "../components/page.js";
 import { lastOutputLink } from "../components/problems.js";
@@ -31,7 +31,7 @@ function generationCard({ generation, kind, at, by, why, outcome, diff, failure 
         ${generation !== newest && outcome === "settled" && actionButton(rollback(system, generation))}
       </div>
       ${why && html`<p>${why}</p>`}
-      ${changeList(changes, 100)}
+      ${changeList([...changes, ...ingressChanges(diff?.ingress)], 100)}
       ${omitted > 0 && link(href, count(omitted, "more change"))}
       ${failure?.output && output(failure.output)}
     </div>

@@ -10,11 +10,12 @@ import { useQuery } from "../lib/query.js";
 import { systemLink } from "../lib/router.js";
 import { Dependencies } from "./dependencies.js";
 import { History, LatestChange } from "./history.js";
+import { Ingress } from "./ingress.js";
 import { Machines } from "./machines.js";
 import { Services } from "./services.js";
 
-const TABS = { "": "Dependencies", machines: "Machines", services: "Services", history: "History" };
-const VIEWS = new Map(Object.entries({ machines: Machines, services: Services, history: History }));
+const TABS = { "": "Dependencies", machines: "Machines", services: "Services", ingress: "Ingress", history: "History" };
+const VIEWS = new Map(Object.entries({ machines: Machines, services: Services, ingress: Ingress, history: History }));
 
 /** @param {Api["Status"]} status @param {Api["Problem"][]} problems @param {string} tab */
 function page(status, problems, tab) {

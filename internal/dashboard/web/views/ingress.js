@@ -1,0 +1,106 @@
+// The published hosts of a system, and their newest requests.
+import { segmented } from "../components/controls.js";
+import { bounded, table } from "../components/lists.js";
+import { empty, loaded, partial, section } from "../components/page.js";
+import { badge, notice, status } from "../components/status.js";
+import { commandLine, dotted, link, muted, nodeName, time } from "../components/text.js";
+import { bytes, clock, command, percent, rounded } from "../lib/format.js";
+import { h, html } from "../lib/html.js";
+import { useQuery } from "../lib/query.js";
+import { serviceLink, useParam } from "../lib/router.js";
+
+/** @type {Record<string, string>} */
+const VERDICTS = { valid: "ok", pending: "running", failing: "warning", expired: "failed" };
+
+/** @param {Api["Certificate"] | undefined} certificate */
+function certificateNote(certificate) {
+  if (!certificate) return muted("No TLS");
+  const { state, source, not_after, failure, dns } = certificate;
+  return [
+    badge(VERDICTS[state] ?? state, `certificate ${state}`),
+    muted(dotted(source, not_after && ["ends ", time(not_after)], failure, dns)),
+  ];
+}
+
+/** @param {string} system @param {Api["IngressPath"]} path */
+function destination(system, { backends, redirect }) {
+  if (redirect) return `Redirect to ${redirect}`;
+  if (backends.length === 0) return status("down", "an undeployed service");
+  return backends.map(
+    ({ service, port, share, upstreams }) => html`
+      <div class="row wrap">
+        ${link(serviceLink(system, service), `${service}:${port}`)}
+        ${share < 1 && percent(share)}
+        ${upstreams.length > 0 ? muted(`on ${upstreams.join(", ")}`) : status("down", "no instance is up")}
+      </div>
+    `,
+  );
+}
+
+/** @param {Api["IngressPath"]} path */
+const rules = ({ strip_prefix, protocol, allow, users, max_body }) =>
+  dotted(
+    strip_prefix && "prefix stripped",
+    protocol !== "http" && protocol,
+    allow && `from ${allow.join(", ")}`,
+    users && `password of ${users.join(", ")}`,
+    max_body && `up to ${bytes(max_body)}`,
+  );
+
+/** @param {Api["Ingress"]} ingress */
+function ingressSection({ system, hosts, urls, certificates, maintenance, paths, nodes }) {
+  const serving = nodes.filter(({ fault }) => !fault).map(({ name }) => name);
+  /** @param {string} url @param {number} i */
+  const host = (url, i) => html`
+    <div class="row wrap">${url.includes("*") ? url : link(url, url)}${certificateNote(certificates[i])}</div>
+  `;
+  const content = [
+    urls.map(host),
+    maintenance &&
+      notice("warning", ["Visitors see the maintenance page.", commandLine(command("ingress maintenance off", system))]),
+    nodes.map(({ name, fault }) => fault && notice("warning", `Node ${name}: ${fault}`)),
+    table(paths, [
+      ["Path", ({ prefix }) => html`<code>${prefix}</code>`],
+      ["Goes to", (path) => destination(system, path)],
+      ["Rules", rules, "wide"],
+    ]),
+  ];
+  return section(hosts[0] ?? "", content, muted(`Served by ${serving.join(", ") || "no node"}`));
+}
+
+/** @param {number} code */
+const statusCode = (code) => status(["warning", "failed"][Math.floor(code / 100) - 4] ?? "ok", String(code));
+
+/** @param {Api["AccessEntry"][]} entries */
+function requestTable(entries) {
+  if (entries.length === 0) return empty("scroll-text", "No requests", "The newest 100 appear here.");
+  return table(entries.toReversed(), [
+    ["Time", ({ at }) => clock(at), "narrow"],
+    ["Status", (entry) => statusCode(entry.status), "narrow"],
+    ["Request", ({ method, host, path }) => html`<code>${method} ${host}${path}</code>`, "wide"],
+    ["Answered by", ({ service, upstream, failure }) => dotted(upstream && `${service} on ${upstream}`, failure)],
+    ["Client", ({ client }) => client, "minor"],
+    ["Node", ({ node }) => nodeName(node), "minor"],
+    ["Sent", ({ response_bytes }) => bytes(response_bytes), "number"],
+    ["Took", ({ seconds }) => `${rounded(seconds * 1000)} ms`, "number"],
+  ]);
+}
+
+/** @param {{system: string}} props */
+function Requests({ system }) {
+  const [show, setShow] = useParam("show");
+  const log = useQuery("/v1/ingress/log", { system, status: show === "errors" ? 400 : undefined });
+  return section(
+    "Requests",
+    loaded(log, ({ entries, missing }) => [partial(Object.keys(missing ?? {}).join(", ")), requestTable(entries)]),
+    segmented("Which requests", ["all", "errors"], show || "all", setShow),
+  );
+}
+
+/** @param {{status: Api["Status"]}} props */
+export const Ingress = ({ status: { system } }) =>
+  loaded(useQuery("/v1/ingress", { system }), (all) =>
+    all.length > 0
+      ? [bounded(all, 10, (shown) => shown.map(ingressSection)), h(Requests, { system })]
+      : empty("lock", "Nothing is published", html`In the model: <code>ingress "shop.example.org" { service = "web" }</code>`),
+  );
