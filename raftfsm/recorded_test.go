@@ -166,6 +166,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordOutage()
 	s.recordFallBack()
 	s.recordSiblings()
+	s.recordRewiring()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)

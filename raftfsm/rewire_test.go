@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -68,5 +70,24 @@ func (s *sim) checkFollowers() {
 				}
 			}
 		}
+	}
+}
+
+// recordRewiring closes a port in place, and then moves its service under a follower.
+func (s *sim) recordRewiring() {
+	for _, n := range s.state.Nodes.All() {
+		attributes := maps.Clone(n.Attributes)
+		attributes[state.AttrNetwork] = "yes"
+		s.accept(state.UpdateNode{ID: n.ID, Attributes: attributes, Host: n.Host, StateMax: n.StateMax})
+	}
+	claims := map[uint64]bool{}
+	for i, expose := range []string{"public", "cluster", "cluster"} {
+		s.deploy(fmt.Sprint("rewire", i), modeltest.Source(modeltest.Service("queue", fmt.Sprintf("state {}\nport \"main\" { expose = %q }", expose))+
+			modeltest.Service("worker", `depends_on = ["queue"]`)+modeltest.Pin(fmt.Sprintf(`queue = ["n%d"]`, 1+i/2))))
+		s.await(10 * time.Minute)
+		claims[s.state.ServiceInstances(simSystem, "worker")[0].Claim] = true
+	}
+	if len(claims) != 1 {
+		s.fatal("the worker restarted")
 	}
 }
