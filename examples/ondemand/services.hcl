@@ -1,10 +1,13 @@
 # Nothing of these services runs while nobody needs them.
 
+expose = "cluster"
+
 service "today" {
   description = "Tells the date to whoever connects."
 
   type = "process"
   port "main" {
+    expose = "public"
     assign = "shared"
     accept = "nowait" # a process for each connection, as with inetd
   }

@@ -1,5 +1,7 @@
 # StaffTracker: who works where. README.md draws how the services depend on each other.
 
+expose = "cluster"
+
 variable "version" {
   description = "what the pages say at their end"
   default     = "1"
@@ -192,6 +194,7 @@ service "proxy" {
     command = ["go", "build", "-o", "${out}/bin/", "./proxy"]
   }
   port "http" {
+    expose = "public"
     assign = "shared"
   }
   run {

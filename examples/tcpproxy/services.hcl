@@ -1,5 +1,7 @@
 # A server, a proxy whose door can be closed for an upgrade, and a client that notices nothing. See README.md.
 
+expose = "cluster"
+
 service "hello-world-server" {
   description = "Answers greetings."
 
@@ -35,6 +37,7 @@ service "tcp-proxy" {
     command = ["go", "build", "-o", "${out}/bin/", "."]
   }
   port "tcp" {
+    expose = "public"
     assign = "shared"
   }
   run {

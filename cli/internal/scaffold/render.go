@@ -17,12 +17,15 @@ const (
 
 # system = %[1]q # keeps it apart from other projects in the cluster
 
+expose = "cluster" # only its own services can connect to a port, unless that says "public"
+
 service %[1]q {
 %[2]s
 # instances = 2 # each on another node
 }
 `
-	sharedPort = "assign = \"shared\" # every node answers on one number; isonomia ports shows it\n"
+	publicPort = "expose = \"public\"\n"
+	sharedPort = publicPort + "assign = \"shared\" # every node answers on one number; isonomia ports shows it\n"
 
 	example = `type = "process"
 # package = "./app" # a directory with your program
@@ -100,7 +103,7 @@ func (g Guess) portBlock() string {
 		return ""
 	case g.fixedPort != 0:
 		return fmt.Sprintf("# Once the program reads $PORT, remove listen: then updates do not interrupt it.\n"+
-			"port \"http\" {\nassign = %d\nlisten = \"service\"\n}\n", g.fixedPort)
+			"port \"http\" {\n%sassign = %d\nlisten = \"service\"\n}\n", publicPort, g.fixedPort)
 	case g.Listening() != "":
 		return "# For a program with a fixed port, write assign = NUMBER and listen = \"service\".\n" +
 			"# For one without a port, remove this block and PORT.\nport \"http\" {\n" + sharedPort + "}\n"
