@@ -130,14 +130,19 @@ func Join(ctx context.Context, a, b net.Conn) (toA, toB uint64) {
 func pass(ctx context.Context, to, from *End, done chan<- struct{}, other <-chan struct{}) uint64 {
 	n, err := io.Copy(to.Conn, from.Conn) // bare sockets, for splice(2)
 	close(done)
+	PassEnd(ctx, to, from, err, other)
+	return uint64(n)
+}
+
+// PassEnd passes on the end of one direction, whose copying has returned err. other is closed when the opposite copying has returned.
+func PassEnd(ctx context.Context, to, from *End, err error, other <-chan struct{}) {
 	if err == nil && !from.wasReset() {
 		to.CloseWrite()
-		return uint64(n)
+		return
 	}
 	if to.dead() { // its last words may be unread, such as the refusal of an upload
 		wait.For(ctx, FlushTimeout, other)
 	}
 	to.Abort(ctx)
 	from.Abort(ctx)
-	return uint64(n)
 }

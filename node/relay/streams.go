@@ -121,7 +121,8 @@ func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
 	if from == "" { // not a stream of the mesh: whoever gave Run the listener vouches for it
 		from = r.cfg.Node
 	}
-	return r.engine.Receive(ctx, from, to, func(ctx context.Context, instance net.Conn) {
+	return r.engine.Receive(ctx, from, to, func(ctx context.Context, instance net.Conn, done func()) {
+		defer done()
 		if req.verb == verbPlain {
 			forward.Agree(c)
 			splice.Join(ctx, instance, c)

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	chunk    = 128 << 10 // the most that is read at once
-	overhead = 4 << 10   // more than TLS adds to a chunk
+	chunk     = 128 << 10 // the most that is read at once
+	overhead  = 4 << 10   // more than TLS adds to a chunk
+	maxUnsent = 2 * chunk // a reader that stalls would otherwise tie up megabytes in the kernel
 )
 
 type buffer [chunk + overhead]byte
@@ -66,13 +67,9 @@ func (r *reader) release() {
 	}
 }
 
-// pump is io.Copy. If from is a socket it holds neither a buffer nor a pipe while it waits.
-func pump(to io.Writer, from io.Reader) (total int64, err error) {
-	c, ok := from.(syscall.Conn)
-	if !ok {
-		return io.Copy(struct{ io.Writer }{to}, from)
-	}
-	r := newReader(c)
+// pump is io.Copy that holds neither a buffer nor a pipe while it waits.
+func pump(to io.Writer, from syscall.Conn) (total int64, err error) {
+	r := newReader(from)
 	defer r.release()
 	for {
 		data, err := r.next()
@@ -89,27 +86,11 @@ func pump(to io.Writer, from io.Reader) (total int64, err error) {
 	}
 }
 
-// socket is a guarded TCP connection that io.Copy pumps.
-type socket struct{ *net.TCPConn }
-
-func (s socket) ReadFrom(r io.Reader) (int64, error) { return pump(s.TCPConn, r) }
-func (s socket) WriteTo(w io.Writer) (int64, error)  { return pump(w, s.TCPConn) }
-func (s socket) Reset()                              { splice.Reset(s.TCPConn) }
-func (s socket) Close() error                        { return (&splice.End{Conn: s.TCPConn}).Close() }
-
-// limitUnsent keeps a reader that stalls from tying up megabytes in the kernel.
-func limitUnsent(c net.Conn) { (&splice.End{Conn: c}).LimitUnsent(2 * chunk) }
-
 // Plain is a Stream whose connection carries the client's bytes as they are.
 type Plain struct{ Conn net.Conn }
 
 // Join implements Stream.
 func (p Plain) Join(ctx context.Context, client net.Conn) {
-	if tcp, ok := p.Conn.(*net.TCPConn); ok {
-		splice.Guard(tcp)
-		p.Conn = socket{tcp}
-	}
-	limitUnsent(client)
 	splice.Join(ctx, client, p.Conn)
 }
 

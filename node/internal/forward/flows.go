@@ -123,9 +123,9 @@ func (all *flows) open(ctx context.Context, key flowKey) *flow {
 	all.byKey[key], fl.place = fl, all.recent.PushFront(fl)
 	all.work.Go(func() {
 		client := all.frameFlow(ctx, fl)
-		if r := all.f.awaitRoute(ctx, client, func(t *table) *route { return t.byID[key.route] }); r != nil {
-			all.f.serve(ctx, search{target: r.Target, datagrams: true}, client)
-		}
+		var open sync.WaitGroup
+		all.f.serveRoute(ctx, key.route, search{datagrams: true}, client, &open)
+		open.Wait()
 		client.close()
 		fl.idle.Stop()
 		all.queued.Add(-fl.queued.Load())

@@ -41,6 +41,7 @@ type Forwarder struct {
 	table    atomic.Pointer[table]
 	slots    slots
 	counts   counts
+	parking  func() *parking // opened at the first connection
 
 	life context.Context // of work that outlasts its caller: attempts, probes and spares
 	end  context.CancelFunc
@@ -83,6 +84,7 @@ func New(cfg Config) (*Forwarder, error) {
 		}
 	}
 	f.life, f.end = context.WithCancel(context.Background())
+	f.parking = sync.OnceValue(f.openParking)
 	f.table.Store(&table{replaced: make(chan struct{})})
 	return f, nil
 }

@@ -72,6 +72,35 @@ func TestConnectionsBehaveLikeTCP(t *testing.T) {
 	})
 }
 
+func TestIdleConnectionsAreParked(t *testing.T) {
+	t.Parallel()
+	a, b := newNode(t), newNode(t)
+	setAll(to(b.runs(greets("b"))), a, b)
+	talks, resets, fenced := a.dial(), a.dial(), a.dial()
+	awaitParked := func(connections int) {
+		for _, n := range []*node{a, b} {
+			n.await("parked connections", func(s Stats) bool {
+				p := n.parking()
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				return s.Open == connections && len(p.parked) == 2*connections
+			})
+		}
+	}
+	awaitParked(3)
+	io.WriteString(talks, "once, ")
+	splice.Reset(resets)
+	awaitParked(2)
+	io.WriteString(talks, "twice")
+	talks.CloseWrite()
+	if got, err := io.ReadAll(talks); string(got) != "b\nonce, twice" || err != nil {
+		t.Errorf("%q, %v", got, err)
+	}
+	a.set(routing.Route{Fenced: []string{b.id}}, b)
+	isReset(t, fenced, "b\n")
+	awaitParked(0)
+}
+
 func TestLinkThatBreaksOffIsAReset(t *testing.T) {
 	t.Parallel()
 	a, b, instance := newNode(t), newNode(t), listen(t, "127.0.0.1")

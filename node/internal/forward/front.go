@@ -32,14 +32,21 @@ func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) {
 			splice.Reset(c)
 			return
 		}
-		conns.Go(func() { f.Serve(ctx, id, c) })
+		conns.Go(func() { f.serveRoute(ctx, id, search{}, c, &conns) })
 	})
 }
 
 // Serve leads a client to an upstream of a route, and returns when its connection has ended. The end of ctx resets it.
 func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Conn) {
+	var open sync.WaitGroup
+	defer open.Wait()
+	f.serveRoute(ctx, id, search{}, client, &open)
+}
+
+func (f *Forwarder) serveRoute(ctx context.Context, id routing.RouteID, s search, client net.Conn, open *sync.WaitGroup) {
 	if r := f.awaitRoute(ctx, client, func(t *table) *route { return t.byID[id] }); r != nil {
-		f.serve(ctx, search{target: r.Target}, client)
+		s.target = r.Target
+		f.serve(ctx, s, client, open)
 	}
 }
 
@@ -73,7 +80,7 @@ func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target rout
 			if r.Shared == 0 { // the client may come round again; not at full speed
 				wait.For(ctx, addressLag)
 			}
-			f.serve(ctx, search{target: target, shared: true}, c)
+			f.serve(ctx, search{target: target, shared: true}, c, &conns)
 		})
 	})
 }
@@ -116,29 +123,30 @@ func (f *Forwarder) takeSlot(target routing.Target) (release func(), err error) 
 	return nil, errors.New("too many connections")
 }
 
-func (f *Forwarder) serve(ctx context.Context, s search, client net.Conn) {
+// serve may return while the connection goes on. open counts it until it has ended.
+func (f *Forwarder) serve(ctx context.Context, s search, client net.Conn, open *sync.WaitGroup) {
 	release, err := f.takeSlot(s.target)
 	if err != nil {
 		splice.Reset(client)
 		return
 	}
-	defer release()
 	o := f.connect(ctx, s)
 	if o.err != nil {
 		f.cfg.Log.Debug("no upstream took a client", "service", s.target.Service, "port", s.target.Port, "err", o.err)
+		release()
 		f.refuse(client)
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer f.watch(func(t *table) bool {
+	unwatch := f.watch(func(t *table) bool {
 		if s.datagrams { // no instance ends a flow when it leaves
 			now, _ := t.upstream(s.target, o.upstream.Node)
 			return now.Address != o.upstream.Address || now.LastResort && !o.upstream.LastResort
 		}
 		return t.cutOff(s.target, o.upstream.Node)
-	}, func() { splice.Reset(client); cancel() })()
-	o.stream.Join(ctx, client)
+	}, func() { splice.Reset(client); cancel() })
+	open.Add(1)
+	f.join(ctx, o.stream, client, func() { unwatch(); cancel(); release(); open.Done() })
 }
 
 // accept takes connections until the listener fails or ctx ends. It then closes the listener, so that nobody waits there.

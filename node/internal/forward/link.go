@@ -31,7 +31,6 @@ type link struct {
 // newLink takes tls.Client or tls.Server as side.
 func (f *Forwarder) newLink(c *net.TCPConn, side func(net.Conn, *tls.Config) *tls.Conn, cfg *tls.Config) *link {
 	_ = c.SetKeepAliveConfig(keepAlive)
-	limitUnsent(c)
 	r := &records{TCPConn: c, in: newReader(c), counts: &f.counts}
 	return &link{Conn: c, tls: side(r, cfg), records: r}
 }
@@ -74,8 +73,6 @@ func (l *link) WriteTo(w io.Writer) (total int64, err error) {
 		}
 	}
 }
-
-func (l *link) ReadFrom(r io.Reader) (int64, error) { return pump(l, r) }
 
 // Write sends the records of a chunk with one system call.
 func (l *link) Write(b []byte) (total int, err error) {

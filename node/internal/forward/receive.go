@@ -55,7 +55,7 @@ func (f *Forwarder) ServeLinks(ctx context.Context, listener net.Listener) {
 			if node, line, err := s.admit(admitting, l, source); err != nil {
 				_ = l.Conn.Close()
 			} else {
-				s.conns.Go(func() { f.answer(ctx, l, node, line) }) // leaves the handshake's large stack behind
+				f.answer(ctx, l, node, line, &s.conns)
 			}
 		})
 	})
@@ -115,17 +115,18 @@ func (s *linkServer) wait(queue string, l *link, timeout time.Duration) (leave f
 	}
 }
 
-// answer serves a link to its end.
-func (f *Forwarder) answer(ctx context.Context, l *link, from, line string) {
+// answer serves a link. open counts it until it has ended.
+func (f *Forwarder) answer(ctx context.Context, l *link, from, line string, open *sync.WaitGroup) {
 	req, err := ParseRequest(line)
 	switch {
 	case err != nil:
 	case f.cfg.Mesh != nil && from == f.table.Load().Node:
 		err = f.passToMesh(ctx, l, req)
 	default:
-		err = f.Receive(ctx, from, req, func(ctx context.Context, instance net.Conn) {
+		err = f.Receive(ctx, from, req, func(ctx context.Context, instance net.Conn, done func()) {
 			Agree(l)
-			splice.Join(ctx, l, instance)
+			open.Add(1)
+			f.join(ctx, Plain{instance}, l, func() { done(); open.Done() })
 		})
 	}
 	if err != nil {
@@ -153,8 +154,8 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 }
 
 // Receive connects another node to this node's own upstream of a route, and calls join, whose context ends if the other node is
-// removed. Otherwise it returns why the request is refused.
-func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn)) error {
+// removed. done must be called when the connection has ended. Otherwise Receive returns why the request is refused.
+func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn, done func())) error {
 	t := f.awaitTable(ctx, upstreamLag, func(t *table) bool {
 		_, ok := t.upstream(req.Target, t.Node)
 		return ok && req.Node == t.Node && t.member(from)
@@ -170,15 +171,14 @@ func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join 
 	if err != nil {
 		return err
 	}
-	defer release()
 	instance, err := dialInstance(ctx, u.Address, req.Datagrams)
 	if err != nil {
+		release()
 		return err
 	}
 	f.counts.received.Add(1)
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer f.watch(func(t *table) bool { return !t.member(from) }, cancel)()
-	join(ctx, instance)
+	unwatch := f.watch(func(t *table) bool { return !t.member(from) }, cancel)
+	join(ctx, instance, func() { unwatch(); cancel(); release() })
 	return nil
 }

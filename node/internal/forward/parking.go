@@ -1,0 +1,90 @@
+package forward
+
+import (
+	"context"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// parking waits for many idle sockets with one goroutine. A needless wake does no harm.
+type parking struct {
+	tickets atomic.Int32
+
+	mu     sync.Mutex // guards what follows
+	epoll  int        // negative: there is none, and nothing stays parked
+	parked map[int32]func()
+}
+
+func (f *Forwarder) openParking() *parking {
+	p := &parking{parked: map[int32]func(){}}
+	var err error
+	if p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+		f.cfg.Log.Warn("idle connections will take more memory", "err", err)
+		return p
+	}
+	_ = unix.SetNonblock(p.epoll, true) // so Go's poller waits for it
+	file := os.NewFile(uintptr(p.epoll), "epoll")
+	shut := sync.OnceFunc(func() { p.close(); _ = file.Close() })
+	context.AfterFunc(f.life, shut)
+	f.background(func() {
+		defer shut()
+		p.run(file)
+	})
+	return p
+}
+
+// run wakes readable sockets until the file is closed.
+func (p *parking) run(epoll *os.File) {
+	raw, _ := epoll.SyscallConn() // fails only for a nil file
+	events := make([]unix.EpollEvent, 128)
+	_ = raw.Read(func(fd uintptr) bool {
+		for {
+			n, err := unix.EpollWait(int(fd), events, 0)
+			if n <= 0 && err != unix.EINTR {
+				return err != nil
+			}
+			for i := range n {
+				p.wake(events[i].Fd)
+			}
+		}
+	})
+}
+
+// park starts resume in a goroutine when c is readable. Whoever closes c meanwhile must then call wake.
+func (p *parking) park(ticket int32, c syscall.Conn, resume func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	raw, err := c.SyscallConn()
+	if err != nil || raw.Control(func(fd uintptr) {
+		event := &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLONESHOT, Fd: ticket}
+		if err = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_MOD, int(fd), event); err == unix.ENOENT {
+			err = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, int(fd), event)
+		}
+	}) != nil || err != nil || p.parked[ticket] != nil { // tickets wrap around
+		go resume()
+		return
+	}
+	p.parked[ticket] = resume
+}
+
+func (p *parking) wake(ticket int32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if resume := p.parked[ticket]; resume != nil {
+		delete(p.parked, ticket)
+		go resume()
+	}
+}
+
+func (p *parking) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, resume := range p.parked {
+		go resume()
+	}
+	p.epoll, p.parked = -1, nil
+}
