@@ -134,3 +134,6 @@ const (
 	MaxAPITokens    = 1000
 	MaxOwnAPITokens = 100 // of one person, so that a reader cannot fill the table
 )
+
+// NetworkVersion is the State version from which every member knows Network, Follows and Rewire.
+const NetworkVersion = 9

@@ -10,9 +10,6 @@ import (
 // one place all the same, so the gates order starts and stops as for any dependent. But the node of that place is not in
 // the key: a generation that moves the dependency rewires the follower, which keeps running.
 
-// NetworkVersion is the State version from which every member knows Network, Follows and Rewire.
-const NetworkVersion = 9
-
 // Rewire gives an instance that stays another Network, or other places of the services that it follows.
 type Rewire struct {
 	Instance  string   `cbor:"1,keyasint"`
