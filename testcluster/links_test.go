@@ -49,7 +49,7 @@ func tap(t *testing.T, at, other *Node, during func()) (packets [][]byte) {
 }
 
 func TestTrafficBetweenNodes_Long(t *testing.T) {
-	c := real(t, 2)
+	c := real(t, 2, WithoutRule("start-order")) // web gives db one second, most of which it takes to find TCP blocked
 	near, far := c.Node(0), c.Node(1)
 	configureNetwork(t, far, fmt.Sprintf("nft 'table ip wall { chain in { type filter hook input priority 0; ip saddr %s ip protocol tcp drop; }; }'", near.Address()))
 	deployed(t, near.Deploy(Model{Services: []Service{
