@@ -27,6 +27,10 @@ const (
 )
 
 const dashboardModel = `
+ingress "old.test" {
+  tls      = "off"
+  redirect = "https://new.test"
+}
 service "notes" {
   type = "process"
   run { command = ["sleep", "1000000"] }
@@ -73,6 +77,7 @@ func TestDashboard_Long(t *testing.T) {
 	c.AwaitVoters(3)
 	model := func(text string) string { return writeModel(t, map[string]string{"services.hcl": text}, nil) }
 	deployed(t, n.DeployDir(model(dashboardModel)))
+	awaitSite(t, n, "http://old.test/"+strings.Repeat("long", 50), "308")
 	drillRemote(t, n)
 	deployed(t, cli(t, n, "drill", "notes"))
 	deployed(t, cli(t, n, "alerts", "silence", "--on", "n3", "--for", "1h", "--why", dashboardMarkup))

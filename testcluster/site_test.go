@@ -192,25 +192,13 @@ service "canary7f3a" {
 distribution { pin = { canary7f3a = ["n3"] } }`
 
 func TestRecoverShop_Long(t *testing.T) {
-	needs(t, "/usr/sbin/nginx", "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask", "/usr/lib/python3/dist-packages/psycopg2", "/usr/lib/python3/dist-packages/redis")
+	needs(t, "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask", "/usr/lib/python3/dist-packages/psycopg2", "/usr/lib/python3/dist-packages/redis")
 	c := real(t, 3, WithoutInvariants())
 	n := c.Node(0)
-	visit := func(path, want string, args ...string) {
+	order := func(url, want string) {
 		t.Helper()
-		Await(t, want, smokeTimeout, func() error {
-			var r Result
-			for _, front := range c.Nodes() {
-				if r = n.Exec(t.Context(), "/usr/bin/curl", append(args, "-sf", "http://"+front.Address().String()+path)...); r.Code == 0 && strings.Contains(r.Stdout, want) {
-					return nil
-				}
-			}
-			return fmt.Errorf("%d: %s", r.Code, r.Stdout)
-		})
-	}
-	order := func(port, want string) {
-		t.Helper()
-		visit(port+"/order/2", "", "-XPOST")
-		visit(port, want)
+		awaitSite(t, n, url+"/order/2", "status 30", "-XPOST")
+		awaitSite(t, n, url, want)
 	}
 	password := func() string {
 		r := cli(t, n, "secret", "show", "db.web.password", "--reveal", "--system", "shop")
@@ -220,7 +208,7 @@ func TestRecoverShop_Long(t *testing.T) {
 	setSiteSecret(t, n, canary, canary+"-secret")
 	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": canaryModel, "app/" + canary: canary + "-package"}, nil), "--system", canary))
 	deployed(t, n.DeployDir("../examples/shop"))
-	order(":8080", "1 sent")
+	order(shopURL, "1 sent")
 	key, generated := addSiteRemote(t, n), password()
 	deployed(t, cli(t, n, "backup", "run"))
 
@@ -239,8 +227,8 @@ func TestRecoverShop_Long(t *testing.T) {
 	again := cli(t, c.Node(1), "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes")
 	deployed(t, again)
 	says(t, again, 0, "from this backup already", "Recovered 2 systems")
-	visit(":8080", "1 sent")
-	order(":8080", "2 sent")
+	awaitSite(t, n, shopURL, "1 sent")
+	order(shopURL, "2 sent")
 	if password() != generated {
 		t.Error("the generated password is another")
 	}
@@ -249,10 +237,10 @@ func TestRecoverShop_Long(t *testing.T) {
 
 	deployed(t, cli(t, n, "backup", "remote", "set", "vault", "--writable"))
 	deployed(t, cli(t, n, "backup", "run"))
-	deployed(t, n.DeployDir("../examples/shop", "--system", "staging", "--var", "port=8081"))
+	deployed(t, n.DeployDir("../examples/shop", "--system", "staging", "--var", "host=staging.localhost"))
 	deployed(t, cli(t, n, "restore", "--system", "staging", "--from-system", "shop", "--from-backup", "latest", "--yes"))
-	order(":8081", "3 sent")
-	visit(":8080", "2 sent")
+	order("https://staging.localhost", "3 sent")
+	awaitSite(t, n, shopURL, "2 sent")
 }
 
 // killDuringRecovery kills the node's agent when it begins to fetch something, and starts it again.

@@ -187,23 +187,18 @@ func (l *sshLab) upgrades(first, second string) {
 }
 
 func (l *sshLab) curl(args ...string) (string, error) {
-	return l.start(exec.Command("curl", append([]string{"--fail", "--fail-early", "-sSm", "10"}, args...)...))()
+	return l.start(exec.Command("curl", append([]string{"--fail", "--fail-early", "-ksSm", "10", "--connect-to", fmt.Sprintf("shop.localhost::%s:", nodeAddress(1))}, args...)...))()
 }
 
-// awaitShop returns the URL at which the shop shows a text.
-func (l *sshLab) awaitShop(text string) (front string) {
-	Await(l.t, "the shop", labTimeout, func() (failures error) {
-		for i := range l.names {
-			front = fmt.Sprintf("http://%s:8080", nodeAddress(i+1))
-			page, _ := l.curl(front)
-			if strings.Contains(page, text) {
-				return nil
-			}
-			failures = errors.Join(failures, errors.New(page))
+// awaitShop returns the URL of the shop once it shows a text.
+func (l *sshLab) awaitShop(text string) string {
+	Await(l.t, "the shop", labTimeout, func() error {
+		if page, _ := l.curl(shopURL); !strings.Contains(page, text) {
+			return errors.New(page)
 		}
-		return failures
+		return nil
 	})
-	return front
+	return shopURL
 }
 
 // undisturbed checks that no request fails and no process of the shop changes while work runs.

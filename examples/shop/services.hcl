@@ -1,31 +1,22 @@
-# A shop: pages in Python behind nginx, a PostgreSQL database, a queue, a worker, and a report every night.
+# A shop: pages in Python, a PostgreSQL database, a queue, a worker, and a report every night.
 
 system = "shop"
+expose = "cluster"
 
 variable "name" {
   description = "what the shop is called"
   default     = "Tea and more"
 }
 
-variable "port" {
-  description = "where visitors find it, on every node that has the front"
-  default     = 8080
+variable "host" {
+  description = "the name under which visitors find it"
+  default     = "shop.localhost"
 }
 
-service "front" {
-  description = "The address for visitors: nginx, in front of all instances of web."
-  group       = "Storefront"
-
-  type       = "process"
-  requires   = ["nginx"]
-  depends_on = ["web"]
-  port "http" {
-    assign = var.port
-  }
-  run {
-    command = ["nginx", "-c", "${self.files}/nginx.conf"]
-    files   = { "nginx.conf" = template("front.conf") }
-  }
+# Every node answers for the host with HTTPS. All other ports are closed to strangers.
+ingress "shop" {
+  hosts   = [var.host]
+  service = "web"
 }
 
 service "web" {

@@ -89,6 +89,7 @@ await step("each view has a link, and shows markup as text", async () => {
     ["/", ".system-card", "3 of 3 ready"],
     [SYSTEM, ".drawing:has(.edge) .box", "notes"],
     [`${SYSTEM}/services`, "tr", /web.*Ready.*1 of 1/],
+    [`${SYSTEM}/ingress`, "main:has(a[href='http://old.test']) tr", /308.*GET old.test/],
     [`${SYSTEM}/services/web`, "main:has(canvas) header", MARKUP],
     [`${SYSTEM}/services/talker/logs`, ".log-line", MARKUP],
     [`${SYSTEM}/services/notes/snapshots`, "tr", "notes@1"],
