@@ -17,7 +17,7 @@ import (
 func newIngressCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "ingress",
-		Short:             "List the published hosts, with their certificates, paths and services",
+		Short:             "List the published hosts, and where their requests go",
 		Example:           "  isonomia ingress\n  isonomia ingress --json | jq -r '.[].urls[]'",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -50,7 +50,7 @@ func newMaintenanceCommand(c *console) *cobra.Command {
 	var req api.MaintenanceRequest
 	cmd := &cobra.Command{
 		Use:   "maintenance on|off [HOST...]",
-		Short: "Show the maintenance page in place of a system's services, or end that",
+		Short: "Switch the maintenance page on or off",
 		Long: "Switch the maintenance page of all ingresses of a system, or of those with these hosts. The services keep running.\n" +
 			"The switch lasts through deployments.",
 		Example:           "  isonomia ingress maintenance on --system shop\n  isonomia ingress maintenance off shop.example.org --system shop",
