@@ -4,6 +4,7 @@ package testcluster
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,10 +14,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // awaitProxies returns the process ids of a node's proxies once there are so many.
@@ -38,12 +41,26 @@ func awaitProxies(t *testing.T, n *Node, want int) (pids []string) {
 	return pids
 }
 
-// TestProxyOutlivesAgents_Long: web calls services on another node by their names, through all that can happen to a proxy.
+func listenOn(t *testing.T, n *Node, address string) (l net.Listener) {
+	t.Helper()
+	h, err := n.machine.running()
+	if err == nil {
+		err = inside(h.pid, []space{spaceNet}, func() (err error) { l, err = net.Listen("tcp4", address); return err })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// TestProxyOutlivesAgents_Long: behind an ingress, web calls services on another node by their names, through all that can happen to a proxy.
 func TestProxyOutlivesAgents_Long(t *testing.T) {
 	c := real(t, 2)
 	far := c.WaitLeader()
 	near := c.Node(1 - far.index)
-	deployed(t, far.Deploy(Model{Services: []Service{
+	stranger := listenOn(t, near, ":80")
+	ingress := fmt.Sprintf("ingress %q {\n  service = \"web\"\n  tls = \"off\"\n}\n", near.Address())
+	deployed(t, far.Deploy(Model{Extra: ingress, Services: []Service{
 		{Name: "web", Pin: []string{near.Name}},
 		{Name: "local", Pin: []string{near.Name}},
 		{Name: "db", Pin: []string{far.Name}, Port: "shared"},
@@ -53,7 +70,7 @@ func TestProxyOutlivesAgents_Long(t *testing.T) {
 	shared := strconv.Itoa(s.Instances[slices.IndexFunc(s.Instances, func(i Instance) bool { return i.Service == "db" })].Ports["http"])
 	db := "db:" + shared
 	call := func(address string) error {
-		r, err := near.HTTP(smokeTimeout).Get(urlOf(s, "web", "/call?"+address))
+		r, err := near.HTTP(smokeTimeout).Get("http://" + near.Address().String() + "/call?" + address)
 		if err != nil {
 			return err
 		}
@@ -69,6 +86,17 @@ func TestProxyOutlivesAgents_Long(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", when, err)
 		}
+	}
+	for _, taken := range []bool{true, false} {
+		Await(t, "the verdict on port 80", smokeTimeout, func() error {
+			var status api.Status
+			err := far.Query(t.Context(), &status, "status")
+			if slices.ContainsFunc(status.Problems, func(p api.Problem) bool { return p.Code == "ingress_port_taken" }) != taken {
+				return errors.Join(err, fmt.Errorf("%v", status.Problems))
+			}
+			return err
+		})
+		stranger.Close()
 	}
 	awaitProxies(t, near, 0)
 	awaitEnded(t, far, "nap")
@@ -100,7 +128,17 @@ func TestProxyOutlivesAgents_Long(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "copy") // to a keeper, any other file is another release
 	must("copying the program", exec.Command("cp", Build(t), program).Run())
 	later := c.AddProgram(program, "isonomia-later")
-	visitors := near.Visit(strings.TrimPrefix(urlOf(s, "web", ""), "http://"), "/call?"+db)
+	upgrading, upgraded := context.WithCancel(t.Context())
+	defer upgraded()
+	failure := make(chan error, 1)
+	go func() {
+		var err error
+		for err == nil && upgrading.Err() == nil {
+			err = call(db)
+			wait.For(upgrading, 5*time.Millisecond)
+		}
+		failure <- err
+	}()
 	near.Launch(WithProgram(later))
 	far.Start(WithProgram(later))
 	for _, n := range c.Nodes() {
@@ -111,7 +149,8 @@ func TestProxyOutlivesAgents_Long(t *testing.T) {
 	for _, n := range c.Nodes() {
 		awaitProxies(t, n, 1)
 	}
-	must("during the upgrade", visitors.Leave())
+	upgraded()
+	must("during the upgrade", <-failure)
 
 	c.AwaitSettled(smokeTimeout, 1)
 	awaitJournals(t, c)
