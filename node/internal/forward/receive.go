@@ -171,7 +171,7 @@ func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join 
 	if err != nil {
 		return err
 	}
-	instance, err := dialInstance(ctx, u.Address, req.Datagrams)
+	instance, err := f.dialOwn(ctx, u, req)
 	if err != nil {
 		release()
 		return err

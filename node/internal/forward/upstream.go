@@ -143,7 +143,7 @@ func (f *Forwarder) reach(u routing.Upstream, req Request) (stream Stream, err e
 	switch {
 	case u.Node == f.table.Load().Node:
 		var c net.Conn
-		if c, err = dialInstance(f.life, u.Address, req.Datagrams); err != nil {
+		if c, err = f.dialOwn(f.life, u, req); err != nil {
 			return nil, err
 		}
 		f.counts.local.Add(1)
@@ -188,6 +188,20 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 		}
 		return c, nil
 	}
+}
+
+// dialOwn connects to this node's upstream, and checks afterwards that the table still offers it. The agent takes an instance from its
+// address only once the table has dropped it, so the connection is not one that the address holds in vain.
+func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
+	c, err := dialInstance(ctx, u.Address, req.Datagrams)
+	if err != nil {
+		return nil, err
+	}
+	if now, ok := f.table.Load().upstream(req.Target, u.Node); !ok || now.LastResort && !u.LastResort && !req.Insist {
+		c.Close()
+		return nil, errors.New("the instance has just left its route")
+	}
+	return c, nil
 }
 
 // dialInstance connects to an address of this node, from that address's host. Servers may trust 127.0.0.1, which the kernel would
