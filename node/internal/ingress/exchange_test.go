@@ -120,6 +120,23 @@ func TestUploads(t *testing.T) {
 	}
 }
 
+func TestServiceRefusesAnUpload(t *testing.T) {
+	t.Parallel()
+	f := start(t, func(w http.ResponseWriter, r *http.Request) {
+		io.CopyN(io.Discard, r.Body, 100_000)
+		c, _, _ := http.NewResponseController(w).Hijack()
+		io.WriteString(c, "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 2\r\n\r\nno")
+		c.Close() // a reset, because of what is unread
+	})
+	upload := make([]byte, 4<<20)
+	for range 20 {
+		w := f.open(head("PUT /", fmt.Sprint("Content-Length: ", len(upload))))
+		go w.Write(upload)
+		equal(t, "status", f.nextEntry().Status, 403)
+		w.Close()
+	}
+}
+
 var webSocket = head("GET /", "Connection: Upgrade", "Upgrade: websocket")
 
 func TestWebSocketOutlivesChanges(t *testing.T) {

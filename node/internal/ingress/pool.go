@@ -5,14 +5,17 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 const (
 	sweepInterval          = 100 * time.Millisecond
+	lastWords              = 5 * time.Second
 	maxResponseHeaderBytes = 1 << 20
 )
 
@@ -46,12 +49,24 @@ type upstreamConn struct {
 // upstreamSocket counts writes, which shows whether an instance may have seen a request.
 type upstreamSocket struct {
 	net.Conn
-	writes atomic.Int64
+	writes  atomic.Int64
+	closed  chan struct{}
+	closing sync.Once
 }
 
+// Write delays an error until the reader is done. A service may refuse an upload and close, and the transport would drop that response.
 func (s *upstreamSocket) Write(b []byte) (int, error) {
 	s.writes.Add(1)
-	return s.Conn.Write(b)
+	n, err := s.Conn.Write(b)
+	if err != nil {
+		wait.For(context.Background(), lastWords, s.closed)
+	}
+	return n, err
+}
+
+func (s *upstreamSocket) Close() error {
+	s.closing.Do(func() { close(s.closed) })
+	return s.Conn.Close()
 }
 
 func (s *upstreamSocket) CloseWrite() error { return closeWrite(s.Conn) }
@@ -97,7 +112,7 @@ func (c *upstreamConn) retire() {
 
 // dial opens a connection for a request that choose has counted. It returns nil if that fails.
 func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) *upstreamConn {
-	c := &upstreamConn{socket: &upstreamSocket{}, pool: p, version: u.Version, requests: 1}
+	c := &upstreamConn{socket: &upstreamSocket{closed: make(chan struct{})}, pool: p, version: u.Version, requests: 1}
 	transport := &http.Transport{
 		DisableCompression: true, MaxResponseHeaderBytes: maxResponseHeaderBytes, Protocols: new(http.Protocols),
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 1 << 20},
