@@ -177,12 +177,12 @@ func (a *applier) sharedSockets(s *state.State) map[routing.Target]netip.AddrPor
 	return shared
 }
 
-// setRules also closes the sockets behind closed shared ports.
+// setRules also closes the sockets behind shared ports, whose clients come through the address.
 func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.AddrPort) error {
 	r := kernelRules{a.stored.Table, a.port(proxy.SocketFront), a.port(proxy.SocketDNS)}
 	r.table.Closed = slices.Clip(r.table.Closed)
 	for _, route := range r.table.Routes {
-		if at, ok := shared[route.Target]; ok && len(route.Systems) > 0 {
+		if at, ok := shared[route.Target]; ok {
 			r.table.Closed = append(r.table.Closed, routing.ClosedPort{Host: at.Addr().String(), Port: int(at.Port()), Systems: route.Systems})
 		}
 	}
