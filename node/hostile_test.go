@@ -201,6 +201,7 @@ func (h *hostile) routes() {
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
 		"POST /with-files": answered, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
 		"POST /usage": answered, "POST /usage/history": answered, "POST /instance-ports": answered, "POST /metrics": answered, "POST /profile": refused,
+		"POST /challenges": refused, "POST /certificate-keys": answered, // for the hosts that it serves
 		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
@@ -234,6 +235,10 @@ func (h *hostile) routes() {
 				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)
+			case "/certificate-keys":
+				body = []byte(`["shop.test"]`)
+			case "/challenges":
+				body = []byte(`1`)
 			case "/profile":
 				body = []byte(`{"kind":"heap"}`)
 			case "/warm":

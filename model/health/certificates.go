@@ -44,6 +44,9 @@ func CertificateHint(need plan.CertificateNeed) string {
 	if need.Source == state.FromSecrets {
 		return "isonomia secret set " + need.Ingress.TLS.Certificate + " --file FILE"
 	}
+	if need.Host[0] == '*' {
+		return "isonomia certificates renew '" + need.Host + "'"
+	}
 	return "isonomia certificates renew " + need.Host
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -124,19 +125,21 @@ func (j *job) awaitNodes(ctx context.Context) (ready int, lacking []string) {
 	return ready, lacking
 }
 
-func (m *Manager) awaitNode(ctx context.Context, id string, index uint64) (ready bool) {
-	wait.Retry(ctx, installPatience, installPause, func() bool {
+func (m *Manager) awaitNode(ctx context.Context, id string, index uint64) bool {
+	ctx, giveUp := context.WithCancel(ctx)
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer giveUp()
+	watch.Go(func() {
+		defer giveUp()
+		wait.Retry(ctx, installPatience, installPause, func() bool { return m.cfg.Known().Nodes.At(id).Down })
+	})
+	return wait.Retry(ctx, installPatience, installPause, func() bool {
+		if id == m.cfg.Node {
+			return m.Install(ctx, index) == nil
+		}
 		ctx, cancel := context.WithTimeout(ctx, installTimeout)
 		defer cancel()
-		switch {
-		case id == m.cfg.Node:
-			ready = m.Install(ctx, index) == nil
-		case m.cfg.Known().Nodes.At(id).Down:
-			return true
-		default:
-			ready = m.cfg.AskInstall(ctx, id, index) == nil
-		}
-		return ready
+		return m.cfg.AskInstall(ctx, id, index) == nil
 	})
-	return ready
 }
