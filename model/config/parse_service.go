@@ -25,7 +25,8 @@ type serviceDecl struct {
 	links       []link
 	before      []located // services that wait for this job
 	exprs       []boundExpr
-	badType     bool      // its type is missing or wrong; already reported
+	badType     bool // its type is missing or wrong; already reported
+	isContainer bool
 	instancesAt hcl.Range // of the attribute; of the header where there is none
 	perNodeAt   hcl.Range
 	exclusiveAt hcl.Range
@@ -74,6 +75,7 @@ func (p *parser) service(b block) {
 	d.Description, d.Group = p.read.description(c.has("description")), p.read.group(c.has("group"))
 	d.Described = c.has("description") != nil || c.has("group") != nil
 	p.servicePackage(d, c)
+	p.read.isolation(d, c.has("isolation"))
 	p.requires(d, c.has("requires"))
 	for _, s := range p.read.stringsOf(c.has("uses"), nil) {
 		d.uses = append(d.uses, step{name: s.text, at: s.at})
@@ -421,6 +423,7 @@ func (p *parser) asImage(d *serviceDecl) {
 		d.Run = &Run{Range: d.Range, Grace: types.Grace, StartWait: startDeadline(d.Type)}
 	}
 	d.Run.Launch.Image = true
+	p.read.asContainer(d)
 }
 
 // startDeadline returns how long a start may take unless the model says so.
@@ -475,7 +478,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	p.read.checkFiles(c.has("files"))
 	p.secrets(d, c.has("secrets"))
 	d.Run.Dir = p.later(d, c.has("dir"), wantString)
-	if user, ok := p.read.stringOf(c.has("user"), "nobody"); ok {
+	if user, ok := p.read.stringOf(d.onNode(c.has("user")), "nobody"); ok {
 		d.Run.User = user
 		if user == "" || len(user) > 256 || strings.ContainsAny(user, ":/ \t\n") {
 			p.rep.fail(c.has("user").expr.Range(), "Give the name of an account on the nodes, or leave user out.", "%q cannot be a user", user)
@@ -488,6 +491,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 		d.Run.Launch.Umask = mask
 	}
 	p.read.rights(d, c)
+	p.read.containerRun(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")
 	if name, ok := p.read.stringOf(c.has("stop_signal"), "SIGQUIT"); ok {
@@ -501,7 +505,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 // rights reads the capabilities and mounts that a program asks for.
 func (r *reader) rights(d *serviceDecl, c content) {
 	var capabilities, mounts []string
-	for _, x := range r.stringsOf(c.has("capabilities"), nil) {
+	for _, x := range r.stringsOf(d.onNode(c.has("capabilities")), nil) {
 		name, ok := rights.Capability(x.text)
 		if !ok {
 			r.rep.fail(x.at, suggest.WayOut(name, rights.Capabilities, ""), "there is no capability %q", x.text)

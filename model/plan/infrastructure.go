@@ -48,6 +48,7 @@ func nodeInfo(m *config.Model, n state.Node) NodeInfo {
 		info.Attributes[k] = Value{v, FromNode}
 	}
 	delete(info.Attributes, state.AttrNetwork)
+	delete(info.Attributes, state.AttrRuntime)
 	if m != nil {
 		info.add(m.Inventory[n.Name], FromGenerator)
 		if i, found := slices.BinarySearchFunc(m.Nodes, n.Name, func(d *config.NodeDecl, name string) int { return strings.Compare(d.Name, name) }); found {

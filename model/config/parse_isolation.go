@@ -1,0 +1,183 @@
+package config
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/suggest"
+)
+
+// Values of the attribute isolation.
+const (
+	isolationProcess   = "process"
+	isolationContainer = "container"
+)
+
+const (
+	maxHostname = 64
+	maxAccount  = 256
+)
+
+var (
+	containerOnly = []string{"hostname", "init", "read_only", "tty", "tmpfs", "shm_size", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges"}
+	ulimitNames   = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
+	tmpfsOptions  = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
+	// ownSysctls are the prefixes of the settings that the kernel keeps for each namespace.
+	ownSysctls = []string{"net.", "fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm"}
+)
+
+// IsContainer reports whether the service has isolation = "container".
+func (s *Service) IsContainer() bool { return s.Run != nil && s.Run.Launch.Container.Enabled }
+
+func (r *reader) isolation(d *serviceDecl, a *attribute) {
+	d.isContainer = r.oneOf(a, []string{isolationProcess, isolationContainer}, "", "isolation cannot be %q") == isolationContainer
+	if d.isContainer && !d.HasImage() && !d.badType {
+		r.rep.fail(a.nameAt, imageHint, "service %q needs an image to be a container", d.Name)
+	}
+}
+
+// asContainer completes a service with an image, after its blocks were read.
+func (r *reader) asContainer(d *serviceDecl) {
+	d.Run.Launch.Container.Enabled = d.isContainer
+	for _, port := range d.Ports {
+		if d.isContainer && port.Handed {
+			r.rep.fail(port.Range, "Let the program listen itself, and name its port: to = 80.", "a container cannot inherit the socket of port %q", port.Name)
+		}
+	}
+}
+
+// containerRun reads the attributes of run that only a container has, or that mean something else for one.
+func (r *reader) containerRun(d *serviceDecl, c content) {
+	if !d.isContainer {
+		for _, name := range containerOnly {
+			if a := c.has(name); a != nil {
+				r.rep.fail(a.nameAt, `Add isolation = "container" to the service.`, "%s is only for containers", name)
+			}
+		}
+		return
+	}
+	if a := c.has("tmp"); a != nil {
+		r.rep.fail(a.nameAt, `Remove it. For a /tmp in memory, write tmpfs = ["/tmp"].`, "a container always has its own /tmp")
+	}
+	d.Run.Launch.Container = state.Container{
+		User:             r.containerUser(c.has("user")),
+		Groups:           r.eachLine(c.has("groups"), r.account),
+		Hostname:         r.containerHostname(c.has("hostname")),
+		Init:             r.boolOf(c.has("init"), false),
+		ReadOnly:         r.boolOf(c.has("read_only"), false),
+		TTY:              r.boolOf(c.has("tty"), false),
+		Tmpfs:            r.eachLine(c.has("tmpfs"), r.tmpfs),
+		ShmSize:          r.memory(c.has("shm_size")),
+		Sysctls:          sortedLines(r.pairsOf(c.has("sysctls")), r.sysctl),
+		Ulimits:          sortedLines(r.pairsOf(c.has("ulimits")), r.ulimit),
+		Capabilities:     r.eachLine(c.has("capabilities"), r.capabilityOrAll),
+		DropCapabilities: r.eachLine(c.has("drop_capabilities"), r.capabilityOrAll),
+		NoNewPrivileges:  r.boolOf(c.has("no_new_privileges"), false),
+	}
+}
+
+// onNode returns an attribute that asks for something of the node; nil for a container, where it does not.
+func (d *serviceDecl) onNode(a *attribute) *attribute {
+	if d.isContainer {
+		return nil
+	}
+	return a
+}
+
+func (r *reader) eachLine(a *attribute, read func(located) string) string {
+	return sortedLines(r.stringsOf(a, nil), read)
+}
+
+// sortedLines makes a list of state.Container. It is sorted so that another order restarts nothing.
+func sortedLines[T any](items []T, read func(T) string) string {
+	lines := make([]string, len(items))
+	for i, item := range items {
+		lines[i] = read(item)
+	}
+	slices.Sort(lines)
+	return strings.Join(slices.Compact(lines), "\n")
+}
+
+func (r *reader) containerUser(a *attribute) string {
+	user, ok := r.stringOf(a, "1000:1000")
+	if ok {
+		for _, part := range strings.SplitN(user, ":", 2) {
+			r.account(located{part, a.expr.Range()})
+		}
+	}
+	return user
+}
+
+func (r *reader) account(x located) string {
+	_, err := strconv.ParseUint(x.text, 10, 16)
+	badNumber := err != nil && strings.Trim(x.text, "-0123456789") == ""
+	if badNumber || len(x.text) > maxAccount || strings.ContainsAny(x.text, ":/ ") || strings.ContainsFunc(x.text, unicode.IsControl) {
+		r.rep.fail(x.at, "Write a name that the image knows, or a number from 0 to 65535.", "%.80q cannot be a user or a group of a container", x.text)
+	}
+	return x.text
+}
+
+func (r *reader) containerHostname(a *attribute) string {
+	name, ok := r.stringOf(a, "queue")
+	if ok && (len(name) > maxHostname || !isDottedName(name)) {
+		r.rep.fail(a.expr.Range(), "Use 1 to 64 letters, digits, dots, hyphens and underscores.", "%.80q cannot be a hostname", name)
+	}
+	return name
+}
+
+func isDottedName(s string) bool {
+	return s != "" && !strings.ContainsFunc(s, func(c rune) bool {
+		return c > unicode.MaxASCII || !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune(".-_", c)
+	})
+}
+
+func (r *reader) tmpfs(x located) string {
+	at, options, _ := strings.Cut(x.text, ":")
+	if !path.IsAbs(at) || path.Clean(at) == "/" || strings.ContainsFunc(x.text, unicode.IsControl) {
+		r.rep.fail(x.at, `Write a directory, with options or without: "/run", "/tmp:size=64m".`, "%.80q cannot be a tmpfs", x.text)
+	}
+	for option := range strings.SplitSeq(options, ",") {
+		if name, _, _ := strings.Cut(option, "="); options != "" && !slices.Contains(tmpfsOptions, name) {
+			r.rep.fail(x.at, suggest.WayOut(name, tmpfsOptions, ""), "a tmpfs has no option %.80q", name)
+		}
+	}
+	return x.text
+}
+
+func (r *reader) sysctl(x pair) string {
+	name := x.key.text
+	if !isDottedName(name) || !slices.ContainsFunc(ownSysctls, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+		r.rep.fail(x.key.at, "Set it on the nodes. A container has its own "+strings.Join(ownSysctls, "*, ")+"*.", "a container cannot set the sysctl %.80q", name)
+	}
+	if x.value.text == "" || strings.ContainsAny(x.value.text, "\n\x00") {
+		r.rep.fail(x.value.at, `Write one line, as in "1024".`, "the sysctl %.80q cannot be %.80q", name, x.value.text)
+	}
+	return name + "=" + x.value.text
+}
+
+func (r *reader) ulimit(x pair) string {
+	if !slices.Contains(ulimitNames, x.key.text) {
+		r.rep.fail(x.key.at, suggest.WayOut(x.key.text, ulimitNames, ""), "there is no ulimit %.80q", x.key.text)
+	}
+	both := strings.SplitN(x.value.text, ":", 2)
+	soft, badSoft := strconv.ParseInt(both[0], 10, 64)
+	hard, badHard := strconv.ParseInt(both[len(both)-1], 10, 64)
+	if badSoft != nil || badHard != nil || min(soft, hard) < -1 || uint64(soft) > uint64(hard) {
+		r.rep.fail(x.value.at, `Write a number, or "SOFT:HARD" with the lower one first. -1 is unlimited.`, "the ulimit %.80q cannot be %.80q", x.key.text, x.value.text)
+	}
+	return fmt.Sprintf("%s %d %d", x.key.text, soft, hard)
+}
+
+func (r *reader) capabilityOrAll(x located) string {
+	name, ok := rights.Capability(x.text)
+	if !ok && name != state.AllCapabilities {
+		r.rep.fail(x.at, suggest.WayOut(name, rights.Capabilities, ""), "there is no capability %q", x.text)
+	}
+	return name
+}

@@ -1,0 +1,40 @@
+package state
+
+// ContainerVersion is the first version in which a service may be a container.
+const ContainerVersion = 9
+
+// AttrRuntime names the OCI runtime with which a node runs containers, or is absent. Like AttrNetwork, it is hidden from models.
+const AttrRuntime = "isonomia_runtime"
+
+// RunsContainers reports whether the node announces a runtime.
+func (n Node) RunsContainers() bool { return n.Attributes[AttrRuntime] != "" }
+
+// AllCapabilities stands for every capability in the lists of a Container.
+const AllCapabilities = "ALL"
+
+// Container has the attributes of a service with isolation = "container". Lists have one item on each line, so that Launch is comparable.
+type Container struct {
+	Enabled bool `cbor:"1,keyasint,omitempty" json:"enabled,omitempty"`
+	// User is "USER" or "USER:GROUP", as numbers or as names in the image; "" = the image's user.
+	User string `cbor:"2,keyasint,omitempty" json:"user,omitempty"`
+	// Groups lists more groups of that user.
+	Groups string `cbor:"3,keyasint,omitempty" json:"groups,omitempty"`
+	// Hostname is its host name; "" = the service's name.
+	Hostname string `cbor:"4,keyasint,omitempty" json:"hostname,omitempty"`
+	// Init runs the program below a process 1 that forwards signals and reaps orphans.
+	Init     bool `cbor:"5,keyasint,omitempty" json:"init,omitempty"`
+	ReadOnly bool `cbor:"6,keyasint,omitempty" json:"read_only,omitempty"`
+	TTY      bool `cbor:"7,keyasint,omitempty" json:"tty,omitempty"`
+	// Tmpfs lists file systems in memory: "/run", "/tmp:size=64m,exec".
+	Tmpfs string `cbor:"8,keyasint,omitempty" json:"tmpfs,omitempty"`
+	// ShmSize is the size of /dev/shm in bytes; 0 = 64 MiB.
+	ShmSize int64 `cbor:"9,keyasint,omitempty" json:"shm_size,omitempty"`
+	// Sysctls lists settings of the kernel: "net.core.somaxconn=1024".
+	Sysctls string `cbor:"10,keyasint,omitempty" json:"sysctls,omitempty"`
+	// Ulimits lists soft and hard limits: "nofile 1024 4096". -1 is unlimited.
+	Ulimits string `cbor:"11,keyasint,omitempty" json:"ulimits,omitempty"`
+	// Capabilities lists those that it has beside the default ones. They count only inside its user namespace.
+	Capabilities     string `cbor:"12,keyasint,omitempty" json:"capabilities,omitempty"`
+	DropCapabilities string `cbor:"13,keyasint,omitempty" json:"drop_capabilities,omitempty"`
+	NoNewPrivileges  bool   `cbor:"14,keyasint,omitempty" json:"no_new_privileges,omitempty"`
+}
