@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -18,6 +20,8 @@ import (
 // change, and the machine's /dev, /proc and /sys. It is a mount namespace, so it disappears when its last process has ended.
 type Root struct {
 	Files string `json:"files"` // the directory with the image's files, which stays as it is
+	// Layers take the place of Files: the lower directories of the overlay, the top one first.
+	Layers []string `json:"layers,omitempty"`
 	// Work is a directory for what the program changes. Files in its directory "upper" cover those of the image.
 	Work string `json:"work"`
 	Dir  string `json:"dir"` // working directory; it is made if the image has none
@@ -193,14 +197,13 @@ func (r Root) overlay(owner *os.File) error {
 		attr.Attr_set |= unix.MOUNT_ATTR_IDMAP
 		attr.Userns_fd = uint64(owner.Fd())
 	}
-	files, err := clone(r.Files, false, &attr)
+	lower, err := r.attachLayers(&attr)
 	if err == nil {
-		err = unix.MoveMount(files, "", unix.AT_FDCWD, "lower", unix.MOVE_MOUNT_F_EMPTY_PATH)
-		unix.Close(files)
+		err = unix.Mount("overlay", "root", "overlay", unix.MS_NOSUID|unix.MS_NODEV, "lowerdir="+strings.Join(lower, ":")+",upperdir=upper,workdir=work")
 	}
-	if err == nil {
-		if err = unix.Mount("overlay", "root", "overlay", unix.MS_NOSUID|unix.MS_NODEV, "lowerdir=lower,upperdir=upper,workdir=work"); err != nil {
-			_ = unix.Unmount("lower", unix.MNT_DETACH)
+	if err != nil {
+		for _, dir := range lower {
+			_ = unix.Unmount(dir, unix.MNT_DETACH)
 		}
 	}
 	if err != nil && owner != nil {
@@ -210,6 +213,29 @@ func (r Root) overlay(owner *os.File) error {
 		return fmt.Errorf("mount the image's files as an overlay (the file system of %s must support an upper layer): %w", r.Work, err)
 	}
 	return nil
+}
+
+// attachLayers mounts the lower directories at short relative paths, because all must fit into one page of options.
+func (r Root) attachLayers(attr *unix.MountAttr) (lower []string, err error) {
+	if len(r.Layers) == 0 {
+		r.Layers = []string{r.Files}
+	}
+	for i, dir := range r.Layers {
+		at := filepath.Join("lower", strconv.Itoa(i))
+		if err := os.MkdirAll(at, 0o755); err != nil {
+			return lower, err
+		}
+		files, err := clone(dir, false, attr)
+		if err != nil {
+			return lower, err
+		}
+		err = unix.MoveMount(files, "", unix.AT_FDCWD, at, unix.MOVE_MOUNT_F_EMPTY_PATH)
+		if unix.Close(files); err != nil {
+			return lower, err
+		}
+		lower = append(lower, at)
+	}
+	return lower, nil
 }
 
 // pivot makes a mount the root of the namespace, and leaves nothing else in it.

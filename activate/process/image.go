@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/hosts"
+	"github.com/isonomia-mesh/isonomia/internal/rootfs"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -73,7 +74,27 @@ func place(in activate.Instance) (activate.Instance, *confine.Root, error) {
 	if err != nil {
 		return in, nil, fmt.Errorf("read the image of %q: %w", in.Service, err)
 	}
-	return in, rootOf(in, c), nil
+	files, err := filesOf(in)
+	if err != nil {
+		return in, nil, err
+	}
+	root := rootOf(in, c)
+	root.Layers = files.Dirs
+	return in, root, nil
+}
+
+// filesOf returns the files of an instance's image.
+func filesOf(in activate.Instance) (*rootfs.FS, error) {
+	return rootfs.Open(in.Package, rootfs.OwnersFor(in.Spec.User, in.Spec.Launch))
+}
+
+// imageTmp returns the directory that an image has as /tmp. One that runs as root shares it with its other accounts, so
+// it lies inside a directory that keeps the node's users out.
+func imageTmp(in activate.Instance) string {
+	if rootfs.OwnersFor(in.Spec.User, in.Spec.Launch) == rootfs.ImageOwners {
+		return filepath.Join(tempDir(in), "shared")
+	}
+	return tempDir(in)
 }
 
 // find resolves the program of argv in the instance's image or package.
@@ -92,11 +113,10 @@ func resolveIn(in activate.Instance, argv, env []string) ([]string, error) {
 	if len(argv) == 0 || argv[0] == "" {
 		return nil, &activate.CommandError{Where: "the image", Reason: "empty: it has no entry point and no command; write run { command = [...] }"}
 	}
-	root, err := os.OpenRoot(filepath.Join(in.Package, image.Root))
+	root, err := filesOf(in)
 	if err != nil {
 		return nil, err
 	}
-	defer root.Close()
 	name, where := argv[0], "the image"
 	dirs := []string{in.Spec.Dir}
 	switch {
@@ -112,7 +132,7 @@ func resolveIn(in activate.Instance, argv, env []string) ([]string, error) {
 			continue
 		}
 		at := path.Join(dir, name)
-		info, err := root.Stat(cmp.Or(strings.TrimPrefix(at, "/"), "."))
+		info, err := root.Stat(at)
 		switch {
 		case err != nil: // the next directory may have it
 		case !info.Mode().IsRegular():
@@ -128,7 +148,7 @@ func resolveIn(in activate.Instance, argv, env []string) ([]string, error) {
 
 // rootOf returns the root directory of an instance with an image.
 func rootOf(in activate.Instance, c image.Config) *confine.Root {
-	r := &confine.Root{Files: filepath.Join(in.Package, image.Root), Work: workOf(in), Tmp: tempDir(in)}
+	r := &confine.Root{Files: filepath.Join(in.Package, image.Root), Work: workOf(in), Tmp: imageTmp(in)}
 	if in.Spec.Launch.Tmp == state.TmpShared {
 		r.Tmp = "/tmp"
 	}
@@ -156,11 +176,15 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	if err != nil {
 		return err
 	}
-	files, err := os.OpenRoot(filepath.Join(in.Package, image.Root))
+	files, err := filesOf(in)
 	if err != nil {
 		return err
 	}
-	defer files.Close()
+	if tmp := imageTmp(in); tmp != tempDir(in) {
+		if err := cmp.Or(os.Mkdir(tmp, 0o700), os.Chmod(tmp, fs.ModeSticky|0o777)); err != nil {
+			return err
+		}
+	}
 	work := workOf(in)
 	etc := filepath.Join(work, "upper", "etc")
 	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o700), os.MkdirAll(etc, 0o755)); err != nil {
@@ -183,7 +207,7 @@ func furnish(in activate.Instance, user *keeper.User) error {
 }
 
 // machineFiles returns the files that replace the image's in /etc: those for looking up names, and passwd and group with the instance's user.
-func machineFiles(files *os.Root, c image.Config, in activate.Instance, user *keeper.User) map[string]string {
+func machineFiles(files *rootfs.FS, c image.Config, in activate.Instance, user *keeper.User) map[string]string {
 	out := map[string]string{"hosts": "127.0.0.1 localhost\n"}
 	for _, name := range []string{"resolv.conf", "hosts"} {
 		if text, err := os.ReadFile(filepath.Join("/etc", name)); err == nil {
@@ -220,7 +244,7 @@ func machineFiles(files *os.Root, c image.Config, in activate.Instance, user *ke
 }
 
 // readAccounts returns a file of the image, or "" if it is missing or too large.
-func readAccounts(files *os.Root, name string) string {
+func readAccounts(files *rootfs.FS, name string) string {
 	f, err := files.Open(name)
 	if err != nil {
 		return ""
@@ -234,22 +258,17 @@ func readAccounts(files *os.Root, name string) string {
 }
 
 // makeVolume creates a volume's directory in StateDir, with the image's contents of that path. An existing directory stays as it is.
-func makeVolume(in activate.Instance, files *os.Root, volume string, user *keeper.User) error {
+func makeVolume(in activate.Instance, files *rootfs.FS, volume string, user *keeper.User) error {
 	dir := filepath.Join(in.StateDir, image.VolumeDir(volume))
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	fresh := filepath.Join(workOf(in), "volume")
 	err := errors.Join(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755))
-	from := strings.TrimPrefix(volume, "/")
-	if info, missing := files.Stat(from); err == nil && missing == nil && info.IsDir() {
-		var has *os.Root
-		if has, err = files.OpenRoot(from); err == nil {
-			err = copyInto(fresh, has)
-			has.Close()
-		}
-	}
 	if err == nil {
+		err = files.CopyTo(fresh, volume, 0)
+	}
+	if err == nil && user.UID != 0 {
 		err = give(fresh, user)
 	}
 	if err == nil {
@@ -259,43 +278,6 @@ func makeVolume(in activate.Instance, files *os.Root, volume string, user *keepe
 		}
 	}
 	return err
-}
-
-// copyInto copies files, directories and links with their modes.
-func copyInto(dir string, from *os.Root) error {
-	return fs.WalkDir(from.FS(), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		info, err := d.Info()
-		if err != nil {
-			return err
-		}
-		to := filepath.Join(dir, name)
-		switch {
-		case name == ".":
-			return os.Chmod(dir, info.Mode().Perm())
-		case d.IsDir():
-			return os.Mkdir(to, info.Mode().Perm())
-		case d.Type() == fs.ModeSymlink:
-			target, err := from.Readlink(name)
-			if err != nil {
-				return err
-			}
-			return os.Symlink(target, to)
-		}
-		in, err := from.Open(name)
-		if err != nil {
-			return err
-		}
-		defer in.Close()
-		out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, info.Mode().Perm())
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(out, in)
-		return errors.Join(err, out.Close())
-	})
 }
 
 // give makes user the owner of an agent's directory and of all its contents.
@@ -318,19 +300,19 @@ func ownPorts(s activate.Spec) (list []keeper.Own, err error) {
 	return list, nil
 }
 
-// Dress gives the files of an unpacked image their final modes: writable for the owner, and otherwise as the image
+// Dress gives the files of a flat image their final modes: writable for the owner, and otherwise as the image
 // records. It returns an error if the package has no image. A second call does nothing.
 func Dress(pkg string) error {
+	c, err := readImage(pkg)
+	if err != nil || len(c.Layers) > 0 {
+		return err
+	}
 	root, err := os.OpenRoot(filepath.Join(pkg, image.Root))
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 	if info, err := root.Stat("."); err != nil || info.Mode().Perm()&0o200 != 0 {
-		return err
-	}
-	c, err := readImage(pkg)
-	if err != nil {
 		return err
 	}
 	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {

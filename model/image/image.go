@@ -2,15 +2,20 @@
 //
 //	image.json   Config
 //	rootfs/      the files, all layers applied
+//
+// That is the flat format. From State version 9 on, a package has the layers instead of rootfs: see internal/layer.
 package image
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 )
 
 // Names in the package.
@@ -23,6 +28,7 @@ const (
 const (
 	MaxConfig  = 4 << 20 // bytes of ConfigFile
 	MaxVolumes = 100
+	MaxLayers  = 1000
 )
 
 // Config says how to run the image. It also has the file modes, which a package cannot store.
@@ -39,6 +45,24 @@ type Config struct {
 	Ports      []string `json:"ports,omitempty"`       // as in EXPOSE: "80/tcp"
 	// Modes lists the files and directories that are not world-readable, by octal mode. Some programs insist on such modes.
 	Modes map[string][]string `json:"modes,omitempty"`
+
+	// A flat package has none of the following, so that its id stays what it was.
+
+	Layers        []string `json:"layers,omitempty"`          // their digests, the lowest first
+	Digest        string   `json:"digest,omitempty"`          // of the manifest, if there is one
+	RunAs         string   `json:"run_as,omitempty"`          // as in USER: "name|uid[:group]"
+	RawStopSignal string   `json:"raw_stop_signal,omitempty"` // as in STOPSIGNAL
+	Health        *Health  `json:"health,omitempty"`
+}
+
+// Health is an image's HEALTHCHECK, with Docker's names. Zero stands for Docker's default.
+type Health struct {
+	Test          []string      `json:",omitempty"` // "NONE"; "CMD" and arguments; or "CMD-SHELL" and a line
+	Interval      time.Duration `json:",omitempty"`
+	Timeout       time.Duration `json:",omitempty"`
+	StartPeriod   time.Duration `json:",omitempty"`
+	StartInterval time.Duration `json:",omitempty"`
+	Retries       int           `json:",omitempty"`
 }
 
 // Parse reads a ConfigFile, which is untrusted input.
@@ -54,6 +78,9 @@ func Parse(raw []byte) (c Config, err error) {
 
 // Check returns an error if the configuration is invalid.
 func (c Config) Check() error {
+	if len(c.Layers) > MaxLayers {
+		return fmt.Errorf("the image has %d layers, more than %d", len(c.Layers), MaxLayers)
+	}
 	if len(c.Volumes) > MaxVolumes {
 		return fmt.Errorf("the image has %d volumes, more than %d", len(c.Volumes), MaxVolumes)
 	}
@@ -88,6 +115,20 @@ func (c Config) Command(args []string, bare bool) []string {
 // different ones.
 func VolumeDir(volume string) string {
 	return strings.NewReplacer("/", "-", "-", "%2d", "%", "%25").Replace(strings.TrimPrefix(volume, "/"))
+}
+
+// LookupUser returns the name and home directory that an /etc/passwd gives a user, which is written as in USER.
+func LookupUser(passwd, user string) (name, home string) {
+	user, _, _ = strings.Cut(cmp.Or(user, "0"), ":")
+	for line := range strings.Lines(passwd) {
+		if f := strings.Split(strings.TrimSpace(line), ":"); len(f) == 7 && (f[0] == user || f[2] == user) {
+			return f[0], f[5]
+		}
+	}
+	if _, err := strconv.Atoi(user); err != nil {
+		return user, ""
+	}
+	return "", ""
 }
 
 // Account returns an image's /etc/passwd or /etc/group with the entry for name replaced by the result of line. A
