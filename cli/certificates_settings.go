@@ -18,7 +18,7 @@ func newCertificateSettingsCommand(c *console) *cobra.Command {
 		Long: "Show or change where the cluster orders certificates. The default is Let's Encrypt. Whichever CA it uses, the cluster accepts\n" +
 			"that CA's terms of service for you. Another directory replaces all ordered certificates at once. An empty value restores a default.",
 		Example: "  isonomia certificates settings --email ops@example.org\n" +
-			"  isonomia certificates settings --directory https://ca.internal/acme \\\n    --ca-file root.pem",
+			"  isonomia certificates settings --directory https://ca.lan/dir --ca-file ca.pem",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) (err error) {
