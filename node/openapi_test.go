@@ -77,6 +77,7 @@ func TestEveryRouteMatchesOpenAPI(t *testing.T) {
 	n1.alerts()
 	n1.access()
 	n1.queries()
+	n1.ingress()
 	n1.certificates()
 	n1.membership(startWorker(t, "w1", n1.testNode))
 
