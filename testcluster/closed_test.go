@@ -44,7 +44,7 @@ func TestClosedPorts_Long(t *testing.T) {
 	expect(stranger, public)
 
 	get := func(system, service string, port uint16) Result {
-		script := fmt.Sprintf(`exec 3<>/dev/tcp/%s/%d && printf 'GET /healthz HTTP/1.0\r\n\r\n' >&3 && grep ' 200 ' <&3`, home.Address(), port)
+		script := fmt.Sprintf(`exec 3<>/dev/tcp/%s/%d && printf 'GET /healthz HTTP/1.0\r\n\r\n' >&3 && grep -m1 ' 200 ' <&3`, home.Address(), port)
 		return cli(t, home, "exec", "--system", system, service, "--", "bash", "-c", script)
 	}
 	for _, port := range closed {
