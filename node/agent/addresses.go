@@ -22,6 +22,7 @@ import (
 type addresses struct {
 	node   string
 	keeper *keeper.Client
+	routes Routes // may be nil
 	own    *own
 	log    *slog.Logger
 
@@ -34,7 +35,7 @@ type addresses struct {
 }
 
 func newAddresses(cfg Config, o *own) *addresses {
-	return &addresses{node: cfg.Node, keeper: cfg.Keeper, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]relayed{}, away: map[string]struct{}{}}
+	return &addresses{node: cfg.Node, keeper: cfg.Keeper, routes: cfg.Routes, own: o, log: cfg.Log, taken: map[int]string{}, relay: map[int]relayed{}, away: map[string]struct{}{}}
 }
 
 // arrange makes the keeper route addresses to instances, according to State and their health. It covers the given ports, or all ports if
@@ -85,6 +86,7 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 		if have, ok := a.set[port]; ok && slices.Equal(have.Targets, w.Targets) {
 			continue
 		}
+		a.closeFirst(ctx, s, port)
 		if err := a.keeper.SetAddress(ctx, w); err != nil {
 			again = true
 			if a.taken[port] != err.Error() && ctx.Err() == nil {
@@ -97,6 +99,19 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 		a.set[port] = w
 	}
 	return again
+}
+
+// closeFirst waits for the kernel's rules before a closed address opens. It would hold a stranger's connection until its instance runs.
+func (a *addresses) closeFirst(ctx context.Context, s *state.State, port int) {
+	if _, open := a.set[port]; open || a.routes == nil {
+		return
+	}
+	for _, r := range s.Instances.Refs(a.node + "/") {
+		if r.Network != nil && r.Closes(state.PortName(*r, port)) {
+			a.routes.Await(ctx, s)
+			return
+		}
+	}
 }
 
 // arrangeOf is arrange for the addresses of one instance, which may have none.
