@@ -35,6 +35,7 @@ type serviceDecl struct {
 	apart       []located // services that it names in anti_affinity
 	container   located   // the service that it names as the provider of its container
 	provided    []provided
+	binds       []bindDecl
 	uses        []step // packages that its attribute uses names
 	ids         []located
 	aliases     []located
@@ -265,8 +266,8 @@ func (p *parser) serviceBlocks(d *serviceDecl, c content) {
 	seen := map[string]hcl.Range{}
 	for _, b := range c.blocks {
 		what := b.kind
-		if b.kind == "port" {
-			what = fmt.Sprintf("port %q", b.name.text)
+		if b.kind == "port" || b.kind == "volume" || b.kind == "mount" {
+			what = fmt.Sprintf("%s %q", b.kind, b.name.text)
 		}
 		many := b.kind == "constraint" || b.kind == "anti_affinity"
 		if !many && !firstOf(p.rep, seen, b, what) {
@@ -293,6 +294,10 @@ func (p *parser) serviceBlocks(d *serviceDecl, c content) {
 			p.provides(d, b)
 		case "state":
 			p.state(d, b)
+		case "volume":
+			p.volume(d, b)
+		case "mount":
+			p.mount(d, b)
 		case "on_demand":
 			p.onDemand(d, b)
 		}

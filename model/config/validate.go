@@ -22,6 +22,7 @@ import (
 func (p *parser) validate() {
 	p.orderJobs()
 	p.enterContainers()
+	p.attachBinds()
 	checkPackages(p)
 	checkIDs(p)
 	p.checkAliases()

@@ -589,6 +589,7 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 			c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
 		}
 	}
+	c.resolveVolumes(s, &sp)
 	if s.State != nil && (s.State.Drill > 0 || s.State.Verify != "") {
 		c.needsVersion7(s, "drills")
 	}
@@ -710,5 +711,5 @@ func (c *composer) exclusive(s *config.Service, node string) bool {
 	if s.State != nil && s.State.Managed {
 		return true
 	}
-	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool { return !u.closed && c.instance(u.target.Name, node).Exclusive })
+	return slices.ContainsFunc(localUses(c.named, s), func(u localUse) bool { return !u.closed && !u.reads && c.instance(u.target.Name, node).Exclusive })
 }

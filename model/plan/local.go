@@ -27,12 +27,16 @@ type localUse struct {
 	service, target *config.Service
 	alias, output   string
 	closed          bool // it reads no local output, but the address of a closed port: see closedUses
+	reads           bool // it mounts a volume, and cannot change it
 	at              hcl.Range
 }
 
 func (u localUse) String() string {
 	if u.closed {
 		return "a closed port"
+	}
+	if u.target.Type == types.Volume {
+		return "the data"
 	}
 	if u.output == "" {
 		return "the container"
@@ -45,12 +49,15 @@ func (u localUse) wayOut() string {
 	if u.closed {
 		return `give the port expose = "public".`
 	}
+	if u.target.Type == types.Volume {
+		return "do without the volume, which is on one node. Several instances can share it there, with per_node and exclusive = false."
+	}
 	return "do not use an output that is valid on one node only."
 }
 
 // localUses returns a service's uses of local outputs, one for each service that it uses.
 func localUses(named map[string]*config.Service, s *config.Service) []localUse {
-	var out []localUse
+	out := volumeUses(named, s)
 	if host := named[s.Container]; host != nil {
 		out = append(out, localUse{service: s, target: host, at: s.Range})
 	}

@@ -352,6 +352,10 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 	if !sameJSON(x.Health, y.Health) {
 		add("its health check changed")
 	}
+	if x.Launch.Binds != y.Launch.Binds {
+		add("its volumes or mounts changed")
+		x.Launch.Binds = y.Launch.Binds
+	}
 	if x.User != y.User || x.UID != y.UID || x.Dir != y.Dir || x.Grace != y.Grace || x.StartWait != y.StartWait || x.Launch != y.Launch || a.Managed != b.Managed {
 		add(otherDifference)
 	}

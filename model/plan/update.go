@@ -47,7 +47,7 @@ func (c *composer) asBefore(r *state.InstanceSpec) bool {
 func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
 	r.DependsOn = namesOf(deps, placeOf)
 	c.float(s, r)
-	u := state.Update{StopFirst: s.Update.Order == config.StopFirst}
+	u := state.Update{StopFirst: s.Update.Order == config.StopFirst || s.Update.Order == "" && len(r.Spec.Launch.Writes()) > 0}
 	if s.Update.AtOnce > 1 {
 		u.AtOnce = s.Update.AtOnce
 	}

@@ -46,6 +46,8 @@ type Launch struct {
 	Datagrams string `cbor:"14,keyasint,omitempty" json:"datagrams,omitempty"`
 	// Nix says that the program sees the closures of its packages at /nix/store. Since Version 8.
 	Nix bool `cbor:"15,keyasint,omitempty" json:"nix,omitempty"`
+	// Binds has the volume and mount blocks of a service with an image. Since Version 9.
+	Binds Binds `cbor:"25,keyasint,omitempty" json:"binds,omitempty"`
 	// Container is zero unless the service has isolation = "container". Since Version 9.
 	Container Container `cbor:"30,keyasint,omitzero" json:"container,omitzero"`
 }

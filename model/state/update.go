@@ -126,6 +126,8 @@ func WhyAlone(r, o InstanceSpec) string {
 		return "only one may run"
 	case r.Update == nil:
 		return "its type works like that"
+	case r.WritesAlone():
+		return "it has a writable mount"
 	case r.Update.StopFirst:
 		return "its update block says so"
 	case bound(r):

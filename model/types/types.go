@@ -21,6 +21,7 @@ const (
 	Job         = "job"
 	SQLite      = "sqlite-database"
 	Fileset     = "fileset"
+	Volume      = "volume"
 	PostgreSQL  = "postgresql-database"
 	MySQL       = "mysql-database"
 	Git         = "git-repository"
@@ -122,6 +123,7 @@ var table = map[string]Type{
 	Subversion: {Stateful: true, StateDir: true, Live: true, Owner: true,
 		Settings: []Setting{SubversionPrograms},
 		Outputs:  []Output{{Name: "path", Local: true, Below: "live"}, {Name: "url", Local: true, Below: "live", scheme: "file"}}},
+	Volume:      {Stateful: true, StateDir: true, Owner: true},
 	Echo:        {Owner: true},
 	SystemdUnit: {Any: true, Ports: -1},
 	Package:     {Settings: []Setting{PackageTargetDir}},

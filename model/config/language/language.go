@@ -31,7 +31,7 @@ var Blocks = byName(
 		{"system", "the name of the system, unless `--system` is given", `"shop"`, "`\"default\"`"},
 		{"expose", "the default for all ports: see [Who can connect](NETWORK.md#who-can-connect)", `"cluster"`, "`\"public\"`"},
 	}},
-	Block{Name: "service", Label: "NAME", Blocks: []string{"build", "port", "run", "update", "on_demand", "health", "state", "provides_container", "resources", "constraint", "anti_affinity"}, Attributes: []Attribute{
+	Block{Name: "service", Label: "NAME", Blocks: []string{"build", "port", "run", "update", "on_demand", "health", "state", "volume", "mount", "provides_container", "resources", "constraint", "anti_affinity"}, Attributes: []Attribute{
 		{"type", "what the service is: see [Types](TYPES.md#types)", `"process"`, "must be given"},
 		{"description", "what the service is for, as plain text for `isonomia document` and the dashboard. Changing it restarts nothing", `"Takes orders."`, "none"},
 		{"group", "the part of the system in which pictures and the catalogue show it; `/` nests groups. Changing it restarts nothing", `"Shop/Data"`, "none"},
@@ -172,7 +172,7 @@ var Blocks = byName(
 		{"condition", "a condition that the value must meet", `var.x != "b"`, "must be given"},
 		{"error_message", "the message to show if the condition is false", `"It cannot be b."`, "must be given"},
 	}},
-	ingress, ingressPath,
+	ingress, ingressPath, volume, mount,
 	Block{Name: "locals", Any: Attribute{"NAME", "the value of `local.NAME`", `"shop-${var.stage}"`, ""}},
 	Block{Name: "node", Label: "NAME", Blocks: []string{"container"}, Attributes: []Attribute{
 		{"properties", "more attributes of the node: see [PLACEMENT.md](PLACEMENT.md)", `{ zone = "a" }`, ""},

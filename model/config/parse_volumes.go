@@ -1,0 +1,206 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/suggest"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+const (
+	maxBinds     = 100 // volume and mount blocks of a service
+	maxBindPath  = 240 // so that mountedFiles and the path are a ValidFile
+	mountedFiles = ".mounts"
+	sourceHint   = `Write source = "${package.NAME}/PATH". For a path of the node, use mounts in the run block.`
+)
+
+// volumeName also admits the names that the volumes of images get from their paths.
+var volumeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.%-]{0,199}$`)
+
+// bindDecl is a volume block or a mount block.
+type bindDecl struct {
+	state.Bind
+	at      hcl.Range
+	content hclsyntax.Expression
+}
+
+// Binds returns the service's volume and mount blocks.
+func (s *Service) Binds() []state.Bind {
+	if s.Run == nil {
+		return nil
+	}
+	return s.Run.Launch.Binds.List()
+}
+
+func (p *parser) volume(d *serviceDecl, b block) {
+	c := p.read.content(b.body, shape("volume", fmt.Sprintf("volume %q", b.name.text)))
+	if !volumeName.MatchString(b.name.text) {
+		p.rep.fail(b.name.at, "Use letters, digits, hyphens and underscores.", "%.80q cannot be the name of a volume", b.name.text)
+	}
+	v := state.Bind{Own: b.name.text, ReadOnly: p.read.boolOf(c.has("read_only"), false), NoSeed: !p.read.boolOf(c.has("seed"), true)}
+	if from, ok := p.read.stringOf(c.has("from"), "uploads"); ok {
+		if v.Own, v.Shared = "", from; from == "" {
+			p.rep.fail(c.has("from").nameAt, "Name a service, or remove it.", "from is empty")
+		}
+	}
+	if sub, ok := p.read.stringOf(c.has("subpath"), "pictures"); ok {
+		if v.Subpath = p.subpath(located{sub, c.has("subpath").expr.Range()}); v.Own != "" {
+			p.rep.fail(c.has("subpath").nameAt, "Remove it, or add from.", "only a shared volume has a subpath")
+		}
+	}
+	if c.has("path") == nil {
+		p.rep.fail(b.at, `Add path = "/data", where the program keeps its data.`, "volume %q has no path", b.name.text)
+	} else if at, ok := p.read.stringOf(c.has("path"), "/data"); ok {
+		p.addBind(d, bindDecl{Bind: v, at: b.at}, located{at, c.has("path").expr.Range()})
+	}
+}
+
+func (p *parser) mount(d *serviceDecl, b block) {
+	c := p.read.content(b.body, shape("mount", fmt.Sprintf("mount %q", b.name.text)))
+	m := bindDecl{Bind: state.Bind{ReadOnly: true}, at: b.at}
+	switch source, text := c.has("source"), c.has("content"); {
+	case (source == nil) == (text == nil):
+		p.rep.fail(b.at, `Write either source = "${package.NAME}/PATH" or content = "TEXT".`, "mount %q needs a source or a content", b.name.text)
+	case text != nil:
+		p.later(d, text, wantString)
+		m.File, m.content = path.Join(mountedFiles, path.Clean(b.name.text)), text.expr
+	default:
+		m.Package, m.Subpath = p.mountSource(d, source)
+	}
+	if digits, ok := p.read.stringOf(c.has("mode"), "0400"); ok {
+		mode, err := strconv.ParseUint(digits, 8, 9)
+		if m.Mode = uint32(mode); err != nil || mode == 0 {
+			p.rep.fail(c.has("mode").expr.Range(), `Write octal digits in quotes, such as "0400".`, "%.20q cannot be a mode", digits)
+		} else if m.Package != "" {
+			p.rep.fail(c.has("mode").nameAt, "Remove it: all users of the image may read them.", "the files of a package have no mode")
+		}
+	}
+	p.addBind(d, m, b.name)
+}
+
+// mountSource reads "${package.NAME}/PATH".
+func (p *parser) mountSource(d *serviceDecl, a *attribute) (pkg, subpath string) {
+	references := syntax.Variables(a.expr)
+	ctx, ok := p.read.constant(a.expr, map[string]cty.Value{"package": packagesValue(references)})
+	if !ok {
+		return "", ""
+	}
+	v, ok := ValueOf(a.expr, ctx, p.rep)
+	if !ok {
+		return "", ""
+	}
+	text, _ := item{value: v, at: a.expr.Range()}.text(p.rep)
+	for _, used := range usedIn(references) {
+		if rest, ok := strings.CutPrefix(text+"/", state.PackagePlaceholder(used.name)+"/"); ok {
+			p.later(d, a, wantString) // which makes it one of Uses
+			return used.name, p.subpath(located{rest, a.expr.Range()})
+		}
+	}
+	p.rep.fail(a.expr.Range(), sourceHint, "the source of a mount must be in a package")
+	return "", ""
+}
+
+func (p *parser) subpath(given located) string {
+	clean := path.Clean(given.text)
+	if clean == "." {
+		return ""
+	}
+	if !ValidFile(clean) {
+		p.rep.fail(given.at, `Write a relative path without "..".`, "%.80q is not a path inside its volume or package", given.text)
+	}
+	return clean
+}
+
+func (p *parser) addBind(d *serviceDecl, b bindDecl, at located) {
+	b.At = path.Clean(at.text)
+	switch {
+	case !d.HasImage():
+		p.rep.fail(b.at, "A program without an image keeps its data in self.state, shares them by a fileset, and finds files at package.NAME.", "service %q has no image to mount this into", d.Name)
+	case !path.IsAbs(b.At) || b.At == "/" || len(b.At) > maxBindPath || strings.ContainsAny(b.At, "\x00\n\\"):
+		p.rep.fail(at.at, `Write an absolute path in the image, such as "/data".`, "nothing can be mounted at %.80q", at.text)
+	case len(d.binds) == maxBinds:
+		p.rep.fail(b.at, "Mount whole directories.", "service %q has more than %d volumes and mounts", d.Name, maxBinds)
+	default:
+		d.binds = append(d.binds, b)
+	}
+}
+
+// attachBinds completes the run blocks, once all services are known.
+func (p *parser) attachBinds() {
+	for _, s := range p.model.Services {
+		d := p.services[s.Name]
+		if d.Run == nil || len(d.binds) == 0 {
+			continue
+		}
+		taken := map[string]bool{}
+		for _, m := range rights.Mounts(d.Run.Launch) {
+			taken[m.At] = true
+		}
+		var list []state.Bind
+		for _, b := range d.binds {
+			if taken[b.At] {
+				p.rep.fail(b.at, "Remove one of the two.", "service %q mounts two things at %s", d.Name, b.At)
+			}
+			if b.Shared != "" {
+				p.useVolume(d, &b)
+			}
+			taken[b.At], list = true, append(list, b.Bind)
+		}
+		d.Run.Launch.Binds = state.BindsOf(list)
+		d.addMountedFiles()
+	}
+}
+
+// useVolume makes a service depend on a shared volume.
+func (p *parser) useVolume(d *serviceDecl, b *bindDecl) {
+	v := p.services[b.Shared]
+	if v == nil || v.Type != types.Volume {
+		if !p.rep.full() {
+			volumes := slices.DeleteFunc(p.serviceNames(), func(name string) bool { return p.services[name].Type != types.Volume })
+			p.rep.fail(b.at, suggest.WayOut(b.Shared, volumes, `Add a service with type = "volume", and name it in from.`), "there is no volume %.80q", b.Shared)
+		}
+		return
+	}
+	b.NoSeed = b.NoSeed || len(v.Packages) > 0 || b.Subpath != ""
+	if slices.Contains(slices.Collect(maps.Values(d.DependsOn)), v.Name) {
+		return
+	}
+	alias := v.Name
+	for d.DependsOn[alias] != "" || d.ConnectsTo[alias] != "" {
+		alias += "_"
+	}
+	l := link{relation: "depends_on", alias: located{alias, b.at}, target: located{v.Name, b.at}}
+	d.links, d.DependsOn = append(d.links, l), setLink(d.DependsOn, l)
+}
+
+// addMountedFiles makes the contents of mount blocks part of the attribute files, which takes care of secrets and ports.
+func (d *serviceDecl) addMountedFiles() {
+	files := &hclsyntax.ObjectConsExpr{}
+	for _, b := range d.binds {
+		if b.content != nil {
+			name := &hclsyntax.LiteralValueExpr{Val: cty.StringVal(b.File), SrcRange: b.at}
+			files.Items, files.SrcRange, files.OpenRange = append(files.Items, hclsyntax.ObjectConsItem{KeyExpr: name, ValueExpr: b.content}), b.at, b.at
+		}
+	}
+	if len(files.Items) == 0 {
+		return
+	}
+	given, ok := d.Run.Files.(hclsyntax.Expression)
+	if d.Run.Files = files; ok {
+		at := given.Range()
+		d.Run.Files = &hclsyntax.FunctionCallExpr{Name: "merge", Args: []hclsyntax.Expression{given, files}, NameRange: at, OpenParenRange: at, CloseParenRange: at}
+	}
+}
