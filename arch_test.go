@@ -102,7 +102,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/internal/metrics":      {[]string{"mesh", "model/config", "model/health", "model/plan", "model/state", "node/access", "node/api", "node/internal/usage", "node/internal/proxy", "raftfsm", "snapshotstore"}, []string{"github.com/prometheus", "google.golang.org/protobuf"}},
 	"node/internal/forward":      {[]string{"mesh", "model/state"}, []string{"golang.org/x/net", "golang.org/x/sys", "golang.org/x/time"}},
 	"node/internal/proxy":        {[]string{"node/internal/forward", "node/internal/ingress", "node/internal/resolver"}, []string{"golang.org/x/net", "golang.org/x/sys"}},
-	"node/internal/network":      {[]string{"activate", "activate/keeper", "model/config", "model/health", "model/plan", "model/state", "node/internal/forward", "node/internal/metrics", "node/internal/proxy"}, nil},
+	"node/internal/network":      {[]string{"activate", "activate/keeper", "model/health", "model/state", "node/internal/forward", "node/internal/proxy"}, nil},
 	"node/internal/tunnel":       {nil, nil},
 	"node/internal/sandbox":      {[]string{"activate/runner"}, []string{"golang.org/x/sys"}},
 	"node/internal/drill":        {[]string{"model/plan", "model/state", "raftfsm", "snapshotstore", "node/api", "node/internal/backup", "node/peer", "node/secrets"}, nil},

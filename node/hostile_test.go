@@ -200,7 +200,7 @@ func (h *hostile) routes() {
 	want := map[string]bool{
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
 		"POST /with-files": answered, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
-		"POST /usage": answered, "POST /usage/history": answered, "POST /instance-ports": answered, "POST /metrics": answered, "POST /profile": refused,
+		"POST /usage": answered, "POST /usage/history": answered, "POST /service-metrics": refused, "POST /metrics": answered, "POST /profile": refused,
 		"POST /challenges": refused, "POST /certificate-keys": answered, // for the hosts that it serves
 		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
@@ -231,7 +231,7 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
-			case "/usage", "/usage/history", "/instance-ports", "/drill", "/drill-objects", "/sign-https", "/https":
+			case "/usage", "/usage/history", "/drill", "/drill-objects", "/sign-https", "/https":
 				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)

@@ -195,11 +195,11 @@ func (m *monitored) loads(t *testing.T) {
 func (m *monitored) sleep(t *testing.T) {
 	discover := func() (string, error) {
 		var groups []api.TargetGroup
-		answer, _ := bodyAt(t, m.n1.API(), "http://node/v1/discovery/services")
+		answer, _ := bodyAt(t, m.n1.API(), "http://node/v1/discovery/services?agents=1")
 		err := json.Unmarshal([]byte(answer), &groups)
 		for _, g := range groups {
 			if g.Labels["service"] == "nap" {
-				return "http://" + g.Targets[0] + g.Labels["__metrics_path__"], nil
+				return "http://node/metrics?node=n2&instance=" + g.Labels["__param_instance"], nil
 			}
 		}
 		return "", err
@@ -208,11 +208,11 @@ func (m *monitored) sleep(t *testing.T) {
 	Await(t, "a target that answers", smokeTimeout, func() error {
 		_, _ = m.get(t, urlOf(m.status, "nap", "/")) // wakes it
 		target, _ = discover()
-		_, err := m.get(t, target)
+		_, err := bodyAt(t, m.n1.API(), target)
 		return err
 	})
 	Await(t, "sleep in spite of scrapes", smokeTimeout, func() error {
-		_, refused := m.get(t, target)
+		_, refused := bodyAt(t, m.n1.API(), target)
 		still, err := discover()
 		if refused == nil || still != "" {
 			return fmt.Errorf("it answers, or is still at %q", still)
@@ -250,7 +250,8 @@ func (m *monitored) board(t *testing.T) {
 func (m *monitored) rights(t *testing.T) {
 	token := strings.TrimSpace(m.output(t, "api-token", "create", "guest", "--role", "deployer", "--system", "other"))
 	for path, want := range map[string]string{"/metrics?node=n3&cluster=1": "isonomia_cluster_node_up", "/v1/usage": `"instances":[]`, "/v1/discovery/services": "[]",
-		"/v1/usage/history?node=n3": `"times"`, "/v1/usage/history?service=load": api.CodeDenied, "/v1/profile?kind=heap&system=other": api.CodeDenied} {
+		"/metrics?node=n3&instance=default/load:http@n3": api.CodeNotFound,
+		"/v1/usage/history?node=n3":                      `"times"`, "/v1/usage/history?service=load": api.CodeDenied, "/v1/profile?kind=heap&system=other": api.CodeDenied} {
 		r := m.n1.Exec(t.Context(), "/usr/bin/curl", "-sS", "--cacert", dataDir+"/prometheus/ca.pem", "--oauth2-bearer", token, "https://n1:7443"+path)
 		if !strings.Contains(r.Stdout, want) || strings.Contains(r.Stdout, `"load"`) {
 			t.Errorf("%s: %+v", path, r)

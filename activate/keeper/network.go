@@ -34,7 +34,7 @@ type tablePart struct {
 // SetNetwork has the kernel apply a table's redirects and closed ports. frontPort and dnsPort are those of the proxy; 0 = none.
 // The table survives the agent, not the keeper. A keeper that cannot redirect ignores it, and an older one returns ErrUnknownOp.
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
-	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), Scraped: table.Scraped, FrontPort: frontPort, DNSPort: dnsPort}
+	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort}
 	for _, name := range table.Names {
 		t.Virtual = append(t.Virtual, name.Address)
 	}
@@ -154,7 +154,7 @@ func (k *keeper) unhook(in *instance) {
 }
 
 func (s Spec) forHooks() sockhook.Start {
-	st := sockhook.Start{System: s.System, Service: s.LogName, Ports: s.Ports, Closed: slices.Clone(s.Closed), CloseAll: s.Root != nil, Exempt: s.OwnNetwork}
+	st := sockhook.Start{System: s.System, Closed: slices.Clone(s.Closed), CloseAll: s.Root != nil, Exempt: s.OwnNetwork}
 	floating := s.Floating
 	if s.System == "" { // it has passed through an earlier release, where handed sockets may have the declared numbers
 		st.System, floating = filepath.Base(s.LogDir), s.Launch.Sockets == ""

@@ -22,10 +22,13 @@ scrape_configs:
         authorization: *token
         tls_config: *ca
 
-  # The services' own metrics. Only the discovery gets the token.
+  # The services' own metrics. The agents fetch them, so closed ports work too, and no service sees the token.
   - job_name: services
+    scheme: https
+    authorization: *token
+    tls_config: *ca
     http_sd_configs:
-      - url: https://n1:7443/v1/discovery/services
+      - url: https://n1:7443/v1/discovery/services?agents=1
         refresh_interval: 15s
         authorization: *token
         tls_config: *ca

@@ -15,9 +15,7 @@ type Table struct {
 	Redirects []Redirect      `json:"redirects,omitempty"`
 	Closed    []ClosedPort    `json:"closed,omitempty"`
 	Names     []Name          `json:"names,omitempty"`
-	// Scraped are the public ports that Prometheus scrapes at their instance ports, which therefore stay open. The agent adds them.
-	Scraped   []Target `json:"scraped,omitempty"`
-	LastRoute RouteID  `json:"last_route,omitempty"` // the number that was given out last
+	LastRoute RouteID         `json:"last_route,omitempty"` // the number that was given out last
 	// Agent is where this node's agent takes the connections that must go through the mesh, as HOST:PORT.
 	Agent string `json:"agent,omitempty"`
 }

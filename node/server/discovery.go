@@ -2,13 +2,17 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/metrics"
+	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 func (n *Server) getNodeTargets(*http.Request) (any, error) {
@@ -17,37 +21,67 @@ func (n *Server) getNodeTargets(*http.Request) (any, error) {
 
 func (n *Server) getServiceTargets(r *http.Request) (any, error) {
 	s := n.known.State()
-	shown, toAsk := shownSystems(r, s), map[string]bool{}
+	shown := shownSystems(r, s)
 	var targets []metrics.Target
 	for system := range s.Systems.All() {
 		if shown(system) {
 			targets = append(targets, metrics.Targets(s, system, n.endpoints.of(s, system))...)
 		}
 	}
-	for _, t := range targets {
-		if t.Direct() {
-			toAsk[t.Instance.Node] = true
-		}
+	if r.URL.Query().Get("agents") != "" {
+		return metrics.ThroughAgents(s, targets), nil
 	}
-	ports, _ := gather(r.Context(), n, state.SortedKeys(toAsk), "/instance-ports", struct{}{}, n.ownInstancePorts)
 	groups := []api.TargetGroup{}
 	for _, t := range targets {
-		if g, ok := t.Group(s, ports[t.Instance.Node][t.Instance.Key]); ok {
+		if g, ok := t.Group(s); ok {
 			groups = append(groups, g)
 		}
 	}
 	return groups, nil
 }
 
-// ownInstancePorts returns the ports of the processes on this node, by instance and name.
-func (n *Server) ownInstancePorts(context.Context, struct{}) (map[string]map[string]int, error) {
-	all := map[string]map[string]int{}
-	for key := range n.known.State().Instances.Refs(n.id.ID + "/") {
-		if ports := n.cfg.Agent.InstancePorts(key); len(ports) > 0 {
-			all[key] = ports
-		}
+// getServiceMetrics passes on what an instance serves at its metrics path.
+func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, instance string) {
+	ctx, cancel := context.WithTimeout(r.Context(), scrapePatience)
+	defer cancel()
+	var text []byte
+	id, err := n.nodeParam(r)
+	switch system, _, _ := strings.Cut(instance, "/"); {
+	case err != nil:
+	case !access.MaySee(ctx, n.known.State(), system):
+		err = noTarget(instance)
+	case id == n.id.ID:
+		text, err = n.ownServiceMetrics(ctx, []byte(instance))
+	default:
+		text, err = n.callPresent(ctx, id, "/service-metrics", []byte(instance))
 	}
-	return all, nil
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	w.Header().Set("Content-Type", metrics.TextFormat)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	_, _ = w.Write(text) // Prometheus notices a broken answer
+}
+
+func (n *Server) ownServiceMetrics(ctx context.Context, instance []byte) ([]byte, error) {
+	s, name := n.known.State(), string(instance)
+	system, _, _ := strings.Cut(name, "/")
+	for _, t := range metrics.Targets(s, system, n.endpoints.of(s, system)) {
+		if t.Instance.Node != n.id.ID || t.Name(s) != name {
+			continue
+		}
+		text, err := t.Fetch(ctx, n.cfg.Agent.InstancePorts(t.Instance.Key), peer.MaxBody)
+		if err != nil {
+			return nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("scrape %s: %v", name, err)}
+		}
+		return text, nil
+	}
+	return nil, noTarget(name)
+}
+
+func noTarget(instance string) error {
+	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the node has no active instance %.200q with metrics", instance), Hint: "See /v1/discovery/services?agents=1."}
 }
 
 // endpointCache keeps discovery from parsing a model more than once.

@@ -17,6 +17,10 @@ import (
 const scrapePatience = 8 * time.Second
 
 func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {
+	if instance := r.URL.Query().Get("instance"); instance != "" {
+		n.getServiceMetrics(w, r, instance)
+		return
+	}
 	families, err := n.scrape(r)
 	if err != nil {
 		writeError(w, err)

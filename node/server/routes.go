@@ -479,7 +479,8 @@ func (n *Server) metricsRoutes() []route.Route {
 	}, {
 		Pattern: "GET /metrics", Right: access.Look, Handler: n.getMetrics,
 		ID: "getMetrics", Summary: "Scrape a node", Details: alsoForScrapers,
-		Params: route.Params{ofNode, route.Query[bool]("cluster", "Add the metrics of the cluster, which otherwise only the leader reports.")},
+		Params: route.Params{ofNode, route.Query[bool]("cluster", "Add the metrics of the cluster, which otherwise only the leader reports."),
+			route.Query[string]("instance", "Scrape the service on that node which has this label in the discovery.")},
 		Answer: route.Raw("Prometheus metrics", "text/plain"),
 	}, {
 		Pattern: "GET /v1/discovery/nodes", Right: access.Look, Handler: n.known.query(n.getNodeTargets),
@@ -489,7 +490,7 @@ func (n *Server) metricsRoutes() []route.Route {
 	}, {
 		Pattern: "GET /v1/discovery/services", Right: access.Look, Handler: n.known.query(n.getServiceTargets),
 		ID: "discoverServices", Summary: "List the instances that serve metrics of their own", Details: alsoForScrapers,
-		Params: route.Params{onlySystem, staleHeader},
+		Params: route.Params{onlySystem, route.Query[bool]("agents", "List all at the agents' HTTPS listeners, not only those with a public address of their own."), staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
 	}, {
 		Pattern: "GET /v1/profile", Right: access.Operate, Handler: n.getProfile,

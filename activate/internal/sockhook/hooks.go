@@ -13,8 +13,6 @@ import (
 	"sync"
 
 	"github.com/cilium/ebpf"
-
-	"github.com/isonomia-mesh/isonomia/internal/routing"
 )
 
 // maxTableRules leaves the rest of maxRules to the starts.
@@ -31,13 +29,11 @@ type Hooks struct {
 	stamps  stamps
 	written rules            // of the table
 	starts  map[uint64]rules // by the id of the cgroup
-	added   map[uint64]Start // likewise
-	scraped []routing.Target
 }
 
 // New returns the hooks for the directories of cgroup v2 that contain the keeper and all its starts.
 func New(groups ...string) *Hooks {
-	return &Hooks{groups: groups, resolvConf: "/etc/resolv.conf", stamps: stamps{}, written: rules{}, starts: map[uint64]rules{}, added: map[uint64]Start{}}
+	return &Hooks{groups: groups, resolvConf: "/etc/resolv.conf", stamps: stamps{}, written: rules{}, starts: map[uint64]rules{}}
 }
 
 // load is called with mu held.
@@ -102,22 +98,7 @@ func (h *Hooks) Set(t Table) error {
 		}
 		h.hasIPv6 = true
 	}
-	return errors.Join(h.write(want), h.setScraped(t.Scraped))
-}
-
-// setScraped renews the rules of the starts, if they change. Called with mu held.
-func (h *Hooks) setScraped(scraped []routing.Target) error {
-	if slices.Equal(h.scraped, scraped) {
-		return nil
-	}
-	for group, st := range h.added {
-		h.starts[group] = st.rules(group, h.stamps, scraped)
-		if err := h.kernel.put(h.starts[group]); err != nil {
-			return err
-		}
-	}
-	h.scraped = scraped
-	return nil
+	return h.write(want)
 }
 
 // write changes the table's rules in the kernel. Called with mu held.
@@ -163,7 +144,7 @@ func (h *Hooks) machineHasNameServer() bool {
 func (h *Hooks) Add(group uint64, st Start) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.added[group], h.starts[group] = st, st.rules(group, h.stamps, h.scraped)
+	h.starts[group] = st.rules(group, h.stamps)
 	switch {
 	case h.kernel != nil:
 		return h.kernel.put(h.starts[group])
@@ -178,7 +159,6 @@ func (h *Hooks) Remove(group uint64) (err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	own := h.starts[group]
-	delete(h.added, group)
 	if delete(h.starts, group); h.kernel == nil {
 		return nil
 	}
@@ -200,9 +180,8 @@ func (h *Hooks) release(at key) error {
 
 // Kept is what the keeper's next program needs to take the hooks over.
 type Kept struct {
-	Maps    map[string]int   `json:"maps,omitempty"` // descriptors
-	Stamps  stamps           `json:"stamps,omitempty"`
-	Scraped []routing.Target `json:"scraped,omitempty"`
+	Maps   map[string]int `json:"maps,omitempty"` // descriptors
+	Stamps stamps         `json:"stamps,omitempty"`
 }
 
 // Keep describes the hooks. inherit duplicates a descriptor so that it survives an exec.
@@ -212,7 +191,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	if h.kernel == nil {
 		return Kept{}, nil
 	}
-	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Scraped: h.scraped}
+	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps)}
 	for name, m := range h.kernel.maps() {
 		if kept.Maps[name], err = inherit((*m).FD()); err != nil {
 			return Kept{}, err
@@ -229,7 +208,6 @@ func (h *Hooks) Adopt(kept Kept) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.Copy(h.stamps, kept.Stamps)
-	h.scraped = kept.Scraped
 	if err := h.load(kept.Maps); err != nil {
 		return err
 	}

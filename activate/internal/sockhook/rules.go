@@ -18,9 +18,8 @@ type Table struct {
 	Redirects []routing.Redirect   `json:"redirects,omitempty"`
 	Closed    []routing.ClosedPort `json:"closed,omitempty"`
 	// Open are the public ports. A start may be from a time when one was closed.
-	Open    []uint16         `json:"open,omitempty"`
-	Virtual []netip.Addr     `json:"virtual,omitempty"` // their ports without a Redirect refuse connections
-	Scraped []routing.Target `json:"scraped,omitempty"` // their instance ports are open
+	Open    []uint16     `json:"open,omitempty"`
+	Virtual []netip.Addr `json:"virtual,omitempty"` // their ports without a Redirect refuse connections
 	// FrontPort and DNSPort are those of the proxy's sockets; 0 = it has none.
 	FrontPort int `json:"front_port,omitempty"`
 	DNSPort   int `json:"dns_port,omitempty"`
@@ -51,9 +50,6 @@ func (t Table) Check() error {
 type Start struct {
 	System string
 	Closed []int // ports that only System and the machine's own programs reach, unless the Table says otherwise
-	// Service and its instance Ports, by name, are what Table.Scraped refers to.
-	Service string
-	Ports   map[string]int
 	// CloseAll closes every port that the processes bind, except those in Open.
 	CloseAll bool
 	Open     []int
@@ -197,7 +193,7 @@ func (t Table) hasIPv6() bool {
 
 func (st Start) closes() bool { return !st.Exempt && (st.CloseAll || len(st.Closed) > 0) }
 
-func (st Start) rules(group uint64, s stamps, scraped []routing.Target) rules {
+func (st Start) rules(group uint64, s stamps) rules {
 	self := key{Kind: kindStart}
 	binary.NativeEndian.PutUint64(self.Addr[:], group)
 	if st.Exempt {
@@ -213,11 +209,6 @@ func (st Start) rules(group uint64, s stamps, scraped []routing.Target) rules {
 	}
 	for _, port := range st.Closed {
 		all[key{Kind: kindStartPort, Port: portBytes(port)}] = value{Action: deny, Stamp: own.Stamp}
-	}
-	for _, t := range scraped {
-		if port := st.Ports[t.Port]; t.System == st.System && t.Service == st.Service && slices.Contains(st.Closed, port) {
-			all[key{Kind: kindStartPort, Port: portBytes(port)}] = value{Action: allow}
-		}
 	}
 	return all
 }

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"maps"
 	"net"
 	"net/url"
 	"strconv"
@@ -50,32 +51,49 @@ func Targets(s *state.State, system string, endpoints []Endpoint) (all []Target)
 	return all
 }
 
-// Direct reports whether scrapes must go to the process's own port. At the address they would wake the service and
-// keep it awake, or, with siblings or a shared port, might be answered by another instance. A closed port is reached only
-// through the proxy, which keeps to the node.
-func (t *Target) Direct() bool {
-	relayed := t.Instance.Spec.Scopes[t.Port] == state.PortShared && !t.Instance.Closes(t.Port)
-	return t.Instance.Spec.Floating && (t.Instance.OnDemand != nil || t.Instance.PerNode || relayed)
+// direct reports whether scrapes must go to the process's own port. At the address they would wake the service and
+// keep it awake, or, with siblings or a shared port, might be answered by another instance.
+func (t *Target) direct() bool {
+	return t.Instance.Spec.Floating && (t.Instance.OnDemand != nil || t.Instance.PerNode || t.Instance.Spec.Scopes[t.Port] == state.PortShared)
 }
 
-// Group returns the target for Prometheus, given the ports of the instance's process. Its labels outlast updates.
-func (t *Target) Group(s *state.State, own map[string]int) (_ api.TargetGroup, ok bool) {
-	r, node := &t.Instance, s.NodeName(t.Instance.Node)
-	port := r.Spec.Ports[t.Port]
-	if t.Direct() {
-		port = own[t.Port]
-	}
+// Name is the target's label instance, which outlasts updates. It begins with the system and a slash.
+func (t *Target) Name(s *state.State) string {
+	return t.Instance.System + "/" + t.Instance.Label() + ":" + t.Port + "@" + s.NodeName(t.Instance.Node)
+}
+
+func (t *Target) labels(s *state.State) map[string]string {
+	return map[string]string{labelSystem: t.Instance.System, labelService: t.Service, labelNode: s.NodeName(t.Instance.Node), "instance": t.Name(s)}
+}
+
+// Group returns the target at its address. ok is false if only its node's agent can scrape it.
+func (t *Target) Group(s *state.State) (_ api.TargetGroup, ok bool) {
 	path, query, _ := strings.Cut(t.Path, "?")
-	labels := map[string]string{"__metrics_path__": path, labelSystem: r.System, labelService: r.Service, labelNode: node,
-		"instance": r.System + "/" + r.Label() + ":" + t.Port + "@" + node}
-	if r.Closes(t.Port) {
-		labels["__meta_isonomia_expose"] = config.ExposeCluster
-	}
+	labels := t.labels(s)
+	labels["__metrics_path__"] = path
 	params, _ := url.ParseQuery(query) // the model's parser has checked it
 	for name := range params {
 		labels["__param_"+name] = params.Get(name)
 	}
-	return api.TargetGroup{Targets: []string{net.JoinHostPort(s.AnnouncedHost(r.InstanceSpec), strconv.Itoa(port))}, Labels: labels}, port > 0 && port < 1<<16
+	address := net.JoinHostPort(s.AnnouncedHost(t.Instance.InstanceSpec), strconv.Itoa(t.Instance.Spec.Ports[t.Port]))
+	return api.TargetGroup{Targets: []string{address}, Labels: labels}, !t.direct() && !t.Instance.Closes(t.Port)
+}
+
+// ThroughAgents returns the targets at the listeners at which their nodes are scraped.
+func ThroughAgents(s *state.State, targets []Target) []api.TargetGroup {
+	nodes, groups := map[string]api.TargetGroup{}, []api.TargetGroup{}
+	for _, g := range NodeTargets(s) {
+		nodes[g.Labels["instance"]] = g
+	}
+	for _, t := range targets {
+		if g, ok := nodes[s.NodeName(t.Instance.Node)]; ok {
+			g.Labels = maps.Clone(g.Labels)
+			maps.Copy(g.Labels, t.labels(s))
+			g.Labels["__param_instance"] = t.Name(s)
+			groups = append(groups, g)
+		}
+	}
+	return groups
 }
 
 // NodeTargets returns a target for each member, also for one that is down, so that Prometheus notices it. A node is

@@ -142,9 +142,7 @@ func TestServiceTargets(t *testing.T) {
 			t.Fatalf("%d targets", len(targets))
 		}
 		for _, target := range targets {
-			g, _ := target.Group(c.S, map[string]int{"http": 7})
-			_, needsNoNode := target.Group(c.S, nil)
-			if direct := target.Service == "shared"; strings.HasSuffix(g.Targets[0], ":7") != direct || needsNoNode == direct ||
+			if g, reachable := target.Group(c.S); reachable == (target.Service == "shared") ||
 				g.Labels["__metrics_path__"] != "/stats" || g.Labels["__param_format"] != "prom" {
 				t.Errorf("%+v", g)
 			}
@@ -157,8 +155,8 @@ func TestServiceTargets(t *testing.T) {
 	}
 	c.Run("expose = \"cluster\"\n" + model)
 	for _, target := range Targets(c.S, "default", Endpoints(modeltest.Parse(t, model))) {
-		if g, ok := target.Group(c.S, nil); !ok || g.Labels["__meta_isonomia_expose"] != "cluster" {
-			t.Errorf("closed: %+v", g)
+		if g, reachable := target.Group(c.S); reachable {
+			t.Errorf("a closed port is listed: %+v", g)
 		}
 	}
 	c.S.Version = 7

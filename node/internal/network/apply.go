@@ -68,14 +68,13 @@ type inForce struct {
 // applier makes the passes of Run.
 type applier struct {
 	inForce
-	cfg     Config
-	files   *files
-	ports   func() Ports
-	hosts   hostAddresses
-	scraped scrapedPorts
-	stored  stored
-	inUse   bool   // there is a file of routes
-	built   uint64 // the version of the input that stored is of
+	cfg    Config
+	files  *files
+	ports  func() Ports
+	hosts  hostAddresses
+	stored stored
+	inUse  bool   // there is a file of routes
+	built  uint64 // the version of the input that stored is of
 }
 
 func newApplier(cfg Config, f *files, ports func() Ports) *applier {
@@ -122,7 +121,6 @@ func (a *applier) build(ctx context.Context, in input) {
 	if (a.built != in.version || !maps.EqualFunc(before, local.Hosts, slices.Equal)) && !a.stored.outranks(in) {
 		sites := routing.Sites(s, a.cfg.Node, func(system, name string) []byte { return a.cfg.Secret(s, system, name) })
 		a.stored = stored{proxy.Routes{Table: routing.Build(s, local, a.stored.Table), Sites: sites}, in.keeper, s.Cluster.Epoch, s.Index}
-		a.stored.Table.Scraped = a.scraped.of(s, a.cfg.Node)
 		a.built = in.version
 	}
 	a.stored.Table = a.cfg.Relay.Complete(a.stored.Table)
