@@ -77,7 +77,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	s := search{target: rule.nextBackend(b.dialer), client: x.client.address, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}
 	x.entry.Service = s.target.Service
 	for ; ; x.entry.Retries++ {
-		c, err := b.connect(x.ctx, &s)
+		c, err := x.connect(&s)
 		if err != nil {
 			return nil, err
 		}

@@ -73,8 +73,8 @@ func (p *process) load(name File, content []byte) error {
 		for _, name := range r.Table.Names {
 			systems[routing.ResolverAddress(name.System)] = name.System
 		}
+		p.ingress.SetSites(r.Sites) // first, so that a request whose route ends finds the site's new service
 		p.forward.SetTable(r.Table)
-		p.ingress.SetSites(r.Sites)
 		p.resolver.SetNames(r.Table.Names)
 		p.systems.Store(&systems)
 	case FileCertificates:
