@@ -59,6 +59,9 @@ func (n *Node) announce(ctx context.Context, have state.Node, sick string, force
 	if delete(now.Attributes, state.AttrNetwork); n.redirects(ctx, have) {
 		now.Attributes[state.AttrNetwork] = "yes"
 	}
+	if n.oldKeeper.Load() || n.fsm.State().Version < state.ContainerVersion {
+		delete(now.Attributes, state.AttrRuntime)
+	}
 	if n.fsm.State().Version >= 3 {
 		now.Taken = n.agent.PortsTaken(ctx, have)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -100,6 +101,9 @@ func selfNode(cfg Config, id *mesh.Identity, at hostPair, announced map[string]s
 		Host: at.announce, Version: Version, StateMax: state.StateVersion}
 	if announced == nil && machineRedirects() {
 		n.Attributes[state.AttrNetwork] = "yes"
+	}
+	if runtime, err := keeper.ContainerRuntime(); err == nil {
+		n.Attributes[state.AttrRuntime] = runtime
 	}
 	if at.listen != at.announce {
 		n.Attributes[state.AttrListen] = at.listen

@@ -38,6 +38,8 @@ type Bind struct {
 	ReadOnly bool   `json:"read_only,omitempty"`
 	// NoLinks refuses a From with a symbolic link anywhere in it: a service may have made that link.
 	NoLinks bool `json:"no_links,omitempty"`
+	// Volume says that From is a volume, where a container stores owners in a form that is the same on all nodes.
+	Volume bool `json:"volume,omitempty"`
 }
 
 // Make creates the mount namespace, in which nothing runs yet. The image's files are root's on disk; in the namespace

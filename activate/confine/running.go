@@ -78,6 +78,7 @@ func Edit(path string, edit func(text string) string) error {
 	if dir == nil {
 		return err
 	}
+	dir = writable(dir)
 	defer dir.Close()
 	file, err := openDirectly(int(dir.Fd()), filepath.Base(path), unix.O_RDONLY|unix.O_NONBLOCK)
 	if file == nil {

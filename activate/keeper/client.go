@@ -86,7 +86,7 @@ func (c *Client) Start(ctx context.Context, s Spec) (Status, error) {
 	if err := s.check(); err != nil {
 		return Status{}, err
 	}
-	r, err := c.call(ctx, request{Op: s.op(opStart, opStartIn, opStartNix), Spec: &s})
+	r, err := c.call(ctx, request{Op: s.op(opStart, opStartIn, opStartNix, opStartContainer), Spec: &s})
 	if err != nil {
 		return Status{}, err
 	}
@@ -102,7 +102,7 @@ func (c *Client) Arm(ctx context.Context, s Spec) error {
 	if err := s.check(); err != nil {
 		return err
 	}
-	_, err := c.call(ctx, request{Op: s.op(opArm, opArmIn, opArmNix), Spec: &s})
+	_, err := c.call(ctx, request{Op: s.op(opArm, opArmIn, opArmNix, opArmContainer), Spec: &s})
 	return err
 }
 
@@ -309,7 +309,7 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	if req.Op == opStart || req.Op == opStartIn || req.Op == opStartNix {
+	if req.Op == opStart || req.Op == opStartIn || req.Op == opStartNix || req.Op == opStartContainer {
 		ctx = context.WithoutCancel(ctx)
 	}
 	_ = n.SetDeadline(deadline(ctx))

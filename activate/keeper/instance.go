@@ -85,6 +85,7 @@ func (k *keeper) launch(spec Spec, log *logFile) (_ *instance, err error) {
 	defer func() {
 		if err != nil {
 			k.unhook(in)
+			k.removeContainer(in)
 			in.discard()
 		}
 	}()
@@ -149,6 +150,9 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	}
 	if err := k.hook(in); err != nil {
 		return nil, err
+	}
+	if spec.Container != nil {
+		return k.forkContainer(in, files[1], files[2])
 	}
 	root, err := k.rootOf(spec)
 	if err != nil {
@@ -229,6 +233,7 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 	}
 	notices.Wait()
 	k.meter.keepLast(in)
+	k.removeContainer(in)
 	k.unhook(in)
 	in.group.Close()
 	in.out.say("ended %s: %v", in.spec.ID, *in.exit)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/internal/hosts"
 )
@@ -33,6 +34,8 @@ type keeper struct {
 	proxy     *proxy
 	meter     meter
 	network   network
+	launcher  launcher
+	ranges    oci.Ranges
 
 	mu        sync.Mutex // guards what follows; never held while waiting
 	closing   bool

@@ -100,6 +100,7 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 	}
 	defer lease.timer.Close()
 	k := newKeeper(h, children, groups, lease, log)
+	defer k.endLauncher()
 	if left == nil {
 		k.addresses.LoadTraffic(trafficFile(h.dir))
 	}

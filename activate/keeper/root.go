@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"syscall"
@@ -10,8 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// op returns the operation in if the spec has an image, nix if it has closures, and plain otherwise.
-func (s *Spec) op(plain, in, nix string) string {
+// op returns the operation container for a container, in if the spec has an image, nix if it has closures, and plain otherwise.
+func (s *Spec) op(plain, in, nix, container string) string {
+	if s.Container != nil {
+		return container
+	}
 	if len(s.Closures) > 0 {
 		return nix
 	}
@@ -47,22 +51,31 @@ func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 // errSeen ends a process that was needed for a moment only.
 var errSeen = errors.New("it has done its part")
 
-// asRoot returns a user namespace in which u is user 0. Only a new process can create one, so asRoot forks this program
-// and kills it at once. Root is mapped too, because perhaps only root may execute this program.
-func (c *children) asRoot(u confine.User) (ns *os.File, err error) {
+// asRoot returns a user namespace in which u is user 0. Root is mapped too, because perhaps only root may execute this program.
+func (c *children) asRoot(u confine.User) (*os.File, error) {
 	ids := func(id uint32) []syscall.SysProcIDMap {
 		return []syscall.SysProcIDMap{{ContainerID: 0, HostID: int(id), Size: 1}, {ContainerID: 1, HostID: 0, Size: 1}}
 	}
-	attr := &syscall.ProcAttr{Dir: "/", Sys: &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER, UidMappings: ids(u.UID), GidMappings: ids(u.GID),
-		Pdeathsig: syscall.SIGKILL}}
-	_, _, failed := c.fork("/proc/self/exe", []string{"isonomia"}, attr, -1, func(pid int) error {
-		if ns, err = os.Open(procPath(pid, "ns/user")); err != nil {
-			return err
-		}
-		return errSeen
-	})
-	if !errors.Is(failed, errSeen) {
-		return nil, failed
+	ns, _, err := c.namespaces(ids(u.UID), ids(u.GID), false)
+	return ns, err
+}
+
+// namespaces returns a new user namespace, and with network a network namespace that it owns. Only a new process can create
+// them, so it forks this program and kills it at once.
+func (c *children) namespaces(uids, gids []syscall.SysProcIDMap, network bool) (user, net *os.File, err error) {
+	sys := &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER, UidMappings: uids, GidMappings: gids, GidMappingsEnableSetgroups: true, Pdeathsig: syscall.SIGKILL}
+	if network {
+		sys.Cloneflags |= unix.CLONE_NEWNET
 	}
-	return ns, nil
+	_, _, err = c.fork("/proc/self/exe", []string{"isonomia"}, &syscall.ProcAttr{Dir: "/", Sys: sys}, -1, func(pid int) (err error) {
+		if user, err = os.Open(procPath(pid, "ns/user")); err == nil && network {
+			net, err = os.Open(procPath(pid, "ns/net"))
+		}
+		return cmp.Or(err, errSeen)
+	})
+	if !errors.Is(err, errSeen) {
+		user.Close()
+		return nil, nil, cmp.Or(err, errors.New("the process that held them was killed"))
+	}
+	return user, net, nil
 }

@@ -56,6 +56,7 @@ type will struct {
 	Addresses address.Kept  `json:"addresses"`
 	Hooks     sockhook.Kept `json:"hooks,omitzero"`
 	Proxy     keptProxy     `json:"proxy"`
+	Launcher  keptLauncher  `json:"launcher,omitzero"`
 }
 
 // bequest describes one start in a will.
@@ -89,6 +90,7 @@ func (s *server) replace(path string) error {
 	if err := s.k.tryProgram(path); err != nil {
 		return err
 	}
+	s.k.launchBeforeUpgrade()
 	for give := time.Now().Add(calmPatience); ; time.Sleep(20 * time.Millisecond) {
 		busy, err := s.tryReplace(program)
 		switch {
@@ -244,6 +246,9 @@ func (s *server) write(open *inheritance) (w will, err error) {
 	if w.Proxy, err = k.proxy.bequeath(open); err != nil {
 		return w, err
 	}
+	if w.Launcher, err = k.launcher.bequeath(open); err != nil {
+		return w, err
+	}
 	if w.Hooks, err = k.network.hooks.Keep(open.add); err != nil {
 		return w, err
 	}
@@ -311,7 +316,7 @@ func readWill() (*will, error) {
 		return nil, fmt.Errorf("its will has version %d", w.Version)
 	}
 	w.Proxy.closeOnExec()
-	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket)
+	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket, w.Launcher.Input)
 	kept = slices.AppendSeq(kept, maps.Values(w.Hooks.Maps))
 	for _, b := range w.Starts {
 		kept = append(kept, b.Output[0], b.Output[1], b.Notify)
@@ -349,6 +354,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if !ok {
 		return nil, "", errors.New("take over the socket: it is another one")
 	}
+	k.launcher.inherit(w.Launcher)
 	k.lease.extend(w.Extended)
 	if w.Lease.Until > 0 {
 		if err := k.lease.renew(w.Lease); err != nil {
@@ -414,6 +420,9 @@ func (k *keeper) adopt(b bequest) error {
 		in.family = group{g}
 	}
 	failed = errors.Join(failed, k.hook(in))
+	if b.Spec.IDBase != 0 {
+		_, _ = k.ranges.Take(b.Spec.User.UID, b.Spec.IDBase) // no other service has it
+	}
 	_ = in.family.still(false) // the timer that would end a pause is gone
 	if b.Watched {
 		in.mu.Lock()

@@ -59,6 +59,10 @@ const (
 	opStartNix = "start_nix"
 	opArmNix   = "arm_nix"
 
+	// The same for a Spec with Container.
+	opStartContainer = "start_container"
+	opArmContainer   = "arm_container"
+
 	opSetAddress  = "set_address"
 	opDropAddress = "drop_address"
 	opAddresses   = "addresses"
@@ -90,6 +94,7 @@ const (
 	codeNoLease    = "no_lease"
 	codeBusy       = "busy"
 	codeTaken      = "address_taken"
+	codeContainer  = "container"
 )
 
 // Errors that callers branch on; errors.Is finds them on the client's side of the socket too.
@@ -112,7 +117,7 @@ var (
 var sentinels = map[string]error{
 	codeBadRequest: ErrBadRequest, codeUnknownOp: ErrUnknownOp, codeVersion: ErrVersion, codeUnknownID: ErrUnknownID,
 	codeRunning: ErrRunning, codeClosing: ErrClosing, codeFull: ErrFull, codeNoLease: ErrNoLease, codeTaken: ErrAddressTaken,
-	codeBusy: ErrBusy,
+	codeBusy: ErrBusy, codeContainer: ErrContainer,
 }
 
 // ExecError says that the program could not be started: its Errno is that of fork, chdir or exec.
@@ -162,6 +167,10 @@ type Spec struct {
 	Tmp string `json:"tmp,omitempty"`
 	// Root is the image that the program runs in; nil: it sees the machine's files. The program and Dir are paths in it.
 	Root *confine.Root `json:"root,omitempty"`
+	// Container has a runtime run the image; nil: it runs as a process.
+	Container *Container `json:"container,omitempty"`
+	// IDBase is set by the keeper when it gives a container its range of user ids.
+	IDBase uint32 `json:"id_base,omitempty"`
 	// Closures are directories with store paths, which the program sees in /nix/store.
 	Closures []string `json:"closures,omitempty"`
 	// Names is the system whose names the program finds in /etc/hosts; "": it has the machine's file.
@@ -428,7 +437,7 @@ func parseRequest(body []byte) (request, error) {
 		if r.PID == 0 {
 			return request{}, fmt.Errorf("%w: owner without a pid", ErrBadRequest)
 		}
-	case opStart, opArm, opStartIn, opArmIn, opStartNix, opArmNix:
+	case opStart, opArm, opStartIn, opArmIn, opStartNix, opArmNix, opStartContainer, opArmContainer:
 		if r.Spec == nil {
 			return request{}, fmt.Errorf("%w: start without a spec", ErrBadRequest)
 		}
@@ -470,6 +479,9 @@ func (s *Spec) check() error {
 	}
 	if r := s.Root; r != nil && !(filepath.IsAbs(r.Files) && filepath.IsAbs(r.Work) && filepath.IsAbs(r.Tmp)) {
 		return bad("a path of its image is not absolute")
+	}
+	if s.Launch.Container.Enabled != (s.Container != nil) || s.Container != nil && (s.Root == nil || s.User == nil || s.User.UID == 0 || s.User.GID == 0) {
+		return bad("a container needs an image, and a user other than root")
 	}
 	for _, p := range s.Own {
 		if min(p.Says, p.Gets) < 1 || max(p.Says, p.Gets) > 65535 {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 )
@@ -74,6 +75,9 @@ func (b Beside) RunFor(ctx context.Context, c runner.Command) (code int, err err
 var unheard = []string{"NOTIFY_SOCKET=", "WATCHDOG_USEC=", "WATCHDOG_PID=", "LISTEN_FDS=", "LISTEN_PID=", "LISTEN_FDNAMES="}
 
 func (b Beside) run(ctx context.Context, pid int) (int, error) {
+	if container, ok := oci.BundleOf(pid); ok {
+		return b.runIn(ctx, container, pid)
+	}
 	proc := filepath.Join("/proc", strconv.Itoa(pid))
 	raw, err := os.ReadFile(filepath.Join(proc, "environ"))
 	if err != nil {

@@ -2,6 +2,7 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -63,6 +64,14 @@ func firstLine(path string) (interpreter, line string) {
 func noexec(path string) bool {
 	var fs unix.Statfs_t
 	return unix.Statfs(path, &fs) == nil && fs.Flags&unix.ST_NOEXEC != 0
+}
+
+// causeOf returns the hint for a program's unexpected end, or "".
+func causeOf(in activate.Instance, st keeper.Status, output []string) string {
+	if in.Spec.Launch.Image && st.Exit.Code > 0 && !st.Exit.Left && !st.Exit.OutOfMemory {
+		return suggestContainer(in, output)
+	}
+	return cmp.Or(whyEnded(in, st), whereToWrite(output))
 }
 
 // whyEnded returns the probable cause of a program's unexpected end, or "".

@@ -209,6 +209,9 @@ func probeCommand(in activate.Instance) (probe, error) {
 		sys.Credential = &syscall.Credential{Uid: id.user.UID, Gid: id.user.GID, Groups: id.user.Groups}
 	}
 	return func(ctx context.Context, pid int) error {
+		if isContainer(in) {
+			return probeContainer(ctx, pid, argv)
+		}
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		cmd.Env, cmd.Dir = env, inCopy(in, workDir(in))
 		attr := sys

@@ -16,6 +16,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/hosts"
 	"github.com/isonomia-mesh/isonomia/internal/rootfs"
@@ -51,6 +52,16 @@ func asImageSays(in activate.Instance) (activate.Instance, image.Config, error) 
 		return in, c, err
 	}
 	env := map[string]string{"HOME": cmp.Or(c.Home, "/"), "USER": cmp.Or(c.User, in.Service), "TMPDIR": "/tmp"}
+	if isContainer(in) {
+		_, home, err := containerUser(in, c)
+		if err != nil {
+			return in, c, err
+		}
+		env = map[string]string{"HOME": home, "HOSTNAME": hostnameOf(in)}
+		if in.Spec.Launch.Container.TTY {
+			env["TERM"] = "xterm"
+		}
+	}
 	for _, e := range c.Env {
 		name, value, _ := strings.Cut(e, "=")
 		env[name] = value
@@ -156,7 +167,7 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 		r.Keep = []string{in.SecretsDir}
 	}
 	for _, v := range c.Volumes {
-		r.Binds = append(r.Binds, confine.Bind{From: filepath.Join(in.StateDir, image.VolumeDir(v)), At: v})
+		r.Binds = append(r.Binds, confine.Bind{From: filepath.Join(in.StateDir, image.VolumeDir(v)), At: v, Volume: true})
 	}
 	for _, m := range rights.Mounts(in.Spec.Launch) {
 		r.Binds = append(r.Binds, confine.Bind{From: m.From, At: m.At, ReadOnly: m.ReadOnly, NoLinks: true})
@@ -203,7 +214,7 @@ func furnish(in activate.Instance, user *keeper.User) error {
 			return fmt.Errorf("make the volume %s: %w", v, err)
 		}
 	}
-	return nil
+	return errors.Join(furnishContainer(in, files), convertVolumes(in, c, files, user, rootOf(in, c).Binds))
 }
 
 // machineFiles returns the files that replace the image's in /etc: those for looking up names, and passwd and group with the instance's user.
@@ -216,6 +227,10 @@ func machineFiles(files *rootfs.FS, c image.Config, in activate.Instance, user *
 	}
 	if order := readAccounts(files, "etc/nsswitch.conf"); hosts.FilesFirst(order) != order {
 		out["nsswitch.conf"] = hosts.FilesFirst(order)
+	}
+	if isContainer(in) {
+		out["hostname"] = hostnameOf(in) + "\n"
+		return out
 	}
 	if user.UID == 0 {
 		return out
@@ -265,10 +280,12 @@ func makeVolume(in activate.Instance, files *rootfs.FS, volume string, user *kee
 	}
 	fresh := filepath.Join(workOf(in), "volume")
 	err := errors.Join(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755))
-	if err == nil {
+	if err == nil && isContainer(in) {
+		err = files.CopyTo(fresh, volume, oci.DiskBase)
+	} else if err == nil {
 		err = files.CopyTo(fresh, volume, 0)
 	}
-	if err == nil && user.UID != 0 {
+	if err == nil && user.UID != 0 && !isContainer(in) {
 		err = give(fresh, user)
 	}
 	if err == nil {

@@ -160,12 +160,12 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 	if in.Spec.Floating || in.Spec.Launch.Sockets != "" {
 		own = in.Spec.Ports
 	}
-	return keeper.Spec{
+	return asContainer(in, keeper.Spec{
 		Ports: own, Sockets: in.Spec.Sockets, Host: in.Spec.Host, ID: start, Argv: append(argv, in.Spec.Args...), Env: env, Dir: inCopy(in, dir), User: id.user,
 		LogDir: in.LogDir, LogName: in.LogName(), Notify: notify, Grace: in.Spec.StopGrace(), Launch: in.Spec.Launch, Leased: in.Exclusive, Watchdog: in.Spec.Watchdog,
 		System: in.System, Closed: in.Spec.Closed, Floating: in.Spec.Floating,
 		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Closures: closures(in), Own: ports, Names: namesOf(in, id),
-	}, nil
+	})
 }
 
 // Observe returns the keeper's starts that belong to this module.

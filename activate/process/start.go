@@ -225,7 +225,7 @@ func (m *Module) ended(ctx context.Context, in activate.Instance, id string) err
 	if err != nil && !errors.Is(err, keeper.ErrUnknownID) {
 		return fmt.Errorf("%v; read last output: %w", exit(*st.Exit), err)
 	}
-	return &activate.ExitedError{Exit: exit(*st.Exit), Cause: cmp.Or(whyEnded(in, st), whereToWrite(output)), Output: output}
+	return &activate.ExitedError{Exit: exit(*st.Exit), Cause: causeOf(in, st, output), Output: output}
 }
 
 // late stops a start that missed its deadline. It reads the output first, so that the error does not show shutdown messages.

@@ -1,0 +1,122 @@
+package confine
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Owners says to whom the files of a container belong.
+type Owners struct {
+	// Layers, Volumes and Kept are the user namespaces that map the ids on disk: of the image, of volumes, and of Root.Keep.
+	Layers, Volumes, Kept *os.File
+	Root                  User // the container's root, as the node knows it
+}
+
+// Staged are the mounts from which a runtime puts a container together.
+type Staged struct {
+	Root  string
+	Binds []Bind
+}
+
+// OwnMounts gives the calling thread a mount namespace whose changes reach no other. The thread must end afterwards.
+func OwnMounts() error {
+	if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
+		return os.NewSyscallError("unshare", err)
+	}
+	return os.NewSyscallError("isolate mounts", unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""))
+}
+
+// Stage mounts the image and the binds side by side in dir, after OwnMounts. The runtime can reach them there without any
+// right on the node, and resolves no path that a service could change.
+func (r Root) Stage(dir string, o Owners) (Staged, error) {
+	s := Staged{Root: filepath.Join(dir, "root")}
+	if err := OwnMounts(); err != nil {
+		return s, err
+	}
+	unix.Umask(0o022) // this thread's own
+	if err := cmp.Or(unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=711"), os.Mkdir(s.Root, 0o755)); err != nil {
+		return s, fmt.Errorf("make mount points: %w", err)
+	}
+	if err := r.stageImage(s.Root, o); err != nil {
+		return s, fmt.Errorf("mount the image (%s must be on a file system with idmapped mounts, such as ext4, xfs or btrfs): %w", r.Work, err)
+	}
+	var err error
+	add := func(b Bind, ids *os.File) {
+		at := filepath.Join(dir, strconv.Itoa(len(s.Binds)))
+		s.Binds, err = append(s.Binds, Bind{From: at, At: b.At}), cmp.Or(err, b.stage(at, ids))
+	}
+	for _, kept := range r.Keep {
+		add(Bind{From: kept, At: kept}, o.Kept)
+	}
+	for _, b := range r.Binds {
+		if b.Volume {
+			add(b, o.Volumes)
+		} else {
+			add(b, nil)
+		}
+	}
+	return s, err
+}
+
+// stageImage mounts the overlay. It is volatile because no start uses the changes of another.
+func (r Root) stageImage(at string, o Owners) error {
+	if err := unix.Chdir(r.Work); err != nil {
+		return err
+	}
+	err := filepath.WalkDir("upper", func(path string, _ fs.DirEntry, err error) error {
+		return cmp.Or(err, os.Lchown(path, int(o.Root.UID), int(o.Root.GID)))
+	})
+	if err := cmp.Or(err, os.MkdirAll("work", 0o700)); err != nil {
+		return err
+	}
+	lower, err := r.attachLayers(&unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(o.Layers.Fd())})
+	if err != nil {
+		return err
+	}
+	return unix.Mount("overlay", at, "overlay", unix.MS_NODEV, "volatile,upperdir=upper,workdir=work,lowerdir="+strings.Join(lower, ":"))
+}
+
+func (b Bind) stage(at string, ids *os.File) error {
+	fd, err := b.clone(unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if st := new(unix.Stat_t); unix.Fstat(fd, st) != nil || st.Mode&unix.S_IFMT == unix.S_IFLNK { // the runtime would follow it
+		return fmt.Errorf("mount %s: it is a symbolic link", b.From)
+	}
+	if ids != nil {
+		if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(ids.Fd())}); err != nil {
+			return fmt.Errorf("mount %s (its file system must support idmapped mounts): %w", b.From, err)
+		}
+	}
+	if err := cmp.Or(piece{fd: fd, at: at}.makePlace(), unix.MoveMount(fd, "", unix.AT_FDCWD, at, unix.MOVE_MOUNT_F_EMPTY_PATH)); err != nil {
+		return &fs.PathError{Op: "mount", Path: b.From, Err: err}
+	}
+	return nil
+}
+
+// Dirs returns the group's directory in version 2, and those in version 1 by controller.
+func (g *Group) Dirs() (version2 string, version1 map[string]string) { return g.dir, maps.Clone(g.old) }
+
+// writable returns dir, or in its place a private mount of it if a container has it read-only.
+func writable(dir *os.File) *os.File {
+	if st := new(unix.Statfs_t); unix.Fstatfs(int(dir.Fd()), st) != nil || st.Flags&unix.ST_RDONLY == 0 {
+		return dir
+	}
+	fd, err := cloneAt(int(dir.Fd()), "", true, &unix.MountAttr{})
+	if err != nil {
+		return dir
+	}
+	_ = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}) // writing tells
+	defer dir.Close()
+	return os.NewFile(uintptr(fd), dir.Name())
+}

@@ -1,0 +1,147 @@
+package oci
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
+)
+
+// bundles is in memory: a configuration has the environment, with secrets.
+const bundles = "/run/isonomia-containers"
+
+// Names in a Bundle.
+const (
+	configFile  = "config.json"
+	runtimeLink = "runtime"
+	cgroupLink  = "cgroup"
+	stageDir    = "stage"
+	stateDir    = "state"
+	logFile     = "log"
+	pidFile     = "pid"
+	consoleFile = "console"
+
+	containerID = "container" // each is alone in its stateDir
+)
+
+// Bundle is the directory with what the runtime knows of one start. It is named after the start's cgroup v2.
+type Bundle struct{ Cgroup string }
+
+// bundlesOf returns the directory with the bundles of the keeper that has this root of control groups.
+func bundlesOf(root string) string { return filepath.Join(bundles, filepath.Base(root)) }
+
+func (b Bundle) path(name string) string {
+	return filepath.Join(bundlesOf(filepath.Dir(b.Cgroup)), filepath.Base(b.Cgroup), name)
+}
+
+// BundleOf returns the bundle of the container in which a process runs.
+func BundleOf(pid int) (b Bundle, ok bool) {
+	group, err := confine.Of(strconv.Itoa(pid))
+	if b.Cgroup = group; err == nil {
+		_, err = os.Stat(b.path(configFile))
+	}
+	return b, err == nil
+}
+
+// Remove removes the bundle. The runtime has nothing else to clean up.
+func (b Bundle) Remove() error { return os.RemoveAll(b.path("")) }
+
+// Make writes the bundle, and returns the mount namespace for the runtime. version1 has the start's control groups of that version.
+func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version1 map[string]string) (view *os.File, err error) {
+	if err := b.makeDirectory(); err != nil {
+		return nil, err
+	}
+	root.Binds = slices.Clone(root.Binds)
+	if c.Options.Init {
+		program, err := findInit()
+		if err != nil {
+			return nil, err
+		}
+		root.Binds = append(root.Binds, confine.Bind{From: program, At: initPath, ReadOnly: true})
+	}
+	mounts := []specs.Mount{special("cgroup2", cgroupMount, "ro")} // programs size themselves by their limits
+	for controller, dir := range version1 {
+		mounts[0] = special("tmpfs", cgroupMount, "mode=755", "size=4k")
+		root.Binds = append(root.Binds, confine.Bind{From: dir, At: filepath.Join(cgroupMount, controller), ReadOnly: true})
+	}
+	var staged confine.Staged
+	err = ownthread.Run(func() (err error) {
+		if staged, err = root.Stage(b.path(stageDir), owners); err == nil {
+			err = showOnlyCgroup2(b.Cgroup)
+		}
+		if err == nil {
+			view, err = os.Open("/proc/thread-self/ns/mnt")
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range staged.Binds {
+		mounts = append(mounts, bind(m.From, m.At))
+	}
+	if err := b.writeConfig(c, staged.Root, mounts); err != nil {
+		view.Close()
+		return nil, err
+	}
+	return view, nil
+}
+
+func (b Bundle) makeDirectory() error {
+	runtime, err := Runtime()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(b.Remove(), os.MkdirAll(b.path(stageDir), 0o711), // the runtime passes through as the container's root
+		os.Symlink(runtime, b.path(runtimeLink)), os.Symlink(b.Cgroup, b.path(cgroupLink)))
+}
+
+func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
+	_, cgroup := splitCgroup(b.Cgroup)
+	spec, err := c.spec(root, cgroup, mounts)
+	if err != nil {
+		return err
+	}
+	own, _ := readNumber("/proc/self/oom_score_adj")
+	spec.Process.OOMScoreAdj = new(max(own, 0)) // the agent's may be lower, so that it outlives services
+	text, err := json.Marshal(spec)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(b.path(configFile), text, 0o600)
+}
+
+// command returns a command line of the runtime that has made the container, whichever was installed since.
+func (b Bundle) command(log string, args ...string) []string {
+	runtime, _ := os.Readlink(b.path(runtimeLink))
+	return slices.Concat([]string{runtime, "--root", b.path(stateDir), "--log", log, "--log-format", "json"}, args, []string{containerID})
+}
+
+// loggedError returns the last error in a log of the runtime, or nil.
+func loggedError(log string) (err error) {
+	text, _ := os.ReadFile(log)
+	for line := range bytes.Lines(text) {
+		var entry struct{ Level, Msg string }
+		if json.Unmarshal(line, &entry) == nil && entry.Level == "error" {
+			err = fmt.Errorf("%.1000s", entry.Msg)
+		}
+	}
+	return err
+}
+
+func readNumber(path string) (int, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(string(bytes.TrimSpace(text)))
+}

@@ -1,0 +1,169 @@
+package oci
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/moby/profiles/seccomp"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Config describes one start of a container.
+type Config struct {
+	Options    state.Container
+	Hostname   string
+	Argv, Env  []string
+	Dir        string
+	Umask      uint32
+	UIDs, GIDs Mapping
+	Groups     []uint32
+	// UserNamespace and NetNamespace are paths. Without the second, the container has the node's network.
+	UserNamespace, NetNamespace string
+}
+
+const (
+	specVersion    = "1.0.2" // the newest that all supported runtimes know
+	defaultShmSize = 64 << 20
+)
+
+// Images are made for Docker, so these are its defaults.
+var (
+	defaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "NET_RAW",
+		"SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"}
+	maskedPaths = []string{"/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/sched_debug",
+		"/proc/scsi", "/proc/timer_list", "/proc/timer_stats", "/sys/devices/virtual/powercap", "/sys/firmware"}
+	readOnlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
+)
+
+func lines(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == '\n' })
+}
+
+// spec returns the runtime's configuration. more are mounts beside the usual ones.
+func (c Config) spec(root, cgroup string, more []specs.Mount) (s *specs.Spec, err error) {
+	granted := capabilities(c.Options)
+	s = &specs.Spec{
+		Version: specVersion, Hostname: c.Hostname, Mounts: c.mounts(more),
+		Root: &specs.Root{Path: root, Readonly: c.Options.ReadOnly},
+		Process: &specs.Process{
+			Args: c.Argv, Env: c.Env, Cwd: c.Dir, Terminal: c.Options.TTY, NoNewPrivileges: c.Options.NoNewPrivileges,
+			User:         specs.User{UID: c.UIDs.Main, GID: c.GIDs.Main, AdditionalGids: c.Groups, Umask: &c.Umask},
+			Capabilities: &specs.LinuxCapabilities{Bounding: granted, Permitted: granted, Effective: granted}, // exec leaves them to root only
+			Rlimits:      rlimits(c.Options.Ulimits, hardLimit),
+		},
+		Linux: &specs.Linux{
+			CgroupsPath: cgroup, UIDMappings: c.UIDs.forSpec(), GIDMappings: c.GIDs.forSpec(), Sysctl: c.sysctls(),
+			MaskedPaths: maskedPaths, ReadonlyPaths: readOnlyPaths,
+			Namespaces: []specs.LinuxNamespace{{Type: specs.UserNamespace, Path: c.UserNamespace}, {Type: specs.MountNamespace},
+				{Type: specs.PIDNamespace}, {Type: specs.UTSNamespace}, {Type: specs.IPCNamespace}, {Type: specs.CgroupNamespace}},
+		},
+	}
+	if c.NetNamespace != "" {
+		s.Linux.Namespaces = append(s.Linux.Namespaces, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: c.NetNamespace})
+	}
+	if c.Options.Init {
+		s.Process.Args = append([]string{initPath, "--"}, c.Argv...)
+	}
+	s.Linux.Seccomp, err = seccomp.GetDefaultProfile(s)
+	return s, err
+}
+
+func (m Mapping) forSpec() (list []specs.LinuxIDMapping) {
+	for _, e := range m.Extents(0) {
+		list = append(list, specs.LinuxIDMapping{ContainerID: uint32(e.ContainerID), HostID: uint32(e.HostID), Size: uint32(e.Size)})
+	}
+	return list
+}
+
+// capabilities combines the lists as Docker does: a name counts more than "ALL", and adding more than dropping.
+func capabilities(o state.Container) (granted []string) {
+	add, drop := lines(o.Capabilities), lines(o.DropCapabilities)
+	for _, name := range rights.Capabilities {
+		usual := slices.Contains(add, state.AllCapabilities) || slices.Contains(defaultCapabilities, name) && !slices.Contains(drop, state.AllCapabilities)
+		if slices.Contains(add, name) || usual && !slices.Contains(drop, name) {
+			granted = append(granted, "CAP_"+name)
+		}
+	}
+	return granted
+}
+
+func (c Config) sysctls() map[string]string {
+	all := map[string]string{}
+	if c.NetNamespace != "" {
+		all["net.ipv4.ip_unprivileged_port_start"] = "0"
+		// The kernel compares the node's ids, of which the main group has the lowest.
+		all["net.ipv4.ping_group_range"] = fmt.Sprintf("%d %d", c.GIDs.Main, IDs-1)
+	}
+	for _, line := range lines(c.Options.Sysctls) {
+		name, value, _ := strings.Cut(line, "=")
+		all[name] = value
+	}
+	return all
+}
+
+// special returns the mount of a file system that the kernel makes.
+func special(kind, at string, options ...string) specs.Mount {
+	return specs.Mount{Type: kind, Source: kind, Destination: at, Options: append([]string{"nosuid", "noexec", "nodev"}, options...)}
+}
+
+func bind(from, at string) specs.Mount {
+	return specs.Mount{Type: "bind", Source: from, Destination: at, Options: []string{"rbind"}}
+}
+
+// mounts returns all mounts, each after those above it.
+func (c Config) mounts(more []specs.Mount) []specs.Mount {
+	all := []specs.Mount{
+		special("proc", "/proc"),
+		special("tmpfs", "/dev", "dev", "exec", "mode=755", "size=64m"),
+		special("devpts", "/dev/pts", "dev", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
+		special("tmpfs", "/dev/shm", "mode=1777", fmt.Sprint("size=", cmp.Or(c.Options.ShmSize, defaultShmSize))),
+		special("mqueue", "/dev/mqueue"),
+	}
+	if c.NetNamespace != "" { // only the owner of a network namespace may mount it
+		all = append(all, special("sysfs", "/sys", "ro"))
+	}
+	for _, line := range lines(c.Options.Tmpfs) {
+		at, options, _ := strings.Cut(line, ":")
+		all = append(all, special("tmpfs", path.Clean(at), strings.FieldsFunc(options, func(r rune) bool { return r == ',' })...))
+	}
+	all = append(all, more...)
+	slices.SortStableFunc(all, func(a, b specs.Mount) int {
+		return strings.Count(a.Destination, "/") - strings.Count(b.Destination, "/")
+	})
+	return all
+}
+
+var resources = map[string]int{"as": unix.RLIMIT_AS, "core": unix.RLIMIT_CORE, "cpu": unix.RLIMIT_CPU, "data": unix.RLIMIT_DATA,
+	"fsize": unix.RLIMIT_FSIZE, "locks": unix.RLIMIT_LOCKS, "memlock": unix.RLIMIT_MEMLOCK, "msgqueue": unix.RLIMIT_MSGQUEUE,
+	"nice": unix.RLIMIT_NICE, "nofile": unix.RLIMIT_NOFILE, "nproc": unix.RLIMIT_NPROC, "rss": unix.RLIMIT_RSS, "rtprio": unix.RLIMIT_RTPRIO,
+	"rttime": unix.RLIMIT_RTTIME, "sigpending": unix.RLIMIT_SIGPENDING, "stack": unix.RLIMIT_STACK}
+
+func hardLimit(name string) uint64 {
+	var l unix.Rlimit
+	_ = unix.Getrlimit(resources[name], &l) // cannot fail
+	return l.Max
+}
+
+// defaultOpenFiles is below the billion of some systems: programs close all possible descriptors, or size tables by them.
+const defaultOpenFiles = "nofile 1048576 1048576"
+
+// rlimits caps the limits of the model: to exceed the keeper's would be a right on the node.
+func rlimits(ulimits string, most func(name string) uint64) (list []specs.POSIXRlimit) {
+	seen := map[string]bool{}
+	for _, line := range append(lines(ulimits), defaultOpenFiles) {
+		var name string
+		var soft, hard int64
+		if _, err := fmt.Sscan(line, &name, &soft, &hard); err == nil && !seen[name] {
+			seen[name] = true
+			list = append(list, specs.POSIXRlimit{Type: "RLIMIT_" + strings.ToUpper(name), Soft: min(uint64(soft), most(name)), Hard: min(uint64(hard), most(name))})
+		}
+	}
+	return list
+}

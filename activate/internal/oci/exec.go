@@ -1,0 +1,101 @@
+package oci
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+)
+
+// Exec is a further command in a container. It has the user, directory, environment and restrictions of the first.
+type Exec struct {
+	Argv                  []string
+	Env                   []string // added
+	Stdin, Stdout, Stderr *os.File
+	Terminal              bool // the three files are one
+}
+
+const (
+	hangUpGrace = time.Second
+	thawPoll    = 20 * time.Millisecond
+)
+
+// Exec runs a command, and returns its exit code as a shell would. When ctx ends, the command gets SIGHUP, and then
+// SIGKILL. The calling thread must be locked, and end afterwards.
+func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
+	dir, err := os.MkdirTemp(b.path(""), "exec")
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(dir)
+	process, log, pid := filepath.Join(dir, configFile), filepath.Join(dir, logFile), filepath.Join(dir, pidFile)
+	for b.frozen() && ctx.Err() == nil { // for a snapshot; the runtime would refuse
+		wait.For(ctx, thawPoll)
+	}
+	if err := cmp.Or(b.writeProcess(process, e), showOnlyCgroup2(b.Cgroup)); err != nil {
+		return 0, err
+	}
+	argv := b.command(log, "exec", "--process", process, "--pid-file", pid)
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Env, cmd.Dir = []string{"PATH=" + Path}, "/"
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = e.Stdin, e.Stdout, e.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: e.Terminal, Pdeathsig: syscall.SIGHUP} // the runtime forwards signals
+	cmd.Cancel, cmd.WaitDelay = func() error { b.signal(pid, syscall.SIGHUP); return nil }, hangUpGrace
+	if err := cmd.Run(); cmd.ProcessState == nil {
+		return 0, fmt.Errorf("run %q: %w", e.Argv[0], err)
+	}
+	if status, _ := cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
+		b.signal(pid, syscall.SIGKILL)
+		return exitCode(status), nil
+	}
+	if _, err := os.Stat(pid); err != nil {
+		return 0, fmt.Errorf("run %q: %w", e.Argv[0], cmp.Or(loggedError(log), err))
+	}
+	return cmd.ProcessState.ExitCode(), nil
+}
+
+func (b Bundle) frozen() bool {
+	text, _ := os.ReadFile(filepath.Join(b.Cgroup, "cgroup.freeze"))
+	return bytes.HasPrefix(text, []byte("1"))
+}
+
+func (b Bundle) writeProcess(path string, e Exec) error {
+	var config struct{ Process specs.Process }
+	text, err := os.ReadFile(b.path(configFile))
+	if err := cmp.Or(err, json.Unmarshal(text, &config)); err != nil {
+		return err
+	}
+	p := config.Process
+	p.Args, p.Env, p.Terminal = e.Argv, append(p.Env, e.Env...), e.Terminal
+	if text, err = json.Marshal(p); err != nil {
+		return err
+	}
+	return os.WriteFile(path, text, 0o600)
+}
+
+// signal signals the process group of a command, if its pid is still one of the container.
+func (b Bundle) signal(pidFile string, sig syscall.Signal) {
+	pid, _ := readNumber(pidFile)
+	if group, err := confine.Of(strconv.Itoa(pid)); err == nil && filepath.Base(group) == filepath.Base(b.Cgroup) {
+		_ = syscall.Kill(-pid, sig)
+	}
+}
+
+func exitCode(status syscall.WaitStatus) int {
+	if status.Signaled() {
+		return 128 + int(status.Signal())
+	}
+	return status.ExitStatus()
+}

@@ -1,0 +1,84 @@
+package oci
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"syscall"
+)
+
+const (
+	// IDs is how many user ids, and group ids, a container has.
+	IDs = 1 << 16
+	// DiskBase is what a volume stores for id 0 of any container. systemd reserves this "foreign" range for that purpose.
+	DiskBase = 0x7FFE0000
+
+	// The ranges of running containers lie in what systemd reserves for containers, above those of /etc/subuid and LXD.
+	firstRange = 0x40000000
+	rangeCount = 0x3000
+)
+
+// Mapping maps the ids of a container to those of the node: Main is the service's own id, and any other N is Base+N.
+type Mapping struct{ Main, Service, Base uint32 }
+
+// Outside returns the node's id for one of the container.
+func (m Mapping) Outside(id uint32) uint32 {
+	if id == m.Main {
+		return m.Service
+	}
+	return m.Base + id
+}
+
+// Extents returns the map of a user namespace in which the container's ids begin at first.
+func (m Mapping) Extents(first int) []syscall.SysProcIDMap {
+	main, base := int(m.Main), int(m.Base)
+	return slices.DeleteFunc([]syscall.SysProcIDMap{
+		{ContainerID: first, HostID: base, Size: main},
+		{ContainerID: first + main, HostID: int(m.Service), Size: 1},
+		{ContainerID: first + main + 1, HostID: base + main + 1, Size: IDs - main - 1},
+	}, func(e syscall.SysProcIDMap) bool { return e.Size == 0 })
+}
+
+// Ranges gives each service with a running container a range of ids. The zero value is ready to use.
+type Ranges struct {
+	mu   sync.Mutex
+	held map[uint32]holder // by base
+}
+
+type holder struct {
+	service uint32
+	starts  int
+}
+
+// Take returns the base of a range for one start of the service with that user id. It tries wanted first, or else a range
+// that follows from the id. So a service has the same one on every node, unless two collide.
+func (r *Ranges) Take(service, wanted uint32) (uint32, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.held == nil {
+		r.held = map[uint32]holder{}
+	}
+	first := service
+	if wanted != 0 {
+		first = (wanted - firstRange) / IDs
+	}
+	for i := range uint32(rangeCount) {
+		base := firstRange + (first+i)%rangeCount*IDs
+		if h := r.held[base]; (h.starts == 0 || h.service == service) && service/IDs != base/IDs {
+			r.held[base] = holder{service, h.starts + 1}
+			return base, nil
+		}
+	}
+	return 0, errors.New("all ranges of user ids are in use")
+}
+
+// Release undoes one Take.
+func (r *Ranges) Release(base uint32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h := r.held[base]; h.starts > 1 {
+		r.held[base] = holder{h.service, h.starts - 1}
+	} else {
+		delete(r.held, base)
+	}
+}

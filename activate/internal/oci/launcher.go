@@ -1,0 +1,92 @@
+package oci
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/shellword"
+)
+
+// launcherScript runs the scripts whose paths it reads. Its input ends when the keeper dies; then it kills the containers.
+// It outlives upgrades of the keeper, so later releases must keep to it. With "&", scripts would ignore SIGINT and SIGQUIT.
+const launcherScript = `while read -r script; do setsid -f /bin/sh "$script" </dev/null; done
+for kill in "$1"/*/` + cgroupLink + `/cgroup.kill; do echo 1 >"$kill"; done
+exec rm -rf "$1"`
+
+const runtimeTimeout = time.Minute
+
+// LauncherCommand returns the command of the shell that runs the runtime for the keeper with this root of control groups.
+func LauncherCommand(root string) []string {
+	return []string{"/bin/sh", "-c", launcherScript, "isonomia-launcher", bundlesOf(root)}
+}
+
+// PathOf returns the path at which other processes of root open a file of this one.
+func PathOf(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
+
+// Launch is the way of one container from its bundle to its program.
+type Launch struct {
+	Bundle
+	Launcher       io.Writer // the input of LauncherCommand
+	View           *os.File  // from Bundle.Make
+	Stdout, Stderr *os.File
+}
+
+// Create makes the container, whose process 1 waits for Start. With tty it also returns the master of its terminal.
+func (l Launch) Create(tty bool) (pid int, terminal *os.File, err error) {
+	args := []string{"create", "--bundle", l.path(""), "--pid-file", l.path(pidFile)}
+	if tty {
+		socket := l.path(consoleFile)
+		terminal, err = receiveTerminal(socket, func() error { return l.run(append(args, "--console-socket", socket)...) })
+	} else {
+		err = l.run(args...)
+	}
+	if err == nil {
+		pid, err = readNumber(l.path(pidFile))
+	}
+	return pid, terminal, err
+}
+
+// Start lets process 1 execute the program.
+func (l Launch) Start() error { return l.run("start") }
+
+// run has the launcher run the runtime, and waits for its exit status.
+func (l Launch) run(args ...string) error {
+	answer, status, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	defer status.Close()
+	dir, err := os.MkdirTemp(l.path(""), args[0])
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir) // a late script must not find descriptors whose numbers were reused
+	for name, f := range map[string]*os.File{"status": status, "view": l.View, "out": l.Stdout, "err": l.Stderr} {
+		err = cmp.Or(err, os.Symlink(PathOf(f), dir+"/"+name))
+	}
+	words := l.command(l.path(logFile), args...)
+	for i, w := range words {
+		words[i] = shellword.Quote(w)
+	}
+	script := fmt.Sprintf("cd %s || exit\nnsenter --mount=view %s >out 2>err\necho $? >status\n", shellword.Quote(dir), strings.Join(words, " "))
+	if err := cmp.Or(err, os.WriteFile(dir+"/script", []byte(script), 0o600), answer.SetReadDeadline(time.Now().Add(runtimeTimeout))); err != nil {
+		return err
+	}
+	if _, err := io.WriteString(l.Launcher, dir+"/script\n"); err != nil {
+		return err
+	}
+	code, err := bufio.NewReader(answer).ReadString('\n')
+	if err != nil {
+		return fmt.Errorf("wait for %s %s: %w", words[0], args[0], err)
+	}
+	if code = strings.TrimSpace(code); code != "0" {
+		return cmp.Or(loggedError(l.path(logFile)), fmt.Errorf("%s %s: exit status %s", words[0], args[0], code))
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+// Package oci has runc or crun run a container. DESIGN.md says which part of the work is the runtime's.
+package oci
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+)
+
+// Path is where the runtime and its helpers are looked for. It is fixed because the keeper has no environment.
+const Path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/run/current-system/sw/bin"
+
+// find returns the first of the programs that is installed, or "".
+func find(names ...string) string {
+	for _, name := range names {
+		for _, dir := range filepath.SplitList(Path) {
+			if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
+				return path
+			}
+		}
+	}
+	return ""
+}
+
+// Runtime returns the path of this machine's runtime, or why the machine cannot run containers.
+func Runtime() (string, error) {
+	if err := checkKernel(); err != nil {
+		return "", err
+	}
+	runtime := find("runc", "crun")
+	switch {
+	case runtime == "":
+		return "", errors.New("the package runc is not installed")
+	case find("nsenter") == "" || find("setsid") == "":
+		return "", errors.New("the package util-linux is not installed")
+	}
+	return runtime, nil
+}
+
+var checkKernel = sync.OnceValue(func() error {
+	var name unix.Utsname
+	var major, minor int
+	_ = unix.Uname(&name) // cannot fail
+	_, _ = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	allowed, missing := os.ReadFile("/proc/sys/user/max_user_namespaces")
+	ids, _ := os.ReadFile("/proc/self/uid_map")
+	group, err := confine.Of("self")
+	switch {
+	case !confine.CanView():
+		return errors.New("the agent is not root, or may not mount")
+	case slices.Compare([]int{major, minor}, []int{5, 19}) < 0: // for an overlay of idmapped layers
+		return errors.New("the kernel is older than Linux 5.19")
+	case missing != nil || strings.TrimSpace(string(allowed)) == "0":
+		return errors.New("user namespaces are disabled (sysctl user.max_user_namespaces)")
+	case !slices.Equal(strings.Fields(string(ids)), []string{"0", "0", "4294967295"}):
+		return errors.New("the agent runs in a user namespace, which has too few user ids")
+	case err != nil || unix.Access(group, unix.W_OK) != nil:
+		return errors.New("there is no writable cgroup v2")
+	}
+	return nil
+})
+
+const cgroupMount = "/sys/fs/cgroup"
+
+func isCgroup2(dir string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(dir, &st) == nil && st.Type == unix.CGROUP2_SUPER_MAGIC
+}
+
+// splitCgroup returns the mount point of a cgroup v2, and its path below that.
+func splitCgroup(dir string) (mount, path string) {
+	for mount = dir; isCgroup2(filepath.Dir(mount)); {
+		mount = filepath.Dir(mount)
+	}
+	return mount, strings.TrimPrefix(dir, mount)
+}
+
+// showOnlyCgroup2 hides the hierarchies of version 1 from the calling thread, which must end afterwards. They are the
+// keeper's business: a runtime would make groups of its own in all of them.
+func showOnlyCgroup2(group string) error {
+	mount, _ := splitCgroup(group)
+	if mount == cgroupMount {
+		return nil
+	}
+	if err := confine.OwnMounts(); err != nil {
+		return err
+	}
+	return os.NewSyscallError("mount cgroup2", unix.Mount(mount, cgroupMount, "", unix.MS_BIND, ""))
+}

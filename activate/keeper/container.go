@@ -1,0 +1,158 @@
+package keeper
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/address"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/internal/hosts"
+)
+
+// Container is what a container needs beside Spec.Root and Spec.Launch. See activate/internal/oci/DESIGN.md.
+type Container struct {
+	Hostname string `json:"hostname"`
+	// User runs the program. Outside the container its ids are those of Spec.User.
+	User User `json:"user"`
+}
+
+// ErrContainer says that a container could not be set up. Its program has not run.
+var ErrContainer = errors.New("cannot make the container")
+
+// ContainerRuntime returns the name of the runtime with which a keeper would run containers here, or why it could not.
+func ContainerRuntime() (string, error) {
+	path, err := oci.Runtime()
+	return filepath.Base(path), err
+}
+
+// forkContainer is the rest of forkInto for a container. Its process 1 becomes the keeper's child, and the start's main process.
+func (k *keeper) forkContainer(in *instance, stdout, stderr *os.File) (<-chan syscall.WaitStatus, error) {
+	if !in.group.HoldsFamily() {
+		return nil, fmt.Errorf("%w: the keeper cannot use cgroup v2", ErrContainer)
+	}
+	defer in.group.Born()
+	exit, err := k.runContainer(in, stdout, stderr)
+	if err != nil {
+		killAll(in.family, clearPatience)
+		return nil, fmt.Errorf("%w: %w", ErrContainer, err)
+	}
+	return exit, nil
+}
+
+func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan syscall.WaitStatus, err error) {
+	if in.spec.IDBase, err = k.ranges.Take(in.spec.User.UID, 0); err != nil {
+		return nil, err
+	}
+	config := in.spec.containerConfig()
+	owners, net, err := k.children.containerNamespaces(config, in.spec.OwnNetwork)
+	defer closeAll([]*os.File{owners.Layers, owners.Volumes, owners.Kept, net})
+	if err != nil {
+		return nil, fmt.Errorf("make namespaces: %w", err)
+	}
+	config.UserNamespace = oci.PathOf(owners.Layers)
+	if in.spec.OwnNetwork {
+		config.NetNamespace = oci.PathOf(net)
+	} else {
+		err = address.GiveOwn(in.group.FD, in.spec.Own, true)
+	}
+	if err := cmp.Or(err, stdout.Chmod(0o666), stderr.Chmod(0o666)); err != nil { // all its users may open /dev/stdout
+		return nil, err
+	}
+	group, version1 := in.group.Dirs()
+	launch := oci.Launch{Bundle: oci.Bundle{Cgroup: group}, Stdout: stdout, Stderr: stderr}
+	if launch.Launcher, err = k.ensureLauncher(); err != nil {
+		return nil, err
+	}
+	if launch.View, err = launch.Make(config, *in.spec.Root, owners, version1); err != nil {
+		return nil, err
+	}
+	defer launch.View.Close()
+	return k.startContainer(in, launch)
+}
+
+// startContainer has the runtime make the container, and completes it before its program runs.
+func (k *keeper) startContainer(in *instance, launch oci.Launch) (<-chan syscall.WaitStatus, error) {
+	pid, terminal, err := launch.Create(in.spec.Launch.Container.TTY)
+	if terminal != nil {
+		in.out.ends[0].Close()
+		in.out.ends[0] = terminal
+	}
+	if err != nil {
+		return nil, err
+	}
+	exit := k.children.foster(pid)
+	if in.pid = pid; exit == nil {
+		return nil, errors.New("its first process has ended")
+	}
+	if err := in.group.Admit(pid, nil); err != nil {
+		return nil, err
+	}
+	if err := k.giveContainerNames(in); err != nil {
+		in.out.say("%s may lack the names of services: %v", hosts.Path, err)
+	}
+	if status, _ := os.ReadFile(procPath(pid, "status")); bytes.Contains(status, []byte("NoNewPrivs:\t1")) && !in.spec.Launch.Container.NoNewPrivileges {
+		in.out.say("set-uid programs have no effect in containers until the node's keeper is restarted, as by a reboot")
+	}
+	err = launch.Start()
+	in.started = time.Now()
+	return exit, err
+}
+
+func (k *keeper) giveContainerNames(in *instance) error {
+	var ns unix.Stat_t
+	if err := unix.Stat(procPath(in.pid, "ns/mnt"), &ns); err != nil || !k.givesNames(in.spec) {
+		return err
+	}
+	in.spec.Namespace = confine.Namespace(ns.Ino)
+	give, err := k.firstNames(in.spec)
+	return errors.Join(err, in.spec.Namespace.Run([]int{in.pid}, give))
+}
+
+// removeContainer frees what a start has beside its processes, if it is a container.
+func (k *keeper) removeContainer(in *instance) {
+	if in.spec.IDBase == 0 || in.group == nil || !in.group.HoldsFamily() {
+		return
+	}
+	k.ranges.Release(in.spec.IDBase)
+	group, _ := in.group.Dirs()
+	if err := (oci.Bundle{Cgroup: group}).Remove(); err != nil {
+		k.log.Warn("removing the bundle of a container", "id", in.spec.ID, "error", err)
+	}
+}
+
+func (s Spec) containerConfig() oci.Config {
+	inside := s.Container.User
+	c := oci.Config{Options: s.Launch.Container, Hostname: s.Container.Hostname, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: 0o022, Groups: inside.Groups,
+		UIDs: oci.Mapping{Main: inside.UID, Service: s.User.UID, Base: s.IDBase},
+		GIDs: oci.Mapping{Main: inside.GID, Service: s.User.GID, Base: s.IDBase}}
+	if mask := s.umask(); mask >= 0 {
+		c.Umask = uint32(mask)
+	}
+	return c
+}
+
+// containerNamespaces makes the user namespaces of a container's mounts. It runs in o.Layers, which owns net. The caller
+// closes all of them, also after an error.
+func (c *children) containerNamespaces(config oci.Config, ownNetwork bool) (o confine.Owners, net *os.File, err error) {
+	uids, gids := config.UIDs, config.GIDs
+	o.Root = confine.User{UID: uids.Outside(0), GID: gids.Outside(0)}
+	only := func(id uint32) []syscall.SysProcIDMap {
+		return []syscall.SysProcIDMap{{ContainerID: int(id), HostID: int(id), Size: 1}}
+	}
+	if o.Layers, net, err = c.namespaces(uids.Extents(0), gids.Extents(0), ownNetwork); err == nil {
+		o.Volumes, _, err = c.namespaces(uids.Extents(oci.DiskBase), gids.Extents(oci.DiskBase), false)
+	}
+	if err == nil {
+		o.Kept, _, err = c.namespaces(only(uids.Service), only(gids.Service), false)
+	}
+	return o, net, err
+}

@@ -1,0 +1,111 @@
+package keeper
+
+import (
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/internal/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/priority"
+)
+
+// launcher is the shell that runs the runtime of containers, and kills them when the keeper dies. The keeper can do
+// neither: after an upgrade all its threads have no_new_privs, and PDEATHSIG ends with a change of user.
+type launcher struct {
+	mu    sync.Mutex // guards what follows; taken before children.mu
+	input *os.File   // nil: it was not needed yet
+	pid   int
+}
+
+// keptLauncher describes the launcher in a will.
+type keptLauncher struct {
+	Input int `json:"input"`
+	PID   int `json:"pid"`
+}
+
+// ensureLauncher starts the launcher unless it runs, and returns its input.
+func (k *keeper) ensureLauncher() (*os.File, error) {
+	l := &k.launcher
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.runs() {
+		return l.input, nil
+	}
+	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer null.Close()
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	l.input.Close()
+	l.input = w
+	argv := oci.LauncherCommand(k.groups.Root)
+	attr := &syscall.ProcAttr{Dir: "/", Env: []string{markName + "=" + k.home.mark + ":launcher", "PATH=" + oci.Path},
+		Files: []uintptr{r.Fd(), null.Fd(), null.Fd()}, Sys: &syscall.SysProcAttr{Setsid: true}}
+	return w, ownthread.Run(func() (err error) {
+		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(priority.DefaultSlack), 0, 0, 0)
+		k.children.mu.Lock()
+		defer k.children.mu.Unlock()
+		l.pid, err = syscall.ForkExec(argv[0], argv, attr)
+		return err
+	})
+}
+
+// runs reports whether the input has a reader. Called with mu held.
+func (l *launcher) runs() bool {
+	if l.input == nil {
+		return false
+	}
+	pipe := []unix.PollFd{{Fd: int32(l.input.Fd())}}
+	_, _ = unix.Poll(pipe, 0)
+	return pipe[0].Revents == 0
+}
+
+// launchBeforeUpgrade starts the launcher at the last moment at which it can be free of no_new_privs.
+func (k *keeper) launchBeforeUpgrade() {
+	if !k.views || k.groups.Root == "" {
+		return
+	}
+	if _, err := k.ensureLauncher(); err != nil {
+		k.log.Warn("starting the launcher of containers", "error", err)
+	}
+}
+
+// endLauncher waits for the launcher's end, so that the keeper's control group can be removed.
+func (k *keeper) endLauncher() {
+	l := &k.launcher
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.runs() {
+		return
+	}
+	exit := k.children.foster(l.pid)
+	l.input.Close()
+	select {
+	case <-exit:
+	case <-time.After(clearPatience):
+	}
+}
+
+// bequeath is called while no start is being launched, so it needs no lock.
+func (l *launcher) bequeath(open *inheritance) (kept keptLauncher, err error) {
+	if l.input != nil {
+		kept.PID = l.pid
+		kept.Input, err = open.of(l.input)
+	}
+	return kept, err
+}
+
+func (l *launcher) inherit(kept keptLauncher) {
+	if kept.Input > 0 {
+		l.input, l.pid = os.NewFile(uintptr(kept.Input), "launcher"), kept.PID
+	}
+}

@@ -1,0 +1,241 @@
+package process
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	accounts "github.com/moby/sys/user"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/rootfs"
+	"github.com/isonomia-mesh/isonomia/model/image"
+)
+
+// This file has what a container needs beside what every image gets. See activate/internal/oci/DESIGN.md.
+
+func isContainer(in activate.Instance) bool { return in.Spec.Launch.Container.Enabled }
+
+func hostnameOf(in activate.Instance) string {
+	return cmp.Or(in.Spec.Launch.Container.Hostname, in.Service)
+}
+
+// containerUser looks up the user of a container in its image.
+func containerUser(in activate.Instance, c image.Config) (user keeper.User, home string, err error) {
+	files, err := filesOf(in)
+	if err != nil {
+		return user, "", err
+	}
+	o := in.Spec.Launch.Container
+	return findUser(cmp.Or(o.User, c.RunAs, c.User), strings.Fields(o.Groups), readAccounts(files, "etc/passwd"), readAccounts(files, "etc/group"))
+}
+
+// findUser resolves "USER[:GROUP]" and more groups in the texts of /etc/passwd and /etc/group.
+func findUser(name string, more []string, passwd, group string) (user keeper.User, home string, err error) {
+	if name == "root" && passwd == "" {
+		name = "0"
+	}
+	found, err := accounts.GetExecUser(name, &accounts.ExecUser{Home: "/"}, strings.NewReader(passwd), strings.NewReader(group))
+	if err != nil {
+		return user, "", fmt.Errorf("%w; write a user of the image, or a number, as run { user = ... }", err)
+	}
+	added, err := accounts.GetAdditionalGroups(more, strings.NewReader(group))
+	if err != nil {
+		return user, "", fmt.Errorf("%w; write groups of the image, or numbers", err)
+	}
+	groups := slices.Concat([]int{found.Gid}, found.Sgids, added)
+	slices.Sort(groups)
+	if max(found.Uid, slices.Max(groups)) >= oci.IDs || min(found.Uid, groups[0]) < 0 {
+		return user, "", fmt.Errorf("user %.80q has an id beyond %d, the last of a container; write another one as run { user = ... }", name, oci.IDs-1)
+	}
+	user = keeper.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}
+	for _, g := range slices.Compact(groups) {
+		user.Groups = append(user.Groups, uint32(g))
+	}
+	return user, cmp.Or(found.Home, "/"), nil
+}
+
+// asContainer completes the keeper's spec if the instance is a container.
+func asContainer(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
+	if !isContainer(in) {
+		return s, nil
+	}
+	if _, err := oci.Runtime(); err != nil {
+		return s, fmt.Errorf("run %q as a container: %w", in.Service, err)
+	}
+	c, err := readImage(in.Package)
+	if err != nil {
+		return s, err
+	}
+	user, _, err := containerUser(in, c)
+	s.Container = &keeper.Container{Hostname: hostnameOf(in), User: user}
+	s.Root.Keep = []string{in.StateDir}
+	for _, dir := range slices.Concat(writtenDirs(in), slices.Sorted(maps.Values(in.Uses))) {
+		s.Root.Binds = append(s.Root.Binds, confine.Bind{From: dir, At: dir, ReadOnly: true})
+	}
+	s.Notify = ""
+	s.Env = slices.DeleteFunc(s.Env, func(entry string) bool { // an image expects none of these defaults
+		name, _, _ := strings.Cut(entry, "=")
+		_, given := in.Spec.Env[name]
+		return name == "NOTIFY_SOCKET" || !given && slices.Contains([]string{"USER", "LANG", "TMPDIR", "WATCHDOG_USEC"}, name)
+	})
+	return s, err
+}
+
+// writtenDirs returns the directories with the instance's files and secrets.
+func writtenDirs(in activate.Instance) (dirs []string) {
+	if len(in.Spec.Files) > 0 {
+		dirs = append(dirs, in.FilesDir())
+	}
+	if len(in.Secrets) > 0 {
+		dirs = append(dirs, in.CredentialsDir())
+	}
+	return dirs
+}
+
+// furnishContainer gives a container a /tmp, and lets all its users read its files and secrets.
+func furnishContainer(in activate.Instance, files *rootfs.FS) (err error) {
+	if !isContainer(in) {
+		return nil
+	}
+	if _, missing := files.Lstat("tmp"); missing != nil {
+		tmp := filepath.Join(workOf(in), "upper", "tmp")
+		err = cmp.Or(os.Mkdir(tmp, 0o700), os.Chmod(tmp, fs.ModeSticky|0o777))
+	}
+	for _, dir := range writtenDirs(in) {
+		err = errors.Join(err, shareInside(dir))
+	}
+	return err
+}
+
+// shareInside closes the directory above dir to the node's users, and opens dir to all who get there by a mount.
+func shareInside(dir string) error {
+	if err := os.Chmod(filepath.Dir(dir), 0o700); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := d.Info()
+		if err != nil {
+			return err
+		}
+		reading := info.Mode() & 0o500
+		return root.Chmod(name, info.Mode()|reading>>3|reading>>6)
+	})
+}
+
+// convertVolumes changes the owners in volumes that were last used with the other isolation.
+func convertVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User, binds []confine.Bind) error {
+	for _, b := range binds {
+		if !b.Volume {
+			continue
+		}
+		heir, convert := *user, idForProcess
+		if isContainer(in) {
+			main, _, err := containerUser(in, c)
+			if err != nil {
+				return err
+			}
+			heir, convert = heirOf(files, b.At, main), idForContainer
+		}
+		err := statedir.Reown(b.From, func(o statedir.Owner) statedir.Owner {
+			return statedir.Owner{UID: convert(o.UID, int(heir.UID)), GID: convert(o.GID, int(heir.GID))}
+		})
+		if err != nil {
+			return fmt.Errorf("hand over the volume %s: %w", b.At, err)
+		}
+	}
+	return nil
+}
+
+// heirOf returns which user of a container gets what a process has written to a volume. Root will mostly become the user
+// that has this directory in the image.
+func heirOf(files *rootfs.FS, volume string, main keeper.User) keeper.User {
+	if info, err := files.Stat(volume); err == nil && main.UID == 0 {
+		if st, ok := info.Sys().(*syscall.Stat_t); ok && max(st.Uid, st.Gid) < oci.IDs {
+			return keeper.User{UID: st.Uid, GID: st.Gid}
+		}
+	}
+	return main
+}
+
+func isContainerID(id int) bool { return id/oci.IDs == oci.DiskBase/oci.IDs }
+
+// idForContainer returns what a container's volume stores for an id. Low ids are the image's own.
+func idForContainer(id, heir int) int {
+	switch {
+	case isContainerID(id):
+		return id
+	case id < oci.IDs:
+		return oci.DiskBase + id
+	}
+	return oci.DiskBase + heir
+}
+
+// idForProcess is the reverse. Only a process of root has several users.
+func idForProcess(id, heir int) int {
+	switch {
+	case !isContainerID(id):
+		return id
+	case heir == 0:
+		return id - oci.DiskBase
+	}
+	return heir
+}
+
+// runIn runs the command in the container whose process 1 is pid.
+func (b Beside) runIn(ctx context.Context, container oci.Bundle, pid int) (int, error) {
+	e := oci.Exec{Argv: b.Argv, Env: slices.Clone(b.Env), Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr, Terminal: b.Terminal != ""}
+	if e.Terminal {
+		e.Env = append(e.Env, "TERM="+b.Terminal)
+	}
+	if err := confine.Join(pid); err != nil {
+		return 0, err
+	}
+	return container.Exec(ctx, e)
+}
+
+// probeContainer runs a health command in a container.
+func probeContainer(ctx context.Context, pid int, argv []string) error {
+	said, code, err := Ask(ctx, pid, argv)
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("health command %q: no answer in time%s", argv[0], lastLine([]byte(said)))
+	case err == nil && code != 0:
+		return fmt.Errorf("health command %q: exit status %d%s", argv[0], code, lastLine([]byte(said)))
+	}
+	return err
+}
+
+// suggestContainer returns a hint for an image that has failed as a process, or "".
+func suggestContainer(in activate.Instance, output []string) string {
+	if !in.Spec.Launch.Image || isContainer(in) {
+		return ""
+	}
+	said := strings.ToLower(strings.Join(output, "\n"))
+	for _, sign := range []string{"not permitted", "as root", "be root", "not root", "only root", "nonroot", "non-root", "privilege", "pid 1", "process 1"} {
+		if strings.Contains(said, sign) {
+			return `it seems to need root, several users or process 1: add isolation = "container" to the service`
+		}
+	}
+	return `if the image runs under Docker, add isolation = "container" to the service`
+}
