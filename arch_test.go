@@ -87,9 +87,10 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/address":         {[]string{"model/types", "activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":         {nil, []string{"golang.org/x/sys"}},
 	"activate/keeper/logs":     {nil, nil},
-	"activate/keeper":          {[]string{"model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/internal/sockhook", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
+	"activate/keeper":          {[]string{"activate/internal/oci", "model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/internal/sockhook", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
+	"activate/internal/oci":    {[]string{"activate/confine", "model/rights", "model/state"}, []string{"golang.org/x/sys", "github.com/moby/profiles/seccomp", "github.com/opencontainers/runtime-spec"}},
 	"activate/acceptor":        {nil, nil},
-	"activate/process":         {[]string{"model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys"}},
+	"activate/process":         {[]string{"activate/internal/oci", "model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys", "github.com/moby/sys/user"}},
 
 	"node/internal/alerts":       {[]string{"model/health", "model/state", "node/api", "node/internal/notify", "node/peer", "node/trust", "node/view"}, nil},
 	"node/internal/notify":       {[]string{"activate/runner", "model/health", "model/state", "node/api"}, []string{"github.com/wneessen/go-mail"}},

@@ -33,8 +33,8 @@ const (
 )
 
 // OwnersFor returns the form of its image that an instance runs from.
-func OwnersFor(user string, _ state.Launch) Owners {
-	if user == "root" || user == "0" {
+func OwnersFor(user string, l state.Launch) Owners {
+	if user == "root" || user == "0" || l.Container.Enabled {
 		return ImageOwners
 	}
 	return OneOwner
