@@ -150,7 +150,7 @@ race: deps ## all tests under the race detector
 
 CONCURRENT := ./internal/locks ./internal/wait ./mesh ./activate/address ./activate/keeper ./activate/process ./node/agent/reports \
   ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/tunnel ./node/internal/alerts ./node/internal/backup \
-  ./node/internal/usage ./node/internal/https ./internal/web ./node/internal/ingress ./internal/accesslog
+  ./node/internal/usage ./node/internal/https ./internal/web ./node/internal/ingress ./internal/accesslog ./node/internal/forward ./node/internal/network
 race-quick: deps ## the race detector on the concurrent packages whose tests are quick
 	CGO_ENABLED=1 go test -race -vet off -timeout 20m -skip $(LONG) $(CONCURRENT)
 

@@ -20,10 +20,11 @@ import (
 
 // Deadlines of what the service does itself.
 const (
-	dialTimeout   = time.Second
-	askTimeout    = 20 * time.Second
-	reportTimeout = 3 * time.Second
-	holdPause     = 20 * time.Millisecond
+	dialTimeout       = time.Second
+	dependencyTimeout = 3 * time.Second // the first connection to another node starts two proxies
+	askTimeout        = 20 * time.Second
+	reportTimeout     = 3 * time.Second
+	holdPause         = 20 * time.Millisecond
 )
 
 type service struct {
@@ -77,7 +78,7 @@ func newService(env func(string) string) (*service, error) {
 	boot := make([]byte, 6)
 	rand.Read(boot)
 	s.event = event{Service: env("ISONOMIA_SERVICE"), Version: env("VERSION"), Node: env("ISONOMIA_NODE"),
-		Epoch: env("ISONOMIA_EPOCH"), PID: os.Getpid(), Boot: hex.EncodeToString(boot), Deps: tryAll(deps, dialTimeout)}
+		Epoch: env("ISONOMIA_EPOCH"), PID: os.Getpid(), Boot: hex.EncodeToString(boot), Deps: tryAll(deps, dependencyTimeout)}
 	if s.port != "" {
 		if s.Address = env("ADDRESS"); s.Address == "" {
 			s.Address = net.JoinHostPort(s.host, s.port)
