@@ -31,6 +31,7 @@ type operation struct {
 
 	dryRun               bool
 	yes, noWait, rebuild bool
+	insecure             []string // registries
 	inventories          []string
 	given                []config.Argument // values for variables
 	replace              bool              // deploy: replace the system even if the model seems unrelated

@@ -42,6 +42,7 @@ type devCluster struct {
 	nodes []*child.Agent
 
 	given       []config.Argument // values for variables of the model
+	insecure    []string          // registries
 	givenSystem func() bool
 }
 
@@ -74,6 +75,7 @@ func newDevCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&data, "data", "", "`DIR` for the nodes' data, which is kept (default: a temporary one)")
 	systemFlag(cmd, &system)
 	valueFlags(cmd, &d.given)
+	insecureFlag(cmd, &d.insecure)
 	_ = cmd.MarkFlagDirname("data")
 	return cmd
 }
@@ -279,7 +281,7 @@ func (d *devCluster) await(ctx context.Context, try func() error) error {
 // deploy runs the deploy command through the first node. If that fails, it prints the error and leaves the cluster
 // running for inspection.
 func (d *devCluster) deploy(ctx context.Context, system, dir string) error {
-	op := &operation{console: d.console, kind: deployKind, client: d.nodes[0].Client, yes: true, why: "isonomia dev",
+	op := &operation{console: d.console, kind: deployKind, client: d.nodes[0].Client, yes: true, why: "isonomia dev", insecure: d.insecure,
 		given: d.given, givenSystem: d.givenSystem}
 	op.req = api.PlanRequest{System: system, Kind: deployKind}
 	defer func() { _ = op.client.EndUpload(ctx) }() // otherwise the node ends it after a time

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,13 @@ func (op *operation) modelFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
 	_ = cmd.MarkFlagFilename("inventory")
 	valueFlags(cmd, &op.given)
+	insecureFlag(cmd, &op.insecure)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
+}
+
+func insecureFlag(cmd *cobra.Command, registries *[]string) {
+	cmd.Flags().StringSliceVar(registries, "insecure-registry", nil, "`HOST[:PORT]` of a registry that may get its login over plain HTTP (repeatable)")
+	_ = cmd.RegisterFlagCompletionFunc("insecure-registry", cobra.NoFileCompletions)
 }
 
 // valueFlags adds the flags that set a model's variables.
@@ -50,7 +57,8 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 	}
 	show := op.display()
 	defer show.Close()
-	ch, err := op.flows(op.client, op.showing(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild})
+	ch, err := op.flows(op.client, op.showing(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
+		InsecureRegistries: strings.Join(op.insecure, ",")})
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ import (
 const maxLinks = 40
 
 // PackageFS returns the files of a package without unpacking it, for one goroutine. Symlinks are followed. Read
-// directories with fs.ReadDir.
+// directories with fs.ReadDir. The Sys of a FileInfo is its *tree.Entry.
 func (s *Store) PackageFS(ctx context.Context, root ID) (fs.FS, error) {
 	top, err := s.trees.Root(root, tree.Package)
 	if err != nil {
@@ -140,7 +140,7 @@ func (i entryInfo) Name() string       { return i.entry.Name }
 func (i entryInfo) Size() int64        { return int64(i.entry.Size) }
 func (i entryInfo) ModTime() time.Time { return time.Time{} }
 func (i entryInfo) IsDir() bool        { return i.entry.Kind == tree.Dir }
-func (i entryInfo) Sys() any           { return nil }
+func (i entryInfo) Sys() any           { return i.entry }
 
 func (i entryInfo) Mode() fs.FileMode {
 	mode := fs.FileMode(i.entry.Mode).Perm()

@@ -3,7 +3,6 @@ package pack
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -14,7 +13,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -26,7 +24,7 @@ import (
 
 const (
 	maxDocument = 4 << 20 // bytes of an index, a manifest or a configuration
-	maxLayers   = 1000
+	maxLayers   = image.MaxLayers
 	maxIndexes  = 8 // depth of nested indexes
 )
 
@@ -35,6 +33,10 @@ type layered struct {
 	system string // the required platform; "": any
 	config []byte
 	layers []func() (io.ReadCloser, error) // the lowest first; tar, compressed or not
+
+	// Digests of the layers and of the manifest, if there is one.
+	digests  []string
+	manifest string
 }
 
 // Image unpacks a container image into dir, in the layout that package image describes. The path at is an OCI layout, an archive
@@ -49,21 +51,16 @@ func StageImage(at, system string, to *upload.Stage) (image.Config, error) {
 }
 
 func readImage(at, system string, unpack func(layered) (image.Config, error)) (image.Config, error) {
-	files, err := openImage(at)
+	o, err := OpenImage(at, system)
 	if err != nil {
 		return image.Config{}, err
 	}
-	defer files.Close()
-	l, err := openLayout(files, system)
-	if err != nil {
-		return image.Config{}, err
-	}
-	l.system = system
-	return unpack(l)
+	defer o.Close(false)
+	return unpack(o.layered)
 }
 
 // openImage opens a directory or an archive. Nothing in it leads to other files of this machine.
-func openImage(at string) (upload.Dir, error) {
+func openImage(at string) (fileSet, error) {
 	info, err := os.Stat(at)
 	if err != nil {
 		return nil, err
@@ -72,6 +69,14 @@ func openImage(at string) (upload.Dir, error) {
 		root, err := os.OpenRoot(at)
 		return upload.Disk{Root: root}, err
 	}
+	f, err := os.Open(at)
+	if err != nil {
+		return nil, err
+	}
+	if files, ok := indexTar(f); ok {
+		return files, nil
+	}
+	f.Close()
 	stage, err := upload.NewStage()
 	if err != nil {
 		return nil, err
@@ -82,7 +87,7 @@ func openImage(at string) (upload.Dir, error) {
 	return stage, nil
 }
 
-func openLayout(files upload.Dir, system string) (layered, error) {
+func openLayout(files fileSet, system string) (layered, error) {
 	index, err := document(files, "index.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return openSaved(files)
@@ -94,7 +99,7 @@ func openLayout(files upload.Dir, system string) (layered, error) {
 }
 
 // openIndex finds the image for a system in an index of OCI.
-func openIndex(files upload.Dir, raw []byte, system string, more int) (layered, error) {
+func openIndex(files fileSet, raw []byte, system string, more int) (layered, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(raw))
 	if err != nil {
 		return layered{}, fmt.Errorf("read the image's index: %w", err)
@@ -116,11 +121,12 @@ func openIndex(files upload.Dir, raw []byte, system string, more int) (layered, 
 	if err != nil {
 		return layered{}, fmt.Errorf("read the image's manifest: %w", err)
 	}
-	l := layered{}
+	l := layered{manifest: chosen.Digest.String()}
 	if l.config, err = blob(files, m.Config.Digest); err != nil {
 		return layered{}, err
 	}
 	for _, layer := range m.Layers {
+		l.digests = append(l.digests, layer.Digest.String())
 		l.layers = append(l.layers, func() (io.ReadCloser, error) {
 			f, err := files.Open(blobPath(layer.Digest))
 			return checked{f, bufio.NewReaderSize(f, 1<<20), sha256.New(), layer.Digest.Hex}.orError(err)
@@ -155,7 +161,7 @@ func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 }
 
 // openSaved reads an image in the format of older versions of docker save.
-func openSaved(files upload.Dir) (layered, error) {
+func openSaved(files fileSet) (layered, error) {
 	raw, err := document(files, "manifest.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return layered{}, errors.New("it is no container image: it has neither index.json nor manifest.json; docker save writes one")
@@ -184,7 +190,7 @@ func openSaved(files upload.Dir) (layered, error) {
 }
 
 // document reads a file of bounded size.
-func document(files upload.Dir, name string) ([]byte, error) {
+func document(files fileSet, name string) ([]byte, error) {
 	f, err := files.Open(clean(name))
 	if err != nil {
 		return nil, err
@@ -200,7 +206,7 @@ func document(files upload.Dir, name string) ([]byte, error) {
 func blobPath(h v1.Hash) string { return path.Join("blobs", h.Algorithm, h.Hex) }
 
 // blob reads a document that is named by its digest.
-func blob(files upload.Dir, h v1.Hash) ([]byte, error) {
+func blob(files fileSet, h v1.Hash) ([]byte, error) {
 	raw, err := document(files, blobPath(h))
 	if err != nil {
 		return nil, err
@@ -220,17 +226,26 @@ func (l layered) unpack(dir string) (c image.Config, err error) {
 	return c, err
 }
 
-// unpackTo applies the layers, and writes the image's configuration beside them.
-func (l layered) unpackTo(to target) (image.Config, error) {
+// settings reads the image's configuration.
+func (l layered) settings() (v1.Config, error) {
 	said, err := v1.ParseConfigFile(bytes.NewReader(l.config))
 	if err != nil {
-		return image.Config{}, fmt.Errorf("read the image's configuration: %w", err)
+		return v1.Config{}, fmt.Errorf("read the image's configuration: %w", err)
 	}
 	if is := said.OS + "/" + said.Architecture; said.OS != "" && said.Architecture != "" && l.system != "" && is != l.system {
-		return image.Config{}, fmt.Errorf("it is for %s, and not for %s", is, l.system)
+		return v1.Config{}, fmt.Errorf("it is for %s, and not for %s", is, l.system)
 	}
 	if len(l.layers) > maxLayers {
-		return image.Config{}, fmt.Errorf("the image has %d layers, more than %d", len(l.layers), maxLayers)
+		return v1.Config{}, fmt.Errorf("the image has %d layers, more than %d", len(l.layers), maxLayers)
+	}
+	return said.Config, nil
+}
+
+// unpackTo applies the layers, and writes the image's configuration beside them.
+func (l layered) unpackTo(to target) (image.Config, error) {
+	said, err := l.settings()
+	if err != nil {
+		return image.Config{}, err
 	}
 	if err := errors.Join(to.Chmod(".", 0o755), to.Mkdir(image.Root, 0o755)); err != nil {
 		return image.Config{}, err
@@ -242,14 +257,16 @@ func (l layered) unpackTo(to target) (image.Config, error) {
 	defer files.Close()
 	u := newLayers(files.(target))
 	for i, open := range l.layers {
-		if err := u.apply(open); err != nil {
+		if err := readLayer(open, u.apply); err != nil {
 			return image.Config{}, fmt.Errorf("layer %d: %w", i+1, err)
 		}
 	}
-	c, err := configOf(said.Config, files)
+	c, err := configOf(said)
 	if err != nil {
 		return c, err
 	}
+	accounts, _ := document(files, "etc/passwd") // an image need not have one
+	c.User, c.Home = image.LookupUser(string(accounts), said.User)
 	c.Modes = u.special()
 	raw, err := json.Marshal(c)
 	if err == nil && len(raw) > image.MaxConfig {
@@ -265,7 +282,7 @@ func (l layered) unpackTo(to target) (image.Config, error) {
 }
 
 // configOf returns the parts of an image's configuration that Isonomia supports.
-func configOf(said v1.Config, files upload.Dir) (image.Config, error) {
+func configOf(said v1.Config) (image.Config, error) {
 	c := image.Config{Entrypoint: said.Entrypoint, Cmd: said.Cmd, Env: said.Env, Dir: path.Join("/", said.WorkingDir)}
 	for v := range said.Volumes {
 		c.Volumes = append(c.Volumes, path.Join("/", v))
@@ -273,24 +290,8 @@ func configOf(said v1.Config, files upload.Dir) (image.Config, error) {
 	slices.Sort(c.Volumes)
 	c.Volumes = slices.Compact(c.Volumes)
 	c.Ports = state.SortedKeys(said.ExposedPorts)
-	c.User, c.Home = whoRuns(said.User, files)
 	c.StopSignal = signalName(said.StopSignal)
 	return c, c.Check()
-}
-
-// whoRuns returns the name and home directory of an image's user. user is a name or a uid, optionally with a group.
-func whoRuns(user string, files upload.Dir) (name, home string) {
-	user, _, _ = strings.Cut(cmp.Or(user, "0"), ":")
-	accounts, _ := document(files, "etc/passwd") // an image need not have one
-	for line := range strings.Lines(string(accounts)) {
-		if f := strings.Split(strings.TrimSpace(line), ":"); len(f) == 7 && (f[0] == user || f[2] == user) {
-			return f[0], f[5]
-		}
-	}
-	if _, err := strconv.Atoi(user); err != nil {
-		return user, ""
-	}
-	return "", ""
 }
 
 // signals maps the numbers of the supported stop signals to their names.
@@ -309,6 +310,6 @@ func signalName(s string) string {
 
 // Image downloads the layers and unpacks the image into dir.
 func (p *Pulled) Image(dir string, progress func(came, total int64)) (image.Config, error) {
-	p.progress = progress
+	p.blobs.expect(p.digests, progress)
 	return p.unpack(dir)
 }

@@ -60,6 +60,21 @@ func Remember(cache, digest, system string, k Known) {
 	}
 }
 
+// anySystem stands in the cache key of a layer.
+const anySystem = "layer"
+
+// RecallLayer returns the tree that this machine has made of the layer with a digest, or "".
+func RecallLayer(cache, digest string) string {
+	var k Known
+	if raw, err := os.ReadFile(knownPath(cache, digest, anySystem)); err != nil || json.Unmarshal(raw, &k) != nil {
+		return ""
+	}
+	return k.Tree
+}
+
+// RememberLayer stores the cache entry for a layer.
+func RememberLayer(cache, digest, tree string) { Remember(cache, digest, anySystem, Known{Tree: tree}) }
+
 // FileDigest returns a digest of a file's content, or "" if path is a directory or cannot be read.
 func FileDigest(path string) string {
 	sum, err := digestOf(path)

@@ -26,7 +26,7 @@ const (
 
 const maxLinks = 40 // on the way to a file
 
-// layers applies the layers of an image to a directory, in order. No name or link in a layer can escape the directory.
+// layers applies the layers of an image to the directory of a flat package. No name or link in a layer can escape the directory.
 // The caller owns the files and may read and write them. The field modes records restricted permissions.
 type layers struct {
 	root    target
@@ -40,13 +40,14 @@ func newLayers(root target) *layers {
 	return &layers{root: root, modes: map[string]fs.FileMode{}, room: maxBytes}
 }
 
-func (l *layers) apply(open func() (io.ReadCloser, error)) error {
+// readLayer passes the tar archive of a layer to use.
+func readLayer(open func() (io.ReadCloser, error), use func(archive io.Reader) error) error {
 	packed, err := open()
 	if err != nil {
 		return err
 	}
 	defer packed.Close()
-	r := bufio.NewReader(packed)
+	r := bufio.NewReaderSize(packed, 64<<10)
 	begin, err := r.Peek(8)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -60,11 +61,19 @@ func (l *layers) apply(open func() (io.ReadCloser, error)) error {
 			break
 		}
 	}
+	if err := use(plain); err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, r) // the digest is verified at EOF
+	return err
+}
+
+func (l *layers) apply(plain io.Reader) error {
 	l.added = map[string]bool{}
 	for t := tar.NewReader(plain); ; {
 		h, err := t.Next()
 		if errors.Is(err, io.EOF) {
-			break
+			return nil
 		}
 		if err == nil {
 			err = l.entry(h, t)
@@ -77,8 +86,6 @@ func (l *layers) apply(open func() (io.ReadCloser, error)) error {
 			return fmt.Errorf("%s%w", name, err)
 		}
 	}
-	_, err = io.Copy(io.Discard, r) // the digest is verified at EOF
-	return err
 }
 
 func (l *layers) entry(h *tar.Header, content io.Reader) error {
@@ -308,7 +315,7 @@ func (c checked) Read(b []byte) (int, error) {
 	n, err := c.from.Read(b)
 	c.sum.Write(b[:n])
 	if errors.Is(err, io.EOF) && hex.EncodeToString(c.sum.Sum(nil)) != c.want {
-		err = errors.New("its content has another digest: it is damaged")
+		err = errDamaged
 	}
 	return n, err
 }

@@ -1,12 +1,15 @@
 package pack
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,6 +21,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
 	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -26,33 +30,123 @@ import (
 type Pulled struct {
 	Digest string // of the image for one system
 	layered
-	progress func(came, total int64)
+	blobs *blobs
 }
 
 // Pull fetches an image's manifest from its registry, with the credentials that docker login has stored on this machine. If the
 // registry refuses them, Pull calls secret with a name such as registry-ghcr-io. secret returns USER:PASSWORD, or nil.
 func Pull(ctx context.Context, at, system string, secret func(name string) []byte) (*Pulled, error) {
+	return PullWith(ctx, at, PullOptions{System: system, Secret: secret})
+}
+
+// PullOptions configure PullWith.
+type PullOptions struct {
+	System   string
+	Secret   func(name string) []byte
+	Cache    string   // where unfinished downloads are kept; "": nowhere
+	Insecure []string // registries, as HOST[:PORT], that may be used with a login over plain HTTP
+	Hurry    bool     // the caller can do without the registry, and does not wait long for it
+}
+
+// How long a registry may take for an image's manifest and configuration.
+const (
+	manifestWithin = 2 * time.Minute
+	hurryWithin    = 10 * time.Second
+)
+
+// ErrUnavailable means that a registry has failed to say whether it has an image.
+var ErrUnavailable = errors.New("the registry is not available")
+
+// RegistryOf returns the HOST[:PORT] in the name of an image; "" if that is invalid.
+func RegistryOf(at string) string {
 	ref, err := name.ParseReference(at)
 	if err != nil {
+		return ""
+	}
+	return ref.Context().RegistryStr()
+}
+
+// PullWith is Pull with options.
+func PullWith(ctx context.Context, at string, opts PullOptions) (*Pulled, error) {
+	r := puller{PullOptions: opts, insecure: slices.Contains(opts.Insecure, RegistryOf(at))}
+	var naming []name.Option
+	if r.insecure {
+		naming = append(naming, name.Insecure)
+	}
+	var err error
+	if r.ref, err = name.ParseReference(at, naming...); err != nil {
 		return nil, err
 	}
-	platform, err := v1.ParsePlatform(system)
+	if r.platform, err = v1.ParsePlatform(opts.System); err != nil {
+		return nil, err
+	}
+	within, tries := manifestWithin, downloadTries
+	if opts.Hurry {
+		within = hurryWithin
+	}
+	ctx, cancel := context.WithCancelCause(ctx) // no deadline, because the library keeps it for the layers
+	defer time.AfterFunc(within, func() { cancel(fmt.Errorf("it has not answered in %s", within)) }).Stop()
+	for pause := downloadPause; ; pause *= 2 {
+		p, err := r.logIn(ctx)
+		if err == nil || !isOutage(err) && ctx.Err() == nil {
+			return p, refusal(err)
+		}
+		if tries--; tries == 0 || ctx.Err() != nil {
+			return nil, fmt.Errorf("%w: %w", ErrUnavailable, cmp.Or(context.Cause(ctx), refusal(err)))
+		}
+		wait.For(ctx, pause)
+	}
+}
+
+// isOutage tells a failure of the registry or the network from a fault of the image.
+func isOutage(err error) bool {
+	return isTemporary(err) && (errors.As(err, new(*transport.Error)) || errors.As(err, new(net.Error)) || errors.Is(err, io.ErrUnexpectedEOF))
+}
+
+type puller struct {
+	PullOptions
+	ref      name.Reference
+	platform *v1.Platform
+	insecure bool
+}
+
+// logIn asks for the image with this machine's login, and then with the cluster's.
+func (r puller) logIn(ctx context.Context) (*Pulled, error) {
+	registry := r.ref.Context().RegistryStr()
+	auth, err := authn.Resolve(ctx, authn.DefaultKeychain, r.ref.Context())
 	if err != nil {
 		return nil, err
 	}
-	ask := func(auth remote.Option) (v1.Image, error) {
-		return remote.Image(ref, remote.WithContext(ctx), auth, remote.WithPlatform(*platform), remote.WithTransport(client.Transport))
-	}
-	img, err := ask(remote.WithAuthFromKeychain(authn.DefaultKeychain))
-	secretName := secretOf(ref.Context().RegistryStr())
-	if errors.Is(refusal(err), errRefused) {
-		if user, password, ok := strings.Cut(strings.TrimRight(string(secret(secretName)), "\r\n"), ":"); ok {
-			img, err = ask(remote.WithAuth(&authn.Basic{Username: user, Password: password}))
+	p, err := r.ask(ctx, auth)
+	if errors.Is(err, errPlainHTTP) { // the image may need no login
+		if p, err := r.ask(ctx, authn.Anonymous); !errors.Is(refusal(err), errRefused) {
+			return p, err
 		}
 	}
-	if err = refusal(err); errors.Is(err, errRefused) {
-		return nil, fmt.Errorf("%w: give USER:PASSWORD to isonomia secret set %s, or use docker login", err, secretName)
+	if errors.Is(refusal(err), errRefused) {
+		if user, password, ok := strings.Cut(strings.TrimRight(string(r.Secret(secretOf(registry))), "\r\n"), ":"); ok {
+			p, err = r.ask(ctx, &authn.Basic{Username: user, Password: password})
+		}
 	}
+	switch {
+	case errors.Is(err, errPlainHTTP), errors.Is(err, http.ErrSchemeMismatch) && r.ref.Context().Scheme() == "https":
+		return nil, fmt.Errorf("%w: give the registry TLS, or allow that with --insecure-registry %s", errPlainHTTP, registry)
+	case errors.Is(refusal(err), errRefused):
+		return nil, fmt.Errorf("%w: give USER:PASSWORD to isonomia secret set %s, or use docker login", refusal(err), secretOf(registry))
+	}
+	return p, err
+}
+
+func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, error) {
+	repo, via := r.ref.Context(), client.Transport
+	if auth != authn.Anonymous && !r.insecure {
+		via = loginGuard{via}
+	}
+	via, err := transport.NewWithContext(ctx, repo.Registry, auth, via, []string{repo.Scope(transport.PullScope)})
+	if err != nil {
+		return nil, err
+	}
+	img, err := remote.Image(r.ref, remote.WithContext(ctx), remote.WithPlatform(*r.platform), remote.WithTransport(via))
 	if err != nil {
 		return nil, err
 	}
@@ -67,27 +161,14 @@ func Pull(ctx context.Context, at, system string, secret func(name string) []byt
 	if err != nil {
 		return nil, err
 	}
-	all, err := img.Layers()
-	if err != nil {
+	p := &Pulled{Digest: hash.String(), layered: layered{system: r.System, manifest: hash.String()},
+		blobs: &blobs{repo: repo, image: img, all: m.Layers, client: &http.Client{Transport: via, CheckRedirect: checkRedirect}, cache: r.Cache, pause: downloadPause}}
+	if p.config, err = img.RawConfigFile(); err != nil {
 		return nil, err
 	}
-	p := &Pulled{Digest: hash.String(), layered: layered{system: system}}
-	if p.config, err = img.RawConfigFile(); err != nil {
-		return nil, refusal(err)
-	}
-	came, total := int64(0), int64(0)
-	for i, layer := range all {
-		total += m.Layers[i].Size
-		p.layers = append(p.layers, func() (io.ReadCloser, error) {
-			r, err := layer.Compressed() // checks the digest at its end
-			if err != nil {
-				return nil, refusal(err)
-			}
-			return stallable(r, func(n int) {
-				came += int64(n)
-				p.progress(came, total)
-			}), nil
-		})
+	for _, d := range m.Layers {
+		p.digests = append(p.digests, d.Digest.String())
+		p.layers = append(p.layers, func() (io.ReadCloser, error) { return p.blobs.open(ctx, d) })
 	}
 	return p, nil
 }
@@ -153,6 +234,5 @@ func (s *stalling) Close() error {
 
 // Stage is like Image, but does not depend on what this machine's file system can hold.
 func (p *Pulled) Stage(to *upload.Stage, progress func(came, total int64)) (image.Config, error) {
-	p.progress = progress
-	return p.unpackTo(to)
+	return p.Original().Flatten(to, progress)
 }

@@ -75,9 +75,11 @@ func create(at string, e layer.Entry) error {
 func fill(dir string, files layer.Diff, data io.Reader) error {
 	slices.SortFunc(files, func(a, b layer.Change) int { return cmp.Compare(a.Offset, b.Offset) })
 	var at int64
-	for _, c := range files {
-		_, err := io.CopyN(io.Discard, data, c.Offset-at)
-		if err == nil {
+	for i, c := range files {
+		var err error
+		if c.Offset < at { // the image has this layer twice
+			err = copyFile(filepath.Join(dir, c.Path), filepath.Join(dir, files[i-1].Path), c.Size)
+		} else if _, err = io.CopyN(io.Discard, data, c.Offset-at); err == nil {
 			err = createFile(filepath.Join(dir, c.Path), data, c.Size)
 		}
 		if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/rootfs"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/rights"
@@ -198,10 +199,11 @@ func (c *scratchSite) module(m drill.Member) activate.Module {
 }
 
 func (c *scratchSite) prepare(ctx context.Context, m drill.Member) error {
+	packages := rootfs.Store{Dir: c.agent.cfg.Packages, Objects: c.store}
 	for _, tree := range m.Spec.Spec.Packages() {
 		root, err := snapshotstore.ParseID(tree)
 		if err == nil {
-			err = c.store.Materialise(ctx, root, filepath.Join(c.agent.cfg.Packages, tree))
+			err = packages.Unpack(ctx, root, rootfs.OwnersFor(m.Spec.Spec.User, m.Spec.Spec.Launch))
 		}
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,9 +14,21 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/rootfs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
+
+// unpackImage adds the form of its image that an instance needs, if the package was laid out for another instance.
+func (a *Agent) unpackImage(ctx context.Context, _ *state.State, r state.Instance) error {
+	if !r.Spec.Launch.Image {
+		return nil
+	}
+	if _, err := rootfs.Open(filepath.Join(a.cfg.Packages, r.Spec.Package), rootfs.OwnersFor(r.Spec.User, r.Spec.Launch)); err == nil {
+		return nil
+	}
+	return a.cfg.FetchPackage(ctx, r.Spec.Package)
+}
 
 // A package may contain passwords, so only the services that use it may read it. Several services can share one. So its directory has an
 // access control list with the group of each such service. Dependents that use a service's files are in that group, too.

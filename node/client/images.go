@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // image sends a container image to the node as a package. A tag in a registry can change; the package holds the image that it names now.
@@ -24,13 +26,9 @@ func (s *shipment) image(ctx context.Context, svc *config.Service, pkg config.Pa
 	if err != nil {
 		return err
 	}
-	key := pkg.Location + " for " + system
-	done, ok := s.images[key]
-	if !ok {
-		if done, err = s.unpackImage(ctx, system, svc, pkg); err != nil {
-			return err
-		}
-		s.images[key] = done
+	done, err := (&imageShipment{shipment: s, svc: svc, pkg: pkg, platform: system}).bring(ctx)
+	if err != nil {
+		return err
 	}
 	s.notes = append(s.notes, source.ImageNotes(svc, done.Said)...)
 	source.ForSystem(svc, pkg, system, done.Tree, s.trees)
@@ -51,34 +49,118 @@ func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
 	return s.members, nil
 }
 
-// unpackImage unpacks an image and sends it, unless the node has it from an earlier deployment.
-func (s *shipment) unpackImage(ctx context.Context, system string, svc *config.Service, pkg config.Package) (k pack.Known, err error) {
-	digest, lay := "", (func(to *upload.Stage) (image.Config, error))(nil)
-	if pkg.Registry {
-		p, err := pack.Pull(ctx, pkg.Location, system, func(name string) []byte {
-			secret, _ := s.API.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
-			return secret.Value
-		})
-		if err != nil {
-			return k, imageError(svc, pkg, err)
-		}
-		if digest = p.Digest; !strings.Contains(pkg.Location, "@") {
-			s.note(fmt.Sprintf("%s is %s now.", pkg.Location, digest))
-		}
-		lay = func(to *upload.Stage) (image.Config, error) {
-			m := s.begin("getting the image of " + svc.Name)
-			defer m.end()
-			return p.Stage(to, m.set)
-		}
-	} else {
-		if err := source.CheckPackage(s.model.Dir, svc, pkg); err != nil {
+// imageShipment is the part of a shipment for one image of one service.
+type imageShipment struct {
+	*shipment
+	svc      *config.Service
+	pkg      config.Package
+	platform string
+	has      api.ImageReply
+}
+
+func (s *imageShipment) request() api.ImageRequest {
+	return api.ImageRequest{System: s.system, Service: s.svc.Name, Platform: s.platform}
+}
+
+// bring returns the image's package, which the node then has.
+func (s *imageShipment) bring(ctx context.Context) (k pack.Known, err error) {
+	req, get := s.request(), s.fromFile
+	if s.pkg.Registry {
+		req.Reference, get = s.pkg.Location, s.fromRegistry
+	}
+	if s.has, err = s.API.FindImage(ctx, req); err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
+		return k, err
+	}
+	if s.rebuild || s.svc.IsContainer() {
+		s.has.Flat = ""
+	}
+	key := fmt.Sprintln(s.pkg.Location, s.platform, s.has.Flat)
+	if k, ok := s.images[key]; ok && s.suits(k) {
+		return k, nil
+	}
+	s.images[key], err = get(ctx)
+	return s.images[key], err
+}
+
+// suits reports whether the service can run from a package. A container needs the owners, which a flat one has lost.
+func (s *imageShipment) suits(k pack.Known) bool {
+	return len(k.Said.Layers) > 0 || !s.svc.IsContainer()
+}
+
+func (s *imageShipment) fromFile(ctx context.Context) (pack.Known, error) {
+	if err := source.CheckPackage(s.model.Dir, s.svc, s.pkg); err != nil {
+		return pack.Known{}, err
+	}
+	path := filepath.Join(s.model.Dir, filepath.FromSlash(s.pkg.Location))
+	o, err := pack.OpenImage(path, s.platform)
+	if err != nil {
+		return pack.Known{}, imageError(s.svc, s.pkg, err)
+	}
+	return s.convert(ctx, o, func() string { return pack.FileDigest(path) })
+}
+
+// deployed returns the package that the cluster has under the image's name.
+func (s *imageShipment) deployed() (pack.Known, bool) {
+	if s.has.Deployed == nil {
+		return pack.Known{}, false
+	}
+	c, err := image.Parse(s.has.Deployed.Config)
+	k := pack.Known{Tree: s.has.Deployed.Tree, Said: c}
+	return k, err == nil && s.suits(k)
+}
+
+func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
+	at, registry := s.pkg.Location, pack.RegistryOf(s.pkg.Location)
+	pinned := strings.Contains(at, "@")
+	old, hasOld := s.deployed()
+	if hasOld && pinned && s.has.Deployed.System == s.system && (len(old.Said.Layers) > 0 || old.Tree == s.has.Flat) {
+		return old, nil
+	}
+	var p *pack.Pulled
+	err := s.outages[registry]
+	if err == nil || !hasOld {
+		p, err = pack.PullWith(ctx, at, pack.PullOptions{System: s.platform, Cache: s.cache, Insecure: strings.Split(s.insecure, ","), Hurry: hasOld,
+			Secret: func(name string) []byte {
+				secret, _ := s.API.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
+				return secret.Value
+			}})
+	}
+	switch {
+	case hasOld && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
+		s.outages[registry] = err
+		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: it is the image that was last deployed under this name in the system %s, because %v",
+			at, s.has.Deployed.System, err))
+		return old, nil
+	case err != nil:
+		return pack.Known{}, imageError(s.svc, s.pkg, err)
+	case !pinned:
+		s.note(fmt.Sprintf("%s is %s now.", at, p.Digest))
+	}
+	return s.convert(ctx, p.Original(), func() string { return p.Digest })
+}
+
+// convert sends an image and closes it. One that runs as a flat package stays so until it changes, lest its service restart.
+func (s *imageShipment) convert(ctx context.Context, o *pack.Original, digest func() string) (k pack.Known, err error) {
+	defer func() { o.Close(err == nil) }()
+	c, err := o.Config()
+	if err != nil {
+		return k, imageError(s.svc, s.pkg, err)
+	}
+	if !s.has.Layered || len(c.Layers) == 0 {
+		return s.sendFlat(ctx, o, digest(), "")
+	}
+	if s.has.Flat != "" {
+		if k, err = s.sendFlat(ctx, o, digest(), s.has.Flat); err != nil || k.Tree == s.has.Flat {
 			return k, err
 		}
-		path := filepath.Join(s.model.Dir, filepath.FromSlash(pkg.Location))
-		digest = pack.FileDigest(path)
-		lay = func(to *upload.Stage) (image.Config, error) { return pack.StageImage(path, system, to) }
 	}
-	if known, ok := pack.Recall(ctx, s.cache, digest, system, s.remote); ok {
+	id, err := s.sendLayered(ctx, o, c)
+	return pack.Known{Tree: id, Said: c}, err
+}
+
+// sendFlat sends an image with all layers applied. If only is set, it sends no other package than that.
+func (s *imageShipment) sendFlat(ctx context.Context, o *pack.Original, digest, only string) (k pack.Known, err error) {
+	if known, ok := pack.Recall(ctx, s.cache, digest, s.platform, s.remote); ok {
 		return known, nil
 	}
 	stage, err := upload.NewStage()
@@ -86,15 +168,26 @@ func (s *shipment) unpackImage(ctx context.Context, system string, svc *config.S
 		return k, err
 	}
 	defer stage.Close()
-	if k.Said, err = lay(stage); err != nil {
-		return k, imageError(svc, pkg, err)
+	err = s.getting(ctx, func(progress func(came, total int64)) (err error) {
+		k.Said, err = o.Flatten(stage, progress)
+		return err
+	})
+	if err != nil {
+		return k, err
+	}
+	scan := upload.Scan(stage, nil)
+	if only != "" {
+		// An image that is no valid flat package has changed, too.
+		if id, _ := scan(ctx, func(plain []byte) (tree.ID, error) { return tree.PlainName(plain), nil }); id.String() != only {
+			return k, ctx.Err()
+		}
 	}
 	s.remote.Asked()
-	if k.Tree, err = s.send(ctx, svc, upload.Scan(stage, nil)); err != nil {
+	if k.Tree, err = s.send(ctx, s.svc, scan); err != nil {
 		return k, err
 	}
 	k.Objects = s.remote.Asked()
-	pack.Remember(s.cache, digest, system, k)
+	pack.Remember(s.cache, digest, s.platform, k)
 	return k, nil
 }
 

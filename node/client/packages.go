@@ -25,12 +25,15 @@ import (
 type UploadOptions struct {
 	System  string // the default is the one that the model names, else api.DefaultSystem
 	Rebuild bool   // run all builds, even if nothing changed
+	// InsecureRegistries may be used with a login over plain HTTP: HOST[:PORT], separated by commas.
+	InsecureRegistries string
 }
 
 // Upload sends the node what it lacks of a model's packages and images, and has the cluster run their builds. It returns
 // the Change that deploys the model. An upload that breaks off is resumed.
 func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Change, error) {
 	s := &shipment{Client: c, model: m, system: cmp.Or(opts.System, m.Config.System, api.DefaultSystem), rebuild: opts.Rebuild,
+		insecure: opts.InsecureRegistries, outages: map[string]error{},
 		remote: pack.RemoteStore(c.API), cache: cmp.Or(c.CacheDir, pack.CacheDir(os.Getenv)),
 		trees: map[string]string{}, sent: map[string]string{}, images: map[string]pack.Known{}}
 	services, _ := m.Config.BuildOrder()
@@ -55,6 +58,9 @@ type shipment struct {
 	rebuild bool
 	remote  *pack.Remote
 	cache   string
+
+	insecure string           // see UploadOptions
+	outages  map[string]error // by registry, so that each is waited for once
 
 	trees   map[string]string     // the result, by config.PackageKey
 	sent    map[string]string     // trees by location: services with the same package share one scan

@@ -179,7 +179,7 @@ func (c *collector) collectDirs(s *state.State) error {
 			return fmt.Errorf("remove package %.12s: %w", pkg, err)
 		}
 	}
-	return nil
+	return c.unpacked.Collect()
 }
 
 // laidOut returns the packages that have a directory here.

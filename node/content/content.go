@@ -6,6 +6,7 @@
 //
 //	DIR/ID        a package, read-only; it appears and vanishes by rename
 //	DIR/.gc-ID    one that is being removed
+//	DIR/.layers   the layers of images: see internal/rootfs
 package content
 
 import (
@@ -17,6 +18,7 @@ import (
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/rootfs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -52,6 +54,7 @@ type Store struct {
 	cfg       Config
 	treeLocks locks.ByName // held while a tree is fetched
 	dirLocks  locks.ByName // held while the directory of a package is made or removed
+	unpacked  *rootfs.Store
 	permits   *permits
 	uploads   *uploads
 	fetching  sync.Map // api.Transfer by the snapshotstore.ID of its tree
@@ -63,7 +66,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := sweep(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("sweep packages: %w", err)
 	}
-	return &Store{cfg: cfg, permits: newPermits(), uploads: newUploads()}, nil
+	return &Store{cfg: cfg, unpacked: &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects}, permits: newPermits(), uploads: newUploads()}, nil
 }
 
 // Run collects unreferenced data and, on a voter, fetches all deployed packages, until ctx ends.
@@ -111,7 +114,12 @@ func (c *Store) Unpack(ctx context.Context, pkg string) error {
 		return err
 	}
 	defer c.dirLocks.Lock(pkg)() // it may be on its way out
-	return c.cfg.Objects.Materialise(ctx, id, c.path(pkg))
+	for _, owners := range formsOn(c.cfg.Replica.State(), c.cfg.Node, pkg) {
+		if err := c.unpacked.Unpack(ctx, id, owners); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // path returns where a package is laid out.

@@ -64,6 +64,7 @@ func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool
 	for _, inst := range s.Specs.All() {
 		services[inst.Spec.Package] = inst.Service
 	}
+	var layers layerSizes
 	for _, id := range parseIDs(pkgs) {
 		pkg := id.String()
 		if running[pkg] {
@@ -74,7 +75,7 @@ func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool
 				continue // the directory may be the last copy
 			}
 		}
-		p := api.UnusedPackage{ID: pkg, Kind: api.PackageUnpacked, Service: services[pkg], Size: sizeOf(c.path(pkg))}
+		p := api.UnusedPackage{ID: pkg, Kind: api.PackageUnpacked, Service: services[pkg], Size: sizeOf(c.path(pkg)) + layers.freedBy(c.unpacked, pkg)}
 		if !dryRun {
 			if p.Deleted, err = c.removeUnless(pkg, runFrom); err != nil {
 				return found, fmt.Errorf("remove package %.12s: %w", pkg, err)
@@ -82,7 +83,10 @@ func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool
 		}
 		found = append(found, p)
 	}
-	return found, nil
+	if dryRun {
+		return found, nil
+	}
+	return found, c.unpacked.Collect()
 }
 
 // sizeOf returns the bytes of the files below dir, as far as they can be read.

@@ -1,0 +1,48 @@
+package pack
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+const maxRedirects = 10
+
+var errPlainHTTP = errors.New("the registry uses plain HTTP, where a login is not encrypted")
+
+// loginGuard keeps passwords and tokens off unencrypted connections to other machines. It lies below the library's
+// transport, so it also sees redirects and the requests to a token server, where a POST has the secret in its body.
+type loginGuard struct{ http.RoundTripper }
+
+func (g loginGuard) RoundTrip(req *http.Request) (*http.Response, error) {
+	secret := req.Header.Get("Authorization") != "" || req.Method == http.MethodPost
+	if secret && req.URL.Scheme != "https" && !staysHere(req) {
+		return nil, errPlainHTTP
+	}
+	return g.RoundTripper.RoundTrip(req)
+}
+
+func staysHere(req *http.Request) bool {
+	host := req.URL.Hostname()
+	if !strings.HasSuffix(host, ".localhost") {
+		return host == "localhost" || net.ParseIP(host).IsLoopback()
+	}
+	if proxy, _ := http.ProxyFromEnvironment(req); proxy != nil {
+		return false
+	}
+	all, err := net.DefaultResolver.LookupIP(req.Context(), "ip", host)
+	return err == nil && !slices.ContainsFunc(all, func(ip net.IP) bool { return !ip.IsLoopback() })
+}
+
+// checkRedirect keeps a registry from sending a resumed download into the local network, as the library does for others.
+func checkRedirect(req *http.Request, via []*http.Request) error {
+	host := req.URL.Hostname()
+	ip := net.ParseIP(host)
+	if len(via) > maxRedirects || host != via[0].URL.Hostname() && ip != nil && (ip.IsPrivate() || !ip.IsGlobalUnicast()) {
+		return fmt.Errorf("the registry's redirect to %s is not followed", host)
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+)
+
+// imageTimeout leaves the node time to fetch an image from other nodes.
+const imageTimeout = 15 * time.Minute
+
+// ImageRequest is the body of POST /v1/objects/image. It asks what the cluster has of a service's container image.
+type ImageRequest struct {
+	System    string       `json:"system"`
+	Service   string       `json:"service"`
+	Platform  string       `json:"platform"`            // as in "linux/amd64"
+	Reference string       `json:"reference,omitempty"` // the image's name in a registry
+	Layers    []ImageLayer `json:"layers,omitempty"`
+}
+
+// ImageLayer is a layer of an image.
+type ImageLayer struct {
+	Digest string `json:"digest"`
+	Tree   string `json:"tree,omitempty"` // in a request: the id that the client remembers, if any
+	Size   int64  `json:"size,omitempty"` // bytes in that tree
+}
+
+// ImageReply is what the cluster has of an image.
+type ImageReply struct {
+	Layered  bool           `json:"layered"`            // all nodes can run images with layers
+	Flat     string         `json:"flat,omitempty"`     // the service's present package, if that is an image without layers
+	Deployed *DeployedImage `json:"deployed,omitempty"` // what was last deployed under the reference
+	Layers   []ImageLayer   `json:"layers,omitempty"`   // those of the request that need not be sent
+}
+
+// DeployedImage is the package of an image in a kept generation.
+type DeployedImage struct {
+	System string          `json:"system"`
+	Tree   string          `json:"tree"`
+	Config json.RawMessage `json:"config"` // its image.json
+}
+
+// FindImage asks what the cluster has of an image.
+func (c *Client) FindImage(ctx context.Context, req ImageRequest) (ImageReply, error) {
+	c.uploading.Store(true)
+	return call[ImageReply](ctx, c, imageTimeout, http.MethodPost, "/v1/objects/image", req)
+}

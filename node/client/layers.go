@@ -1,0 +1,99 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/isonomia-mesh/isonomia/cli/pack"
+	"github.com/isonomia-mesh/isonomia/cli/words"
+	"github.com/isonomia-mesh/isonomia/internal/layer"
+	"github.com/isonomia-mesh/isonomia/internal/poll"
+	"github.com/isonomia-mesh/isonomia/internal/upload"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+// sendLayered sends an image with its layers. Those that the node has are not even read.
+func (s *imageShipment) sendLayered(ctx context.Context, o *pack.Original, c image.Config) (string, error) {
+	digests := slices.Compact(slices.Sorted(slices.Values(c.Layers)))
+	req := s.request()
+	for _, digest := range digests {
+		req.Layers = append(req.Layers, api.ImageLayer{Digest: digest, Tree: pack.RecallLayer(s.cache, digest)})
+	}
+	has, err := s.API.FindImage(ctx, req)
+	if err != nil {
+		return "", err
+	}
+	sent, err := s.sendLayers(ctx, o, slices.DeleteFunc(digests, func(digest string) bool {
+		return slices.ContainsFunc(has.Layers, func(l api.ImageLayer) bool { return l.Digest == digest })
+	}))
+	if err != nil {
+		return "", err
+	}
+	refs := map[string]tree.Ref{}
+	for _, l := range slices.Concat(has.Layers, sent) {
+		id, err := tree.ParseID(l.Tree)
+		if err != nil {
+			return "", fmt.Errorf("read the node's answer: %w", err)
+		}
+		refs[l.Digest] = layer.Ref(id, l.Size)
+	}
+	config, err := json.Marshal(c)
+	if err != nil {
+		return "", err
+	}
+	return s.send(ctx, s.svc, func(_ context.Context, emit tree.Emit) (tree.ID, error) {
+		return layer.Package(bytes.NewReader(config), refs, emit)
+	})
+}
+
+func (s *imageShipment) sendLayers(ctx context.Context, o *pack.Original, digests []string) (sent []api.ImageLayer, err error) {
+	var staged []*pack.StagedLayer
+	for _, digest := range digests {
+		files, err := upload.NewStage()
+		if err != nil {
+			return nil, err
+		}
+		defer files.Close()
+		staged = append(staged, &pack.StagedLayer{Digest: digest, Files: files})
+	}
+	if err := s.getting(ctx, func(progress func(came, total int64)) error { return o.StageLayers(staged, progress) }); err != nil {
+		return nil, err
+	}
+	for _, l := range staged {
+		id, err := s.send(ctx, s.svc, upload.Scan(l.Files, nil))
+		if err != nil {
+			return nil, err
+		}
+		pack.RememberLayer(s.cache, l.Digest, id)
+		sent = append(sent, api.ImageLayer{Digest: l.Digest, Tree: id, Size: l.Size})
+	}
+	return sent, nil
+}
+
+// getting shows the progress of a download.
+func (s *imageShipment) getting(ctx context.Context, get func(progress func(came, total int64)) error) error {
+	m := s.begin("getting the image of " + s.svc.Name)
+	defer m.end()
+	var done, all atomic.Int64
+	defer poll.Report(ctx, s.note, func(context.Context) string {
+		if all.Load() == 0 {
+			return ""
+		}
+		return fmt.Sprintf("%s: %s of %s", m.name, words.ByteSize(done.Load()), words.ByteSize(all.Load()))
+	})()
+	err := get(func(came, total int64) {
+		done.Store(came)
+		all.Store(total)
+		m.set(came, total)
+	})
+	if err != nil {
+		return imageError(s.svc, s.pkg, err)
+	}
+	return nil
+}

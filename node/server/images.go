@@ -1,0 +1,131 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// layersSince is the State version from which all members can run images with layers.
+const layersSince = 9
+
+// postImage answers what a client need not get from a registry.
+func (n *Server) postImage(r *http.Request) (any, error) {
+	req, err := decode[api.ImageRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	if len(req.Layers) > image.MaxLayers {
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("at most %d layers at once", image.MaxLayers)}
+	}
+	req.System = cmp.Or(req.System, api.DefaultSystem)
+	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
+	ctx, s := r.Context(), n.known.State()
+	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
+	if len(intents) > 0 {
+		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
+			if c, ok := n.wholeImage(ctx, pkg); ok && len(c.Layers) == 0 {
+				out.Flat = pkg
+			}
+		}
+	}
+	// Only the client has checked a layer against its digest, so a system believes none but its own deployers.
+	var pkgs []string
+	for _, in := range intents {
+		pkgs = slices.AppendSeq(pkgs, maps.Values(in.Packages))
+	}
+	slices.Sort(pkgs)
+	out.Layers = n.cfg.Content.FindLayers(ctx, slices.Compact(pkgs), req.Layers)
+	if req.Reference == "" {
+		return out, nil
+	}
+	for system := range s.Systems.All() {
+		if system != req.System && access.MaySee(ctx, s, system) {
+			others := intentsOf(s, system)
+			intents = append(intents, others[:min(len(others), 1)]...)
+		}
+	}
+	for _, in := range intents {
+		if out.Deployed = n.deployedImage(ctx, s, in, req); out.Deployed != nil {
+			break
+		}
+	}
+	return out, nil
+}
+
+// intentsOf returns the intents of a system: the settled one, then the others from the newest on.
+func intentsOf(s *state.State, system string) (all []state.Intent) {
+	settled := s.Systems.At(system).Settled
+	for _, in := range s.Intents.All() {
+		if in.System == system && in.Number != settled {
+			all = append(all, in)
+		}
+	}
+	if in, ok := s.Intent(system, settled); ok {
+		all = append(all, in)
+	}
+	slices.Reverse(all)
+	return all
+}
+
+// deployedImage returns the image of an intent that has the request's name, or its digest; nil if there is none.
+func (n *Server) deployedImage(ctx context.Context, s *state.State, in state.Intent, req api.ImageRequest) *api.DeployedImage {
+	if len(in.Packages) == 0 {
+		return nil
+	}
+	m, _ := plan.StoredModel(config.ParseKnown, s, in)
+	if m == nil {
+		return nil
+	}
+	services := m.Services
+	if own := m.Service(req.Service); own != nil { // two services may have one image in different formats
+		services = append([]*config.Service{own}, services...)
+	}
+	for _, svc := range services {
+		pkg := in.Packages[config.PackageKey(svc.Name, req.Platform)]
+		if pkg == "" || !slices.ContainsFunc(svc.Packages, func(p config.Package) bool { return n.isImage(ctx, p, pkg, req) }) {
+			continue
+		}
+		if c, ok := n.wholeImage(ctx, pkg); ok {
+			c.Modes = nil
+			if raw, err := json.Marshal(c); err == nil {
+				return &api.DeployedImage{System: in.System, Tree: pkg, Config: raw}
+			}
+		}
+	}
+	return nil
+}
+
+// isImage reports whether p, which was deployed as pkg, is the image that a request names.
+func (n *Server) isImage(ctx context.Context, p config.Package, pkg string, req api.ImageRequest) bool {
+	if !p.Image || cmp.Or(p.System, req.Platform) != req.Platform {
+		return false
+	}
+	_, digest, _ := strings.Cut(req.Reference, "@")
+	if digest == "" {
+		return p.Registry && p.Location == req.Reference
+	}
+	c, _ := n.cfg.Content.ImageConfig(ctx, pkg) // without it, the name decides
+	return c.Digest == digest || p.Registry && strings.HasSuffix(p.Location, "@"+digest)
+}
+
+// wholeImage brings a package here, and returns its configuration if it is an image.
+func (n *Server) wholeImage(ctx context.Context, pkg string) (image.Config, bool) {
+	if n.cfg.Content.Fetch(ctx, pkg) != nil {
+		return image.Config{}, false
+	}
+	c, err := n.cfg.Content.ImageConfig(ctx, pkg)
+	return c, err == nil
+}
