@@ -113,7 +113,9 @@ func TestImages(t *testing.T) {
 	secret := fmt.Sprintf("registry-%s_%d", strings.ReplaceAll(ObserverHost, ".", "-"), registryPort)
 	says(t, c.Node(1).DeployDir(dir), ExitFailed, "isonomia secret set "+secret)
 	deployed(t, cli(t, c.Node(1), "secret", "set", secret, "--file", writeModel(t, map[string]string{"login": "ann:se:same\n"}, nil)+"/login"))
-	deployed(t, c.Node(1).DeployDir(dir))
+	host := fmt.Sprintf("%s:%d", ObserverHost, registryPort)
+	says(t, c.Node(1).DeployDir(dir), ExitFailed, "--insecure-registry "+host)
+	deployed(t, c.Node(1).DeployDir(dir, "--insecure-registry", host))
 	answers(t, c, c.AwaitSettled(smokeTimeout, 1), "1")
 
 	registry.Close()
