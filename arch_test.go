@@ -153,6 +153,8 @@ var allowed = map[string]struct{ ours, others []string }{
 
 	"internal/locks":  {nil, nil},
 	"internal/upload": {[]string{"snapshotstore/tree"}, []string{"github.com/klauspost/compress"}},
+	"internal/layer":  {[]string{"model/image", "snapshotstore/tree"}, []string{"github.com/fxamacker/cbor"}},
+	"internal/rootfs": {[]string{"model/image", "model/state", "snapshotstore/tree"}, []string{"github.com/fxamacker/cbor", "golang.org/x/sys"}},
 	// The store, and beneath it the format of trees and what makes directories and archives of them.
 	"snapshotstore": {[]string{"snapshotstore/archive", "snapshotstore/directory", "snapshotstore/disk", "snapshotstore/scancache", "snapshotstore/tree"},
 		[]string{"github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sys"}},
@@ -172,7 +174,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/peer":            {[]string{"mesh", "node/api"}, nil},
 	"node/relay":           {[]string{"model/state", "model/reconcile", "activate", "node/api", "node/internal/forward", "node/internal/tunnel"}, nil},
 	"node/build":           {[]string{"model/state", "snapshotstore", "node/api", "node/disk", "node/peer"}, []string{"golang.org/x/sys"}},
-	"node/content":         {[]string{"model/migration", "model/state", "model/types", "raftfsm", "snapshotstore", "node/api", "node/peer"}, nil},
+	"node/content":         {[]string{"model/image", "model/migration", "model/state", "model/types", "raftfsm", "snapshotstore", "node/api", "node/peer"}, nil},
 	"node/view":            {[]string{"activate/address", "activate/keeper", "model/config", "model/health", "model/plan", "model/reconcile", "model/state", "node/agent", "node/api"}, nil},
 	"node/leader":          {[]string{"mesh", "model/config", "model/plan", "model/reconcile", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/peer"}, nil},
 	"node/rebuild":         {[]string{"mesh", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/journal", "node/peer"}, nil},
@@ -208,7 +210,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"cli/progress":              {[]string{"cli/words"}, []string{"github.com/vbauerster/mpb"}},
 	"cli/numbers":               {[]string{"cli/people", "model/config", "model/ids", "model/state", "node/api"}, []string{"github.com/spf13/cobra"}},
 	"cli/words":                 {nil, nil},
-	"cli/pack":                  {[]string{"model/image", "model/state", "node/api", "snapshotstore/tree"}, []string{"github.com/klauspost/compress", "github.com/google/go-containerregistry"}},
+	"cli/pack":                  {[]string{"model/image", "model/state", "node/api", "snapshotstore/tree"}, []string{"github.com/klauspost/compress", "github.com/google/go-containerregistry", "golang.org/x/sync"}},
 	"cli":                       {[]string{"cli/...", "node", "node/client", "node/api", "node/build", "model/state", "model/config", "model/image", "model/quantity", "snapshotstore", "model/ids", "model/types"}, []string{"github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/term", "golang.org/x/sys/windows"}},
 	"testcluster":               {[]string{"node/api", "testcluster/..."}, []string{"golang.org/x/sys"}},
 	"testcluster/lineservice":   {nil, nil},

@@ -195,6 +195,7 @@ func (n tour) deployments() {
 	})
 	source := putSource(n.t, n.Node, map[string]string{"readme": "text"})
 	n.ask("POST /v1/objects/missing", `{"ids": [%q]}`, source)
+	n.ask("POST /v1/objects/image", `{"service": "web", "platform": "linux/amd64", "layers": [{"digest": "sha256:00", "tree": %q}]}`, source)
 	var noFrames bytes.Buffer
 	n.must(nil, snapshotstore.WriteFrames(&noFrames, func(func(snapshotstore.Frame, error) bool) {}))
 	n.must(nil, n.PutObjects(n.t.Context(), &noFrames))

@@ -192,6 +192,11 @@ func (n *Server) packageRoutes() []route.Route {
 		Params: route.Params{uploadHeader},
 		Body:   route.JSON[api.MissingRequest]("ids"), Answer: route.JSON[api.MissingReply](),
 	}, {
+		Pattern: "POST /v1/objects/image", Right: access.Deploy, Handler: handle(n.postImage),
+		ID: "findImage", Summary: "Ask what the cluster has of a container image",
+		Params: route.Params{uploadHeader},
+		Body:   route.JSON[api.ImageRequest]("service", "platform"), Answer: route.JSON[api.ImageReply](),
+	}, {
 		Pattern: "PUT /v1/objects", Right: access.Deploy, Handler: handle(n.putObjects),
 		ID: "uploadObjects", Summary: "Upload objects",
 		Details: "The format is in snapshotstore/doc.go.",
