@@ -13,7 +13,7 @@ BIN := bin/isonomia
 
 # Programs that tests use on real machines: network namespaces, packet filter, system call faults, and the servers and
 # tools whose state is kept. Each as program:package, or /path:package.
-TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux pgrep:procps \
+TOOLS := ip:iproute2 nft:nftables strace:strace nsenter:util-linux runc:runc pgrep:procps \
   initdb:postgresql mariadbd:mariadb-server-core mariadb-dump:mariadb-client git:git sqlite3:sqlite3 svnadmin:subversion redis-server:redis-server python3:python3 setcap:libcap2-bin setfacl:acl getfattr:attr systemctl:systemd sshd:openssh-server \
   prometheus-alertmanager:prometheus-alertmanager /usr/lib/python3/dist-packages/aiosmtpd:python3-aiosmtpd
 

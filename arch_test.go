@@ -335,16 +335,17 @@ func TestModelIsPure(t *testing.T) {
 
 // startsPrograms are the packages that may start programs themselves, with what for. All others go through activate/runner.
 var startsPrograms = map[string]string{
-	"activate/runner":    "work on a state, as its owner and in a view",
-	"activate/keeper":    "services",
-	"activate/confine":   "prlimit for a service",
-	"activate/acceptor":  "a program for each connection, inside a service",
-	"activate/process":   "health checks and commands beside a service",
-	"activate/statetest": "tests",
-	"node":               "asking whether the machine shuts down",
-	"internal/nix":       "nix-store, for the closure of a package",
-	"internal/upload":    "git, for the modes of files on Windows",
-	"node/build":         "builds, in their sandbox",
+	"activate/runner":       "work on a state, as its owner and in a view",
+	"activate/keeper":       "services",
+	"activate/confine":      "prlimit for a service",
+	"activate/acceptor":     "a program for each connection, inside a service",
+	"activate/process":      "health checks and commands beside a service",
+	"activate/internal/oci": "commands inside a container",
+	"activate/statetest":    "tests",
+	"node":                  "asking whether the machine shuts down",
+	"internal/nix":          "nix-store, for the closure of a package",
+	"internal/upload":       "git, for the modes of files on Windows",
+	"node/build":            "builds, in their sandbox",
 
 	"internal/remote/remotetest": "tests",
 }

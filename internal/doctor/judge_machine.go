@@ -37,6 +37,8 @@ var features = []struct {
 		"sysctl user.max_mnt_namespaces  # must not be 0; a container needs CAP_SYS_ADMIN", ""},
 	{CodeOverlay, "container images can be mounted", "no overlay can be mounted", "Container images do not run here.",
 		"sudo modprobe overlay  # and keep --data on ext4, xfs or btrfs", ""},
+	{CodeContainers, "there is a runtime for containers", "no containers can be made", `Compose files and services with isolation = "container" do not run here.`,
+		"sudo apt-get install runc  # or dnf; needs Linux 5.19, cgroup v2 and user namespaces", ""},
 	{CodeBPF, "the kernel can steer connections", "BPF does not load", "The keeper relays connections: that is slower, and services do not see their clients' addresses.",
 		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", asRoot},
 	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with `to` in a port block do not start.",

@@ -15,6 +15,7 @@ const (
 	CodePidfd       Code = "pidfd"
 	CodeNamespaces  Code = "namespaces"
 	CodeMounts      Code = "mounts"
+	CodeContainers  Code = "containers"
 	CodeOverlay     Code = "overlay"
 	CodeBPF         Code = "bpf"
 	CodeCgroups     Code = "cgroups"

@@ -16,6 +16,7 @@ description: |-
   the work goes on when one of them fails. This package has the agent and the
   command line.
 recommends: [ca-certificates]
+suggests: [runc]
 umask: 0o022
 contents:
   - { src: files/isonomia, dst: /usr/bin/isonomia }

@@ -86,10 +86,11 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 	if err != nil {
 		return nil, err
 	}
+	err = os.Mkdir(staged.Root, 0o700) // runc exec changes to it, outside the view
 	for _, m := range staged.Binds {
 		mounts = append(mounts, bind(m.From, m.At))
 	}
-	if err := b.writeConfig(c, staged.Root, mounts); err != nil {
+	if err := cmp.Or(err, b.writeConfig(c, staged.Root, mounts)); err != nil {
 		view.Close()
 		return nil, err
 	}

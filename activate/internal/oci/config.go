@@ -110,7 +110,12 @@ func (c Config) sysctls() map[string]string {
 
 // special returns the mount of a file system that the kernel makes.
 func special(kind, at string, options ...string) specs.Mount {
-	return specs.Mount{Type: kind, Source: kind, Destination: at, Options: append([]string{"nosuid", "noexec", "nodev"}, options...)}
+	for _, right := range []string{"suid", "exec", "dev"} {
+		if !slices.Contains(options, right) {
+			options = append(options, "no"+right)
+		}
+	}
+	return specs.Mount{Type: kind, Source: kind, Destination: at, Options: options}
 }
 
 func bind(from, at string) specs.Mount {

@@ -23,6 +23,7 @@ func TryKernel(agent int) *doctor.Machine {
 		doctor.CodePidfd: tryPidfd(), doctor.CodeNamespaces: refusedUnless(runner.CanIsolate()), doctor.CodeBPF: address.TryKernel(), doctor.CodeSecrets: trySecrets()}}
 	if m.Root {
 		m.Features[doctor.CodeMounts] = refusedUnless(confine.CanView())
+		_, m.Features[doctor.CodeContainers] = keeper.ContainerRuntime()
 	}
 	m.Features[doctor.CodeClosedPorts] = doctor.ErrRefused
 	err := confine.TryGroup(func(group *os.File) {
