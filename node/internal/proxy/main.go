@@ -26,6 +26,7 @@ func Main(dataDir string) error {
 		return err
 	}
 	runtime.MemProfileRate = 0
+	boundGarbage()
 	signal.Reset(syscall.SIGTERM, syscall.SIGINT)                    // they end it, and the next client starts another
 	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-proxy"), 0) // else top shows "exe"
 	log := slog.New(slog.NewTextHandler(boundedLog{os.Stderr}, nil)).With("pid", os.Getpid())
