@@ -234,7 +234,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	for a := netip.MustParseAddr("2001:db8::"); q.take(a); {
 		a = a.Next()
 	}
-	equal(t, "what one network gets", q.used(), 750)
+	equal(t, "what one network gets", q.used(), 875)
 	equal(t, "another gets in", q.take(netip.MustParseAddr("2001:db8:1::")), true)
 }
 

@@ -47,7 +47,7 @@ func defaultLimits() limits {
 	return l
 }
 
-// quota bounds a number of connections or requests. Its last quarter is kept for clients that have little, so one cannot lock out the others.
+// quota bounds a number of connections or requests. Its last eighth is kept for clients that have little, so one cannot lock out the others.
 type quota struct {
 	limit int
 
@@ -65,7 +65,7 @@ func (q *quota) take(client netip.Addr) bool {
 	client = subscriber(client)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.total >= q.limit || q.total >= q.limit-q.limit/4 && q.byClient[client] > q.limit/modestShare {
+	if q.total >= q.limit || q.total >= q.limit-q.limit/8 && q.byClient[client] > q.limit/modestShare {
 		return false
 	}
 	q.total++
