@@ -3,12 +3,13 @@ import os
 
 import psycopg2
 import redis
-from flask import Flask, redirect, render_template_string, url_for
+from flask import Flask, redirect, url_for
 
 app = Flask(__name__)
-queue = redis.Redis.from_url(os.environ["QUEUE"])
+queue = redis.Redis.from_url(os.environ["QUEUE"], retry_on_error=[redis.ConnectionError])
+connection = None
 
-PAGE = """<!doctype html>
+PAGE = app.jinja_env.from_string("""<!doctype html>
 <meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <title>{{ name }}</title>
 <style>body { font: 1rem/1.5 system-ui; max-width: 40rem; margin: 2rem auto; padding: 0 1rem }
@@ -19,32 +20,41 @@ td { padding: .25rem 1rem .25rem 0 }</style>
 <tr><td>{{ product }}<td>{{ price }} €<td><form method="post" action="/order/{{ id }}"><button>Order</button></form><td>{{ sent }} sent
 {% endfor %}
 </table>
-"""
+""")
 
 
-def database():
-    return psycopg2.connect(os.environ["DATABASE"])
+def query(statement, *values, tries=3):
+    """Runs a statement that is safe to repeat. The connection breaks when the database restarts or moves."""
+    global connection
+    try:
+        if not connection or connection.closed:
+            connection = psycopg2.connect(os.environ["DATABASE"])
+            connection.autocommit = True
+        with connection.cursor() as rows:
+            rows.execute(statement, values)
+            return rows.fetchall()
+    except psycopg2.Error:
+        if tries == 1 or connection and not connection.closed:
+            raise
+        return query(statement, *values, tries=tries - 1)
 
 
 @app.get("/")
 def products():
-    with database() as db, db.cursor() as rows:
-        rows.execute("""SELECT p.id, p.name, p.price, count(o.sent) FROM product p LEFT JOIN purchase o ON o.product = p.id
-                        GROUP BY p.id ORDER BY p.id""")
-        return render_template_string(PAGE, name=os.environ["SHOP_NAME"], products=rows.fetchall())
+    rows = query("""SELECT p.id, p.name, p.price, count(o.sent) FROM product p LEFT JOIN purchase o ON o.product = p.id
+                    GROUP BY p.id ORDER BY p.id""")
+    return PAGE.render(name=os.environ["SHOP_NAME"], products=rows)
 
 
 @app.post("/order/<int:product>")
 def order(product):
-    with database() as db, db.cursor() as rows:
-        rows.execute("INSERT INTO purchase (product) VALUES (%s) RETURNING id", (product,))
-        number = rows.fetchone()[0]
+    [(number,)] = query("SELECT nextval('purchase_id_seq')")
+    query("INSERT INTO purchase (id, product) VALUES (%s, %s) ON CONFLICT DO NOTHING RETURNING id", number, product)
     queue.lpush("orders", number)
     return redirect(url_for("products"))
 
 
 @app.get("/healthz")
 def healthz():
-    with database() as db, db.cursor() as rows:
-        rows.execute("SELECT 1")
+    query("SELECT 1")
     return "ok\n"
