@@ -25,7 +25,7 @@ const (
 )
 
 var (
-	containerOnly = []string{"hostname", "init", "read_only", "tty", "tmpfs", "shm_size", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges"}
+	containerOnly = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges"}
 	ulimitNames   = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
 	tmpfsOptions  = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
 	// ownSysctls are the prefixes of the settings that the kernel keeps for each namespace.
@@ -69,6 +69,7 @@ func (r *reader) containerRun(d *serviceDecl, c content) {
 		User:             r.containerUser(c.has("user")),
 		Groups:           r.eachLine(c.has("groups"), r.account),
 		Hostname:         r.containerHostname(c.has("hostname")),
+		ExtraHosts:       r.eachLine(c.has("extra_hosts"), r.extraHost),
 		Init:             r.boolOf(c.has("init"), false),
 		ReadOnly:         r.boolOf(c.has("read_only"), false),
 		TTY:              r.boolOf(c.has("tty"), false),

@@ -2,10 +2,12 @@ package config
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Values of the attribute expose.
@@ -96,12 +98,16 @@ func (p *parser) allowedSystems(a *attribute) (systems []string) {
 	return slices.Compact(systems)
 }
 
-// checkAliases gives the services their aliases. In a system, each name leads to one service.
+// checkAliases gives the services their aliases and networks. In a system, each name leads to one service.
 func (p *parser) checkAliases() {
 	owners := map[string]string{}
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
+		p.joinNetworks(d)
 		for _, alias := range d.aliases {
+			if alias.text = strings.ToLower(alias.text); alias.text == d.Name || owners[alias.text] == d.Name {
+				continue
+			}
 			if why, hint := p.badAlias(d, alias.text, owners[alias.text]); why != "" {
 				p.rep.fail(alias.at, hint, "%.80q cannot be an alias of service %q: %s", alias.text, d.Name, why)
 				continue
@@ -114,6 +120,35 @@ func (p *parser) checkAliases() {
 	}
 }
 
+func (p *parser) joinNetworks(d *serviceDecl) {
+	for _, name := range d.networks {
+		switch {
+		case !d.isContainer:
+			p.rep.fail(name.at, `Add isolation = "container" to the service.`, "networks is only for containers")
+			return
+		case len(name.text) > maxHostName || !isDottedName(name.text):
+			p.rep.fail(name.at, "Use letters, digits, dots, hyphens and underscores.", "%.80q cannot be the name of a network", name.text)
+		}
+		n := d.network()
+		if at, known := slices.BinarySearch(n.Networks, name.text); !known {
+			n.Networks = slices.Insert(n.Networks, at, name.text)
+		}
+	}
+}
+
+// extraHost turns NAME=ADDRESS into a line of a hosts file. Docker also takes a colon, and brackets.
+func (r *reader) extraHost(x located) string {
+	name, address, ok := strings.Cut(x.text, "=")
+	if !ok {
+		name, address, _ = strings.Cut(x.text, ":")
+	}
+	address = strings.Trim(address, "[]")
+	if ip, err := netip.ParseAddr(address); err != nil && address != state.HostGateway || ip.Zone() != "" || len(name) > maxHostName || !isDottedName(name) {
+		r.rep.fail(x.at, `Write a name and an IP address, as in "legacy=10.0.0.7", or "NAME=host-gateway".`, "%.80q cannot be an extra host", x.text)
+	}
+	return address + " " + name
+}
+
 // badAlias returns why a service cannot have an alias; "" if it can. owner is the service that has it already.
 func (p *parser) badAlias(d *serviceDecl, alias, owner string) (why, hint string) {
 	const another = "Choose another name, or remove it."
@@ -121,7 +156,7 @@ func (p *parser) badAlias(d *serviceDecl, alias, owner string) (why, hint string
 	switch {
 	case !isHostName(alias):
 		return "it is no host name", "Use a to z, 0 to 9 and, inside, hyphens, underscores and dots."
-	case alias == "localhost" || strings.HasSuffix(alias, "."+state.Domain):
+	case alias == "localhost" || strings.HasSuffix(parent, "."+state.Domain):
 		return "the name is reserved", another
 	case p.services[alias] != nil:
 		return "a service has that name", another
@@ -129,7 +164,7 @@ func (p *parser) badAlias(d *serviceDecl, alias, owner string) (why, hint string
 		return fmt.Sprintf("such names belong to the instances of %q", parent), another
 	case owner != "":
 		return fmt.Sprintf("it is an alias of %q already", owner), another
-	case !d.Listens() && d.Container == "":
+	case !d.Listens() && !d.isContainer && d.Container == "":
 		return "the service has no port", `Add port "main" {}, or remove aliases.`
 	}
 	return "", ""
@@ -141,9 +176,9 @@ func isHostName(name string) bool {
 	return len(name) <= maxHostName && strings.Trim(name, "0123456789.") != "" && !slices.ContainsFunc(strings.Split(name, "."), isBad)
 }
 
-// Listens reports whether the service has a port that is no Unix socket.
+// Listens reports whether the service has a port that is no Unix socket. A container need not declare its ports.
 func (s *Service) Listens() bool {
-	return slices.ContainsFunc(s.Ports, func(p *Port) bool { return p.Protocol != ProtocolUnix })
+	return s.IsContainer() && s.Type != types.Job || slices.ContainsFunc(s.Ports, func(p *Port) bool { return p.Protocol != ProtocolUnix })
 }
 
 // HasClosedPort reports whether one of the service's ports has expose = "cluster".

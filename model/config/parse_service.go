@@ -39,6 +39,7 @@ type serviceDecl struct {
 	uses        []step // packages that its attribute uses names
 	ids         []located
 	aliases     []located
+	networks    []located
 	builtWith   []step // packages that its build names
 }
 
@@ -82,7 +83,7 @@ func (p *parser) service(b block) {
 		d.uses = append(d.uses, step{name: s.text, at: s.at})
 	}
 	d.ids = p.read.stringsOf(c.has("ids"), nil)
-	d.aliases = p.networkNames(c.has("aliases"))
+	d.aliases, d.networks = p.networkNames(c.has("aliases")), p.networkNames(c.has("networks"))
 	p.links(d, c)
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)

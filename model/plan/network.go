@@ -34,9 +34,9 @@ func (c *composer) checkVirtualAddresses() {
 		if r.System == c.in.System {
 			continue
 		}
-		if seen, _ := Hosted(c.in.State, r.InstanceSpec); len(seen.Spec.Ports) > len(seen.Spec.Sockets) {
+		if seen, _ := Hosted(c.in.State, r.InstanceSpec); seen.Spec.HasName() {
 			name := state.FullName(r.System, r.Service)
-			holders[state.VirtualAddress(name)] = holder{name, seen.Network != nil}
+			holders[state.VirtualAddress(name)] = holder{name, seen.Network != nil || seen.Spec.Launch.Container.Enabled}
 		}
 	}
 	for _, s := range c.services {
@@ -44,7 +44,7 @@ func (c *composer) checkVirtualAddresses() {
 		if !l.Listens() {
 			continue
 		}
-		own := holder{state.FullName(c.in.System, s.Name), s.Network != nil || l.Network != nil}
+		own := holder{state.FullName(c.in.System, s.Name), s.Network != nil || l.Network != nil || l.IsContainer()}
 		address := state.VirtualAddress(own.name)
 		switch other, taken := holders[address]; {
 		case !taken:
@@ -153,6 +153,9 @@ func networkChanges(old, r state.InstanceSpec) (reasons []string) {
 	}
 	if !slices.Equal(old.Aliases(), r.Aliases()) {
 		reasons = append(reasons, "its aliases changed")
+	}
+	if !slices.Equal(old.Networks(), r.Networks()) {
+		reasons = append(reasons, "its networks changed")
 	}
 	return reasons
 }

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 
@@ -38,10 +39,23 @@ func (c *composer) takesAnyInstance(s *config.Service, alias string, t *config.S
 // isVirtual reports whether dep.ALIAS of s on a node has the virtual address of t. That of a public service stays real,
 // because models hand it to outsiders.
 func (c *composer) isVirtual(s *config.Service, node, alias string, t *config.Service) bool {
-	if t == nil || !listener(c.named, t).HasClosedPort() || !c.redirects(node) || !c.takesAnyInstance(s, alias, t) {
+	if t == nil || !c.redirects(node) {
+		return false
+	}
+	if l := listener(c.named, t); !c.onlyByName(s, l) && (!l.HasClosedPort() || !c.takesAnyInstance(s, alias, t)) {
 		return false
 	}
 	return t.Listens() || len(c.where[t.Name]) > 0 && !slices.ContainsFunc(c.where[t.Name], func(id string) bool { return c.hostedPort(t, id) == 0 })
+}
+
+// onlyByName reports whether the real host of t would not lead s there. A container has a loopback device of its own, and its
+// undeclared ports are not at its node's host.
+func (c *composer) onlyByName(s, t *config.Service) bool {
+	onLoopback := func(node string) bool {
+		host := c.in.State.Nodes.At(node).Host
+		return host == "localhost" || net.ParseIP(host).IsLoopback()
+	}
+	return t.Listens() && (len(t.Ports) == 0 && types.Runs(s.Type) || s.IsContainer() && slices.ContainsFunc(c.where[t.Name], onLoopback))
 }
 
 func (c *composer) virtualPorts(t *config.Service, node string) map[string]int {
@@ -200,7 +214,7 @@ func (c *composer) tellPublicMoves(s *config.Service, r state.InstanceSpec) {
 			was := c.current(t.Name, node)
 			return was != nil && !slices.Contains(c.where[t.Name], node) && (!was.Managed || was.Spec.Timeline == c.in.timeline(t.Name, t.Type))
 		}
-		if l := listener(c.named, t); !l.HasClosedPort() && c.takesAnyInstance(s, alias, t) && isFenced(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
+		if l := listener(c.named, t); !l.HasClosedPort() && !c.onlyByName(s, l) && c.takesAnyInstance(s, alias, t) && isFenced(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
 			c.warnOnce(`%s restarts because the public address of %s changes; expose = "cluster" on the port of %s avoids that in later moves`, s.Name, t.Name, l.Name)
 		}
 	}

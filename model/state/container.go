@@ -12,6 +12,9 @@ func (n Node) RunsContainers() bool { return n.Attributes[AttrRuntime] != "" }
 // AllCapabilities stands for every capability in the lists of a Container.
 const AllCapabilities = "ALL"
 
+// HostGateway stands for the address at which a container reaches its node.
+const HostGateway = "host-gateway"
+
 // Container has the attributes of a service with isolation = "container". Lists have one item on each line, so that Launch is comparable.
 type Container struct {
 	Enabled bool `cbor:"1,keyasint,omitempty" json:"enabled,omitempty"`
@@ -37,4 +40,6 @@ type Container struct {
 	Capabilities     string `cbor:"12,keyasint,omitempty" json:"capabilities,omitempty"`
 	DropCapabilities string `cbor:"13,keyasint,omitempty" json:"drop_capabilities,omitempty"`
 	NoNewPrivileges  bool   `cbor:"14,keyasint,omitempty" json:"no_new_privileges,omitempty"`
+	// ExtraHosts lists entries of its /etc/hosts: "10.0.0.7 legacy". The address may be HostGateway.
+	ExtraHosts string `cbor:"20,keyasint,omitempty" json:"extra_hosts,omitempty"`
 }

@@ -16,6 +16,8 @@ type Network struct {
 	Allow map[string][]string `cbor:"2,keyasint,omitempty" json:",omitempty"`
 	// Aliases are further names of the service in its system.
 	Aliases []string `cbor:"3,keyasint,omitempty" json:",omitempty"`
+	// Networks are those of a container, sorted; none = DefaultNetwork.
+	Networks []string `cbor:"4,keyasint,omitempty" json:",omitempty"`
 }
 
 // Closes reports whether a port admits only the system's own services, the allowed systems and the ingress.
@@ -38,6 +40,20 @@ func (r InstanceSpec) Aliases() []string {
 	}
 	return r.Network.Aliases
 }
+
+// DefaultNetwork is the network of a container that names none.
+const DefaultNetwork = "default"
+
+// Networks returns the networks of a container. Two containers of a system reach each other if they share one.
+func (r InstanceSpec) Networks() []string {
+	if r.Network == nil || len(r.Network.Networks) == 0 {
+		return []string{DefaultNetwork}
+	}
+	return r.Network.Networks
+}
+
+// HasName reports whether the service has a virtual address: it has a network port, or is a container.
+func (s Spec) HasName() bool { return len(s.Ports) > len(s.Sockets) || s.Launch.Container.Enabled }
 
 // Domain ends the full names of services. ICANN has reserved it for private use.
 const Domain = "internal"
