@@ -131,6 +131,9 @@ type Health struct {
 
 	Port    string        // the name of the port for HTTP and TCP; empty: the only one
 	Timeout time.Duration // of one probe; 0: types.HealthTimeout
+
+	Interval time.Duration // between two probes once it is ready; a start is probed more often
+	OfImage  bool          // it is the image's HEALTHCHECK
 }
 
 // StopGrace returns Grace or its default.

@@ -58,6 +58,8 @@ type Exit struct {
 	// OutOfMemory says that the kernel killed one of its processes for lack of memory. Memory is the limit in bytes; 0: none.
 	OutOfMemory bool
 	Memory      int64
+	// Stopped says that it was told to end.
+	Stopped bool
 }
 
 // Status returns the exit code as a shell reports it: for a signal, 128 plus its number.

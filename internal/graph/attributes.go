@@ -135,6 +135,8 @@ func healthText(m *config.Model, h *config.Health) string {
 		return "GET " + path
 	case h.TCP:
 		return "TCP"
+	case h.Command == nil:
+		return "the image's"
 	}
 	return "a command"
 }

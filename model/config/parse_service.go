@@ -41,6 +41,9 @@ type serviceDecl struct {
 	aliases     []located
 	networks    []located
 	builtWith   []step // packages that its build names
+
+	restartAt      hcl.Range
+	healthDisabled bool
 }
 
 // link is a relation to another service, as written.
@@ -99,6 +102,7 @@ func (p *parser) service(b block) {
 	p.serviceBlocks(d, c)
 	p.asImage(d)
 	p.read.scheduled(d, c)
+	p.read.completeSupervision(d)
 	p.settings(d, c.has("settings"))
 	defaultState(d)
 	if p.first(b, fmt.Sprintf("service %q", d.Name)) {
@@ -498,6 +502,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	}
 	p.read.rights(d, c)
 	p.read.containerRun(d, c)
+	p.read.supervision(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")
 	if name, ok := p.read.stringOf(c.has("stop_signal"), "SIGQUIT"); ok {
@@ -597,7 +602,9 @@ func (p *parser) health(d *serviceDecl, b block) {
 		}
 	}
 	h.Command = p.later(d, c.has("command"), wantStrings)
-	p.read.healthWays(c, h)
+	if p.read.healthPolicy(d, c) {
+		p.read.healthWays(c, h)
+	}
 	if port, ok := p.read.stringOf(c.has("port"), "http"); ok {
 		h.Port, d.healthPort = port, located{port, c.has("port").expr.Range()}
 	}

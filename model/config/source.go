@@ -201,7 +201,9 @@ type Health struct {
 	Port     string         // name of the port that is asked
 	Interval time.Duration  // default 5 s once active
 	Timeout  time.Duration  // of one try, default 2 s
-	// RestartAfter is as in state.HealthSpec.
+	// These three are as in state.HealthSpec.
+	Retries      int
+	StartPeriod  time.Duration
 	RestartAfter time.Duration
 	Range        hcl.Range
 }

@@ -143,6 +143,7 @@ type Node struct {
 type Instance struct {
 	Running   bool
 	Unhealthy bool
+	Done      bool // its last run has completed
 	Trouble   string
 	Restarts  int
 	Started   time.Time

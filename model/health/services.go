@@ -76,7 +76,7 @@ func (e *examination) checkInstance(r *state.Instance) {
 		add(InstanceFailed, r.At, "has failed", r.Reason)
 	case r.Phase == state.Sleeping && r.Attempts > 0 && r.Reason != "":
 		add(InstanceFailed, r.At, "failed when it last ran", r.Reason)
-	case r.Phase != state.Active || !observed || r.IsJob():
+	case r.Phase != state.Active || !observed || r.IsJob() || seen.Done:
 	case seen.Restarts >= crashRestarts && (!seen.Running || e.seen.Now.Sub(seen.Started) < crashFree):
 		add(InstanceCrashing, time.Time{}, fmt.Sprintf("keeps crashing (%d restarts)", seen.Restarts), seen.Trouble)
 	case seen.Unhealthy:
@@ -176,7 +176,7 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 		return gap{why: name + " does not answer" + e.caveat(r), hint: seeMembers}, true
 	case runs && !observed && leaderless:
 		return gap{why: name + " has not seen it running", hint: logs}, true
-	case runs && observed && (!seen.Running || seen.Unhealthy):
+	case runs && observed && !seen.Done && (!seen.Running || seen.Unhealthy):
 		return gap{why: "on " + name + " it is degraded", hint: logs}, true
 	case r.Phase == state.Sleeping && r.Called: // a client waits
 	case r.Answers() || r.Serves():

@@ -53,6 +53,7 @@ type Config struct {
 	RunAs         string   `json:"run_as,omitempty"`          // as in USER: "name|uid[:group]"
 	RawStopSignal string   `json:"raw_stop_signal,omitempty"` // as in STOPSIGNAL
 	Health        *Health  `json:"health,omitempty"`
+	Shell         []string `json:"shell,omitempty"` // as in SHELL; it runs Health
 }
 
 // Health is an image's HEALTHCHECK, with Docker's names. Zero stands for Docker's default.

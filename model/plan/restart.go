@@ -61,6 +61,9 @@ func (c *composer) restarted(r state.InstanceSpec) uint64 {
 
 // RestartAfter returns how long r's health check must keep failing before r is restarted. ever is false if r is never restarted.
 func RestartAfter(r state.InstanceSpec) (after time.Duration, ever bool) {
+	if r.Spec.Launch.Supervision.Restart == state.RestartNo {
+		return types.RestartAfter, false
+	}
 	if h := r.Spec.Health; h != nil {
 		return cmp.Or(h.RestartAfter, types.RestartAfter), h.RestartAfter >= 0
 	}

@@ -47,14 +47,16 @@ type Unwell struct {
 
 // Process is a service process as its node sees it.
 type Process struct {
-	Running bool
-	PID     int
-	Claim   uint64    // log index of the claim that started it
-	Since   time.Time // start, or exit once it is not running
-	Status  string    // how it ended, in words
-	Output  string    // its last lines, once it ended
-	Done    bool      // it ended by itself, with status 0
-	Armed   bool      // it does not run, and starts when somebody calls it
+	Running  bool
+	PID      int
+	Claim    uint64    // log index of the claim that started it
+	Since    time.Time // start, or exit once it is not running
+	Status   string    // how it ended, in words
+	Output   string    // its last lines, once it ended
+	Done     bool      // it ended by itself, with status 0
+	Armed    bool      // it does not run, and starts when somebody calls it
+	Exited   bool      // it ended without being told to
+	Restarts int       // starts before this one under the same claim
 }
 
 // Failure records the failed attempts of one instance under one claim, for backoff and for the limit on retries.
@@ -389,6 +391,8 @@ func (t *turn) save(r state.Instance) bool {
 func (t *turn) onTrial(r state.Instance) bool {
 	running, f := t.own.Processes[r.Key].Running, t.failure(r)
 	switch well := t.own.Well[r.Key]; {
+	case Completed(r.InstanceSpec, t.own.Processes[r.Key]) && !t.replacesServer(r):
+		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: "it has done its work"})
 	case !running && f.Attempts > 0:
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it did not last: " + f.Reason})
 	case !running:
@@ -444,11 +448,12 @@ func (t *turn) unwell(r state.Instance) {
 // repair starts the process of an active instance again, without a log entry. If the instance is part of a deployment
 // in progress, too many crashes fail that deployment. An instance that has settled is retried for ever.
 func (t *turn) repair(r state.Instance) {
-	f := t.failure(r)
+	f, p := t.failure(r), t.own.Processes[r.Key]
 	switch {
 	case r.IsJob(): // its next run starts it
-	case !r.Obsolete && Deployed(t.s, r) && f.Attempts >= t.startAttempts(r):
+	case !r.Obsolete && Deployed(t.s, r) && !Completed(r.InstanceSpec, p) && f.Attempts >= t.startAttempts(r):
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
+	case StaysDown(r.InstanceSpec, p):
 	case t.due(f):
 		t.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "its process is gone"})
 	}
@@ -458,7 +463,7 @@ func (t *turn) repair(r state.Instance) {
 // may be waiting for something outside of the cluster, so it is retried until its start deadline. That does not apply
 // if the service is unavailable meanwhile, because its predecessor had to stop first.
 func (t *turn) startAttempts(r state.Instance) int {
-	if r.Job {
+	if r.Job || StaysDown(r.InstanceSpec, t.own.Processes[r.Key]) {
 		return 1
 	}
 	f := t.failure(r)

@@ -94,7 +94,7 @@ func (o offline) bringUp(r state.Instance) bool {
 	f, p := o.failure(r), o.own.Processes[r.Key]
 	switch {
 	case o.own.Busy[r.Key]:
-	case p.Running || p.Armed || !o.mayStart(r) || !o.due(f):
+	case p.Running || p.Armed || StaysDown(r.InstanceSpec, p) || !o.mayStart(r) || !o.due(f):
 		return false
 	case !o.awaitsDependency(r):
 		o.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "its process is gone"})

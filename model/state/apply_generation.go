@@ -161,7 +161,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	}
 	for _, part := range p.Parts {
 		setPolicies(t.s, b.System, part.Policies)
-		t.halt(part.Halts, cmp.Or(b.By, "an operator"))
+		t.halt(part.Halts, cmp.Or(b.By, "an operator"), b.At)
 		t.demand(part.Demands, b.At)
 		t.setStopRules(part.StopRules)
 		t.rewire(part.Rewires)

@@ -1,6 +1,9 @@
 package state
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // A halted instance was stopped by an operator. It stays in its generation, with its numbers, its state and its place,
 // and does not run. It stays halted even if its node or the leader fails.
@@ -24,12 +27,20 @@ func ServerIsUp(s *State, r Instance) bool {
 	})
 }
 
+// skipsRuns reports whether the scheduled runs that r misses are not made up for, because it was stopped on purpose.
+func skipsRuns(s *State, r Instance) bool {
+	return s.Version >= SupervisionVersion && r.Halted != "" && r.OnDemand.Timed()
+}
+
 // halt marks instances as halted, or clears the mark so that they start again.
-func (t *tx) halt(halts []Halt, by string) {
+func (t *tx) halt(halts []Halt, by string, at time.Time) {
 	for _, h := range halts {
 		r, ok := t.s.Instances.Get(h.Instance)
 		if !ok || r.Obsolete {
 			continue
+		}
+		if skipsRuns(t.s, r) && at.After(r.Passed) {
+			r.Passed = at
 		}
 		switch {
 		case h.On:

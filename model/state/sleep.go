@@ -184,7 +184,7 @@ func sleepsFirst(s *State, r Instance, g Generation) Instance {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
 		if o.Slept {
 			r.Slept = true
-			if !o.Passed.IsZero() {
+			if !o.Passed.IsZero() && !skipsRuns(s, o) {
 				r.Passed = o.Passed
 			}
 		}

@@ -411,6 +411,10 @@ type HealthSpec struct {
 	Timeout  time.Duration `cbor:"6,keyasint" json:",omitempty"`
 	// RestartAfter is how long the check must keep failing before the instance is restarted. 0 = types.RestartAfter; negative = never.
 	RestartAfter time.Duration `cbor:"7,keyasint,omitempty" json:",omitempty"`
+	// Retries is how many checks must fail in a row for the instance to be unhealthy; 0 = 1. Since Version 9.
+	Retries int `cbor:"8,keyasint,omitempty" json:",omitempty"`
+	// StartPeriod is how long the check may fail after a start before Retries count. Since Version 9.
+	StartPeriod time.Duration `cbor:"9,keyasint,omitempty" json:",omitempty"`
 }
 
 // Instance is an InstanceSpec together with its current phase and progress.

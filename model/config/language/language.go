@@ -100,6 +100,8 @@ var Blocks = byName(
 		{"stop_signal", "the signal that stops the program. It goes to the main process; other processes get SIGTERM after that one has exited", `"SIGQUIT"`, "`\"SIGTERM\"`"},
 		{"grace", "time between `stop_signal` and SIGKILL", `"1m"`, "`\"10s\"`"},
 		{"start_deadline", "how long the service may take to become ready. A program that exits during that time is started again, with growing delays", `"5m"`, "`\"30s\"`"},
+		{"restart", "whether the program is [started again](#when-a-program-exits) after it exits: `\"no\"`, `\"on-failure\"`, `\"on-failure:N\"` or `\"always\"`", `"on-failure"`, "it is, and every exit is a failure"},
+		{"notify_access", "which processes speak for the service by [sd_notify](#sd_notify): `\"none\"`, `\"main\"`, `\"all\"` or `\"auto\"`", `"main"`, "`\"auto\"`"},
 		{"umask", "mask for the files that the program creates, as octal digits. The example hides them from other users", `"0027"`, "`\"0022\"`"},
 		{"tasks", "how many processes and threads it may have", `10000`, "4096"},
 		{"tmp", "`\"private\"`: `/tmp` and `/var/tmp` are its own `TMPDIR`. `\"shared\"`: they are the node's", `"shared"`, "private, unless `command`, `env`, `dir` or the health check names a path there"},
@@ -134,6 +136,9 @@ var Blocks = byName(
 		{"port", "the name of the port to check", `"http"`, "the only one"},
 		{"interval", "time between two checks", `"10s"`, "`\"5s\"`"},
 		{"timeout", "how long one check may take", `"5s"`, "`\"2s\"`"},
+		{"retries", "how many checks must fail in a row for the service to be unhealthy", `3`, "1"},
+		{"start_period", "how long the check may fail after a start before `retries` count", `"2m"`, "`\"0s\"`"},
+		{"disabled", "`true`: there is no check, not even that of the image", `false`, "`false`"},
 		{"restart_after", "how long the check must keep failing before the service is restarted; `\"never\"`: no restart", `"2m"`, "`\"30s\"`"},
 	}},
 	Block{Name: "state", Attributes: []Attribute{

@@ -1,0 +1,77 @@
+package config
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// maxRetries bounds the retries of a health check and of a restart policy.
+const maxRetries = 1000
+
+// supervision reads restart and notify_access of a run block.
+func (r *reader) supervision(d *serviceDecl, c content) {
+	to := &d.Run.Launch.Supervision
+	if a := c.has("notify_access"); a != nil {
+		all := []string{string(state.NotifyAuto), string(state.NotifyNone), string(state.NotifyMain), string(state.NotifyAll)}
+		if access := state.NotifyAccess(r.oneOf(a, all, "", "notify_access cannot be %q")); access != state.NotifyAuto {
+			to.NotifyAccess = access
+		}
+		if d.isContainer {
+			r.rep.fail(a.nameAt, "Remove it, and write a health block.", "a container has no NOTIFY_SOCKET")
+		}
+	}
+	text, ok := r.stringOf(c.has("restart"), "on-failure")
+	if !ok {
+		return
+	}
+	d.restartAt = c.has("restart").expr.Range()
+	if to.Restart, to.MaxRestarts, ok = parseRestart(text); !ok {
+		r.rep.fail(d.restartAt, `Write "no", "always", "on-failure", or "on-failure:3" with a limit from 1 to 1000.`, "restart cannot be %.40q", text)
+	}
+}
+
+func parseRestart(text string) (policy state.RestartPolicy, limit int, ok bool) {
+	if number, has := strings.CutPrefix(text, string(state.RestartOnFailure)+":"); has {
+		limit, err := strconv.Atoi(number)
+		return state.RestartOnFailure, limit, err == nil && limit >= 1 && limit <= maxRetries
+	}
+	policy = state.RestartPolicy(text)
+	return policy, 0, policy == state.RestartNo || policy == state.RestartOnFailure || policy == state.RestartAlways
+}
+
+// completeSupervision runs after all blocks of a service were read.
+func (r *reader) completeSupervision(d *serviceDecl) {
+	if d.Run == nil {
+		return
+	}
+	d.Run.Launch.Supervision.NoImageHealth = d.healthDisabled && d.HasImage()
+	if d.Run.Launch.Supervision.Restart != "" && (d.Type == types.Job || d.OnDemand != nil) {
+		r.rep.fail(d.restartAt, "Remove it: a job, and a service with on_demand, may end anyway.", "service %q cannot have a restart policy", d.Name)
+	}
+}
+
+// healthPolicy reads the attributes of a health block that Docker has too. It reports whether the block must name a check.
+func (r *reader) healthPolicy(d *serviceDecl, c content) (needsCheck bool) {
+	h := d.Health
+	h.Retries = r.intOf(c.has("retries"), 1, maxRetries, 0)
+	h.StartPeriod = r.durationOf(c.has("start_period"), 0, 24*time.Hour, 0)
+	if d.healthDisabled = r.boolOf(c.has("disabled"), false); d.healthDisabled {
+		d.Health = nil
+		return false
+	}
+	if !d.HasImage() || cmp.Or(c.has("http"), c.has("tcp"), c.has("command"), c.has("port")) != nil {
+		return true
+	}
+	if c.has("interval") == nil { // the image's stays
+		h.Interval = 0
+	}
+	if c.has("timeout") == nil {
+		h.Timeout = 0
+	}
+	return false
+}

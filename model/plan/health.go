@@ -1,0 +1,63 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// Docker's defaults for a HEALTHCHECK.
+const (
+	imageInterval = 30 * time.Second
+	imageTimeout  = 30 * time.Second
+	imageRetries  = 3
+)
+
+// Bounds on what an image asks for.
+const (
+	maxImageWait    = 24 * time.Hour
+	maxImageRetries = 1000
+)
+
+// UsesImageHealth reports whether the HEALTHCHECK of an instance's image counts, if there is one. It is in no spec: the
+// package defines it.
+func UsesImageHealth(r *state.InstanceSpec) bool {
+	l := &r.Spec.Launch
+	return l.Image && !l.Supervision.NoImageHealth && !r.Job && !r.IsJob() && (r.Spec.Health == nil || r.Spec.Health.Inherits())
+}
+
+// ImageHealth returns the check of an image with the times that the model gives; nil if the image has none.
+func ImageHealth(spec state.Spec, c image.Config) *state.HealthSpec {
+	h := *cmp.Or(spec.Health, &state.HealthSpec{})
+	if h.Command = c.HealthCommand(); h.Command == nil {
+		return nil
+	}
+	bounded := func(d time.Duration) time.Duration { return min(max(d, 0), maxImageWait) }
+	h.Interval = cmp.Or(h.Interval, bounded(c.Health.Interval), imageInterval)
+	h.Timeout = cmp.Or(h.Timeout, bounded(c.Health.Timeout), min(imageTimeout, cmp.Or(spec.StartWait, types.StartDeadline)))
+	h.StartPeriod = cmp.Or(h.StartPeriod, bounded(c.Health.StartPeriod))
+	h.Retries = cmp.Or(h.Retries, min(max(c.Health.Retries, 0), maxImageRetries), imageRetries)
+	return &h
+}
+
+// StartDeadline returns how long a start with the check h may take. The default grows to the time that Docker would allow.
+func StartDeadline(spec state.Spec, h *state.HealthSpec) time.Duration {
+	if h == nil || spec.StartWait != types.StartDeadline {
+		return spec.StartWait
+	}
+	return max(spec.StartWait, min(h.StartPeriod+time.Duration(h.Retries)*h.Interval, maxImageWait))
+}
+
+// checkSupervision refuses what nodes of an earlier release would ignore.
+func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
+	h := s.Health
+	isNew := h != nil && (h.Retries > 0 || h.StartPeriod > 0 || h.Command == nil && spec.Health.Inherits())
+	if (isNew || spec.Launch.Supervision != state.Supervision{}) && c.in.State.Version < state.SupervisionVersion {
+		c.fail(s.Range, fmt.Sprintf("service %q has restart, notify_access or a setting of health that not all nodes support yet", s.Name), upgradeHint)
+	}
+}
