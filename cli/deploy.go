@@ -68,8 +68,13 @@ func newDeployCommand(c *console) *cobra.Command {
 	}
 	op.flags(cmd)
 	op.modelFlags(cmd)
+	op.volumesFlag(cmd)
 	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the running system, even if this model seems unrelated to it")
 	return cmd
+}
+
+func (op *operation) volumesFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&op.req.AbandonVolumes, "abandon-volumes", false, "go on even if a service would no longer see the data in one of its volumes")
 }
 
 func newUndeployCommand(c *console) *cobra.Command {
@@ -128,6 +133,7 @@ func newRollbackCommand(c *console) *cobra.Command {
 	op.flags(cmd)
 	dryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().Uint64Var(&op.req.To, "to", 0, "`GENERATION` to go back to (default: the one before)")
+	op.volumesFlag(cmd)
 	cmd.Flags().BoolVar(&op.req.WithState, "with-state", false, "also bring back the data of that time")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeGenerations(c))
 	return cmd

@@ -49,6 +49,7 @@ func newPlanCommand(c *console) *cobra.Command {
 	}
 	systemFlag(cmd, &op.req.System)
 	op.modelFlags(cmd)
+	op.volumesFlag(cmd)
 	cmd.Flags().StringSliceVar(&explain, "explain", nil, "also say why each `SERVICE` goes to its node, and not to another")
 	cmd.Flags().Lookup("explain").NoOptDefVal = "*"
 	_ = cmd.RegisterFlagCompletionFunc("explain", cobra.NoFileCompletions)

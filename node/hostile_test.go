@@ -199,7 +199,7 @@ func (h *hostile) routes() {
 	const refused, answered = false, true
 	want := map[string]bool{
 		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
-		"POST /with-files": answered, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
+		"POST /with-files": answered, "POST /orphans": refused, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
 		"POST /usage": answered, "POST /usage/history": answered, "POST /service-metrics": refused, "POST /metrics": answered, "POST /profile": refused,
 		"POST /challenges": refused, "POST /certificate-keys": answered, // for the hosts that it serves
 		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
@@ -231,7 +231,7 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
-			case "/usage", "/usage/history", "/drill", "/drill-objects", "/sign-https", "/https":
+			case "/usage", "/orphans", "/usage/history", "/drill", "/drill-objects", "/sign-https", "/https":
 				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)

@@ -40,6 +40,10 @@ type Bind struct {
 	NoLinks bool `json:"no_links,omitempty"`
 	// Volume says that From is a volume, where a container stores owners in a form that is the same on all nodes.
 	Volume bool `json:"volume,omitempty"`
+	// Shared marks a Volume that several services mount. It has that form also for a program that is no container.
+	Shared bool `json:"shared,omitempty"`
+	// IDs, unless nil, is the user namespace that maps the owners for such a program.
+	IDs *os.File `json:"-"`
 }
 
 // Make creates the mount namespace, in which nothing runs yet. The image's files are root's on disk; in the namespace
@@ -157,7 +161,14 @@ func (b Bind) clone(attr uint64) (int, error) {
 		return -1, &fs.PathError{Op: "mount", Path: b.From, Err: err}
 	}
 	defer unix.Close(from)
-	return cloneAt(from, "", true, &unix.MountAttr{Attr_set: attr})
+	if b.IDs == nil {
+		return cloneAt(from, "", true, &unix.MountAttr{Attr_set: attr})
+	}
+	fd, err := cloneAt(from, "", true, &unix.MountAttr{Attr_set: attr | unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(b.IDs.Fd())})
+	if err != nil {
+		err = fmt.Errorf("mount %s (its file system must support idmapped mounts): %w", b.From, err)
+	}
+	return fd, err
 }
 
 // clone returns a detached mount of path, without following a final link. If below is set, it includes the mounts below path.

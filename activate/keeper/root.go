@@ -42,8 +42,15 @@ func (k *keeper) rootOf(spec Spec) (*os.File, error) {
 			defer owner.Close()
 		}
 	}
+	binds, err := k.children.mapShared(spec.Root.Binds, user)
+	for _, b := range binds {
+		defer b.IDs.Close()
+	}
+	if err != nil {
+		return nil, err
+	}
 	root := *spec.Root
-	root.Dir = spec.Dir
+	root.Dir, root.Binds = spec.Dir, binds
 	root.Keep = append([]string{k.home.dir}, root.Keep...)
 	return root.Make(owner, user)
 }

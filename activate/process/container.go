@@ -146,7 +146,7 @@ func shareInside(dir string) error {
 // convertVolumes changes the owners in volumes that were last used with the other isolation.
 func convertVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User, binds []confine.Bind) error {
 	for _, b := range binds {
-		if !b.Volume {
+		if !b.Volume || b.Shared { // see takeShared
 			continue
 		}
 		heir, convert := *user, idForProcess

@@ -16,7 +16,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/hosts"
 	"github.com/isonomia-mesh/isonomia/internal/rootfs"
@@ -91,7 +90,7 @@ func place(in activate.Instance) (activate.Instance, *confine.Root, error) {
 	}
 	root := rootOf(in, c)
 	root.Layers = files.Dirs
-	return in, root, nil
+	return in, root, checkBinds(in, c)
 }
 
 // filesOf returns the files of an instance's image.
@@ -145,6 +144,8 @@ func resolveIn(in activate.Instance, argv, env []string) ([]string, error) {
 		at := path.Join(dir, name)
 		info, err := root.Stat(at)
 		switch {
+		case isMounted(in, at, strings.Contains(name, "/")):
+			return append([]string{at}, argv[1:]...), nil
 		case err != nil: // the next directory may have it
 		case !info.Mode().IsRegular():
 			reason = "not a file"
@@ -166,9 +167,7 @@ func rootOf(in activate.Instance, c image.Config) *confine.Root {
 	if len(in.Secrets) > 0 {
 		r.Keep = []string{in.SecretsDir}
 	}
-	for _, v := range c.Volumes {
-		r.Binds = append(r.Binds, confine.Bind{From: filepath.Join(in.StateDir, image.VolumeDir(v)), At: v, Volume: true})
-	}
+	r.Binds = bindsOf(in, c)
 	for _, m := range rights.Mounts(in.Spec.Launch) {
 		r.Binds = append(r.Binds, confine.Bind{From: m.From, At: m.At, ReadOnly: m.ReadOnly, NoLinks: true})
 	}
@@ -209,12 +208,10 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	if err := give(filepath.Join(work, "upper"), user); err != nil {
 		return err
 	}
-	for _, v := range c.Volumes {
-		if err := makeVolume(in, files, v, user); err != nil {
-			return fmt.Errorf("make the volume %s: %w", v, err)
-		}
+	if err := furnishVolumes(in, c, files, user); err != nil {
+		return err
 	}
-	return errors.Join(furnishContainer(in, files), convertVolumes(in, c, files, user, rootOf(in, c).Binds))
+	return errors.Join(furnishContainer(in, files), furnishMounts(in), convertVolumes(in, c, files, user, rootOf(in, c).Binds))
 }
 
 // machineFiles returns the files that replace the image's in /etc: those for looking up names, and passwd and group with the instance's user.
@@ -270,31 +267,6 @@ func readAccounts(files *rootfs.FS, name string) string {
 		return ""
 	}
 	return string(text)
-}
-
-// makeVolume creates a volume's directory in StateDir, with the image's contents of that path. An existing directory stays as it is.
-func makeVolume(in activate.Instance, files *rootfs.FS, volume string, user *keeper.User) error {
-	dir := filepath.Join(in.StateDir, image.VolumeDir(volume))
-	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	fresh := filepath.Join(workOf(in), "volume")
-	err := errors.Join(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755))
-	if err == nil && isContainer(in) {
-		err = files.CopyTo(fresh, volume, oci.DiskBase)
-	} else if err == nil {
-		err = files.CopyTo(fresh, volume, 0)
-	}
-	if err == nil && user.UID != 0 && !isContainer(in) {
-		err = give(fresh, user)
-	}
-	if err == nil {
-		err = os.Rename(fresh, dir)      // whole, or not at all
-		if errors.Is(err, fs.ErrExist) { // a sibling was faster
-			return os.RemoveAll(fresh)
-		}
-	}
-	return err
 }
 
 // give makes user the owner of an agent's directory and of all its contents.

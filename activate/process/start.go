@@ -63,7 +63,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 			return err
 		}
 	}
-	return m.await(ctx, in, ready, st)
+	return endFirstStart(in, m.await(ctx, in, ready, st))
 }
 
 // Arm has the keeper start the instance as soon as a client connects, with or without an agent.
@@ -79,6 +79,10 @@ func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 	ended, err := m.attempts(ctx, in)
 	if err == nil {
 		err = m.end(ctx, in, slices.DeleteFunc(ended, func(s keeper.Status) bool { return s.State != keeper.Exited }))
+	}
+	defer lockVolumes(in)()
+	if err == nil {
+		err = refuseFirstStart(in)
 	}
 	if err == nil {
 		err = makeDirs(in, spec.User)
@@ -109,6 +113,10 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 		return keeper.Status{}, context.Cause(ctx)
 	}
 	if err := m.markStarted(in); err != nil {
+		return keeper.Status{}, err
+	}
+	defer lockVolumes(in)()
+	if err := m.beginFirstStart(ctx, in, spec.ID); err != nil {
 		return keeper.Status{}, err
 	}
 	if !armed { // Arm has made them, and they may be in use by now

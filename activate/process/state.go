@@ -91,7 +91,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, _ string, final
 		return activate.Payload{}, fmt.Errorf("dump %q: no directory %q", in.Service, in.StateDir)
 	}
 	if final {
-		if err := m.stopped(ctx, in); err != nil {
+		if err := m.atRest(ctx, in); err != nil {
 			return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
 		}
 	}
@@ -101,6 +101,16 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, _ string, final
 		return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
 	}
 	return activate.Payload{Dir: in.StateDir, Facts: facts, Left: left, Ownership: true, Live: !final}, nil
+}
+
+// atRest is stopped for a state that is saved or replaced. No half-filled volume is in it then, and no note about one is
+// left that could be taken to mean restored data.
+func (m *Module) atRest(ctx context.Context, in activate.Instance) error {
+	if err := m.stopped(ctx, in); err != nil {
+		return err
+	}
+	defer lockVolumes(in)()
+	return m.resetOwn(ctx, in)
 }
 
 // stopped returns an error if an attempt of the instance runs.
@@ -119,7 +129,7 @@ func (m *Module) stopped(ctx context.Context, in activate.Instance) error {
 
 // Load replaces the state directory with p.Dir. If p.Dir is the state directory, the files stay in place.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
-	if err := m.stopped(ctx, in); err != nil {
+	if err := m.atRest(ctx, in); err != nil {
 		return fmt.Errorf("load %q: %w", in.Service, err)
 	}
 	if err := m.marks.Made(in); err != nil {

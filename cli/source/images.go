@@ -32,9 +32,7 @@ func ImageNotes(svc *config.Service, said image.Config) (notes []string) {
 	if svc.Type == types.Job {
 		return nil
 	}
-	if len(said.Volumes) > 0 && svc.State == nil {
-		notes = append(notes, fmt.Sprintf("the data of %s in %s stay on their node and are in no snapshot: add state {} to the service to protect them", svc.Name, strings.Join(said.Volumes, " and ")))
-	}
+	notes = append(notes, volumeNotes(svc, said)...)
 	if len(said.Ports) > 0 && len(svc.Ports) == 0 {
 		number, _, _ := strings.Cut(said.Ports[0], "/")
 		notes = append(notes, fmt.Sprintf("nobody can call %s, whose image listens on port %s: port \"main\" { to = %s } gives it an address", svc.Name, number, number))

@@ -95,6 +95,8 @@ var frames = map[string]string{
 	"validation":              "variable \"x\" {\n default = \"a\"\n validation {\n%s\n<condition: condition = true>\n<error_message: error_message = \"no\">\n}\n}",
 	"ingress":                 published + "ingress \"shop.example.org\" {\n%s\n" + destinationLines + "<-proxy_protocol: trusted_proxies = [\"all\"]>\n<-key: certificate = secret.c>\n<-certificate: key = secret.k>\n<-dns_env: dns_hook = \"x\">\n}",
 	"path":                    published + "ingress \"shop.example.org\" {\n path \"/x\" {\n%s\n" + destinationLines + "}\n}",
+	"volume":                  "service \"uploads\" { type = \"volume\" }\nservice \"x\" {\n type = \"image\"\n image = \"x\"\n volume \"v\" {\n%s\n<path: path = \"/v\">\n<-subpath: from = \"uploads\">\n}\n}",
+	"mount":                   "service \"x\" {\n type = \"image\"\n image = \"x\"\n mount \"/x\" {\n%s\n<-mode: content = \"x\">\n}\n}",
 	"locals":                  "locals {\n%s\n}",
 	"node":                    "node \"n1\" {\n%s\n}",
 	"container":               "node \"n1\" {\n container \"postgresql-database\" {\n%s\n}\n}",

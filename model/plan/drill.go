@@ -27,7 +27,8 @@ func DrillSubject(s *state.State, system, service string) (state.InstanceSpec, b
 }
 
 // DrillMembers returns one instance of each service that the subject depends on, in the order of their start, and the
-// subject last. Jobs have done their work on the data already. unconfined names the services that a drill cannot start.
+// subject last. A shared volume is followed by a program that writes to it, likewise.
+// Jobs have done their work on the data already. unconfined names the services that a drill cannot start.
 func DrillMembers(s *state.State, subject state.InstanceSpec) (members []state.InstanceSpec, unconfined []string) {
 	seen := map[string]bool{}
 	var visit func(r state.InstanceSpec)
@@ -46,6 +47,9 @@ func DrillMembers(s *state.State, subject state.InstanceSpec) (members []state.I
 		}
 	}
 	visit(subject)
+	if writer, ok := drillWriter(s, subject); ok {
+		visit(writer)
+	}
 	return members, unconfined
 }
 

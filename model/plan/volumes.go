@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -69,4 +70,89 @@ func CountsAsScheduled(s *state.State, r state.Instance, now time.Time) bool {
 	every := SnapshotInterval(s, r.System, r.Service)
 	last, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Incidental })
 	return every > 0 && (!ok || now.Sub(last.At) >= every*9/10)
+}
+
+// ImageChange is a service that gets another image, or other mounts, and keeps its data.
+type ImageChange struct {
+	Old, New state.InstanceSpec
+	Node     string // id of the node with the data; "" = they are in a snapshot
+}
+
+// ImageChanges returns the changes that may take a volume from a program.
+func (p *Plan) ImageChanges(s *state.State) (changes []ImageChange) {
+	seen := map[string]bool{}
+	for _, r := range p.Returns { // it gets the data that it had with that image
+		seen[r.Service] = !r.Stays
+	}
+	for _, r := range p.Added {
+		if !r.Spec.Launch.Image || r.Spec.Package == "" || seen[r.Service] {
+			continue
+		}
+		seen[r.Service] = true
+		for _, old := range lastDeployed(s, r.System, r.Service) {
+			if !old.Spec.Launch.Image || old.Spec.Package == "" || old.Index > 0 || old.Spec.Package == r.Spec.Package && old.Spec.Launch == r.Spec.Launch {
+				continue
+			}
+			c := ImageChange{old, r, old.Node}
+			if held, ok := s.Custody.Get(old.CustodyKey()); ok {
+				c.Node = cmp.Or(held.Node, held.From)
+			} else if !s.Nodes.Has(old.Node) {
+				continue // the data went with their node
+			}
+			changes = append(changes, c)
+		}
+	}
+	return changes
+}
+
+// lastDeployed returns the instances of a service in the newest generation that had any.
+func lastDeployed(s *state.State, system, service string) (all []state.InstanceSpec) {
+	for _, r := range s.ServiceInstances(system, service) {
+		if !r.Obsolete {
+			all = append(all, r.InstanceSpec)
+		}
+	}
+	for n := s.Systems.At(system).Generation; len(all) == 0; n-- {
+		g, ok := s.Generation(system, n)
+		if !ok {
+			break
+		}
+		for _, key := range g.Gone {
+			if r := s.Specs.Ref(key); r != nil && r.Service == service {
+				all = append(all, *r)
+			}
+		}
+	}
+	return all
+}
+
+// MountedVolumes returns the shared volumes that some service mounts once the plan is carried out.
+func (p *Plan) MountedVolumes(s *state.State) []string {
+	mounted := map[string]bool{}
+	add := func(l state.Launch) {
+		for _, b := range l.Binds.List() {
+			mounted[b.Shared] = true
+		}
+	}
+	for r := range s.SystemRefs(p.System) {
+		if r.Spec.Launch.Binds != "" && !r.Obsolete && !slices.Contains(p.Gone, r.Key) {
+			add(r.Spec.Launch)
+		}
+	}
+	for _, r := range p.Added {
+		add(r.Spec.Launch)
+	}
+	delete(mounted, "")
+	return state.SortedKeys(mounted)
+}
+
+// drillWriter returns the program that a drill starts on a shared volume: of those that write to it, the one that needs
+// the fewest others.
+func drillWriter(s *state.State, volume state.InstanceSpec) (writer state.InstanceSpec, found bool) {
+	for r := range s.SystemRefs(volume.System) {
+		if !r.Obsolete && !r.Job && !r.IsJob() && slices.Contains(r.Spec.Launch.Writes(), volume.Service) && (!found || len(r.DependsOn) < len(writer.DependsOn)) {
+			writer, found = r.InstanceSpec, true
+		}
+	}
+	return writer, found
 }

@@ -252,6 +252,7 @@ func (d *decision) takeOvers() {
 		return
 	}
 	d.expireLeases()
+	due, then := map[string]state.TakeOver{}, *d.s // all at once: states that one program uses can only leave together
 	for key := range d.s.Custody.All() {
 		cmd, wait, why := plan.TakeOverOf(d.s, key, d.now)
 		if why != "" {
@@ -260,28 +261,28 @@ func (d *decision) takeOvers() {
 		if !d.fencedFor(d.s.Nodes.At(cmd.Node), wait) || state.BindingTerm(d.s, state.LeaseKey(cmd.System, cmd.Service), cmd.Node) > 0 {
 			continue
 		}
-		if d.wouldRun(key, cmd) {
-			d.cmds = append(d.cmds, cmd)
+		snap := d.s.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot))
+		due[key], then.Custody = cmd, then.Custody.Set(key, state.Custody{Snapshot: snap.ID})
+	}
+	for _, key := range state.SortedKeys(due) {
+		if d.placeOf(&then, key) != "" { // else the writes since the snapshot would be given up for nothing
+			d.cmds = append(d.cmds, due[key])
 		}
 	}
 }
 
-// wouldRun reports whether the service would be placed on a live node after a takeover. If not, the takeover would give
-// up the writes since the snapshot for nothing.
-func (d *decision) wouldRun(key string, cmd state.TakeOver) bool {
-	then := *d.s
-	snap := d.s.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot))
-	then.Custody = then.Custody.Set(key, state.Custody{Snapshot: snap.ID})
-	return d.placeOf(&then, key) != ""
-}
-
 // placeOf returns the live node on which a component would be placed in the State then, and could load its data; "" if there
-// is none. That answer is cached until the nodes or the model change.
+// is none. That answer is cached until the nodes, the model or the states that may leave change.
 func (d *decision) placeOf(then *state.State, key string) string {
 	system, _, _ := state.SplitCustodyKey(key)
 	sys := d.s.Systems.At(system)
 	in, ok := d.s.Intent(system, sys.Intent)
 	memo, print := "take over "+key, d.nodesPrint(sys)
+	for other, c := range then.Custody.Prefix(system + "/") {
+		if c.Node == "" {
+			print += " " + other
+		}
+	}
 	if ok && d.old.Composed[memo] != print {
 		m, diags := plan.ComposeIntent(d.v.parser(), then, in)
 		i := slices.IndexFunc(m.Instances, func(r state.InstanceSpec) bool { return r.CustodyKey() == key && then.Nodes.At(r.Node).Takes() })

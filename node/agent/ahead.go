@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -42,7 +43,11 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		if !used.Managed || !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade {
 			continue
 		}
-		if err := a.saveOneAhead(ctx, s, used, on == r.Key, at.ID, g.Number); err != nil {
+		err := a.saveOneAhead(ctx, s, used, on == r.Key, at.ID, g.Number)
+		if err == nil && slices.Contains(r.Spec.Launch.Writes(), used.Service) {
+			err = a.saveVolumeAhead(ctx, s.Instances.At(used.Key), g.Number)
+		}
+		if err != nil {
 			return fmt.Errorf("snapshot of %s ahead of generation %d: %w", used.Service, g.Number, err)
 		}
 	}

@@ -93,7 +93,7 @@ func (c *scratchSite) run(ctx context.Context) error {
 		}
 	}
 	c.tell(drill.Verifying, c.Subject())
-	return c.verify(ctx, c.Subject())
+	return c.verify(ctx, c.Members[len(c.Members)-1])
 }
 
 func (c *scratchSite) tell(stage drill.Stage, m drill.Member) {

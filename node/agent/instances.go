@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -225,6 +226,10 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if _, ok := m.Module.(activate.LoginSetter); ok {
 		in.Logins, _ = i.loginsTo(s, r.InstanceSpec) // on an error the existing logins stay unchanged
 	}
+	if r.Spec.Launch.Image {
+		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
+		i.own.mayArm(r.Key)
+	}
 	return m.Start(ctx, in)
 }
 
@@ -402,7 +407,7 @@ func (i *instances) sharesFiles(s *state.State, r state.InstanceSpec) bool {
 	if r.Update == nil || r.Managed || len(s.ServiceInstances(r.System, r.Service)) == 1 {
 		return false
 	}
-	return i.hasFiles(r)
+	return i.hasFiles(r) || followsLoneWriter(s, r)
 }
 
 // othersWrite reports whether an instance's state is written to by the programs that use it, and by none of its own.

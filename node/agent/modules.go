@@ -71,6 +71,7 @@ var moduleTypes = []struct {
 	{typ: dysnomia.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return dysnomia.New(dir) }},
 	{typ: echo.Type, open: func(_ string, k *keeper.Client, log *slog.Logger) activate.Module { return echo.New(k, log) }, underKeeper: true},
 	{typ: fileset.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return fileset.New(dir) }},
+	{typ: fileset.VolumeType, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return fileset.NewVolume(dir) }},
 	{typ: git.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return git.New(dir) }, available: git.Available},
 	{typ: installed.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module {
 		return installed.New(dir, filepath.Join(dir, "..", "..", "installed"))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,7 +43,7 @@ func (a *Agent) takeScheduled(ctx context.Context) {
 	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
 		due, scheduled := plan.NextSnapshot(s, r)
 		every := plan.SnapshotInterval(s, r.System, r.Service)
-		if !scheduled || !plan.SnapshotIsDue(due, every, time.Now()) || !a.schedule.begin(s, r.Key, due) {
+		if !scheduled || !plan.SnapshotIsDue(due, every, time.Now()) || a.schedule.takesAny(plan.SnapshotGroup(s, r)) || !a.schedule.begin(s, r.Key, due) {
 			return
 		}
 		ahead, done := context.WithTimeout(ctx, headStart)
@@ -85,6 +86,13 @@ func (a *Agent) takeDue(ctx context.Context, r state.Instance, due time.Time, ev
 		pause = retryBusy
 	}
 	return &missedSnapshot{due: due, retry: time.Now().Add(min(every, pause)), why: briefly(err)}
+}
+
+// takesAny reports whether a snapshot of one of the instances is under way.
+func (sc *schedule) takesAny(group []state.Instance) bool {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	return slices.ContainsFunc(group, func(r state.Instance) bool { return sc.running[r.Key] })
 }
 
 // begin reports whether a snapshot may be taken now, and notes that it is.

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -66,6 +67,11 @@ type Taken struct {
 // while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
 // remaining changes.
 func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (Taken, error) {
+	if r.Spec.Type == types.Volume && r.Phase == state.Active {
+		group, unlock := a.lockGroup(r)
+		defer unlock()
+		return a.snapshotVolumes(ctx, r, group, why, 0)
+	}
 	s, done, err := a.hold(ctx, r)
 	if err != nil {
 		return Taken{}, err
@@ -145,6 +151,11 @@ const stillFor = 20 * time.Second
 // whileStill runs f while the local programs that write an instance's state are paused.
 func (a *Agent) whileStill(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
 	writers, _ := a.FrozenForSnapshot(a.cfg.Replica.State(), r)
+	return a.whileFrozen(ctx, r, writers, f)
+}
+
+// whileFrozen is whileStill for the instances with these keys, which are sorted.
+func (a *Agent) whileFrozen(ctx context.Context, r state.Instance, writers []string, f func(context.Context) error) (pause time.Duration, err error) {
 	for _, key := range writers { // the snapshot of another state must not thaw them
 		defer a.paused.Lock(key)()
 	}

@@ -278,6 +278,8 @@ type PlanRequest struct {
 	To       uint64            `json:"to,omitempty"`       // for rollback: a generation; 0 means the one before
 	// WithState makes a rollback bring back the data of the changed services, too.
 	WithState bool `json:"with_state,omitempty"`
+	// AbandonVolumes lets a deploy or a rollback go on although a service would no longer see the data in one of its volumes.
+	AbandonVolumes bool `json:"abandon_volumes,omitempty"`
 	// Node is where a restore places the service, and Snapshot the generation of its state; 0: the newest. A restart is on that node only; "" means
 	// everywhere.
 	Node     string `json:"node,omitempty"`

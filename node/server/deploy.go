@@ -226,6 +226,7 @@ type deploys struct {
 
 	hasFiles func(state.InstanceSpec) bool // see Agent.HasFiles
 
+	dir     string // the data directory
 	id      *mesh.Identity
 	fsm     *raftfsm.Node
 	mesh    *mesh.Mesh

@@ -35,6 +35,9 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	u, err := planChange(s, req, schemas)
+	if err == nil {
+		err = n.checkVolumes(r.Context(), s, req, &u.plan)
+	}
 	if err != nil {
 		return nil, err
 	}

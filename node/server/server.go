@@ -113,7 +113,7 @@ func New(cfg Config) *Server {
 	known := &knowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
 	n := &Server{cfg: cfg, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, known: known, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
-		deploys: &deploys{id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
+		deploys: &deploys{dir: cfg.Dir, id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, mesh: cfg.Mesh, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
 	n.recoverer = newRecoverer(cfg)
 	n.meter, n.endpoints.bySystem = n.newMeter(), map[string]endpointsOf{}

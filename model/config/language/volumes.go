@@ -9,7 +9,7 @@ var volume = Block{Name: "volume", Label: "NAME", Attributes: []Attribute{
 }}
 
 var mount = Block{Name: "mount", Label: "PATH", Attributes: []Attribute{
-	{"source", "a file or a directory of a package", `"${package.tools}/web.conf"`, ""},
+	{"source", "a file or a directory of a package", `"${package.python}/pip.conf"`, ""},
 	{"content", "instead of `source`: the text of a file. It may contain secrets", `"listen 80"`, ""},
 	{"mode", "with `content`: the file's permissions, as octal digits", `"0400"`, "`\"0444\"`; `\"0555\"` if it begins with `#!`"},
 }}

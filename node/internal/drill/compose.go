@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
@@ -39,6 +40,9 @@ func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
 		}
 		a.order.Members = append(a.order.Members, m)
 		a.order.Timeout = min(a.order.Timeout+time.Duration(m.Snapshot.Size/slowestRate)*time.Second, maxTimeout)
+	}
+	if subject.Spec.Type == types.Volume {
+		a.order.AfterSubject = len(a.members) - 1 - slices.IndexFunc(a.members, func(r state.InstanceSpec) bool { return r.Key == subject.Key })
 	}
 	snap := a.order.Subject().Snapshot
 	a.result.Generation, a.result.Taken = snap.Generation, snap.At

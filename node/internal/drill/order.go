@@ -19,6 +19,9 @@ import (
 
 // Order is all that a node needs for a drill, from the backup's State. It has secrets, and is never written to a disk.
 type Order struct {
+	// AfterSubject is how many members follow the subject, which is then a volume. The last of them runs Verify.
+	AfterSubject int `json:",omitempty"`
+
 	ID      string
 	Version int            // of State
 	Cluster state.Cluster  // without the managers' part
@@ -47,7 +50,7 @@ type Place struct {
 }
 
 // Subject returns the service that is drilled.
-func (o Order) Subject() Member { return o.Members[len(o.Members)-1] }
+func (o Order) Subject() Member { return o.Members[len(o.Members)-1-o.AfterSubject] }
 
 // Packages returns the tree ids of the members' packages.
 func (o Order) Packages() (trees []string) {

@@ -1,0 +1,132 @@
+package fileset
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/internal/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/registry"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/volumes"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// VolumeType is the name of the module for shared volumes in models.
+const VolumeType = types.Volume
+
+// Volume keeps directories that the programs of images mount. Owners and modes inside are theirs, so only the agent may
+// enter the directory above.
+type Volume struct{ registry.Directory }
+
+var _ interface {
+	activate.Stateful
+	activate.FileState
+	activate.Lister
+	activate.ShellProvider
+} = (*Volume)(nil)
+
+// NewVolume makes the module. Its records are in dir.
+func NewVolume(dir string) *Volume { return &Volume{New(dir).Directory} }
+
+func volumeOf(in activate.Instance) firststart.Volume {
+	return firststart.Volume{In: volumes.StateDir(in.StateDir)}
+}
+
+// Prepare has nothing to check.
+func (*Volume) Prepare(context.Context, activate.Instance) error { return nil }
+
+// Create makes the volume, with the files of its package.
+func (m *Volume) Create(_ context.Context, in activate.Instance) error {
+	if there, err := m.Present(in); err != nil || there {
+		return err
+	}
+	owner, err := statedir.OwnerOf(in.Spec)
+	note := firststart.Note{Package: in.Package, Owner: owner}
+	if err := cmp.Or(err, volumeOf(in).Write(note)); err != nil {
+		return err
+	}
+	return m.Make(in, false, func(dir string) error { return cmp.Or(os.Mkdir(dir, 0o700), note.Fill(dir)) })
+}
+
+// Start lets programs mount the volume. One on which no program has been ready begins anew if its package has changed.
+func (m *Volume) Start(ctx context.Context, in activate.Instance) error {
+	if err := m.Create(ctx, in); err != nil {
+		return err
+	}
+	note, err := volumeOf(in).Note()
+	if note != nil && filepath.Base(note.Package) != filepath.Base(in.Package) {
+		note.Package = in.Package
+		err = volumeOf(in).Reset(*note)
+	}
+	if err := cmp.Or(err, os.Chmod(in.StateDir, 0o700)); err != nil {
+		return err
+	}
+	return m.Open(in)
+}
+
+// Dump returns the volume's directory, but never with half of a first start in it.
+func (m *Volume) Dump(ctx context.Context, in activate.Instance, dir string, final bool) (activate.Payload, error) {
+	note, err := volumeOf(in).Note()
+	switch {
+	case note == nil || len(note.Starts) == 0:
+	case !final:
+		err = fmt.Errorf("%w: no service that writes to it has finished its first start", activate.ErrBusy)
+	default:
+		if _, err = m.Source(in, final); err == nil {
+			err = volumeOf(in).Reset(*note)
+		}
+	}
+	if err != nil {
+		return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
+	}
+	return (&Module{m.Directory}).Dump(ctx, in, dir, final)
+}
+
+// Load puts the payload's directory in the place of the volume, with its owners and modes.
+func (m *Volume) Load(_ context.Context, in activate.Instance, p activate.Payload) error {
+	owner, err := statedir.OwnerOf(in.Spec)
+	if err != nil {
+		return err
+	}
+	v := volumeOf(in)
+	err = m.Directory.Load(in, counted(p), false, func(dir string) error {
+		err := statedir.Take(p.Dir, dir)
+		if err == nil && !p.Ownership {
+			err = statedir.Adopt(dir, owner)
+		}
+		if err != nil {
+			return err
+		}
+		return cmp.Or(statedir.SetMarks(dir, p.Facts), v.Forget())
+	}, count)
+	if err != nil {
+		return err
+	}
+	if entries, err := os.ReadDir(v.Dir()); err != nil || len(entries) > 0 || in.Package != "" {
+		return err
+	}
+	return v.Write(firststart.Note{Owner: owner}) // its first start is still to come
+}
+
+// Verify counts again.
+func (m *Volume) Verify(ctx context.Context, in activate.Instance, p activate.Payload) error {
+	return (&Module{m.Directory}).Verify(ctx, in, p)
+}
+
+// Delete removes the volume, if it is garbage.
+func (m *Volume) Delete(ctx context.Context, in activate.Instance) error {
+	if err := m.Directory.Delete(ctx, in); err != nil {
+		return err
+	}
+	return volumeOf(in).Forget()
+}
+
+// Shell refuses: the owners of the files mean something only in an image.
+func (*Volume) Shell(in activate.Instance) (runner.Command, error) {
+	return runner.Command{}, fmt.Errorf("%s is a volume: run the command in a service that mounts it", in.Service)
+}

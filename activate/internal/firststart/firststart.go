@@ -1,0 +1,195 @@
+// Package firststart keeps a program from starting on a volume that an earlier start has filled only in part.
+//
+// Entry points initialise an empty volume, and trust one that has files. So a volume has a note from before it exists
+// until a program that writes to it is ready. Only a volume with a note is ever touched.
+package firststart
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/volumes"
+)
+
+const asidePrefix = "cut-off-"
+
+// Volume is the directory Own in a service's state, or without Own the state of a shared volume.
+type Volume struct {
+	In  volumes.StateDir
+	Own string
+}
+
+// Note says that no program has been ready on a volume yet.
+type Note struct {
+	Starts []string `json:"starts,omitempty"` // the keeper's ids of the programs that may have written
+	// Package has the first files of a shared volume. They belong to Owner until a program takes them over.
+	Package string          `json:"package,omitempty"`
+	Owner   *statedir.Owner `json:"owner,omitempty"`
+}
+
+// Noted returns a service's own volumes that have a note.
+func Noted(in volumes.StateDir) (all []Volume, err error) {
+	entries, err := os.ReadDir(in.Notes())
+	for _, e := range entries {
+		if own, ok := strings.CutSuffix(e.Name(), volumes.NoteSuffix); ok {
+			all = append(all, Volume{in, own})
+		}
+	}
+	return all, unlessMissing(err)
+}
+
+// SetAside returns the directories with what first starts have left.
+func SetAside(in volumes.StateDir) (dirs []string) {
+	entries, _ := os.ReadDir(in.Notes()) // mostly there is none
+	for _, e := range entries {
+		if e.IsDir() && strings.HasPrefix(e.Name(), asidePrefix) {
+			dirs = append(dirs, filepath.Join(in.Notes(), e.Name()))
+		}
+	}
+	return dirs
+}
+
+func unlessMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// Dir returns where the volume's files are.
+func (v Volume) Dir() string {
+	if v.Own != "" {
+		return filepath.Join(string(v.In), v.Own)
+	}
+	dir, _, _ := statedir.Place(v.In).Find() // using it tells what is wrong
+	return cmp.Or(dir, statedir.Place(v.In).Live())
+}
+
+// Note returns the volume's note, or nil.
+func (v Volume) Note() (*Note, error) {
+	raw, err := os.ReadFile(v.In.Note(v.Own))
+	if err != nil {
+		return nil, unlessMissing(err)
+	}
+	n := new(Note)
+	if err := json.Unmarshal(raw, n); err != nil {
+		return nil, fmt.Errorf("read %s: %w", v.In.Note(v.Own), err)
+	}
+	return n, nil
+}
+
+// Write stores the note durably.
+func (v Volume) Write(n Note) error {
+	raw, err := json.Marshal(n)
+	above := filepath.Dir(v.In.Notes())
+	if err := cmp.Or(err, os.MkdirAll(above, 0o755), os.MkdirAll(v.In.Notes(), 0o700), durable.SyncDir(above)); err != nil {
+		return err
+	}
+	return durable.WriteFile(v.In.Note(v.Own), raw, 0o600)
+}
+
+// Forget removes the note durably.
+func (v Volume) Forget() error {
+	if err := os.Remove(v.In.Note(v.Own)); err != nil {
+		return unlessMissing(err)
+	}
+	if err := durable.SyncDir(v.In.Notes()); err != nil {
+		return err
+	}
+	_ = os.Remove(v.In.Notes()) // if it is empty
+	return nil
+}
+
+// Complete makes the volume's files durable, and then removes its note.
+func (v Volume) Complete() error {
+	err := statedir.SyncTree(v.Dir())
+	if errors.Is(err, fs.ErrNotExist) { // the program has removed a file meanwhile
+		syscall.Sync()
+	} else if err != nil {
+		return err
+	}
+	return v.Forget()
+}
+
+// Reset sets the volume's files aside, and leaves it as if nothing had started. No program may be writing to it.
+func (v Volume) Reset(n Note) error {
+	if v.Own != "" {
+		if err := v.moveAside(string(v.In), []string{v.Own}); err != nil {
+			return err
+		}
+		return v.Forget()
+	}
+	dir := v.Dir() // it stays, because readers may have mounted it
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	if err := v.moveAside(dir, names); err != nil {
+		return err
+	}
+	if err := cmp.Or(n.Fill(dir), statedir.SyncTree(dir)); err != nil {
+		return err
+	}
+	n.Starts = nil
+	return v.Write(n)
+}
+
+func (v Volume) moveAside(dir string, names []string) (err error) {
+	aside := ""
+	for _, name := range names {
+		if volumes.HasFiles(dir, name) {
+			if aside == "" {
+				aside, err = os.MkdirTemp(v.In.Notes(), asidePrefix+time.Now().UTC().Format("20060102T150405Z-"))
+			}
+			if err == nil {
+				err = statedir.Take(filepath.Join(dir, name), filepath.Join(aside, name))
+			}
+		}
+		if err == nil { // empty directories, or what was copied to another disk
+			err = statedir.Remove(filepath.Join(dir, name))
+		}
+		if err != nil {
+			return fmt.Errorf("set aside what a first start has left in %s: %w", dir, err)
+		}
+	}
+	return unlessMissing(durable.SyncDir(dir))
+}
+
+// Fill gives the empty directory of a shared volume its first files and its owner.
+func (n Note) Fill(dir string) error {
+	if n.Package != "" {
+		if err := os.CopyFS(dir, os.DirFS(n.Package)); err != nil {
+			return fmt.Errorf("fill a volume from its package: %w", err)
+		}
+	}
+	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && n.Owner != nil {
+			err = os.Lchown(path, n.Owner.UID, n.Owner.GID)
+		}
+		if err != nil || e.Type() == fs.ModeSymlink {
+			return err
+		}
+		info, err := e.Info()
+		if err != nil {
+			return err
+		}
+		if e.IsDir() || info.Mode()&0o100 != 0 { // whatever the umask
+			return os.Chmod(path, 0o755)
+		}
+		return os.Chmod(path, 0o644)
+	})
+}

@@ -1,0 +1,37 @@
+package keeper
+
+import (
+	"fmt"
+	"slices"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+)
+
+// mapShared returns the binds of an image that is no container, with the IDs of its shared volumes. The caller closes those.
+func (c *children) mapShared(binds []confine.Bind, u confine.User) ([]confine.Bind, error) {
+	binds = slices.Clone(binds)
+	for i, b := range binds {
+		if !b.Shared {
+			continue
+		}
+		var top syscall.Stat_t
+		err := syscall.Lstat(b.From, &top)
+		if err == nil {
+			binds[i].IDs, _, err = c.namespaces(sharedIDs(top.Uid, u.UID), sharedIDs(top.Gid, u.GID), false)
+		}
+		if err != nil {
+			return binds, fmt.Errorf("mount the volume %s: %w", b.At, err)
+		}
+	}
+	return binds, nil
+}
+
+// sharedIDs shows root all owners as a container sees them. Any other user takes the place of the volume's owner.
+func sharedIDs(owner, user uint32) []syscall.SysProcIDMap {
+	if user == 0 {
+		return []syscall.SysProcIDMap{{ContainerID: oci.DiskBase, Size: oci.IDs}}
+	}
+	return []syscall.SysProcIDMap{{ContainerID: int(owner), HostID: int(user), Size: 1}}
+}

@@ -1,0 +1,116 @@
+package process
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/volumes"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// bindsOf returns the mounts for an instance's volumes and mount blocks.
+func bindsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
+	for _, v := range volumesOf(in, c) {
+		b := confine.Bind{From: v.dir(), At: v.At, ReadOnly: v.ReadOnly, Volume: true, Shared: v.Shared != ""}
+		if v.Subpath != "" {
+			b.From, b.NoLinks = filepath.Join(withoutLinks(b.From), v.Subpath), true
+		}
+		all = append(all, b)
+	}
+	for _, m := range in.Spec.Launch.Binds.List() {
+		b := confine.Bind{At: m.At, ReadOnly: true, NoLinks: true}
+		switch {
+		case m.IsVolume():
+			continue
+		case m.File != "":
+			b.From = filepath.Join(withoutLinks(filepath.Dir(in.FilesDir())), filepath.Base(in.FilesDir()), m.File)
+		case m.Subpath == "":
+			b.From = withoutLinks(wholePackage(in, m))
+		default:
+			b.From = withoutLinks(filepath.Join(in.Uses[m.Package], m.Subpath)) // checkBinds says that it stays inside
+		}
+		all = append(all, b)
+	}
+	return all
+}
+
+// withoutLinks resolves a path that no service can change, as far as it exists.
+func withoutLinks(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil || path == filepath.Dir(path) {
+		return resolved
+	}
+	return filepath.Join(withoutLinks(filepath.Dir(path)), filepath.Base(path))
+}
+
+// wholePackage returns the place for hard links to a package, whose own directory only the service's user may enter.
+func wholePackage(in activate.Instance, m state.Bind) string {
+	return filepath.Join(workOf(in), "packages", m.Package)
+}
+
+// checkBinds refuses what could not be mounted.
+func checkBinds(in activate.Instance, c image.Config) error {
+	for _, m := range in.Spec.Launch.Binds.List() {
+		if m.Package == "" {
+			continue
+		}
+		f, err := os.OpenInRoot(in.Uses[m.Package], cmp.Or(m.Subpath, "."))
+		if err != nil {
+			return fmt.Errorf("find the source of mount %q in package %s: %w", m.At, m.Package, err)
+		}
+		f.Close()
+	}
+	return volumes.Check(volumes.Of(in.Spec.Launch, c.Volumes))
+}
+
+// furnishMounts prepares the sources of the mount blocks.
+func furnishMounts(in activate.Instance) (err error) {
+	linked := map[string]bool{}
+	for _, m := range in.Spec.Launch.Binds.List() {
+		if m.File != "" {
+			err = setMode(in, m)
+		} else if dir := wholePackage(in, m); m.Package != "" && m.Subpath == "" && !linked[dir] {
+			linked[dir], err = true, cmp.Or(os.MkdirAll(dir, 0o755), linkTree(in.Uses[m.Package], dir))
+		}
+		if err != nil {
+			return fmt.Errorf("prepare the mount %s: %w", m.At, err)
+		}
+	}
+	return nil
+}
+
+func setMode(in activate.Instance, m state.Bind) error {
+	root, err := os.OpenRoot(in.FilesDir())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	mode := uint32(0o444)
+	if strings.HasPrefix(in.Spec.Files[m.File], "#!") {
+		mode = 0o555
+	}
+	return root.Chmod(m.File, fs.FileMode(cmp.Or(m.Mode, mode)).Perm())
+}
+
+// isMounted reports whether a program is not the image's. A volume may not be filled yet, so only one that is named by
+// its path is taken to be there.
+func isMounted(in activate.Instance, program string, byPath bool) bool {
+	for _, b := range in.Spec.Launch.Binds.List() {
+		rest, below := strings.CutPrefix(program+"/", b.At+"/")
+		if below && (b.File != "" || b.IsVolume() && byPath) {
+			return true
+		}
+		if below && b.Package != "" {
+			if _, err := os.Lstat(filepath.Join(in.Uses[b.Package], b.Subpath, rest)); err == nil {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,66 @@
+package process
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+func TestOnlyUnfinishedVolumesAreSetAside(t *testing.T) {
+	t.Parallel()
+	if !confine.CanView() {
+		testkit.Missing(t, "needs root that may mount")
+	}
+	r, ctx := newRig(t), t.Context()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	fill := func(dir string) {
+		must(cmp.Or(os.MkdirAll(dir+"/data", 0o755), os.WriteFile(dir+"/data/rows", nil, 0o644)))
+	}
+	// launch starts the program, but nobody sees it become ready.
+	launch := func(in activate.Instance) {
+		in, err := r.onItsPorts(ctx, in)
+		must(err)
+		spec, err := r.spec(in)
+		must(err)
+		_, err = r.launch(ctx, in, spec, false)
+		must(err)
+		fill(in.StateDir)
+	}
+	for name, c := range map[string]struct {
+		before func(activate.Instance)
+		stays  bool
+		aside  int
+	}{
+		"cut-off":      {func(in activate.Instance) { launch(in); must(r.Stop(ctx, in)) }, false, 1},
+		"of-a-release": {func(in activate.Instance) { fill(in.StateDir); launch(in); must(r.Stop(ctx, in)) }, true, 0},
+		"served":       {func(in activate.Instance) { launch(in); must(r.Start(ctx, in)); must(r.Stop(ctx, in)) }, true, 0},
+		"sibling-runs": {func(in activate.Instance) { in.ID, in.RunDir = in.ID+"2", in.RunDir+"2"; launch(in) }, true, 0},
+		"restored": {func(in activate.Instance) {
+			launch(in)
+			must(r.Stop(ctx, in))
+			fill(r.dir + "/payload")
+			must(r.Load(ctx, in, activate.Payload{Dir: r.dir + "/payload"}))
+		}, true, 1},
+	} {
+		in := r.inImage(name)
+		c.before(in)
+		must(r.Start(ctx, in))
+		if _, err := os.Stat(in.StateDir + "/data/rows"); (err == nil) != c.stays || len(CutOff(in)) != c.aside {
+			t.Errorf("%s: %v; set aside: %q", name, err, CutOff(in))
+		}
+		for _, dir := range CutOff(in) {
+			_, err := os.Stat(filepath.Join(dir, "data/rows"))
+			must(err)
+		}
+	}
+}

@@ -1,0 +1,166 @@
+package process
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/internal/firststart"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/rootfs"
+	"github.com/isonomia-mesh/isonomia/internal/volumes"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// volume is one of an instance, with its place on this node.
+type volume struct {
+	state.Bind
+	stored firststart.Volume
+}
+
+func volumesOf(in activate.Instance, c image.Config) (all []volume) {
+	dir := volumes.StateDir(in.StateDir)
+	for _, b := range volumes.Locate(volumes.Of(in.Spec.Launch, c.Volumes), dir.Exists) {
+		all = append(all, volume{b, firststart.Volume{In: dir.Holder(b), Own: b.Own}})
+	}
+	return all
+}
+
+// dir returns the directory to mount. A shared volume that is stopped has none.
+func (v volume) dir() string {
+	if v.Shared != "" {
+		return statedir.Place(v.stored.In).Live()
+	}
+	return v.stored.Dir()
+}
+
+// furnishVolumes makes and fills the volumes that are new.
+func furnishVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User) (err error) {
+	for _, v := range volumesOf(in, c) {
+		if v.Shared == "" {
+			err = makeVolume(in, files, v, user)
+		} else if err = seedShared(files, v); err == nil {
+			err = takeShared(in, c, files, v, user)
+		}
+		if err != nil {
+			return fmt.Errorf("make the volume %s: %w", v.At, err)
+		}
+	}
+	return nil
+}
+
+// makeVolume creates an own volume with the image's contents of its path. An existing directory stays as it is.
+func makeVolume(in activate.Instance, files *rootfs.FS, v volume, user *keeper.User) error {
+	if _, err := os.Lstat(v.dir()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	fresh, shift := filepath.Join(workOf(in), "volume"), uint32(0)
+	if isContainer(in) {
+		shift = oci.DiskBase
+	}
+	err := cmp.Or(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755), give(fresh, user))
+	if err == nil && !v.NoSeed {
+		err = files.CopyTo(fresh, v.At, shift)
+	}
+	if err == nil && user.UID != 0 && !isContainer(in) {
+		err = give(fresh, user)
+	}
+	if err != nil {
+		return err
+	}
+	return os.Rename(fresh, v.dir()) // whole, or not at all
+}
+
+// seedShared gives an empty shared volume the image's files. Its directory stays, because others may have mounted it.
+func seedShared(files *rootfs.FS, v volume) error {
+	if v.ReadOnly || v.NoSeed {
+		return nil
+	}
+	if entries, err := os.ReadDir(v.dir()); err != nil || len(entries) > 0 {
+		return err
+	}
+	fresh := filepath.Join(string(v.stored.In), "seed")
+	defer os.RemoveAll(fresh)
+	if err := cmp.Or(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755), files.CopyTo(fresh, v.At, oci.DiskBase)); err != nil {
+		return err
+	}
+	entries, listErr := os.ReadDir(fresh)
+	owner, ownerErr := statedir.OwnerAt(fresh)
+	info, err := os.Lstat(fresh)
+	if err := cmp.Or(err, listErr, ownerErr); err != nil {
+		return err
+	}
+	if len(entries) == 0 && owner.UID%oci.IDs == 0 && owner.GID%oci.IDs == 0 && info.Mode().Perm() == 0o755 {
+		return nil // a bare mount point says nothing about owners
+	}
+	if err := cmp.Or(statedir.SyncTree(fresh), os.Chown(v.dir(), owner.UID, owner.GID), os.Chmod(v.dir(), info.Mode())); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := os.Rename(filepath.Join(fresh, e.Name()), filepath.Join(v.dir(), e.Name())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeShared gives the files of a package or an archive to the first program that may write them, and makes the subpath.
+// Whatever the isolation, a shared volume stores owners as containers do.
+func takeShared(in activate.Instance, c image.Config, files *rootfs.FS, v volume, user *keeper.User) error {
+	var heir keeper.User
+	if isContainer(in) {
+		main, _, err := containerUser(in, c)
+		if err != nil {
+			return err
+		}
+		heir = heirOf(files, v.At, main)
+	}
+	note, err := v.stored.Note()
+	if err == nil && (!v.ReadOnly || note == nil) {
+		err = statedir.Reown(v.dir(), func(o statedir.Owner) statedir.Owner {
+			if !isContainer(in) && user.UID != 0 && !isContainerID(o.UID) {
+				o = statedir.Owner{} // such a program sees only one owner
+			}
+			return statedir.Owner{UID: idForContainer(o.UID, int(heir.UID)), GID: idForContainer(o.GID, int(heir.GID))}
+		})
+	}
+	if err != nil || v.Subpath == "" {
+		return err
+	}
+	return makeSubpath(v, heir)
+}
+
+func makeSubpath(v volume, heir keeper.User) error {
+	root, err := os.OpenRoot(v.dir())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	owner, err := statedir.OwnerAt(v.dir())
+	if err != nil {
+		return err
+	}
+	if heir.UID != 0 && !v.ReadOnly {
+		owner = &statedir.Owner{UID: oci.DiskBase + int(heir.UID), GID: oci.DiskBase + int(heir.GID)}
+	}
+	dir := ""
+	for name := range strings.SplitSeq(v.Subpath, "/") {
+		dir = path.Join(dir, name)
+		if err = root.Mkdir(dir, 0o755); err == nil {
+			err = root.Lchown(dir, owner.UID, owner.GID)
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return nil
+}

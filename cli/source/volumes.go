@@ -1,0 +1,33 @@
+package source
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/volumes"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+)
+
+// volumeNotes warns of data that no snapshot has, and of a state block that has no data.
+func volumeNotes(svc *config.Service, said image.Config) []string {
+	if svc.Run == nil {
+		return nil
+	}
+	var own []string
+	for _, v := range volumes.Of(svc.Run.Launch, said.Volumes) {
+		if v.Own != "" && !v.ReadOnly {
+			own = append(own, v.At)
+		}
+	}
+	switch {
+	case len(own) > 0 && svc.State == nil:
+		return []string{fmt.Sprintf("the data of %s in %s stay on their node and are in no snapshot: add state {} to the service to protect them", svc.Name, strings.Join(own, " and "))}
+	case len(own) > 0 || svc.State == nil || !svc.State.Managed || svc.ReadsState():
+		return nil
+	case len(svc.Run.Launch.Writes()) > 0:
+		return []string{fmt.Sprintf("state {} of %s keeps only $STATE_DIRECTORY, not %s: a shared volume has its own state block, and a mount of the node is in no snapshot",
+			svc.Name, strings.Join(svc.Run.Launch.Writes(), " or "))}
+	}
+	return []string{fmt.Sprintf(`state {} of %s keeps only $STATE_DIRECTORY, because its image declares no volume. What it writes elsewhere is lost at each restart: add volume "data" { path = "/PATH/OF/ITS/DATA" }`, svc.Name)}
+}

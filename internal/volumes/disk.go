@@ -1,0 +1,72 @@
+package volumes
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// NoteSuffix ends the name of a file that marks a volume as new: see activate/internal/firststart.
+const NoteSuffix = ".new"
+
+// StateDir is the state directory of a service on this node. It is a Disk.
+type StateDir string
+
+// Holder returns the state directory that has a volume of the service.
+func (d StateDir) Holder(v state.Bind) StateDir {
+	if v.Shared == "" {
+		return d
+	}
+	return StateDir(filepath.Join(filepath.Dir(string(d)), v.Shared))
+}
+
+// Notes returns the directory for notes about first starts, which is in no snapshot.
+func (d StateDir) Notes() string { return string(d) + ".first-start" }
+
+// Note returns the path of the note about an own volume, or for "" about the shared volume that d is.
+func (d StateDir) Note(own string) string {
+	return filepath.Join(d.Notes(), cmp.Or(own, "volume")+NoteSuffix)
+}
+
+// Exists implements Disk. A new volume does not count: it may be set aside at any start.
+func (d StateDir) Exists(dir string) bool {
+	_, err := os.Lstat(filepath.Join(string(d), dir))
+	return !errors.Is(err, fs.ErrNotExist) && !d.isNew(dir)
+}
+
+func (d StateDir) isNew(own string) bool {
+	_, err := os.Lstat(d.Note(own))
+	return err == nil
+}
+
+// HasData implements Disk. What an unfinished first start has left does not count.
+func (d StateDir) HasData(v state.Bind, below string) bool {
+	if d = d.Holder(v); d.isNew(v.Own) {
+		return false
+	}
+	has := func(dir string) bool { return HasFiles(string(d), path.Join(dir, v.Subpath, below)) }
+	if v.Shared != "" {
+		return has("live") || has("kept/state") // see package statedir
+	}
+	return has(v.Own)
+}
+
+// HasFiles reports whether anything but directories is at a path below dir. In doubt it is.
+func HasFiles(dir, below string) bool {
+	root, err := os.OpenRoot(dir)
+	if err == nil {
+		defer root.Close()
+		err = fs.WalkDir(root.FS(), below, func(name string, e fs.DirEntry, err error) error {
+			if err == nil && !e.IsDir() || err != nil && name != below {
+				return fs.ErrExist
+			}
+			return err
+		})
+	}
+	return err != nil && !errors.Is(err, fs.ErrNotExist)
+}

@@ -1,0 +1,59 @@
+// Package volumes decides which volumes the program of an image gets, and which data a change would take from it.
+package volumes
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Of returns the volumes of a model, and those that its image declares and the model does not replace.
+func Of(l state.Launch, declared []string) []state.Bind {
+	binds := l.Binds.List()
+	all := slices.DeleteFunc(slices.Clone(binds), func(b state.Bind) bool { return !b.IsVolume() })
+	for _, m := range rights.Mounts(l) {
+		binds = append(binds, state.Bind{At: m.At})
+	}
+	for _, at := range declared {
+		if !slices.ContainsFunc(binds, func(b state.Bind) bool { return replaces(b, at) }) {
+			all = append(all, state.Bind{At: at, Own: image.VolumeDir(at)})
+		}
+	}
+	return all
+}
+
+// replaces reports whether b takes the place of an image's volume. A volume further up does so too: who names it expects
+// all data below it there.
+func replaces(b state.Bind, declared string) bool {
+	return b.At == declared || b.IsVolume() && !b.ReadOnly && !b.NoSeed && strings.HasPrefix(declared, b.At+"/")
+}
+
+// Check refuses two volumes that would share a directory.
+func Check(all []state.Bind) error {
+	first := map[string]string{}
+	for _, v := range all {
+		if at, taken := first[v.Own]; taken && v.Own != "" {
+			return fmt.Errorf("volume %q at %s has the name that the image's volume %s gets: give one of them another name in a volume block", v.Own, at, v.At)
+		}
+		first[v.Own] = v.At
+	}
+	return nil
+}
+
+// Locate returns the volumes with Own as the name of their directory. A volume that has none yet takes over the one that an
+// image has made for the same path.
+func Locate(all []state.Bind, exists func(dir string) bool) []state.Bind {
+	out := slices.Clone(all)
+	for i, v := range all {
+		byPath := image.VolumeDir(v.At)
+		claimed := slices.ContainsFunc(all, func(o state.Bind) bool { return o.Own == byPath })
+		if v.Own != "" && !claimed && !exists(v.Own) && exists(byPath) {
+			out[i].Own = byPath
+		}
+	}
+	return out
+}

@@ -1,0 +1,80 @@
+package volumes
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func layout(declared string, binds ...state.Bind) []state.Bind {
+	return Of(state.Launch{Binds: state.BindsOf(binds)}, strings.Fields(declared))
+}
+
+func TestOrphans(t *testing.T) {
+	t.Parallel()
+	own := func(name, at string) state.Bind { return state.Bind{Own: name, At: at} }
+	shared := func(name, at string) state.Bind { return state.Bind{Shared: name, At: at} }
+	for name, c := range map[string]struct {
+		old, next   []state.Bind
+		files, want string
+	}{
+		"one directory higher":    {layout("/a/b"), layout("/a"), "db/a-b/x", "/a/b"},
+		"no volume any more":      {layout("/a"), nil, "db/a/deep/x", "/a"},
+		"only directories":        {layout("/a"), nil, "db/a/deep/", ""},
+		"never initialised":       {layout("/a"), nil, "db/a/x db.first-start/a.new", ""},
+		"hidden by a new one":     {layout("/a"), layout("/a /a/b"), "db/a/b/x", "/a/b"},
+		"a new one hides nothing": {layout("/a"), layout("/a /a/b"), "db/a/x", ""},
+		"the way out of hiding":   {layout("/a"), layout("/a /a/b", own("a", "/a")), "db/a/b/x", ""},
+		"named later":             {layout("/a/b"), layout("/a", own("v", "/a/b")), "db/a-b/x", ""},
+		"named later, and moved":  {layout("", own("v", "/a")), layout("", own("v", "/b")), "db/a/x", "/a"},
+		"follows its name":        {layout("", own("v", "/a")), layout("", own("v", "/b")), "db/v/x", ""},
+		"renamed":                 {layout("", own("v", "/a")), layout("", own("w", "/a")), "db/v/x", "/a"},
+		"mount of the node":       {layout("/a"), Of(state.Launch{Mounts: "/srv:/a"}, []string{"/a"}), "db/a/x", "/a"},
+		"becomes shared":          {layout("/a"), layout("/a", shared("v", "/a")), "db/a/x", "/a"},
+		"shared, last user":       {layout("", shared("v", "/a")), nil, "v/kept/state/x", "/a"},
+		"shared, others stay":     {layout("", shared("used", "/a")), nil, "used/live/x", ""},
+		"shared, replaced":        {layout("/a", shared("used", "/a")), layout("/a"), "used/live/x", "/a"},
+	} {
+		dir := t.TempDir()
+		for file := range strings.FieldsSeq(c.files) {
+			above, base := filepath.Split(dir + "/" + file)
+			err := os.MkdirAll(above, 0o755)
+			if err == nil && base != "" {
+				err = os.WriteFile(above+base, nil, 0o644)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		got := ""
+		for _, o := range (Change{Old: c.old, New: c.next, Mounted: []string{"used"}}).Orphans(StateDir(dir + "/db")) {
+			got += cmp.Or(o.Cover, o.Volume.At)
+		}
+		if got != c.want {
+			t.Errorf("%s: orphans at %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestOrphansOfSilentNode(t *testing.T) {
+	t.Parallel()
+	c := Change{Old: layout("/a /b"), New: layout("", state.Bind{Own: "v", At: "/a"})}
+	if got := c.Orphans(c.Assumed()); len(got) != 1 || got[0].Volume.At != "/b" {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestVolumesShareNoDirectory(t *testing.T) {
+	t.Parallel()
+	if Check(layout("/data", state.Bind{Own: "data", At: "/srv"})) == nil {
+		t.Error("two volumes are called data")
+	}
+	got := Locate(layout("", state.Bind{Own: "a", At: "/b"}, state.Bind{Own: "b", At: "/c"}), func(dir string) bool { return dir == "b" })
+	if got[0].Own != "a" || got[1].Own != "b" {
+		t.Errorf("%+v", got)
+	}
+}

@@ -1,0 +1,102 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/internal/volumes"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+// checkVolumes refuses a plan that would leave data in a volume behind, or with AbandonVolumes warns of it. Automatic
+// rollbacks and adaptations do not come here: nobody could answer.
+func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.PlanRequest, p *plan.Plan) error {
+	changes := p.ImageChanges(s)
+	if len(changes) == 0 {
+		return nil
+	}
+	mounted := p.MountedVolumes(s)
+	for _, c := range changes {
+		was, oldErr := n.volumesOf(ctx, c.Old.Spec)
+		now, err := n.volumesOf(ctx, c.New.Spec)
+		if err = cmp.Or(err, oldErr); err != nil { // a lost image must not block its replacement
+			p.Warnings = append(p.Warnings, fmt.Sprintf("it is not known whether %s keeps its volumes: %v", c.New.Service, err))
+			continue
+		}
+		if len(was) == 0 || slices.Equal(was, now) {
+			continue
+		}
+		for _, o := range n.askOrphans(ctx, s, c.Node, volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Mounted: mounted}) {
+			problem, wayOut := o.Describe(c.New.Service)
+			if req.Kind == state.KindRollback {
+				wayOut = "deploy the earlier model instead, and " + wayOut
+			}
+			if !req.AbandonVolumes {
+				return &api.Error{Code: api.CodeConflict, Message: problem,
+					Hint: "To keep them, " + wayOut + ". To go on without them, add --abandon-volumes, which deletes nothing."}
+			}
+			if !slices.Contains(p.Warnings, problem) {
+				p.Warnings = append(p.Warnings, problem)
+			}
+		}
+	}
+	return nil
+}
+
+func (n *deploys) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind, error) {
+	ctx, cancel := context.WithTimeout(ctx, deployedPatience+n.fsm.Slack())
+	defer cancel()
+	files, err := n.content.Files(ctx, spec.Package)
+	if err != nil {
+		return nil, err
+	}
+	f, err := files.Open(image.ConfigFile)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	raw, err := io.ReadAll(io.LimitReader(f, image.MaxConfig+1))
+	if err != nil {
+		return nil, err
+	}
+	c, err := image.Parse(raw)
+	return volumes.Of(spec.Launch, c.Volumes), err
+}
+
+// askOrphans asks the node that has the data. Without an answer, every volume counts as full.
+func (n *deploys) askOrphans(ctx context.Context, s *state.State, node string, c volumes.Change) []volumes.Orphan {
+	if node == n.id.ID {
+		return n.orphansHere(c)
+	}
+	if holder, ok := s.Nodes.Get(node); ok && !holder.Down {
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPatience))
+		defer cancel()
+		if found, err := peer.Ask[[]volumes.Orphan](ctx, n.peers, node, http.MethodPost, "/orphans", c); err == nil {
+			return found
+		}
+	}
+	return c.Orphans(c.Assumed())
+}
+
+func (n *deploys) orphansHere(c volumes.Change) []volumes.Orphan {
+	return c.Orphans(volumes.StateDir(filepath.Join(n.dir, types.StatePath(c.System, c.Service))))
+}
+
+// answerOrphans is for managers only, because it tells which files exist.
+func (n *deploys) answerOrphans(ctx context.Context, c volumes.Change) ([]volumes.Orphan, error) {
+	if err := access.OfManager(ctx, n.fsm.State()); err != nil {
+		return nil, err
+	}
+	return n.orphansHere(c), nil
+}
