@@ -90,7 +90,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/keeper":          {[]string{"activate/internal/oci", "model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/internal/sockhook", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
 	"activate/internal/oci":    {[]string{"activate/confine", "model/rights", "model/state"}, []string{"golang.org/x/sys", "github.com/moby/profiles/seccomp", "github.com/opencontainers/runtime-spec"}},
 	"activate/acceptor":        {nil, nil},
-	"activate/process":         {[]string{"activate/internal/oci", "model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys", "github.com/moby/sys/user"}},
+	"activate/process":         {[]string{"activate/internal/firststart", "activate/internal/oci", "model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys", "github.com/moby/sys/user"}},
 
 	"node/internal/alerts":       {[]string{"model/health", "model/state", "node/api", "node/internal/notify", "node/peer", "node/trust", "node/view"}, nil},
 	"node/internal/notify":       {[]string{"activate/runner", "model/health", "model/state", "node/api"}, []string{"github.com/wneessen/go-mail"}},
@@ -106,12 +106,16 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/internal/network":      {[]string{"activate", "activate/keeper", "model/health", "model/state", "node/internal/forward", "node/internal/proxy"}, nil},
 	"node/internal/tunnel":       {nil, nil},
 	"node/internal/sandbox":      {[]string{"activate/runner"}, []string{"golang.org/x/sys"}},
-	"node/internal/drill":        {[]string{"model/plan", "model/state", "raftfsm", "snapshotstore", "node/api", "node/internal/backup", "node/peer", "node/secrets"}, nil},
+	"node/internal/drill":        {[]string{"model/types", "model/plan", "model/state", "raftfsm", "snapshotstore", "node/api", "node/internal/backup", "node/peer", "node/secrets"}, nil},
 	"model/config/internal/eval": {nil, []string{"github.com/hashicorp/hcl", "github.com/zclconf/go-cty"}},
 
 	"internal/remote":            {nil, []string{"github.com/minio/minio-go", "github.com/pkg/sftp", "golang.org/x/crypto", "golang.org/x/sync", "golang.org/x/time"}},
 	"internal/remote/remotetest": {nil, []string{"github.com/johannesboyne/gofakes3", "github.com/minio/minio-go", "golang.org/x/crypto"}},
 	"cli/internal/remotelogin":   {nil, []string{"github.com/spf13/pflag", "golang.org/x/crypto"}},
+
+	"activate/internal/firststart": {[]string{"activate/statedir"}, nil},
+	"activate/fileset":             {[]string{"activate", "activate/internal/firststart", "activate/registry", "activate/runner", "activate/statedir", "model/types"}, nil},
+	"internal/volumes":             {[]string{"model/image", "model/rights", "model/state"}, nil},
 
 	"activate/internal/sockhook": {nil, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 
