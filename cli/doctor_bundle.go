@@ -23,6 +23,7 @@ func (f *doctorFlags) writeBundle(ctx context.Context, c *console, o doctor.Obse
 	if n := o.Node; n != nil {
 		h.AgentLog, h.Events = agentLog(ctx, n), storedEvents(n.Dir)
 		h.KeeperLog, _ = fileTail(filepath.Join(n.Dir, "keeper.log")) // the bundle names what is missing
+		h.ProxyLog, _ = fileTail(filepath.Join(n.Dir, "proxy.log"))
 	}
 	if f.log != "" {
 		if h.AgentLog, err = fileTail(f.log); err != nil {

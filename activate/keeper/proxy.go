@@ -225,8 +225,16 @@ func (p *proxy) removeControl(name string) { _ = os.Remove(filepath.Join(handoff
 func (p *proxy) mind(pid int, control string, exit <-chan syscall.WaitStatus) {
 	p.processes[pid] = control
 	began := time.Now()
+	running, ended := context.WithCancel(context.Background())
+	p.minders.Go(func() {
+		if awaitHang(running, handoff.Dir(p.dir), control, proxyPatience) {
+			p.log.Warn("killing a proxy that does not answer", "pid", pid)
+			p.children.signal(pid, syscall.SIGKILL)
+		}
+	})
 	p.minders.Go(func() {
 		ws := <-exit
+		ended()
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.removeControl(control)

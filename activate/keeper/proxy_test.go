@@ -18,6 +18,7 @@ func standInProxy(dir string) {
 	if _, err := os.Stat(filepath.Join(dir, "broken")); err == nil {
 		os.Exit(3)
 	}
+	_ = os.NewFile(handoff.ControlFD, "control").Close() // else it seems to hang
 	channel, _ := handoff.Open(handoff.ChannelFD)
 	held := map[string]handoff.Socket{}
 	for s, err := handoff.Receive(channel); err == nil; s, err = handoff.Receive(channel) {

@@ -23,13 +23,14 @@ type Bundle struct {
 	Events    []api.Event  `json:"events,omitempty"`
 	AgentLog  []LogRecord  `json:"agent_log,omitempty"`
 	KeeperLog []LogRecord  `json:"keeper_log,omitempty"`
-	Missing   []string     `json:"missing,omitempty"` // the parts that could not be read
+	ProxyLog  []LogRecord  `json:"proxy_log,omitempty"` // none if no proxy has run
+	Missing   []string     `json:"missing,omitempty"`   // the parts that could not be read
 }
 
 // History is what a bundle needs beside an Observed.
 type History struct {
-	Events              []api.Event
-	AgentLog, KeeperLog string
+	Events                        []api.Event
+	AgentLog, KeeperLog, ProxyLog string
 }
 
 // MaxRecords bounds the events of a bundle, and the lines of each log.
@@ -47,7 +48,7 @@ var (
 func NewBundle(o Observed, h History) Bundle {
 	o.Cluster.Overview.Problems = each(o.Cluster.Overview.Problems, publicProblem)
 	b := Bundle{Report: Judge(o), Members: each(o.Cluster.Members, publicMember), Systems: each(o.Cluster.Overview.Systems, publicStatus),
-		Events: each(newest(h.Events), publicEvent), AgentLog: publicLog(h.AgentLog), KeeperLog: publicLog(h.KeeperLog)}
+		Events: each(newest(h.Events), publicEvent), AgentLog: publicLog(h.AgentLog), KeeperLog: publicLog(h.KeeperLog), ProxyLog: publicLog(h.ProxyLog)}
 	for i, f := range b.Report.Findings {
 		if f.Status == Failure && (f.Code == CodeConfig || f.Code == CodeIdentity) { // a parser may quote the file
 			b.Report.Findings[i].Message = withheld(f.Message)

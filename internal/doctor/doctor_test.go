@@ -128,8 +128,9 @@ func TestBundleWithholdsFreeText(t *testing.T) {
 		Systems: []api.Status{{Why: text, Warning: text, Problems: []api.Problem{{Message: text}},
 			Instances: []api.Instance{{Service: "web", Reason: text, Output: text, Run: &api.Run{Reason: text}}}}}}
 	b, _ := json.Marshal(NewBundle(o, History{Events: []api.Event{{Kind: "new", Message: text, By: text}},
-		AgentLog: text + "\n" + `time=1 level=ERROR msg="http: panic canary"` + "\nmsg=canary", KeeperLog: `{"msg":"canary"}`}))
-	for part, want := range map[string]bool{"canary": false, "[withheld; permission denied]": true, "arm64": true, "n2 is down": true, "web": true} {
+		AgentLog: text + "\n" + `time=1 level=ERROR msg="http: panic canary"` + "\nmsg=canary", KeeperLog: `{"msg":"canary"}`,
+		ProxyLog: `time=1 level=INFO msg="the proxy drains" err=canary`}))
+	for part, want := range map[string]bool{"canary": false, "the proxy drains": true, "[withheld; permission denied]": true, "arm64": true, "n2 is down": true, "web": true} {
 		if strings.Contains(string(b), part) != want {
 			t.Errorf("%q: want %v in %s", part, want, b)
 		}
