@@ -271,6 +271,10 @@ func (n *Node) openRaft(context.Context) error {
 		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.api.AskKey(ctx, component) }})
 	n.relay = relay.New(relay.Config{Node: n.id.ID, Replica: n.fsm, Emit: n.emit, Log: n.log,
 		Known: n.known, Key: n.id.Key, Addresses: n.mesh.Addresses,
+		Alive: func(id string) bool {
+			status := n.mesh.Status(id)
+			return status == mesh.StatusAlive || status == mesh.StatusSuspect
+		},
 		RouteToProxy: func(ctx context.Context, host string, number, to int) bool {
 			return n.agent.RouteSharedToProxy(ctx, host, number, to)
 		},

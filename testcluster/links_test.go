@@ -73,7 +73,8 @@ func TestTrafficBetweenNodes_Long(t *testing.T) {
 		})
 		return slices.ContainsFunc(packets, func(p []byte) bool { return bytes.Contains(p, []byte("HTTP/1.")) })
 	}
-	if readable(near, ":5001/deps") || readable(near, ":3000/who") {
+	call := fmt.Sprintf(":5001/call?%s:5000/from/%s", far.Address(), near.Address()) // db checks its client's address
+	if readable(near, call) || readable(near, ":3000/who") {
 		t.Error("plain text with only UDP open")
 	}
 
@@ -83,7 +84,7 @@ func TestTrafficBetweenNodes_Long(t *testing.T) {
 	}
 	far.KillAgent()
 	near.StopGracefully()
-	if readable(near, ":5001/deps") || readable(near, ":3000/who") {
+	if readable(near, call) || readable(near, ":3000/who") {
 		t.Error("plain text without agents")
 	}
 	near.Launch()

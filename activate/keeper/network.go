@@ -35,6 +35,12 @@ type tablePart struct {
 // The table survives the agent, not the keeper. A keeper that cannot redirect ignores it, and an older one returns ErrUnknownOp.
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
 	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort}
+	t.Node, t.Hosts, t.Refused = table.Node, table.Hosts, map[routing.RouteID]bool{}
+	for _, route := range table.Routes {
+		if table.Refuses(route) {
+			t.Refused[route.ID] = true
+		}
+	}
 	for _, name := range table.Names {
 		t.Virtual = append(t.Virtual, name.Address)
 	}

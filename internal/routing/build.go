@@ -60,6 +60,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 		b.addService(v)
 	}
 	b.closePorts()
+	b.addHosts()
 	for _, from := range slices.SortedFunc(maps.Keys(b.claims), netip.AddrPort.Compare) {
 		if c := b.claims[from]; !c.contested {
 			b.table.Redirects = append(b.table.Redirects, c.Redirect)

@@ -59,6 +59,7 @@ func way(table routing.Table, host string, port int) string {
 func TestNamesAndAddressesLeadToInstances(t *testing.T) {
 	t.Parallel()
 	c := running(t, database(`["n1", "n2", "n3"]`, "instances = 3"))
+	c.Redirect("n3")
 	c.Down("n2")
 	assigned := c.InstanceOn("n3").Spec.Ports["postgres"]
 	healthy := routing.Build(c.S, routing.Local{Node: thisNode}, routing.Table{})
@@ -74,6 +75,7 @@ func TestNamesAndAddressesLeadToInstances(t *testing.T) {
 		{healthy, "db", 80, "untouched"},
 		{healthy, "n3.db", 5432, "n3"},
 		{healthy, "10.0.0.3", assigned, "n3"},
+		{healthy, "10.0.0.2", c.InstanceOn("n2").Spec.Ports["postgres"], "untouched"}, // it would see itself as the client
 		{healthy, "10.0.0.3", 22, "untouched"},
 		{healthy, "10.0.0.1", assigned, "untouched"},
 		{ill, "db", 5432, "n3 n1? n2?"},
@@ -119,5 +121,35 @@ func TestVirtualAddressesAndPortsNeverChange(t *testing.T) {
 	}
 	if got := fmt.Sprint(state.VirtualAddress("db.shop.internal"), " ", spec.VirtualPorts()); got != "246.223.129.111 map[admin:80 fixed:99 http:9440 redis:6379]" {
 		t.Errorf("running instances have the old values in their settings; now: %s", got)
+	}
+}
+
+func TestAddressRefusesUntilItsInstanceStarts(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 2)
+	c.Upgrade()
+	c.Deploy(strings.Replace(database(`["n2"]`, ""), "{}", `{ listen = "service" }`, 1))
+	var refusals []bool
+	for range 5 {
+		table := routing.Build(c.S, routing.Local{Node: thisNode}, routing.Table{})
+		if table.Refuses(table.Routes[0]) {
+			t.Error("the service's name holds no connections")
+		}
+		refusals = append(refusals, table.Refuses(table.Routes[1]))
+		c.Advance(c.InstanceOn("n2"))
+		c.Decide()
+	}
+	if got := fmt.Sprint(slices.Compact(refusals)); got != "[true false]" {
+		t.Errorf("refused: %s", got)
+	}
+}
+
+func TestNoClientSeemsToComeFromLoopback(t *testing.T) {
+	t.Parallel()
+	c := running(t, database(`["n1"]`, ""))
+	n, _ := c.S.NodeByName("n3")
+	c.Must(state.UpdateNode{ID: n.ID, Attributes: n.Attributes, Host: "127.0.0.1", StateMax: n.StateMax})
+	if got := fmt.Sprint(routing.Build(c.S, routing.Local{Node: thisNode}, routing.Table{}).Hosts); got != "map[id-n1:[10.0.0.1] id-n2:[10.0.0.2]]" {
+		t.Errorf("hosts: %s", got)
 	}
 }

@@ -58,7 +58,7 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 			b.claim(redirect, virtual, usualPort(r), by)
 			continue
 		}
-		if route.Node == "" || b.s.Version < ProxyVersion {
+		if route.Node == "" || b.s.Version < ProxyVersion || !b.seesClients(r) && !r.Closes(route.Port) {
 			continue
 		}
 		for _, host := range b.addresses(b.s.AnnouncedHost(r.InstanceSpec)) {

@@ -18,6 +18,8 @@ type Table struct {
 	LastRoute RouteID         `json:"last_route,omitempty"` // the number that was given out last
 	// Agent is where this node's agent takes the connections that must go through the mesh, as HOST:PORT.
 	Agent string `json:"agent,omitempty"`
+	// Hosts has, by node id, the addresses from which the connections of that node's services seem to come.
+	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 }
 
 // Peer is another member.
@@ -26,6 +28,8 @@ type Peer struct {
 	Down bool   `json:"down,omitempty"`
 	// Addresses are where its mesh listens, as HOST:PORT. State does not have them, so the agent adds them.
 	Addresses []string `json:"addresses,omitempty"`
+	// Unreachable says that it answers neither on the mesh nor by TCP. The agent adds that, too.
+	Unreachable bool `json:"unreachable,omitempty"`
 }
 
 // Target names a port of a service, in the same way on every node.
@@ -47,6 +51,8 @@ type Route struct {
 	Upstreams []Upstream `json:"upstreams,omitempty"`
 	// Expected says that connections wait while no upstream takes them. Otherwise the service is stopped or has failed, and they are refused.
 	Expected bool `json:"expected,omitempty"`
+	// Vacant marks the route of one node on which no instance runs or is expected.
+	Vacant bool `json:"vacant,omitempty"`
 	// Fenced has the ids of nodes from which the service was taken over. Open connections to them must be reset.
 	Fenced []string `json:"fenced,omitempty"`
 	// Shared is the number of a shared port that this node passes on to others; 0 = it does not.

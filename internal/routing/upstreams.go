@@ -47,6 +47,7 @@ func (b *builder) route(target Target, instances []*state.Instance) Route {
 	// The port of one node refuses connections where it would without the proxy.
 	route.Expected = reconcile.Expected(b.s, port) &&
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))
+	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return mayAnswer(r, target.Port) })
 	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitness(r) == fit })
 	for _, here := range byNode(instances) {
 		best := slices.MinFunc(here, func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })

@@ -24,6 +24,8 @@ type proxy struct {
 	changed  chan struct{} // capacity 1: sockets has changed
 	outdated chan struct{} // capacity 1
 
+	unreachable sync.Map // bool by node id: what probePeers has found
+
 	mu       sync.Mutex // guards what follows
 	table    routing.Table
 	followed bool // table came from Follow
@@ -45,7 +47,7 @@ func (r *Relay) Complete(t routing.Table) routing.Table {
 	}
 	t.Peers = maps.Clone(t.Peers)
 	for id, p := range t.Peers {
-		p.Addresses = r.cfg.Addresses(id)
+		p.Addresses, p.Unreachable = r.cfg.Addresses(id), r.isUnreachable(id)
 		t.Peers[id] = p
 	}
 	r.proxy.mu.Lock()
@@ -54,7 +56,7 @@ func (r *Relay) Complete(t routing.Table) routing.Table {
 	return t
 }
 
-// Outdated receives when Complete would give other addresses than the last table has.
+// Outdated receives when Complete would give other peers than the last table has.
 func (r *Relay) Outdated() <-chan struct{} { return r.proxy.outdated }
 
 // Follow has the relay go by the proxy's table, and lead shared ports to the proxy's sockets. The agent serves those that have none.
@@ -98,11 +100,20 @@ func (r *Relay) serveProxy(ctx context.Context) {
 		r.conns.Go(func() { r.engine.ServeLinks(ctx, l) })
 	}
 	for ; ctx.Err() == nil; wait.For(ctx, addressCheck) {
-		r.proxy.mu.Lock()
-		t := r.proxy.table
-		r.proxy.mu.Unlock()
-		if !maps.EqualFunc(t.Peers, r.Complete(t).Peers, func(a, b routing.Peer) bool { return slices.Equal(a.Addresses, b.Addresses) }) {
+		r.probePeers(ctx, r.lastTable())
+		t := r.lastTable()
+		if !maps.EqualFunc(t.Peers, r.Complete(t).Peers, sameWays) {
 			signal(r.proxy.outdated)
 		}
 	}
+}
+
+func (r *Relay) lastTable() routing.Table {
+	r.proxy.mu.Lock()
+	defer r.proxy.mu.Unlock()
+	return r.proxy.table
+}
+
+func sameWays(a, b routing.Peer) bool {
+	return a.Unreachable == b.Unreachable && slices.Equal(a.Addresses, b.Addresses)
 }

@@ -62,6 +62,7 @@ type Config struct {
 	// The rest is for an agent with a proxy, which also calls Complete and Follow.
 	Key       ed25519.PrivateKey         // this node's
 	Addresses func(node string) []string // where another node's mesh listens
+	Alive     func(node string) bool     // whether gossip hears of a node
 	// RouteToProxy is like Route, for a port that the keeper holds for the proxy.
 	RouteToProxy func(ctx context.Context, host string, number, to int) (held bool)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
@@ -187,6 +188,9 @@ func (s *service) serve(conn net.Conn) {
 			return
 		}
 		code, text := s.answer(q.method, q.path, q.body)
+		if host, ok := strings.CutPrefix(q.path, "/from/"); ok && !strings.HasPrefix(conn.RemoteAddr().String(), host+":") {
+			code = 403
+		}
 		last, connection := q.last || s.visits.ending(), "keep-alive"
 		if last {
 			connection = "close"
@@ -217,7 +221,8 @@ func (s *service) stay(conn net.Conn, r *bufio.Reader) {
 func (s *service) answer(method, path string, body []byte) (code int, text string) {
 	switch path, query, _ := strings.Cut(path, "?"); path {
 	case "/call":
-		if code, err := request(query, "GET", "/healthz", nil, time.Minute); err != nil || code != 200 {
+		address, rest, _ := strings.Cut(query, "/")
+		if code, err := request(address, "GET", "/"+cmp.Or(rest, "healthz"), nil, time.Minute); err != nil || code != 200 {
 			return 502, fmt.Sprintln(code, err)
 		}
 	case "/healthz":

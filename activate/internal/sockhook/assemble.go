@@ -31,7 +31,7 @@ const (
 )
 
 // Offsets in struct bpf_sock.
-const sockDevice, sockProtocol, sockIP6, sockPort, sockState = 0, 12, 28, 44, 72
+const sockDevice, sockType, sockProtocol, sockPriority, sockIP4, sockIP6, sockPort, sockState = 0, 8, 12, 20, 24, 28, 44, 72
 
 const loopbackDevice = 1 // its index in every network namespace
 

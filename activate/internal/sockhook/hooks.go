@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -47,6 +48,9 @@ func (h *Hooks) load(inherited map[string]int) error {
 	}
 	for _, own := range h.starts {
 		err = cmp.Or(err, k.put(own))
+	}
+	if err == nil {
+		err = k.attach([]string{filepath.Join(h.groups[0], proxyGroup)}, proxyHook)
 	}
 	if err == nil {
 		err = k.attach(h.groups, commonHooks...)

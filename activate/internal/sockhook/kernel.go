@@ -37,8 +37,10 @@ type hook struct {
 // commonHooks are in an order in which a running service never sees half a redirect.
 var commonHooks = []hook{
 	{ebpf.CGroupSKB, ebpf.AttachCGroupInetEgress, stampPacket},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetPeername, ip4.restore},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetPeername, ip6.restore},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetPeername, ip4.peerName},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetPeername, ip6.peerName},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetSockname, ip4.ownName},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetSockname, ip6.ownName},
 	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Recvmsg, ip4.restore},
 	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Recvmsg, ip6.restore},
 	{ebpf.CGroupSockAddr, ebpf.AttachCGroupInet4Connect, ip4.connect},
@@ -51,6 +53,11 @@ var commonHooks = []hook{
 // ip6Hook slows every setsockopt, so it waits for the first redirect of an IPv6 address.
 var ip6Hook = hook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, watchV6Only}
 
+// proxyHook is only on proxyGroup, where the keeper and its proxy run.
+var proxyHook = hook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, noteTag}
+
+const proxyGroup = "keeper" // in the first of the groups
+
 // Try returns why the hooks would not work. It attaches them to an empty control group, which the caller then removes.
 func Try(group *os.File) error {
 	k, err := openKernel(1, nil)
@@ -58,7 +65,7 @@ func Try(group *os.File) error {
 		return err
 	}
 	defer k.close()
-	return k.attach([]string{group.Name()}, append([]hook{ip6Hook}, commonHooks...)...)
+	return k.attach([]string{group.Name()}, append([]hook{ip6Hook, proxyHook}, commonHooks...)...)
 }
 
 // maps returns the maps by the names under which they are inherited. A map whose layout changes needs a new name.

@@ -128,15 +128,21 @@ func (p *program) unlessDualStack(label string) {
 // Values of noteV6Only; 0 is the machine's default.
 const optionOn, optionOff = 1, 2
 
+// readOption loads the value in a call of setsockopt(2). It ends the program for other options.
+func (p *program) readOption(level, name int32, to asm.Register) {
+	p.set(ctx, optLen, 0, asm.Word) // the kernel then takes the program's own buffer, however long it is
+	p.jump(ctx, optLevel, asm.Word, asm.JNE, level, pass)
+	p.jump(ctx, optName, asm.Word, asm.JNE, name, pass)
+	p.add(asm.LoadMem(asm.R2, ctx, optValue, asm.DWord), asm.LoadMem(asm.R3, ctx, optEnd, asm.DWord),
+		asm.Mov.Reg(asm.R1, asm.R2), asm.Add.Imm(asm.R1, 4), asm.JGT.Reg(asm.R1, asm.R3, pass),
+		asm.LoadMem(to, asm.R2, 0, asm.Word))
+}
+
 // watchV6Only notes IPV6_V6ONLY when it is set, because other hooks cannot read it.
 func watchV6Only(p *program) {
 	const on = asm.R7
-	p.set(ctx, optLen, 0, asm.Word) // the kernel then takes the program's own buffer, however long it is
-	p.jump(ctx, optLevel, asm.Word, asm.JNE, unix.IPPROTO_IPV6, pass)
-	p.jump(ctx, optName, asm.Word, asm.JNE, unix.IPV6_V6ONLY, pass)
-	p.add(asm.LoadMem(asm.R2, ctx, optValue, asm.DWord), asm.LoadMem(asm.R3, ctx, optEnd, asm.DWord),
-		asm.Mov.Reg(asm.R1, asm.R2), asm.Add.Imm(asm.R1, 4), asm.JGT.Reg(asm.R1, asm.R3, pass),
-		asm.LoadMem(on, asm.R2, 0, asm.Word), asm.LoadMem(asm.R2, ctx, optSocket, asm.DWord))
+	p.readOption(unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, on)
+	p.add(asm.LoadMem(asm.R2, ctx, optSocket, asm.DWord))
 	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, pass)
 	p.set(asm.R0, noteV6Only, optionOff, asm.Word)
 	p.add(asm.JEq.Imm(on, 0, pass))
@@ -147,6 +153,11 @@ func watchV6Only(p *program) {
 func (f family) rewrite(p *program) {
 	p.mapIP4(atPeer, targetRule, 0)
 	p.move(frame, atPeer+keyPort, targetRule, valuePort, asm.Half)
+	p.onAction(targetRule, asm.JNE, refuseTCP, "not refused")
+	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
+	p.jump(asm.R2, sockType, asm.Word, asm.JNE, unix.SOCK_STREAM, "not refused")
+	p.set(frame, atPeer+keyPort, 0, asm.Half)
+	p.label("not refused")
 	p.onAction(targetRule, asm.JNE, resolve, "rewrite")
 	p.move(frame, atPeer+keyIP4, callerRule, 0, asm.Word)
 	p.label("rewrite")
@@ -172,9 +183,12 @@ func (p *program) expectReply() {
 }
 
 // restore has getpeername and recvmsg show the address that the program asked for.
-func (f family) restore(p *program) {
+func (f family) restore(p *program) { f.restoreOr(p, pass) }
+
+// restoreOr goes to a label if the socket has no note.
+func (f family) restoreOr(p *program, noNote string) {
 	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
-	p.findNote(0, pass)
+	p.findNote(0, noNote)
 	f.read(p, atPeer)
 	for i := int16(0); i < keySize; i += 8 {
 		p.add(asm.LoadMem(asm.R1, frame, atPeer+i, asm.DWord), asm.LoadMem(asm.R2, asm.R0, notePeer+i, asm.DWord),

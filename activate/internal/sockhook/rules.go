@@ -23,6 +23,10 @@ type Table struct {
 	// FrontPort and DNSPort are those of the proxy's sockets; 0 = it has none.
 	FrontPort int `json:"front_port,omitempty"`
 	DNSPort   int `json:"dns_port,omitempty"`
+
+	Node    string                   `json:"node,omitempty"`
+	Hosts   map[string][]netip.Addr  `json:"hosts,omitempty"`
+	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // for TCP; a UDP socket would stay refused
 }
 
 // Check returns an error if t is invalid.
@@ -66,6 +70,7 @@ const (
 	kindPort                        // Port, Stamp: what does the table say about it?
 	kindFront                       // Addr, Stamp: who may use this address of the front?
 	kindDestination                 // Addr, Port (0 = all others), Stamp: where does a connection go?
+	kindHost                        // a family and an offset in Port, a node's tag in Stamp: what is this word of its address?
 )
 
 type action uint16
@@ -78,6 +83,7 @@ const (
 	localOnly        // a port for everybody on this machine
 	byFront          // a port where the rules of kindFront decide
 	exempt
+	refuseTCP // and redirect UDP
 )
 
 // key and value are the entries of the BPF map of rules. Addresses and ports are in network byte order.
@@ -133,6 +139,7 @@ var refusal = value{Action: redirect, Addr: [4]byte{127, 0, 0, 1}}
 // rules translates the table. Later rules replace earlier ones.
 func (t Table) rules(s stamps) rules {
 	all := rules{}
+	t.addHosts(all)
 	only := func(systems routing.Systems, k key, v value) {
 		all[k] = value{Action: deny}
 		for _, system := range systems {
@@ -145,6 +152,9 @@ func (t Table) rules(s stamps) rules {
 	}
 	for _, r := range t.Redirects {
 		to, ok := t.target(r)
+		if t.Refused[r.Route] && !r.Direct.IsValid() {
+			to.Action = refuseTCP
+		}
 		front := key{Kind: kindFront, Addr: r.Route.Front().As16()}
 		switch {
 		case !ok:

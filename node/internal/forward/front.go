@@ -32,7 +32,7 @@ func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) {
 			splice.Reset(c)
 			return
 		}
-		conns.Go(func() { f.serveRoute(ctx, id, search{}, c, &conns) })
+		conns.Go(func() { f.serveRoute(ctx, id, search{ownClient: true}, c, &conns) })
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/internal/splice"
 )
 
@@ -170,6 +171,9 @@ func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join 
 	release, err := f.takeSlot(req.Target)
 	if err != nil {
 		return err
+	}
+	if req.OwnClient {
+		req.clientTag = routing.NodeTag(from)
 	}
 	instance, err := f.dialOwn(ctx, u, req)
 	if err != nil {

@@ -34,6 +34,7 @@ type outcome struct {
 type search struct {
 	target    routing.Target
 	datagrams bool
+	ownClient bool // see Request
 	shared    bool // the client came through this node's address of the target, which must not lead it here again
 
 	pending, failed, declined map[string]bool // by node
@@ -78,7 +79,7 @@ func (f *Forwarder) connect(ctx context.Context, s search) outcome {
 		var replaced <-chan struct{}
 		var delay time.Duration
 		if left := f.candidates(t, r, &s); len(left) == 0 {
-			if len(s.pending) == 0 && !r.Expected {
+			if len(s.pending) == 0 && (!r.Expected || t.Refuses(r.Route)) {
 				return last
 			}
 			delay, replaced = pause.Next(), t.replaced
@@ -90,7 +91,7 @@ func (f *Forwarder) connect(ctx context.Context, s search) outcome {
 			}
 			trying = &f.peer(next.Node).reputation
 			s.pending[next.Node], delay = true, trying.stagger()
-			f.attempt(ctx, s.target, next.Upstream, s.datagrams, results)
+			f.attempt(ctx, Request{Target: s.target, Datagrams: s.datagrams, OwnClient: s.ownClient}, next.Upstream, results)
 		}
 		select {
 		case last = <-results:
@@ -124,10 +125,11 @@ func (s *search) note(o outcome) {
 }
 
 // attempt tries an upstream in the background. It goes on when ctx ends, so that later clients profit from what it learns.
-func (f *Forwarder) attempt(ctx context.Context, target routing.Target, u routing.Upstream, datagrams bool, results chan<- outcome) {
+func (f *Forwarder) attempt(ctx context.Context, req Request, u routing.Upstream, results chan<- outcome) {
+	req.Node, req.Insist = u.Node, u.LastResort
 	f.background(func() {
 		o := outcome{upstream: u}
-		o.stream, o.err = f.reach(u, Request{Target: target, Node: u.Node, Datagrams: datagrams, Insist: u.LastResort})
+		o.stream, o.err = f.reach(u, req)
 		select {
 		case results <- o:
 		case <-ctx.Done():
@@ -174,7 +176,7 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 		return nil, errors.ErrUnsupported
 	}
 	results := make(chan outcome)
-	f.attempt(ctx, target, u, false, results)
+	f.attempt(ctx, Request{Target: target}, u, results)
 	select {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
@@ -193,7 +195,7 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 // dialOwn connects to this node's upstream, and checks afterwards that the table still offers it. The agent takes an instance from its
 // address only once the table has dropped it, so the connection is not one that the address holds in vain.
 func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
-	c, err := dialInstance(ctx, u.Address, req.Datagrams)
+	c, err := dialInstance(ctx, u.Address, req)
 	if err != nil {
 		return nil, err
 	}
@@ -206,19 +208,24 @@ func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request
 
 // dialInstance connects to an address of this node, from that address's host. Servers may trust 127.0.0.1, which the kernel would
 // choose for any loopback address. For all others it chooses the host by itself.
-func dialInstance(ctx context.Context, address string, datagrams bool) (net.Conn, error) {
+func dialInstance(ctx context.Context, address string, req Request) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: keepAlive}
 	if to, err := netip.ParseAddrPort(address); err == nil && to.Addr().IsLoopback() {
 		dialer.LocalAddr = &net.TCPAddr{IP: to.Addr().AsSlice()}
-		if datagrams {
+		if req.Datagrams {
 			dialer.LocalAddr = &net.UDPAddr{IP: to.Addr().AsSlice()}
 		}
-		dialer.Control = func(_, _ string, c syscall.RawConn) error {
-			setOption(c, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // else all destinations share one range of ports
-			return nil
-		}
 	}
-	if !datagrams {
+	dialer.Control = func(_, _ string, c syscall.RawConn) error {
+		if dialer.LocalAddr != nil {
+			setOption(c, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // else all destinations share one range of ports
+		}
+		if req.clientTag != 0 {
+			setOption(c, unix.SOL_SOCKET, unix.SO_PRIORITY, int(req.clientTag))
+		}
+		return nil
+	}
+	if !req.Datagrams {
 		return dialer.DialContext(ctx, "tcp", address)
 	}
 	c, err := dialer.DialContext(ctx, "udp", address)

@@ -14,7 +14,7 @@ import (
 
 // A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
 //
-//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys pinned, udp and insist
+//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys pinned, udp, insist and own
 //
 //	+\n          the instance is connected; its bytes follow
 //	-REASON\n    refused; the link ends
@@ -30,6 +30,9 @@ type Request struct {
 	Node      string // the id of the node that is asked
 	Datagrams bool
 	Insist    bool // the sender has nothing better, so an upstream of last resort will do
+	OwnClient bool // the client is on the sender's machine, and no stranger at a shared port or an ingress
+
+	clientTag uint32 // set by the receiver: see routing.NodeTag
 }
 
 // Refusal is the reason in an answer. The texts of its constants are part of the protocol.
@@ -53,7 +56,7 @@ func answered(err error) bool {
 // String returns the request's line, which has neither a space nor a slash.
 func (r Request) String() string {
 	v := url.Values{"node": {r.Node}, "system": {r.Target.System}, "service": {r.Target.Service}, "port": {r.Target.Port}}
-	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams, "insist": r.Insist} {
+	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams, "insist": r.Insist, "own": r.OwnClient} {
 		if set {
 			v.Set(key, "")
 		}
@@ -65,7 +68,7 @@ func (r Request) String() string {
 func ParseRequest(line string) (Request, error) {
 	v, err := url.ParseQuery(line)
 	r := Request{Target: routing.Target{System: v.Get("system"), Service: v.Get("service"), Port: v.Get("port")},
-		Node: v.Get("node"), Datagrams: v.Has("udp"), Insist: v.Has("insist")}
+		Node: v.Get("node"), Datagrams: v.Has("udp"), Insist: v.Has("insist"), OwnClient: v.Has("own")}
 	if err != nil || r.Node == "" {
 		return Request{}, ErrMalformed
 	}

@@ -67,7 +67,7 @@ func startNode(t testing.TB, id string, cfg Config) *node {
 // withAgent gives a node a mesh that leads straight to an instance.
 func (n *node) withAgent(instance string) {
 	n.agent = startNode(n.t, n.id, Config{Credentials: n.cfg.Credentials, Mesh: func(ctx context.Context, req Request) (Stream, error) {
-		c, err := dialInstance(ctx, instance, req.Datagrams)
+		c, err := dialInstance(ctx, instance, req)
 		return Plain{c}, err
 	}})
 	n.agent.SetTable(routing.Table{Node: n.id})

@@ -1,0 +1,40 @@
+package routing
+
+import (
+	"hash/crc32"
+	"net/netip"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// NodeTagBit is the highest bit of every NodeTag.
+const NodeTagBit = 1 << 29
+
+// NodeTag is the SO_PRIORITY of a socket that connects to an instance for a service of the node with that id. The kernel then
+// shows the instance that node's host as its client.
+func NodeTag(id string) uint32 { return NodeTagBit | crc32.ChecksumIEEE([]byte(id))%NodeTagBit }
+
+// addHosts fills Table.Hosts. It leaves out loopback addresses, which servers may trust.
+func (b *builder) addHosts() {
+	if len(b.table.Routes) == 0 {
+		return
+	}
+	b.table.Hosts = map[string][]netip.Addr{}
+	add := func(id, host string) {
+		if addresses := slices.DeleteFunc(slices.Clone(b.addresses(host)), func(a netip.Addr) bool { return !a.IsGlobalUnicast() }); len(addresses) > 0 {
+			b.table.Hosts[id] = addresses
+		}
+	}
+	add(b.local.Node, b.s.ListenHost(b.local.Node))
+	for id := range b.table.Peers {
+		add(id, b.s.Nodes.At(id).Host)
+	}
+}
+
+// seesClients reports whether the kernel can show an instance the hosts of the clients that come through the proxy. Others would
+// take them for local ones, so their public addresses are not redirected.
+func (b *builder) seesClients(r *state.Instance) bool {
+	return b.s.Nodes.At(r.Node).Redirects() && r.Spec.Type != types.SystemdUnit
+}

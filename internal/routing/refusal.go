@@ -1,0 +1,15 @@
+package routing
+
+import (
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Refuses reports whether connect(2) itself must fail for a route. A client with a list of hosts then tries the next one,
+// which few do after a reset.
+func (t Table) Refuses(r Route) bool { return r.Vacant || t.Peers[r.Node].Unreachable }
+
+// mayAnswer reports whether something may listen at a port of an instance.
+func mayAnswer(r *state.Instance, port string) bool {
+	return r.Phase.Alive() || r.Phase == state.Lost || reconcile.Serves(*r) || r.Spec.Scopes[port] == state.PortShared
+}
