@@ -15,7 +15,11 @@ func (in Instance) WithSecrets(dir string, values map[string][]byte) Instance {
 	}
 	fill := func(text string) string { return state.FillSecrets(text, values) }
 	in.Secrets, in.written = values, in.Settings
-	in.Spec.Env, in.Spec.Files, in.Settings = filledMap(in.Spec.Env, fill), filledMap(in.Spec.Files, fill), filledMap(in.Settings, fill)
+	command := in.Spec.Command
+	in.Spec, in.Settings = in.Spec.Filled(fill), filledMap(in.Settings, fill)
+	if !in.Spec.Launch.Container.Enabled { // the arguments of isonomia run were not checked for secrets
+		in.Spec.Command = command
+	}
 	return in
 }
 

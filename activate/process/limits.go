@@ -17,7 +17,8 @@ import (
 func limits(in activate.Instance) confine.Limits {
 	s := in.Spec
 	const unit = 1000 // of Needs
-	return confine.Limits{Memory: s.Needs[state.AttrMemory] / unit, CPU: s.Needs[state.AttrCores], File: s.Needs[state.AttrDisk] / unit,
+	return confine.Limits{Memory: cmp.Or(s.Launch.Container.MemoryLimit, s.Needs[state.AttrMemory]/unit),
+		CPU: cmp.Or(s.Launch.Container.CoresLimit, s.Needs[state.AttrCores]), File: s.Needs[state.AttrDisk] / unit,
 		Tasks: cmp.Or(int64(s.Launch.Tasks), types.Tasks), NoCore: len(in.Secrets) > 0}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
@@ -25,7 +26,7 @@ const (
 )
 
 var (
-	containerOnly = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges"}
+	containerOnly = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "memory_limit", "cores_limit", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges"}
 	ulimitNames   = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
 	tmpfsOptions  = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
 	// ownSysctls are the prefixes of the settings that the kernel keeps for each namespace.
@@ -75,6 +76,8 @@ func (r *reader) containerRun(d *serviceDecl, c content) {
 		TTY:              r.boolOf(c.has("tty"), false),
 		Tmpfs:            r.eachLine(c.has("tmpfs"), r.tmpfs),
 		ShmSize:          r.memory(c.has("shm_size")),
+		MemoryLimit:      r.memory(c.has("memory_limit")),
+		CoresLimit:       r.cores(c.has("cores_limit")),
 		Sysctls:          sortedLines(r.pairsOf(c.has("sysctls")), r.sysctl),
 		Ulimits:          sortedLines(r.pairsOf(c.has("ulimits")), r.ulimit),
 		Capabilities:     r.eachLine(c.has("capabilities"), r.capabilityOrAll),
@@ -130,6 +133,21 @@ func (r *reader) containerHostname(a *attribute) string {
 		r.rep.fail(a.expr.Range(), "Use 1 to 64 letters, digits, dots, hyphens and underscores.", "%.80q cannot be a hostname", name)
 	}
 	return name
+}
+
+// cores returns a number of cores in thousandths.
+func (r *reader) cores(a *attribute) int64 {
+	const least, most = quantity.Milli / 100, 10_000 * quantity.Milli
+	v, ok := r.value(a)
+	if !ok {
+		return 0
+	}
+	text, ok := item{value: v, at: a.expr.Range()}.text(r.rep)
+	n, err := quantity.Parse(text)
+	if ok && (err != nil || n < least || n > most) {
+		r.rep.fail(a.expr.Range(), "Write a number from 0.01 to 10000.", "%.80q is no number of cores", text)
+	}
+	return n
 }
 
 func isDottedName(s string) bool {

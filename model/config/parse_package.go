@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Package says where the files of a service come from.
@@ -21,6 +22,7 @@ type Package struct {
 	Image    bool   // it is a container image: an archive or a layout of OCI
 	Registry bool   // Location is the image's name in a registry
 	Range    hcl.Range
+	OneFile  bool // Location is the only file of the package, not an archive
 }
 
 // Remote reports whether the package has to be downloaded.
@@ -42,6 +44,7 @@ var systems = []string{"linux/386", "linux/amd64", "linux/arm", "linux/arm64", "
 
 // servicePackage reads the package of a service, or one for each system.
 func (p *parser) servicePackage(d *serviceDecl, c content) {
+	defer p.unpack(d, c.has("unpack"))
 	a, image := c.has("package"), c.has("image")
 	if a != nil && image != nil {
 		p.rep.fail(image.nameAt, "Remove one of them. An image has all files that the service needs.", "service %q has an image and a package", d.Name)
@@ -69,6 +72,17 @@ func (p *parser) servicePackage(d *serviceDecl, c content) {
 			continue
 		}
 		p.addPackage(d, Package{System: x.key.text, Range: x.value.at, Image: image != nil}, x.value.text)
+	}
+}
+
+func (p *parser) unpack(d *serviceDecl, a *attribute) {
+	if p.read.boolOf(p.networkAttribute(a), true) {
+		return
+	}
+	for i, pkg := range d.Packages {
+		if d.Packages[i].OneFile = true; d.Type != types.Package || pkg.Remote() || pkg.InNixStore() {
+			p.rep.fail(a.nameAt, "Remove it.", `unpack is only for a service of type "package" whose file lies beside the model`)
+		}
 	}
 }
 

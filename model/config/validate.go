@@ -220,7 +220,7 @@ func (p *parser) checkExprs(d *serviceDecl) {
 	}
 	for _, e := range d.exprs {
 		before := p.rep.count()
-		if n.seen = ""; e.name == "command" || e.name == "dir" {
+		if n.seen = ""; e.name == "command" && !d.isContainer || e.name == "dir" {
 			n.seen = e.name
 		}
 		n.check(e.expr, p.rep)

@@ -53,12 +53,18 @@ func given(s *config.Service, sp state.Spec, known config.Secrets, makes bool) (
 			}
 		}
 	}
-	diags = rep.Result()
-	seen := append(slices.Clone(sp.Command), sp.Dir)
+	seen := slices.Clone(sp.Command)
 	if sp.Health != nil {
 		seen = append(seen, sp.Health.Command...)
 	}
-	for _, text := range seen {
+	if s.IsContainer() { // many images take a password in no other way
+		for _, name := range state.SecretsIn(strings.Join(seen, " ")) {
+			give(name, s.Range)
+		}
+		seen = nil
+	}
+	diags = rep.Result()
+	for _, text := range append(seen, sp.Dir) {
 		if names := state.SecretsIn(text); len(names) > 0 {
 			diags = append(diags, config.Problem(s.Range, fmt.Sprintf("everybody on its node could read secret %s in a command of service %q", names[0], s.Name), "Give it to the program in env."))
 		}

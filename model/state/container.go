@@ -32,6 +32,9 @@ type Container struct {
 	Tmpfs string `cbor:"8,keyasint,omitempty" json:"tmpfs,omitempty"`
 	// ShmSize is the size of /dev/shm in bytes; 0 = 64 MiB.
 	ShmSize int64 `cbor:"9,keyasint,omitempty" json:"shm_size,omitempty"`
+	// MemoryLimit, in bytes, and CoresLimit, in thousandths, replace the limits that follow from Needs. They reserve nothing.
+	MemoryLimit int64 `cbor:"20,keyasint,omitempty" json:"memory_limit,omitempty"`
+	CoresLimit  int64 `cbor:"21,keyasint,omitempty" json:"cores_limit,omitempty"`
 	// Sysctls lists settings of the kernel: "net.core.somaxconn=1024".
 	Sysctls string `cbor:"10,keyasint,omitempty" json:"sysctls,omitempty"`
 	// Ulimits lists soft and hard limits: "nofile 1024 4096". -1 is unlimited.
