@@ -291,6 +291,8 @@ type PlanRequest struct {
 	// Explain names services whose places a deploy's plan explains, at most MaxExplained. "*" means all that would
 	// start or move, or all if none would.
 	Explain []string `json:"explain,omitempty"`
+	// NewSecrets names secrets that a plan takes as set to a new value. It stores nothing.
+	NewSecrets []string `json:"new_secrets,omitempty"`
 	// ParseOnly asks for no plan. The command of 85000fe announces a large model so; the answer is empty.
 	ParseOnly bool `json:"parse_only,omitempty"`
 }

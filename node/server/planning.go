@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/mesh"
@@ -30,6 +31,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	s = withNewSecrets(s, systemOf(req.System), req.NewSecrets)
 	schemas, sql, err := n.readSQL(r.Context(), s, req)
 	if err != nil {
 		return nil, err
@@ -61,4 +63,19 @@ func (n *deploys) readForPlan(ctx context.Context) (*state.State, error) {
 		there := n.mesh.Status(node)
 		return there == mesh.StatusAlive || there == mesh.StatusSuspect
 	})
+}
+
+// withNewSecrets returns s as it would be if each of these secrets had one more version.
+func withNewSecrets(s *state.State, system string, names []string) *state.State {
+	if len(names) == 0 {
+		return s
+	}
+	next := *s
+	for _, name := range names[:min(len(names), state.MaxSecrets)] {
+		key := state.SecretKey(system, name)
+		have := s.Secrets.At(key)
+		versions := append(slices.Clone(have.Versions), state.SecretVersion{Number: have.Newest().Number + 1})
+		next.Secrets = next.Secrets.Set(key, state.Secret{System: system, Name: name, Versions: versions})
+	}
+	return &next
 }
