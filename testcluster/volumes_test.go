@@ -11,16 +11,16 @@ import (
 	"testing"
 )
 
-// shellImage writes the image $0.tar, which has a shell, a file in /files, and declares the volume $1.
-const shellImage = `mkdir -p "$0/root/files"; cd "$0"; echo seed > root/files/seed
+// volumeImage writes the image $0.tar, which has a shell, a file in /files, and declares the volume $1.
+const volumeImage = `mkdir -p "$0/root/files"; cd "$0"; echo seed > root/files/seed
 cp --parents -L /bin/sh /bin/sleep /bin/cat $(ldd /bin/sh /bin/sleep /bin/cat | grep -o '/lib[^ ]*' | sort -u) root
 tar -C root -cf layer.tar .
 echo '{"config": {"Cmd": ["/bin/sleep", "1d"], "Env": ["PATH=/bin"], "Volumes": {"'$1'": {}}}}' > config.json
 echo '[{"Config": "config.json", "Layers": ["layer.tar"]}]' > manifest.json
 tar -cf "$0.tar" config.json manifest.json layer.tar`
 
-// initOnce is an entry point as databases have it. Its first run dies halfway.
-const initOnce = `#!/bin/sh -e
+// diesHalfway is an entry point as databases have it. Its first run dies halfway.
+const diesHalfway = `#!/bin/sh -e
 if [ ! -e $1/tables ]; then
   echo half > $1/tables
   [ -e $STATE_DIRECTORY/died ] || [ $ISONOMIA_DRILL ] || { : > $STATE_DIRECTORY/died; exit 1; }
@@ -119,9 +119,9 @@ type volumeProject struct {
 
 func newVolumeProject(t *testing.T, n *Node, system string) volumeProject {
 	t.Helper()
-	dir := writeModel(t, map[string]string{"init": initOnce, "conf/web.conf": "v1\n", "first/first": "first\n"}, nil)
+	dir := writeModel(t, map[string]string{"init": diesHalfway, "conf/web.conf": "v1\n", "first/first": "first\n"}, nil)
 	for name, volume := range map[string]string{"one": "/data", "two": "/other"} {
-		if out, err := exec.Command("sh", "-ec", shellImage, filepath.Join(dir, name), volume).CombinedOutput(); err != nil {
+		if out, err := exec.Command("sh", "-ec", volumeImage, filepath.Join(dir, name), volume).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
