@@ -165,7 +165,7 @@ func ownVolumeStays(p volumeProject) {
 	p.prints("db", "cat /data/tables; echo precious > /data/tables", "whole")
 	says(p.T, p.cli("events"), 0, "a first start was cut off")
 
-	says(p.T, p.deploy(fmt.Sprintf(ownVolume, "two", "", "n1")), ExitFailed, `volume "data" { path = "/data" }`)
+	says(p.T, p.deploy(fmt.Sprintf(ownVolume, "two", "", "n1")), ExitFailed, `volume \"data\" { path = \"/data\" }`)
 	deployed(p.T, p.deploy(fmt.Sprintf(ownVolume, "two", `volume "named" { path = "/data" }`, "n1")))
 	p.prints("db", "cat /data/tables; echo new > /other/file", "precious")
 

@@ -19,6 +19,9 @@ import (
 // VolumeType is the name of the module for shared volumes in models.
 const VolumeType = types.Volume
 
+// factNew marks the snapshot of an empty volume whose first start is still to come.
+const factNew = "new"
+
 // Volume keeps directories that the programs of images mount. Owners and modes inside are theirs, so only the agent may
 // enter the directory above.
 type Volume struct{ registry.Directory }
@@ -78,13 +81,18 @@ func (m *Volume) Dump(ctx context.Context, in activate.Instance, dir string, fin
 		err = fmt.Errorf("%w: no service that writes to it has finished its first start", activate.ErrBusy)
 	default:
 		if _, err = m.Source(in, final); err == nil {
+			note.Package = "" // it may be gone; Start fills the volume again
 			err = volumeOf(in).Reset(*note)
 		}
 	}
 	if err != nil {
 		return activate.Payload{}, fmt.Errorf("dump %q: %w", in.Service, err)
 	}
-	return (&Module{m.Directory}).Dump(ctx, in, dir, final)
+	p, err := (&Module{m.Directory}).Dump(ctx, in, dir, final)
+	if err == nil && note != nil && p.Facts["files"] == "0" {
+		p.Facts[factNew] = "yes"
+	}
+	return p, err
 }
 
 // Load puts the payload's directory in the place of the volume, with its owners and modes.
@@ -107,10 +115,10 @@ func (m *Volume) Load(_ context.Context, in activate.Instance, p activate.Payloa
 	if err != nil {
 		return err
 	}
-	if entries, err := os.ReadDir(v.Dir()); err != nil || len(entries) > 0 || in.Package != "" {
+	if entries, err := os.ReadDir(v.Dir()); err != nil || len(entries) > 0 || p.Facts[factNew] == "" {
 		return err
 	}
-	return v.Write(firststart.Note{Owner: owner}) // its first start is still to come
+	return v.Write(firststart.Note{Owner: owner})
 }
 
 // Verify counts again.

@@ -87,5 +87,5 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 	if o.Cover != "" {
 		return fmt.Sprintf("%s has data at %s, which a new volume there would hide", service, o.Cover), wayOut + ", and none at " + o.Cover
 	}
-	return problem, wayOut + "; its path may be any at which the program looks"
+	return problem, wayOut + " (at another path, if the program now looks elsewhere)"
 }
