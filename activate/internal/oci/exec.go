@@ -47,6 +47,11 @@ func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
 	if err := cmp.Or(b.writeProcess(process, e), showOnlyCgroup2(b.Cgroup)); err != nil {
 		return 0, err
 	}
+	for _, f := range []*os.File{e.Stdin, e.Stdout, e.Stderr} { // crun passes them on, and any user may open /dev/stdout
+		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+			_ = f.Chmod(0o666)
+		}
+	}
 	argv := b.command(log, "exec", "--process", process, "--pid-file", pid)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Dir = []string{"PATH=" + Path}, "/"

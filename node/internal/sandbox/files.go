@@ -22,7 +22,7 @@ var (
 	replaced = []string{"/dev", "/proc", "/sys"}
 	// skippedTypes begin the names of file systems that appear empty: they may hang, or are the roots of containers.
 	skippedTypes = []string{"autofs", "ceph", "cifs", "fuse", "nfs", "nsfs", "overlay", "smb"}
-	devices      = []string{"null", "zero", "full", "random", "urandom"}
+	devices      = []string{"null", "zero", "full", "random", "urandom", "tty"}
 	deviceLinks  = map[string]string{"fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2", "ptmx": "pts/ptmx"}
 )
 

@@ -1,0 +1,50 @@
+package process
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+)
+
+func TestContainerUser(t *testing.T) {
+	const passwd, group = "root:x:0:0::/root:\napp:x:1000:100::/home/app:\nfar:x:70000:0:::\n", "staff:x:50:app\naudio:x:29:\n"
+	for name, want := range map[string]string{
+		"": "{0 0 [0 29]} /root", "app": "{1000 100 [29 50 100]} /home/app", "app:staff": "{1000 50 [29 50]}", "7:8": "{7 8 [8 29]} /",
+		"nobody": "write a user of the image", "far": "beyond 65535",
+	} {
+		if got := fmt.Sprintln(findUser(name, []string{"audio"}, passwd, group)); !strings.Contains(got, want) {
+			t.Errorf("%q: %s", name, got)
+		}
+	}
+}
+
+// A conversion that was cut off meets its own results again.
+func TestContainerOwnersConvertOnce(t *testing.T) {
+	for _, c := range []struct {
+		convert        func(id, heir int) int
+		id, heir, want int
+	}{
+		{idForContainer, 70000, 999, oci.DiskBase + 999}, {idForContainer, 0, 999, oci.DiskBase},
+		{idForProcess, oci.DiskBase + 999, 70000, 70000}, {idForProcess, oci.DiskBase + 999, 0, 999},
+	} {
+		if got := c.convert(c.id, c.heir); got != c.want || c.convert(got, c.heir) != got {
+			t.Errorf("%d for %d: %d, then %d", c.id, c.heir, got, c.convert(got, c.heir))
+		}
+	}
+}
+
+func TestContainerIsSuggestedToImagesOnly(t *testing.T) {
+	for _, c := range []struct{ image, container, want bool }{{false, false, false}, {true, false, true}, {true, true, false}} {
+		var in activate.Instance
+		in.Spec.Launch.Image, in.Spec.Launch.Container.Enabled = c.image, c.container
+		for _, said := range []string{"chown: /data: Operation not permitted", "I give up"} {
+			if got := causeOf(in, keeper.Status{Exit: &keeper.Exit{Code: 1}}, []string{said}); strings.Contains(got, `isolation = "container"`) != c.want {
+				t.Errorf("%+v, %s: %q", c, said, got)
+			}
+		}
+	}
+}
