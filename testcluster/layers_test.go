@@ -28,6 +28,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/static"
 	media "github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 )
 
 // layeredApp is a cluster of one node, and a registry with an image whose versions differ in their top layer.
@@ -106,10 +108,12 @@ func (a *layeredApp) service(name, suffix, extra string) string {
 }
 
 // deploy deploys as if from a machine that has never seen the image.
-func (a *layeredApp) deploy(model string) Result {
+func (a *layeredApp) deploy(model string) Result { return a.deployWith(a.node.program, model) }
+
+func (a *layeredApp) deployWith(program, model string) Result {
 	dir := a.t.TempDir()
 	a.check(os.WriteFile(filepath.Join(dir, "services.hcl"), []byte(model), 0o644))
-	return a.node.machine.run(a.t.Context(), []space{spaceNet, spaceUTS}, a.node.program, []string{"deploy", "--yes", dir},
+	return a.node.machine.run(a.t.Context(), []space{spaceNet, spaceUTS}, program, []string{"deploy", "--yes", dir},
 		[]string{"ISONOMIA_NODE=" + a.node.Socket(), "XDG_CACHE_HOME=" + a.t.TempDir()})
 }
 
@@ -127,6 +131,11 @@ func TestLayersOfImages_Long(t *testing.T) {
 	}
 	var digest string
 	web := a.service("web", "", "")
+	a.push("flat")
+	deployed(t, a.deployWith(release.Second.Program(t), web))
+	says(t, a.deploy(web), 0, "Unchanged")
+
+	a.pulls.Store(0)
 	for _, version := range []string{"1", "22"} {
 		digest = a.push(version)
 		deployed(t, a.deploy(web))
@@ -142,6 +151,7 @@ func TestLayersOfImages_Long(t *testing.T) {
 
 	a.registry.Close()
 	deployed(t, cli(t, a.node, "rollback", "--yes"))
+	says(t, a.deploy(web), 0, "Unchanged", "was not looked up")
 	says(t, a.deploy(web+a.service("root", "@"+digest, `run { user = "root" }`)), 0, "may be out of date")
 	says(t, stat("web", "size %s", "/version"), 0, "size 1")
 	says(t, stat("root", "%u %a", "/version", "/data/version", "/tmp"), 0, "1000 755\n1000 755\n0 1777")

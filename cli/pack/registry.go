@@ -197,7 +197,10 @@ func refusal(err error) error {
 	case http.StatusNotFound:
 		return errors.New("the registry has no such image")
 	}
-	return errors.New(strings.ReplaceAll(err.Error(), "\n", " "))
+	if len(said.Errors) == 0 { // the body is some proxy's page
+		return fmt.Errorf("the registry answers %d %s", said.StatusCode, http.StatusText(said.StatusCode))
+	}
+	return errors.New(strings.ReplaceAll(said.Error(), "\n", " "))
 }
 
 // stalling is a reader that aborts a download when no data arrive for stallsAfter.

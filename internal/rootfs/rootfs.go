@@ -6,7 +6,6 @@
 package rootfs
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -71,7 +70,7 @@ func readList(pkg string, owners Owners) ([]string, error) {
 		return nil, err
 	}
 	if info.Mode() != listMode {
-		return nil, errors.Join(errors.New("the package is no image"), fs.ErrNotExist)
+		return nil, fs.ErrNotExist
 	}
 	text, err := os.ReadFile(path)
 	return strings.Fields(string(text)), err

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -156,7 +157,7 @@ func TestLayersAddUp_Long(t *testing.T) {
 		}
 	}
 	for entries, want := range map[string]string{"hard a ../outside": "is no file", "link a a, file a/x": "too many levels", "file a, file a/x": "is a file"} {
-		if _, err := r.unpack(ImageOwners, entries); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := r.unpack(ImageOwners, entries); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", entries, err)
 		}
 	}

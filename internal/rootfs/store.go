@@ -26,6 +26,9 @@ import (
 
 const maxPasswd = 1 << 20
 
+// ErrUnusable means that another try to unpack an image would fail too.
+var ErrUnusable = errors.New("it cannot be used")
+
 // Objects has the packages: see snapshotstore.Store.
 type Objects interface {
 	PackageFS(ctx context.Context, root tree.ID) (fs.FS, error)
@@ -63,7 +66,7 @@ func (s *Store) Unpack(ctx context.Context, id tree.ID, owners Owners) error {
 
 func (s *Store) unpackImage(pkg fs.FS, dir string, owners Owners) error {
 	if os.Geteuid() != 0 {
-		return errors.New("the agent must run as root")
+		return fmt.Errorf("%w: the agent must run as root", ErrUnusable)
 	}
 	c, err := layer.ReadConfig(pkg)
 	if err != nil {
@@ -96,7 +99,10 @@ func (s *Store) unpackLayers(pkg fs.FS, digests []string, owners Owners) (names 
 		return nil, err
 	}
 	diffs, err := layer.Stack(layers)
-	if err = cmp.Or(err, os.MkdirAll(filepath.Join(s.Dir, layersDir), 0o700)); err != nil {
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
+	}
+	if err := os.MkdirAll(filepath.Join(s.Dir, layersDir), 0o700); err != nil {
 		return nil, err
 	}
 	open := func(id string) (fs.File, error) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/rootfs"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -77,7 +78,7 @@ func (a *Agent) fetchPackage(ctx context.Context, tree string) {
 		return
 	}
 	full := disk.IsFull(err) // a node with the package may come back, but a full disk stays full
-	if attempt := a.own.fetched(tree, err, full); err != nil {
+	if attempt := a.own.fetched(tree, err, full || errors.Is(err, rootfs.ErrUnusable)); err != nil {
 		a.cfg.Log.Warn("fetching a package", "package", tree, "attempt", attempt, "err", err)
 	}
 }

@@ -128,8 +128,9 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (pack.Known, error) {
 	switch {
 	case hasOld && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
 		s.outages[registry] = err
-		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: it is the image that was last deployed under this name in the system %s, because %v",
-			at, s.has.Deployed.System, err))
+		s.note(fmt.Sprintf("warning: %s was not looked up: %v", at, err)) // a deployment without changes shows no plan
+		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: its registry is down, so this is the image that the system %s last had under that name",
+			at, s.has.Deployed.System))
 		return old, nil
 	case err != nil:
 		return pack.Known{}, imageError(s.svc, s.pkg, err)
