@@ -173,15 +173,16 @@ func BenchmarkOneLayerChanged(b *testing.B) {
 		a.check(err)
 		return kB
 	}
+	web := a.service("web", "", `health { command = ["/bin/stat", "/version"] }`) // without one, a start is watched for seconds
 	a.push("first")
 	began := time.Now()
-	a.check(a.deploy(a.service("web", "", "")).Failure())
+	a.check(a.deploy(web).Failure())
 	first, before := time.Since(began), used()
 	for version := 0; b.Loop(); version++ {
 		b.StopTimer()
 		a.push(fmt.Sprint(version))
 		b.StartTimer()
-		a.check(a.deploy(a.service("web", "", "")).Failure())
+		a.check(a.deploy(web).Failure())
 	}
 	b.ReportMetric(first.Seconds(), "s/first")
 	b.ReportMetric((used()-before)/float64(b.N), "kB-stored/op")
