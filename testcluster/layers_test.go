@@ -173,7 +173,9 @@ func BenchmarkOneLayerChanged(b *testing.B) {
 		a.check(err)
 		return kB
 	}
-	web := a.service("web", "", `health { command = ["/bin/stat", "/version"] }`) // without one, a start is watched for seconds
+	// By default an update watches the new instance for seconds, whatever its image.
+	web := a.service("web", "", `health { command = ["/bin/stat", "/version"] }
+		update { steady = "0s" }`)
 	a.push("first")
 	began := time.Now()
 	a.check(a.deploy(web).Failure())
