@@ -133,10 +133,10 @@ func TakesDatagrams(host string, port int) bool {
 	return false
 }
 
-// socketsOf returns the "tcp" or "udp" sockets of this network namespace.
+// socketsOf returns the "tcp" or "udp" sockets of this thread's network namespace.
 func socketsOf(protocol string) iter.Seq[Socket] {
 	return func(yield func(Socket) bool) {
-		for _, name := range []string{"/proc/net/" + protocol, "/proc/net/" + protocol + "6"} {
+		for _, name := range []string{"/proc/thread-self/net/" + protocol, "/proc/thread-self/net/" + protocol + "6"} {
 			f, err := os.Open(name)
 			if err != nil {
 				continue

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/hint"
 	"github.com/isonomia-mesh/isonomia/internal/priority"
 	"github.com/isonomia-mesh/isonomia/mesh"
@@ -270,7 +271,7 @@ func (n *Node) openRaft(context.Context) error {
 	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: recalling{n.fsm, n.known}, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery, RecoveryOf: n.upkeep.RecoveryOf,
 		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.api.AskKey(ctx, component) }})
 	n.relay = relay.New(relay.Config{Node: n.id.ID, Replica: n.fsm, Emit: n.emit, Log: n.log,
-		Known: n.known, Key: n.id.Key, Addresses: n.mesh.Addresses,
+		Known: n.known, ProxyDir: handoff.Dir(n.cfg.Dir), Key: n.id.Key, Addresses: n.mesh.Addresses,
 		Alive: func(id string) bool {
 			status := n.mesh.Status(id)
 			return status == mesh.StatusAlive || status == mesh.StatusSuspect

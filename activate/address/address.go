@@ -42,6 +42,7 @@ type address struct {
 	held           []held
 	woken          string // id of the last target that watchClosely polled
 	relayed        int
+	carried        int         // relayed to containers
 	asking         int         // flows of datagrams that wait for an instance
 	called         time.Time   // the last connection to a door, or the last new flow
 	empty          time.Time   // when usage last found no connection at all
@@ -52,8 +53,9 @@ type address struct {
 // route is a target with its listening socket.
 type route struct {
 	Target
-	socket socket
-	twin   socket // its second listener, for all addresses of the other family; cookie 0: none
+	socket    socket
+	twin      socket // its second listener, for all addresses of the other family; cookie 0: none
+	contained bool   // it is a container
 }
 
 func (r route) same(o route) bool {
@@ -96,7 +98,7 @@ func (a *address) status() Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.look(firstLook)
-	s := Status{Spec: a.spec, Way: a.way, Why: a.why, Held: len(a.slots), Relayed: a.relayed}
+	s := Status{Spec: a.spec, Way: a.way, Why: a.why, Held: len(a.slots), Relayed: a.relayed + a.carried}
 	if a.way != Kernel || a.t.traffic.byKernel() {
 		s.Traffic = new(a.t.traffic.of(a.door.at.Port()))
 	}
@@ -269,7 +271,14 @@ func (a *address) routeTo(target Target) (r route, ok bool) {
 	if r.Target = target; a.door.path != "" { // the keeper has made its socket
 		return r, true
 	}
-	r.socket, ok = a.t.sockets.listener(a.behind(target.Port))
+	a.withSockets(target, func(s *sockets, at netip.AddrPort) {
+		r.socket, ok = s.listener(at)
+		r.contained = s != a.t.sockets
+	})
+	if r.contained { // as far as side doors go, it listens everywhere
+		r.socket.local = netip.AddrPortFrom(netip.IPv6Unspecified(), r.socket.local.Port())
+		return r, ok
+	}
 	if ok && a.hasSides(r.socket) {
 		r.twin = a.twinOf(r.socket)
 	}

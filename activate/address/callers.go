@@ -30,7 +30,7 @@ func (t *Table) Usage(host string, port int) (Usage, bool, error) {
 func (a *address) usage() (Usage, error) {
 	began := time.Now()
 	a.mu.Lock()
-	u, empty := Usage{Open: len(a.slots) + a.relayed, Quiet: time.Since(a.called)}, a.empty
+	u, empty := Usage{Open: len(a.slots) + a.relayed + a.carried, Quiet: time.Since(a.called)}, a.empty
 	a.mu.Unlock()
 	if a.udp != nil {
 		u.Open += a.udp.count()
@@ -47,7 +47,7 @@ func (a *address) usage() (Usage, error) {
 	here := a.places()
 	all, err := a.t.sockets.at(number)
 	for _, s := range all {
-		if here[s.local.Addr()] && (1<<s.state&aliveStates != 0 || 1<<s.state&usedStates != 0 && s.inode != 0) {
+		if here[s.local.Addr()] && s.inUse() {
 			u.Open++
 		}
 	}
@@ -67,6 +67,10 @@ const (
 	aliveStates = 1<<stateEstablished | 1<<stateHalfOpen | 1<<stateCloseWait
 	usedStates  = aliveStates | 1<<stateFinWait1 | 1<<stateFinWait2
 )
+
+func (s socket) inUse() bool {
+	return 1<<s.state&aliveStates != 0 || 1<<s.state&usedStates != 0 && s.inode != 0
+}
 
 // places returns the hosts on which the address has a door.
 func (a *address) places() map[netip.Addr]bool {

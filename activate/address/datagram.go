@@ -159,7 +159,7 @@ func (f *flow) send(b []byte) {
 
 // attend finds an instance for a flow, and relays its replies until the flow ends.
 func (d *datagrams) attend(ctx context.Context, f *flow) {
-	to := d.connect(ctx)
+	to := d.connect(ctx, f.client.Addr())
 	if to == nil {
 		return
 	}
@@ -207,13 +207,13 @@ func (f *flow) end(answered bool) time.Time {
 }
 
 // connect waits for a target that has a UDP socket. It returns nil after a timeout, or if the service uses no UDP.
-func (d *datagrams) connect(ctx context.Context) *net.UDPConn {
+func (d *datagrams) connect(ctx context.Context, client netip.Addr) *net.UDPConn {
 	began := time.Now()
 	asks := false
 	for pause := firstLook; ; pause = min(2*pause, datagramLook) {
 		target, hold := d.a.datagramTarget()
 		if target.ID != "" {
-			c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(d.a.behind(target.Port)))
+			c, err := d.a.dialUDP(ctx, client, target)
 			if err == nil {
 				return c
 			}
@@ -260,7 +260,7 @@ func (a *address) datagramTarget() (to Target, hold time.Duration) {
 func (a *address) findReceiver() (to Target, ok bool) {
 	var chosen []route
 	for _, t := range a.spec.Targets {
-		if t.joins(chosen) && a.t.starts.Alive(t.ID) && a.t.sockets.receiver(a.behind(t.Port)) {
+		if t.joins(chosen) && a.t.starts.Alive(t.ID) && a.receives(t) {
 			chosen = append(chosen, route{Target: t})
 		}
 	}

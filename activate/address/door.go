@@ -125,7 +125,8 @@ func (t *Table) arrange(a *address, to route) (at []netip.AddrPort) {
 	if a.hasSides(to.socket) {
 		for _, host := range localAddresses() {
 			reached, ok := t.sockets.listener(netip.AddrPortFrom(host, uint16(to.Port)))
-			if ok && (reached.cookie == to.socket.cookie || reached.cookie == to.twin.cookie) && host != a.door.at.Addr() && !t.sides.given[host] {
+			ok = to.contained || ok && (reached.cookie == to.socket.cookie || reached.cookie == to.twin.cookie)
+			if ok && host != a.door.at.Addr() && !t.sides.given[host] {
 				wanted[netip.AddrPortFrom(host, a.door.at.Port())] = true
 			}
 		}

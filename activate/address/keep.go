@@ -51,7 +51,7 @@ func (t *Table) Freeze() (busy string, thaw func()) {
 		a.mu.Lock()
 		frozen = append(frozen, a)
 		flows := 0
-		if a.udp != nil {
+		if a.udp != nil && !slices.ContainsFunc(a.spec.Targets, func(to Target) bool { return t.container(to.ID) != nil }) {
 			flows = a.udp.count()
 		}
 		if n := len(a.slots) + a.relayed + flows; n > 0 {

@@ -14,7 +14,7 @@ import (
 // listed returns the IPv4 and IPv6 sockets of a protocol from /proc/net, listening ones first. Those files have no
 // cookies, so the inode is used instead; it may be reused once the socket is closed.
 func listed(protocol string) [2]iter.Seq[socket] {
-	return [2]iter.Seq[socket]{listedIn("/proc/net/"+protocol, unix.AF_INET), listedIn("/proc/net/"+protocol+"6", unix.AF_INET6)}
+	return [2]iter.Seq[socket]{listedIn("/proc/thread-self/net/"+protocol, unix.AF_INET), listedIn("/proc/thread-self/net/"+protocol+"6", unix.AF_INET6)}
 }
 
 func listedIn(path string, family uint8) iter.Seq[socket] {

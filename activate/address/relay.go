@@ -17,7 +17,8 @@ func (a *address) relay(c held, to Target) {
 		a.t.past.relay(to.ID, 1)
 		defer a.t.past.relay(to.ID, -1)
 	}
-	near, err := a.dial(ctx, c, to.Port)
+	in := a.t.container(to.ID)
+	near, err := a.dial(ctx, c, in, to.Port)
 	a.mu.Lock()
 	if err != nil {
 		defer a.mu.Unlock()
@@ -31,6 +32,11 @@ func (a *address) relay(c held, to Target) {
 		return
 	}
 	<-a.slots
+	if in != nil {
+		defer a.mu.Unlock()
+		a.carry(in, c, near)
+		return
+	}
 	a.relayed++
 	a.mu.Unlock()
 	carried := Traffic{Connections: 1}
@@ -50,9 +56,12 @@ func (a *address) relay(c held, to Target) {
 func (t *Table) Relayed() uint64 { return t.joined.Load() }
 
 // dial connects to the target with an instance port, for a client.
-func (a *address) dial(ctx context.Context, c held, port int) (net.Conn, error) {
+func (a *address) dial(ctx context.Context, c held, in *container, port int) (net.Conn, error) {
 	if client, ok := c.stream.(*net.UnixConn); ok {
 		return dialAs(ctx, client, types.InstanceSocket(a.door.path, port))
+	}
+	if in != nil {
+		return in.Dial(ctx, false, c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), in.inside[port])
 	}
 	dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
 	return dialer.DialContext(ctx, "tcp", a.behind(port).String())

@@ -50,6 +50,8 @@ type Table struct {
 	joined  atomic.Uint64           // see Relayed
 	tried   sync.Once               // the test whether sock_diag works
 
+	containers sync.Map // *container by the id of its start
+
 	mu        sync.Mutex // guards addresses; held while a socket is opened or closed
 	addresses map[string]*address
 }
@@ -126,7 +128,10 @@ func (t *Table) lead(a *address, to []route) error {
 	t.sides.mu.Lock()
 	defer t.sides.mu.Unlock()
 	at := append(t.arrange(a, to[0]), a.door.at)
-	err := t.kernel.lead(at, to, t.starts)
+	err := errors.New("the instance is a container")
+	if !slices.ContainsFunc(to, func(r route) bool { return r.contained }) {
+		err = t.kernel.lead(at, to, t.starts)
+	}
 	if err != nil {
 		t.kernel.drop(at...)
 	}

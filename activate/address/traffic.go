@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/routing"
 )
 
 // Traffic is what the ended connections of an address carried. It counts bytes as their clients sent and received them, without
@@ -51,6 +52,7 @@ func (t *Table) Count(group string) {
 const (
 	opsEvent, opsFrom, opsTo, opsPort = 0, 4, 8, 68
 	opsNext, opsConfirmed             = 104, 108 // snd_nxt and snd_una
+	opsRemote, opsLocal               = 24, 28
 	opsReceived, opsSent              = 168, 176
 
 	eventAccepted, eventState, tellStates = 5, 10, 4
@@ -70,6 +72,9 @@ func countEnded(ended, halves *ebpf.Map) asm.Instructions {
 		asm.LoadMem(asm.R2, asm.R6, opsEvent, asm.Word),
 		asm.JEq.Imm(asm.R2, eventState, "changed"),
 		asm.JNE.Imm(asm.R2, eventAccepted, "out"),
+	}
+	for _, end := range []int16{opsRemote, opsLocal} { // the ports in a container's network are not the node's
+		code = append(code, asm.LoadMem(asm.R2, asm.R6, end, asm.Word), asm.JEq.Imm32(asm.R2, word(routing.ContainerAddress.AsSlice()...), "out"))
 	}
 	code = append(code, lookup(ended, -4)...)
 	code = append(code,

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/internal/hosts"
@@ -53,18 +52,14 @@ func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan s
 		return nil, err
 	}
 	config := in.spec.containerConfig()
-	owners, net, err := k.children.containerNamespaces(config, in.spec.OwnNetwork)
+	owners, net, err := k.children.containerNamespaces(config)
 	defer closeAll([]*os.File{owners.Layers, owners.Volumes, owners.Kept, net})
 	if err != nil {
 		return nil, fmt.Errorf("make namespaces: %w", err)
 	}
 	config.UserNamespace = oci.PathOf(owners.Layers)
-	if in.spec.OwnNetwork {
-		config.NetNamespace = oci.PathOf(net)
-	} else {
-		err = address.GiveOwn(in.group.FD, in.spec.Own, true)
-	}
-	if err := cmp.Or(err, stdout.Chmod(0o666), stderr.Chmod(0o666)); err != nil { // all its users may open /dev/stdout
+	config.NetNamespace = oci.PathOf(net)
+	if err := cmp.Or(k.connect(in, net), stdout.Chmod(0o666), stderr.Chmod(0o666)); err != nil { // all its users may open /dev/stdout
 		return nil, err
 	}
 	group, version1 := in.group.Dirs()
@@ -122,6 +117,7 @@ func (k *keeper) removeContainer(in *instance) {
 	if in.spec.IDBase == 0 || in.group == nil || !in.group.HoldsFamily() {
 		return
 	}
+	k.disconnect(in)
 	k.ranges.Release(in.spec.IDBase)
 	group, _ := in.group.Dirs()
 	if err := (oci.Bundle{Cgroup: group}).Remove(); err != nil {
@@ -142,13 +138,13 @@ func (s Spec) containerConfig() oci.Config {
 
 // containerNamespaces makes the user namespaces of a container's mounts. It runs in o.Layers, which owns net. The caller
 // closes all of them, also after an error.
-func (c *children) containerNamespaces(config oci.Config, ownNetwork bool) (o confine.Owners, net *os.File, err error) {
+func (c *children) containerNamespaces(config oci.Config) (o confine.Owners, net *os.File, err error) {
 	uids, gids := config.UIDs, config.GIDs
 	o.Root = confine.User{UID: uids.Outside(0), GID: gids.Outside(0)}
 	only := func(id uint32) []syscall.SysProcIDMap {
 		return []syscall.SysProcIDMap{{ContainerID: int(id), HostID: int(id), Size: 1}}
 	}
-	if o.Layers, net, err = c.namespaces(uids.Extents(0), gids.Extents(0), ownNetwork); err == nil {
+	if o.Layers, net, err = c.namespaces(uids.Extents(0), gids.Extents(0), true); err == nil {
 		o.Volumes, _, err = c.namespaces(uids.Extents(oci.DiskBase), gids.Extents(oci.DiskBase), false)
 	}
 	if err == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/internal/hosts"
@@ -30,6 +31,7 @@ type keeper struct {
 	log      *slog.Logger
 	minders  sync.WaitGroup // of the starts that are not Exited
 
+	gateways  gateways
 	addresses *address.Table
 	proxy     *proxy
 	meter     meter
@@ -63,6 +65,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	k.addresses.Count(g.Root)
 	k.proxy = newProxy(h.dir, c, log)
 	k.openNetwork()
+	k.gateways.Set = gateway.NewSet(k.network.hooks)
 	k.loadAllowance()
 	return k
 }

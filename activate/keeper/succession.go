@@ -20,6 +20,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/internal/sockhook"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 )
@@ -56,6 +57,7 @@ type will struct {
 	Addresses address.Kept  `json:"addresses"`
 	Hooks     sockhook.Kept `json:"hooks,omitzero"`
 	Proxy     keptProxy     `json:"proxy"`
+	Gateways  gateway.Kept  `json:"gateways,omitzero"`
 	Launcher  keptLauncher  `json:"launcher,omitzero"`
 }
 
@@ -137,6 +139,10 @@ func (s *server) tryReplace(program *os.File) (busy string, err error) {
 	defer still.Unlock()
 	busy, thaw := k.addresses.Freeze()
 	defer thaw()
+	if busy == "" {
+		busy, thaw = k.gateways.Freeze()
+		defer thaw()
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.children.mu.Lock()
@@ -252,6 +258,9 @@ func (s *server) write(open *inheritance) (w will, err error) {
 	if w.Hooks, err = k.network.hooks.Keep(open.add); err != nil {
 		return w, err
 	}
+	if w.Gateways, err = k.gateways.Keep(open.add); err != nil {
+		return w, err
+	}
 	w.Addresses, err = k.addresses.Keep(open.add)
 	return w, err
 }
@@ -317,6 +326,7 @@ func readWill() (*will, error) {
 	}
 	w.Proxy.closeOnExec()
 	kept := append(w.Addresses.Descriptors(), w.Lock, w.Socket, w.Launcher.Input)
+	kept = append(kept, w.Gateways.Descriptors()...)
 	kept = slices.AppendSeq(kept, maps.Values(w.Hooks.Maps))
 	for _, b := range w.Starts {
 		kept = append(kept, b.Output[0], b.Output[1], b.Notify)
@@ -364,7 +374,11 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	if err := k.network.hooks.Adopt(w.Hooks); err != nil {
 		k.log.Error("taking over redirects and closed ports", "error", err)
 	}
+	if err := k.gateways.Adopt(w.Gateways); err != nil {
+		k.log.Error("taking over the networks of containers", "error", err)
+	}
 	for _, b := range w.Starts {
+		k.publish(b.Spec)
 		if err := k.adopt(b); err != nil {
 			k.log.Error("taking over a start", "id", b.Spec.ID, "error", err)
 		}

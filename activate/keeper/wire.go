@@ -181,6 +181,9 @@ type Spec struct {
 	Own []Own `json:"own,omitempty"`
 	// System is that of the service. It decides which closed ports the processes reach.
 	System string `json:"system,omitempty"`
+	// Service and the key of the Instance say which routes concern a container.
+	Service  string `json:"service,omitempty"`
+	Instance string `json:"instance,omitempty"`
 	// Closed are the service's ports that are closed at its start. What Client.SetNetwork says about them comes first.
 	Closed []int `json:"closed,omitempty"`
 	// Floating says that Ports are not the declared ones, and so are closed.

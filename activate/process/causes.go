@@ -117,11 +117,16 @@ func (m *Module) whereItListens(ctx context.Context, in activate.Instance, st ke
 	if len(in.Spec.Ports) == 0 {
 		return ""
 	}
-	found := activate.Listening(func(pid int) bool {
-		id, err := m.keeper.Owner(ctx, pid)
-		return err == nil && id == st.ID
-	})
-	return listensElsewhere(in.Spec, found)
+	var hint string
+	_ = inItsNetwork(in, func(ctx context.Context, s activate.Spec) error {
+		found := activate.Listening(func(pid int) bool {
+			id, err := m.keeper.Owner(ctx, pid)
+			return err == nil && id == st.ID
+		})
+		hint = listensElsewhere(s, found)
+		return nil
+	})(ctx, st.PID)
+	return hint
 }
 
 // listensElsewhere compares the ports of a program with where it listens. Pure.
@@ -142,6 +147,8 @@ func listensElsewhere(s activate.Spec, found []netip.AddrPort) string {
 		case reached || len(found) == 0:
 		case s.Launch.OwnPorts()[name] != 0 && here == "":
 			return fmt.Sprintf("it listens, but not on port %d, to which its port %s leads", s.Launch.OwnPorts()[name], name)
+		case s.Launch.Container.Enabled:
+			return fmt.Sprintf("it listens on %s only: tell it to listen on 0.0.0.0", here)
 		case here != "" && ipv6:
 			return fmt.Sprintf("it listens on %s only, and this node has an IPv6 address: tell it to listen on self.host, or on [::]", here)
 		case here != "":

@@ -56,12 +56,12 @@ func newProbe(in activate.Instance) (probe, error) {
 		return nil, err
 	}
 	if h.TCP {
-		return func(ctx context.Context, _ int) error { return probePort(ctx, in.Spec, name) }, nil
+		return inItsNetwork(in, func(ctx context.Context, s activate.Spec) error { return probePort(ctx, s, name) }), nil
 	}
 	if !strings.HasPrefix(h.HTTP, "/") {
 		return nil, fmt.Errorf("health check of %q: path %q does not begin with a slash", in.Service, h.HTTP)
 	}
-	return func(ctx context.Context, _ int) error { return probeHTTP(ctx, in.Spec, name) }, nil
+	return inItsNetwork(in, func(ctx context.Context, s activate.Spec) error { return probeHTTP(ctx, s, name) }), nil
 }
 
 // asToldTo returns the port number to show in messages: the program's fixed port if it has one, else its real port.
@@ -108,15 +108,15 @@ func dial(ctx context.Context, s activate.Spec, name string) (net.Conn, error) {
 // counts only after three seconds: many programs open both kinds.
 func probeAllPorts(in activate.Instance) probe {
 	began := time.Now()
-	return func(ctx context.Context, _ int) error {
-		for _, name := range sortedPorts(in.Spec) {
-			err := probePort(ctx, in.Spec, name)
-			if err != nil && (time.Since(began) < min(3*aliveFor, in.Spec.ReadyWithin()/2) || !activate.TakesDatagrams(in.Spec.Host, in.Spec.Ports[name])) {
+	return inItsNetwork(in, func(ctx context.Context, s activate.Spec) error {
+		for _, name := range sortedPorts(s) {
+			err := probePort(ctx, s, name)
+			if err != nil && (time.Since(began) < min(3*aliveFor, in.Spec.ReadyWithin()/2) || !activate.TakesDatagrams(s.Host, s.Ports[name])) {
 				return err
 			}
 		}
 		return nil
-	}
+	})
 }
 
 func probePort(ctx context.Context, s activate.Spec, name string) error {

@@ -57,6 +57,11 @@ func (m *Module) onItsPorts(ctx context.Context, in activate.Instance) (activate
 
 // fill replaces the port placeholders with ports.
 func fill(in activate.Instance, ports map[string]int) activate.Instance {
+	if isContainer(in) { // it has no placeholders
+		in.Spec.Launch.Own = numbersInside(in.Spec)
+		in.Spec.Ports = ports
+		return in
+	}
 	in.Spec = in.Spec.Filled(func(text string) string { return state.FillPorts(text, ports) })
 	in.Spec.Ports = ports
 	env := in.Spec.Env

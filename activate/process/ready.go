@@ -131,7 +131,7 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	if len(in.Spec.Health.Command) > 0 {
+	if len(in.Spec.Health.Command) > 0 || isContainer(in) {
 		attempts, err := m.attempts(ctx, in)
 		if err != nil {
 			return err

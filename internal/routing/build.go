@@ -33,16 +33,19 @@ type builder struct {
 	down     []string // ids of nodes
 	claims   map[netip.AddrPort]claim
 	named    map[netip.Addr]bool
+	slots    map[Slot]bool // of the previous table
+	lastSlot Slot
+	networks map[string]map[string][]string
 }
 
 // Build returns the table of a node. Routes keep the numbers that they have in the previous table.
 func Build(s *state.State, local Local, previous Table) Table {
 	b := builder{
 		s: s.Still(), local: local, table: Table{Node: local.Node, Peers: map[string]Peer{}, LastRoute: previous.LastRoute},
-		previous: map[Target]Route{}, used: map[RouteID]bool{}, claims: map[netip.AddrPort]claim{}, named: map[netip.Addr]bool{},
+		previous: map[Target]Route{}, used: map[RouteID]bool{}, claims: map[netip.AddrPort]claim{}, named: map[netip.Addr]bool{}, slots: map[Slot]bool{},
 	}
 	for _, route := range previous.Routes {
-		b.previous[route.Target], b.used[route.ID] = route, true
+		b.previous[route.Target], b.used[route.ID], b.slots[route.Slot] = route, true, true
 	}
 	for id, n := range s.Nodes.All() {
 		if id != local.Node && s.IsMember(id) {
@@ -53,6 +56,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 		}
 	}
 	services := listening(s)
+	b.networks = networksOf(services)
 	for _, v := range services { // first, so that no instance takes the address of a service
 		b.named[v.address()] = true
 	}
@@ -69,11 +73,11 @@ func Build(s *state.State, local Local, previous Table) Table {
 	return b.table
 }
 
-// listening returns the services that have network ports, sorted.
+// listening returns the services that have names, sorted.
 func listening(s *state.State) []service {
 	instances := map[[2]string][]*state.Instance{}
 	for _, r := range s.Instances.Refs("") {
-		if r = hosted(s, r); len(r.Spec.Ports) > len(r.Spec.Sockets) {
+		if r = hosted(s, r); r.Spec.HasName() {
 			key := [2]string{r.System, r.Service}
 			instances[key] = append(instances[key], r)
 		}
@@ -132,6 +136,9 @@ func (b *builder) addName(name Name, instances []*state.Instance) {
 		route := b.route(Target{System: name.System, Service: name.Service, Port: port, Node: name.Node}, byPort[port])
 		b.table.Routes = append(b.table.Routes, route)
 		b.redirect(name.Address, route, byPort[port])
+	}
+	if containers := those(instances, isContainer); len(containers) > 0 {
+		b.addAnyPort(name, containers)
 	}
 }
 

@@ -43,7 +43,7 @@ func (b *builder) claim(redirect Redirect, host netip.Addr, port int, by strengt
 
 // redirect leads the ports of a virtual address to a route, and for the route of one node also the real address.
 func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.Instance) {
-	redirect := Redirect{Route: route.ID, Systems: route.Systems, Direct: b.direct(route, instances)}
+	redirect := Redirect{Route: route.ID, Systems: route.Systems, Direct: b.direct(route, instances), Apart: b.apart(instances)}
 	for _, r := range instances {
 		var by strength
 		if !r.Obsolete {
@@ -71,14 +71,19 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 	}
 }
 
-// direct returns the local address to which connections may go past the proxy. That of an instance which leaves the node is none: it
-// would hold connections for a successor that never comes.
-func (b *builder) direct(route Route, instances []*state.Instance) netip.AddrPort {
+// staysHere reports whether connections may go past the proxy. Those for an instance which leaves the node may not: its address
+// would hold them for a successor that never comes.
+func (b *builder) staysHere(route Route, instances []*state.Instance) bool {
 	if len(route.Upstreams) == 0 || route.Upstreams[0].Node != b.local.Node {
-		return netip.AddrPort{}
+		return false
 	}
 	here := those(instances, func(r *state.Instance) bool { return r.Node == b.local.Node })
-	if route.Node == "" && (leave(here) || route.Upstreams[0].LastResort && len(route.Upstreams) > 1) {
+	return route.Node != "" || !leave(here) && (!route.Upstreams[0].LastResort || len(route.Upstreams) == 1)
+}
+
+// direct returns the local address for connections that stay here.
+func (b *builder) direct(route Route, instances []*state.Instance) netip.AddrPort {
+	if !b.staysHere(route, instances) {
 		return netip.AddrPort{}
 	}
 	host, port, _ := net.SplitHostPort(route.Upstreams[0].Address) // route has joined them

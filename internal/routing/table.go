@@ -58,6 +58,9 @@ type Route struct {
 	// Shared is the number of a shared port that this node passes on to others; 0 = it does not.
 	Shared  int     `json:"shared,omitempty"`
 	Systems Systems `json:"systems,omitempty"`
+	// A route with AnyPort has a Slot, and the keys of the best Instances on this node.
+	Slot      Slot     `json:"slot,omitempty"`
+	Instances []string `json:"instances,omitempty"`
 }
 
 // Upstream is the address of a service on one node.
@@ -86,6 +89,14 @@ type Redirect struct {
 	// Direct is the address of a healthy instance on this node. If it is valid, connections go there and not to the proxy.
 	Direct  netip.AddrPort `json:"direct,omitzero"`
 	Systems Systems        `json:"systems,omitempty"`
+	// Apart has the full names of the containers that may not connect, although their system may.
+	Apart []string `json:"apart,omitempty"`
+
+	// With a Slot, From has port 0 and stands for all undeclared ports of a container. The agent adds the port of the slot's front.
+	Slot      Slot   `json:"slot,omitempty"`
+	FrontPort uint16 `json:"front_port,omitempty"`
+	// Instances are to such a redirect what Direct is to others. Only containers go there directly.
+	Instances []string `json:"instances,omitempty"`
 }
 
 // ClosedPort is an address of this node that no other machine may reach, and of its own services only those of Systems.

@@ -107,6 +107,10 @@ func placeOf(d state.InstanceSpec) string {
 // float lets a process listen on ports that its node chooses at each start. The program must get all its port numbers
 // from the model, unmodified. Otherwise it binds the reserved numbers itself.
 func (c *composer) float(s *config.Service, r *state.InstanceSpec) {
+	if s.IsContainer() { // it has all numbers to itself
+		r.Spec.Floating = len(s.Ports) > 0
+		return
+	}
 	if len(s.Ports) == 0 || s.Run == nil || slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Bound }) || c.bindsItself(*r) {
 		return
 	}

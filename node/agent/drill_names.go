@@ -88,5 +88,8 @@ func redirectsTo(m drill.Member, from, to netip.Addr) []routing.Redirect {
 			}
 		}
 	}
+	if m.Spec.Spec.Launch.Container.Enabled {
+		byNumber[0] = routing.Redirect{Route: anyRoute, Slot: anyRoute, From: netip.AddrPortFrom(from, 0), Instances: []string{m.Spec.Key}}
+	}
 	return slices.Collect(maps.Values(byNumber))
 }

@@ -60,6 +60,7 @@ type Config struct {
 	Log  *slog.Logger
 
 	// The rest is for an agent with a proxy, which also calls Complete and Follow.
+	ProxyDir  string
 	Key       ed25519.PrivateKey         // this node's
 	Addresses func(node string) []string // where another node's mesh listens
 	Alive     func(node string) bool     // whether gossip hears of a node
@@ -127,7 +128,7 @@ func newRelay(cfg Config, connections int) *Relay {
 		}
 	}
 	r := &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), proxy: proxy{changed: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}}
-	engine := forward.Config{Mesh: r.reach, MaxConnections: connections, AtLimit: r.reportLimit, Log: cfg.Log}
+	engine := forward.Config{Mesh: r.reach, Dir: cfg.ProxyDir, MaxConnections: connections, AtLimit: r.reportLimit, Log: cfg.Log}
 	if cfg.Key != nil {
 		engine.Credentials, _ = forward.Credentials(cfg.Key) // whoever gives them to the proxy reports an error
 	}

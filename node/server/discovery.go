@@ -71,7 +71,7 @@ func (n *Server) ownServiceMetrics(ctx context.Context, instance []byte) ([]byte
 		if t.Instance.Node != n.id.ID || t.Name(s) != name {
 			continue
 		}
-		text, err := t.Fetch(ctx, n.cfg.Agent.InstancePorts(t.Instance.Key), peer.MaxBody)
+		text, err := t.Fetch(ctx, n.cfg.Dir, n.cfg.Agent.InstancePorts(t.Instance.Key), peer.MaxBody)
 		if err != nil {
 			return nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("scrape %s: %v", name, err)}
 		}

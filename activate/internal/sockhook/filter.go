@@ -17,6 +17,8 @@ const (
 	ip6Next, ip6Source, ip6Bytes        = 6, 8, 40
 )
 
+const sockMark = 16 // in struct bpf_sock
+
 // Registers of filter.
 const receiver, portRule, senderStamp = asm.R7, asm.R8, asm.R9
 
@@ -72,6 +74,7 @@ func (p *program) findListener() {
 	p.jump(receiver, sockState, asm.Word, asm.JEq, unix.BPF_TCP_LISTEN, "listener")
 	p.jump(receiver, sockProtocol, asm.Word, asm.JNE, unix.IPPROTO_UDP, pass)
 	p.label("listener")
+	p.jump(receiver, sockMark, asm.Word, asm.JEq, ExemptMark, pass)
 }
 
 // readHeaders fills atHeader, atPorts and atPeer. Behind IPv6 extension headers the socket's own port counts as the destination.
@@ -131,6 +134,10 @@ func (p *program) findFlow(notUDP string) {
 // guardFront admits a local packet if its route is public or admits the sender's system.
 func (p *program) guardFront() {
 	p.mapIP4(atKey, frame, atHeader+ip4Destination)
+	p.jump(portRule, valuePort, asm.Half, asm.JEq, 0, "main front")
+	p.set(frame, atKey+keyIP4+2, 0, asm.Half)
+	p.move(frame, atKey+keyPort, portRule, valuePort, asm.Half)
+	p.label("main front")
 	p.findRule(kindFront)
 	p.add(asm.JEq.Imm(asm.R0, 0, reject))
 	p.onAction(asm.R0, asm.JEq, allow, pass)

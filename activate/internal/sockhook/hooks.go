@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,8 @@ import (
 	"sync"
 
 	"github.com/cilium/ebpf"
+
+	"github.com/isonomia-mesh/isonomia/internal/routing"
 )
 
 // maxTableRules leaves the rest of maxRules to the starts.
@@ -30,6 +33,8 @@ type Hooks struct {
 	stamps  stamps
 	written rules            // of the table
 	starts  map[uint64]rules // by the id of the cgroup
+
+	containers map[netip.AddrPort]routing.Redirect // see Table.forContainers
 }
 
 // New returns the hooks for the directories of cgroup v2 that contain the keeper and all its starts.
@@ -90,6 +95,7 @@ func (h *Hooks) Set(t Table) error {
 	if len(want) > maxTableRules {
 		return fmt.Errorf("the services' ports need %d rules in the kernel, and the limit is %d", len(want), maxTableRules)
 	}
+	h.containers = t.forContainers()
 	if len(want) == 0 && h.kernel == nil {
 		return nil
 	}
@@ -184,8 +190,9 @@ func (h *Hooks) release(at key) error {
 
 // Kept is what the keeper's next program needs to take the hooks over.
 type Kept struct {
-	Maps   map[string]int `json:"maps,omitempty"` // descriptors
-	Stamps stamps         `json:"stamps,omitempty"`
+	Maps       map[string]int                      `json:"maps,omitempty"` // descriptors
+	Stamps     stamps                              `json:"stamps,omitempty"`
+	Containers map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
 }
 
 // Keep describes the hooks. inherit duplicates a descriptor so that it survives an exec.
@@ -195,7 +202,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	if h.kernel == nil {
 		return Kept{}, nil
 	}
-	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps)}
+	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers}
 	for name, m := range h.kernel.maps() {
 		if kept.Maps[name], err = inherit((*m).FD()); err != nil {
 			return Kept{}, err
@@ -212,6 +219,7 @@ func (h *Hooks) Adopt(kept Kept) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.Copy(h.stamps, kept.Stamps)
+	h.containers = kept.Containers
 	if err := h.load(kept.Maps); err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func (t Table) Check() error {
 		return fmt.Errorf("the proxy's ports are %d and %d", t.FrontPort, t.DNSPort)
 	}
 	for _, r := range t.Redirects {
-		if !r.From.IsValid() || r.From.Port() == 0 || r.Route > routing.MaxRouteID {
+		if !r.From.IsValid() || (r.From.Port() == 0) != (r.Slot > 0) || r.Route > routing.MaxRouteID {
 			return fmt.Errorf("redirect from %s to route %d", r.From, r.Route)
 		}
 	}
@@ -68,7 +68,7 @@ const (
 	kindStart       kind = iota + 1 // a cgroup's id in Addr: whose are these processes?
 	kindStartPort                   // Port: what does a start say about this local port?
 	kindPort                        // Port, Stamp: what does the table say about it?
-	kindFront                       // Addr, Stamp: who may use this address of the front?
+	kindFront                       // Addr, Stamp, Port for a slot: who may use this address of the front?
 	kindDestination                 // Addr, Port (0 = all others), Stamp: where does a connection go?
 	kindHost                        // a family and an offset in Port, a node's tag in Stamp: what is this word of its address?
 )
@@ -84,6 +84,7 @@ const (
 	byFront          // a port where the rules of kindFront decide
 	exempt
 	refuseTCP // and redirect UDP
+	toSlot    // redirect, with the port that was asked for as the end of Addr
 )
 
 // key and value are the entries of the BPF map of rules. Addresses and ports are in network byte order.
@@ -152,10 +153,14 @@ func (t Table) rules(s stamps) rules {
 	}
 	for _, r := range t.Redirects {
 		to, ok := t.target(r)
-		if t.Refused[r.Route] && !r.Direct.IsValid() {
+		if t.Refused[r.Route] && !r.Direct.IsValid() && r.Slot == 0 {
 			to.Action = refuseTCP
 		}
 		front := key{Kind: kindFront, Addr: r.Route.Front().As16()}
+		if r.Slot > 0 && ok {
+			front.Addr, front.Port = r.Slot.Address(0).As16(), to.Port
+			all[key{Kind: kindPort, Port: to.Port}] = value{Action: byFront, Port: to.Port}
+		}
 		switch {
 		case !ok:
 		case len(r.Systems) > 0:
@@ -182,6 +187,7 @@ func (t Table) rules(s stamps) rules {
 	if t.DNSPort != 0 {
 		all[key{Kind: kindPort, Port: portBytes(t.DNSPort)}] = value{Action: localOnly}
 		all[destination(nameServer)] = value{Action: resolve, Port: portBytes(t.DNSPort)}
+		all[destination(containerNameServer)] = all[destination(nameServer)]
 	}
 	return all
 }
@@ -191,6 +197,9 @@ var nameServer = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 11}), 53)
 
 // target returns where a redirect leads. That is always an IPv4 address, which sockets of both families can reach.
 func (t Table) target(r routing.Redirect) (to value, ok bool) {
+	if r.Slot > 0 {
+		return value{Action: toSlot, Addr: r.Slot.Address(0).As4(), Port: portBytes(r.FrontPort)}, r.FrontPort != 0
+	}
 	if direct := r.Direct.Addr().Unmap(); direct.Is4() {
 		return value{Action: redirect, Addr: direct.As4(), Port: portBytes(r.Direct.Port())}, true
 	}

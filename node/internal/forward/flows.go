@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"golang.org/x/net/ipv4"
-
-	"github.com/isonomia-mesh/isonomia/internal/routing"
 )
 
 const (
@@ -25,7 +23,7 @@ const (
 
 type flowKey struct {
 	client netip.AddrPort
-	route  routing.RouteID
+	route  destination
 }
 
 // flow is the datagrams between one socket of a client and one route.
@@ -52,6 +50,10 @@ type flows struct {
 
 // ServeDatagrams serves datagrams whose destination names their route, until the socket is closed or ctx ends.
 func (f *Forwarder) ServeDatagrams(ctx context.Context, socket *net.UDPConn) {
+	f.serveDatagrams(ctx, socket, mainFront)
+}
+
+func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, read front) {
 	all := &flows{f: f, socket: socket, byKey: map[flowKey]*flow{}}
 	defer all.work.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -71,7 +73,7 @@ func (f *Forwarder) ServeDatagrams(ctx context.Context, socket *net.UDPConn) {
 			continue
 		}
 		to, _ := netip.AddrFromSlice(header.Dst)
-		if id, ok := routing.RouteAt(to); !ok || !all.take(ctx, flowKey{client, id}, frame(buf[:n])) {
+		if id, ok := read(to); !ok || !all.take(ctx, flowKey{client, id}, frame(buf[:n])) {
 			f.counts.dropped.Add(1)
 		}
 	}
@@ -135,7 +137,7 @@ func (all *flows) open(ctx context.Context, key flowKey) *flow {
 
 // frameFlow returns a flow as a client. Replies come from the address to which it has sent.
 func (all *flows) frameFlow(ctx context.Context, fl *flow) *framed {
-	source := (&ipv4.ControlMessage{Src: fl.key.route.Front().AsSlice()}).Marshal()
+	source := (&ipv4.ControlMessage{Src: fl.key.route.address().AsSlice()}).Marshal()
 	locked := func(change func(*flow)) {
 		all.mu.Lock()
 		defer all.mu.Unlock()

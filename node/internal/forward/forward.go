@@ -18,6 +18,7 @@ import (
 // Config is what a Forwarder needs.
 type Config struct {
 	Credentials []byte // see Credentials; without them there are no links
+	Dir         string // of the proxy, where the keeper hands out connections to containers
 	// Mesh reaches another node through the mesh. The agent's Forwarder has it, and then uses no other way.
 	Mesh func(context.Context, Request) (Stream, error)
 	// MaxConnections bounds the connections and flows at one time; 0 = as many as a proxy may have.
@@ -58,6 +59,7 @@ var _ routing.Dialer = (*Forwarder)(nil)
 type table struct {
 	routing.Table
 	byID     map[routing.RouteID]*route
+	bySlot   map[routing.Slot]*route
 	byTarget map[routing.Target]*route
 	sources  map[string]bool // the hosts of peers
 	replaced chan struct{}
@@ -133,13 +135,13 @@ func (f *Forwarder) SetTable(next routing.Table) {
 }
 
 func index(of routing.Table, old *table) *table {
-	t := &table{Table: of, byID: map[routing.RouteID]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, replaced: make(chan struct{})}
+	t := &table{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, replaced: make(chan struct{})}
 	for _, given := range of.Routes {
 		r := &route{given, new(atomic.Uint32)}
 		if before := old.byTarget[r.Target]; before != nil {
 			r.turn = before.turn
 		}
-		t.byID[r.ID], t.byTarget[r.Target] = r, r
+		t.byID[r.ID], t.bySlot[r.Slot], t.byTarget[r.Target] = r, r, r
 	}
 	for _, p := range of.Peers {
 		for _, address := range p.Addresses {

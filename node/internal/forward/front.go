@@ -23,16 +23,20 @@ const (
 
 // ServeFront serves connections whose local address names their route. It returns when l is closed and they have ended.
 // The end of ctx closes l and resets them.
-func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) {
+func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) { f.serveFront(ctx, l, mainFront) }
+
+func (f *Forwarder) serveFront(ctx context.Context, l net.Listener, read front) {
 	var conns sync.WaitGroup
 	defer conns.Wait()
 	accept(ctx, l, func(c net.Conn) {
-		id, ok := routing.RouteAt(c.LocalAddr().(*net.TCPAddr).AddrPort().Addr())
+		to, ok := read(c.LocalAddr().(*net.TCPAddr).AddrPort().Addr())
 		if !ok {
 			splice.Reset(c)
 			return
 		}
-		conns.Go(func() { f.serveRoute(ctx, id, search{ownClient: true}, c, &conns) })
+		source := c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+		s := search{ownClient: true, impatient: source == routing.FirstSource, confirm: source == routing.FirstSource || source == routing.RepeatSource}
+		conns.Go(func() { f.serveRoute(ctx, to, s, c, &conns) })
 	})
 }
 
@@ -40,12 +44,12 @@ func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) {
 func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Conn) {
 	var open sync.WaitGroup
 	defer open.Wait()
-	f.serveRoute(ctx, id, search{}, client, &open)
+	f.serveRoute(ctx, destination{id: id}, search{}, client, &open)
 }
 
-func (f *Forwarder) serveRoute(ctx context.Context, id routing.RouteID, s search, client net.Conn, open *sync.WaitGroup) {
-	if r := f.awaitRoute(ctx, client, func(t *table) *route { return t.byID[id] }); r != nil {
-		s.target = r.Target
+func (f *Forwarder) serveRoute(ctx context.Context, to destination, s search, client net.Conn, open *sync.WaitGroup) {
+	if r := f.awaitRoute(ctx, client, to.route); r != nil {
+		s.target, s.number = r.Target, to.number
 		f.serve(ctx, s, client, open)
 	}
 }
@@ -136,6 +140,9 @@ func (f *Forwarder) serve(ctx context.Context, s search, client net.Conn, open *
 		release()
 		f.refuse(client)
 		return
+	}
+	if s.confirm {
+		Agree(client)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	unwatch := f.watch(func(t *table) bool {

@@ -33,6 +33,9 @@ type outcome struct {
 // search is the way of one client to an upstream.
 type search struct {
 	target    routing.Target
+	number    uint16 // see Request
+	confirm   bool   // the client waits for a line
+	impatient bool   // it does not wait for a running container to listen
 	datagrams bool
 	ownClient bool // see Request
 	shared    bool // the client came through this node's address of the target, which must not lead it here again
@@ -79,7 +82,7 @@ func (f *Forwarder) connect(ctx context.Context, s search) outcome {
 		var replaced <-chan struct{}
 		var delay time.Duration
 		if left := f.candidates(t, r, &s); len(left) == 0 {
-			if len(s.pending) == 0 && (!r.Expected || t.Refuses(r.Route)) {
+			if len(s.pending) == 0 && (!r.Expected || s.impatient && errors.Is(last.err, errNotListening) || t.Refuses(r.Route)) {
 				return last
 			}
 			delay, replaced = pause.Next(), t.replaced
@@ -91,7 +94,7 @@ func (f *Forwarder) connect(ctx context.Context, s search) outcome {
 			}
 			trying = &f.peer(next.Node).reputation
 			s.pending[next.Node], delay = true, trying.stagger()
-			f.attempt(ctx, Request{Target: s.target, Datagrams: s.datagrams, OwnClient: s.ownClient}, next.Upstream, results)
+			f.attempt(ctx, Request{Target: s.target, Number: s.number, Datagrams: s.datagrams, OwnClient: s.ownClient}, next.Upstream, results)
 		}
 		select {
 		case last = <-results:
@@ -195,6 +198,9 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 // dialOwn connects to this node's upstream, and checks afterwards that the table still offers it. The agent takes an instance from its
 // address only once the table has dropped it, so the connection is not one that the address holds in vain.
 func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
+	if req.Target.Port == routing.AnyPort {
+		return f.enter(req)
+	}
 	c, err := dialInstance(ctx, u.Address, req)
 	if err != nil {
 		return nil, err

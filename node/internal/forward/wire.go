@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 
 // A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
 //
-//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys pinned, udp, insist and own
+//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, pinned, udp, insist and own
 //
 //	+\n          the instance is connected; its bytes follow
 //	-REASON\n    refused; the link ends
@@ -28,6 +29,7 @@ const MaxLine = 512
 type Request struct {
 	Target    routing.Target
 	Node      string // the id of the node that is asked
+	Number    uint16 // the port, if that of Target is routing.AnyPort
 	Datagrams bool
 	Insist    bool // the sender has nothing better, so an upstream of last resort will do
 	OwnClient bool // the client is on the sender's machine, and no stranger at a shared port or an ingress
@@ -40,9 +42,10 @@ type Refusal string
 
 const (
 	// ErrMalformed answers a request that cannot be read.
-	ErrMalformed  Refusal = "the request for a port is malformed"
-	errLastResort Refusal = "the instance is ill, on trial or leaving"
-	errNoWay      Refusal = "the mesh does not reach the node"
+	ErrMalformed    Refusal = "the request for a port is malformed"
+	errLastResort   Refusal = "the instance is ill, on trial or leaving"
+	errNotListening Refusal = "the container does not listen on this port"
+	errNoWay        Refusal = "the mesh does not reach the node"
 )
 
 func (r Refusal) Error() string { return string(r) }
@@ -61,6 +64,9 @@ func (r Request) String() string {
 			v.Set(key, "")
 		}
 	}
+	if r.Number != 0 {
+		v.Set("number", strconv.Itoa(int(r.Number)))
+	}
 	return v.Encode()
 }
 
@@ -71,6 +77,9 @@ func ParseRequest(line string) (Request, error) {
 		Node: v.Get("node"), Datagrams: v.Has("udp"), Insist: v.Has("insist"), OwnClient: v.Has("own")}
 	if err != nil || r.Node == "" {
 		return Request{}, ErrMalformed
+	}
+	if number, err := strconv.ParseUint(v.Get("number"), 10, 16); err == nil {
+		r.Number = uint16(number)
 	}
 	if v.Has("pinned") {
 		r.Target.Node = r.Node

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,11 +9,13 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+
+	"github.com/isonomia-mesh/isonomia/internal/handoff"
 )
 
 // Fetch scrapes a target of this node, given the ports of its process. It asks only for the path that the model names,
-// and follows no redirect.
-func (t *Target) Fetch(ctx context.Context, own map[string]int, limit int64) ([]byte, error) {
+// and follows no redirect. dataDir is that of the node.
+func (t *Target) Fetch(ctx context.Context, dataDir string, own map[string]int, limit int64) ([]byte, error) {
 	port := t.Instance.Spec.Ports[t.Port]
 	if t.direct() {
 		port = own[t.Port]
@@ -25,7 +28,14 @@ func (t *Target) Fetch(ctx context.Context, own map[string]int, limit int64) ([]
 		return nil, err
 	}
 	req.Header.Set("Accept", TextFormat)
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	transport := &http.Transport{DisableKeepAlives: true}
+	if s := t.Instance.Spec; s.Launch.Container.Enabled {
+		entry := handoff.Entry{Instances: []string{t.Instance.Key}, Port: uint16(cmp.Or(s.Launch.OwnPorts()[t.Port], s.Ports[t.Port]))}
+		transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+			return handoff.Enter(handoff.Dir(dataDir), entry)
+		}
+	}
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}

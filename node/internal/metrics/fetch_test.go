@@ -24,7 +24,7 @@ func TestFetchIsBounded(t *testing.T) {
 	for path, want := range map[string]string{"/own?a=b": "/own?a=b <nil>", "/moved": "status 302", "/far-too-long": "more than 10 bytes"} {
 		target := Target{Endpoint: Endpoint{Port: "http", Path: path}}
 		target.Instance.PerNode, target.Instance.Spec = true, state.Spec{Host: at.Addr().String(), Floating: true}
-		text, err := target.Fetch(t.Context(), map[string]int{"http": int(at.Port())}, 10)
+		text, err := target.Fetch(t.Context(), "", map[string]int{"http": int(at.Port())}, 10)
 		if got := fmt.Sprintf("%s %v", text, err); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", path, got)
 		}

@@ -184,6 +184,12 @@ func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.
 			r.table.Closed = append(r.table.Closed, routing.ClosedPort{Host: at.Addr().String(), Port: int(at.Port()), Systems: route.Systems})
 		}
 	}
+	r.table.Redirects = slices.Clone(r.table.Redirects)
+	for i, redirect := range r.table.Redirects {
+		if redirect.Slot != 0 {
+			r.table.Redirects[i].FrontPort = a.address(proxy.SlotSocket(redirect.Slot)).Port()
+		}
+	}
 	return a.rules.update(r, func() error { return a.cfg.Keeper.SetNetwork(ctx, r.table, r.front, r.dns) })
 }
 

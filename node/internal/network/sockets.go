@@ -55,6 +55,11 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 		sockets[proxy.SocketFront] = keeper.ProxySocket{TCP: true, UDP: true, Loopback: true}
 		sockets[proxy.SocketDNS] = sockets[proxy.SocketFront]
 	}
+	for _, route := range table.Routes {
+		if route.Slot != 0 {
+			sockets[proxy.SlotSocket(route.Slot)] = sockets[proxy.SocketFront]
+		}
+	}
 	if len(table.Peers) > 0 && s.Version >= routing.ProxyVersion {
 		linkHost, digits, _ := net.SplitHostPort(bind) // the mesh listens there
 		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, func(r routing.Route) bool { return r.Node == table.Node }) {

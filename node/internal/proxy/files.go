@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -41,7 +42,17 @@ const (
 	SocketHTTP3 = "http3"
 
 	sharedPrefix = "shared "
+	slotsPrefix  = "slots "
 )
+
+// SlotSocket returns the name of a slot's front.
+func SlotSocket(s routing.Slot) string { return slotsPrefix + strconv.Itoa(s.Front()) }
+
+func slotFront(socket string) (index int, ok bool) {
+	digits, ok := strings.CutPrefix(socket, slotsPrefix)
+	index, err := strconv.Atoi(digits)
+	return index, ok && err == nil
+}
 
 // SharedSocket returns the name of the socket behind a shared port.
 func SharedSocket(t routing.Target) string {

@@ -44,7 +44,7 @@ func open(log *slog.Logger) (*process, error) {
 		return nil, err
 	}
 	p := &process{log: log, resolver: resolver.New(resolver.MachineUpstreams)}
-	if p.forward, err = forward.New(forward.Config{Credentials: credentials, Log: log}); err != nil {
+	if p.forward, err = forward.New(forward.Config{Credentials: credentials, Dir: ".", Log: log}); err != nil {
 		return nil, err
 	}
 	p.ingress = ingress.New(ingress.Config{Dialer: p.forward, LogDir: accessLogDir, Log: log})
@@ -149,6 +149,10 @@ func (p *process) serve(ctx context.Context, s handoff.Socket) {
 	case SocketHTTP3:
 		logged(func() error { return p.ingress.ServeQUIC(s.UDP) })
 	default:
+		if index, ok := slotFront(s.Name); ok {
+			p.serving.Go(func() { p.forward.ServeSlots(ctx, s.TCP, index) })
+			p.serving.Go(func() { p.forward.ServeSlotDatagrams(ctx, s.UDP, index) })
+		}
 		if target, ok := sharedTarget(s.Name); ok {
 			p.serving.Go(func() { p.forward.ServeShared(ctx, s.TCP, target) })
 		}

@@ -1,0 +1,96 @@
+package keeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/internal/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// gateways are the networks of the keeper's containers: see activate/internal/gateway/DESIGN.md.
+type gateways struct {
+	*gateway.Set
+	mu      sync.Mutex        // guards entries
+	entries *net.UnixListener // nil before the first container
+}
+
+// connect gives a network to a container whose program does not run yet.
+func (k *keeper) connect(in *instance, namespace *os.File) error {
+	s := in.spec
+	group, _ := in.group.Dirs()
+	if err := sockhook.GiveNameServer(group); err != nil {
+		return err
+	}
+	_, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host}, namespace)
+	k.publish(s)
+	return err
+}
+
+// publish lets addresses and the proxy reach a start, if it has a gateway.
+func (k *keeper) publish(s Spec) {
+	if g := k.gateways.Of(s.ID); g != nil {
+		k.addresses.AddContainer(g, s.Own)
+		if err := k.gateways.listen(handoff.Dir(k.home.dir)); err != nil {
+			k.log.Warn("the proxy cannot reach the undeclared ports of containers", "error", err)
+		}
+	}
+}
+
+func (k *keeper) disconnect(in *instance) {
+	k.addresses.RemoveContainer(in.spec.ID)
+	k.gateways.Remove(in.spec.ID)
+}
+
+// listen opens the socket of handoff.Enter, unless it is open.
+func (g *gateways) listen(dir string) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.entries != nil {
+		return nil
+	}
+	_ = os.Mkdir(dir, 0o700) // mostly the agent has made it
+	return underDir(dir, handoff.ContainersName, func(path string) (err error) {
+		_ = os.Remove(path) // an earlier program's
+		if g.entries, err = net.ListenUnix("unixpacket", &net.UnixAddr{Name: path}); err != nil {
+			return err
+		}
+		go g.serve(g.entries)
+		return cmp.Or(os.Chmod(path, 0o600), os.Chown(path, handoff.UID, handoff.UID))
+	})
+}
+
+func (g *gateways) serve(l *net.UnixListener) {
+	for {
+		switch c, err := l.AcceptUnix(); {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			time.Sleep(10 * time.Millisecond) // out of descriptors
+		default:
+			go handoff.AnswerEntry(c, func(e handoff.Entry) (net.Conn, error) { return g.Enter(context.Background(), e) })
+		}
+	}
+}
+
+// hostsOf returns the hosts file of a start with an image.
+func (k *keeper) hostsOf(s Spec) string {
+	if s.Container == nil {
+		return k.hosts.ForImage(s.Names)
+	}
+	own := routing.ContainerAddress.String() + " " + s.Container.Hostname
+	if s.Service != s.Container.Hostname {
+		own += " " + s.Service
+	}
+	extra := strings.ReplaceAll(s.Launch.Container.ExtraHosts, state.HostGateway+" ", routing.GatewayAddress.String()+" ")
+	return k.hosts.ForContainer(s.Names, own+"\n"+extra)
+}

@@ -1,0 +1,32 @@
+package process
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
+	"github.com/isonomia-mesh/isonomia/internal/routing"
+)
+
+// numbersInside returns Launch.Own for all ports of a container. Without to, it listens on the port's own number.
+func numbersInside(s activate.Spec) string {
+	var all []string
+	for _, name := range sortedPorts(s) {
+		all = append(all, fmt.Sprintf("%s=%d", name, asToldTo(s, name)))
+	}
+	return strings.Join(all, " ")
+}
+
+// inItsNetwork returns a probe that calls f where the instance listens, with the host and the ports that it has there.
+func inItsNetwork(in activate.Instance, f func(context.Context, activate.Spec) error) probe {
+	s := in.Spec
+	if !isContainer(in) {
+		return func(ctx context.Context, _ int) error { return f(ctx, s) }
+	}
+	s.Host, s.Ports = routing.ContainerAddress.String(), s.Launch.OwnPorts()
+	return func(ctx context.Context, pid int) error {
+		return gateway.InProcess(pid, func() error { return f(ctx, s) })
+	}
+}

@@ -1,0 +1,79 @@
+package handoff
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// ContainersName is the socket in Dir at which the keeper hands out connections to containers. Its ends may be of different releases.
+// A request is the JSON of an Entry. The answer is one byte, an errno; with 0 comes the connected socket.
+const ContainersName = "containers"
+
+const maxEntry = 32 << 10
+
+// Entry asks for a connection to a port inside one of some containers.
+type Entry struct {
+	Instances []string `json:"instances"` // keys
+	Port      uint16   `json:"port"`
+	Datagrams bool     `json:"datagrams,omitempty"`
+}
+
+// Enter asks the keeper whose socket is in dir. The error is ECONNREFUSED only if a container runs, and does not listen.
+func Enter(dir string, e Entry) (net.Conn, error) {
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	c, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: filepath.Join(fmt.Sprint("/proc/self/fd/", d.Fd()), ContainersName)}) // dir may be too long
+	if err != nil {
+		return nil, errors.New("ask the keeper for a container: " + err.Error())
+	}
+	defer c.Close()
+	if err := errors.Join(c.SetDeadline(time.Now().Add(sendTimeout)), json.NewEncoder(c).Encode(e)); err != nil {
+		return nil, err
+	}
+	errno, control := make([]byte, 1), make([]byte, unix.CmsgSpace(4))
+	_, n, _, _, err := c.ReadMsgUnix(errno, control)
+	if err != nil {
+		return nil, err
+	}
+	if messages, _ := unix.ParseSocketControlMessage(control[:n]); len(messages) == 1 {
+		if fds, _ := unix.ParseUnixRights(&messages[0]); len(fds) == 1 {
+			socket := os.NewFile(uintptr(fds[0]), "container")
+			defer socket.Close()
+			return net.FileConn(socket)
+		}
+	}
+	return nil, fmt.Errorf("port %d of the container: %w", e.Port, syscall.Errno(errno[0]))
+}
+
+// AnswerEntry is the keeper's side of Enter. It closes c.
+func AnswerEntry(c *net.UnixConn, dial func(Entry) (net.Conn, error)) {
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(sendTimeout))
+	var e Entry
+	request := make([]byte, maxEntry)
+	if n, err := c.Read(request); err != nil || json.Unmarshal(request[:n], &e) != nil {
+		return
+	}
+	socket, err := dial(e)
+	if err != nil {
+		errno := syscall.EHOSTUNREACH
+		errors.As(err, &errno)
+		_, _ = c.Write([]byte{byte(errno)})
+		return
+	}
+	defer socket.Close()
+	if raw, err := socket.(syscall.Conn).SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _, _, _ = c.WriteMsgUnix([]byte{0}, unix.UnixRights(int(fd)), nil) })
+	}
+}
