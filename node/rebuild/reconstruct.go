@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -28,7 +29,7 @@ func planReconstruction(found surveys, from string) (r reconstruction, err error
 			best, r.source = v, id
 		}
 	}
-	if err := found.refuseIfLed(); err != nil {
+	if err := cmp.Or(found.refuseIfLed(), found.refuseIfManaged()); err != nil {
 		return r, err
 	}
 	for _, id := range found.believed() {

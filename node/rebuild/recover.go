@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -29,7 +30,7 @@ type recovery struct {
 
 // planRecovery chooses the log. It returns an error if the cluster must not be recovered.
 func planRecovery(found surveys) (r recovery, err error) {
-	if err := found.refuseIfLed(); err != nil {
+	if err := cmp.Or(found.refuseIfLed(), found.refuseIfManaged()); err != nil {
 		return r, err
 	}
 	best := Survey{}

@@ -46,6 +46,7 @@ type Survey struct {
 
 	refused bool // the node does not take this one for a member
 	worker  bool // the node is a worker, and this one is a manager
+	manager bool // the node is a manager, and this one is a worker
 }
 
 // known reports whether a node knows any State to be committed.
@@ -137,6 +138,7 @@ func (r *Rebuilder) surveyThese(ctx context.Context, nodes []string) surveys {
 		if n, member := own.Nodes.Get(a.Node); member && !n.Server && own.Version >= 3 && own.Nodes.At(r.cfg.Node).Server {
 			a.Value.worker = true
 		}
+		a.Value.manager = own.Version >= 3 && own.Nodes.At(a.Node).Server && own.IsMember(a.Node) && !own.Nodes.At(r.cfg.Node).Server
 		if found[a.Node] = a.Value; a.Err != nil {
 			found[a.Node] = Survey{Error: a.Err.Error(), refused: errors.Is(a.Err, mesh.ErrUnauthorized)}
 		}
@@ -258,6 +260,18 @@ func (f surveys) refuseIfLed() error {
 			Hint: "There is nothing more to do. See isonomia members. isonomia events shows when and from what it was rebuilt, and which nodes were missing."}
 	}
 	return &api.Error{Code: api.CodeConflict, Message: by + " has a leader, " + leader + ": nothing is lost", Hint: "See isonomia members."}
+}
+
+// refuseIfManaged keeps a worker from rebuilding the cluster while a manager can. Managers take no log from a worker, so the
+// cluster would split.
+func (f surveys) refuseIfManaged() error {
+	for _, id := range f.ids() {
+		if v := f[id]; v.manager && v.known() {
+			return &api.Error{Code: api.CodeConflict, Message: "this node is a worker, and the manager " + v.Name + " would not follow it",
+				Hint: "Run the command on " + v.Name + ". To go on without that node, stop its agent first."}
+		}
+	}
+	return nil
 }
 
 // describe lists the nodes that answered, and the names of the members of the best State that did not.
