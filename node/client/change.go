@@ -26,6 +26,8 @@ type Change struct {
 	Request  api.PlanRequest
 	Why      string   // for the history
 	Warnings []string // are added to each plan
+	// Secrets are set once the plan is approved, unless they have these values already. Plan sets none.
+	Secrets map[string]string
 	// Replace lets a deploy stop api.Plan.Strangers.
 	Replace bool
 	// DeleteState has an undeploy delete the services' data once they have stopped.
@@ -67,8 +69,7 @@ func (d *Deployment) Close() {
 
 // Plan returns what a change would do.
 func (c *Client) Plan(ctx context.Context, ch *Change) (api.Plan, error) {
-	plan, err := c.API.Plan(ctx, ch.Request)
-	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // the mark is for earlier releases
+	plan, _, err := c.planWithSecrets(ctx, ch)
 	return plan, err
 }
 
@@ -151,17 +152,12 @@ func (c *Client) findGarbage(ctx context.Context, ch *Change, d *Deployment) err
 // propose plans, asks and sends until the leader accepts a plan that is not stale.
 func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err error) {
 	for attempt := 0; ; attempt++ {
-		if d.Plan, err = c.Plan(ctx, ch); err != nil {
+		if d.Plan, err = c.approvedPlan(ctx, ch); err != nil {
 			return err
 		}
 		if d.Plan.Settled != nil {
 			d.DeployReply = *d.Plan.Settled
 			return nil
-		}
-		if !d.Plan.Empty && ch.Approve != nil {
-			if err := ch.Approve(d.Plan); err != nil {
-				return err
-			}
 		}
 		if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
 			d.output.since = c.endOfLog(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])

@@ -7,6 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/cli/source"
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -30,6 +31,10 @@ type Model struct {
 	Diagnostics config.Diagnostics // the parser's warnings
 	// Warnings are about files that would be sent, or left out, probably by mistake.
 	Warnings []string
+	// Skip, if set, leaves more entries out of the package in a directory.
+	Skip func(dir, rel string, isDir bool) bool
+	// Inspect, if set, gets what each service's image declares. Upload then does not warn of it.
+	Inspect func(service string, declared image.Config)
 
 	ignored map[string]ignore.Rules // by directory
 }

@@ -100,7 +100,8 @@ func (s *shipment) bring(ctx context.Context, svc *config.Service, pkg config.Pa
 	if pkg.Remote() {
 		path = pkg.Location + "#" + pkg.Digest
 	}
-	if id, ok := s.sent[path]; ok {
+	key := fmt.Sprintln(path, pkg.OneFile)
+	if id, ok := s.sent[key]; ok {
 		return id, nil
 	}
 	files, err := s.open(ctx, svc, pkg, path)
@@ -108,9 +109,11 @@ func (s *shipment) bring(ctx context.Context, svc *config.Service, pkg config.Pa
 		return "", err
 	}
 	defer files.Close()
-	scan := upload.Scan(files, s.model.ignored[path].Skips)
-	s.sent[path], err = s.send(ctx, svc, scan)
-	return s.sent[path], err
+	scan := upload.Scan(files, func(rel string, isDir bool) bool {
+		return s.model.ignored[path].Skips(rel, isDir) || s.model.Skip != nil && s.model.Skip(path, rel, isDir)
+	})
+	s.sent[key], err = s.send(ctx, svc, scan)
+	return s.sent[key], err
 }
 
 // open downloads or finds a package, and unpacks it if it is an archive.
@@ -138,11 +141,32 @@ func (s *shipment) open(ctx context.Context, svc *config.Service, pkg config.Pac
 	if err != nil {
 		return nil, err
 	}
-	if err := pack.StagePackage(path, stage); err != nil {
+	if pkg.OneFile {
+		err = stageFile(path, stage)
+	} else {
+		err = pack.StagePackage(path, stage)
+	}
+	if err != nil {
 		_ = stage.Close()
 		return nil, source.Invalid(config.Line(pkg.Range), "unpack the package of service %q: %v", svc.Name, err)
 	}
 	return stage, nil
+}
+
+func stageFile(path string, stage *upload.Stage) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if _, err := stage.Add(info.Name(), f); err != nil {
+		return err
+	}
+	return stage.Chmod(info.Name(), info.Mode().Perm())
 }
 
 // downloadError adds the position in the model to the error of a download.
