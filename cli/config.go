@@ -21,7 +21,7 @@ func newConfigCommand(c *console) *cobra.Command {
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newConfigCheckCommand(c), newConfigFormatCommand(c))
+	cmd.AddCommand(newConfigCheckCommand(c), newConfigConvertCommand(c), newConfigFormatCommand(c))
 	return cmd
 }
 
@@ -56,6 +56,7 @@ func newConfigCheckCommand(c *console) *cobra.Command {
 		},
 	}
 	valueFlags(cmd, &given)
+	c.composeFlags(cmd)
 	return cmd
 }
 
@@ -67,7 +68,10 @@ func (c *console) localModel(ctx context.Context, dir string, given []config.Arg
 	}
 	for _, svc := range m.Config.Services {
 		for _, pkg := range svc.Packages {
-			if err := source.CheckPackage(dir, svc, pkg); err != nil {
+			if c.compose.model != nil && c.compose.model.Builds[pkg.Location] != nil {
+				continue
+			}
+			if err := source.CheckPackage(m.Dir, svc, pkg); err != nil {
 				return nil, err
 			}
 		}

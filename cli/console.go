@@ -38,6 +38,8 @@ type console struct {
 	json   bool   // --json
 	system string // that the command works on, for hints; "" if they need not name one
 
+	compose composition
+
 	clients []*api.Client // all that client has returned
 
 	impatience time.Duration // in tests: upper limit for every retry timeout; 0 means none

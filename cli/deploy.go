@@ -40,7 +40,8 @@ type operation struct {
 	deleted              []api.CollectedState
 	timeout              time.Duration // of watching; 0 means none
 	why                  string
-	notes                []string // warnings about packages, shown with the plan
+	notes                []string          // warnings about packages, shown with the plan
+	secrets              map[string]string // of a Compose project
 }
 
 func newDeployCommand(c *console) *cobra.Command {
@@ -53,7 +54,7 @@ func newDeployCommand(c *console) *cobra.Command {
 			"healthy.\n\n" +
 			"If a service fails, everything goes back to what ran before, and the exit code is 4. Ctrl-C ends only the waiting,\n" +
 			"not the deployment.",
-		Example:           "  isonomia deploy ./mysystem\n  isonomia deploy --yes --timeout 5m ./mysystem\n  isonomia deploy --yes --no-wait --system staging",
+		Example:           "  isonomia deploy ./mysystem\n  isonomia deploy compose.yaml\n  isonomia deploy --yes --timeout 5m ./mysystem\n  isonomia deploy --yes --no-wait --system staging",
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -176,7 +177,7 @@ func (op *operation) begin() error {
 
 // change returns what the operation asks for.
 func (op *operation) change(ctx context.Context) *client.Change {
-	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout}
+	ch := &client.Change{Request: op.req, Why: op.why, Warnings: op.notes, Secrets: op.secrets, Replace: op.replace, DeleteState: op.deleteState, ProposalTimeout: op.timeout}
 	if op.kind != runKind {
 		ch.Approve = func(plan api.Plan) error { return op.consent(ctx, ch, plan) }
 	}
@@ -261,6 +262,7 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 
 // consent shows the plan and asks.
 func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
+	op.compose.relocateAll(plan.Warnings)
 	fmt.Fprint(op.talk(), renderPlan(plan, op.paint(), op.wrapWidth()))
 	others := ch.Others(plan)
 	switch {

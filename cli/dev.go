@@ -75,6 +75,7 @@ func newDevCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&data, "data", "", "`DIR` for the nodes' data, which is kept (default: a temporary one)")
 	systemFlag(cmd, &system)
 	valueFlags(cmd, &d.given)
+	c.composeFlags(cmd)
 	insecureFlag(cmd, &d.insecure)
 	_ = cmd.MarkFlagDirname("data")
 	return cmd
@@ -110,8 +111,8 @@ func (d *devCluster) run(ctx context.Context, n int, system string, args []strin
 	d.sayf("%s run. Reach them from another terminal with\n\n  export ISONOMIA_NODE=%s\n", countNodes(n), d.nodes[0].Socket())
 	stop := d.serveDashboard(ctx)
 	defer stop()
-	if len(args) > 0 {
-		if err := d.deploy(ctx, system, args[0]); err != nil {
+	if len(args)+len(d.compose.flags.Files) > 0 {
+		if err := d.deploy(ctx, system, directory(args)); err != nil {
 			return d.interrupted(ctx, err)
 		}
 	}

@@ -19,13 +19,15 @@ func (c *console) noteSystem(cmd *cobra.Command, _ []string) {
 	}
 }
 
-// hinted adds --system to the commands that a text suggests.
-func (c *console) hinted(text string) string { return hint.ForSystem(c.system, text) }
+// hinted adds --system to the commands that a text suggests, and makes its positions those of a Compose file.
+func (c *console) hinted(text string) string {
+	return hint.ForSystem(c.system, c.compose.relocate(text))
+}
 
 // hintedError returns a copy of e whose commands have their --system.
 func (c *console) hintedError(e *api.Error) *api.Error {
 	out := *e
-	out.Hint, out.Diagnostics = c.hinted(e.Hint), nil
+	out.Where, out.Hint, out.Diagnostics = c.compose.relocate(e.Where), c.hinted(e.Hint), nil
 	if e.Code != api.CodeUsage { // such a message names the command that was typed
 		out.Message = c.hinted(e.Message)
 	}
@@ -34,7 +36,7 @@ func (c *console) hintedError(e *api.Error) *api.Error {
 		if quote, advice, _ := strings.Cut(d, label); strings.Contains(advice, "isonomia") {
 			d = quote + label + c.hinted(oneLine(advice)) + "\n" // a folded command could not be pasted
 		}
-		out.Diagnostics = append(out.Diagnostics, d)
+		out.Diagnostics = append(out.Diagnostics, c.compose.relocate(d))
 	}
 	return &out
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
 	"github.com/isonomia-mesh/isonomia/cli/internal/scaffold"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
@@ -67,6 +68,10 @@ func (c *console) initProject(dir string) (r initResult, err error) {
 	r.Guess = scaffold.Detect(os.DirFS(dir), filepath.Base(abs))
 	if assumed := r.Listening(); assumed != "" {
 		r.Notes = append([]string{assumed}, r.Notes...)
+	}
+	if file := compose.FileIn(dir); file != "" {
+		r.Notes = append([]string{"There is a Compose file, which needs no model: isonomia deploy " + shellword.Quote(filepath.ToSlash(file)) +
+			". To deploy it by its directory, remove " + scaffold.ModelFile + "."}, r.Notes...)
 	}
 	r.Next = c.stepsAfterInit(r.Guess, dir)
 	if pkg := r.PackageDir(); pkg != "" { // first, so that no failure leaves a model that would send keys

@@ -37,7 +37,7 @@ func newPlanCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.json {
+			if c.compose.relocateAll(plan.Warnings); c.json {
 				return c.printJSON(plan)
 			}
 			_, err = c.out.Write([]byte(renderPlan(plan, c.paint(), c.wrapWidth())))

@@ -21,6 +21,7 @@ func (op *operation) modelFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
 	_ = cmd.MarkFlagFilename("inventory")
 	valueFlags(cmd, &op.given)
+	op.composeFlags(cmd)
 	insecureFlag(cmd, &op.insecure)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
 }
@@ -48,6 +49,9 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if system := m.Config.System; system != "" && op.givenSystem != nil && !op.givenSystem() {
 		op.req.System, op.console.system = system, system
 	}
+	if op.compose.model != nil {
+		return op.uploadCompose(ctx, m)
+	}
 	return op.upload(ctx, m)
 }
 
@@ -71,17 +75,26 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 
 // loadModel reads a model, and renders what the parser says for this terminal.
 func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOptions) (*client.Model, error) {
+	if project, ok := c.compose.options(dir); ok {
+		return c.loadCompose(ctx, project, opts)
+	} else if len(project.EnvFiles)+len(project.Profiles) > 0 {
+		return nil, usagef("name the Compose file; a model takes --var and --var-file", "--env-file and --profile are only for a Compose file")
+	}
 	opts.Getenv = c.getenv
 	m, err := client.Load(ctx, dir, opts)
 	if invalid, ok := errors.AsType[*client.ModelError](err); ok {
-		e := explain(err)
-		for i, d := range invalid.Diagnostics {
-			e.Diagnostics[i] = config.Diagnostics{d}.Text(invalid.Source, c.width, c.colorErr && !c.json)
-		}
-		return nil, e
+		return nil, c.modelError(invalid)
 	}
 	if err == nil && len(m.Diagnostics) > 0 && !c.json {
 		fmt.Fprintln(c.err, m.Diagnostics.Text(m.Source, c.width, c.colorErr))
 	}
 	return m, err
+}
+
+func (c *console) modelError(invalid *client.ModelError) error {
+	e := explain(invalid)
+	for i, d := range invalid.Diagnostics {
+		e.Diagnostics[i] = config.Diagnostics{d}.Text(invalid.Source, c.width, c.colorErr && !c.json)
+	}
+	return e
 }

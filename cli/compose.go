@@ -1,0 +1,202 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/client"
+)
+
+// composition is the Compose project that a command works on, if any.
+type composition struct {
+	flags   compose.Options
+	project *compose.Project
+	model   *compose.Model
+}
+
+func (c *console) composeFlags(cmd *cobra.Command) {
+	flags, opts := cmd.Flags(), &c.compose.flags
+	flags.StringArrayVarP(&opts.Files, "file", "f", nil, "Compose `FILE`; each overrides those before it (repeatable)")
+	flags.StringArrayVar(&opts.EnvFiles, "env-file", nil, "`FILE` with the variables of a Compose file, instead of .env (repeatable)")
+	flags.StringSliceVar(&opts.Profiles, "profile", nil, "also run the Compose services of this `PROFILE` (repeatable)")
+	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
+	_ = cmd.MarkFlagFilename("env-file")
+	_ = cmd.RegisterFlagCompletionFunc("profile", cobra.NoFileCompletions)
+	cmd.Long += "\n\nDIR may also be a Compose file, or a directory that has one and no model."
+}
+
+// options returns what to load for a command's argument, and whether that is a Compose project.
+func (p *composition) options(path string) (opts compose.Options, ok bool) {
+	opts = p.flags
+	opts.Dir, opts.Environ = path, os.Environ()
+	info, err := os.Stat(path)
+	switch ext := strings.ToLower(filepath.Ext(path)); {
+	case (ext == ".yaml" || ext == ".yml") && (err != nil || !info.IsDir()):
+		opts.Files = append([]string{path}, opts.Files...)
+	case len(opts.Files) > 0 && path != ".":
+		opts.Files = append([]string{cmp.Or(compose.FileIn(path), path)}, opts.Files...)
+	}
+	return opts, len(opts.Files) > 0 || compose.FileIn(path) != "" && checkNoModel(path) == nil
+}
+
+// relocate makes a message about a translated model point to the Compose file.
+func (p *composition) relocate(text string) string {
+	if p.model == nil {
+		return text
+	}
+	return p.model.Relocate(text)
+}
+
+func (p *composition) relocateAll(texts []string) {
+	for i, text := range texts {
+		texts[i] = p.relocate(text)
+	}
+}
+
+// loadCompose is loadModel for a Compose project.
+func (c *console) loadCompose(ctx context.Context, opts compose.Options, load client.LoadOptions) (*client.Model, error) {
+	if len(load.Values) > 0 {
+		return nil, usagef("set its variables in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file")
+	}
+	c.compose.project = compose.Load(ctx, opts)
+	warnings, err := c.translate(nil)
+	if err != nil {
+		return nil, err
+	}
+	m := c.compose.model
+	for _, svc := range m.Config.Services {
+		for i, pkg := range svc.Packages {
+			if !pkg.Remote() && m.Builds[pkg.Location] == nil { // absolute, because some are outside the project
+				svc.Packages[i].Location = cmp.Or(m.Outside[pkg.Location], filepath.Join(c.compose.project.Dir, pkg.Location))
+			}
+		}
+	}
+	return &client.Model{Source: m.Source, Config: m.Config, Warnings: warnings, Skip: m.Skips}, source.AddInventories(ctx, load.Inventories, m.Source)
+}
+
+// translate makes the project's model, and shows the warnings that are new. Under --json it returns them instead.
+func (c *console) translate(images map[string]image.Config) (warnings []string, err error) {
+	m, yaml := c.compose.project.Translate(images), c.compose.project.Source
+	if m.Diagnostics.HasErrors() {
+		failures := slices.DeleteFunc(m.Diagnostics, func(d config.Diagnostic) bool {
+			return d.Severity == config.SeverityWarning && !strings.Contains(d.Summary, "not set")
+		})
+		slices.SortStableFunc(failures, func(a, b config.Diagnostic) int { return cmp.Compare(a.Severity, b.Severity) }) // an unset variable is often the cause
+		return nil, c.modelError(&client.ModelError{Diagnostics: failures, Source: yaml})
+	}
+	shown := cmp.Or(c.compose.model, &compose.Model{}).Diagnostics
+	for _, d := range m.Diagnostics {
+		switch one := (config.Diagnostics{d}); {
+		case slices.ContainsFunc(shown, func(old config.Diagnostic) bool { return old.Subject == d.Subject && old.Summary == d.Summary }):
+		case c.json:
+			warnings = append(warnings, one.Error()+". "+d.Hint)
+		default:
+			fmt.Fprintln(c.err, one.Text(yaml, c.width, c.colorErr))
+		}
+	}
+	c.compose.model = m
+	return warnings, nil
+}
+
+// uploadCompose builds and sends the images. Then it translates again, since only they say which services have data.
+func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
+	dir, err := os.MkdirTemp("", "isonomia-images-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := op.buildImages(ctx, m.Config, dir); err != nil {
+		return err
+	}
+	images := map[string]image.Config{}
+	m.Inspect = func(service string, c image.Config) { images[service] = c }
+	if err := op.upload(ctx, m); err != nil {
+		return err
+	}
+	warnings, err := op.translate(images)
+	maps.Copy(op.req.Files, op.compose.model.Source.Files)
+	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets
+	return err
+}
+
+// buildImages saves the images that this machine builds in dir, and points the model's packages there.
+func (op *operation) buildImages(ctx context.Context, m *config.Model, dir string) error {
+	if len(op.compose.model.Builds) == 0 {
+		return nil
+	}
+	members, err := op.client.Members(ctx)
+	if err != nil {
+		return err
+	}
+	builder, missing := compose.FindBuilder(ctx, op.getenv(compose.BuilderVariable))
+	for _, svc := range m.Services {
+		if !svc.HasImage() || op.compose.model.Builds[svc.Packages[0].Location] == nil {
+			continue
+		}
+		pkg := &svc.Packages[0]
+		build, opts := op.compose.model.Builds[pkg.Location], compose.BuildOptions{NoCache: op.rebuild, Output: op.err}
+		failed := func(err error, hint string) error {
+			return cmp.Or(ctx.Err(), error(&api.Error{Code: api.CodeBuildFailed, Where: config.Line(pkg.Range), Message: fmt.Sprintf("image of service %q: %v", svc.Name, err), Hint: hint}))
+		}
+		if missing != nil {
+			return failed(missing, "install one (apt install buildah), or name it in "+compose.BuilderVariable)
+		}
+		if opts.Platform, err = source.ImageSystem(svc, *pkg, members.Members); err != nil {
+			return withHint(err, "give the service a platform, such as linux/amd64")
+		}
+		opts.Archive = filepath.Join(dir, filepath.Base(opts.Platform)+"-"+pkg.Location)
+		pkg.Location = opts.Archive
+		if _, err := os.Stat(opts.Archive); err == nil { // another service has the same image
+			continue
+		}
+		op.sayf("Making the image of %s with %s.", svc.Name, filepath.Base(string(builder)))
+		if err := builder.Make(ctx, build, opts); err != nil {
+			return failed(err, "its output is above")
+		}
+	}
+	return nil
+}
+
+func newConfigConvertCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "convert [DIR]",
+		Short: "Print the model for a Compose file",
+		Long: "Print the model that isonomia deploy makes of the Compose project in DIR (default: the current directory). Passwords from env\n" +
+			"files appear as secrets, without their values. No node, registry or builder is asked.",
+		Example: "  isonomia config convert compose.yaml\n  isonomia config convert -f compose.yaml -f production.yaml > services.hcl",
+		Args:    oneOrNone,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			opts, ok := c.compose.options(directory(args))
+			if !ok && compose.FileIn(opts.Dir) == "" { // a model may be there: the shell has just created it
+				return source.Invalid(opts.Dir, "there is no Compose file in %q", opts.Dir)
+			}
+			loaded, err := c.loadCompose(cmd.Context(), opts, client.LoadOptions{})
+			if err != nil {
+				return err
+			}
+			m := c.compose.model
+			if c.json {
+				return c.printJSON(map[string]any{"system": m.Config.System, "hcl": m.Text(),
+					"secrets": append([]string{}, state.SortedKeys(m.Secrets)...), "warnings": append([]string{}, loaded.Warnings...)})
+			}
+			_, err = fmt.Fprint(c.out, m.Text())
+			return err
+		},
+	}
+	c.composeFlags(cmd)
+	return cmd
+}

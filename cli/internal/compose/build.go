@@ -1,0 +1,211 @@
+package compose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// BuilderVariable names the program that builds images.
+const BuilderVariable = "ISONOMIA_BUILDER"
+
+// Build is an image that comes from the builder of this machine.
+type Build struct {
+	Tag     string
+	Context string // "": the builder has the image already
+
+	flags      []string
+	env        []string // has the passwords, which flags only name
+	dockerfile string   // its text, if it is inline
+}
+
+func (t *translator) image(s *service) {
+	at, name := t.either(s, "build", "image"), s.Image
+	maker := s
+	for _, other := range t.services {
+		if maker.Build == nil && other.Build != nil && strings.TrimSuffix(t.tag(other), ":latest") == strings.TrimSuffix(name, ":latest") {
+			maker = other
+		}
+	}
+	if maker.Build != nil || s.PullPolicy == types.PullPolicyNever {
+		archive := maker.name + ".image.tar"
+		name, t.Builds[archive] = "./"+archive, t.build(maker)
+	}
+	if s.Platform == "" {
+		t.set(at, "image", name)
+		return
+	}
+	system, arch, _ := strings.Cut(s.Platform, "/")
+	arch, _, _ = strings.Cut(arch, "/")
+	switch {
+	case system != "linux":
+		t.fail(s.at.in("platform"), "Use an image for Linux, such as linux/amd64.", "nodes cannot run the platform %s", s.Platform)
+	case arch == "":
+		t.set(at, "image", name)
+	default:
+		t.set(at, "image", map[string]any{"linux/" + architecture(arch): name})
+	}
+}
+
+func (t *translator) tag(s *service) string {
+	return cmp.Or(s.Image, strings.ToLower(t.project.spec.Name+"-"+s.Name))
+}
+
+func (t *translator) build(s *service) *Build {
+	c, at := s.Build, s.at.in("build")
+	b := &Build{Tag: t.plain(at, t.tag(s))}
+	if strings.HasPrefix(b.Tag, "-") {
+		t.fail(s.at.in("image"), "", "%q is not the name of an image", b.Tag)
+	}
+	if c == nil {
+		return b
+	}
+	b.Context, b.dockerfile = t.plain(at, c.Context), t.variables.reveal(c.DockerfileInline)
+	flag := func(name string, values ...string) {
+		for _, value := range slices.Sorted(slices.Values(values)) {
+			if value != "" {
+				b.flags = append(b.flags, "--"+name+"="+t.plain(at, value))
+			}
+		}
+	}
+	flag("file", t.dockerfile(at, c))
+	flag("target", c.Target)
+	flag("network", c.Network)
+	flag("tag", c.Tags...)
+	flag("label", c.Labels.AsList()...)
+	flag("add-host", c.ExtraHosts.AsList(":")...)
+	flag("build-context", c.AdditionalContexts.Values()...)
+	flag("no-cache", map[bool]string{true: "true"}[c.NoCache])
+	flag("pull", map[bool]string{true: "true"}[c.Pull])
+	for _, key := range c.SSH {
+		flag("ssh", strings.TrimSuffix(key.ID+"="+key.Path, "="))
+	}
+	for _, arg := range c.Args.ToMapping().Values() {
+		if t.variables.token.MatchString(arg) {
+			b.env = append(b.env, t.variables.reveal(arg))
+			arg, _, _ = strings.Cut(arg, "=")
+			t.warn(at.in("args", arg), "Use secrets in build.", "the image may keep the password in %s", arg)
+		}
+		flag("build-arg", arg)
+	}
+	for i, ref := range c.Secrets {
+		secret, variable := t.project.spec.Secrets[ref.Source], fmt.Sprintf("BUILD_SECRET_%d", i)
+		from := "src=" + secret.File
+		if secret.External {
+			t.fail(at.in("secrets"), "Give it a file or a variable.", "a build cannot read the external secret %s", ref.Source)
+		} else if secret.File == "" {
+			from, b.env = "env="+variable, append(b.env, variable+"="+t.variables.reveal(t.secretText(ref.Source)))
+		}
+		flag("secret", "id="+cmp.Or(ref.Target, ref.Source)+","+from)
+	}
+	return b
+}
+
+// dockerfile checks the inputs of a build, and returns the path of its Dockerfile; "" if that is inline.
+func (t *translator) dockerfile(at place, c *types.BuildConfig) string {
+	for _, name := range state.SortedKeys(c.AdditionalContexts) {
+		if strings.HasPrefix(c.AdditionalContexts[name], types.ServicePrefix) {
+			t.fail(at.in("additional_contexts", name), "Use a stage of the same Dockerfile.", "another service cannot be a context")
+		}
+	}
+	if c.DockerfileInline != "" || isRemote(c.Context) {
+		return c.Dockerfile
+	}
+	file := joined(c.Context, c.Dockerfile)
+	if c.Dockerfile == "Dockerfile" {
+		file = cmp.Or(firstIn(c.Context, []string{"Dockerfile", "dockerfile", "Containerfile"}), file)
+	}
+	if !isFile(file) {
+		t.fail(at, "Correct context or dockerfile.", "%s does not exist", t.relative(file))
+	}
+	return file
+}
+
+// Builder is the path of Docker, Podman or Buildah.
+type Builder string
+
+// FindBuilder returns the chosen program, or else the first that works. Docker's client is often there without an engine.
+func FindBuilder(ctx context.Context, chosen string) (Builder, error) {
+	const patience = time.Minute
+	if chosen != "" {
+		path, err := exec.LookPath(chosen)
+		return Builder(path), err
+	}
+	why := "this machine has no working Docker, Podman or Buildah"
+	for _, name := range []string{"docker", "podman", "buildah"} {
+		path, err := exec.LookPath(name)
+		if err != nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		err = exec.CommandContext(ctx, path, "info").Run()
+		if cancel(); err == nil {
+			return Builder(path), nil
+		}
+		why += fmt.Sprintf(" (%q fails)", name+" info")
+	}
+	return "", errors.New(why)
+}
+
+// BuildOptions configure Builder.Make.
+type BuildOptions struct {
+	Platform string
+	Archive  string // the file to write, in a temporary directory
+	NoCache  bool
+	Output   io.Writer
+}
+
+// Make builds an image and saves it.
+func (program Builder) Make(ctx context.Context, b *Build, opts BuildOptions) error {
+	build := slices.Concat([]string{"build", "--platform=" + opts.Platform, "--tag=" + b.Tag}, b.flags)
+	tag := b.Tag
+	if !strings.Contains(tag[strings.LastIndexByte(tag, '/')+1:], ":") { // else Docker saves all tags
+		tag += ":latest"
+	}
+	save := []string{"save", "--output=" + opts.Archive, tag}
+	switch name := filepath.Base(string(program)); { // OCI's format has no HEALTHCHECK
+	case strings.Contains(name, "buildah"):
+		build, save = append(build, "--format=docker", "--layers"), []string{"push", "--quiet", tag, "docker-archive:" + opts.Archive}
+	case strings.Contains(name, "podman"):
+		build = append(build, "--format=docker")
+	}
+	if opts.NoCache {
+		build = append(build, "--no-cache")
+	}
+	if file := opts.Archive + ".Dockerfile"; b.dockerfile != "" {
+		if err := os.WriteFile(file, []byte(b.dockerfile), 0o600); err != nil {
+			return err
+		}
+		build = append(build, "--file="+file)
+	}
+	if b.Context != "" {
+		if err := program.run(ctx, append(build, b.Context), b.env, opts.Output); err != nil {
+			return err
+		}
+	}
+	return program.run(ctx, save, nil, opts.Output)
+}
+
+func (program Builder) run(ctx context.Context, args, env []string, output io.Writer) error {
+	const cleanUp = 10 * time.Second
+	cmd := exec.CommandContext(ctx, string(program), args...)
+	// An attestation has a time in it, and would make each build a new image.
+	cmd.Env, cmd.Stdout, cmd.Stderr = slices.Concat(os.Environ(), env, []string{"BUILDX_NO_DEFAULT_ATTESTATIONS=1"}), output, output
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, cleanUp
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s %s: %w", filepath.Base(string(program)), args[0], err)
+	}
+	return nil
+}

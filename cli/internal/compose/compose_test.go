@@ -1,0 +1,198 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/image"
+)
+
+type files map[string]string
+
+// web is the first three lines of most files.
+const web = "services:\n  web:\n    image: web\n"
+
+func load(t *testing.T, yaml string, more files) *Project {
+	t.Helper()
+	dir, all := filepath.Join(t.TempDir(), "My_Shop"), files{"compose.yaml": yaml}
+	maps.Copy(all, more)
+	for name, text := range all {
+		path := filepath.Join(dir, name)
+		if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return Load(t.Context(), Options{Dir: dir, Environ: []string{"FROM_SHELL=shell"}})
+}
+
+// has looks for parts of the model, whatever their spacing. One that begins with ! must be absent.
+func has(t *testing.T, m *Model, parts ...string) {
+	t.Helper()
+	if m.Diagnostics.HasErrors() {
+		t.Fatal(m.Diagnostics)
+	}
+	text := strings.Join(strings.Fields(string(m.Source.Files[ModelFile])), " ")
+	for _, part := range parts {
+		if part, absent := strings.CutPrefix(part, "!"); strings.Contains(text, part) == absent {
+			t.Errorf("absent should be %v for %s in\n%s", absent, part, text)
+		}
+	}
+}
+
+func TestTranslation(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		yaml  string
+		files files
+		want  []string
+	}{
+		"names": {web + "    links: ['My_DB:sql']\n  My_DB: {image: db, container_name: store, networks: {back_end: {aliases: [data]}}}\nnetworks: {back_end: {}}", nil,
+			[]string{`system = "my-shop"`, `service "my-db"`, `networks = ["back_end"] aliases = ["My_DB", "store", "data", "sql"]`, `depends_on = ["my-db"]`, `"my_shop-web-1"`, "!state"}},
+		"ports": {web + "    ports: ['53:53', '53:53/udp', '127.0.0.1:81:80', '7000-7001:6000-6001', 90]\n    expose: [99]", nil,
+			[]string{`assign = 53 to = 53 expose = "public"`, `assign = 81 to = 80 expose = "cluster"`, "assign = 7001 to = 6001", "{ to = 90", "!99"}},
+		"job": {web + "    depends_on: {setup: {condition: service_completed_successfully}, off: {condition: service_started, required: false}}\n" +
+			"  setup: {image: web, restart: 'no'}\n  off: {image: x, profiles: [debug], privileged: true}\n  none: {image: x, scale: 0}", nil,
+			[]string{`"setup" { type = "job"`, `depends_on = ["setup"]`, "!off", "!none"}},
+		"program": {web + "    entrypoint: sh -c\n    command: ['a b']\n    restart: unless-stopped\n    stop_signal: '3'\n    healthcheck: {test: 'true', retries: 9}\n    ulimits: {nofile: 9}", nil,
+			[]string{`entrypoint = false command = ["sh", "-c", "a b"]`, `"always"`, "SIGQUIT", `["/bin/sh", "-c", "true"] interval = "30s" timeout = "30s" retries = 9`, `"9:9"`}},
+		"deploy": {web + "    deploy: {replicas: 3, resources: {limits: {cpus: '0.3', memory: 1G}, reservations: {memory: 64M}}}\n" +
+			"  api: {image: api, deploy: {replicas: 4, placement: {max_replicas_per_node: 3, constraints: [node.labels.zone==a]}}}", nil,
+			[]string{"per_node = 3", `memory_limit = "1024MiB" cores_limit = 0.3 `, `resources { memory = "64MiB" }`, "instances = 2 per_node = 2", `attribute = "zone"`}},
+		"merged": {"include: [sub/more.yaml]\n" + web + "    extends: {file: base.yaml, service: base}\n    env_file: [a.env, {path: no.env, required: false}]\n    environment: [A=1, FROM_SHELL, UNSET]",
+			files{"base.yaml": "services: {base: {user: me}}", "sub/more.yaml": "services: {more: {image: 'more:$TAG', profiles: [p]}}", "a.env": "A=0\r\nB=2\r\n",
+				".env": "\ufeffTAG=7\nFROM_SHELL=file\nCOMPOSE_PROFILES=p", "compose.override.yaml": "services: {web: {image: other}}"},
+			[]string{`user = "me"`, `"more:7"`, `"other"`, `env = { A = "1" B = "2" FROM_SHELL = "shell" }`}},
+		"volumes": {web + "    volumes: ['web:/a', './data:/b', './data/in:/c:ro', './conf:/d:ro', './conf/x:/e', /f, '../up:/g:ro', '/srv:/h:ro']\nvolumes: {web: {}}", files{"conf/x": "", "../up/y": ""},
+			[]string{`from = "volume-web"`, `"dir-data" { type = "volume" state`, `from = "dir-data" subpath = "in" read_only = true`, `"${package.files-conf}"`,
+				`package = "./conf/x" unpack = false`, `volume "f" { path = "/f" }`, "state { } run", "package.files-up", `mounts = ["/srv:/h:ro"]`}},
+		"extension": {web + "    expose: [80]\n    volumes: ['vol:/v']\n    x-isonomia: {ingress: a.test, backups: {keep: 3}, placement: {nodes: n1}}\n" +
+			"  api: {image: api, x-isonomia: {ingress: {host: a.test, path: /api, port: 81, basic_auth: {me: hush}}}}\n" +
+			"volumes: {vol: {x-isonomia: {copies: '${N:-3}'}}}\nx-isonomia: {copies: 2, backups: {every: 1h}}", nil,
+			[]string{`copies = 3 every = "1h" keep = 3`, `to = 80 expose = "cluster"`, `path "/api" { service = "api" port = "p81"`, `service = "web" port = "p80"`, `value = ["n1"]`, "!hush"}},
+		"build": {web + "    build: .\n  worker: {image: 'web:latest'}", files{"Dockerfile": ""}, []string{`"worker" { type = "image" image = "./web.image.tar"`}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			has(t, load(t, c.yaml, c.files).Translate(nil), c.want...)
+		})
+	}
+}
+
+func TestOnlyImagesWithDataGetState(t *testing.T) {
+	t.Parallel()
+	p := load(t, web+"    volumes: ['./data:/data/']\n    tmpfs: /tmp\n    network_mode: host", nil)
+	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/data", "/tmp"}}}), "!state { } run")
+	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/more"}, Ports: []string{"80/tcp"}}}), "state { } run", "assign = 80")
+}
+
+func TestValuesStayText(t *testing.T) {
+	t.Parallel()
+	const text = "${a} %{if} $${b} \"\\\n$"
+	m := load(t, web+fmt.Sprintf("    environment: {for: %q}", strings.ReplaceAll(text, "$", "$$")), nil).Translate(nil)
+	has(t, m)
+	if env, diags := m.Config.Service("web").Run.Env.Value(nil); diags.HasErrors() || env.GetAttr("for").AsString() != text {
+		t.Errorf("%#v, %v", env, diags)
+	}
+}
+
+func TestPasswordsBecomeSecrets(t *testing.T) {
+	t.Parallel()
+	p := load(t, web+`    command: serve --password "$DB_PASSWORD"
+    env_file: web.env
+    environment: {URL: $URL, NAME: $DB_USER, ROOT_PASSWORD: $X, LICENSE: $LICENSE, SORT_KEY: $SORT_KEY, MAIL: $MAIL}
+    secrets: [file, theirs]
+    volumes: ['.:/code:ro', './.env:/env:ro']
+include: [sub/compose.yaml]
+secrets: {file: {file: pw.txt}, theirs: {external: true}}
+x-isonomia: {secrets: [LICENSE], plain: [SORT_KEY]}`, files{
+		".env":    "DB_USER=postgres\nDB_PASSWORD=postgres\nURL=pg://me:${DB_PASSWORD}@db\nX=hush1\nLICENSE=hush2\nSORT_KEY=id\nMAIL=smtp://me:hush3@mail",
+		"web.env": "API_TOKEN='hush $4'\nKEY_FILE=/k", "pw.txt": "hush5\n",
+		"sub/compose.yaml": "services: {sub: {image: x, environment: [SUB_SECRET]}}", "sub/.env": "SUB_SECRET=hush6"})
+	m := p.Translate(nil)
+	has(t, m, "!hush", `NAME = "postgres"`, `"pg://me:${secret.DB_PASSWORD}@db"`, `"--password", secret.DB_PASSWORD]`, `"${secret.file}\n"`, "secret.theirs", `"id"`, `"/k"`)
+	delete(m.Secrets, "file-env")
+	want := map[string]string{"DB_PASSWORD": "postgres", "web-ROOT_PASSWORD": "hush1", "LICENSE": "hush2", "MAIL": "smtp://me:hush3@mail",
+		"web-API_TOKEN": "hush $4", "file": "hush5", "sub-SUB_SECRET": "hush6"}
+	if !maps.Equal(m.Secrets, want) {
+		t.Errorf("the secrets are %q", m.Secrets)
+	}
+	for file, skipped := range map[string]bool{".env": true, "sub/.env": true, "web.env": true, "pw.txt": true, "compose.yaml": false} {
+		if m.Skips(p.Dir, file, false) != skipped {
+			t.Errorf("skipping %s should be %v", file, skipped)
+		}
+	}
+}
+
+func TestDiagnosticsNameTheLine(t *testing.T) {
+	t.Parallel()
+	aliases, variables := "x-0: &a0 x\n", "V0=xxxxxxxx\n"
+	for i := range 40 {
+		aliases += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+		variables += fmt.Sprintf("V%d=$V%d$V%[2]d\n", i+1, i)
+	}
+	more := files{".env": "PASSWORD=hush", "open.env": "A=1\nB='hush", "cut.env": "\nTOKEN=a$hush", "bomb.env": variables, "conf/x": "", "base.yaml": "services:\n  b:\n    pid: host"}
+	for yaml, want := range map[string]string{
+		web + "    privileged: true":                              "compose.yaml:4 error privileged",
+		web + "    labels: [a=b]":                                 "compose.yaml:4 warning labels has no effect",
+		web + "    port: [80]":                                    `compose.yaml:4 error "ports"?`,
+		web + "    ports: 80":                                     "compose.yaml:4 error must be",
+		web + "    ports:\n    - 80\n    - 10.0.0.1:81:81":        "compose.yaml:6 error 10.0.0.1",
+		web + "    ports: [1000-1300]":                            "compose.yaml:4 error more than 256",
+		web + "    user: a: b":                                    "compose.yaml:4 error mapping values",
+		web + "    depends_on:\n    - db":                         "compose.yaml:5 error undefined service",
+		web + "    volumes:\n    - vol:/v":                          "compose.yaml:5 error Declare it",
+		web + "    volumes:\n    - /a\n    - /run/docker.sock:/s": "compose.yaml:6 error no Docker",
+		web + "    volumes: ['./conf:/c']":                        "compose.yaml:4 warning do not arrive",
+		web + "    volumes: ['./none:/c:ro']":                     "compose.yaml:4 error does not exist",
+		web + "    sysctls:\n      vm.swappiness: 1":              "compose.yaml:5 error cannot set",
+		web + "    user: $PASSWORD":                               "compose.yaml:4 error PASSWORD looks like",
+		web + "    user: $NOBODY":                                 "compose.yaml:4 warning NOBODY is not set",
+		web + "    user: ${NOBODY:?who}":                          "compose.yaml:4 error who",
+		web + "    x-isonomia:\n      copys: 2":                   `compose.yaml:5 error "copies"?`,
+		web + "    x-isonomai: {}":                                "compose.yaml:4 warning x-isonomia?",
+		web + "    extends: {file: base.yaml, service: b}":        "base.yaml:3 error pid",
+		web + "    env_file: open.env":                            "open.env:2 error cannot be read",
+		web + "    env_file: cut.env":                             "cut.env:2 warning not set",
+		web + "    env_file: bomb.env":                            "compose.yaml:1 error expand",
+		web + "  Web: {image: x}":                                 "compose.yaml:2 error both be called",
+		"x-a: &a\n  ipc: host\n" + web + "    <<: *a":             "compose.yaml:2 error ipc",
+		"x-a: &a [*a]\n" + web:                                    "compose.yaml:1 error expands",
+		aliases + web:                                             "compose.yaml:1 error expands",
+	} {
+		got, parts := load(t, yaml, more).Translate(nil).Diagnostics, strings.SplitN(want, " ", 3)
+		if len(got) != 1 || fmt.Sprintf("%s:%d", filepath.Base(got[0].Subject.File), got[0].Subject.Line) != parts[0] || string(got[0].Severity) != parts[1] ||
+			!strings.Contains(got[0].Summary+got[0].Hint, parts[2]) || strings.Contains(got.Error(), "hush") {
+			t.Errorf("want %s, got %v", want, got)
+		}
+	}
+}
+
+func TestErrorsOfNodesQuoteTheYAML(t *testing.T) {
+	t.Parallel()
+	m := load(t, web+"    ports:\n    - 80:80", nil).Translate(nil)
+	got := m.Relocate(config.Diagnostics{config.Problem(m.Config.Service("web").Ports[0].Range, "taken", "")}.Text(m.Source, 0, false))
+	if !strings.Contains(got, "compose.yaml:5:7: error: taken\n    5 |     - 80:80\n") || strings.Contains(got, "p80") {
+		t.Error(got)
+	}
+}
+
+func FuzzTranslate(f *testing.F) {
+	f.Add(web + "    ports: ['80:80']\n    command: a $PASSWORD\n    volumes: ['vol:/v']\n    x-isonomia: {ingress: a.test, copies: 2}\nvolumes: {vol: }")
+	f.Add("x-a: &a {image: a, healthcheck: {test: [CMD, a]}, deploy: {replicas: 2}}\nservices: {a: {<<: *a}, b: {extends: a, volumes_from: [a]}}")
+	f.Fuzz(func(t *testing.T, yaml string) {
+		const password = "only-in-the-env-file"
+		if strings.Contains(yaml, "..") { // it would read outside its directory
+			return
+		}
+		m := load(t, yaml, files{".env": "PASSWORD=" + password}).Translate(nil)
+		if text := string(m.Source.Files[ModelFile]) + m.Diagnostics.Error(); strings.Contains(text, password) || m.Diagnostics.HasErrors() == (m.Config != nil) {
+			t.Error(text)
+		}
+	})
+}

@@ -1,0 +1,93 @@
+package compose
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"path"
+	"strings"
+	"testing"
+
+	"github.com/compose-spec/compose-go/v2/schema"
+)
+
+var update = flag.Bool("update", false, "write the table of docs/COMPOSE.md")
+
+// schemaKeys adds the keys of a JSON schema, but for those below a key that does not work.
+func schemaKeys(node any, parent string, definitions map[string]any, found map[string]bool) {
+	object, _ := node.(map[string]any)
+	for keyword, value := range object {
+		entries, _ := value.(map[string]any)
+		switch keyword {
+		case "$ref":
+			schemaKeys(definitions[path.Base(fmt.Sprint(value))], parent, definitions, found)
+		case "oneOf", "anyOf", "allOf", "items":
+			for _, inner := range listOf(value) {
+				schemaKeys(inner, parent, definitions, found)
+			}
+		case "additionalProperties":
+			schemaKeys(value, parent+"*.", definitions, found)
+		case "patternProperties":
+			for _, inner := range entries {
+				schemaKeys(inner, parent+"*.", definitions, found)
+			}
+		case "properties":
+			for key, inner := range entries {
+				if found[parent+key] = true; ruleFor()[parent+key].verdict == works {
+					schemaKeys(inner, parent+key+".", definitions, found)
+				}
+			}
+		}
+	}
+}
+
+func TestEveryKeyHasARule(t *testing.T) {
+	t.Parallel()
+	var root map[string]any
+	if err := json.Unmarshal([]byte(schema.Schema), &root); err != nil {
+		t.Fatal(err)
+	}
+	definitions, _ := root["$defs"].(map[string]any)
+	found := map[string]bool{}
+	schemaKeys(root, "", definitions, found)
+	for key := range found {
+		if _, ok := ruleFor()[key]; !ok {
+			t.Errorf("%s has no rule", key)
+		}
+	}
+	for key, r := range ruleFor() {
+		if !found[key] || r.verdict != works && r.note == "" {
+			t.Errorf("%s is not in the schema, or has no way out", key)
+		}
+	}
+}
+
+func TestKeysAreDocumented(t *testing.T) {
+	t.Parallel()
+	const page, head = "../../../docs/COMPOSE.md", "| in | keys | | note |\n|---|---|---|---|\n"
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, _, _ := strings.Cut(string(text), head)
+	var want strings.Builder
+	want.WriteString(before + head)
+	for _, r := range rules {
+		in, note := map[string]string{"": "the file", inService: "a service"}[r.parent], r.note
+		if in == "" {
+			in = "`" + strings.TrimRight(strings.Replace(r.parent, inService, "SERVICE.", 1), ".*") + "`"
+		}
+		if r.except != "" && r.except != "false" {
+			note += " Accepted: `" + strings.ReplaceAll(r.except, " ", "`, `") + "`."
+		}
+		fmt.Fprintf(&want, "| %s | `%s` | %s | %s |\n", in, strings.ReplaceAll(r.keys, " ", "` `"), r.verdict, note)
+	}
+	if *update {
+		if err := os.WriteFile(page, []byte(want.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if want.String() != string(text) {
+		t.Error("the table is old: go test ./cli/internal/compose -run TestKeysAreDocumented -update")
+	}
+}

@@ -1,0 +1,182 @@
+// Package compose translates a Compose project into a model. It runs on the deploying machine: a cluster knows only HCL.
+package compose
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/consts"
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/sirupsen/logrus"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// The usual names, in Docker's order of preference.
+var (
+	fileNames     = []string{"compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"}
+	overrideNames = []string{"compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"}
+)
+
+// Options say what to load.
+type Options struct {
+	Dir      string   // where to look if there are no Files
+	Files    []string // later ones override earlier ones
+	EnvFiles []string // instead of .env
+	Profiles []string
+	Environ  []string // as from os.Environ
+}
+
+// Project is a Compose project that was read.
+type Project struct {
+	report
+	Dir    string       // absolute
+	Source state.Source // the YAML files, for Diagnostics.Text
+
+	spec      *types.Project
+	variables *variables
+	envFiles  []string // all that were read
+}
+
+// FileIn returns the path of the Compose file in a directory, or "".
+func FileIn(dir string) string { return firstIn(dir, fileNames) }
+
+func firstIn(dir string, names []string) string {
+	for _, name := range names {
+		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && !info.IsDir() {
+			return filepath.Join(dir, name)
+		}
+	}
+	return ""
+}
+
+// Load reads a project. Translate reports its mistakes.
+func Load(ctx context.Context, opts Options) (p *Project) {
+	logrus.SetOutput(io.Discard) // the loader's warnings have no lines, and may quote a part of a password
+	p = &Project{report: report{docs: &documents{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariables()}
+	defer func() {
+		if cause := recover(); cause != nil { // the loader asserts some types before it validates them
+			p.fail(nil, "Look for a value of the wrong kind, such as a list in place of a mapping.", "the project cannot be read: %v", cause)
+		}
+	}()
+	if len(opts.Files) > 0 {
+		opts.Dir = filepath.Dir(opts.Files[0])
+	}
+	p.Dir = absolute(opts.Dir)
+	if dotEnv := firstIn(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" {
+		opts.EnvFiles = []string{dotEnv}
+	}
+	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.environment(opts, false)}
+	for _, file := range p.files(opts, details.Environment) {
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute(file), Content: p.readDocument(file, opts.Dir, details.Environment)})
+	}
+	if p.diagnostics.HasErrors() {
+		return p
+	}
+	p.variables.secret, p.variables.plain = p.docs.list(extensionKey, "secrets"), p.docs.list(extensionKey, "plain")
+	details.Environment = p.environment(opts, true)
+	if err := p.load(ctx, details, opts.Profiles); err != nil {
+		p.loaderError(err)
+	}
+	return p
+}
+
+// files returns the files to merge. As in Docker, only a directory brings its override file along.
+func (p *Project) files(opts Options, env types.Mapping) (files []string) {
+	override := firstIn(opts.Dir, overrideNames)
+	switch {
+	case len(opts.Files) > 0:
+		if len(opts.Files) == 1 && override != "" && filepath.Clean(opts.Files[0]) == FileIn(opts.Dir) {
+			p.add(config.SeverityWarning, config.Range{}, "To use it, name the directory, or both files with -f.", override+" is not read")
+		}
+		return opts.Files
+	case env[consts.ComposeFilePath] != "":
+		for file := range strings.SplitSeq(env[consts.ComposeFilePath], cmp.Or(env[consts.ComposePathSeparator], string(os.PathListSeparator))) {
+			files = append(files, joined(opts.Dir, file))
+		}
+		return files
+	case override != "":
+		return []string{FileIn(opts.Dir), override}
+	}
+	return []string{FileIn(opts.Dir)}
+}
+
+func (p *Project) load(ctx context.Context, details types.ConfigDetails, profiles []string) error {
+	if len(profiles) == 0 {
+		profiles = strings.Fields(strings.ReplaceAll(details.Environment[consts.ComposeProfiles], ",", " "))
+	}
+	name := details.Environment[consts.ComposeProjectName]
+	var used *loader.Options
+	merged, err := loader.LoadModelWithContext(ctx, details, func(o *loader.Options) {
+		o.SetProjectName(cmp.Or(loader.NormalizeProjectName(cmp.Or(name, filepath.Base(p.Dir))), "default"), name != "")
+		o.Profiles, o.SkipResolveEnvironment, o.SkipResolveLabels, o.Interpolate.Substitute = profiles, true, true, p.substitute
+		used = o
+	})
+	if err != nil {
+		return err
+	}
+	found := findKeys(merged, nil, "") // before ModelToProject changes the map
+	if p.spec, err = loader.ModelToProject(merged, used, details); err != nil {
+		return err
+	}
+	for _, profile := range profiles {
+		if profile != "*" && !slices.Contains(p.spec.AllServices().GetProfiles(), profile) {
+			p.warn(place{"services"}, "Check its spelling.", "no service has the profile %q", profile)
+		}
+	}
+	for _, name := range state.SortedKeys(p.spec.Services) {
+		s := p.spec.Services[name]
+		if s.GetScale() == 0 {
+			delete(p.spec.Services, name)
+			continue
+		}
+		s.Environment = p.serviceEnvironment(&s)
+		p.spec.Services[name] = s
+	}
+	if len(p.spec.Services) == 0 {
+		p.fail(place{"services"}, "Add one, or enable some with --profile. To stop all services, use isonomia undeploy.", "the project has no service to run")
+	}
+	p.reportKeys(found)
+	return nil
+}
+
+func absolute(path string) string {
+	abs, _ := filepath.Abs(path) // without a working directory, reading it fails too
+	return cmp.Or(abs, path)
+}
+
+func joined(dir, path string) string {
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(dir, path)
+}
+
+// below returns a path relative to dir, with slashes, and whether it is dir or inside it.
+func below(dir, path string) (string, bool) {
+	rel, err := filepath.Rel(dir, path)
+	return filepath.ToSlash(rel), err == nil && filepath.IsLocal(rel)
+}
+
+// readRegular reads a file. A device or a pipe might never end.
+func readRegular(path string, limit int64) ([]byte, error) {
+	switch info, err := os.Stat(path); {
+	case os.IsNotExist(err):
+		return nil, fmt.Errorf("%s does not exist", path)
+	case err != nil:
+		return nil, err
+	case !info.Mode().IsRegular():
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	case info.Size() > limit:
+		return nil, fmt.Errorf("%s is larger than %d KiB", path, limit>>10)
+	}
+	return os.ReadFile(path)
+}

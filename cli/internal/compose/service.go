@@ -1,0 +1,330 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Docker's defaults for a health check.
+const (
+	healthInterval = 30 * time.Second
+	healthTimeout  = 30 * time.Second
+	healthRetries  = 3
+)
+
+// startDeadline is for services without a health check. Docker has none, and first starts often set up a database.
+const startDeadline = "2m"
+
+// service is a service of the Compose file. Its Deploy is never nil.
+type service struct {
+	*types.ServiceConfig
+	at        place
+	name      string // in the model
+	image     image.Config
+	extension settings
+	placement settings
+	isJob     bool
+	replicas  bool // it has more than one instance
+	entries   []entry
+
+	mounts            []mount // see mountsOf
+	nodeMounts, tmpfs []string
+}
+
+func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
+	s := &service{ServiceConfig: c, at: place{"services", c.Name}, name: modelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
+	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
+	s.extension = t.extension(s.at, c.Extensions, "copies", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline")
+	s.placement = t.inner(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
+	s.isJob = strings.HasSuffix(s.Deploy.Mode, "-job") || s.extension.has("schedule")
+	for _, other := range t.project.spec.Services {
+		s.isJob = s.isJob || other.DependsOn[c.Name].Condition == types.ServiceConditionCompletedSuccessfully
+	}
+	t.backups(s.extension)
+	t.reserve(s.at, s.name, c.Name)
+	t.services, t.byName[c.Name] = append(t.services, s), s
+}
+
+func (t *translator) service(s *service) {
+	t.block(s.at, "service", s.name, func() {
+		t.set(s.at, "type", map[bool]string{true: "job", false: "image"}[s.isJob])
+		t.image(s)
+		t.set(s.at, "isolation", "container")
+		t.dependencies(s)
+		t.networks(s)
+		t.pass(s.extension, "schedule")
+		t.instances(s)
+		if s.isJob {
+			t.notForJobs(s)
+		} else {
+			t.ports(s)
+			t.health(s)
+			t.update(s)
+		}
+		t.mounts(s)
+		t.block(s.at, "run", "", func() { t.program(s); t.confinement(s); t.limits(s) })
+		t.reservations(s)
+		t.constraints(s)
+		if s.extension.has("on_demand") {
+			onDemand := t.inner(s.extension, "on_demand", attributesOf("on_demand")...)
+			t.block(onDemand.at, "on_demand", "", func() { t.pass(onDemand, attributesOf("on_demand")...) })
+		}
+	})
+}
+
+func (t *translator) notForJobs(s *service) {
+	for _, key := range []place{{"ports"}, {"healthcheck"}, {"restart"}, {"deploy", "restart_policy"}, {"deploy", "update_config"}, {extensionKey, "ingress"}} {
+		if n := t.docs.written(s.at.in(key...)); n != nil && n.Value != types.RestartPolicyNo {
+			t.warn(s.at.in(key...), "A job runs once, to its end.", "%s has no effect, because %s is a job", key, s.Name)
+		}
+	}
+}
+
+func (t *translator) dependencies(s *service) {
+	var names []string
+	for _, name := range state.SortedKeys(s.DependsOn) {
+		if other := t.byName[name]; other != nil { // else it is optional, or has no replicas
+			names = append(names, other.name)
+		}
+	}
+	t.optional(s.at.in("depends_on"), "depends_on", names)
+}
+
+// instances puts replicas on one node unless the file says how to spread them, so that any cluster can run them.
+func (t *translator) instances(s *service) {
+	at, total, nodes := t.either(s, "scale", "deploy", "replicas"), s.GetScale(), 1
+	if s.Deploy.Mode == "global" {
+		s.replicas = true
+		t.set(s.at.in("deploy", "mode"), "instances", "all")
+		return
+	}
+	if most := int(min(s.Deploy.Placement.MaxReplicas, state.MaxPerNode)); most > 0 {
+		for most = min(most, total); total%most != 0; {
+			most--
+		}
+		nodes = total / most
+	}
+	if s.placement.has("instances") {
+		at = s.placement.at.in("instances")
+		if nodes, _ = typed(s.placement.values["instances"]).(int); nodes < 1 || total > 1 && total%nodes != 0 {
+			t.fail(at, "Write a number of nodes by which the replicas can be divided.", "instances does not fit %d replicas", total)
+			return
+		}
+	}
+	if s.replicas = max(nodes, total) > 1; nodes > 1 {
+		t.set(at, "instances", nodes)
+	}
+	if total > nodes {
+		t.set(at, "per_node", total/nodes)
+		t.set(at, "exclusive", false) // as in Docker, replicas share their volumes
+	}
+}
+
+func (t *translator) program(s *service) {
+	if s.Entrypoint != nil {
+		t.set(s.at.in("entrypoint"), "entrypoint", false)
+	}
+	t.command(s.at.in("command"), slices.Concat(slices.DeleteFunc(slices.Clone(s.Entrypoint), func(word string) bool { return word == "" && len(s.Entrypoint) == 1 }), s.Command))
+	t.optional(s.at.in("working_dir"), "dir", s.WorkingDir)
+	t.optional(s.at.in("user"), "user", strings.Trim(s.User, ":"))
+	t.optional(s.at.in("group_add"), "groups", s.GroupAdd)
+	t.optional(s.at.in("hostname"), "hostname", s.Hostname)
+	t.optional(s.at.in("init"), "init", s.Init != nil && *s.Init)
+	t.optional(s.at.in("tty"), "tty", s.Tty)
+	if s.Umask != nil {
+		t.set(s.at.in("umask"), "umask", fmt.Sprintf("%04o", *s.Umask))
+	}
+	t.stop(s)
+	if !s.isJob && !s.extension.has("on_demand") {
+		t.set(t.either(s, "restart", "deploy", "restart_policy"), "restart", restartPolicy(s))
+	}
+	if t.pass(s.extension, "start_deadline"); !s.extension.has("start_deadline") && !s.isJob && s.HealthCheck == nil {
+		t.set(s.at, "start_deadline", startDeadline)
+	}
+	env := map[string]expression{}
+	for _, name := range state.SortedKeys(s.Environment) {
+		env[name] = t.withSecrets(s.at.in("environment", name), *s.Environment[name])
+	}
+	setMap(t, s.at.in("environment"), "env", env)
+}
+
+func (t *translator) command(at place, words []string) {
+	var list []any
+	for _, word := range words {
+		list = append(list, t.withSecrets(at, word))
+		if token := t.variables.token.FindString(word); token != "" {
+			t.warn(at, "If the program allows it, pass it in environment.", "the users of a node can see %s in the list of processes, as under Docker", token)
+		}
+	}
+	t.optional(at, "command", list)
+}
+
+func (t *translator) stop(s *service) {
+	const shortest = 100 * time.Millisecond
+	numbered := map[string]string{"1": "HUP", "2": "INT", "3": "QUIT", "9": "KILL", "10": "USR1", "12": "USR2", "15": "TERM", "28": "WINCH"}
+	signal := cmp.Or(numbered[s.StopSignal], strings.TrimPrefix(strings.ToUpper(t.plain(s.at.in("stop_signal"), s.StopSignal)), "SIG"))
+	if signal == "KILL" {
+		t.set(s.at.in("stop_signal"), "grace", shortest)
+		return
+	}
+	if signal != "" {
+		t.set(s.at.in("stop_signal"), "stop_signal", "SIG"+signal)
+	}
+	if s.StopGracePeriod != nil {
+		t.set(s.at.in("stop_grace_period"), "grace", max(time.Duration(*s.StopGracePeriod), shortest))
+	}
+}
+
+// restartPolicy differs from Docker in its default: nobody deploys a service for it to stay down after a crash.
+func restartPolicy(s *service) string {
+	switch p := s.Deploy.RestartPolicy; {
+	case p == nil && s.Restart == types.RestartPolicyUnlessStopped:
+		return types.RestartPolicyAlways
+	case p == nil:
+		return cmp.Or(s.Restart, types.RestartPolicyOnFailure)
+	case p.Condition == "none":
+		return types.RestartPolicyNo
+	case p.MaxAttempts != nil && *p.MaxAttempts > 0:
+		return fmt.Sprintf("%s:%d", types.RestartPolicyOnFailure, *p.MaxAttempts)
+	case p.Condition == "any" || p.Condition == "" || p.Condition == types.RestartPolicyUnlessStopped:
+		return types.RestartPolicyAlways
+	default:
+		return p.Condition
+	}
+}
+
+func (t *translator) confinement(s *service) {
+	t.optional(s.at.in("read_only"), "read_only", s.ReadOnly)
+	t.optional(t.either(s, "tmpfs", "volumes"), "tmpfs", s.tmpfs)
+	t.optional(s.at.in("volumes"), "mounts", s.nodeMounts)
+	t.optional(s.at.in("extra_hosts"), "extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList("="))))
+	t.optional(s.at.in("cap_add"), "capabilities", s.CapAdd)
+	t.optional(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)
+	for _, name := range s.CapAdd {
+		if slices.Contains([]string{"SYS_MODULE", "SYS_TIME", "SYS_RAWIO", "SYS_BOOT"}, strings.TrimPrefix(strings.ToUpper(name), "CAP_")) {
+			t.warn(s.at.in("cap_add", name), "Load modules and set the clock on the nodes.", "%s has no effect here: a container has no rights on its machine", name)
+		}
+	}
+	noNewPrivileges := false
+	for _, option := range s.SecurityOpt {
+		if value, ok := strings.CutPrefix(option, "no-new-privileges"); ok {
+			noNewPrivileges = strings.TrimLeft(value, ":=") != "false"
+		} else {
+			t.warn(s.at.in("security_opt", option), "All containers have the same seccomp profile, and no labels.", "%s has no effect here", option)
+		}
+	}
+	t.optional(s.at.in("security_opt"), "no_new_privileges", noNewPrivileges)
+	setMap(t, s.at.in("sysctls"), "sysctls", s.Sysctls)
+}
+
+// either returns the place of a setting that Compose has under two keys.
+func (t *translator) either(s *service, key string, other ...string) place {
+	if t.docs.written(s.at.in(key)) != nil {
+		return s.at.in(key)
+	}
+	return s.at.in(other...)
+}
+
+// limit returns the most that an instance may use.
+func (s *service) limit() types.Resource {
+	const defaultPeriod = 100_000 // microseconds
+	l := cmp.Or(s.Deploy.Resources.Limits, &types.Resource{})
+	quota := float32(max(s.CPUQuota, 0)) / float32(cmp.Or(s.CPUPeriod, defaultPeriod))
+	return types.Resource{NanoCPUs: cmp.Or(l.NanoCPUs, types.NanoCPUs(cmp.Or(s.CPUS, quota))), MemoryBytes: cmp.Or(l.MemoryBytes, s.MemLimit), Pids: cmp.Or(l.Pids, s.PidsLimit)}
+}
+
+func (t *translator) limits(s *service) {
+	const mostTasks = 1 << 22
+	limit := s.limit()
+	if limit.Pids < 0 {
+		limit.Pids = mostTasks
+	}
+	t.optional(t.either(s, "mem_limit", "deploy", "resources", "limits", "memory"), "memory_limit", size(limit.MemoryBytes))
+	t.optional(t.either(s, "cpus", "deploy", "resources", "limits", "cpus"), "cores_limit", float32(limit.NanoCPUs))
+	t.optional(t.either(s, "pids_limit", "deploy", "resources", "limits", "pids"), "tasks", limit.Pids)
+	t.optional(s.at.in("shm_size"), "shm_size", size(s.ShmSize))
+	ulimits := map[string]string{}
+	for name, u := range s.Ulimits {
+		ulimits[name] = fmt.Sprintf("%d:%d", cmp.Or(u.Single, u.Soft), cmp.Or(u.Single, u.Hard))
+	}
+	setMap(t, s.at.in("ulimits"), "ulimits", ulimits)
+}
+
+func (t *translator) reservations(s *service) {
+	at, limit, reserved := s.at.in("deploy", "resources", "reservations"), s.limit(), *cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
+	memoryAt := t.either(s, "mem_reservation", at.in("memory")[len(s.at):]...)
+	unlimited := func(at place) { // resources would become the limit
+		t.warn(at, "Add a limit, and the reservation counts in placement.", "a reservation without a limit has no effect here")
+	}
+	if reserved.MemoryBytes = cmp.Or(reserved.MemoryBytes, s.MemReservation); reserved.MemoryBytes > 0 && limit.MemoryBytes <= 0 {
+		unlimited(memoryAt)
+		reserved.MemoryBytes = 0
+	}
+	if reserved.NanoCPUs > 0 && limit.NanoCPUs == 0 {
+		unlimited(at.in("cpus"))
+		reserved.NanoCPUs = 0
+	}
+	if reserved.MemoryBytes > 0 || reserved.NanoCPUs > 0 {
+		t.block(at, "resources", "", func() {
+			t.optional(memoryAt, "memory", size(reserved.MemoryBytes))
+			t.optional(at.in("cpus"), "cores", float32(reserved.NanoCPUs))
+		})
+	}
+}
+
+func size(bytes types.UnitBytes) string {
+	switch {
+	case bytes <= 0:
+		return ""
+	case bytes%(1<<20) == 0:
+		return fmt.Sprintf("%dMiB", bytes>>20)
+	}
+	return fmt.Sprint(int64(bytes))
+}
+
+func (t *translator) health(s *service) {
+	h, at := s.HealthCheck, s.at.in("healthcheck")
+	if h == nil {
+		return
+	}
+	t.block(at, "health", "", func() {
+		if h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE" {
+			t.set(at, "disabled", true)
+			return
+		}
+		interval, timeout, retries := duration(h.Interval), duration(h.Timeout), *cmp.Or(h.Retries, new(uint64))
+		if len(h.Test) > 0 { // else the image's check and times apply
+			interval, timeout, retries = cmp.Or(interval, healthInterval), cmp.Or(timeout, healthTimeout), cmp.Or(retries, healthRetries)
+			shell := map[string][]string{"CMD-SHELL": {"/bin/sh", "-c"}}[h.Test[0]]
+			t.command(at.in("test"), slices.Concat(shell, h.Test[1:]))
+		}
+		t.optional(at.in("interval"), "interval", interval)
+		t.optional(at.in("timeout"), "timeout", timeout)
+		t.optional(at.in("retries"), "retries", retries)
+		t.optional(at.in("start_period"), "start_period", duration(h.StartPeriod))
+	})
+}
+
+func duration(d *types.Duration) time.Duration { return time.Duration(*cmp.Or(d, new(types.Duration))) }
+
+func (t *translator) update(s *service) {
+	u, at := s.Deploy.UpdateConfig, s.at.in("deploy", "update_config")
+	if u == nil {
+		return
+	}
+	t.block(at, "update", "", func() {
+		t.optional(at.in("order"), "order", u.Order)
+		t.optional(at.in("monitor"), "steady", time.Duration(u.Monitor))
+		if u.Parallelism != nil {
+			t.set(at.in("parallelism"), "at_once", cmp.Or(*u.Parallelism, uint64(s.GetScale())))
+		}
+	})
+}

@@ -1,0 +1,391 @@
+package compose
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
+	"github.com/isonomia-mesh/isonomia/internal/ignore"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Prefixes of the services that hold files. They are always there, so that no new service can rename a volume.
+const (
+	namedVolume     = "volume-"
+	directoryVolume = "dir-"
+	filesPackage    = "files-"
+)
+
+// store is a service of type volume or package.
+type store struct {
+	at       place
+	name     string
+	path     string // of its files on this machine; "" for a named volume
+	isVolume bool
+	policy   []settings // x-isonomia of the volume, then of its services
+}
+
+// mount is an item of volumes.
+type mount struct {
+	types.ServiceVolumeConfig
+	at place
+}
+
+// mountsOf returns a service's mounts, with those of volumes_from. The loader has refused cycles.
+func (t *translator) mountsOf(s *service) []mount {
+	if s.mounts != nil {
+		return s.mounts
+	}
+	s.mounts = []mount{}
+	for _, v := range s.Volumes {
+		at := s.at.in("volumes", v.Target)
+		t.plain(at, v.Source)
+		s.mounts = append(s.mounts, mount{v, at})
+	}
+	for _, from := range s.VolumesFrom {
+		name, mode, _ := strings.Cut(from, ":")
+		other, at := t.byName[name], s.at.in("volumes_from", from)
+		if other == nil || len(t.imageVolumes(other)) > 0 || slices.ContainsFunc(other.Volumes, isAnonymous) {
+			t.fail(at, "Mount a named volume in both services.", "only the named volumes and paths of another service can be shared, not all of %s", from)
+			continue
+		}
+		for _, m := range t.mountsOf(other) {
+			if m.ReadOnly = m.ReadOnly || mode == "ro"; m.Type != types.VolumeTypeTmpfs && !mountsAt(s.mounts, m.Target) {
+				s.mounts = append(s.mounts, m)
+			}
+		}
+	}
+	return s.mounts
+}
+
+func isAnonymous(v types.ServiceVolumeConfig) bool {
+	return v.Type == types.VolumeTypeVolume && v.Source == ""
+}
+
+func mountsAt(mounts []mount, target string) bool {
+	return slices.ContainsFunc(mounts, func(m mount) bool { return m.Target == target })
+}
+
+// imageVolumes returns the volumes of a service's image at which the file mounts nothing.
+func (t *translator) imageVolumes(s *service) []string {
+	return slices.DeleteFunc(slices.Clone(s.image.Volumes), func(at string) bool {
+		at = path.Clean(at)
+		return mountsAt(t.mountsOf(s), at) || slices.ContainsFunc(s.Tmpfs, func(tmpfs string) bool { return strings.HasPrefix(tmpfs+":", at+":") })
+	})
+}
+
+// inProject reports whether a bind mount means files of this machine, not of the node.
+func (t *translator) inProject(m mount) bool {
+	item := t.docs.written(m.at)
+	written := t.docs.text(cmp.Or(t.docs.value(item, "source"), item))
+	_, inside := below(t.project.Dir, m.Source)
+	return strings.HasPrefix(written, ".") || inside && filepath.Dir(t.project.Dir) != t.project.Dir
+}
+
+func isFile(path string) bool { return firstIn("", []string{path}) != "" }
+
+func (t *translator) findWritable() {
+	for _, s := range t.services {
+		for _, m := range t.mountsOf(s) {
+			if m.Type == types.VolumeTypeBind && !m.ReadOnly && t.inProject(m) && !isFile(m.Source) {
+				t.writable = append(t.writable, filepath.Clean(m.Source))
+			}
+		}
+	}
+	slices.Sort(t.writable)
+}
+
+func (t *translator) mounts(s *service) {
+	own := t.imageVolumes(s)
+	for _, m := range t.mountsOf(s) {
+		switch {
+		case isAnonymous(m.ServiceVolumeConfig):
+			own = append(own, m.Target)
+			t.volume(s, m, nil, "")
+		case m.Type == types.VolumeTypeVolume:
+			t.volume(s, m, t.namedVolume(m.Source), "")
+		case m.Type == types.VolumeTypeTmpfs:
+			s.tmpfs = append(s.tmpfs, tmpfs(m))
+		case m.Type != types.VolumeTypeBind:
+			t.fail(m.at, "Use volume, bind or tmpfs.", "a mount cannot have the type %q", m.Type)
+		case t.inProject(m):
+			t.projectMount(s, m)
+		default:
+			t.nodeMount(s, m)
+		}
+	}
+	for _, ref := range s.Secrets {
+		t.secretMount(s.at.in("secrets", ref.Source), types.FileReferenceConfig(ref))
+	}
+	for _, ref := range s.Configs {
+		t.configMount(s.at.in("configs", ref.Source), types.FileReferenceConfig(ref))
+	}
+	switch {
+	case len(own) > 0 && s.replicas:
+		t.warn(s.at, "Mount a named volume there.", "the replicas of %s on a node share %s, which neither moves nor gets snapshots", s.Name, strings.Join(own, " and "))
+	case len(own) > 0 && !s.isJob:
+		t.block(s.at, "state", "", func() { t.policy(s.extension) })
+	}
+}
+
+func tmpfs(m mount) string {
+	var options []string
+	if m.Tmpfs != nil && m.Tmpfs.Size > 0 {
+		options = append(options, fmt.Sprintf("size=%d", m.Tmpfs.Size))
+	}
+	if m.Tmpfs != nil && m.Tmpfs.Mode > 0 {
+		options = append(options, fmt.Sprintf("mode=%o", m.Tmpfs.Mode))
+	}
+	if m.ReadOnly {
+		options = append(options, "ro")
+	}
+	return strings.TrimSuffix(m.Target+":"+strings.Join(options, ","), ":")
+}
+
+func (t *translator) namedVolume(name string) *store {
+	at := place{"volumes", name}
+	own := t.extension(at, t.project.spec.Volumes[name].Extensions, "copies", "backups")
+	return t.addStore("the volume "+name, &store{at: at, name: modelName(namedVolume + name), isVolume: true, policy: []settings{own}})
+}
+
+func (t *translator) addStore(owner string, s *store) *store {
+	t.reserve(s.at, s.name, owner)
+	t.stores[s.name] = cmp.Or(t.stores[s.name], s)
+	return t.stores[s.name]
+}
+
+var volumeLabel = pattern(`^\w[\w.%-]{0,199}$`)
+
+// volume writes a volume block: of a shared volume, or without one a part of the service's own state.
+func (t *translator) volume(s *service, m mount, from *store, subpath string) {
+	label := image.VolumeDir(m.Target) // so the data stay if the image declares the same volume
+	if !volumeLabel().MatchString(label) {
+		label = withHash(modelName(m.Target), m.Target)
+	}
+	options := cmp.Or(m.Volume, &types.ServiceVolumeVolume{})
+	t.block(m.at, "volume", label, func() {
+		if t.set(m.at, "path", m.Target); from != nil {
+			from.policy = append(from.policy, s.extension)
+			t.set(m.at, "from", from.name)
+		}
+		if subpath = path.Join(".", subpath, options.Subpath); subpath != "." {
+			t.set(m.at, "subpath", subpath)
+		}
+		if t.optional(m.at, "read_only", m.ReadOnly); options.NoCopy || m.Type == types.VolumeTypeBind {
+			t.set(m.at, "seed", false)
+		}
+	})
+}
+
+func (t *translator) nodeMount(s *service, m mount) {
+	source := path.Clean(filepath.ToSlash(m.Source))
+	switch {
+	case slices.Contains([]string{"docker.sock", "podman.sock", "containerd.sock"}, path.Base(source)):
+		t.fail(m.at, "Remove the service, or put it into a profile. For a reverse proxy, use ingress in x-isonomia; for an overview, isonomia ui.",
+			"%s needs %s, but no Docker runs these services", s.Name, path.Base(source))
+		return
+	case source == "/etc/localtime" || source == "/etc/timezone":
+		t.warn(m.at, "Set TZ in environment.", "%s is not mounted, since it may differ between nodes", source)
+		return
+	}
+	t.warn(m.at, fmt.Sprintf("Start the agents with --allow-path %s, or use a named volume.", source), "%s is a path of the node: its files neither move nor get snapshots", source)
+	s.nodeMounts = append(s.nodeMounts, source+":"+m.Target+map[bool]string{true: ":ro"}[m.ReadOnly])
+}
+
+// relative returns a path of this machine as the Compose file would have it.
+func (t *translator) relative(file string) string {
+	rel, inside := below(t.project.Dir, file)
+	if inside && rel != "." {
+		return "./" + rel
+	}
+	return cmp.Or(rel, file)
+}
+
+func (t *translator) storeName(prefix, file string) string {
+	return modelName(prefix + cmp.Or(strings.TrimLeft(t.relative(file), "./"), "project"))
+}
+
+func (t *translator) projectMount(s *service, m mount) {
+	shown := t.relative(m.Source)
+	if isFile(m.Source) {
+		if !m.ReadOnly {
+			t.warn(m.at, "Add :ro. If the program must write to it, mount its directory.", "%s is mounted read-only, and each deploy brings its edits", shown)
+		}
+		t.files(m.at, m.Source, m.Target)
+		return
+	}
+	_, err := os.Stat(m.Source)
+	switch {
+	case err != nil && m.Bind != nil && !bool(m.Bind.CreateHostPath):
+		t.fail(m.at, "Create it, or correct the path.", "%s does not exist", shown)
+	case err != nil && !m.ReadOnly && len(path.Ext(shown)) > len(".d") && path.Ext(shown) == path.Ext(m.Target):
+		t.warn(m.at, "If you mean a file, create it first.", "%s does not exist, and becomes an empty directory", shown)
+	}
+	for _, dir := range t.writable { // the outermost comes first
+		if subpath, inside := below(dir, m.Source); inside {
+			t.volume(s, m, t.addStore(t.relative(dir), &store{at: m.at, name: t.storeName(directoryVolume, dir), path: dir, isVolume: true}), subpath)
+			return
+		}
+		if _, inside := below(m.Source, dir); inside {
+			t.warn(m.at, "Mount that directory here, too.", "%s does not show what services write to %s", shown, t.relative(dir))
+		}
+	}
+	t.files(m.at, m.Source, m.Target)
+}
+
+// files mounts a file or a directory of this machine to read.
+func (t *translator) files(at place, source, target string) {
+	shown := t.relative(source)
+	if _, err := os.Stat(source); err != nil {
+		t.fail(at, "Create it, or correct the path.", "%s does not exist", shown)
+		return
+	}
+	if raw, err := readRegular(source, state.MaxSecret); err == nil &&
+		(slices.Contains(t.privateFiles(), source) || strings.HasPrefix(filepath.Base(source), ".env") || bytes.Contains(raw, []byte("PRIVATE KEY-----"))) {
+		t.content(at, target, t.withSecrets(at, t.variables.tokenFor("file", strings.TrimLeft(shown, "./"), string(raw))), nil)
+		return
+	}
+	name := t.storeName(filesPackage, source)
+	if owner := t.hosts[name]; owner != "" && owner != shown {
+		name = withHash(name, shown)
+	}
+	inside := "${package." + t.addStore(shown, &store{at: at, name: name, path: source}).name + "}"
+	if isFile(source) {
+		inside += hcltext.Escape("/" + filepath.Base(source))
+	}
+	t.block(at, "mount", target, func() { t.set(at, "source", expression(`"`+inside+`"`)) })
+}
+
+func (t *translator) content(at place, target string, text expression, mode *types.FileMode) {
+	t.block(at, "mount", target, func() {
+		if t.set(at, "content", text); mode != nil {
+			t.set(at.in("mode"), "mode", fmt.Sprintf("%04o", int64(*mode)))
+		}
+	})
+}
+
+func (t *translator) secretMount(at place, ref types.FileReferenceConfig) {
+	target := cmp.Or(ref.Target, ref.Source)
+	if !path.IsAbs(target) {
+		target = path.Join("/run/secrets", target)
+	}
+	t.content(at, target, t.withSecrets(at, t.secretText(ref.Source)), ref.Mode)
+}
+
+// secretText returns the token for an entry of secrets.
+func (t *translator) secretText(name string) string {
+	s, at := t.project.spec.Secrets[name], place{"secrets", name}
+	switch {
+	case bool(s.External):
+		return t.variables.add(password{name: t.plain(at, s.Name)})
+	case s.File != "":
+		raw, err := readRegular(s.File, state.MaxSecret)
+		if s.Content = string(raw); err != nil {
+			t.fail(at.in("file"), "Correct that, or write external: true and use isonomia secret set.", "%v", err)
+		}
+	case s.Content == "":
+		t.fail(at.in("environment"), "Set it in .env.", "the variable %s is not set", s.Environment)
+	}
+	return t.variables.tokenFor("", name, s.Content)
+}
+
+func (t *translator) configMount(at place, ref types.FileReferenceConfig) {
+	c, target := t.project.spec.Configs[ref.Source], path.Join("/", cmp.Or(ref.Target, ref.Source))
+	switch {
+	case c.File != "":
+		if t.files(at, c.File, target); ref.Mode != nil {
+			t.warn(at.in("mode"), "All users can read it, and run it if you can.", "mode has no effect on a config from a file")
+		}
+	case c.Environment != "" && c.Content == "":
+		t.fail(place{"configs", ref.Source, "environment"}, "Set it in .env.", "the variable %s is not set", c.Environment)
+	case c.Environment != "":
+		t.content(at, target, t.withSecrets(at, t.variables.conceal("", c.Environment, c.Content)), ref.Mode)
+	default:
+		t.content(at, target, t.withSecrets(at, c.Content), ref.Mode)
+	}
+}
+
+// store writes the service of a volume or a package.
+func (t *translator) store(s *store) {
+	t.block(s.at, "service", s.name, func() {
+		t.set(s.at, "type", map[bool]string{true: "volume", false: "package"}[s.isVolume])
+		entries, err := os.ReadDir(s.path)
+		if os.IsPermission(err) {
+			t.fail(s.at, "Deploy as a user who can read it.", "%v", err)
+		}
+		if len(entries) > 0 || !s.isVolume {
+			t.storeFiles(s)
+		}
+		if s.isVolume {
+			t.block(s.at, "state", "", func() { t.policy(s.policy...) })
+		}
+	})
+}
+
+func (t *translator) storeFiles(s *store) {
+	location, inside := below(t.project.Dir, s.path)
+	if !inside {
+		location = path.Join(s.name, filepath.Base(s.path))
+		t.Outside[location] = s.path
+	}
+	if t.set(s.at, "package", t.relative(filepath.Join(t.project.Dir, location))); isFile(s.path) {
+		t.set(s.at, "unpack", false)
+		return
+	}
+	if t.omitPrivate(s); s.isVolume {
+		t.warn(s.at, "If no service writes to it, add :ro wherever it is mounted: then each deploy brings your edits.",
+			"%s is data: the first deploy copies it, and later edits here do not arrive", t.relative(s.path))
+	}
+}
+
+// privateFiles returns the files from which the project takes passwords.
+func (t *translator) privateFiles() []string {
+	files := slices.Clone(t.project.envFiles)
+	for _, s := range t.project.spec.Secrets {
+		files = append(files, s.File)
+	}
+	for _, s := range t.project.spec.DisabledServices {
+		for _, f := range s.EnvFiles {
+			files = append(files, f.Path)
+		}
+	}
+	return files
+}
+
+// omitPrivate keeps a directory's private files on this machine, unless its ignore file asks for them.
+func (t *translator) omitPrivate(s *store) {
+	lines := []string{"/.git", ".env", ".env.*", "!.env.example", "!.env.sample", "!.env.dist"}
+	for _, file := range t.privateFiles() {
+		if rel, inside := below(s.path, file); inside {
+			lines = append(lines, "/"+strings.NewReplacer("[", `\[`, "*", `\*`, "?", `\?`).Replace(rel))
+		}
+	}
+	var private []string
+	rules, err := ignore.Load(s.path)
+	if err == nil {
+		private, err = rules.Overlooked(os.DirFS(s.path), lines)
+	}
+	if err != nil {
+		t.fail(s.at, "", "%v", err)
+	}
+	t.skips[filepath.Clean(s.path)] = func(rel string, isDir bool) bool { return slices.Contains(private, rel) || rules.Skips(rel, isDir) }
+	if len(private) > 0 {
+		t.omitted = append(t.omitted, fmt.Sprintf("list %q in %q", private, t.relative(s.path)+"/"+ignore.File))
+		t.warn(s.at, fmt.Sprintf("To send one, write !NAME into %s/%s. NAME alone ends this warning.", t.relative(s.path), ignore.File),
+			"%s is sent without %s", t.relative(s.path), strings.Join(private, ", "))
+	}
+}
+
+// Skips reports whether an entry stays out of the package whose absolute path is dir.
+func (m *Model) Skips(dir, rel string, isDir bool) bool {
+	return m.skips[dir] != nil && m.skips[dir](rel, isDir)
+}
