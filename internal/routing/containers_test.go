@@ -1,0 +1,38 @@
+package routing
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestSlotsCarryThePort(t *testing.T) {
+	t.Parallel()
+	for _, slot := range []Slot{1, slotsPerFront, slotsPerFront + 1, 5000} {
+		for _, port := range []uint16{1, 5432, 65535} {
+			if s, p, ok := SlotAt(slot.Front(), slot.Address(port)); !ok || s != slot || p != port {
+				t.Errorf("slot %d, port %d: %d, %d, %v", slot, port, s, p, ok)
+			}
+		}
+	}
+	if slot, _, ok := SlotAt(1, FirstSource); ok {
+		t.Errorf("%s is slot %d", FirstSource, slot)
+	}
+}
+
+func TestContainersWithoutACommonNetworkAreApart(t *testing.T) {
+	t.Parallel()
+	of := func(name string, container bool, networks ...string) service {
+		r := &state.Instance{}
+		r.System, r.Service, r.Spec.Launch.Container.Enabled, r.Network = "shop", name, container, &state.Network{Networks: networks}
+		return service{r.System, name, []*state.Instance{r}}
+	}
+	all := []service{of("db", true, "back"), of("api", true, "back", "default"), of("web", true), of("process", false)}
+	b := builder{networks: networksOf(all)}
+	for i, want := range [][]string{{"web.shop.internal"}, nil, {"db.shop.internal"}, nil} {
+		if got := b.apart(all[i].instances); !slices.Equal(got, want) {
+			t.Errorf("%s: %v", all[i].name, got)
+		}
+	}
+}
