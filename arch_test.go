@@ -84,13 +84,13 @@ var allowed = map[string]struct{ ours, others []string }{
 	"raftfsm":                  {[]string{"model/state", "raftfsm/logbridge", "raftfsm/codec", "raftfsm/diskwatch", "raftfsm/voting"}, []string{"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/hashicorp/go-hclog", "github.com/hashicorp/go-metrics", "github.com/fxamacker/cbor"}},
 	"mesh":                     {nil, []string{"github.com/quic-go/quic-go", "github.com/hashicorp/serf", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-hclog", "github.com/fxamacker/cbor", "golang.org/x/net", "golang.org/x/sys"}},
 	"activate":                 {[]string{"activate/runner", "model/state", "model/types"}, []string{"golang.org/x/sys"}},
-	"activate/address":         {[]string{"model/types", "activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
+	"activate/address":         {[]string{"model/types", "activate", "activate/internal/gateway"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":         {nil, []string{"golang.org/x/sys"}},
 	"activate/keeper/logs":     {nil, nil},
-	"activate/keeper":          {[]string{"activate/internal/oci", "model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/internal/sockhook", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
+	"activate/keeper":          {[]string{"activate/internal/oci", "model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/internal/gateway", "activate/internal/sockhook", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},
 	"activate/internal/oci":    {[]string{"activate/confine", "model/rights", "model/state"}, []string{"golang.org/x/sys", "github.com/moby/profiles/seccomp", "github.com/opencontainers/runtime-spec"}},
 	"activate/acceptor":        {nil, nil},
-	"activate/process":         {[]string{"activate/internal/firststart", "activate/internal/oci", "model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys", "github.com/moby/sys/user"}},
+	"activate/process":         {[]string{"activate/internal/firststart", "activate/internal/gateway", "activate/internal/oci", "model/rights", "activate/runner", "model/state", "model/types", "model/image", "activate", "activate/confine", "activate/keeper", "activate/registry", "activate/statedir"}, []string{"golang.org/x/sys", "github.com/moby/sys/user"}},
 
 	"node/internal/alerts":       {[]string{"model/health", "model/state", "node/api", "node/internal/notify", "node/peer", "node/trust", "node/view"}, nil},
 	"node/internal/notify":       {[]string{"activate/runner", "model/health", "model/state", "node/api"}, []string{"github.com/wneessen/go-mail"}},
@@ -117,6 +117,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/fileset":             {[]string{"activate", "activate/internal/firststart", "activate/registry", "activate/runner", "activate/statedir", "model/types"}, nil},
 	"internal/volumes":             {[]string{"model/image", "model/rights", "model/state"}, nil},
 
+	"activate/internal/gateway":  {[]string{"activate/internal/sockhook"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf", "github.com/vishvananda/netlink"}},
 	"activate/internal/sockhook": {nil, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 
 	// Modules with state, and what they share: programs run with a deadline, marks, a state that is a directory.
