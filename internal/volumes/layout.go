@@ -2,7 +2,9 @@
 package volumes
 
 import (
+	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -18,6 +20,10 @@ func Of(l state.Launch, declared []string) []state.Bind {
 	for _, m := range rights.Mounts(l) {
 		binds = append(binds, state.Bind{At: m.At})
 	}
+	for line := range strings.Lines(l.Container.Tmpfs) {
+		at, _, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
+		binds = append(binds, state.Bind{At: path.Clean(at)})
+	}
 	for _, at := range declared {
 		if !slices.ContainsFunc(binds, func(b state.Bind) bool { return replaces(b, at) }) {
 			all = append(all, state.Bind{At: at, Own: image.VolumeDir(at)})
@@ -32,10 +38,13 @@ func replaces(b state.Bind, declared string) bool {
 	return b.At == declared || b.IsVolume() && !b.ReadOnly && !b.NoSeed && strings.HasPrefix(declared, b.At+"/")
 }
 
-// Check refuses two volumes that would share a directory.
+// Check refuses a volume without a directory of its own.
 func Check(all []state.Bind) error {
 	first := map[string]string{}
 	for _, v := range all {
+		if !v.IsVolume() {
+			return errors.New("the image has a volume without a path")
+		}
 		if at, taken := first[v.Own]; taken && v.Own != "" {
 			return fmt.Errorf("volume %q at %s has the name that the image's volume %s gets: give one of them another name in a volume block", v.Own, at, v.At)
 		}

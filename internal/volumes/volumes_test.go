@@ -73,8 +73,19 @@ func TestVolumesShareNoDirectory(t *testing.T) {
 	if Check(layout("/data", state.Bind{Own: "data", At: "/srv"})) == nil {
 		t.Error("two volumes are called data")
 	}
+	if Check(Of(state.Launch{}, []string{""})) == nil {
+		t.Error("a volume has no name")
+	}
 	got := Locate(layout("", state.Bind{Own: "a", At: "/b"}, state.Bind{Own: "b", At: "/c"}), func(dir string) bool { return dir == "b" })
 	if got[0].Own != "a" || got[1].Own != "b" {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestTmpfsReplacesVolumeOfImage(t *testing.T) {
+	t.Parallel()
+	got := Of(state.Launch{Container: state.Container{Tmpfs: "/a/\n/b:size=1m"}}, []string{"/a", "/b", "/b/c"})
+	if len(got) != 1 || got[0].At != "/b/c" {
 		t.Errorf("%+v", got)
 	}
 }
