@@ -46,6 +46,9 @@ func (v volume) dir() string {
 // furnishVolumes makes and fills the volumes that are new.
 func furnishVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User) (err error) {
 	for _, v := range volumesOf(in, c) {
+		if err := v.stored.Check(); err != nil {
+			return err
+		}
 		if v.Shared == "" {
 			err = makeVolume(in, files, v, user)
 		} else if err = seedShared(files, v); err == nil {

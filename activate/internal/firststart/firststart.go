@@ -71,8 +71,16 @@ func (v Volume) Dir() string {
 	if v.Own != "" {
 		return filepath.Join(string(v.In), v.Own)
 	}
-	dir, _, _ := statedir.Place(v.In).Find() // using it tells what is wrong
+	dir, _, _ := statedir.Place(v.In).Find() // Check tells what is wrong
 	return cmp.Or(dir, statedir.Place(v.In).Live())
+}
+
+// Check refuses a shared volume whose place a service may have changed: root would follow its links.
+func (v Volume) Check() (err error) {
+	if v.Own == "" {
+		_, _, err = statedir.Place(v.In).Find()
+	}
+	return err
 }
 
 // Note returns the volume's note, or nil.
@@ -128,6 +136,9 @@ func (v Volume) Reset(n Note) error {
 			return err
 		}
 		return v.Forget()
+	}
+	if err := v.Check(); err != nil {
+		return err
 	}
 	dir := v.Dir() // it stays, because readers may have mounted it
 	entries, err := os.ReadDir(dir)
