@@ -130,6 +130,9 @@ func (s Spec) containerConfig() oci.Config {
 	c := oci.Config{Options: s.Launch.Container, Hostname: s.Container.Hostname, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: 0o022, Groups: inside.Groups,
 		UIDs: oci.Mapping{Main: inside.UID, Service: s.User.UID, Base: s.IDBase},
 		GIDs: oci.Mapping{Main: inside.GID, Service: s.User.GID, Base: s.IDBase}}
+	if s.Limits.NoCore { // Admit limits only process 1, but health checks and exec have the secrets too
+		c.Options.Ulimits = "core 1 1\n" + c.Options.Ulimits
+	}
 	if mask := s.umask(); mask >= 0 {
 		c.Umask = uint32(mask)
 	}
