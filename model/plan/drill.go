@@ -81,7 +81,8 @@ func DrillNodes(s, then *state.State, members []state.InstanceSpec, home string)
 		}
 		others = append(others, id)
 		for _, r := range members {
-			if !announces(n, state.AttrModules, r.Spec.Type) || (r.Spec.Launch.Image || r.Spec.Launch.Nix) && n.Attributes[state.AttrImages] == "no" {
+			if !announces(n, state.AttrModules, r.Spec.Type) || (r.Spec.Launch.Image || r.Spec.Launch.Nix) && n.Attributes[state.AttrImages] == "no" ||
+				r.Spec.Launch.Container.Enabled && !n.RunsContainers() {
 				lacks[id]++
 			}
 		}

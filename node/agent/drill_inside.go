@@ -249,7 +249,9 @@ func (c *scratchSite) start(ctx context.Context, m drill.Member) error {
 	}
 	c.tell(drill.Starting, m)
 	_, in := c.instance(m)
-	if err := c.module(m).Start(ctx, in); err != nil {
+	if err := c.module(m).Start(ctx, in); errors.Is(err, keeper.ErrContainer) { // that says nothing about the data
+		return activate.Untried(err)
+	} else if err != nil {
 		return err
 	}
 	return activate.Untried(c.route(ctx, m, in))
