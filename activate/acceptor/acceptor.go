@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -17,6 +18,23 @@ import (
 
 // socket is the descriptor that listens.
 const socket = 3
+
+// A client waits while the keeper starts this program as an acceptor. So it begins here, before the slow initialization of
+// packages that it does not need, such as the schema library of the Compose loader.
+func init() {
+	if len(os.Args) < 4 || os.Args[0] != "/proc/self/exe" || os.Args[1] != "accept" {
+		return
+	}
+	atOnce, err := strconv.Atoi(os.Args[2])
+	if err != nil || atOnce < 1 {
+		return // the command line reports it
+	}
+	if err := Run(atOnce, os.Args[3:]); err != nil {
+		fmt.Fprintln(os.Stderr, "isonomia:", err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
 
 // Run accepts connections and runs argv for each, at most atOnce at a time; other connections wait in the backlog. It
 // returns after TERM or INT, once all programs have ended.

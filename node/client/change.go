@@ -151,8 +151,9 @@ func (c *Client) findGarbage(ctx context.Context, ch *Change, d *Deployment) err
 
 // propose plans, asks and sends until the leader accepts a plan that is not stale.
 func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err error) {
+	plans := &approval{Client: c, change: ch}
 	for attempt := 0; ; attempt++ {
-		if d.Plan, err = c.approvedPlan(ctx, ch); err != nil {
+		if d.Plan, err = plans.next(ctx); err != nil {
 			return err
 		}
 		if d.Plan.Settled != nil {
@@ -168,7 +169,9 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 		if attempt >= cmp.Or(ch.Replans, defaultReplans) {
 			return amended(err, "", "others keep deploying this system; look at isonomia history and try again")
 		}
-		c.note("Somebody else deployed meanwhile. Planning again.")
+		if plans.withSecrets == nil {
+			c.note("Somebody else deployed meanwhile. Planning again.")
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -31,32 +32,54 @@ func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan
 	return plan, unset, err
 }
 
-// approvedPlan plans and asks. Only then does it set the secrets.
-func (c *Client) approvedPlan(ctx context.Context, ch *Change) (api.Plan, error) {
-	plan, unset, err := c.planWithSecrets(ctx, ch)
-	if err == nil && (!plan.Empty && plan.Settled == nil || len(unset) > 0) && ch.Approve != nil {
-		err = ch.Approve(plan)
+// setSecrets sets the secrets of an approved plan.
+func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, names []string) error {
+	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse that too, but after the secrets were overwritten
+		return &api.Error{Code: api.CodeConflict, Message: "this model has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which it would stop",
+			Hint: "Deploy it as another system with --system NAME, or add --replace."}
+	}
+	for _, name := range names {
+		if _, err := c.API.SetSecret(ctx, api.SecretRequest{System: plan.System, Name: name, Value: []byte(ch.Secrets[name])}); err != nil {
+			return err
+		}
+		c.note("Set the secret " + name + ".")
+	}
+	return nil
+}
+
+// covers reports whether a plan does nothing to services or ingresses that an approved one does not. approved may be nil.
+func covers(approved *api.Plan, plan api.Plan) bool {
+	return approved != nil && reflect.DeepEqual(approved.Ingress, plan.Ingress) && !slices.ContainsFunc(plan.Changes, func(a api.Change) bool {
+		return !slices.ContainsFunc(approved.Changes, func(b api.Change) bool { return a.Service == b.Service && a.Action == b.Action })
+	})
+}
+
+// approval gets consent for the plans of one change.
+type approval struct {
+	*Client
+	change *Change
+	// withSecrets is the plan for which secrets were set. The cluster restarts their users by itself, which makes that plan stale.
+	withSecrets *api.Plan
+}
+
+// next plans and asks. Only then does it set the secrets.
+func (a *approval) next(ctx context.Context) (api.Plan, error) {
+	plan, unset, err := a.planWithSecrets(ctx, a.change)
+	if err != nil {
+		return plan, err
+	}
+	if a.withSecrets != nil && len(unset) > 0 {
+		return plan, &api.Error{Code: api.CodeConflict, Message: "somebody else has just set the secret " + unset[0], Hint: "See isonomia secret history " + unset[0] + "."}
+	}
+	if a.change.Approve != nil && (len(unset) > 0 || !plan.Empty && plan.Settled == nil && !covers(a.withSecrets, plan)) {
+		err = a.change.Approve(plan)
 	}
 	if err != nil || len(unset) == 0 {
 		return plan, err
 	}
-	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse that too, but after the secrets were overwritten
-		return plan, &api.Error{Code: api.CodeConflict, Message: "this model has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which it would stop",
-			Hint: "Deploy it as another system with --system NAME, or add --replace."}
+	if err := a.setSecrets(ctx, a.change, plan, unset); err != nil {
+		return plan, err
 	}
-	for _, name := range unset {
-		if _, err := c.API.SetSecret(ctx, api.SecretRequest{System: plan.System, Name: name, Value: []byte(ch.Secrets[name])}); err != nil {
-			return plan, err
-		}
-		c.note("Set the secret " + name + ".")
-	}
-	// The cluster may have begun to restart their users, which makes the plan stale.
-	again, err := c.Plan(ctx, ch)
-	isNew := func(a api.Change) bool {
-		return !slices.ContainsFunc(plan.Changes, func(b api.Change) bool { return a.Service == b.Service && a.Action == b.Action })
-	}
-	if err == nil && ch.Approve != nil && slices.ContainsFunc(again.Changes, isNew) {
-		err = ch.Approve(again)
-	}
-	return again, err
+	a.withSecrets = &plan
+	return a.next(ctx)
 }

@@ -1,0 +1,65 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"strings"
+	"testing"
+)
+
+const composeFile = `name: my_shop
+x-shell: &shell
+  image: ./one.tar
+  stop_signal: SIGKILL
+  healthcheck: {test: "true"}
+  deploy: {update_config: {monitor: 1ms}}
+services:
+  setup:
+    image: ./one.tar
+    command: sh -c 'echo done > /data/setup'
+    volumes: ["shared:/data"]
+  My_DB:
+    <<: *shell
+    command: [sh, -c, 'echo "$$0" > /data/argument; exec sleep 1d', $DB_PASSWORD]
+    healthcheck: {test: cat /data/argument}
+    secrets: [key]
+  web:
+    <<: *shell
+    scale: 2
+    environment: {URL: "db://me:${DB_PASSWORD}@My_DB"}
+    volumes: ["shared:/data", "./conf/web.conf:/etc/web.conf", "./first:/first"]
+    depends_on:
+      setup: {condition: service_completed_successfully}
+      My_DB: {condition: service_healthy}
+volumes: {shared: }
+secrets: {key: {environment: DB_PASSWORD}}
+`
+
+func TestCompose_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc")
+	c := real(t, 1, WithoutInvariants()) // they ask test services
+	p := newVolumeProject(t, c.Node(0), "my-shop")
+	p.write(".env", "DB_PASSWORD=hush-one\n")
+	p.write("first/.env", "PRIVATE=1\n")
+	p.write("compose.yaml", composeFile)
+
+	plan := p.cli("plan", p.dir)
+	says(t, plan, 0, "DB_PASSWORD", "volume-shared")
+	if secrets, err := p.node.API().Secrets(t.Context(), p.system); err != nil || len(secrets) > 0 || strings.Contains(plan.Stdout+plan.Stderr, "hush") {
+		t.Fatalf("the plan has stored or shown a secret: %v, %v", secrets, err)
+	}
+	deployed(t, p.node.DeployDir(p.dir))
+	p.prints("web", "echo $URL; cat /data/setup /etc/web.conf /first/first; [ ! -e /first/.env ]", "db://me:hush-one@My_DB done v1 first")
+	p.prints("my-db", "cat /data/argument /run/secrets/key; echo kept > /data/row", "hush-one hush-one")
+	says(t, p.cli("snapshot", "my-db"), 0) // the image's volume is managed state
+	says(t, p.cli("deploy", "--yes", p.dir), 0, "Unchanged")
+
+	p.write(".env", "DB_PASSWORD=hush-two\n")
+	p.write("conf/web.conf", "v2\n")
+	says(t, p.cli("deploy", "--yes", p.dir), 0, "secret DB_PASSWORD changed")
+	p.prints("web", "echo $URL; cat /etc/web.conf", "db://me:hush-two@My_DB v2")
+	p.prints("my-db", "cat /data/row /run/secrets/key", "kept hush-two")
+
+	p.write("compose.yaml", strings.Replace(composeFile, "environment: DB_PASSWORD", "external: true, name: absent", 1))
+	says(t, p.cli("plan", p.dir), ExitFailed, "compose.yaml:16:", "secrets: [key]", `secret "absent" is not set`)
+}
