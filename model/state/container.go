@@ -33,7 +33,7 @@ type Container struct {
 	// ShmSize is the size of /dev/shm in bytes; 0 = 64 MiB.
 	ShmSize int64 `cbor:"9,keyasint,omitempty" json:"shm_size,omitempty"`
 	// MemoryLimit, in bytes, and CoresLimit, in thousandths, replace the limits that follow from Needs. They reserve nothing.
-	MemoryLimit int64 `cbor:"20,keyasint,omitempty" json:"memory_limit,omitempty"`
+	MemoryLimit int64 `cbor:"22,keyasint,omitempty" json:"memory_limit,omitempty"`
 	CoresLimit  int64 `cbor:"21,keyasint,omitempty" json:"cores_limit,omitempty"`
 	// Sysctls lists settings of the kernel: "net.core.somaxconn=1024".
 	Sysctls string `cbor:"10,keyasint,omitempty" json:"sysctls,omitempty"`
