@@ -40,7 +40,7 @@ func TestContainerNetwork_Long(t *testing.T) {
 	model := networkedContainer("db", serve+"cat", "", "networks = [\"back\"]\naliases = [\"My_DB.local\"]") +
 		networkedContainer("api", serve+"busybox nc ${dep.db.host} 7", "", "networks = [\"back\", \"default\"]\nconnects_to = [\"db\"]") +
 		networkedContainer("web", serve+"busybox nc api 7", `extra_hosts = ["node=host-gateway"]`,
-			"port \"echo\" {\nnumber = 7007\nto = 7\n}\nport \"http\" {\nnumber = 7080\nto = 80\nexpose = \"cluster\"\n}") + `
+			"port \"echo\" {\nassign = 7007\nto = 7\n}\nport \"http\" {\nassign = 7080\nto = 80\nexpose = \"cluster\"\n}") + `
 service "plain" {
   type = "process"
   run { command = ["/bin/sleep", "9999"] }

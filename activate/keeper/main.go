@@ -20,6 +20,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/priority"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -213,6 +214,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	k.stopAll(func(Spec) time.Duration { return 0 })
 	k.proxy.close()
 	if !h.replaced() {
+		_ = os.Remove(filepath.Join(handoff.Dir(h.dir), handoff.ContainersName))
 		_ = os.Remove(socketPath(h.dir))
 	}
 	l.Close()
