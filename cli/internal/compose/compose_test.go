@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
@@ -89,6 +90,14 @@ func TestOnlyImagesWithDataGetState(t *testing.T) {
 	p := load(t, web+"    volumes: ['./data:/data/']\n    tmpfs: /tmp\n    network_mode: host", nil)
 	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/data", "/tmp"}}}), "!state { } run")
 	has(t, p.Translate(map[string]image.Config{"web": {Volumes: []string{"/more"}, Ports: []string{"80/tcp"}}}), "state { } run", "assign = 80")
+}
+
+func TestHealthCheckMergesWithTheImages(t *testing.T) {
+	t.Parallel()
+	images := map[string]image.Config{"web": {Shell: []string{"bash", "-c"}, Health: &image.Health{Test: []string{"CMD", "a"}, StartPeriod: time.Minute, Retries: 7}}}
+	has(t, load(t, web+"    healthcheck: {test: b, timeout: 1s}", nil).Translate(images), `["bash", "-c", "b"] interval = "30s" timeout = "1s" retries = 7 start_period = "1m0s"`)
+	has(t, load(t, web, nil).Translate(images), "!start_deadline")
+	has(t, load(t, web+"    healthcheck: {disable: true}", nil).Translate(images), "disabled = true", "start_deadline")
 }
 
 func TestValuesStayText(t *testing.T) {

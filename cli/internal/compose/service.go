@@ -146,7 +146,7 @@ func (t *translator) program(s *service) {
 	if !s.isJob && !s.extension.has("on_demand") {
 		t.set(t.either(s, "restart", "deploy", "restart_policy"), "restart", restartPolicy(s))
 	}
-	if t.pass(s.extension, "start_deadline"); !s.extension.has("start_deadline") && !s.isJob && s.HealthCheck == nil {
+	if t.pass(s.extension, "start_deadline"); !s.extension.has("start_deadline") && !s.isJob && !s.hasHealthCheck() {
 		t.set(s.at, "start_deadline", startDeadline)
 	}
 	env := map[string]expression{}
@@ -296,21 +296,40 @@ func (t *translator) health(s *service) {
 		return
 	}
 	t.block(at, "health", "", func() {
-		if h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE" {
+		if !s.hasHealthCheck() {
 			t.set(at, "disabled", true)
 			return
 		}
-		interval, timeout, retries := duration(h.Interval), duration(h.Timeout), *cmp.Or(h.Retries, new(uint64))
-		if len(h.Test) > 0 { // else the image's check and times apply
-			interval, timeout, retries = cmp.Or(interval, healthInterval), cmp.Or(timeout, healthTimeout), cmp.Or(retries, healthRetries)
-			shell := map[string][]string{"CMD-SHELL": {"/bin/sh", "-c"}}[h.Test[0]]
-			t.command(at.in("test"), slices.Concat(shell, h.Test[1:]))
+		var base image.Health // without a test, the node takes the rest from the image
+		if len(h.Test) > 0 {
+			base = *cmp.Or(s.image.Health, &base)
+			base.Interval, base.Timeout, base.Retries = cmp.Or(base.Interval, healthInterval), cmp.Or(base.Timeout, healthTimeout), cmp.Or(base.Retries, healthRetries)
+			t.command(at.in("test"), s.healthCommand())
 		}
-		t.optional(at.in("interval"), "interval", interval)
-		t.optional(at.in("timeout"), "timeout", timeout)
-		t.optional(at.in("retries"), "retries", retries)
-		t.optional(at.in("start_period"), "start_period", duration(h.StartPeriod))
+		t.optional(at.in("interval"), "interval", cmp.Or(duration(h.Interval), base.Interval))
+		t.optional(at.in("timeout"), "timeout", cmp.Or(duration(h.Timeout), base.Timeout))
+		t.optional(at.in("retries"), "retries", cmp.Or(*cmp.Or(h.Retries, new(uint64)), uint64(base.Retries)))
+		t.optional(at.in("start_period"), "start_period", cmp.Or(duration(h.StartPeriod), base.StartPeriod))
 	})
+}
+
+// hasHealthCheck reports whether the file or the image has a check, whose times then limit the start.
+func (s *service) hasHealthCheck() bool {
+	if h := s.HealthCheck; h != nil {
+		return !h.Disable && slices.Index(h.Test, "NONE") != 0
+	}
+	return s.image.Health != nil && len(s.image.Health.Test) > 1
+}
+
+func (s *service) healthCommand() []string {
+	switch test := s.HealthCheck.Test; {
+	case test[0] != "CMD-SHELL":
+		return test[1:]
+	case len(s.image.Shell) > 0:
+		return slices.Concat(s.image.Shell, []string(test[1:]))
+	default:
+		return append([]string{"/bin/sh", "-c"}, test[1:]...)
+	}
 }
 
 func duration(d *types.Duration) time.Duration { return time.Duration(*cmp.Or(d, new(types.Duration))) }
