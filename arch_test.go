@@ -135,7 +135,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"internal/routing":      {[]string{"model/plan", "model/reconcile", "model/state", "model/types"}, nil},
 	"internal/graph":        {[]string{"model/config", "model/plan", "model/quantity", "model/state", "model/types", "node/api"}, nil},
 	"cli/internal/diagram":  {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},
-	"cli/internal/compose":  {[]string{"cli/internal/hcltext", "model/config", "model/config/language", "model/image", "model/state", "model/suggest"}, []string{"github.com/compose-spec/compose-go", "github.com/hashicorp/hcl", "github.com/sirupsen/logrus", "go.yaml.in/yaml"}},
+	"cli/internal/compose":  {[]string{"cli/internal/hcltext", "model/config", "model/config/language", "model/config/syntax", "model/image", "model/state", "model/suggest"}, []string{"github.com/compose-spec/compose-go", "github.com/sirupsen/logrus", "go.yaml.in/yaml"}},
 	"cli/internal/hcltext":  {},
 	"cli/internal/scaffold": {[]string{"cli/internal/hcltext", "model/config", "model/state"}, []string{"golang.org/x/text"}},
 	"cli/internal/catalog":  {[]string{"cli/internal/diagram", "cli/words", "model/state", "node/api"}, nil},

@@ -70,7 +70,7 @@ func (c *console) initProject(dir string) (r initResult, err error) {
 		r.Notes = append([]string{assumed}, r.Notes...)
 	}
 	if file := compose.FileIn(dir); file != "" {
-		r.Notes = append([]string{"There is a Compose file, which needs no model: isonomia deploy " + shellword.Quote(filepath.ToSlash(file)) +
+		r.Notes = append([]string{c.hinted("There is a Compose file, which needs no model: isonomia deploy ") + shellword.Quote(filepath.ToSlash(file)) +
 			". To deploy it by its directory, remove " + scaffold.ModelFile + "."}, r.Notes...)
 	}
 	r.Next = c.stepsAfterInit(r.Guess, dir)

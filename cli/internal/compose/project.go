@@ -142,7 +142,7 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 		p.spec.Services[name] = s
 	}
 	if len(p.spec.Services) == 0 {
-		p.fail(place{"services"}, "Add one, or enable some with --profile. To stop all services, use isonomia undeploy.", "the project has no service to run")
+		p.fail(place{"services"}, "Add one, or enable some with --profile. To stop all services, undeploy the system.", "the project has no service to run")
 	}
 	p.reportKeys(found)
 	return nil

@@ -290,7 +290,7 @@ func (t *translator) secretText(name string) string {
 	case s.File != "":
 		raw, err := readRegular(s.File, state.MaxSecret)
 		if s.Content = string(raw); err != nil {
-			t.fail(at.in("file"), "Correct that, or write external: true and use isonomia secret set.", "%v", err)
+			t.fail(at.in("file"), "Correct that, or write external: true and set the secret in the cluster.", "%v", err)
 		}
 	case s.Content == "":
 		t.fail(at.in("environment"), "Set it in .env.", "the variable %s is not set", s.Environment)

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/hcl/v2/hclwrite"
-
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -90,7 +89,7 @@ func (t *translator) write(images map[string]image.Config) {
 
 // parse checks the model as a node will.
 func (t *translator) parse() {
-	t.Source = state.Source{Files: map[string][]byte{ModelFile: hclwrite.Format([]byte(t.text.String()))}}
+	t.Source = state.Source{Files: map[string][]byte{ModelFile: syntax.Format([]byte(t.text.String()))}}
 	parsed, diags := config.ParseKnown(t.Source)
 	for _, d := range diags {
 		d.Subject = t.origin(d.Subject.Line)
