@@ -145,7 +145,7 @@ func (k *keeper) mainEnded(in *instance, ws syscall.WaitStatus, left bool) {
 		e.Code, e.Signal = -1, ws.Signal()
 	}
 	in.mu.Lock()
-	e.Unleased = in.unleased
+	e.Unleased, e.Stopped = in.unleased, in.stopped
 	in.exit, in.state = e, Stopping
 	in.mu.Unlock()
 	k.changed(in.spec.ID)

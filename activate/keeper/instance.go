@@ -48,6 +48,7 @@ type instance struct {
 	bounded  bool          // it has a hard deadline: EXTEND_TIMEOUT_USEC is ignored
 	final    uint64        // the count of dropped lines, fixed at Exited
 	gone     chan struct{} // closed at Exited
+	stopped  bool          // it was told to end
 	thaw     *time.Timer   // ends a pause; nil: there is none
 }
 
@@ -64,7 +65,7 @@ func (in *instance) status() Status {
 	return Status{
 		ID: in.spec.ID, State: in.state, PID: cmp.Or(in.heir, in.pid), StartedAt: in.started.UTC(), Age: time.Since(in.started),
 		Notified: in.notices.any, Ready: in.notices.ready, Text: in.notices.text, Exit: in.exit,
-		Reloading: in.notices.reloading, Hung: in.notices.hung, Until: in.notices.until,
+		Reloading: in.notices.reloading, Hung: in.notices.hung, Until: in.notices.until, Delegate: in.notices.delegate,
 		Dropped: in.dropped(), Ports: in.spec.Ports, Woken: in.spec.Woken,
 	}
 }
@@ -169,7 +170,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	argv, env := spec.withSockets(len(files) - firstHanded)
 	attr := &syscall.ProcAttr{
 		Dir: spec.Dir, Sys: sys,
-		Env: append([]string{markName + "=" + k.home.mark + ":" + spec.ID}, env...),
+		Env: k.withMark(spec.ID, env),
 	}
 	for _, f := range files {
 		attr.Files = append(attr.Files, f.Fd())
@@ -219,7 +220,7 @@ func (in *instance) discard() {
 func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 	var notices sync.WaitGroup
 	if in.notify != nil {
-		notices.Go(func() { readNotify(in.notify, func(n notice) { k.noticed(in, n) }) })
+		notices.Go(func() { readNotify(in.notify, func(n notice, pid int) { k.noticed(in, n, pid) }) })
 	}
 	if err := in.group.OnOutOfMemory(func() { in.family.signal(syscall.SIGKILL) }); err != nil {
 		k.log.Warn("cannot watch for out-of-memory kills: the service's other processes would keep running", "id", in.spec.ID, "error", err)
@@ -249,6 +250,7 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 // stop tells in to end, or to end sooner. It does not wait.
 func (in *instance) stop(grace time.Duration) {
 	in.mu.Lock()
+	in.stopped = true
 	if in.frozen { // another node may have taken over, so it must not run again
 		grace = 0
 	}

@@ -9,11 +9,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 	"unicode/utf8"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -62,9 +65,12 @@ type notice struct {
 	ping, hung                 bool // WATCHDOG=1, WATCHDOG=trigger
 	text                       string
 	hasText                    bool
-	more                       time.Duration // EXTEND_TIMEOUT_USEC
-	main                       int           // MAINPID
-	barrier                    string        // the keeper's own: see settled
+	more                       time.Duration      // EXTEND_TIMEOUT_USEC
+	main                       int                // MAINPID
+	barrier                    string             // the keeper's own: see settled
+	flush                      bool               // BARRIER=1
+	timeout                    time.Duration      // WATCHDOG_USEC
+	access                     state.NotifyAccess // NOTIFYACCESS
 }
 
 // parseNotify reads one message: lines NAME=value. It skips unknown lines. Pure.
@@ -89,11 +95,31 @@ func parseNotify(b []byte) notice {
 			}
 		case "MAINPID":
 			n.main, _ = strconv.Atoi(value)
+		case "WATCHDOG_USEC":
+			n.timeout = parseWatchdog(value)
+		case "BARRIER":
+			n.flush = value == "1"
+		case "NOTIFYACCESS":
+			if access := state.NotifyAccess(value); slices.Contains([]state.NotifyAccess{state.NotifyNone, state.NotifyMain, state.NotifyAll}, access) {
+				n.access = access
+			}
 		case barrierName:
 			n.barrier = value
 		}
 	}
 	return n
+}
+
+// parseWatchdog returns 0 for what is no number.
+func parseWatchdog(text string) time.Duration {
+	usec, err := strconv.ParseUint(text, 10, 64)
+	switch {
+	case err != nil:
+		return 0
+	case usec == 0 || usec > uint64(maxWatchdog/time.Microsecond):
+		return watchdogOff
+	}
+	return max(time.Duration(usec)*time.Microsecond, minWatchdog)
 }
 
 func cutText(s string) string {
@@ -124,7 +150,7 @@ func listenNotify(path string, user *User) (*net.UnixConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on notify socket: %w", err)
 	}
-	err = os.Chmod(path, 0o600)
+	err = errors.Join(passCredentials(conn), os.Chmod(path, 0o600))
 	if err == nil && user != nil {
 		err = os.Lchown(path, int(user.UID), int(user.GID))
 	}
@@ -136,9 +162,14 @@ func listenNotify(path string, user *User) (*net.UnixConn, error) {
 }
 
 // readNotify hands over every message until conn is closed.
-func readNotify(conn *net.UnixConn, take func(notice)) {
+func readNotify(conn *net.UnixConn, take func(n notice, pid int)) {
+	pid := 0
+	read := func(fd int, buf []byte) (n int, err error) {
+		n, pid, err = receive(fd, buf)
+		return n, err
+	}
 	for {
-		err := readSome(conn, func(b []byte) { take(parseNotify(b)) })
+		err := readBy(conn, read, func(b []byte) { take(parseNotify(b), pid) })
 		if err != nil && !errors.Is(err, io.EOF) { // EOF is an empty message
 			return
 		}
@@ -154,33 +185,44 @@ type notices struct {
 	dog                                   *time.Timer // nil: it has never sent WATCHDOG=1
 	barrier                               string      // the last one that was seen
 	seen                                  chan struct{}
+	delegate                              Delegate
+	terms                                 notifyTerms
+	startUntil                            time.Duration // until, as it was at READY=1: time that was asked for the start does not delay the watchdog afterwards
 }
 
-// noticed handles a notify message of in.
-func (k *keeper) noticed(in *instance, n notice) {
+// noticed handles a message that process pid has sent to the socket of in.
+func (k *keeper) noticed(in *instance, n notice, pid int) {
+	if n.barrier != "" || n.flush {
+		in.reached(n.barrier)
+		return
+	}
+	pid, speaks := in.judge(pid)
+	if speaks == forNobody {
+		return
+	}
 	in.mu.Lock()
 	before := in.notices
 	now := &in.notices
-	now.any = now.any || n.barrier == ""
-	now.ready = now.ready || n.ready
-	now.reloading = n.reloading || now.reloading && !n.ready
-	now.stopping = now.stopping || n.stopping
+	if speaks == forService {
+		now.takeFromService(n)
+		k.feed(in, n, 0)
+	} else {
+		now.takeFromDelegate(n, pid)
+		k.feed(in, n, pid)
+	}
 	if n.hasText {
 		now.text = n.text
+	}
+	if n.ready && !now.stopping && in.state == Running {
+		now.startUntil = now.until
 	}
 	if n.more > 0 {
 		now.until = time.Since(in.started) + n.more
 	}
-	if n.main > 0 {
+	if n.main > 0 && (speaks == forService || now.terms.Named == 0) {
 		now.main = n.main
 	}
-	if n.barrier != "" && n.barrier == now.barrier {
-		close(now.seen)
-	}
-	if n.ping || n.hung {
-		now.hung = n.hung
-		k.watchdog(in)
-	}
+	before.terms = now.terms // they are in no status
 	matters := now.stopping != before.stopping || now.until != before.until
 	news := *now != before
 	in.mu.Unlock()
@@ -195,42 +237,14 @@ func (k *keeper) noticed(in *instance, n notice) {
 	}
 }
 
-// watchdogSteps is the number of timers, one after the other, that make up Spec.Watchdog. A stall of the machine then counts as one
-// step at most, and the program has time to speak afterwards. A step that ends during a Pause does not count.
-const watchdogSteps = 10
-
-// watchdog waits for the next WATCHDOG=1 from now on. Called with in.mu held.
-func (k *keeper) watchdog(in *instance) {
-	step := in.spec.Watchdog / watchdogSteps
-	switch in.silent = 0; {
-	case step <= 0:
-	case in.notices.dog != nil:
-		in.notices.dog.Reset(step)
-	default:
-		in.notices.dog = time.AfterFunc(step, func() {
-			if in.staysSilent(step) {
-				k.changed(in.spec.ID)
-			}
-		})
-	}
-}
-
-// staysSilent counts a step of the watchdog, and begins the next. It reports whether that was the last, so that the start is hung.
-func (in *instance) staysSilent(step time.Duration) bool {
+// reached ends the wait of settled, if that has sent the barrier.
+func (in *instance) reached(barrier string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.state == Exited {
-		return false
+	if barrier != "" && barrier == in.notices.barrier {
+		close(in.notices.seen)
+		in.notices.barrier = ""
 	}
-	if in.thaw == nil && !in.frozen {
-		in.silent++
-	}
-	if in.silent < watchdogSteps {
-		in.notices.dog.Reset(step)
-		return false
-	}
-	in.notices.hung = true
-	return true
 }
 
 // asked returns whether a start has sent STOPPING=1, and the deadline that it asked for with EXTEND_TIMEOUT_USEC.

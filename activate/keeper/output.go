@@ -134,7 +134,10 @@ func (o *output) patient(i int, unfinished bool) bool {
 }
 
 // readSome waits until f has data and hands it over in a shared buffer. The wait itself holds no buffer.
-func readSome(f syscall.Conn, take func([]byte)) error {
+func readSome(f syscall.Conn, take func([]byte)) error { return readBy(f, unix.Read, take) }
+
+// readBy is readSome with another system call.
+func readBy(f syscall.Conn, read func(fd int, buf []byte) (int, error), take func([]byte)) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return err
@@ -145,7 +148,7 @@ func readSome(f syscall.Conn, take func([]byte)) error {
 		defer still.RUnlock()
 		buf := readBuffers.Get().(*[]byte)
 		defer readBuffers.Put(buf)
-		n, err := unix.Read(int(fd), *buf)
+		n, err := read(int(fd), *buf)
 		switch {
 		case errors.Is(err, unix.EAGAIN):
 			return false

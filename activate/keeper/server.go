@@ -217,6 +217,12 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		if err := s.k.network.receive(req.ID, req.Part); err != nil {
 			return err
 		}
+	case opEnvironment:
+		env, err := s.k.environment(req.ID)
+		if err != nil {
+			return err
+		}
+		return send(c, reply{Environment: env})
 	case opOwner:
 		id, err := s.k.owner(req.PID)
 		if err != nil {

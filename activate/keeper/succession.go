@@ -72,6 +72,8 @@ type bequest struct {
 	Watched bool      `json:"watched,omitempty"`
 	Notify  int       `json:"notify,omitempty"`
 	Dropped uint64    `json:"dropped,omitempty"`
+
+	Terms notifyTerms `json:"terms,omitzero"`
 }
 
 // Understands reports whether this program can read a will of that version.
@@ -269,7 +271,7 @@ func (in *instance) bequeath(open *inheritance) (b bequest, err error) {
 	b = bequest{Spec: in.spec, Status: in.status()}
 	b.Dropped = b.Status.Dropped
 	in.mu.Lock()
-	b.Main, b.Watched = in.notices.main, in.notices.dog != nil
+	b.Main, b.Watched, b.Terms = in.notices.main, in.notices.dog != nil, in.notices.terms
 	in.mu.Unlock()
 	if b.Status.State == Exited {
 		return b, nil
@@ -397,8 +399,9 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 func (k *keeper) adopt(b bequest) error {
 	st := b.Status
 	in := &instance{spec: b.Spec, pid: st.PID, started: time.Now().Add(-st.Age), state: st.State, exit: st.Exit,
-		notices: notices{any: st.Notified, ready: st.Ready, text: st.Text, reloading: st.Reloading, hung: st.Hung, until: st.Until, main: b.Main},
-		final:   b.Dropped, stops: make(chan time.Duration, 1), said: make(chan struct{}, 1), gone: make(chan struct{})}
+		notices: notices{any: st.Notified, ready: st.Ready, text: st.Text, reloading: st.Reloading, hung: st.Hung, until: st.Until, main: b.Main,
+			delegate: st.Delegate, terms: b.Terms},
+		final: b.Dropped, stops: make(chan time.Duration, 1), said: make(chan struct{}, 1), gone: make(chan struct{})}
 	path := logs.Path(b.Spec.LogDir, b.Spec.LogName)
 	if st.State == Exited {
 		in.out = newOutput(newLogFile(path))
@@ -421,6 +424,9 @@ func (k *keeper) adopt(b bequest) error {
 		f.Close()
 		if err == nil {
 			in.notify, _ = c.(*net.UnixConn)
+		}
+		if in.notify != nil {
+			err = passCredentials(in.notify) // an earlier release did not ask for them
 		}
 		failed = err
 	}

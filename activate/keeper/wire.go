@@ -15,11 +15,10 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -78,6 +77,7 @@ const (
 	opArm         = "arm"
 	opSetNetwork  = "set_network"
 	opRedirects   = "redirects"
+	opEnvironment = "environment"
 )
 
 // Error codes of the wire and the sentinels that they stand for on both sides. Never renamed, never reused.
@@ -149,6 +149,8 @@ type Spec struct {
 	// Notify, if set, is the absolute path of a datagram socket that the keeper makes for sd_notify messages; see
 	// Client.NotifyPath. Its directory must belong to the keeper's user.
 	Notify string `json:"notify,omitempty"`
+	// NotifyAccess says whose messages count; "": those of everybody who may write to the socket.
+	NotifyAccess state.NotifyAccess `json:"notify_access,omitempty"`
 	// Grace is how long processes may outlive the main one after it ended by itself, between TERM and KILL.
 	Grace time.Duration `json:"grace_ns"`
 	// Watchdog is how long a program that has sent WATCHDOG=1 may be silent before it counts as hung; 0: for ever.
@@ -239,6 +241,8 @@ type Status struct {
 	Notified bool   `json:"notified,omitempty"`
 	Ready    bool   `json:"ready,omitempty"`
 	Text     string `json:"text,omitempty"`
+	// Delegate is the last process that has spoken only for itself.
+	Delegate Delegate `json:"delegate,omitzero"`
 	// Reloading: it has sent RELOADING=1, and no READY=1 since. Hung: it sent WATCHDOG=trigger, or stopped sending WATCHDOG=1.
 	Reloading bool `json:"reloading,omitempty"`
 	Hung      bool `json:"hung,omitempty"`
@@ -258,6 +262,8 @@ type Exit struct {
 	After  time.Duration  `json:"after_ns"` // since the start, monotonic
 	// Unleased: it was told to end because the node's lease was over.
 	Unleased bool `json:"unleased,omitempty"`
+	// Stopped says that it was told to end.
+	Stopped bool `json:"stopped,omitempty"`
 	// Left says that the main process ended unasked and left other processes running.
 	Left bool `json:"left,omitempty"`
 	// OutOfMemory says that the kernel killed one of its processes for lack of memory. Memory is the limit in bytes; 0: none.
@@ -324,9 +330,10 @@ type reply struct {
 	Memory      int64           `json:"memory,omitempty"`
 	Proxy       ProxyStatus     `json:"proxy,omitzero"`
 	// Measured and Traffic answer measure.
-	Measured  []Measurement         `json:"measured,omitempty"`
-	Traffic   []address.PortTraffic `json:"traffic,omitempty"`
-	Redirects bool                  `json:"redirects,omitempty"`
+	Measured    []Measurement         `json:"measured,omitempty"`
+	Traffic     []address.PortTraffic `json:"traffic,omitempty"`
+	Redirects   bool                  `json:"redirects,omitempty"`
+	Environment *Environment          `json:"environment,omitempty"`
 	// LeasedUntil answers extend.
 	LeasedUntil time.Duration `json:"until_ns,omitempty"`
 }
@@ -413,7 +420,7 @@ func parseRequest(body []byte) (request, error) {
 	}
 	switch r.Op {
 	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opRedirects, opSetProxy, opProxy:
-	case opStop, opForget, opTail, opConnections, opPause, opMemory, opSetNetwork:
+	case opStop, opForget, opTail, opConnections, opPause, opMemory, opEnvironment, opSetNetwork:
 		if r.ID == "" {
 			return request{}, fmt.Errorf("%w: %s without an id", ErrBadRequest, r.Op)
 		}
@@ -521,7 +528,7 @@ func plain(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0
 
 // stopSignal returns the signal that stops the main process; 0 if there is no signal of that name.
 func (s *Spec) stopSignal() syscall.Signal {
-	return unix.SignalNum(cmp.Or(s.Launch.StopSignal, "SIGTERM"))
+	return syscall.Signal(image.SignalNumber(cmp.Or(s.Launch.StopSignal, "SIGTERM")))
 }
 
 // umask returns the mask as a number; -1 if the specification has none.

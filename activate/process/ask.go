@@ -14,6 +14,11 @@ const maxSaid = 4 << 10
 
 // Ask runs a short command beside the process pid (see Beside.Run), and returns its truncated output and its exit code.
 func Ask(ctx context.Context, pid int, argv []string) (said string, code int, err error) {
+	return Beside{Argv: argv}.Ask(ctx, pid)
+}
+
+// Ask is Run for a short command without input. It also returns the truncated output.
+func (b Beside) Ask(ctx context.Context, pid int) (said string, code int, err error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return "", 0, err
@@ -30,7 +35,8 @@ func Ask(ctx context.Context, pid int, argv []string) (said string, code int, er
 		heard <- strings.TrimSpace(strings.ToValidUTF8(string(text), "?"))
 		_, _ = io.Copy(io.Discard, r)
 	}()
-	code, err = Beside{Argv: argv, Stdin: null, Stdout: w, Stderr: w}.Run(ctx, pid)
+	b.Stdin, b.Stdout, b.Stderr = null, w, w
+	code, err = b.Run(ctx, pid)
 	w.Close()
 	_ = r.SetReadDeadline(time.Now().Add(time.Second)) // a background process may keep the pipe open
 	return <-heard, code, errors.Join(err, ctx.Err())

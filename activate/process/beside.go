@@ -19,6 +19,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 )
@@ -29,6 +30,9 @@ type Beside struct {
 	Argv                  []string
 	Stdin, Stdout, Stderr *os.File
 	Terminal              string // the value of TERM if the three files are a terminal; else ""
+
+	// Given is what the service was started with. If it is nil, what the process has now must do.
+	Given *keeper.Environment
 }
 
 // Run runs the command with the environment, user, working directory, namespaces and cgroup of process pid. So the command ends with the
@@ -79,20 +83,17 @@ func (b Beside) run(ctx context.Context, pid int) (int, error) {
 		return b.runIn(ctx, container, pid)
 	}
 	proc := filepath.Join("/proc", strconv.Itoa(pid))
-	raw, err := os.ReadFile(filepath.Join(proc, "environ"))
+	given, err := b.environment(proc)
 	if err != nil {
 		return 0, fmt.Errorf("read the environment of process %d: %w", pid, err)
 	}
-	env := slices.DeleteFunc(strings.Split(strings.TrimRight(string(raw), "\x00"), "\x00"), func(v string) bool {
+	dir := given.Dir
+	env := slices.DeleteFunc(slices.Clone(given.Variables), func(v string) bool {
 		return slices.ContainsFunc(unheard, func(name string) bool { return strings.HasPrefix(v, name) })
 	})
 	env = append(env, b.Env...)
 	if b.Terminal != "" {
 		env = append(env, "TERM="+b.Terminal)
-	}
-	dir, err := os.Readlink(filepath.Join(proc, "cwd"))
-	if err != nil {
-		return 0, fmt.Errorf("find the working directory of process %d: %w", pid, err)
 	}
 	who, err := credentialOf(proc)
 	if err != nil {
@@ -118,6 +119,18 @@ func (b Beside) run(ctx context.Context, pid int) (int, error) {
 	}
 	cmd := &exec.Cmd{Path: argv[0], Args: b.Argv, Env: env, Dir: dir, SysProcAttr: sys, Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr}
 	return runUntil(ctx, cmd)
+}
+
+func (b Beside) environment(proc string) (*keeper.Environment, error) {
+	if b.Given != nil {
+		return b.Given, nil
+	}
+	raw, err := os.ReadFile(filepath.Join(proc, "environ"))
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.Readlink(filepath.Join(proc, "cwd"))
+	return &keeper.Environment{Variables: strings.Split(strings.TrimRight(string(raw), "\x00"), "\x00"), Dir: dir}, err
 }
 
 // bornBeside sets up sys to fork into the control group of process pid. Call done after the fork.

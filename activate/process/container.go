@@ -215,8 +215,10 @@ func (b Beside) runIn(ctx context.Context, container oci.Bundle, pid int) (int, 
 }
 
 // probeContainer runs a health command in a container.
-func probeContainer(ctx context.Context, pid int, argv []string) error {
-	said, code, err := Ask(ctx, pid, argv)
+func probeContainer(ctx context.Context, pid int, argv, env []string) error {
+	// Only what a drill adds is not in the container's own environment.
+	added := slices.DeleteFunc(slices.Clone(env), func(entry string) bool { return !strings.HasPrefix(entry, "ISONOMIA_ADDRESS_") })
+	said, code, err := Beside{Argv: argv, Env: added}.Ask(ctx, pid)
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("health command %q: no answer in time%s", argv[0], lastLine([]byte(said)))

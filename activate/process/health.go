@@ -49,7 +49,8 @@ func newProbe(in activate.Instance) (probe, error) {
 	case h.Notify:
 		return nil, nil
 	case len(h.Command) > 0:
-		return probeCommand(in)
+		check, err := probeCommand(in)
+		return func(ctx context.Context, pid int) error { return fromImage(h, check(ctx, pid)) }, fromImage(h, err)
 	}
 	name, err := healthPort(in)
 	if err != nil {
@@ -109,15 +110,25 @@ func dial(ctx context.Context, s activate.Spec, name string) (net.Conn, error) {
 func probeAllPorts(in activate.Instance) probe {
 	began := time.Now()
 	return inItsNetwork(in, func(ctx context.Context, s activate.Spec) error {
+		var closed error
+		open := false
 		for _, name := range sortedPorts(s) {
 			err := probePort(ctx, s, name)
 			if err != nil && (time.Since(began) < min(3*aliveFor, in.Spec.ReadyWithin()/2) || !activate.TakesDatagrams(s.Host, s.Ports[name])) {
-				return err
+				closed = cmp.Or(closed, err)
+			} else {
+				open = true
 			}
 		}
-		return nil
+		if closed != nil && open {
+			return partlyOpenError{closed}
+		}
+		return closed
 	})
 }
+
+// partlyOpenError is the error of one port while another one is open.
+type partlyOpenError struct{ error }
 
 func probePort(ctx context.Context, s activate.Spec, name string) error {
 	c, err := dial(ctx, s, name)
@@ -210,7 +221,7 @@ func probeCommand(in activate.Instance) (probe, error) {
 	}
 	return func(ctx context.Context, pid int) error {
 		if isContainer(in) {
-			return probeContainer(ctx, pid, argv)
+			return probeContainer(ctx, pid, argv, env)
 		}
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		cmd.Env, cmd.Dir = env, inCopy(in, workDir(in))

@@ -72,6 +72,9 @@ func asImageSays(in activate.Instance) (activate.Instance, image.Config, error) 
 		in.Spec.Dir = path.Join("/", c.Dir, in.Spec.Dir)
 	}
 	in.Spec.Launch.StopSignal = cmp.Or(in.Spec.Launch.StopSignal, c.StopSignal)
+	if in.Spec.Launch.StopSignal == "" && image.SignalNumber(c.RawStopSignal) != 0 {
+		in.Spec.Launch.StopSignal = c.RawStopSignal
+	}
 	return in, c, nil
 }
 

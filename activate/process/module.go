@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/registry"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -139,7 +140,10 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		return keeper.Spec{}, fmt.Errorf("run %q as root: this node lets no service do that (isonomia agent --allow-root)", in.Service)
 	}
 	start := m.keeperID(in.ID, in.Attempt)
-	notify := m.keeper.NotifyPath(start)
+	notify, access := m.keeper.NotifyPath(start), cmp.Or(in.Spec.Launch.Supervision.NotifyAccess, state.NotifyAuto)
+	if access == state.NotifyNone {
+		notify = ""
+	}
 	env, err := environ(in, id, notify)
 	if err != nil {
 		return keeper.Spec{}, err
@@ -163,7 +167,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 	return asContainer(in, keeper.Spec{
 		Ports: own, Sockets: in.Spec.Sockets, Host: in.Spec.Host, ID: start, Argv: append(argv, in.Spec.Args...), Env: env, Dir: inCopy(in, dir), User: id.user,
 		LogDir: in.LogDir, LogName: in.LogName(), Notify: notify, Grace: in.Spec.StopGrace(), Launch: in.Spec.Launch, Leased: in.Exclusive, Watchdog: in.Spec.Watchdog,
-		System: in.System, Service: in.Service, Instance: in.ID, OwnNetwork: isContainer(in), Closed: in.Spec.Closed, Floating: in.Spec.Floating,
+		System: in.System, Service: in.Service, Instance: in.ID, OwnNetwork: isContainer(in), Closed: in.Spec.Closed, Floating: in.Spec.Floating, NotifyAccess: access,
 		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Closures: closures(in), Own: ports, Names: namesOf(in, id),
 	})
 }
@@ -197,7 +201,7 @@ func running(inst string, attempt int, s keeper.Status) activate.Running {
 }
 
 func exit(e keeper.Exit) activate.Exit {
-	return activate.Exit{Code: e.Code, Signal: int(e.Signal), At: e.At, After: e.After, Unleased: e.Unleased, OutOfMemory: e.OutOfMemory, Memory: e.Memory}
+	return activate.Exit{Code: e.Code, Signal: int(e.Signal), At: e.At, After: e.After, Unleased: e.Unleased, OutOfMemory: e.OutOfMemory, Memory: e.Memory, Stopped: e.Stopped}
 }
 
 // Watch calls changed whenever something of this module starts, ends or is forgotten.

@@ -3,6 +3,7 @@ package process
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,6 +18,10 @@ const (
 	probeAtMost = time.Second           // the longest pause: a deployment waits for the answer
 	// probeGap is the least pause for each start that is being probed. Many starts at once are slow, and need the processors themselves.
 	probeGap = 3 * time.Millisecond
+	// lastPortWithin is how long a container is given to open all its ports. Then one is enough: Compose files also list those of debuggers.
+	lastPortWithin = 3 * time.Second
+	// delegatePoll is how often a start looks whether the process that has announced a READY=1 is still there.
+	delegatePoll = 100 * time.Millisecond
 )
 
 // readiness decides when a start is ready, as the package comment says. It belongs to one await.
@@ -27,6 +32,8 @@ type readiness struct {
 	notify  bool          // READY=1 decides alone
 	alive   time.Duration // how long it must run if nothing else decides
 
+	container, image bool
+
 	pid  int   // of the instance's main process
 	well bool  // the probe has succeeded
 	last error // the last probe's error
@@ -34,6 +41,7 @@ type readiness struct {
 
 func newReadiness(in activate.Instance) (*readiness, error) {
 	r := &readiness{timeout: types.HealthTimeout, alive: max(aliveFor, min(in.Spec.Steady, in.Spec.ReadyWithin()/2))}
+	r.container, r.image = isContainer(in), in.Spec.Launch.Image
 	h := in.Spec.Health
 	switch {
 	case h == nil && in.Spec.Launch.Sockets != "": // they accept before the program does
@@ -53,26 +61,37 @@ func newReadiness(in activate.Instance) (*readiness, error) {
 	return r, nil
 }
 
-// is reports whether the start is ready. Pure.
+// is reports whether the start is ready.
 func (r *readiness) is(st keeper.Status, age time.Duration) bool {
 	switch {
 	case r.health:
 		return r.well
 	case st.Ready:
 		return true
-	case r.notify || st.Notified: // wait for READY=1
+	case r.awaitsReady(st):
 		return false
-	case r.probe != nil:
-		return r.well
+	case r.probe != nil: // a delegate that is ready and has no port open may be a temporary server
+		return r.well || errors.As(r.last, &partlyOpenError{}) && (st.Delegate.Ready || r.container && age >= lastPortWithin)
 	default:
-		return age >= r.alive
+		return st.Delegate.Ready && (!r.image || r.notify || st.Notified) || age >= r.alive
 	}
+}
+
+// awaitsReady reports whether a READY=1 was announced, and has not come.
+func (r *readiness) awaitsReady(st keeper.Status) bool {
+	return !st.Delegate.Ready && (r.notify || st.Notified || st.Delegate.IsStarting())
+}
+
+// isAtLast reports whether a start that has reached its deadline passes on the word of a delegate. A server below a wrapper
+// may be ready without its ports. An image's entry point may still be filling a database.
+func (r *readiness) isAtLast(st keeper.Status) bool {
+	return !r.health && !r.image && st.Delegate.Ready
 }
 
 // why returns the reason that the start is not ready.
 func (r *readiness) why(st keeper.Status) string {
 	switch {
-	case !r.health && (r.notify || st.Notified):
+	case !r.health && r.awaitsReady(st):
 		if st.Text != "" {
 			return fmt.Sprintf("it has not sent READY=1, its status is %q", st.Text)
 		}

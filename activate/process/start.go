@@ -153,7 +153,7 @@ func explain(err error, root *confine.Root) error {
 // await returns nil when the start is ready. If it ends, or is not ready in time, what is left of it is stopped.
 func (m *Module) await(ctx context.Context, in activate.Instance, ready *readiness, st keeper.Status) error {
 	began := time.Now().Add(-st.Age)
-	ready.pid = st.PID
+	ready.pid, ready.probe = st.PID, onceListening(in, ready.probe)
 	waiting, cancel := context.WithCancel(ctx)
 	late := time.NewTimer(max(in.Spec.ReadyWithin()-st.Age, ready.timeout))
 	defer late.Stop()
@@ -187,8 +187,13 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 			until = st.Until
 			late.Reset(until - time.Since(began))
 		}
+		var again <-chan time.Time
+		if st.Delegate.PID != 0 && !st.Delegate.Ready {
+			again = time.After(delegatePoll)
+		}
 		select {
 		case st = <-news:
+		case <-again:
 		case ready.last = <-probed:
 			ready.well = ready.last == nil
 		case <-alive.C:
@@ -199,6 +204,9 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-late.C:
+			if ready.isAtLast(st) {
+				return nil
+			}
 			cancel()
 			return m.late(ctx, in, ready, st)
 		}

@@ -75,6 +75,7 @@ func (o *Original) Config() (image.Config, error) {
 		return c, err
 	}
 	c.Layers, c.Digest, c.RunAs, c.RawStopSignal, c.Health = o.digests, o.manifest, said.User, said.StopSignal, docker.Config.Healthcheck
+	c.Shell = said.Shell
 	return c, nil
 }
 

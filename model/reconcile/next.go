@@ -70,6 +70,8 @@ type Failure struct {
 	Output   string
 	ExitCode int  // of the last try, as a shell has it; 0: it did not end by itself
 	Missing  bool // the last attempt lacked data that other nodes hold; such a node may come back
+	// Completed says that the last attempt was no failure: it counts only for the backoff.
+	Completed bool
 	// Unloadable says that every attempt to restore failed, with no cause to be found but the snapshot.
 	Unloadable bool
 	// Since is when the program first exited by itself for an unknown reason; zero if the last attempt failed in another way.

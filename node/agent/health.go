@@ -3,8 +3,10 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -35,27 +37,47 @@ type illness struct {
 func (i *instances) watchHealth(ctx context.Context) {
 	t := time.NewTicker(healthEvery)
 	defer t.Stop()
-	var patient sync.WaitGroup
-	defer patient.Wait()
-	asked := map[string]time.Time{}
+	c := &checks{of: map[string]*checked{}, slots: make(chan struct{}, maxProbes)}
+	defer c.probes.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case now := <-t.C:
-			i.checkHealth(ctx, now, asked, &patient)
+			i.checkHealth(ctx, now, c)
 		}
 	}
 }
 
-func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[string]time.Time, patient *sync.WaitGroup) {
+// checks are the health probes of a node. None waits for another, since one may take minutes.
+type checks struct {
+	of     map[string]*checked // by instance
+	slots  chan struct{}
+	probes sync.WaitGroup
+}
+
+// checked is the series of probes of one instance.
+type checked struct {
+	asked  time.Time
+	busy   atomic.Bool // a probe is under way, and owns misses
+	misses int         // failures in a row
+}
+
+// excuses counts a result, and reports whether it is a failure that the retries cover.
+func (c *checked) excuses(err error, retries int) bool {
+	if c.misses++; err == nil {
+		c.misses = 0
+	}
+	return err != nil && c.misses < retries
+}
+
+func (i *instances) checkHealth(ctx context.Context, now time.Time, c *checks) {
 	s := cmp.Or(i.served.Load(), i.cfg.Replica.State())
-	var probes sync.WaitGroup
-	slots := make(chan struct{}, maxProbes)
 	active := map[string]bool{}
 	ill, _ := i.own.conditions()
 	for r := range i.active(s) {
-		if r.Spec.Health == nil {
+		h := i.healthOf(&r.InstanceSpec)
+		if h == nil {
 			continue
 		}
 		m := i.modules.of(r.Spec.Type)
@@ -70,33 +92,41 @@ func (i *instances) checkHealth(ctx context.Context, now time.Time, asked map[st
 		if ill[r.Key] != "" && i.missesOthers(s, r) {
 			i.own.excuse(r.Key, now)
 		}
-		if now.Sub(asked[r.Key]) < r.Spec.Health.Interval && !r.Trial || !i.own.runs(r.Key) {
+		if c.of[r.Key] == nil {
+			c.of[r.Key] = &checked{}
+		}
+		series := c.of[r.Key]
+		if series.busy.Load() || now.Sub(series.asked) < h.Interval && !r.Trial || !i.own.runs(r.Key) {
 			continue
 		}
 		if !r.Trial && r.Managed && s.Policy(r.System, r.Service).Freeze && i.own.busy(r.Key) {
 			continue // it may be frozen for a snapshot
 		}
-		asked[r.Key] = now
+		series.asked = now
+		series.busy.Store(true)
 		key := r.Key // a closure over r would copy each active instance to the heap
-		probes.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
+		c.probes.Go(func() {
+			defer series.busy.Store(false)
+			c.slots <- struct{}{}
+			defer func() { <-c.slots }()
 			r := s.Instances.At(key)
 			in, began := i.of(s, r.InstanceSpec, r.Claim), time.Now()
 			err := check.Check(ctx, in)
-			if err != nil && lacksHost(r.InstanceSpec) {
+			if err != nil && lacksHost(r.InstanceSpec) || !r.Trial && series.excuses(err, h.Retries) {
 				return
+			}
+			if err != nil {
+				err = errors.New(i.withoutSecrets(s, r.InstanceSpec, err.Error()))
 			}
 			i.setHealth(r.Key, err, began)
 			if after, ever := plan.RestartAfter(r.InstanceSpec); ever && !r.Obsolete && i.own.doubt(r.Key) {
-				patient.Go(func() { i.askPatiently(ctx, check, in, after) })
+				c.probes.Go(func() { i.askPatiently(ctx, check, in, after) })
 			}
 		})
 	}
-	probes.Wait()
-	for key := range asked {
-		if !active[key] {
-			delete(asked, key)
+	for key, series := range c.of {
+		if !active[key] && !series.busy.Load() {
+			delete(c.of, key)
 			i.setHealth(key, nil, now)
 		}
 	}

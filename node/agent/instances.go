@@ -46,6 +46,8 @@ type instances struct {
 	guarding sync.Mutex // held while the list of a package's readers is written; guards what follows
 	guards   map[string]guarded
 
+	imageChecks imageChecks
+
 	hostless atomic.Int32 // steps that wait in awaitHost
 }
 
@@ -113,8 +115,9 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		}
 		in.Uses[service] = filepath.Join(i.cfg.Packages, tree)
 	}
-	if h := r.Spec.Health; h != nil { // without its interval: while an instance starts, the module's own pace is right
-		in.Spec.Health = &activate.Health{HTTP: h.HTTP, TCP: h.TCP, Command: h.Command, Port: h.Port, Timeout: h.Timeout}
+	if h := i.healthOf(&r); h != nil {
+		in.Spec.StartDeadline = plan.StartDeadline(r.Spec, h)
+		in.Spec.Health = &activate.Health{HTTP: h.HTTP, TCP: h.TCP, Command: h.Command, Port: h.Port, Timeout: h.Timeout, Interval: h.Interval, OfImage: plan.UsesImageHealth(&r)}
 	}
 	in = i.withSecrets(s, r, in).WithPlaces()
 	for name, port := range r.Spec.Ports {
@@ -206,6 +209,9 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	}
 	if _, runs := i.own.lastAttempt(r.Key); runs && r.ServedIn != 0 && m.underKeeper {
 		return nil // it has served through its node's downtime, and may be unhealthy only because others are missing
+	}
+	if r.ServedIn != 0 && reconcile.StaysDown(r.InstanceSpec, i.own.process(r.Key)) {
+		return nil // its node was only out of reach
 	}
 	in := i.of(s, r.InstanceSpec, r.Claim)
 	if r.IsJob() { // a run that was begun is waited for, and never begun again

@@ -193,7 +193,12 @@ func (l *UpgradeLocks) command(ctx context.Context, r state.Instance, argv []str
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	switch said, code, err := process.Ask(ctx, pid, argv); {
+	given, err := l.instances.environment(ctx, r.Key)
+	if err != nil {
+		return err
+	}
+	said, code, err := process.Beside{Argv: argv, Given: given}.Ask(ctx, pid)
+	switch said = l.instances.withoutSecrets(l.instances.cfg.Replica.State(), r.InstanceSpec, said); {
 	case ctx.Err() != nil:
 		return fmt.Errorf("%s %w within %v", argv[0], errLate, within)
 	case err != nil:

@@ -277,7 +277,8 @@ func (o *own) take(s *state.State, looks []look) (deaths []death) {
 		for _, p := range l.running { // in the order of attempts: the newest start of an instance stays
 			o.starts[p.ID], o.types[p.ID] = p, l.typ
 			o.seen[p.ID] = reconcile.Process{Running: p.Exit == nil && !p.Armed, Armed: p.Armed, PID: p.PID, Claim: claimOf(p.Attempt), Since: p.StartedAt,
-				Done: p.Exit != nil && p.Exit.Code == 0 && p.Exit.Signal == 0 && !p.Exit.Unleased}
+				Done:   p.Exit != nil && p.Exit.Code == 0 && p.Exit.Signal == 0 && !p.Exit.Unleased,
+				Exited: p.Exit != nil && !p.Exit.Stopped && !p.Exit.Unleased, Restarts: p.Attempt & (1<<tryBits - 1)}
 			o.hangs(s, p)
 			if p.Exit != nil && o.countDeath(s, p) {
 				deaths = append(deaths, death{s.Instances.At(p.ID), p.Exit.String()})
@@ -337,8 +338,9 @@ func (o *own) countDeath(s *state.State, p activate.Running) bool {
 	if f.Since.IsZero() {
 		f.Since = f.At
 	}
+	f.Completed = reconcile.Completed(r.InstanceSpec, o.seen[p.ID])
 	o.failures[p.ID] = f
-	return !done
+	return !done && !f.Completed
 }
 
 // lookForPackages finds those that an earlier agent laid out. o.mu is held.
@@ -394,6 +396,8 @@ type Observation struct {
 	Trouble  string    `json:"trouble,omitempty"`
 	Restarts int       `json:"restarts,omitempty"` // since the instance became active first
 	Next     time.Time `json:"next,omitzero"`      // when it is tried again
+	// Done says that the program has exited with 0, as its restart policy allows.
+	Done bool `json:"done,omitempty"`
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
 }
@@ -412,7 +416,7 @@ func (o *own) observed(s *state.State) map[string]Observation {
 		}
 		r, ob := s.Instances.At(key), Observation{PID: p.PID, Running: p.Running, Since: p.Since}
 		f := o.failures[key]
-		over := r.Phase == state.Active && p.Running && (f.Attempts < 2 || time.Since(p.Since) > crashing)
+		over := r.Phase == state.Active && p.Running && (f.Completed || f.Attempts < 2 || time.Since(p.Since) > crashing)
 		if f.Attempts > 0 && f.Of(r) && !over {
 			ob.tellFailure(f, p.Running)
 		}
@@ -421,6 +425,7 @@ func (o *own) observed(s *state.State) map[string]Observation {
 		}
 		if r.Phase == state.Active {
 			ob.Restarts = max(0, o.starts[key].Attempt&(1<<tryBits-1)-max(0, r.Attempts-1))
+			ob.tellExit(r, p, f)
 		}
 		out[key] = ob
 	}

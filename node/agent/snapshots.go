@@ -85,7 +85,7 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 	var t Taken
 	if warm := d.Snapshot.Stored; err == nil && d.Live && r.Phase == state.Active {
 		users, without := data.Ended, a.whileStopped
-		if _, freezes := a.FrozenForSnapshot(s, r); freezes {
+		if _, freezes := a.FrozenForSnapshot(s, r); freezes || reconcile.StaysDown(r.InstanceSpec, a.own.process(r.Key)) { // a stop would forget its exit
 			users, without = data.Still, a.whileStill
 		}
 		t.Pause, err = without(ctx, r, func(ctx context.Context) (err error) {
@@ -139,7 +139,7 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 	if !a.mayRun(r) {
 		return time.Since(began), err // it is started when there is a lease again
 	}
-	if failed := a.instances.start(ctx, s, r); failed != nil {
+	if failed := a.instances.start(ctx, s, r); failed != nil && !isOver(r, failed) {
 		err = errors.Join(err, fmt.Errorf("start %s again: %w", r.Service, failed)) // the agent loop repairs it
 	}
 	return time.Since(began), err

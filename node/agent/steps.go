@@ -111,15 +111,16 @@ func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instan
 	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Active, Claim: r.Claim, Attempts: f.Attempts + 1})
 }
 
-// isOver reports whether err only says that a job exited successfully before it counted as ready.
+// isOver reports whether err only says that a program which may end did so successfully, before it counted as ready.
 func isOver(r state.Instance, err error) bool {
 	var exited *activate.ExitedError
-	return r.IsJob() && errors.As(err, &exited) && exited.Exit.Code == 0 && exited.Exit.Signal == 0
+	succeeded := errors.As(err, &exited) && exited.Exit.Code == 0 && exited.Exit.Signal == 0
+	return succeeded && (r.IsJob() || reconcile.MayComplete(r.InstanceSpec) && !exited.Exit.Stopped)
 }
 
 // repair restarts a dead instance in place. It writes nothing to the log, where the instance stays active.
 func (a *Agent) repair(ctx context.Context, s *state.State, r state.Instance) {
-	if err := a.runHooks(ctx, a.startHooks(), s, r); err != nil {
+	if err := a.runHooks(ctx, a.startHooks(), s, r); err != nil && !isOver(r, err) {
 		a.startFailed(ctx, r, err)
 		return
 	}
@@ -139,6 +140,9 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 		if f.ExitCode = exited.Exit.Status(); exited.Cause == "" && f.ExitCode != 126 && f.ExitCode != 127 { // what a shell could not run
 			f.Since = time.Now()
 		}
+	}
+	if h := a.instances.healthOf(&r.InstanceSpec); h != nil && h.Retries > 0 && r.Phase == state.Starting && errors.As(err, new(*activate.NotReadyError)) {
+		f.Attempts = reconcile.StartAttempts // the check has had its retries
 	}
 	a.own.fail(r, f)
 }

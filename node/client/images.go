@@ -147,6 +147,11 @@ func (s *imageShipment) convert(ctx context.Context, o *pack.Original, digest fu
 	if err != nil {
 		return k, imageError(s.svc, s.pkg, err)
 	}
+	defer func() {
+		if err == nil {
+			s.notes = append(s.notes, unusedSettings(s.svc, c, k.Said)...)
+		}
+	}()
 	if !s.has.Layered || len(c.Layers) == 0 {
 		return s.sendFlat(ctx, o, digest(), "")
 	}
@@ -157,6 +162,19 @@ func (s *imageShipment) convert(ctx context.Context, o *pack.Original, digest fu
 	}
 	id, err := s.sendLayered(ctx, o, c)
 	return pack.Known{Tree: id, Said: c}, err
+}
+
+// unusedSettings warns of the settings of an image that have no effect in the package that it has become.
+func unusedSettings(svc *config.Service, original, packed image.Config) (notes []string) {
+	launch := svc.Run.Launch
+	if original.HealthCommand() != nil && packed.Health == nil && svc.Health == nil && !launch.Supervision.NoImageHealth {
+		notes = append(notes, fmt.Sprintf("the HEALTHCHECK of %s is not used while its image is stored without layers: write a health block, "+
+			"or deploy with --rebuild once all nodes are upgraded", svc.Name))
+	}
+	if original.RawStopSignal != "" && launch.StopSignal == "" && packed.StopSignal == "" && image.SignalNumber(packed.RawStopSignal) == 0 {
+		notes = append(notes, fmt.Sprintf("%s is stopped by SIGTERM, not by its image's STOPSIGNAL %.20q: run { stop_signal = ... } names another one", svc.Name, original.RawStopSignal))
+	}
+	return notes
 }
 
 // sendFlat sends an image with all layers applied. If only is set, it sends no other package than that.

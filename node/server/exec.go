@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -61,8 +62,13 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+	given, err := n.cfg.Agent.Environment(r.Context(), inst.Key)
+	if err != nil {
+		writeError(w, err)
+		return
+	}
 	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: fmt.Sprintf("%s was run, by %s", filepath.Base(append(req.Command, shell.Program)[0]), access.Asker(r.Context(), r.Header.Get(askerHeader)))})
-	n.session(w, req, pid, shell)
+	n.session(w, req, pid, given, shell)
 }
 
 // askerHeader names the original caller of a forwarded connection.
@@ -121,7 +127,7 @@ func preference(r state.Instance, here string) (rank int) {
 const execLinger = time.Minute
 
 // session runs a command on the connection of a request.
-func (n *Server) session(w http.ResponseWriter, req api.ExecRequest, pid int, shell runner.Command) {
+func (n *Server) session(w http.ResponseWriter, req api.ExecRequest, pid int, given *keeper.Environment, shell runner.Command) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		writeError(w, err)
@@ -133,7 +139,7 @@ func (n *Server) session(w http.ResponseWriter, req api.ExecRequest, pid int, sh
 		return
 	}
 	frames := api.NewFrames(conn)
-	code, gone, err := session.Run(buffered, frames, req, pid, shell)
+	code, gone, err := session.RunWith(buffered, frames, req, pid, given, shell)
 	end := api.ExecEnd{Code: code}
 	if err != nil {
 		end.Error = asError(err)

@@ -63,7 +63,7 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	}
 	for key, o := range observed {
 		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
-			SnapshotFailure: o.SnapshotFailure}
+			SnapshotFailure: o.SnapshotFailure, Done: o.Done}
 	}
 	return seen, observed
 }

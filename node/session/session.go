@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -42,6 +43,11 @@ func (u unread) Read(p []byte) (n int, err error) {
 // If pid is not 0, the command runs beside that process. The command is stopped when the caller disconnects.
 // Until then input is read, even after Run has returned. gone is closed at that moment; it is nil if no input is read.
 func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell runner.Command) (code int, gone <-chan struct{}, err error) {
+	return RunWith(from, to, req, pid, nil, shell)
+}
+
+// RunWith is Run with the environment that the process was given.
+func RunWith(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, given *keeper.Environment, shell runner.Command) (code int, gone <-chan struct{}, err error) {
 	s, err := open(req.Terminal)
 	if err != nil {
 		return 0, nil, err
@@ -64,7 +70,7 @@ func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell run
 	if len(b.Argv) == 0 {
 		b.Argv = append([]string{shell.Program}, shell.Args...)
 	}
-	if b.Env = shell.Env; pid == 0 {
+	if b.Env, b.Given = shell.Env, given; pid == 0 {
 		code, err = b.RunFor(ctx, shell)
 	} else {
 		code, err = b.Run(ctx, pid)

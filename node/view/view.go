@@ -56,6 +56,8 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	switch {
 	case !observed && r.Phase == state.Active:
 		i.Health = "unknown"
+	case o.Done && r.Phase == state.Active && !r.Obsolete:
+		i.Phase = api.PhaseDone
 	case o.Running:
 		i.PID, i.Health = o.PID, cmp.Or(o.Health, "healthy")
 		if r.Phase == state.Active && !o.Since.IsZero() {

@@ -1,0 +1,127 @@
+package keeper
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"os"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Delegate is a process other than the main one that has reported on its own start: see state.NotifyAuto.
+type Delegate struct {
+	PID   int  `json:"pid,omitempty"`
+	Ready bool `json:"ready,omitempty"`
+}
+
+// IsStarting reports whether the process lives, and has yet to send READY=1.
+func (d Delegate) IsStarting() bool { return d.PID != 0 && !d.Ready && lives(d.PID) }
+
+func lives(pid int) bool {
+	p, ok := readProc(strconv.Itoa(pid))
+	return ok && !p.dead
+}
+
+// passCredentials has the kernel name the sender of each message from now on.
+func passCredentials(conn *net.UnixConn) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var failed error
+	err = raw.Control(func(fd uintptr) { failed = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PASSCRED, 1) })
+	return errors.Join(err, failed)
+}
+
+// receive reads a message and its sender's pid. The credentials fill the control buffer, so the kernel closes all
+// descriptors that came along. That is also the answer to BARRIER=1.
+func receive(fd int, buf []byte) (n, pid int, err error) {
+	control := make([]byte, unix.CmsgSpace(unix.SizeofUcred))
+	n, size, _, _, err := unix.Recvmsg(fd, buf, control, unix.MSG_CMSG_CLOEXEC)
+	if err != nil {
+		return 0, 0, err
+	}
+	if all, _ := unix.ParseSocketControlMessage(control[:size]); len(all) > 0 {
+		if sender, err := unix.ParseUnixCredentials(&all[0]); err == nil {
+			pid = int(sender.Pid)
+		}
+	}
+	return n, pid, nil
+}
+
+// standing is for whom a sender speaks.
+type standing int
+
+const (
+	forNobody standing = iota
+	forItself
+	forService
+)
+
+// author returns the process behind a message. systemd-notify speaks for its parent, but can say so only as root.
+func author(pid int) int {
+	if name, _ := os.ReadFile(procPath(pid, "comm")); string(name) == "systemd-notify\n" {
+		if p, ok := readProc(strconv.Itoa(pid)); ok {
+			return p.parent
+		}
+	}
+	return pid
+}
+
+// judge returns the author of a message from pid, and its standing.
+func (in *instance) judge(pid int) (int, standing) {
+	in.mu.Lock()
+	main, terms, delegate := cmp.Or(in.heir, in.pid), in.notices.terms, in.notices.delegate.PID
+	in.mu.Unlock()
+	access := cmp.Or(terms.Access, in.spec.NotifyAccess)
+	if access != "" && pid != main {
+		pid = author(pid)
+	}
+	switch {
+	case access == "":
+		return pid, forService
+	case access == state.NotifyNone || pid == 0:
+		return pid, forNobody
+	case pid == main || pid == terms.Named:
+		return pid, forService
+	case access == state.NotifyMain:
+		return pid, forNobody
+	case pid != delegate && !in.family.has(pid) && lives(pid): // of one that is gone, only the socket's mode tells: it had the service's user
+		return pid, forNobody
+	case access == state.NotifyAll:
+		return pid, forService
+	}
+	return pid, forItself
+}
+
+// notifyTerms are what a start has arranged by its messages. They pass to the next keeper.
+type notifyTerms struct {
+	Access state.NotifyAccess `json:"access,omitempty"` // NOTIFYACCESS
+	Named  int                `json:"named,omitempty"`  // MAINPID, if the service itself has sent it
+	Dog    watchdogTerms      `json:"dog,omitzero"`
+}
+
+// takeFromService applies what only the service may say.
+func (s *notices) takeFromService(n notice) {
+	s.any, s.ready, s.stopping = true, s.ready || n.ready, s.stopping || n.stopping
+	s.reloading = n.reloading || s.reloading && !n.ready
+	s.terms.Access, s.terms.Named = cmp.Or(n.access, s.terms.Access), cmp.Or(n.main, s.terms.Named)
+}
+
+// takeFromDelegate applies what another process says of itself. With STOPPING=1 it takes that back.
+func (s *notices) takeFromDelegate(n notice, pid int) {
+	switch {
+	case n.stopping:
+		if s.delegate.PID == pid {
+			s.delegate = Delegate{}
+		}
+	case n.ready:
+		s.delegate = Delegate{PID: pid, Ready: true}
+	case (n.hasText || n.ping || n.more > 0) && !s.delegate.Ready:
+		s.delegate = Delegate{PID: pid}
+	}
+}

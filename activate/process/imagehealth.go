@@ -1,0 +1,61 @@
+package process
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/image"
+)
+
+// ImageConfig returns the configuration of the image in a package's directory.
+func ImageConfig(pkg string) (image.Config, error) { return readImage(pkg) }
+
+// fromImage adds to the error of a check where that comes from, if the model does not show it.
+func fromImage(h *activate.Health, err error) error {
+	if err == nil || !h.OfImage {
+		return err
+	}
+	return fmt.Errorf("%w (the image's HEALTHCHECK; a health block replaces it, health { disabled = true } drops it)", err)
+}
+
+// onceListening returns the probe for a start. A check that was written for Docker expects to be run after its interval. Asked
+// at once, it may be answered by the server that an entry point runs to fill a database, so the real one must listen first.
+func onceListening(in activate.Instance, check probe) probe {
+	h := in.Spec.Health
+	if h == nil || len(h.Command) == 0 || !h.OfImage && !isContainer(in) {
+		return check
+	}
+	listens := probeAllPorts(in)
+	if len(in.Spec.Ports) == 0 && isContainer(in) {
+		if c, _ := readImage(in.Package); len(c.Ports) > 0 && len(c.Volumes) > 0 {
+			listens = probeAnyListener
+		}
+	}
+	always, until := h.OfImage && len(in.Spec.Ports) > 0, time.Now().Add(min(h.Interval, in.Spec.ReadyWithin()/2))
+	return func(ctx context.Context, pid int) error {
+		if always || time.Now().Before(until) {
+			if err := listens(ctx, pid); err != nil && !errors.As(err, &partlyOpenError{}) {
+				return err
+			}
+		}
+		return check(ctx, pid)
+	}
+}
+
+// probeAnyListener succeeds if others can connect to some port in the network of a container.
+func probeAnyListener(_ context.Context, pid int) error {
+	for _, table := range []string{"tcp", "tcp6"} {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
+		for line := range strings.Lines(string(text)) {
+			if s, ok := activate.ParseSocket(line); ok && s.Listens() && !s.Local.Addr().IsLoopback() {
+				return nil
+			}
+		}
+	}
+	return errors.New("it listens on no port")
+}
