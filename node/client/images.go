@@ -30,7 +30,11 @@ func (s *shipment) image(ctx context.Context, svc *config.Service, pkg config.Pa
 	if err != nil {
 		return err
 	}
-	s.notes = append(s.notes, source.ImageNotes(svc, done.Said)...)
+	if s.model.Inspect != nil {
+		s.model.Inspect(svc.Name, done.Said)
+	} else {
+		s.notes = append(s.notes, source.ImageNotes(svc, done.Said)...)
+	}
 	source.ForSystem(svc, pkg, system, done.Tree, s.trees)
 	return nil
 }
