@@ -200,7 +200,8 @@ func sharedVolumesTravel(p volumeProject, c *Cluster) {
 	p.prints("db", look, want)
 	deployed(t, cli(t, p.node, "drain", first.Name, "--undo"))
 
-	drillRemote(t, p.node)
+	key := addSiteRemote(t, p.node)
+	deployed(t, cli(t, p.node, "backup", "run"))
 	deployed(t, p.cli("drill", "tables"))
 	if os.Getenv("ISONOMIA_SOAK") == "" { // fencing takes long, and TestVolumesAreTakenOverTogether has the decision
 		return
@@ -208,5 +209,10 @@ func sharedVolumesTravel(p volumeProject, c *Cluster) {
 	c.AwaitVoters(3)
 	second.PowerOff()
 	awaitElsewhere(t, p.node, "web", second)
+	p.prints("db", look, want)
+
+	second.PowerOn()
+	p.node = replaceSite(t, c, 1).Node(0)
+	deployed(t, cli(t, p.node, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"))
 	p.prints("db", look, want)
 }

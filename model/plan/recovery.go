@@ -225,8 +225,11 @@ func (c *recoverer) placed(waived []state.Waiver, explain ...string) *composer {
 }
 
 func (c *recoverer) unplaced(waived []state.Waiver) []string {
-	where := c.placed(waived).where
-	return slices.DeleteFunc(state.SortedKeys(c.services), func(name string) bool { return len(where[name]) > 0 })
+	placed := c.placed(waived)
+	return slices.DeleteFunc(state.SortedKeys(c.services), func(name string) bool {
+		s := placed.in.Model.Service(name)
+		return len(placed.where[name]) > 0 || s != nil && !s.All && s.Instances == 0 // a package that others use needs no node
+	})
 }
 
 // maxWaiverTrials bounds the placements that are tried to find out which waivers are needed.
