@@ -79,11 +79,11 @@ func tableOf(b language.Block) string {
 // frames are models with a place for one attribute of a block. The lines between <...> are there unless the attribute is named in them.
 var frames = map[string]string{
 	"model":                   "%s",
-	"service":                 "service \"x\" {\n%s\n<type|settings|before|container: type = \"process\">\n<-overlap|time_zone: every = \"1h\">\n<-aliases: port \"http\" {}>\n<-before: type = \"job\">\n<settings|container: run { command = [\"x\"] }>\n<-settings: type = \"git-repository\">\n<-container: type = \"postgresql-database\">\n}",
+	"service":                 "service \"x\" {\n%s\n<type|settings|before|container: type = \"process\">\n<-overlap|time_zone: every = \"1h\">\n<-isolation|networks: image = \"x\">\n<-networks: isolation = \"container\">\n<-aliases: port \"http\" {}>\n<-before: type = \"job\">\n<settings|container: run { command = [\"x\"] }>\n<-settings: type = \"git-repository\">\n<-container: type = \"postgresql-database\">\n}",
 	"build":                   "service \"x\" {\n type = \"process\"\n package = \"./x\"\n run { command = [\"x\"] }\n build {\n%s\n<command: command = [\"make\"]>\n}\n}",
 	"port":                    "service \"x\" {\n type = \"process\"\n run { command = [\"x\"] }\n port \"http\" {\n%s\n<-allow: expose = \"cluster\">\n<-at_once: accept = \"nowait\">\n}\n}",
 	"on_demand":               "service \"x\" {\n type = \"process\"\n state {}\n port \"http\" {}\n run { command = [\"x\", self.port.http] }\n on_demand {\n%s\n<-time_zone: every = \"1h\">\n}\n}",
-	"run":                     "service \"x\" {\n type = \"process\"\n<-entrypoint|mounts: image = \"x\">\n run {\n%s\n<command: command = [\"x\"]>\n}\n}",
+	"run":                     "service \"x\" {\n type = \"process\"\n<-entrypoint|mounts|" + containerLine + "image = \"x\">\n<-" + containerLine + "isolation = \"container\">\n run {\n%s\n<command: command = [\"x\"]>\n}\n}",
 	"provides_container":      "service \"x\" {\n type = \"process\"\n port \"main\" {}\n run { command = [\"x\"] }\n provides_container \"postgresql-database\" {\n%s\n}\n}",
 	"update":                  "service \"x\" {\n type = \"process\"\n run { command = [\"x\"] }\n update {\n%s\n}\n}",
 	"health":                  "service \"x\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n health {\n%s\n<http|tcp|command: tcp = true>\n}\n}",
@@ -109,6 +109,8 @@ const (
 	published        = "service \"api\" {\n type = \"process\"\n port \"admin\" {}\n run { command = [\"x\"] }\n}\nservice \"next\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n}\n"
 	destinationLines = "<service|weights|redirect|redirect_status: service = \"api\">\n<-redirect_status: redirect = \"https://a.org\">\n"
 )
+
+var containerLine = strings.Join(containerOnly, "|") + ": "
 
 var optionalLine = regexp.MustCompile(`<(-?)([a-z_|]+): (.*)>`)
 
