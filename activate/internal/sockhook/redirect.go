@@ -81,12 +81,13 @@ func (p *program) route(unchanged string) {
 	p.rejectFront()
 	p.moveWords(frame, atKey, frame, atAsked, keySize)
 	find := func() {
+		p.move(frame, atKey+keyStamp, callerRule, valueStamp, asm.Word)
+		p.findRule(kindDestination)
+		p.add(asm.JNE.Imm(asm.R0, 0, "routed"))
+		p.set(frame, atKey+keyStamp, 0, asm.Word)
 		p.findRule(kindDestination)
 		p.add(asm.JNE.Imm(asm.R0, 0, "routed"))
 	}
-	p.move(frame, atKey+keyStamp, callerRule, valueStamp, asm.Word)
-	find()
-	p.set(frame, atKey+keyStamp, 0, asm.Word)
 	find()
 	p.set(frame, atKey+keyPort, 0, asm.Half)
 	find()
