@@ -84,7 +84,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"raftfsm":                  {[]string{"model/state", "raftfsm/logbridge", "raftfsm/codec", "raftfsm/diskwatch", "raftfsm/voting"}, []string{"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb", "go.etcd.io/bbolt", "github.com/hashicorp/go-hclog", "github.com/hashicorp/go-metrics", "github.com/fxamacker/cbor"}},
 	"mesh":                     {nil, []string{"github.com/quic-go/quic-go", "github.com/hashicorp/serf", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-hclog", "github.com/fxamacker/cbor", "golang.org/x/net", "golang.org/x/sys"}},
 	"activate":                 {[]string{"activate/runner", "model/state", "model/types"}, []string{"golang.org/x/sys"}},
-	"activate/address":         {[]string{"model/types", "activate", "activate/internal/gateway"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
+	"activate/address":         {[]string{"model/types", "activate"}, []string{"golang.org/x/sys", "github.com/cilium/ebpf"}},
 	"activate/confine":         {nil, []string{"golang.org/x/sys"}},
 	"activate/keeper/logs":     {nil, nil},
 	"activate/keeper":          {[]string{"activate/internal/oci", "model/types", "model/rights", "model/state", "activate", "activate/address", "activate/confine", "activate/internal/gateway", "activate/internal/sockhook", "activate/keeper/logs"}, []string{"golang.org/x/sys"}},

@@ -5,24 +5,33 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
 	"github.com/isonomia-mesh/isonomia/internal/routing"
 )
 
+// Gateway leads into the network of a container.
+type Gateway interface {
+	// Inside calls f in the container's network namespace.
+	Inside(f func())
+	// Dial connects to a port there, for a client.
+	Dial(ctx context.Context, datagrams bool, client netip.Addr, port uint16) (net.Conn, error)
+	// Join relays in the background, and calls done at the end.
+	Join(ctx context.Context, a, b net.Conn, done func())
+}
+
 // container is a start with a network of its own. Its instance ports only name the ports inside.
 type container struct {
-	*gateway.Gateway
+	Gateway
 	inside  map[int]uint16 // by instance port
 	sockets sockets
 }
 
 // AddContainer says that a start is reached through a gateway, at the ports that its program says.
-func (t *Table) AddContainer(g *gateway.Gateway, ports []Own) {
+func (t *Table) AddContainer(id string, g Gateway, ports []Own) {
 	c := &container{Gateway: g, inside: map[int]uint16{}}
 	for _, p := range ports {
 		c.inside[p.Gets] = uint16(p.Says)
 	}
-	t.containers.Store(g.Start, c)
+	t.containers.Store(id, c)
 }
 
 // RemoveContainer undoes AddContainer.

@@ -39,7 +39,7 @@ func (k *keeper) connect(in *instance, namespace *os.File) error {
 // publish lets addresses and the proxy reach a start, if it has a gateway.
 func (k *keeper) publish(s Spec) {
 	if g := k.gateways.Of(s.ID); g != nil {
-		k.addresses.AddContainer(g, s.Own)
+		k.addresses.AddContainer(s.ID, g, s.Own)
 		if err := k.gateways.listen(handoff.Dir(k.home.dir)); err != nil {
 			k.log.Warn("the proxy cannot reach the undeclared ports of containers", "error", err)
 		}
