@@ -1,0 +1,186 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	media "github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+const (
+	appsDir = "testdata/compose"
+	// appsTimeout is a limit for broken commands, not an expectation.
+	appsTimeout = 10 * time.Minute
+)
+
+func succeeded(t testing.TB, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func runHere(t testing.TB, program string, args ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", program, err, out)
+	}
+}
+
+// debianLayer returns the file that images/base.sh makes. It is kept in the user's cache until the script changes.
+func debianLayer(t testing.TB) string {
+	const script = appsDir + "/images/base.sh"
+	text, err := os.ReadFile(script)
+	cache, err2 := os.UserCacheDir()
+	succeeded(t, err, err2)
+	file := filepath.Join(cache, "isonomia-test", fmt.Sprintf("compose-%.8x.tar", sha256.Sum256(text)))
+	if _, err := os.Stat(file); err != nil {
+		succeeded(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		runHere(t, script, file)
+	}
+	return file
+}
+
+// appImages returns a registry with an image NAME:1 for each directory of images/: its files on top of debianLayer.
+func appImages(t testing.TB) http.Handler {
+	registry, dir := http.NewServeMux(), t.TempDir()
+	registry.HandleFunc("/v2/{$}", func(http.ResponseWriter, *http.Request) {})
+	serve := func(file string, kind media.MediaType, paths ...string) v1.Descriptor {
+		f, err := os.Open(file)
+		succeeded(t, err)
+		defer f.Close()
+		digest, size, err := v1.SHA256(f)
+		succeeded(t, err)
+		for _, path := range append(paths, "/v2/{name}/{kind}/"+digest.String()) {
+			registry.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Content-Type", string(kind))
+				w.Header().Set("Docker-Content-Digest", digest.String())
+				http.ServeFile(w, r, file)
+			})
+		}
+		return v1.Descriptor{MediaType: kind, Digest: digest, Size: size}
+	}
+	encode := func(file string, v any) string {
+		text, err := json.Marshal(v)
+		succeeded(t, err, os.WriteFile(file, text, 0o644))
+		return file
+	}
+	var configs map[string]v1.Config
+	text, err := os.ReadFile(appsDir + "/images/configs.json")
+	succeeded(t, err, json.Unmarshal(text, &configs))
+	base := serve(debianLayer(t), media.OCIUncompressedLayer)
+	for name, config := range configs {
+		file := filepath.Join(dir, name)
+		runHere(t, "tar", "-C", appsDir+"/images/"+name, "--owner=0", "--group=0", "--mode=go=rX", "-cf", file, ".")
+		top := serve(file, media.OCIUncompressedLayer)
+		config.Env = append(config.Env, "PATH=/usr/local/bin:/usr/sbin:/usr/bin")
+		described := encode(file+".config", v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, Config: config,
+			RootFS: v1.RootFS{Type: "layers", DiffIDs: []v1.Hash{base.Digest, top.Digest}}})
+		manifest := v1.Manifest{SchemaVersion: 2, MediaType: media.OCIManifestSchema1, Config: serve(described, media.OCIConfigJSON), Layers: []v1.Descriptor{base, top}}
+		serve(encode(file+".manifest", manifest), manifest.MediaType, "/v2/"+name+"/manifests/1")
+	}
+	return registry
+}
+
+// serveImages makes a registry the node's localhost:5000.
+func serveImages(t testing.TB, n *Node, registry http.Handler) {
+	h, err := n.machine.running()
+	succeeded(t, err)
+	var l net.Listener
+	succeeded(t, inside(h.pid, []space{spaceNet}, func() (err error) {
+		l, err = new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:5000")
+		return err
+	}))
+	server := &http.Server{Handler: registry}
+	go func() { _ = server.Serve(l) }() // until Close
+	t.Cleanup(func() { server.Close() })
+}
+
+// composeEngine runs Compose projects. Each is a directory below the cluster's binDir, which nodes and the test both see.
+type composeEngine interface {
+	cluster() *Cluster
+	up(file string, env ...string) Result
+	// run is for the verbs that both have: exec, logs and restart.
+	run(project, verb, service string, command ...string) Result
+}
+
+// dockerEngine is Debian's Docker on the first node of a cluster without agents.
+type dockerEngine struct{ c *Cluster }
+
+func startDockerEngine(t testing.TB, registry http.Handler) dockerEngine {
+	compose, err := exec.LookPath("docker-compose")
+	daemon, err2 := exec.LookPath("dockerd")
+	if err := errors.Join(err, err2); err != nil {
+		testkit.Missing(t, "%v (make compose-apps)", err)
+	}
+	d := dockerEngine{New(t, 2, WithAgent("/bin/false"), WithoutInvariants())}
+	d.c.AddProgram(compose, "docker-compose")
+	serveImages(t, d.c.Node(0), registry)
+	// Of the control groups of version 1, a node has fewer than Docker needs.
+	const onlyVersion2 = `cd /sys/fs/cgroup; if [ -d unified ]; then mount --bind unified .; fi; cd /; exec "$0" "$@"`
+	task, err := d.c.Node(0).Spawn(nil, "/bin/sh", "-ec", onlyVersion2, daemon, "--log-level", "warn", "--host", dockerSocket, "--data-root", nodeDir+"/data/docker")
+	succeeded(t, err)
+	Await(t, "dockerd", smokeTimeout, func() error {
+		select {
+		case <-task.Exited():
+			t.Fatal(task.Output())
+		default:
+		}
+		return d.compose(nil, "ls").Failure()
+	})
+	return d
+}
+
+const dockerSocket = "unix://" + nodeDir + "/docker.sock"
+
+func (d dockerEngine) compose(env []string, args ...string) Result {
+	ctx, cancel := context.WithTimeout(context.Background(), appsTimeout)
+	defer cancel()
+	return d.c.Node(0).machine.run(ctx, allSpaces, binDir+"/docker-compose", args, append(env, "DOCKER_HOST="+dockerSocket, "DOCKER_CONFIG=/tmp/docker"))
+}
+
+func (d dockerEngine) cluster() *Cluster { return d.c }
+
+func (d dockerEngine) up(file string, env ...string) Result {
+	return d.compose(env, "--file", filepath.Join(binDir, file), "up", "--detach")
+}
+
+func (d dockerEngine) run(project, verb, service string, command ...string) Result {
+	return d.compose(nil, append([]string{"--project-directory", filepath.Join(binDir, project), verb, service}, command...)...)
+}
+
+type isonomiaEngine struct{ c *Cluster }
+
+func (e isonomiaEngine) cli(env []string, args ...string) Result {
+	ctx, cancel := context.WithTimeout(context.Background(), appsTimeout)
+	defer cancel()
+	n := e.c.Up()[0]
+	return n.machine.run(ctx, []space{spaceNet, spaceUTS}, n.program, args, append(env, "ISONOMIA_NODE="+n.Socket(), "XDG_CACHE_HOME="+filepath.Join(e.c.bin, "cache")))
+}
+
+func (e isonomiaEngine) cluster() *Cluster { return e.c }
+
+func (e isonomiaEngine) up(file string, env ...string) Result {
+	return e.cli(env, "deploy", "--yes", filepath.Join(e.c.bin, file))
+}
+
+func (e isonomiaEngine) run(project, verb, service string, command ...string) Result {
+	return e.cli(nil, append([]string{verb, "--system", project, strings.ReplaceAll(service, "_", "-"), "--"}, command...)...)
+}
