@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -265,6 +266,7 @@ func instancesOn(ctx context.Context, client *api.Client, node string, plans []a
 		for _, i := range status.Instances {
 			switch {
 			case i.Node != node:
+			case i.Container == types.Job && i.Phase == api.PhaseDone: // only the record of its last run, which never moves
 			case i.Phase == "failed":
 				left = append(left, fmt.Sprintf("%s (%s: %s)", i.Service, i.Phase, i.Reason))
 			default:
