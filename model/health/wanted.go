@@ -32,7 +32,8 @@ func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	}
 	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}}
 	for _, service := range m.Services {
-		if service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {
+		onlyUsed := service.Type == types.Package && !service.All && service.Instances == 0 // it goes where its users are
+		if onlyUsed || service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {
 			continue
 		}
 		w.instances[service.Name] = cmp.Or(in.Scaled[service.Name], service.Instances, 1)
