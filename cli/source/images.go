@@ -33,7 +33,7 @@ func ImageNotes(svc *config.Service, said image.Config) (notes []string) {
 		return nil
 	}
 	notes = append(notes, volumeNotes(svc, said)...)
-	if len(said.Ports) > 0 && len(svc.Ports) == 0 {
+	if len(said.Ports) > 0 && len(svc.Ports) == 0 && !svc.IsContainer() { // its system reaches every port of a container
 		number, _, _ := strings.Cut(said.Ports[0], "/")
 		notes = append(notes, fmt.Sprintf("nobody can call %s, whose image listens on port %s: port \"main\" { to = %s } gives it an address", svc.Name, number, number))
 	}

@@ -31,3 +31,14 @@ func TestVolumeNotes(t *testing.T) {
 		}
 	}
 }
+
+func TestContainersNeedNoPorts(t *testing.T) {
+	t.Parallel()
+	for container, want := range map[bool]int{false: 1, true: 0} {
+		svc := &config.Service{Run: &config.Run{}}
+		svc.Run.Launch.Container.Enabled = container
+		if got := ImageNotes(svc, image.Config{Ports: []string{"5432/tcp"}}); len(got) != want {
+			t.Errorf("container %t: %q", container, got)
+		}
+	}
+}
