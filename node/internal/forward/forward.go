@@ -187,6 +187,17 @@ func (t *table) cutOff(target routing.Target, node string) bool {
 	return !t.member(node) || r != nil && slices.Contains(r.Fenced, node)
 }
 
+// failedOver reports whether a target has left a dead node, and serves on another. A client that only waits for data, as the
+// worker of a queue does, would not notice: its keep-alive probes end on its own node.
+func (t *table) failedOver(target routing.Target, node string) bool {
+	r, peer := t.byTarget[target], t.Peers[node]
+	if r == nil || !peer.Down || !peer.Unreachable {
+		return false
+	}
+	_, stays := t.upstream(target, node)
+	return !stays && slices.ContainsFunc(r.Upstreams, func(u routing.Upstream) bool { return !u.LastResort })
+}
+
 // Route implements routing.Dialer.
 func (f *Forwarder) Route(target routing.Target) (routing.Route, bool, <-chan struct{}) {
 	t := f.table.Load()

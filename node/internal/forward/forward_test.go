@@ -256,6 +256,33 @@ func TestFencingAndRemovalResetConnections(t *testing.T) {
 	}
 }
 
+func TestFailoverResetsConnections(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ down, unreachable, elsewhere, reset bool }{
+		{true, true, true, true}, {false, true, true, false}, {true, false, true, false}, {true, true, false, false},
+	} {
+		a, b := newNode(t), newNode(t)
+		setAll(to(b.runs(greets("b"))), a, b)
+		client := a.dial()
+		must(ReadLine(client))
+		r := routing.Route{ID: webRoute, Target: web}
+		if c.elsewhere {
+			r.Upstreams = []routing.Upstream{a.runs(greets("a"))}
+		}
+		a.SetTable(routing.Table{Node: a.id, Routes: []routing.Route{r},
+			Peers: map[string]routing.Peer{b.id: {Addresses: []string{b.address}, Down: c.down, Unreachable: c.unreachable}}})
+		if c.reset {
+			isReset(t, client, "")
+			continue
+		}
+		io.WriteString(client, "still open")
+		client.CloseWrite()
+		if got, err := io.ReadAll(client); string(got) != "still open" || err != nil {
+			t.Errorf("%+v: %q, %v", c, got, err)
+		}
+	}
+}
+
 func TestOnlyMembersGetThrough(t *testing.T) {
 	t.Parallel()
 	a, b, stranger := newNode(t), newNode(t), newNode(t)

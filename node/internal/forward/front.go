@@ -150,7 +150,7 @@ func (f *Forwarder) serve(ctx context.Context, s search, client net.Conn, open *
 			now, _ := t.upstream(s.target, o.upstream.Node)
 			return now.Address != o.upstream.Address || now.LastResort && !o.upstream.LastResort
 		}
-		return t.cutOff(s.target, o.upstream.Node)
+		return t.cutOff(s.target, o.upstream.Node) || !s.shared && t.failedOver(s.target, o.upstream.Node)
 	}, func() { splice.Reset(client); cancel() })
 	open.Add(1)
 	f.join(ctx, o.stream, client, func() { unwatch(); cancel(); release(); open.Done() })
