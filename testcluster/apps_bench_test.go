@@ -40,7 +40,9 @@ func BenchmarkCompose(b *testing.B) {
 	}
 	for round := range 3 {
 		for name, e := range engines {
-			m.add(name+"-up-s", upNginx(b, e, firstPort+100*(round+1), 10).Seconds())
+			answered, returned := upNginx(b, e, firstPort+100*(round+1), 10)
+			m.add(name+"-up-s", answered.Seconds())
+			m.add(name+"-command-s", returned.Seconds())
 			for unit, load := range loads {
 				url := fmt.Sprintf("http://%s:%d%s", e.cluster().Node(0).Address(), firstPort, load[0])
 				r := e.cluster().Node(1).Exec(b.Context(), "/usr/bin/wrk", append([]string{"-t1", "-d2", url}, load[1:]...)...)
@@ -61,8 +63,8 @@ func BenchmarkCompose(b *testing.B) {
 	m.report(b)
 }
 
-// upNginx starts a project of services on consecutive ports, and returns how long it took until all answered.
-func upNginx(b *testing.B, e composeEngine, port, services int) time.Duration {
+// upNginx starts a project of services on consecutive ports, and returns how long it took until all answered, and until the command had ended too.
+func upNginx(b *testing.B, e composeEngine, port, services int) (answered, returned time.Duration) {
 	project, n := fmt.Sprint("project", port), e.cluster().Node(0)
 	files := map[string]string{
 		"compose.yaml":   "services:\n",
@@ -77,10 +79,15 @@ func upNginx(b *testing.B, e composeEngine, port, services int) time.Duration {
 		path := filepath.Join(e.cluster().bin, project, name)
 		succeeded(b, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644))
 	}
-	began := time.Now()
-	succeeded(b, e.up(project+"/compose.yaml").Failure())
+	began, ended := time.Now(), make(chan struct{})
+	go func() {
+		defer close(ended)
+		if err := e.up(project + "/compose.yaml").Failure(); err != nil {
+			b.Error(err)
+		}
+	}()
 	for i := range services {
-		Await(b, "an answer", smokeTimeout, func() error {
+		Await(b, "an answer", appsTimeout, func() error {
 			r, err := n.HTTP(smokeTimeout).Get(fmt.Sprintf("http://%s:%d/small", n.Address(), port+i))
 			if err != nil {
 				return err
@@ -88,5 +95,7 @@ func upNginx(b *testing.B, e composeEngine, port, services int) time.Duration {
 			return r.Body.Close()
 		})
 	}
-	return time.Since(began)
+	answered = time.Since(began)
+	<-ended
+	return answered, time.Since(began)
 }

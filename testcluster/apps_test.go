@@ -185,6 +185,12 @@ func (e isonomiaEngine) drain(t *testing.T, apps []*runningApp) []*runningApp {
 				t.Errorf("still on %s", n.Name)
 			}
 			a.intact(t)
+			Await(t, "no critical problem", smokeTimeout, func() error {
+				if r := e.cli(nil, "status", "--system", a.name); strings.Contains(r.Stdout, "critical") {
+					return errors.New(r.Stdout)
+				}
+				return nil
+			})
 		})
 		deployed(t, e.cli(nil, "drain", n.Name, "--undo"))
 	}
@@ -284,7 +290,7 @@ func (a *runningApp) add(t *testing.T) error {
 	return err
 }
 
-// underLoad adds notes during a change. Requests may fail, since a service with data stops before its successor starts.
+// underLoad adds notes during a change. Failed requests are only counted: Docker has them, and a database that stops ends its sessions.
 func (a *runningApp) underLoad(t *testing.T, change func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
