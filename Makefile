@@ -168,6 +168,22 @@ caddy:
 	@[ -x "$(CADDY_DIR)/bin/caddy" ] || micromamba create -qy -p "$(CADDY_DIR)" --override-channels -c conda-forge caddy=$(CADDY_VERSION) || \
 	  echo "missing: caddy (install it, or micromamba); benchmarks that need it are skipped"
 
+# Debian's Compose is the retired version 1.
+COMPOSE_VERSION := 5.5.1
+COMPOSE_DIR := $(CURDIR)/bin/tools/compose-$(COMPOSE_VERSION)
+export PATH := $(COMPOSE_DIR)/bin:$(PATH)
+.PHONY: docker-compose compose-apps
+bench: TOOLS += wrk:wrk
+bench: docker-compose
+docker-compose:
+	@[ -x "$(COMPOSE_DIR)/bin/docker-compose" ] || micromamba create -qy -p "$(COMPOSE_DIR)" --override-channels -c conda-forge --no-deps docker-compose=$(COMPOSE_VERSION) || \
+	  echo "missing: docker-compose (install it, or micromamba); comparisons with it are skipped"
+
+soak: compose-apps
+compose-apps: TOOLS += dockerd:docker.io
+compose-apps: deps docker-compose ## three Compose applications beside Docker; then an update, drains, power cuts and a recovery
+	ISONOMIA_SOAK=1 go test -timeout 1h -v -run TestComposeApps $(TESTFLAGS) ./testcluster
+
 soak: h2spec
 h2spec: ## check the HTTP/2 of the ingress with h2spec
 	GOBIN="$(CURDIR)/bin/tools" go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
