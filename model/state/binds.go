@@ -8,9 +8,6 @@ import (
 	"strings"
 )
 
-// VolumesVersion is the first version in which a model may have volumes and mount blocks.
-const VolumesVersion = 9
-
 // Bind is a volume block or a mount block: something that the program of an image sees at a path.
 type Bind struct {
 	At       string `json:"at"`

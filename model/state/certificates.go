@@ -62,7 +62,7 @@ type ACMEChallenge struct {
 	Answer string `cbor:"3,keyasint"`
 	// Hook and Env are as in IngressTLS. The ingress may be gone before the record is.
 	Hook string            `cbor:"4,keyasint,omitempty"`
-	Env  map[string]string `cbor:"5,keyasint,omitempty"`
+	Env  map[string]string `cbor:"5,keyasint"`
 }
 
 // CertificateFailure says why the last attempt failed. It is zero if that succeeded.
@@ -103,9 +103,9 @@ type ACMESettings struct {
 	Email     string `cbor:"4,keyasint,omitempty"`
 	Resolver  string `cbor:"5,keyasint,omitempty"` // IP:PORT
 	EABKeyID  string `cbor:"6,keyasint,omitempty"`
-	EABKey    []byte `cbor:"7,keyasint,omitempty"` // encrypted for managers
+	EABKey    []byte `cbor:"7,keyasint"` // encrypted for managers
 
-	Hooks map[string]DNSHook `cbor:"8,keyasint,omitempty"` // by name
+	Hooks map[string]DNSHook `cbor:"8,keyasint"` // by name
 }
 
 // DNSHook is a program on the managers that writes the records of DNS-01.

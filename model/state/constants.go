@@ -137,3 +137,20 @@ const (
 
 // NetworkVersion is the State version from which every member knows Network, Follows and Rewire.
 const NetworkVersion = 9
+
+// VolumesVersion is the first version in which a model may have volumes and mount blocks.
+const VolumesVersion = 9
+
+// SupervisionVersion is the first version with Supervision, and with Retries and StartPeriod of a health check. From it on,
+// a schedule also skips the runs that fall into a halt.
+const SupervisionVersion = 9
+
+// In a service's command, files and settings, a placeholder stands for a secret until the service starts. JSON encoding
+// escapes the placeholder's "<". So FillSecrets can tell where it must escape the value for JSON.
+const (
+	secretMark = "@{secret."
+	secretEnd  = "<}"
+	secretJSON = `\u003c}`
+	urlMark    = "%40%7Bsecret." // the same in a part of an URL
+	urlEnd     = "%3C%7D"
+)

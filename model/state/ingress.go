@@ -57,8 +57,8 @@ const (
 // Maintenance is the page that an ingress shows in place of its services.
 type Maintenance struct {
 	On    bool     `cbor:"1,keyasint,omitempty" json:"on,omitempty"`
-	Page  string   `cbor:"2,keyasint,omitempty" json:"page,omitempty"`  // HTML; "" = the built-in page
-	Allow []string `cbor:"3,keyasint,omitempty" json:"allow,omitempty"` // networks that still reach the services
+	Page  string   `cbor:"2,keyasint,omitempty" json:"page,omitempty"` // HTML; "" = the built-in page
+	Allow []string `cbor:"3,keyasint" json:"allow,omitempty"`          // networks that still reach the services
 }
 
 // TLSMode says where the certificates of an ingress come from.

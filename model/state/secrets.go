@@ -289,16 +289,6 @@ func forgetReader(s *State, node string) {
 	}
 }
 
-// In a service's command, files and settings, a placeholder stands for a secret until the service starts. JSON encoding
-// escapes the placeholder's "<". So FillSecrets can tell where it must escape the value for JSON.
-const (
-	secretMark = "@{secret."
-	secretEnd  = "<}"
-	secretJSON = `\u003c}`
-	urlMark    = "%40%7Bsecret." // the same in a part of an URL
-	urlEnd     = "%3C%7D"
-)
-
 // URLText percent-encodes text so that it is valid in any part of a URL. A password may contain an @ or a slash.
 func URLText(text string) string {
 	var out strings.Builder

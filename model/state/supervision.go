@@ -1,9 +1,5 @@
 package state
 
-// SupervisionVersion is the first version with Supervision, and with Retries and StartPeriod of a health check. From it on,
-// a schedule also skips the runs that fall into a halt.
-const SupervisionVersion = 9
-
 // Supervision says how a node judges a program, and what it does when that ends.
 type Supervision struct {
 	Restart RestartPolicy `cbor:"1,keyasint,omitempty" json:"restart,omitempty"`
