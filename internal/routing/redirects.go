@@ -11,9 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ProxyVersion is the first version of State at which every node has a proxy.
-const ProxyVersion = 9
-
 // claim is a redirect with its right to the address, which several routes may want during a deployment.
 type claim struct {
 	Redirect
@@ -58,7 +55,7 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 			b.claim(redirect, virtual, usualPort(r), by)
 			continue
 		}
-		if route.Node == "" || b.s.Version < ProxyVersion || !b.seesClients(r) && !r.Closes(route.Port) {
+		if route.Node == "" || b.s.Version < state.NetworkVersion || !b.seesClients(r) && !r.Closes(route.Port) {
 			continue
 		}
 		for _, host := range b.addresses(b.s.AnnouncedHost(r.InstanceSpec)) {

@@ -33,7 +33,7 @@ func (o opened) Reset() { splice.Reset(o.stream) }
 func (r *Relay) reach(ctx context.Context, to forward.Request) (forward.Stream, error) {
 	s := r.cfg.Known()
 	req := request{verb: verbRoute, route: to.String(), system: to.Target.System, service: to.Target.Service, port: to.Target.Port, tunnel: rand.Text()}
-	if s.Version < routing.ProxyVersion && !to.Datagrams {
+	if s.Version < state.NetworkVersion && !to.Datagrams {
 		req.verb = verbOpen
 		if inst, ok := sharing(s, to.Node, to.Target); ok && s.Nodes.At(to.Node).Away > 0 { // only its keeper runs
 			d := net.Dialer{Timeout: dialPatience}

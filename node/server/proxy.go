@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -18,7 +17,7 @@ func (n *Server) ownProxy(ctx context.Context, _ struct{}) (health.Proxy, error)
 
 // askProxies asks the nodes that are up, and have instances or serve an ingress.
 func (n *Server) askProxies(ctx context.Context, s *state.State) (proxies map[string]health.Proxy, missing map[string]string) {
-	if s.Version < routing.ProxyVersion {
+	if s.Version < state.NetworkVersion {
 		return nil, nil
 	}
 	var ingresses []state.Ingress

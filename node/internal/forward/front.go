@@ -56,7 +56,7 @@ func (f *Forwarder) serveRoute(ctx context.Context, to destination, s search, cl
 
 // SharedTargets returns the shared ports of all systems, if the proxy serves them.
 func SharedTargets(s *state.State) (targets []routing.Target) {
-	if s.Version < routing.ProxyVersion {
+	if s.Version < state.NetworkVersion {
 		return nil
 	}
 	for _, r := range s.Reservations.All() {

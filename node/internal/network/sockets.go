@@ -60,7 +60,7 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 			sockets[proxy.SlotSocket(route.Slot)] = sockets[proxy.SocketFront]
 		}
 	}
-	if len(table.Peers) > 0 && s.Version >= routing.ProxyVersion {
+	if len(table.Peers) > 0 && s.Version >= state.NetworkVersion {
 		linkHost, digits, _ := net.SplitHostPort(bind) // the mesh listens there
 		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, func(r routing.Route) bool { return r.Node == table.Node }) {
 			sockets[proxy.SocketLink] = keeper.ProxySocket{Host: linkHost, Port: port, TCP: true}
