@@ -69,6 +69,7 @@ func standInAgent(args []string) {
 	}
 	reply("GET /v1/version", func() any { return api.Version{Node: name} })
 	reply("POST /v1/tokens", func() any { return api.TokenCreated{Token: "token-for-2"} })
+	reply("GET /v1/certificates/settings", func() any { return api.CertificateSettings{} })
 	reply("GET /v1/members", func() any {
 		sockets, _ := filepath.Glob(filepath.Join(filepath.Dir(dir), "*", socketName))
 		return api.Members{Members: slices.Repeat([]api.Member{{Status: "alive"}}, len(sockets))}
