@@ -18,9 +18,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // The versions of the protocol that this binary speaks. A keeper is not restarted when the agent is upgraded, so an
@@ -528,7 +528,7 @@ func plain(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0
 
 // stopSignal returns the signal that stops the main process; 0 if there is no signal of that name.
 func (s *Spec) stopSignal() syscall.Signal {
-	return syscall.Signal(image.SignalNumber(cmp.Or(s.Launch.StopSignal, "SIGTERM")))
+	return syscall.Signal(types.SignalNumber(cmp.Or(s.Launch.StopSignal, "SIGTERM")))
 }
 
 // umask returns the mask as a number; -1 if the specification has none.

@@ -32,8 +32,11 @@ type Beside struct {
 	Terminal              string // the value of TERM if the three files are a terminal; else ""
 
 	// Given is what the service was started with. If it is nil, what the process has now must do.
-	Given *keeper.Environment
+	Given *Environment
 }
+
+// Environment is the variables and the working directory of a start.
+type Environment = keeper.Environment
 
 // Run runs the command with the environment, user, working directory, namespaces and cgroup of process pid. So the command ends with the
 // service at the latest. It returns the exit code, or 128 plus the number of the signal. The command dies with ctx, and with the agent.
@@ -121,7 +124,7 @@ func (b Beside) run(ctx context.Context, pid int) (int, error) {
 	return runUntil(ctx, cmd)
 }
 
-func (b Beside) environment(proc string) (*keeper.Environment, error) {
+func (b Beside) environment(proc string) (*Environment, error) {
 	if b.Given != nil {
 		return b.Given, nil
 	}
@@ -130,7 +133,7 @@ func (b Beside) environment(proc string) (*keeper.Environment, error) {
 		return nil, err
 	}
 	dir, err := os.Readlink(filepath.Join(proc, "cwd"))
-	return &keeper.Environment{Variables: strings.Split(strings.TrimRight(string(raw), "\x00"), "\x00"), Dir: dir}, err
+	return &Environment{Variables: strings.Split(strings.TrimRight(string(raw), "\x00"), "\x00"), Dir: dir}, err
 }
 
 // bornBeside sets up sys to fork into the control group of process pid. Call done after the fork.

@@ -22,6 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // An instance may run from a container image: its package then has the image's files and configuration. The program sees these files
@@ -72,7 +73,7 @@ func asImageSays(in activate.Instance) (activate.Instance, image.Config, error) 
 		in.Spec.Dir = path.Join("/", c.Dir, in.Spec.Dir)
 	}
 	in.Spec.Launch.StopSignal = cmp.Or(in.Spec.Launch.StopSignal, c.StopSignal)
-	if in.Spec.Launch.StopSignal == "" && image.SignalNumber(c.RawStopSignal) != 0 {
+	if in.Spec.Launch.StopSignal == "" && types.SignalNumber(c.RawStopSignal) != 0 {
 		in.Spec.Launch.StopSignal = c.RawStopSignal
 	}
 	return in, c, nil

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -32,16 +31,16 @@ func UsesImageHealth(r *state.InstanceSpec) bool {
 }
 
 // ImageHealth returns the check of an image with the times that the model gives; nil if the image has none.
-func ImageHealth(spec state.Spec, c image.Config) *state.HealthSpec {
+func ImageHealth(spec state.Spec, ofImage state.HealthSpec) *state.HealthSpec {
 	h := *cmp.Or(spec.Health, &state.HealthSpec{})
-	if h.Command = c.HealthCommand(); h.Command == nil {
+	if h.Command = ofImage.Command; h.Command == nil {
 		return nil
 	}
 	bounded := func(d time.Duration) time.Duration { return min(max(d, 0), maxImageWait) }
-	h.Interval = cmp.Or(h.Interval, bounded(c.Health.Interval), imageInterval)
-	h.Timeout = cmp.Or(h.Timeout, bounded(c.Health.Timeout), min(imageTimeout, cmp.Or(spec.StartWait, types.StartDeadline)))
-	h.StartPeriod = cmp.Or(h.StartPeriod, bounded(c.Health.StartPeriod))
-	h.Retries = cmp.Or(h.Retries, min(max(c.Health.Retries, 0), maxImageRetries), imageRetries)
+	h.Interval = cmp.Or(h.Interval, bounded(ofImage.Interval), imageInterval)
+	h.Timeout = cmp.Or(h.Timeout, bounded(ofImage.Timeout), min(imageTimeout, cmp.Or(spec.StartWait, types.StartDeadline)))
+	h.StartPeriod = cmp.Or(h.StartPeriod, bounded(ofImage.StartPeriod))
+	h.Retries = cmp.Or(h.Retries, min(max(ofImage.Retries, 0), maxImageRetries), imageRetries)
 	return &h
 }
 

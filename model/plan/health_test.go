@@ -13,9 +13,12 @@ import (
 
 func TestImageHealth(t *testing.T) {
 	c := image.Config{Shell: []string{"bash", "-c"}, Health: &image.Health{Test: []string{"CMD-SHELL", "ping"}, Interval: time.Hour, Timeout: -1, StartPeriod: time.Minute}}
+	check := func() state.HealthSpec {
+		return state.HealthSpec{Command: c.HealthCommand(), Interval: c.Health.Interval, Timeout: c.Health.Timeout, StartPeriod: c.Health.StartPeriod}
+	}
 	spec := state.Spec{StartWait: types.StartDeadline, Health: &state.HealthSpec{Interval: 10 * time.Second}}
 	want := &state.HealthSpec{Command: []string{"bash", "-c", "ping"}, Interval: 10 * time.Second, Timeout: 30 * time.Second, StartPeriod: time.Minute, Retries: 3}
-	if got := plan.ImageHealth(spec, c); !reflect.DeepEqual(got, want) {
+	if got := plan.ImageHealth(spec, check()); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 	if got := plan.StartDeadline(spec, want); got != 90*time.Second {
@@ -25,7 +28,7 @@ func TestImageHealth(t *testing.T) {
 		t.Errorf("the model's deadline became %v", got)
 	}
 	c.Health.Test = []string{"NONE"}
-	if got := plan.ImageHealth(spec, c); got != nil {
+	if got := plan.ImageHealth(spec, check()); got != nil {
 		t.Errorf("NONE is %+v", got)
 	}
 }

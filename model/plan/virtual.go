@@ -2,7 +2,7 @@ package plan
 
 import (
 	"maps"
-	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 
@@ -53,7 +53,8 @@ func (c *composer) isVirtual(s *config.Service, node, alias string, t *config.Se
 func (c *composer) onlyByName(s, t *config.Service) bool {
 	onLoopback := func(node string) bool {
 		host := c.in.State.Nodes.At(node).Host
-		return host == "localhost" || net.ParseIP(host).IsLoopback()
+		address, _ := netip.ParseAddr(host) // invalid for a name
+		return host == "localhost" || address.IsLoopback()
 	}
 	return t.Listens() && (len(t.Ports) == 0 && types.Runs(s.Type) || s.IsContainer() && slices.ContainsFunc(c.where[t.Name], onLoopback))
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/process"
-	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -21,10 +20,10 @@ const maxImageChecks = 4096
 // imageChecks caches the HEALTHCHECKs of packages, which never change.
 type imageChecks struct {
 	mu    sync.Mutex
-	known map[string]image.Config
+	known map[string]state.HealthSpec
 }
 
-func (c *imageChecks) of(packages, tree string) image.Config {
+func (c *imageChecks) of(packages, tree string) state.HealthSpec {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known, ok := c.known[tree]; ok {
@@ -32,13 +31,17 @@ func (c *imageChecks) of(packages, tree string) image.Config {
 	}
 	all, err := process.ImageConfig(filepath.Join(packages, tree))
 	if err != nil {
-		return image.Config{} // it is not here yet, or the start reports the error
+		return state.HealthSpec{} // it is not here yet, or the start reports the error
 	}
 	if c.known == nil || len(c.known) == maxImageChecks {
-		c.known = map[string]image.Config{}
+		c.known = map[string]state.HealthSpec{}
 	}
-	c.known[tree] = image.Config{Health: all.Health, Shell: all.Shell}
-	return c.known[tree]
+	var check state.HealthSpec
+	if h := all.Health; h != nil {
+		check = state.HealthSpec{Command: all.HealthCommand(), Interval: h.Interval, Timeout: h.Timeout, StartPeriod: h.StartPeriod, Retries: h.Retries}
+	}
+	c.known[tree] = check
+	return check
 }
 
 // healthOf returns the check of an instance, which is the model's or the image's; nil if it has none.

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -175,7 +176,7 @@ func unusedSettings(svc *config.Service, original, packed image.Config) (notes [
 		notes = append(notes, fmt.Sprintf("the HEALTHCHECK of %s is not used while its image is stored without layers: write a health block, "+
 			"or deploy with --rebuild once all nodes are upgraded", svc.Name))
 	}
-	if original.RawStopSignal != "" && launch.StopSignal == "" && packed.StopSignal == "" && image.SignalNumber(packed.RawStopSignal) == 0 {
+	if original.RawStopSignal != "" && launch.StopSignal == "" && packed.StopSignal == "" && types.SignalNumber(packed.RawStopSignal) == 0 {
 		notes = append(notes, fmt.Sprintf("%s is stopped by SIGTERM, not by its image's STOPSIGNAL %.20q: run { stop_signal = ... } names another one", svc.Name, original.RawStopSignal))
 	}
 	return notes

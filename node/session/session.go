@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -47,7 +46,7 @@ func Run(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, shell run
 }
 
 // RunWith is Run with the environment that the process was given.
-func RunWith(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, given *keeper.Environment, shell runner.Command) (code int, gone <-chan struct{}, err error) {
+func RunWith(from io.Reader, to *api.Frames, req api.ExecRequest, pid int, given *process.Environment, shell runner.Command) (code int, gone <-chan struct{}, err error) {
 	s, err := open(req.Terminal)
 	if err != nil {
 		return 0, nil, err
