@@ -30,6 +30,10 @@ type Instance struct {
 	Known bool
 	// ManagedServer says that its database server is a service with managed state, whose files may come from another cluster.
 	ManagedServer bool `json:"-"`
+	// Carried says that its server is of type postgresql: the data arrive and leave with that server's.
+	Carried bool `json:",omitempty"`
+	// Commits says for which replicas such a server waits.
+	Commits state.CommitRule `json:"-"`
 	// ConfinedSQL says that the package's SQL files have rights on their own database only, not the administrator's.
 	ConfinedSQL bool `json:"-"`
 	// Exclusive says that the instance may run only while its node has a lease.

@@ -59,6 +59,10 @@
 //	                                                58 SetIssuers
 //	                                                59 RecordCertificate
 //	                                                60 SetMaintenance
+//	                                                61 SetReplicas
+//	                                                62 MarkReplica
+//	                                                63 ReportReplica
+//	                                                64 Promote
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -89,6 +93,7 @@
 //	23 drills
 //	24 receivers    25 silences      26 alerts        27 api-tokens
 //	28 certificates
+//	                                                   29 replication
 //
 // # Forwarded proposal, and its reply
 //

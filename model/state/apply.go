@@ -16,6 +16,7 @@ func Apply(s *State, index uint64, cmds []Command) (*State, []Result) {
 			t.from = from.Node
 		} else {
 			results[i] = t.apply(c)
+			t.followCustody()
 			switchIngresses(t.s)
 		}
 		results[i].Index = index
@@ -172,6 +173,14 @@ func (t *tx) apply(c Command) Result {
 		return t.recordTask(c)
 	case KeepStateKey:
 		return t.keepStateKey(c)
+	case SetReplicas:
+		return t.setReplicas(c)
+	case MarkReplica:
+		return t.markReplica(c)
+	case ReportReplica:
+		return t.reportReplica(c)
+	case Promote:
+		return t.promote(c)
 	}
 	return refuse(ErrInvalid, "unknown command %T", c)
 }

@@ -195,6 +195,9 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	if item.Phase == Freed {
 		return t.free(r)
 	}
+	if item.Switchover != "" && item.Switchover != SwitchoverTo(t.s, r) {
+		return Verdict{Code: ErrGate, Reason: t.s.NodeName(item.Switchover) + " cannot take over without a snapshot"}
+	}
 	was := r.Phase
 	r.Alone = r.Alone || item.Alone
 	r.Phase, r.Reason, r.At, r.Attempts = item.Phase, cut(item.Reason, MaxOutput), c.At, item.Attempts
@@ -206,16 +209,21 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	case r.Phase == Active && r.Managed:
 		r.SaveFailed = r.SaveFailed && !r.storedAsleep()
 		putCustody(t.s, r.CustodyKey(), AfterActive(t.s, r.InstanceSpec, t.index))
+		notePrimary(t.s, r)
 		t.use(r)
 	case r.Phase == Active:
 		t.use(r)
-	case r.Phase == Saved && r.storedAsleep():
+	case r.Phase == Saved && r.storedAsleep() && item.Switchover == "":
 		snap := keepSnapshot(t.s, r, *item.Snapshot, c)
-		putCustody(t.s, r.CustodyKey(), Custody{Snapshot: snap.ID, From: r.Node, Epoch: t.index, Timeline: t.s.Custody.At(r.CustodyKey()).Timeline})
+		putCustody(t.s, r.CustodyKey(), Custody{Snapshot: snap.ID, From: r.Node, Carrier: r.Carrier, Epoch: t.index, Timeline: t.s.Custody.At(r.CustodyKey()).Timeline})
 		r = asleep(r, r.Passed)
 	case r.Phase == Saved:
-		snap := keepSnapshot(t.s, r, *item.Snapshot, c)
-		setCustody(t.s, r.CustodyKey(), AfterSaved(t.s, r.InstanceSpec, snap, t.index), c.At)
+		if item.Switchover != "" {
+			t.handOver(r.CustodyKey(), item.Switchover)
+		} else {
+			snap := keepSnapshot(t.s, r, *item.Snapshot, c)
+			setCustody(t.s, r.CustodyKey(), AfterSaved(t.s, r.InstanceSpec, snap, t.index), c.At)
+		}
 		if !r.Obsolete { // rolled back meanwhile: its state is still here
 			r = planned(t.s, r, "wanted again while its state was saved")
 		}
@@ -294,7 +302,7 @@ func reportFits(r Instance, item Report) bool {
 	case Sleeping:
 		return r.Phase == Sleeping && r.Called && r.OnDemand != nil
 	case Saved:
-		return r.Phase == Saving && item.Claim == r.Claim && item.Snapshot != nil && item.Snapshot.ID != ""
+		return r.Phase == Saving && item.Claim == r.Claim && (item.Snapshot != nil && item.Snapshot.ID != "" || item.Switchover != "")
 	case Restored:
 		return r.Phase == Restoring && item.Claim == r.Claim && item.Snapshot != nil && item.Snapshot.ID != ""
 	case Failed:

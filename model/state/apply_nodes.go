@@ -257,6 +257,8 @@ func (t *tx) takeOver(c TakeOver) Result {
 		return refuse(ErrEpoch, "node %s is not fenced", t.s.NodeName(c.Node))
 	case held.Node != c.Node && (held.Node != "" || held.From != c.Node):
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)
+	case held.Node != "" && held.Carrier != "":
+		return refuse(ErrInvalid, "the data of %s follow their server", c.Service)
 	case !kept || !HeldByOther(t.s, snap, c.Node):
 		return refuse(ErrUnknown, "no node that is up has snapshot %d of %s", c.Snapshot, c.Service)
 	case !c.Forced && BindingTerm(t.s, LeaseKey(c.System, c.Service), n.ID) > 0:
@@ -309,14 +311,16 @@ func (t *tx) rejoin(c Rejoin) Result {
 	return Result{}
 }
 
-// inherit handles the states that a removed node held, or that were moving away from it. Custody passes to the wanted
-// snapshot, or else to the newest one, that a member holds. A state without such a snapshot is lost with the node.
+// inherit handles the states that a removed node held, or that were moving away from it. Custody passes to a replica in sync, to the
+// wanted snapshot, or else to the newest one, that a member holds. A state without such a snapshot is lost with the node.
 func (t *tx) inherit(node string, at time.Time) {
 	for key, c := range t.s.Custody.All() {
-		if c.Node != node && (c.From != node || contentHeld(t.s, key, c.Snapshot)) {
+		if c.Node != node && (c.From != node || contentHeld(t.s, key, c.Snapshot)) || c.Carrier != "" {
 			continue
 		}
-		if c.Wanted != "" && contentHeld(t.s, key, c.Wanted) {
+		if replica := heir(t.s, key); replica != "" {
+			t.handOver(key, replica)
+		} else if c.Wanted != "" && contentHeld(t.s, key, c.Wanted) {
 			setCustody(t.s, key, Custody{Snapshot: c.Wanted, Epoch: t.index, Timeline: c.Next}, at)
 		} else if newest, ok := bestCopy(t.s, key); ok && t.s.Version >= FallBackVersion {
 			a := firstAttempt(c, node, newest, at)

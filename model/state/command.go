@@ -276,6 +276,8 @@ type Report struct {
 	ExitCode int `cbor:"9,keyasint,omitempty"`
 	// Unloadable says that the restore of a take-over failed each time, and that the node found no cause but the snapshot.
 	Unloadable bool `cbor:"10,keyasint,omitempty"`
+	// Switchover stands in a report of Saved for the snapshot: it is the node of SwitchoverTo. Since Version 10.
+	Switchover string `cbor:"11,keyasint,omitempty"`
 }
 
 // Finish gives an intent its outcome.

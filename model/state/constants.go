@@ -145,6 +145,15 @@ const VolumesVersion = 9
 // a schedule also skips the runs that fall into a halt.
 const SupervisionVersion = 9
 
+// ReplicationVersion is the first version with replicas and carriers.
+const ReplicationVersion = 10
+
+// MaxReplicas is how many replicas a model may ask for. Each may have a replacement, and a move adds one.
+const (
+	MaxReplicas     = 8
+	maxReplicaNodes = 2*MaxReplicas + 1
+)
+
 // In a service's command, files and settings, a placeholder stands for a secret until the service starts. JSON encoding
 // escapes the placeholder's "<". So FillSecrets can tell where it must escape the value for JSON.
 const (

@@ -30,6 +30,8 @@ type Custody struct {
 	Attempt Attempt `cbor:"31,keyasint,omitzero"`
 	// Pinned is the snapshot that Node is restoring in place; "" = none.
 	Pinned string `cbor:"32,keyasint,omitempty"`
+	// Carrier is the server in which Node or From has the data, as in InstanceSpec. Since Version 10.
+	Carrier string `cbor:"33,keyasint,omitempty" json:",omitempty"`
 }
 
 // SchemaTimeline returns the timeline for data whose schema changes in a generation.
@@ -168,7 +170,7 @@ func MustSave(s *State, r Instance) bool {
 		return false
 	}
 	c := s.Custody.At(r.CustodyKey())
-	if c.Node != r.Node {
+	if !c.IsWith(r.InstanceSpec) {
 		return false
 	}
 	if MustMove(s, r.InstanceSpec) {
@@ -193,13 +195,13 @@ func succeeds(o Instance, r InstanceSpec) bool {
 	return !o.Obsolete && o.Managed && o.Container == r.Container
 }
 
-// MustMove reports whether the newest generation has r's service on another node.
+// MustMove reports whether the newest generation has r's data on another node or in another carrier.
 func MustMove(s *State, r InstanceSpec) bool { return MovesTo(s, r) != "" }
 
-// MovesTo returns the node on which the newest generation has r's service, if that differs from r's node; else "".
+// MovesTo returns the node on which the newest generation has r's service, if the data must move there; else "".
 func MovesTo(s *State, r InstanceSpec) string {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
-		if succeeds(o, r) && o.Node != r.Node {
+		if succeeds(o, r) && movesAway(&r, &o.InstanceSpec) {
 			return o.Node
 		}
 	}
@@ -212,9 +214,9 @@ func AfterSaved(s *State, r InstanceSpec, saved Snapshot, index uint64) Custody 
 	case c.Wanted != "":
 		return Custody{Snapshot: c.Wanted, Epoch: index, Timeline: c.Next}
 	case MustMove(s, r):
-		return Custody{Snapshot: saved.ID, From: r.Node, Epoch: index, Timeline: c.NextTimeline()}
+		return Custody{Snapshot: saved.ID, From: r.Node, Carrier: r.Carrier, Epoch: index, Timeline: c.NextTimeline()}
 	case c.Next != "":
-		return Custody{Node: c.Node, Epoch: c.Epoch, Timeline: c.Next}
+		return Custody{Node: c.Node, Carrier: c.Carrier, Epoch: c.Epoch, Timeline: c.Next}
 	default:
 		return c
 	}
@@ -227,7 +229,7 @@ func AfterActive(s *State, r InstanceSpec, index uint64) Custody {
 	if c.Node == r.Node {
 		return c
 	}
-	now := Custody{Node: r.Node, Epoch: index, Timeline: r.Spec.Timeline}
+	now := Custody{Node: r.Node, Carrier: r.Carrier, Epoch: index, Timeline: r.Spec.Timeline}
 	if c.Snapshot != "" && c.Timeline != r.Spec.Timeline {
 		now.Wanted, now.Next = c.Snapshot, c.Timeline
 	}
@@ -241,12 +243,16 @@ func Saver(s *State, r InstanceSpec) (saver InstanceSpec, ok bool) {
 	if !r.Managed || holder == "" || holder == r.Node && !s.Custody.At(r.CustodyKey()).leaves() || !s.Nodes.Has(holder) {
 		return InstanceSpec{}, false
 	}
+	if held := s.Custody.At(r.CustodyKey()); cmp.Or(held.Carrier, r.Carrier) != "" && !held.IsWith(r) {
+		return InstanceSpec{}, false // r's settings do not lead to the data
+	}
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
 		if o.Node == holder && o.Container == r.Container && o.Managed && o.Key != r.Key {
 			return InstanceSpec{}, false
 		}
 	}
 	saver = InstanceSpec{System: r.System, Service: r.Service, Node: holder, Container: r.Container, Spec: r.Spec, Managed: true, Exclusive: true, Copies: r.Copies}
+	saver.Replicates, saver.Carrier = r.Replicates, r.Carrier
 	saver.Spec.Ports, saver.Spec.Scopes, saver.Spec.Package = nil, nil, ""
 	saver.Spec.Timeline = s.Custody.At(r.CustodyKey()).Timeline
 	_, id, _ := strings.Cut(r.Key, "/")
@@ -278,7 +284,7 @@ func savable(s *State, r Instance) string {
 	case r.Phase != Active && r.Phase != Starting && r.Phase != Stopped && r.Phase != Failed && r.Phase != Planned && r.Phase != Prepared && r.Phase != Sleeping:
 		return "it is " + string(r.Phase)
 	}
-	if why := cmp.Or(placeFree(s, r), successorReady(s, r)); why != "" {
+	if why := cmp.Or(placeFree(s, r), successorReady(s, r), carrierActive(s, r)); why != "" {
 		return why
 	}
 	if why := generationOpened(s, r.System); why != "" {
@@ -314,7 +320,7 @@ func loadable(s *State, r Instance) string {
 		return "it is " + string(r.Phase)
 	case !r.Managed || c.Snapshot == "":
 		return "no state is on its way"
-	case c.From == r.Node || c.MayReturnTo(r.Node):
+	case c.CameFrom(r.InstanceSpec) || c.MayReturnTo(r.Node):
 		return "its state is here"
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
@@ -351,6 +357,8 @@ func custodyHere(s *State, r Instance) string {
 		return ""
 	case Abandoned(s, r.InstanceSpec):
 		return "its take-over was given up"
+	case c.Node != "" && c.Carrier != r.Carrier:
+		return "its state is in another server"
 	case c.Node == r.Node && c.Wanted != "":
 		return "its state has to be saved before it returns to a snapshot"
 	case c.Node == r.Node && c.Next != "":
@@ -359,7 +367,7 @@ func custodyHere(s *State, r Instance) string {
 		return savedHere(s, r)
 	case c.Node != "":
 		return "its state is on " + s.NodeName(c.Node)
-	case r.Phase == Restored && r.Snapshot == c.Snapshot || c.From == r.Node:
+	case r.Phase == Restored && r.Snapshot == c.Snapshot || c.CameFrom(r.InstanceSpec):
 		return ""
 	}
 	return "its state is not restored yet"

@@ -17,23 +17,13 @@ func (s *State) movesAtOnce(system string) int {
 // Moving reports whether an instance's state is being saved or restored.
 func (r Instance) Moving() bool { return r.Phase == Saving || r.Phase == Restoring }
 
-// destination returns the node that an instance's state goes to; "" = it stays.
-func destination(s *State, r InstanceSpec) string {
-	for _, o := range s.ServiceInstances(r.System, r.Service) {
-		if succeeds(o, r) && o.Node != r.Node {
-			return o.Node
-		}
-	}
-	return ""
-}
-
 // underWay counts the states that are being saved for a move, or restored. here counts only those that go to the given node.
 func underWay(s *State, to string) (all, here int) {
 	for key := range s.Moving.All() {
 		r := s.Instances.At(key)
 		node := r.Node
 		if r.Phase == Saving {
-			if node = destination(s, r.InstanceSpec); node == "" {
+			if node = MovesTo(s, r.InstanceSpec); node == "" {
 				continue
 			}
 		}
@@ -62,7 +52,7 @@ func stranded(s *State, to string) (all, here int) {
 
 // roomToSave holds unless saving r's state for a move would exceed the budget of moves.
 func roomToSave(s *State, r Instance) string {
-	to := destination(s, r.InstanceSpec)
+	to := MovesTo(s, r.InstanceSpec)
 	if to == "" {
 		return ""
 	}

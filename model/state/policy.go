@@ -42,7 +42,13 @@ type StatePolicy struct {
 	Verify Argv          `cbor:"21,keyasint,omitempty" json:",omitempty"`
 	// NotOffsite keeps the state out of backups.
 	NotOffsite bool `cbor:"11,keyasint,omitempty"`
+	// Replicas is how many other nodes keep a standby. Strict says that no commit is acknowledged without one. Since Version 10.
+	Replicas int  `cbor:"22,keyasint,omitempty" json:",omitempty"`
+	Strict   bool `cbor:"23,keyasint,omitempty" json:",omitempty"`
 }
+
+// FailsOver reports whether a replica is promoted without a person.
+func (p StatePolicy) FailsOver() bool { return p.Replicas > 0 && p.TakeOver >= 0 }
 
 // DefaultKeep is how many snapshots are kept by default. It is not part of the log format: Apply gets the number in a command.
 const DefaultKeep = 10

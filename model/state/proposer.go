@@ -69,6 +69,12 @@ func speaksOf(c Command, node string) bool {
 		return c.Verification.Node == node
 	case PinSnapshot:
 		return c.Node == node
+	case MarkReplica:
+		return c.Node == node
+	case ReportReplica:
+		return c.Node == node
+	case Promote:
+		return c.Node == node && !c.Forced
 	case GiveUpState:
 		return c.Node == node
 	case TakeSnapshot:

@@ -45,6 +45,8 @@ type RecoveredState struct {
 	Component string     `cbor:"1,keyasint"`           // key in State.Custody
 	Snapshots []Snapshot `cbor:"2,keyasint,omitempty"` // oldest first; the last one gets custody
 	ServerSQL bool       `cbor:"3,keyasint,omitempty"` // see KeepsServerSQL
+	// Carried says that its data come with their carrier's, so no snapshot gets custody. Since Version 10.
+	Carried bool `cbor:"4,keyasint,omitempty"`
 }
 
 // WithRecovered returns a copy of s with these states, to compose the generation that brings them.
@@ -68,6 +70,9 @@ func addRecovered(s *State, states []RecoveredState, at time.Time) {
 		}
 		last := r.Snapshots[len(r.Snapshots)-1]
 		s.Counters = s.Counters.Set(snapshotCounter(r.Component), int(last.Generation))
+		if r.Carried {
+			continue
+		}
 		a := Attempt{Timeline: TakenOver(0, last), Snapshot: last.Generation, First: last.Generation, At: at, Manual: true}
 		setCustody(s, r.Component, Custody{Snapshot: last.ID, Timeline: a.Timeline, Attempt: a}, last.At)
 	}

@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 9
+const StateVersion = 10
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
@@ -52,6 +52,7 @@ type State struct {
 	Alerts    Table[Alert]    // by id; empty without receivers
 
 	Certificates Table[Certificate] // by host, since Version 9
+	Replication  Table[Replication] // by the key of a server's custody, since Version 10
 
 	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey
@@ -314,6 +315,10 @@ type InstanceSpec struct {
 	Network *Network `cbor:"50,keyasint,omitempty" json:",omitempty"`
 	// Follows names the dependencies whose move does not restart the instance, sorted: see follow.go. Since Version 9.
 	Follows []string `cbor:"51,keyasint,omitempty" json:",omitempty"`
+	// Replicates says that the instance is a server that can have replicas, and carry other states. Since Version 10.
+	Replicates bool `cbor:"52,keyasint,omitempty" json:",omitempty"`
+	// Carrier is the custody key of such a server, if the instance has its data there: see carrier.go. Since Version 10.
+	Carrier string `cbor:"53,keyasint,omitempty" json:",omitempty"`
 }
 
 // CopyMode says when a consistent copy of an instance's state can be made. It comes from the leader's table of types and travels in the instance,

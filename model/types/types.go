@@ -33,6 +33,9 @@ const (
 	Dysnomia    = "dysnomia"     // an executable with Dysnomia's protocol
 )
 
+// PostgreSQLServer is a server that Isonomia runs and replicates. It carries services of the type PostgreSQL.
+const PostgreSQLServer = "postgresql"
+
 // Wrapper is Dysnomia's module for packages that manage themselves. As a type it is short for Dysnomia with that module.
 const Wrapper = "wrapper"
 

@@ -85,7 +85,7 @@ func (i *instances) active(s *state.State) iter.Seq[state.Instance] {
 // of returns an instance as the modules know it.
 func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activate.Instance {
 	in := activate.Instance{ID: r.Key, Service: r.Service, Node: s.NodeName(r.Node), Container: r.Container, Type: r.Spec.Type,
-		Managed: r.Managed, Exclusive: r.Exclusive, Cluster: s.Cluster.ID, System: r.System, Known: r.Managed && s.Custody.At(r.CustodyKey()).Node == i.cfg.Node, Attempt: i.own.nextAttempt(r.Key, claim), Epoch: claim,
+		Managed: r.Managed, Exclusive: r.Exclusive, Cluster: s.Cluster.ID, System: r.System, Known: r.Managed && r.Node == i.cfg.Node && s.Custody.At(r.CustodyKey()).IsWith(r), Attempt: i.own.nextAttempt(r.Key, claim), Epoch: claim,
 		StateDir: i.dir.state(r.System, r.Service), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
 		Spec: activate.Spec{Command: r.Spec.Command, Env: r.Spec.Env, Files: r.Spec.Files, Dir: r.Spec.Dir, User: r.Spec.User, UID: r.Spec.UID, GID: r.Spec.UID,
 			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
@@ -95,6 +95,9 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Credential = s.Credential(r.System, r.Service)
 	}
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed
+	if in.Carried = r.Carrier != ""; r.Replicates {
+		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)
+	}
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after
 	}

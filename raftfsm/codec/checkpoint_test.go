@@ -33,6 +33,7 @@ func drawState(t *rapid.T) *state.State {
 	fill(t, &s.Secrets, nil)
 	fill(t, &s.Receivers, nil)
 	fill(t, &s.Certificates, nil)
+	fill(t, &s.Replication, nil)
 	fill(t, &s.Silences, nil)
 	fill(t, &s.Alerts, nil)
 	fill(t, &s.Keys, nil)

@@ -149,6 +149,14 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.RecordDrills](t)
 	case state.FallBack:
 		return draw[state.FallBack](t)
+	case state.SetReplicas:
+		return draw[state.SetReplicas](t)
+	case state.MarkReplica:
+		return draw[state.MarkReplica](t)
+	case state.ReportReplica:
+		return draw[state.ReportReplica](t)
+	case state.Promote:
+		return draw[state.Promote](t)
 	case state.PinSnapshot:
 		return draw[state.PinSnapshot](t)
 	case state.SetRemote:
@@ -201,7 +209,7 @@ func TestKindsArePinned(t *testing.T) {
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
-		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance`)
+		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -215,7 +223,7 @@ func TestKindsArePinned(t *testing.T) {
 func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
-		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates`)
+		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

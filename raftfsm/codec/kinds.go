@@ -76,6 +76,10 @@ var kinds = []kind{
 	kindOf[state.SetIssuers](58),
 	kindOf[state.RecordCertificate](59),
 	kindOf[state.SetMaintenance](60),
+	kindOf[state.SetReplicas](61),
+	kindOf[state.MarkReplica](62),
+	kindOf[state.ReportReplica](63),
+	kindOf[state.Promote](64),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -45,6 +45,7 @@ var tables = []table{
 	tableOf(26, "alerts", func(s *state.State) *state.Table[state.Alert] { return &s.Alerts }),
 	tableOf(27, "api-tokens", func(s *state.State) *state.Table[state.APIToken] { return &s.APITokens }),
 	tableOf(28, "certificates", func(s *state.State) *state.Table[state.Certificate] { return &s.Certificates }),
+	tableOf(29, "replication", func(s *state.State) *state.Table[state.Replication] { return &s.Replication }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

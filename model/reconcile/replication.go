@@ -1,0 +1,78 @@
+package reconcile
+
+import (
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ReplicaTimeout is how long commits wait for a replica that makes no progress, although its node is up.
+const ReplicaTimeout = 5 * time.Second
+
+// Stream is what a primary observes of one replica.
+type Stream struct {
+	// Near says that the replica streams, and lags so little that commits may wait for it.
+	Near bool
+	// Stalled is how long it has been disconnected, or behind without flushing anything. Time in which the primary did
+	// not run does not count.
+	Stalled time.Duration
+	// CaughtUp is the Replica.Revision for which the replica has flushed a record that the primary wrote after that
+	// revision's CommitRule had taken effect; 0 = none.
+	CaughtUp uint64
+}
+
+// ReplicaMarks returns what the node of a running primary should propose. streams are by node id.
+func ReplicaMarks(s *state.State, component, self string, streams map[string]Stream, soleVoter bool) (cmds []state.MarkReplica) {
+	all := s.Replication.At(component)
+	if all.Primary != self || s.Nodes.At(self).Down {
+		return nil
+	}
+	failed := func(node string) bool { // a standby outlives its agent, so only commits that wait are urgent
+		return streams[node].Stalled >= ReplicaTimeout || streams[node].Stalled > 0 && s.Nodes.At(node).Down
+	}
+	// With strict, nothing is gained by giving up the last replicas: commits would wait all the same.
+	keepsLast := s.PolicyOf(component).Strict && len(slices.DeleteFunc(all.Nodes(state.Sync), failed)) == 0
+	for _, replica := range all.Replicas {
+		mark := state.MarkReplica{Component: component, Node: self, Replica: replica.Node, Base: replica.Revision}
+		switch stream := streams[replica.Node]; {
+		case failed(replica.Node) && (replica.Status == state.CatchingUp || replica.Status == state.Sync && !keepsLast):
+			mark.Status = state.Async
+		case failed(replica.Node) || s.Nodes.At(replica.Node).Down:
+		case replica.Status == state.Async && stream.Near:
+			mark.Status = state.CatchingUp
+		case replica.Status == state.CatchingUp && stream.CaughtUp == replica.Revision && (soleVoter || !awaitsLease(s, component, self)):
+			mark.Status = state.Sync
+		}
+		if mark.Status != "" {
+			cmds = append(cmds, mark)
+		}
+	}
+	return cmds
+}
+
+// awaitsLease reports whether the primary still runs without a lease, as it does while it has no replica. A replica that counted
+// as Sync meanwhile could not be promoted.
+func awaitsLease(s *state.State, component, self string) bool {
+	key := state.LeaseKeyOf(component)
+	unlimited := s.Leases.At(key).Wanted.Term == state.Unlimited || state.BindingTerm(s, key, self) == state.Unlimited
+	return unlimited && s.PolicyOf(component).FailsOver()
+}
+
+// promotionTurn is how long a replica leaves the promotion to each one that is preferred.
+const promotionTurn = 3 * time.Second
+
+// Promotion returns the command with which a node takes the place of a fenced primary. The node proposes it once due has been
+// true for the given delay, and only if it has the replica's data.
+func Promotion(s *state.State, component, self string) (cmd state.Promote, delay time.Duration, due bool) {
+	all := s.Replication.At(component)
+	replica, _ := all.Replica(self)
+	cmd = state.Promote{Component: component, Node: self, Base: replica.Revision}
+	if !s.PolicyOf(component).FailsOver() || state.CanPromote(s, cmd) != "" {
+		return cmd, 0, false
+	}
+	up := slices.DeleteFunc(all.Nodes(state.Sync), func(node string) bool { return s.Nodes.At(node).Down })
+	unfit := func(node string) bool { n := s.Nodes.At(node); return !n.Takes() || n.TakesNothingNew() != "" }
+	order := append(slices.DeleteFunc(slices.Clone(up), unfit), up...)
+	return cmd, time.Duration(slices.Index(order, self)) * promotionTurn, true
+}

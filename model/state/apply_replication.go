@@ -1,0 +1,184 @@
+package state
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// SetReplicas says which nodes keep replicas of a server. New ones begin as Async.
+type SetReplicas struct {
+	Component string   `cbor:"1,keyasint"` // key in State.Custody
+	Base      uint64   `cbor:"2,keyasint"` // Replication.Revision
+	Nodes     []string `cbor:"3,keyasint,omitempty"`
+}
+
+// MarkReplica sets the status of a replica. The primary's node may set any. The replica's own node may set Async, and must
+// do so after it has stopped its standby and before it rewinds, replaces or deletes the data.
+type MarkReplica struct {
+	Component string        `cbor:"1,keyasint"`
+	Node      string        `cbor:"2,keyasint"` // that says so
+	Replica   string        `cbor:"3,keyasint"` // node id
+	Base      uint64        `cbor:"4,keyasint"` // Replica.Revision
+	Status    ReplicaStatus `cbor:"5,keyasint"`
+}
+
+// ReportReplica sets what a node says of its own replica.
+type ReportReplica struct {
+	Component string `cbor:"1,keyasint"`
+	Node      string `cbor:"2,keyasint"`
+	Port      int    `cbor:"3,keyasint,omitempty"`
+	Problem   string `cbor:"4,keyasint,omitempty"`
+}
+
+// Promote gives custody to a replica whose primary is fenced. Nothing is lost, so the timeline stays.
+type Promote struct {
+	Component string `cbor:"1,keyasint"`
+	Node      string `cbor:"2,keyasint"`           // of the replica
+	Base      uint64 `cbor:"3,keyasint"`           // Replica.Revision
+	Forced    bool   `cbor:"4,keyasint,omitempty"` // a person does not wait for the primary's lease
+}
+
+func (SetReplicas) command()   {}
+func (MarkReplica) command()   {}
+func (ReportReplica) command() {}
+func (Promote) command()       {}
+
+func (t *tx) setReplicas(c SetReplicas) Result {
+	was, exists := t.s.Replication.Get(c.Component)
+	switch {
+	case !exists || was.Revision != c.Base:
+		return refuse(ErrStale, "the replicas of %.200q have changed", c.Component)
+	case len(c.Nodes) > maxReplicaNodes:
+		return refuse(ErrLimit, "a server has replicas on at most %d nodes", maxReplicaNodes)
+	}
+	now := was
+	now.Replicas, now.Revision = nil, t.index
+	for i, node := range c.Nodes {
+		if !t.s.Nodes.Has(node) || node == was.Primary || slices.Contains(c.Nodes[:i], node) {
+			return refuse(ErrInvalid, "%s cannot have a further replica", t.s.NodeName(node))
+		}
+		kept, _ := was.Replica(node)
+		now.Replicas = append(now.Replicas, cmp.Or(kept, t.newReplica(node)))
+	}
+	t.s.Replication = t.s.Replication.Set(c.Component, now)
+	return Result{}
+}
+
+func (t *tx) newReplica(node string) Replica {
+	return Replica{Node: node, Status: Async, Revision: t.index}
+}
+
+func (t *tx) markReplica(c MarkReplica) Result {
+	all := t.s.Replication.At(c.Component)
+	replica, exists := all.Replica(c.Replica)
+	advances := replica.Status == Async && c.Status == CatchingUp || replica.Status == CatchingUp && c.Status == Sync
+	switch {
+	case !exists || replica.Revision != c.Base:
+		return refuse(ErrStale, "the replica on %s has changed", t.s.NodeName(c.Replica))
+	case !advances && c.Status != Async:
+		return refuse(ErrPhase, "the replica on %s is %s", t.s.NodeName(c.Replica), replica.Status)
+	case c.Node == c.Replica && !advances:
+	case c.Node != all.Primary || all.Primary == "":
+		return refuse(ErrDenied, "%s is not the primary", t.s.NodeName(c.Node))
+	case t.s.Nodes.At(c.Node).Down: // it must not keep a replica from taking its place
+		return refuse(ErrEpoch, "node %s was marked down since", t.s.NodeName(c.Node))
+	}
+	replica.Status, replica.Revision, all.Revision = c.Status, t.index, t.index
+	putReplica(t.s, c.Component, all, replica)
+	return Result{}
+}
+
+func (t *tx) reportReplica(c ReportReplica) Result {
+	all := t.s.Replication.At(c.Component)
+	replica, exists := all.Replica(c.Node)
+	switch {
+	case !exists:
+		return refuse(ErrStale, "%s has no replica of %.200q", t.s.NodeName(c.Node), c.Component)
+	case c.Port < 0 || c.Port > math.MaxUint16:
+		return refuse(ErrInvalid, "%d is no port", c.Port)
+	}
+	replica.Port, replica.Problem = c.Port, cut(c.Problem, MaxOutput)
+	putReplica(t.s, c.Component, all, replica)
+	return Result{}
+}
+
+func putReplica(s *State, component string, all Replication, replica Replica) {
+	all.Replicas = slices.Clone(all.Replicas)
+	all.Replicas[slices.Index(all.Nodes(), replica.Node)] = replica
+	s.Replication = s.Replication.Set(component, all)
+}
+
+func (t *tx) promote(c Promote) Result {
+	if why := CanPromote(t.s, c); why != "" {
+		return refuse(ErrGate, "%s", why)
+	}
+	t.revoke(t.s.Replication.At(c.Component).Primary, t.s.LeaseGroup(LeaseKeyOf(c.Component))...)
+	t.handOver(c.Component, c.Node)
+	return Result{}
+}
+
+// handOver gives custody to a replica. The former primary is the last of the replicas until the leader decides otherwise.
+func (t *tx) handOver(component, node string) {
+	held, all := t.s.Custody.At(component), t.s.Replication.At(component)
+	if held.Node == node {
+		return
+	}
+	if t.s.PolicyOf(component).Replicas > 0 {
+		all.Replicas = append(slices.Clip(all.Replicas), t.newReplica(held.Node))
+	}
+	held.Node, held.Epoch, held.Pinned, all.Promoting = node, t.index, "", true
+	putCustody(t.s, component, held)
+	t.s.Replication = t.s.Replication.Set(component, all)
+}
+
+// heir returns the replica that gets the custody of a removed node: one in sync, on a node that is up if possible; "" = none.
+func heir(s *State, component string) (node string) {
+	for _, id := range s.Replication.At(component).Nodes(Sync) {
+		if s.IsMember(id) && (node == "" || s.Nodes.At(node).Down && !s.Nodes.At(id).Down) {
+			node = id
+		}
+	}
+	return node
+}
+
+// notePrimary records that r, which has custody, is active.
+func notePrimary(s *State, r Instance) {
+	if r.Replicates && s.Version >= ReplicationVersion {
+		all := s.Replication.At(r.CustodyKey())
+		all.Promoting = false
+		s.Replication = s.Replication.Set(r.CustodyKey(), all)
+	}
+}
+
+// followCustody adjusts replicas and carried states to the custody of their servers. It runs after each command, so that no way
+// in which a custody changes can leave a replica Sync.
+func (t *tx) followCustody() {
+	for component, all := range t.s.Replication.All() {
+		held, exists := t.s.Custody.Get(component)
+		if !exists {
+			t.s.Replication = t.s.Replication.Delete(component)
+			t.dropCarried(component)
+			continue
+		}
+		changed := held.Node != all.Primary || held.Timeline != all.Timeline
+		gone := func(x Replica) bool { return x.Node == held.Node || !t.s.Nodes.Has(x.Node) }
+		if !changed && !slices.ContainsFunc(all.Replicas, gone) {
+			continue
+		}
+		now := Replication{Primary: held.Node, Timeline: held.Timeline, Revision: t.index, Promoting: all.Promoting && held.Node != ""}
+		for _, replica := range all.Replicas {
+			if changed {
+				replica = t.newReplica(replica.Node)
+			}
+			if !gone(replica) {
+				now.Replicas = append(now.Replicas, replica)
+			}
+		}
+		t.s.Replication = t.s.Replication.Set(component, now)
+		if held.Node != all.Primary && held.Node != "" {
+			t.arrived(component, held.Node)
+			t.carry(component, held.Node)
+		}
+	}
+}

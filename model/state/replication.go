@@ -1,0 +1,131 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A database server can stream its data to replicas on other nodes. Replicas are not instances: they come and go without a
+// generation. The server replicates, and the log only says which replicas have every acknowledged commit.
+//
+// The primary derives from State for whom its commits wait (CommitRuleOf). So it stops waiting for a replica only after the
+// log has ceased to call that one Sync, and a former primary never does.
+
+// ReplicaStatus says how far a replica can be relied on.
+type ReplicaStatus string
+
+// A replica goes through these in order, and back to Async at any time.
+const (
+	Async      ReplicaStatus = "async"       // commits do not wait for it; it may have no data yet
+	CatchingUp ReplicaStatus = "catching-up" // commits wait for it, but it may lack earlier ones
+	Sync       ReplicaStatus = "sync"        // it has every acknowledged commit, and may be promoted
+)
+
+// Replica is a node that keeps a standby of a server.
+type Replica struct {
+	Node   string        `cbor:"1,keyasint"`
+	Status ReplicaStatus `cbor:"2,keyasint"`
+	// Revision is the log index at which Status was set. A command that was decided earlier is refused.
+	Revision uint64 `cbor:"3,keyasint"`
+	Port     int    `cbor:"4,keyasint,omitempty"` // on which the standby answers queries; 0 = it does not
+	Problem  string `cbor:"5,keyasint,omitempty"` // why its node cannot keep the standby; "" = it can
+}
+
+// Replication names the replicas of a server. It exists from the server's first start for as long as its Custody.
+type Replication struct {
+	// Primary and Timeline are those of the custody. When they change, all replicas are Async again.
+	Primary  string    `cbor:"1,keyasint"`
+	Timeline string    `cbor:"2,keyasint,omitempty"`
+	Replicas []Replica `cbor:"3,keyasint,omitempty"` // in the order in which they are preferred for a promotion
+	Revision uint64    `cbor:"4,keyasint"`           // log index of the last change of a node or a status
+	// Promoting says that Primary was a replica, and that no instance has become active there yet.
+	Promoting bool `cbor:"5,keyasint,omitempty"`
+}
+
+// Replica returns the replica on a node.
+func (r Replication) Replica(node string) (Replica, bool) {
+	if i := slices.IndexFunc(r.Replicas, func(x Replica) bool { return x.Node == node }); i >= 0 {
+		return r.Replicas[i], true
+	}
+	return Replica{}, false
+}
+
+// Nodes returns the nodes of the replicas that have one of the statuses; of all, if none is given.
+func (r Replication) Nodes(statuses ...ReplicaStatus) (nodes []string) {
+	for _, x := range r.Replicas {
+		if len(statuses) == 0 || slices.Contains(statuses, x.Status) {
+			nodes = append(nodes, x.Node)
+		}
+	}
+	return nodes
+}
+
+// CommitRule says what a server waits for before it acknowledges a commit.
+type CommitRule struct {
+	Nodes   []string // each of their replicas has flushed it
+	Blocked bool     // it acknowledges nothing
+	// Epoch and Index are those of the State that it is from.
+	Epoch, Index uint64
+}
+
+// OlderThan reports whether r must not replace the other rule. A node's State can be an older one after a reboot.
+func (r CommitRule) OlderThan(other CommitRule) bool {
+	return r.Epoch < other.Epoch || r.Epoch == other.Epoch && r.Index < other.Index
+}
+
+// CommitRuleOf returns the rule for a component's server on a node.
+func CommitRuleOf(s *State, component, node string) CommitRule {
+	rule := CommitRule{Blocked: true, Epoch: s.Cluster.Epoch, Index: s.Index}
+	if held, exists := s.Custody.Get(component); exists && held.Node != node {
+		return rule
+	}
+	policy := s.PolicyOf(component)
+	rule.Nodes = s.Replication.At(component).Nodes(CatchingUp, Sync)
+	rule.Blocked = len(rule.Nodes) == 0 && policy.Strict && policy.Replicas > 0
+	return rule
+}
+
+// PolicyOf is Policy for the key of a custody.
+func (s *State) PolicyOf(component string) StatePolicy {
+	system, service, _ := SplitCustodyKey(component)
+	return s.Policy(system, service)
+}
+
+// LeaseKeyOf returns the key of a component's lease.
+func LeaseKeyOf(component string) string {
+	system, service, _ := SplitCustodyKey(component)
+	return LeaseKey(system, service)
+}
+
+// CanPromote is the gate of a promotion. It returns "" if the command may be applied now, else why not.
+func CanPromote(s *State, c Promote) string {
+	all := s.Replication.At(c.Component)
+	switch replica, _ := all.Replica(c.Node); {
+	case replica.Status != Sync || replica.Revision != c.Base:
+		return fmt.Sprintf("the replica on %s may lack acknowledged commits", s.NodeName(c.Node))
+	case s.Nodes.At(c.Node).Down:
+		return fmt.Sprintf("%s is down", s.NodeName(c.Node))
+	case !s.Nodes.At(all.Primary).Fenced:
+		return fmt.Sprintf("%s is not fenced", s.NodeName(all.Primary))
+	case !c.Forced && BindingTerm(s, LeaseKeyOf(c.Component), all.Primary) > 0:
+		return fmt.Sprintf("the primary on %s may still be running", s.NodeName(all.Primary))
+	}
+	return ""
+}
+
+// SwitchoverTo returns the node that can have the data of stopped instance r without a final snapshot; "" = none. That is its
+// successor's node if that has a replica in sync, and r's own if the move was called off.
+func SwitchoverTo(s *State, r Instance) string {
+	held := s.Custody.At(r.CustodyKey())
+	switch {
+	case !r.Replicates || !s.Replication.Has(r.CustodyKey()) || held.Node != r.Node || held.leaves():
+		return ""
+	case !MustSave(s, r):
+		return r.Node
+	}
+	to := MovesTo(s, r.InstanceSpec)
+	if replica, _ := s.Replication.At(r.CustodyKey()).Replica(to); replica.Status != Sync || s.Nodes.At(to).Down {
+		return ""
+	}
+	return to
+}
