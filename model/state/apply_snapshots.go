@@ -25,6 +25,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	}
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
+	snap.Archive = keptArchive(s, snap.Archive)
 	counter := snapshotCounter(snap.CustodyKey())
 	n := s.Counters.At(counter)
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
@@ -58,6 +59,7 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 	}
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
 	snap.Stray, snap.Incidental, snap.Bystander = false, true, false
+	snap.Archive = Archive{} // the restored data begin a chain of their own
 	snap.Timeline, snap.Of, snap.Before = c.Timeline, s.Systems.At(snap.System).Generation, 0
 	addSnapshot(s, snap)
 }

@@ -100,6 +100,8 @@ type Snapshot struct {
 	Incidental bool `cbor:"30,keyasint,omitempty"`
 	// Bystander says that it is incidental to the restore of another service, which restarted a program that uses this state.
 	Bystander bool `cbor:"39,keyasint,omitempty"`
+	// Archive is set for the snapshots of a server that archives its WAL.
+	Archive Archive `cbor:"40,keyasint,omitzero" json:",omitzero"`
 }
 
 // Key orders snapshots by component and generation.

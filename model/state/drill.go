@@ -41,6 +41,8 @@ type Drill struct {
 	Restore    time.Duration `cbor:"7,keyasint,omitempty"` // from the first request to the remote until the service was healthy
 	Took       time.Duration `cbor:"8,keyasint,omitempty"`
 	Reason     string        `cbor:"9,keyasint,omitempty"` // why it did not pass
+	// Target is the time to which an archive of WAL was recovered. Since Version 10.
+	Target time.Time `cbor:"10,keyasint,omitzero" json:",omitzero"`
 }
 
 // RemoteDrills are the drills of one component from one remote.

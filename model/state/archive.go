@@ -1,0 +1,37 @@
+package state
+
+import "time"
+
+// Archive describes a snapshot that is a chain: a base backup of a server, and the WAL since. The next snapshot of the chain
+// has the same base backup and more WAL. Since Version 10.
+type Archive struct {
+	Chain   string `cbor:"1,keyasint,omitempty"` // names the base backup; "": the snapshot is no chain
+	Lineage string `cbor:"2,keyasint,omitempty"` // of the server's data; a restore begins a new one
+	// From and Until bound the times to which it can be recovered, by the server's clock.
+	From  time.Time `cbor:"3,keyasint,omitzero"`
+	Until time.Time `cbor:"4,keyasint,omitzero"`
+	// FirstWAL and LastWAL are the segments that were the last ones at From and at Until.
+	FirstWAL string `cbor:"5,keyasint,omitempty"`
+	LastWAL  string `cbor:"6,keyasint,omitempty"`
+	// GapSince is where the chain before it ends, if that could not be continued until From.
+	GapSince time.Time `cbor:"7,keyasint,omitzero"`
+	// Routine says that nobody asked for this very snapshot, so the next one of the chain supersedes it.
+	Routine bool `cbor:"8,keyasint,omitempty"`
+	// Target is set, and nothing else, in a stray snapshot that was derived from a chain to recover it to that time.
+	Target time.Time `cbor:"9,keyasint,omitzero"`
+}
+
+// Covers reports whether the snapshot is a chain that can be recovered to a time.
+func (a Archive) Covers(t time.Time) bool {
+	return a.Chain != "" && !t.Before(a.From) && !t.After(a.Until)
+}
+
+const maxArchiveNames = 256 // bytes
+
+// keptArchive returns what the catalogue stores of a proposer's description.
+func keptArchive(s *State, a Archive) Archive {
+	if s.Version < ReplicationVersion || len(a.Chain)+len(a.Lineage)+len(a.FirstWAL)+len(a.LastWAL) > maxArchiveNames {
+		return Archive{}
+	}
+	return a
+}
