@@ -64,6 +64,7 @@ func Build(s *state.State, local Local, previous Table) Table {
 		b.addService(v)
 	}
 	b.closePorts()
+	b.closeStandbys()
 	b.addHosts()
 	for _, from := range slices.SortedFunc(maps.Keys(b.claims), netip.AddrPort.Compare) {
 		if c := b.claims[from]; !c.contested {
@@ -136,6 +137,7 @@ func (b *builder) addName(name Name, instances []*state.Instance) {
 		route := b.route(Target{System: name.System, Service: name.Service, Port: port, Node: name.Node}, byPort[port])
 		b.table.Routes = append(b.table.Routes, route)
 		b.redirect(name.Address, route, byPort[port])
+		b.addReadPort(name, route, byPort[port])
 	}
 	if containers := those(instances, isContainer); len(containers) > 0 {
 		b.addAnyPort(name, containers)

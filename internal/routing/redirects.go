@@ -75,7 +75,8 @@ func (b *builder) staysHere(route Route, instances []*state.Instance) bool {
 		return false
 	}
 	here := those(instances, func(r *state.Instance) bool { return r.Node == b.local.Node })
-	return route.Node != "" || !leave(here) && (!route.Upstreams[0].LastResort || len(route.Upstreams) == 1)
+	holds := len(route.Upstreams) == 1 && !slices.ContainsFunc(here, isReplicated) // such a server binds its port itself
+	return route.Node != "" || !leave(here) && (!route.Upstreams[0].LastResort || holds)
 }
 
 // direct returns the local address for connections that stay here.

@@ -24,6 +24,10 @@ const (
 )
 
 func (b *builder) fitness(r *state.Instance) fitness {
+	return max(b.ownFitness(r), b.carrierFitness(r))
+}
+
+func (b *builder) ownFitness(r *state.Instance) fitness {
 	switch {
 	case r.HasPeers && r.Phase == state.Starting:
 		return doubtful
@@ -49,10 +53,11 @@ func (b *builder) route(target Target, instances []*state.Instance) Route {
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))
 	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return mayAnswer(r, target.Port) })
 	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitness(r) == fit })
+	primary := b.primaryOf(instances)
 	for _, here := range byNode(instances) {
 		best := slices.MinFunc(here, func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
 		fitness := b.fitness(best)
-		if fitness == absent && target.Node == "" || slices.Contains(route.Fenced, best.Node) {
+		if fitness == absent && target.Node == "" || slices.Contains(route.Fenced, best.Node) || primary != "" && best.Node != primary {
 			continue
 		}
 		route.Upstreams = append(route.Upstreams, Upstream{
@@ -114,17 +119,28 @@ func (b *builder) fenced(target Target, instances []*state.Instance) []string {
 	if !slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Exclusive }) {
 		return nil
 	}
+	var fenced []string
+	primary := b.primaryOf(instances)
+	for _, node := range b.formerNodes(target) {
+		if primary != "" && node != primary || primary == "" && reconcile.TakenOver(b.s, state.InstanceSpec{System: target.System, Service: target.Service, Node: node, Exclusive: true}) {
+			fenced = append(fenced, node)
+		}
+	}
+	return fenced
+}
+
+// formerNodes returns the nodes to which connections for a target may be open, sorted.
+func (b *builder) formerNodes(target Target) []string {
 	before := b.previous[target] // State forgets a node that was removed
 	nodes := slices.Concat(b.down, before.Fenced)
 	for _, u := range before.Upstreams {
 		nodes = append(nodes, u.Node)
 	}
 	slices.Sort(nodes)
-	var fenced []string
-	for _, node := range slices.Compact(nodes) {
-		if reconcile.TakenOver(b.s, state.InstanceSpec{System: target.System, Service: target.Service, Node: node, Exclusive: true}) {
-			fenced = append(fenced, node)
-		}
-	}
-	return fenced
+	return slices.Compact(nodes)
+}
+
+// LeadsTo reports whether the route has an upstream on a node.
+func (r Route) LeadsTo(node string) bool {
+	return slices.ContainsFunc(r.Upstreams, func(u Upstream) bool { return u.Node == node })
 }

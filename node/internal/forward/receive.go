@@ -155,7 +155,8 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 }
 
 // Receive connects another node to this node's own upstream of a route, and calls join, whose context ends if the other node is
-// removed. done must be called when the connection has ended. Otherwise Receive returns why the request is refused.
+// removed, or this one is fenced. done must be called when the connection has ended.
+// Otherwise Receive returns why the request is refused.
 func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn, done func())) error {
 	t := f.awaitTable(ctx, upstreamLag, func(t *table) bool {
 		_, ok := t.upstream(req.Target, t.Node)
@@ -182,7 +183,7 @@ func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join 
 	}
 	f.counts.received.Add(1)
 	ctx, cancel := context.WithCancel(ctx)
-	unwatch := f.watch(func(t *table) bool { return !t.member(from) }, cancel)
+	unwatch := f.watch(func(t *table) bool { return !t.member(from) || t.cutOff(req.Target, t.Node) }, cancel)
 	join(ctx, instance, func() { unwatch(); cancel(); release() })
 	return nil
 }

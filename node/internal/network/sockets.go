@@ -62,7 +62,8 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 	}
 	if len(table.Peers) > 0 && s.Version >= state.NetworkVersion {
 		linkHost, digits, _ := net.SplitHostPort(bind) // the mesh listens there
-		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, func(r routing.Route) bool { return r.Node == table.Node }) {
+		servedHere := func(r routing.Route) bool { return r.Node == table.Node || r.LeadsTo(table.Node) }
+		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, servedHere) {
 			sockets[proxy.SocketLink] = keeper.ProxySocket{Host: linkHost, Port: port, TCP: true}
 		}
 		for _, target := range forward.SharedTargets(s) {
