@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // readSuffix ends the Port of a Target that leads to replicas. No port of a model has such a name.
@@ -91,7 +91,7 @@ func (b *builder) addReadPort(name Name, write Route, instances []*state.Instanc
 	})
 	b.table.Routes = append(b.table.Routes, read)
 	for _, r := range instances {
-		b.claim(Redirect{Route: read.ID, Systems: read.Systems}, name.Address, plan.ReadPort(r.Spec.VirtualPorts()[write.Port]), isVirtualPort)
+		b.claim(Redirect{Route: read.ID, Systems: read.Systems}, name.Address, types.ReadPort(r.Spec.VirtualPorts()[write.Port]), isVirtualPort)
 	}
 }
 
