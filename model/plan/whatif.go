@@ -17,12 +17,19 @@ func WithNodes(s *state.State, change func(state.Node) state.Node, ids ...string
 	return &t
 }
 
-// WithTakeOvers returns a copy of s after all takeovers from down nodes that the policies allow. The nodes count as fenced for long enough.
+// WithTakeOvers returns a copy of s after all promotions and takeovers from down nodes that the policies allow.
+// The nodes count as fenced for long enough.
 func WithTakeOvers(s *state.State, now time.Time) *state.State {
 	t := *s
 	for id, n := range s.Nodes.All() {
 		n.Fenced = n.Down
 		t.Nodes = t.Nodes.Set(id, n)
+	}
+	for key, all := range s.Replication.All() {
+		heir := state.Heir(s, key)
+		if s.Nodes.At(all.Primary).Down && s.PolicyOf(key).FailsOver() && heir.Status == state.Sync && !s.Nodes.At(heir.Node).Down {
+			t = *t.WithPrimary(key, heir.Node)
+		}
 	}
 	for key := range s.Custody.All() {
 		cmd, _, why := TakeOverOf(&t, key, now)

@@ -318,7 +318,7 @@ func (t *tx) inherit(node string, at time.Time) {
 		if c.Node != node && (c.From != node || contentHeld(t.s, key, c.Snapshot)) || c.Carrier != "" {
 			continue
 		}
-		if replica := heir(t.s, key); replica != "" {
+		if replica := Heir(t.s, key).Node; replica != "" {
 			t.handOver(key, replica)
 		} else if c.Wanted != "" && contentHeld(t.s, key, c.Wanted) {
 			setCustody(t.s, key, Custody{Snapshot: c.Wanted, Epoch: t.index, Timeline: c.Next}, at)

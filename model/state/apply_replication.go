@@ -34,9 +34,10 @@ type ReportReplica struct {
 // Promote gives custody to a replica whose primary is fenced. Nothing is lost, so the timeline stays.
 type Promote struct {
 	Component string `cbor:"1,keyasint"`
-	Node      string `cbor:"2,keyasint"`           // of the replica
-	Base      uint64 `cbor:"3,keyasint"`           // Replica.Revision
-	Forced    bool   `cbor:"4,keyasint,omitempty"` // a person does not wait for the primary's lease
+	Node      string `cbor:"2,keyasint"`            // of the replica
+	Base      uint64 `cbor:"3,keyasint"`            // Replica.Revision
+	Forced    bool   `cbor:"4,keyasint,omitempty"`  // a person does not wait for the primary's lease
+	Unproven  bool   `cbor:"10,keyasint,omitempty"` // a person accepts Replica.Unproven
 }
 
 func (SetReplicas) command()   {}
@@ -84,7 +85,7 @@ func (t *tx) markReplica(c MarkReplica) Result {
 	case t.s.Nodes.At(c.Node).Down: // it must not keep a replica from taking its place
 		return refuse(ErrEpoch, "node %s was marked down since", t.s.NodeName(c.Node))
 	}
-	replica.Status, replica.Revision, all.Revision = c.Status, t.index, t.index
+	replica.Status, replica.Unproven, replica.Revision, all.Revision = c.Status, false, t.index, t.index
 	putReplica(t.s, c.Component, all, replica)
 	return Result{}
 }
@@ -132,14 +133,26 @@ func (t *tx) handOver(component, node string) {
 	t.s.Replication = t.s.Replication.Set(component, all)
 }
 
-// heir returns the replica that gets the custody of a removed node: one in sync, on a node that is up if possible; "" = none.
-func heir(s *State, component string) (node string) {
-	for _, id := range s.Replication.At(component).Nodes(Sync) {
-		if s.IsMember(id) && (node == "" || s.Nodes.At(node).Down && !s.Nodes.At(id).Down) {
-			node = id
+// Heir returns the replica that gets custody if a person gives up the primary's node: one that is in sync, or else unproven, on a
+// node that is up if possible. Its Node is "" if there is none.
+func Heir(s *State, component string) (heir Replica) {
+	for _, x := range s.Replication.At(component).Replicas {
+		better := heir.Unproven && !x.Unproven || heir.Unproven == x.Unproven && s.Nodes.At(heir.Node).Down && !s.Nodes.At(x.Node).Down
+		if (x.Status == Sync || x.Unproven) && s.IsMember(x.Node) && (heir.Node == "" || better) {
+			heir = x
 		}
 	}
-	return node
+	return heir
+}
+
+// WithPrimary returns a copy of s after the promotion of a replica, for forecasts.
+func (s *State) WithPrimary(component, node string) *State {
+	then := *s
+	then.answers = nil
+	t := &tx{s: &then, index: s.Index}
+	t.handOver(component, node)
+	t.followCustody()
+	return &then
 }
 
 // notePrimary records that r, which has custody, is active.

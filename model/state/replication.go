@@ -29,6 +29,8 @@ type Replica struct {
 	Revision uint64 `cbor:"3,keyasint"`
 	Port     int    `cbor:"4,keyasint,omitempty"` // on which the standby answers queries; 0 = it does not
 	Problem  string `cbor:"5,keyasint,omitempty"` // why its node cannot keep the standby; "" = it can
+	// Unproven says that it was Sync when the cluster was rebuilt, and has had no status since. Only a person may promote it.
+	Unproven bool `cbor:"10,keyasint,omitempty" json:",omitempty"`
 }
 
 // Replication names the replicas of a server. It exists from the server's first start for as long as its Custody.
@@ -101,7 +103,7 @@ func LeaseKeyOf(component string) string {
 func CanPromote(s *State, c Promote) string {
 	all := s.Replication.At(c.Component)
 	switch replica, _ := all.Replica(c.Node); {
-	case replica.Status != Sync || replica.Revision != c.Base:
+	case replica.Status != Sync && (!replica.Unproven || !c.Unproven) || replica.Revision != c.Base:
 		return fmt.Sprintf("the replica on %s may lack acknowledged commits", s.NodeName(c.Node))
 	case s.Nodes.At(c.Node).Down:
 		return fmt.Sprintf("%s is down", s.NodeName(c.Node))

@@ -127,7 +127,7 @@ func (r *Rebuilder) inNewEpoch(s *state.State, highest uint64, recoveryKey strin
 			next.Leases = next.Leases.Set(key, l)
 		}
 	}
-	return &next, nil
+	return next.WithUnprovenReplicas(), nil
 }
 
 // closed returns the secrets that managers cannot read any more once the cluster goes on from s. It also returns the services
