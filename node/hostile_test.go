@@ -206,6 +206,7 @@ func (h *hostile) routes() {
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
 		"POST /state":      refused,                           // of which it is not the custodian
+		"POST /promise":    refused,                           // it is no primary
 		"POST /sign-https": answered,                          // by the CA of workers
 		"POST /sign":       answered,                          // see below
 		"POST /objects":    answered, "POST /deltas": refused, // without any; see objects

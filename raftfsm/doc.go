@@ -92,8 +92,7 @@
 //	21 remotes      22 offsite
 //	23 drills
 //	24 receivers    25 silences      26 alerts        27 api-tokens
-//	28 certificates
-//	                                                   29 replication
+//	28 certificates 29 replication
 //
 // # Forwarded proposal, and its reply
 //

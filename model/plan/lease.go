@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // exclusiveTerm is the term for a service without state whose model says exclusive = true. It outlasts an election on
@@ -76,11 +77,17 @@ func allHealthy(s *state.State) *state.State {
 // leaseTerm returns how long another node waits before it takes over a service. Its group moves only as a whole, so
 // the longest wait of the group's states counts.
 func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term time.Duration) {
+	replicated := false
 	for _, m := range group {
-		if m.State == nil || !m.State.Managed {
+		if server := c.named[m.Container]; m.State == nil || !m.State.Managed || server != nil && server.Type == types.PostgreSQLServer {
 			continue
 		}
-		wait, ever := takeOverAfter(c.in.State.Policy(c.in.System, m.Name))
+		policy := c.in.State.Policy(c.in.System, m.Name)
+		wait, ever := takeOverAfter(policy)
+		if policy.FailsOver() {
+			replicated, wait = true, promoteAfter(policy)
+			ever = len(c.in.State.Replication.At(state.CustodyKey(c.in.System, m.Name, m.Type)).Nodes(state.CatchingUp, state.Sync)) > 0
+		}
 		if !ever {
 			wait = state.Unlimited
 		}
@@ -92,7 +99,7 @@ func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term t
 		return exclusiveTerm
 	case written && term == state.Unlimited:
 		return DefaultTakeOver // a person's take-over waits that long
-	case !written && term != state.Unlimited && len(c.candidates(s)) < 2:
+	case !written && !replicated && term != state.Unlimited && len(c.candidates(s)) < 2:
 		return state.Unlimited
 	}
 	return term

@@ -13,6 +13,16 @@ import (
 // is longer than a reboot takes.
 const DefaultTakeOver = 2 * time.Minute
 
+// DefaultPromotion is how long a primary's node must have been down before a replica is promoted.
+const DefaultPromotion = 10 * time.Second
+
+// promoteAfter returns how long a primary's node must have been fenced before a promotion. That loses nothing, so the
+// time until the fence counts towards the policy's wait.
+func promoteAfter(p state.StatePolicy) time.Duration {
+	const untilFence, least = 7 * time.Second, 100 * time.Millisecond
+	return max(cmp.Or(p.TakeOver, DefaultPromotion)-untilFence, least)
+}
+
 // takeOverAfter returns how long a node must have been fenced before the policy allows a takeover; ok is false for never.
 func takeOverAfter(p state.StatePolicy) (wait time.Duration, ok bool) {
 	switch {
@@ -44,8 +54,12 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 		return cmd, 0, "its node is up"
 	case c.Node == "" && heldElsewhere(s, key, c.Snapshot, holder):
 		return cmd, 0, "it is on its way already"
+	case c.Carrier != "":
+		return cmd, 0, "its data follow their server"
 	case !ever && policy.TakeOver < 0:
 		return cmd, 0, "its model says take_over = \"never\""
+	case policy.Replicas > 0 || len(s.Replication.At(key).Nodes(state.Sync)) > 0:
+		return cmd, 0, "only a replica that is in sync takes its place"
 	case !ever:
 		return cmd, 0, "it has no schedule (every) with copies on other nodes"
 	case !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && r.Managed && r.Container == container }):

@@ -44,7 +44,8 @@ func MayRun(s *state.State, r state.InstanceSpec, own Own) bool {
 	}
 	term, revoked := own.Permits.Term(s, r.Node, r.LeaseKey())
 	stop, _ := Extension(term, cmp.Or(r.Spec.Grace, types.Grace))
-	return !revoked && (own.Leased || term == state.Unlimited || own.Lapsed > 0 && own.Lapsed < stop)
+	promised := (r.Replicates || r.Carrier != "") && own.Promised[cmp.Or(r.Carrier, r.CustodyKey())]
+	return !revoked && (own.Leased || promised || term == state.Unlimited || own.Lapsed > 0 && own.Lapsed < stop)
 }
 
 // NeedsLease is NeedLease for a node without permits.
@@ -78,13 +79,17 @@ func CanLease(s *state.State, node string, epoch uint64) string {
 	return ""
 }
 
-// leasePolicies tells the nodes which leases a system's model asks for. That depends on where its services could run.
+// leasePolicies tells the nodes which leases a system's model asks for. That depends on where its services could run, and on their replicas.
 func (d *decision) leasePolicies(sys state.System, in state.Intent) {
 	if d.s.Version < 6 {
 		return
 	}
 	memo := "leases " + sys.Name
-	if d.next.Composed[memo] = d.nodesPrint(sys); d.old.Composed[memo] == d.next.Composed[memo] {
+	d.next.Composed[memo] = d.nodesPrint(sys)
+	for _, all := range d.s.Replication.Prefix(sys.Name + "/") {
+		d.next.Composed[memo] += fmt.Sprint(" ", all.Revision)
+	}
+	if d.old.Composed[memo] == d.next.Composed[memo] {
 		return
 	}
 	changes := plan.LeaseChanges(d.v.parser(), d.s, in)

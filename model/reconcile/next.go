@@ -20,6 +20,8 @@ type Own struct {
 	// Lapsed is how long ago Leased ended; 0 if it has not, or there was no lease.
 	Lapsed  time.Duration
 	Permits Permits
+	// Promised has the custody keys of the primaries here that have the promises of all their replicas.
+	Promised map[string]bool
 	// Well says since when an active instance has been running and healthy, and Ill why it is not; both by instance key.
 	Well map[string]time.Time
 	Ill  map[string]string

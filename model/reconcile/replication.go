@@ -68,7 +68,7 @@ func Promotion(s *state.State, component, self string) (cmd state.Promote, delay
 	all := s.Replication.At(component)
 	replica, _ := all.Replica(self)
 	cmd = state.Promote{Component: component, Node: self, Base: replica.Revision}
-	if !s.PolicyOf(component).FailsOver() || state.CanPromote(s, cmd) != "" {
+	if s.PolicyOf(component).TakeOver < 0 || state.CanPromote(s, cmd) != "" {
 		return cmd, 0, false
 	}
 	up := slices.DeleteFunc(all.Nodes(state.Sync), func(node string) bool { return s.Nodes.At(node).Down })

@@ -108,6 +108,7 @@ type Agent struct {
 	addresses *addresses
 	lease     lease
 	terms     terms
+	promises  promises
 	quorum    quorum
 	strangers *strangers
 	batch     *reports.Batcher
@@ -138,6 +139,7 @@ func New(cfg Config) *Agent {
 	a.schedule.running, a.schedule.failed, a.scratch = map[string]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
 	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
+	a.promises.held, a.promises.given = map[promise]time.Duration{}, map[string]time.Time{}
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
@@ -262,7 +264,7 @@ func (a *Agent) arrange(ctx context.Context, s *state.State) {
 func (a *Agent) known(s *state.State, busy []string) reconcile.Own {
 	leases := a.leased()
 	known := a.own.forNext(s, leases.Leased)
-	known.Lapsed, known.Permits = leases.Lapsed, leases.Permits
+	known.Lapsed, known.Permits, known.Promised = leases.Lapsed, leases.Permits, leases.Promised
 	for _, key := range busy {
 		known.Busy[key] = true
 	}

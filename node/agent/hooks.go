@@ -35,6 +35,7 @@ func (a *Agent) prepareHooks() []hook {
 func (a *Agent) startHooks() []hook {
 	return []hook{
 		{"await address", a.instances.awaitHost},
+		{"await promise", a.awaitPromise},
 		{"finish restore", a.instances.finishRestore},
 		{"check state directory", a.instances.checkStateDir},
 		{"read secrets", a.instances.readSecrets},

@@ -23,6 +23,8 @@ const (
 	leaseTry = 3 * time.Second
 	// leasePause is the time between a failed request and the next one.
 	leasePause = 250 * time.Millisecond
+	// lapsePatience is how long a primary with replicas outlasts its lease, so that a machine that was paused can ask first.
+	lapsePatience = leaseTry
 )
 
 // lease is this node's lease.
@@ -75,7 +77,7 @@ func (l *lease) lacking() string {
 
 // leasedUntil returns the part of reconcile.Own that describes the leases, if the node's own lease ends at until.
 func (a *Agent) leasedUntil(until time.Duration) reconcile.Own {
-	own := reconcile.Own{Permits: a.terms.permits.all()}
+	own := reconcile.Own{Permits: a.terms.permits.all(), Promised: a.promised()}
 	if until > 0 {
 		own.Lapsed = max(keeper.Boottime()+reconcile.LeaseTerm-until, 0)
 		own.Leased = own.Lapsed == 0
@@ -165,6 +167,7 @@ func (a *Agent) renewWhileNeeded(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watch.Go(func() { a.watchLapses(ctx) })
+	watch.Go(func() { a.askPromises(ctx) })
 	for ctx.Err() == nil && a.needsLease() {
 		next := time.Now().Add(reconcile.LeaseEvery) // the lease, too, counts from the request
 		if err := a.renewLease(ctx); err != nil {
@@ -182,17 +185,18 @@ func (a *Agent) watchLapses(ctx context.Context) {
 	var stops sync.WaitGroup
 	defer stops.Wait()
 	wait.Until(ctx, a.lease.began.Add(reconcile.LeaseTTL-reconcile.LeaseTerm)) // time for the first request
-	for told := map[string]bool{}; ctx.Err() == nil; {
+	for told := map[string]time.Time{}; ctx.Err() == nil; {
 		_, latest := a.lease.deadlines()
-		s, own, over := a.cfg.Replica.State(), a.leasedUntil(latest), map[string]bool{}
+		s, own, over := a.cfg.Replica.State(), a.leasedUntil(latest), map[string]time.Time{}
 		for key, r := range s.Specs.Refs(a.cfg.Node + "/") {
 			if reconcile.MayRun(s, *r, own) || !a.own.process(key).Running && s.Instances.At(key).Phase != state.Active {
 				continue
 			}
-			if over[key] = true; !told[key] {
+			if over[key] = cmp.Or(told[key], time.Now()); told[key].IsZero() {
 				a.cfg.emit("lease", *r, "its lease is over: it does not run here until a leader grants a new one")
 			}
-			if a.instances.othersWrite(*r) && a.own.runs(key) && a.own.reserve(key, reconcile.StepKill) {
+			due := a.instances.othersWrite(*r) && r.Carrier == "" || reconcile.FailsOver(s, *r) && time.Since(over[key]) >= lapsePatience
+			if due && a.own.runs(key) && a.own.reserve(key, reconcile.StepKill) {
 				stops.Go(func() { a.stopUnleased(ctx, s, *r) })
 			}
 		}

@@ -30,12 +30,13 @@ type terms struct {
 	ahead *state.State
 }
 
-// extensions returns what the keeper must know of the permits.
+// extensions returns what the keeper must know of the permits. A primary with replicas is for the agent to stop: it cannot
+// acknowledge a commit once it is replaced, so it may outlive the agent.
 func extensions(s *state.State, self string, all reconcile.Permits) keeper.Extensions {
 	out := make(keeper.Extensions, len(all))
 	for key, p := range all {
 		term, revoked := all.Term(s, self, key)
-		e := keeper.Extension{Revoked: revoked, Unlimited: cmp.Or(term, p.Term) == state.Unlimited}
+		e := keeper.Extension{Revoked: revoked, Unlimited: cmp.Or(term, p.Term) == state.Unlimited || s.Policy(state.SplitLeaseKey(key)).FailsOver()}
 		if !e.Unlimited {
 			e.Stop, e.Kill = reconcile.Extension(cmp.Or(term, p.Term), graceOf(s, key))
 		}

@@ -30,6 +30,7 @@ import (
 //	GET  /survey         what a node has to rebuild the cluster from  (any)
 //	POST /announce       propose a record of the asking node, which cannot do so itself  (any)
 //	POST /lease          until when exclusive services may run   (leader)
+//	POST /promise        not to promote its replica for a while  (any, for the primary's node)
 //	POST /sign           a leaf for a member's key              (leader)
 //	POST /sign-https     a certificate for the asking node's HTTPS listener  (raft servers)
 //	POST /certificate-keys  the keys of hosts that the asking node serves  (raft servers)
@@ -159,6 +160,9 @@ func (n *Server) peerRoutes() http.Handler {
 	mux.HandleFunc("GET /survey", n.handleBytes(func(context.Context, []byte) ([]byte, error) { return json.Marshal(n.cfg.Rebuild.Survey()) }))
 	mux.HandleFunc("POST /announce", n.handleBytes(n.handleAnnounce))
 	mux.HandleFunc("POST /lease", n.handleBytes(n.handleLease))
+	mux.HandleFunc("POST /promise", n.handleBytes(func(ctx context.Context, component []byte) ([]byte, error) {
+		return nil, n.cfg.Agent.Promise(string(component), access.Node(ctx))
+	}))
 	mux.HandleFunc("POST /state-key", handle(n.door.handleKey))
 	mux.HandleFunc("POST /logins", n.handleBytes(n.cfg.Agent.Logins.Handle))
 	mux.HandleFunc("POST /ahead", n.only(access.OfUser, agent.ServiceOf, n.cfg.Agent.HandleAhead))

@@ -1,0 +1,98 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// promiseEvery is how often a primary asks its replicas while the renewal of its lease is overdue.
+const promiseEvery = time.Second
+
+// promises are those of replicas not to be promoted: see package reconcile.
+type promises struct {
+	mu    sync.Mutex
+	held  map[promise]time.Duration // their ends, on keeper.Boottime
+	given map[string]time.Time      // by component
+}
+
+type promise struct{ component, node string }
+
+// promised returns the components whose primaries on this node have all the promises that they need.
+func (a *Agent) promised() map[string]bool {
+	p, all := &a.promises, map[string]bool{}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
+		all[component] = true
+		for _, node := range nodes {
+			all[component] = all[component] && keeper.Boottime()+reconcile.LeaseTerm < p.held[promise{component, node}]
+		}
+	}
+	return all
+}
+
+// askPromises works until ctx ends.
+func (a *Agent) askPromises(ctx context.Context) {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	for ; ctx.Err() == nil; wait.For(ctx, promiseEvery) {
+		if until, _ := a.lease.deadlines(); until-keeper.Boottime() > reconcile.LeaseTTL-reconcile.LeaseEvery-leasePause {
+			continue
+		}
+		for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
+			for _, node := range nodes {
+				asking.Go(func() { a.askPromise(ctx, promise{component, node}) })
+			}
+		}
+	}
+}
+
+func (a *Agent) askPromise(ctx context.Context, of promise) {
+	ctx, cancel := context.WithTimeout(ctx, leaseTry)
+	defer cancel()
+	until := keeper.Boottime() + reconcile.LeaseTTL
+	if _, err := a.cfg.Peers.Call(ctx, of.node, http.MethodPost, "/promise", []byte(of.component)); err != nil {
+		a.cfg.Log.Debug("asking a replica for its promise", "component", of.component, "err", err)
+		return
+	}
+	p := &a.promises
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.held[of] = max(p.held[of], until)
+	a.wake()
+}
+
+// Promise tells the node of a primary that this node's replica will not take its place for the time of a lease.
+func (a *Agent) Promise(component, primary string) error {
+	p := &a.promises
+	p.mu.Lock() // before State is read, so that no promise follows awaitPromise
+	defer p.mu.Unlock()
+	if why := reconcile.CanPromise(a.cfg.Replica.State(), component, primary); why != "" {
+		return errors.New(why)
+	}
+	p.given[component] = time.Now()
+	return nil
+}
+
+// awaitPromise waits out this node's last promise. The previous agent may have given one until this one began.
+func (a *Agent) awaitPromise(ctx context.Context, s *state.State, r state.Instance) error {
+	if !reconcile.AwaitsPromise(s, r.InstanceSpec) {
+		return nil
+	}
+	a.promises.mu.Lock()
+	last, gave := a.promises.given[r.CustodyKey()]
+	a.promises.mu.Unlock()
+	if !gave {
+		last = a.lease.began
+	}
+	wait.Until(ctx, last.Add(reconcile.FenceAfter+lapsePatience))
+	return ctx.Err()
+}
