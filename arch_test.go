@@ -132,6 +132,9 @@ var allowed = map[string]struct{ ours, others []string }{
 	"activate/sqlite":     {[]string{"activate", "activate/registry", "activate/runner", "activate/statedir", "model/migration", "model/types"}, []string{"modernc.org/sqlite"}},
 	"internal/repository": {[]string{"snapshotstore", "snapshotstore/tree"}, []string{"filippo.io/age", "github.com/fxamacker/cbor", "github.com/klauspost/compress", "github.com/zeebo/blake3", "golang.org/x/sync"}},
 
+	"internal/pgserver":         {[]string{"activate", "activate/confine", "activate/dbserver", "activate/keeper", "activate/process", "activate/registry", "activate/runner", "activate/statedir", "model/state", "model/types"}, []string{"github.com/lib/pq", "golang.org/x/sys"}},
+	"internal/pgserver/pglocal": {nil, []string{"github.com/lib/pq"}},
+
 	"internal/routing":      {[]string{"model/plan", "model/reconcile", "model/state", "model/types"}, nil},
 	"internal/graph":        {[]string{"model/config", "model/plan", "model/quantity", "model/state", "model/types", "node/api"}, nil},
 	"cli/internal/diagram":  {[]string{"cli/words", "model/state", "model/types", "node/api"}, nil},

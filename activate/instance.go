@@ -32,6 +32,10 @@ type Instance struct {
 	ManagedServer bool `json:"-"`
 	// Carried says that its server is of type postgresql: the data arrive and leave with that server's.
 	Carried bool `json:",omitempty"`
+	// CarrierSockets is the directory of that server's private socket.
+	CarrierSockets string `json:",omitempty"`
+	// KeepsOpen says that a carried database stops only because its server does, so Stop need not close it.
+	KeepsOpen bool `json:"-"`
 	// Commits says for which replicas such a server waits.
 	Commits state.CommitRule `json:"-"`
 	// ConfinedSQL says that the package's SQL files have rights on their own database only, not the administrator's.

@@ -39,6 +39,8 @@ type Entry struct {
 	System    string            `json:"system,omitempty"`
 	Started   time.Time         `json:"started"`
 	Boot      time.Duration     `json:"boot"` // CLOCK_BOOTTIME when it was activated
+
+	CarrierSockets string `json:"carrier_sockets,omitempty"` // see activate.Instance
 }
 
 // Registry is the marks of one module. Its Watch implements that of a module that starts no processes.
@@ -61,8 +63,9 @@ func (l *Registry) FillSettings(fill func(system string, settings map[string]str
 func Open(dir string) *Registry { return &Registry{dir: dir, changed: make(chan struct{})} }
 
 // key returns the name of the component's file. StateDir tells apart components of the same name in two systems.
+// A database that moves into a carrier on the same node has two marks, one for each copy.
 func key(in activate.Instance) string {
-	sum := sha256.Sum256([]byte(in.Container + "\x00" + in.Service + "\x00" + in.StateDir))
+	sum := sha256.Sum256([]byte(in.Container + "\x00" + in.Service + "\x00" + in.StateDir + in.CarrierSockets))
 	return in.LogName() + "-" + hex.EncodeToString(sum[:6]) + ".json"
 }
 
@@ -230,7 +233,7 @@ func (e Entry) Running() activate.Running {
 // Instance returns an instance with the fields that the entry records.
 func (e Entry) Instance() activate.Instance {
 	return activate.Instance{ID: e.ID, Attempt: e.Attempt, Service: e.Service, Container: e.Container, Type: e.Type, StateDir: e.StateDir, Settings: e.Settings,
-		Cluster: e.Cluster, System: e.System}
+		Cluster: e.Cluster, System: e.System, Carried: e.CarrierSockets != "", CarrierSockets: e.CarrierSockets}
 }
 
 // Watch calls changed at the start and whenever the registry changes, until ctx ends.
@@ -257,7 +260,8 @@ func (l *Registry) tell() {
 
 func (l *Registry) write(path string, in activate.Instance) error {
 	b, err := json.MarshalIndent(Entry{ID: in.ID, Attempt: in.Attempt, Service: in.Service, Container: in.Container, Type: in.Type,
-		StateDir: in.StateDir, Settings: in.WrittenSettings(), Cluster: in.Cluster, System: in.System, Started: time.Now().UTC(), Boot: boottime()}, "", "\t")
+		StateDir: in.StateDir, Settings: in.WrittenSettings(), Cluster: in.Cluster, System: in.System, Started: time.Now().UTC(), Boot: boottime(),
+		CarrierSockets: in.CarrierSockets}, "", "\t")
 	if err != nil {
 		return err
 	}

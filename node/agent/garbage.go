@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -160,7 +161,7 @@ func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 // ownerOf returns the service that owns the state of an instance from a module's records.
 func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) {
 	below, err := filepath.Rel(g.instances.dir.state("", ""), in.StateDir)
-	system, service, two := strings.Cut(below, "/")
+	system, service, two := strings.Cut(strings.TrimSuffix(below, pgserver.DirSuffix), "/")
 	r = state.InstanceSpec{System: system, Service: service, Node: g.cfg.Node, Container: in.Container, Managed: true}
 	r.Spec.Type = in.Type
 	return r, err == nil && two && service == in.Service && system != ".."

@@ -86,7 +86,7 @@ func (i *instances) active(s *state.State) iter.Seq[state.Instance] {
 func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activate.Instance {
 	in := activate.Instance{ID: r.Key, Service: r.Service, Node: s.NodeName(r.Node), Container: r.Container, Type: r.Spec.Type,
 		Managed: r.Managed, Exclusive: r.Exclusive, Cluster: s.Cluster.ID, System: r.System, Known: r.Managed && r.Node == i.cfg.Node && s.Custody.At(r.CustodyKey()).IsWith(r), Attempt: i.own.nextAttempt(r.Key, claim), Epoch: claim,
-		StateDir: i.dir.state(r.System, r.Service), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
+		StateDir: i.dir.stateOf(r), RunDir: i.dir.run(r.Key), LogDir: LogDir(i.cfg.Dir, r.System),
 		Spec: activate.Spec{Command: r.Spec.Command, Env: r.Spec.Env, Files: r.Spec.Files, Dir: r.Spec.Dir, User: r.Spec.User, UID: r.Spec.UID, GID: r.Spec.UID,
 			Host: r.Spec.Host, Ports: r.Spec.Ports, Sockets: r.Spec.Sockets, Grace: r.Spec.Grace, StartDeadline: r.Spec.StartWait, Launch: r.Spec.Launch,
 			Groups: groups(s, r), Floating: r.Spec.Floating, Needs: r.Needs, MayBeRoot: i.cfg.Allowed.Root, LinkDirs: linkDirs(i.cfg.Allowed)},
@@ -97,6 +97,9 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed
 	if in.Carried = r.Carrier != ""; r.Replicates {
 		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)
+	}
+	if in.Carried {
+		in.CarrierSockets = i.dir.server(r.Carrier).Sockets()
 	}
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after
@@ -168,7 +171,7 @@ func (i *instances) check(ctx context.Context, s *state.State, r state.Instance)
 		return err
 	}
 	if _, files := m.Module.(activate.FileState); files && !types.Runs(r.Spec.Type) {
-		if _, err := statedir.Place(i.dir.state(r.System, r.Service)).LeftByProcess(); err != nil {
+		if _, err := statedir.Place(i.dir.stateOf(r.InstanceSpec)).LeftByProcess(); err != nil {
 			return err
 		}
 	}
@@ -181,7 +184,7 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 	if !r.Managed || s.Custody.At(r.CustodyKey()).Node != i.cfg.Node || !types.Of(r.Spec.Type).StateDir {
 		return nil
 	}
-	dir := i.dir.state(r.System, r.Service)
+	dir := i.dir.stateOf(r.InstanceSpec)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("its state should be in %s, which is gone; if its disk is not mounted, mount it; else isonomia restore %s brings the newest snapshot back",
 			dir, r.Service)

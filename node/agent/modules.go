@@ -24,6 +24,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/sqlite"
 	"github.com/isonomia-mesh/isonomia/activate/subversion"
 	"github.com/isonomia-mesh/isonomia/activate/systemd"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -77,6 +78,7 @@ var moduleTypes = []struct {
 		return installed.New(dir, filepath.Join(dir, "..", "..", "installed"))
 	}},
 	{typ: mysql.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return mysql.New(dir) }, available: mysql.Available, polled: true},
+	{typ: pgserver.Type, open: func(dir string, k *keeper.Client, log *slog.Logger) activate.Module { return pgserver.New(dir, k, log) }, available: pgserver.Available, underKeeper: true},
 	{typ: postgresql.Type, open: func(dir string, _ *keeper.Client, _ *slog.Logger) activate.Module { return postgresql.New(dir) }, available: postgresql.Available, polled: true},
 	{typ: process.JobType, open: func(dir string, k *keeper.Client, log *slog.Logger) activate.Module {
 		return process.NewJob(dir, k, log)

@@ -1,0 +1,53 @@
+package pgserver
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+)
+
+// Create makes the data of a new server. Data that the cluster knows to be here are never made again.
+func (m *Module) Create(ctx context.Context, in activate.Instance) error {
+	if there, err := Layout(in.StateDir).HasData(); err != nil || there {
+		return err
+	}
+	if in.Known {
+		return &activate.LostError{Service: in.Service, What: "there is no " + Layout(in.StateDir).Data()}
+	}
+	s, err := Open(ctx, in)
+	if err == nil {
+		err = m.Made(in)
+	}
+	if err == nil {
+		err = s.Replace(func(fresh Server) error { return fresh.initdb(ctx) })
+	}
+	if err != nil {
+		return fmt.Errorf("create the data of %q: %w", in.Service, s.explainFull(err))
+	}
+	return nil
+}
+
+// initdb fills an empty PGDATA. Texts sort by code point, so indexes are valid with every node's C library.
+func (s Server) initdb(ctx context.Context) error {
+	by := s
+	if nobody := runner.Nobody(); nobody != nil && !confine.CanView() { // without mounts, the server's user cannot be given a name
+		by.Owner = &statedir.Owner{UID: int(nobody.UID), GID: int(nobody.GID)}
+	}
+	if err := by.OwnDir(s.Data()); err != nil {
+		return err
+	}
+	err := runner.Run(ctx, by.Command("initdb", "--pgdata="+s.Data(), "--username="+pglocal.Superuser, "--auth=reject", "--encoding=UTF8",
+		"--locale=C", "--lc-ctype=C.UTF-8", "--data-checksums", "--no-sync"))
+	if err == nil {
+		err = s.OwnDir(s.Data())
+	}
+	if err != nil {
+		return err
+	}
+	return s.NewLineage()
+}

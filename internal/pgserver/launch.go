@@ -1,0 +1,202 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	pidFile      = "postmaster.pid"
+	fastShutdown = "SIGINT"
+	// A starting server is polled after a twentieth of the time that it has taken, within these bounds.
+	minPoll, maxPoll = 2 * time.Millisecond, 500 * time.Millisecond
+	pingTimeout      = 10 * time.Second
+)
+
+func (s Server) arguments() []string {
+	args := []string{"-D", s.Data(), "--config_file=" + s.Conf(configFile)}
+	if s.Major >= 17 {
+		args = append(args, "--allow_alter_system=off")
+	}
+	return args
+}
+
+// Process returns the server as an instance for a process.Module.
+func (s Server) Process() activate.Instance {
+	in := s.In
+	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, "postgres")}, s.arguments()
+	in.StateDir, in.Spec.Dir, in.Spec.Health = s.Data(), "/", nil
+	in.Spec.Launch.StopSignal, in.Spec.Launch.Supervision.NotifyAccess = fastShutdown, state.NotifyNone
+	return in
+}
+
+// Launch writes the configuration and has the keeper start the server. It returns once the port is open: see AwaitReady.
+func (s Server) Launch(ctx context.Context, run *process.Module, role Settings) error {
+	if err := s.prepareLaunch(role); err != nil {
+		return err
+	}
+	return run.Start(ctx, s.Process())
+}
+
+func (s Server) prepareLaunch(role Settings) error {
+	if err := cmp.Or(s.WriteConfig(role), statedir.Adopt(s.Data(), s.Owner)); err != nil {
+		return err
+	}
+	return cmp.Or(s.WriteConf(programsFile, s.Bin), s.forbidAlterSystem(), s.ClearStale())
+}
+
+// postmaster returns the pid and the status in postmaster.pid; 0 if that process is gone, or is another one by now.
+func (l Layout) postmaster() (pid int, status string) {
+	const statusLine = 7
+	text, _ := l.note(pidFile) // a power cut may leave it empty
+	lines := strings.Split(text, "\n")
+	if pid, _ = strconv.Atoi(strings.TrimPrefix(lines[0], "-")); pid <= 0 { // negative in single-user mode
+		return 0, ""
+	}
+	data, _ := os.Stat(l.Data())
+	cwd, err := os.Stat(fmt.Sprintf("/proc/%d/cwd", pid))
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(cwd, data) {
+		return 0, ""
+	}
+	if len(lines) > statusLine {
+		status = strings.TrimSpace(lines[statusLine])
+	}
+	return pid, status
+}
+
+// Runs reports whether a server has the data open.
+func (l Layout) Runs() bool {
+	pid, _ := l.postmaster()
+	return pid != 0
+}
+
+// ClearStale removes the lock files and the socket of a server that was killed. After a reboot, its pid may be another process's.
+// PostgreSQL still notices surviving backends, by their shared memory.
+func (l Layout) ClearStale() error {
+	if l.Runs() {
+		return nil
+	}
+	left, err := os.ReadDir(l.Sockets())
+	for _, e := range left {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(l.Sockets(), e.Name())))
+	}
+	return errors.Join(err, os.RemoveAll(filepath.Join(l.Data(), pidFile)))
+}
+
+// Ping returns nil if the server answers, as a primary or as a standby. It commits nothing.
+func (l Layout) Ping(ctx context.Context) error {
+	if _, status := l.postmaster(); status == "starting" { // each refused session would be a line in its log
+		return errors.New("the server is starting or recovering")
+	}
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	if _, err := l.Ask(ctx, "SELECT 1"); !pglocal.IsBusy(err) {
+		return err
+	}
+	return nil
+}
+
+// AwaitReady polls a launched server until ready, such as Ping, returns nil. The start deadline counts from the last progress
+// of its recovery. After any error but that of ctx, the server does not run.
+func (s Server) AwaitReady(ctx context.Context, run *process.Module, ready func(context.Context) error) error {
+	began, within := time.Now(), s.In.Spec.ReadyWithin()
+	for advanced, was := began, ""; ctx.Err() == nil; wait.For(ctx, pollPause(began)) {
+		err := ready(ctx)
+		if err == nil {
+			return nil
+		}
+		pid, _ := s.postmaster()
+		if pid == 0 {
+			if err := run.Start(ctx, s.Process()); err != nil { // the same attempt: this only tells how it ended
+				return err
+			}
+		} else if now := recoveryProgress(pid); now != was {
+			advanced, was = time.Now(), now
+		}
+		if time.Since(advanced) > within && ctx.Err() == nil {
+			output, _ := run.Output(ctx, s.In) // the error is of use without it
+			return errors.Join(&activate.NotReadyError{Within: within, Last: err.Error(), Output: output}, run.Stop(ctx, s.In))
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func pollPause(began time.Time) time.Duration {
+	return min(max(time.Since(began)/20, minPoll), maxPoll)
+}
+
+// recoveryProgress returns a text that changes while a server recovers: the WAL segment that it replays, and its traffic with the disk.
+func recoveryProgress(postmaster int) string {
+	read := func(path ...string) string {
+		b, _ := os.ReadFile("/proc/" + filepath.Join(path...)) // the process may have ended
+		return string(b)
+	}
+	var b strings.Builder
+	parent := strconv.Itoa(postmaster)
+	for pid := range strings.FieldsSeq(read(parent, "task", parent, "children")) {
+		if title := read(pid, "cmdline"); strings.Contains(title, ": startup") || strings.Contains(title, ": checkpointer") {
+			_, traffic, _ := strings.Cut(read(pid, "io"), "read_bytes")
+			b.WriteString(title + traffic)
+			if strings.Contains(read(pid, "stat"), ") D ") { // fsync is not counted as traffic
+				b.WriteString(read(pid, "schedstat"))
+			}
+		}
+	}
+	return b.String()
+}
+
+// RunPrivately runs the server without a port as a child of the agent, calls use once it answers, and shuts it down cleanly.
+// It is for work on data that no client may see. The server sees its own directory, and may read the others.
+func (s Server) RunPrivately(ctx context.Context, role Settings, use func(context.Context) error, others ...string) error {
+	private := Settings{"listen_addresses": "", "ssl": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off", "log_checkpoints": "off"}
+	maps.Copy(private, role)
+	if err := s.prepareLaunch(private); err != nil {
+		return err
+	}
+	c := s.Command("postgres", append(s.arguments(), "--synchronous_standby_names=")...)
+	c.View.Read = others
+	alive, kill := context.WithCancel(context.WithoutCancel(ctx))
+	defer kill()
+	using, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	ended := make(chan error, 1)
+	go func() {
+		err := runner.Run(alive, c)
+		stop(cmp.Or(err, errors.New("the server ended")))
+		ended <- err
+	}()
+	for began := time.Now(); using.Err() == nil && s.Ping(using) != nil; {
+		wait.For(using, pollPause(began))
+	}
+	err := context.Cause(using)
+	if err == nil {
+		err = use(using)
+	}
+	// A killed server would leave its shared memory behind, so it gets some time even after a failure.
+	if pid, _ := s.postmaster(); pid == 0 || syscall.Kill(pid, syscall.SIGINT) != nil || err != nil {
+		defer time.AfterFunc(pingTimeout, kill).Stop()
+	}
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(pingTimeout, kill) })()
+	if end := <-ended; !errors.Is(err, end) {
+		err = errors.Join(err, end)
+	}
+	return err
+}

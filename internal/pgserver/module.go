@@ -1,0 +1,108 @@
+// Package pgserver is the module postgresql: a PostgreSQL server from the node's own programs, with its standbys and its archive.
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/activate/registry"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+)
+
+// Type is the module's name in models.
+const Type = "postgresql"
+
+// Module runs primaries.
+type Module struct {
+	*registry.Registry
+	run *process.Module
+	log *slog.Logger
+}
+
+var _ interface {
+	activate.Module
+	activate.HealthChecker
+	activate.Lister
+	activate.OutputReader
+	activate.SettingsFiller
+	activate.ShellProvider
+} = (*Module)(nil)
+
+// New makes the module. Its marks are in dir; servers run under k.
+func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
+	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log), log: log}
+}
+
+// Observe returns the primaries on this node.
+func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) { return m.run.Observe(ctx) }
+
+// Watch calls changed whenever a primary starts or ends.
+func (m *Module) Watch(ctx context.Context, changed func()) error { return m.run.Watch(ctx, changed) }
+
+// Output implements activate.OutputReader.
+func (m *Module) Output(ctx context.Context, in activate.Instance) ([]string, error) {
+	return m.run.Output(ctx, in)
+}
+
+// Check implements activate.HealthChecker. A server that recovers from the crash of a backend is well: a restart would only begin that again.
+func (m *Module) Check(ctx context.Context, in activate.Instance) error {
+	l := Layout(in.StateDir)
+	err := l.Ping(ctx)
+	if pid, _ := l.postmaster(); err != nil && strings.Contains(recoveryProgress(pid), ": startup") {
+		return nil
+	}
+	return err
+}
+
+// Shell returns the command for psql as the superuser. Its commits wait for the replicas, like any client's.
+func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
+	s, err := Open(context.Background(), in)
+	if err != nil {
+		return runner.Command{}, err
+	}
+	c := s.Command("psql")
+	c.Env = slices.DeleteFunc(c.Env, func(v string) bool { return strings.HasPrefix(v, "PGOPTIONS=") })
+	return c, nil
+}
+
+// Delete removes the whole state directory, if it is garbage.
+func (m *Module) Delete(_ context.Context, in activate.Instance) error {
+	l := Layout(in.StateDir)
+	if l.Runs() {
+		return &activate.NotGarbageError{Service: in.Service, Reason: "a server runs on its data"}
+	}
+	there, err := l.HasData()
+	if there {
+		err = m.Deletable(in)
+	}
+	if err == nil {
+		err = l.Remove()
+	}
+	if err != nil {
+		return err
+	}
+	return m.Deleted(in)
+}
+
+// Remove deletes the state directory. After a crash the data are whole or absent.
+func (l Layout) Remove() error {
+	gone := string(l.beside())
+	if err := statedir.Remove(gone); err != nil {
+		return err
+	}
+	if err := cmp.Or(os.Rename(l.Data(), gone), durable.SyncDir(string(l))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return statedir.Remove(string(l))
+}

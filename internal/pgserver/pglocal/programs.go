@@ -1,0 +1,31 @@
+// Package pglocal finds PostgreSQL on this machine: its programs, and the private socket of a server that Isonomia runs.
+package pglocal
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+)
+
+// installations are where Debian, RHEL, SUSE and Alpine keep the programs of each major version.
+var installations = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql[0-9]*/bin", "/usr/libexec/postgresql[0-9]*"}
+
+// Installed returns the directories of the installed versions, the newest first. Any psql works with an older server.
+func Installed() []string {
+	var dirs []string
+	for _, pattern := range installations {
+		found, _ := filepath.Glob(pattern) // the patterns are valid
+		dirs = append(dirs, found...)
+	}
+	slices.SortStableFunc(dirs, func(a, b string) int { return Major(b) - Major(a) })
+	return dirs
+}
+
+var digits = regexp.MustCompile(`[0-9]+`)
+
+// Major returns the major version in a directory's name or in a version; 0 if there is none.
+func Major(text string) int {
+	n, _ := strconv.Atoi(digits.FindString(text))
+	return n
+}

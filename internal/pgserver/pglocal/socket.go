@@ -1,0 +1,81 @@
+package pglocal
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+const (
+	socketPrefix = ".s.PGSQL."
+	maxSocketDir = 90 // leaves room for a socket's name in the 107 bytes of its path
+)
+
+// ErrNotRunning says that no server listens in a socket directory.
+var ErrNotRunning = errors.New("the PostgreSQL server does not run on this node")
+
+// Socket is the Unix socket of a server, as PGHOST and PGPORT name it.
+type Socket struct{ Dir, Port string }
+
+// Path returns the socket's file.
+func (s Socket) Path() string { return filepath.Join(s.Dir, socketPrefix+s.Port) }
+
+// FindSocket returns the socket in a server's private directory, whatever its port. Its path is short enough to connect to.
+func FindSocket(dir string) (Socket, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return Socket{}, err
+	}
+	for _, e := range entries {
+		if port, ok := strings.CutPrefix(e.Name(), socketPrefix); ok && e.Type() == fs.ModeSocket {
+			short, err := shorten(dir)
+			return Socket{short, port}, err
+		}
+	}
+	return Socket{}, ErrNotRunning
+}
+
+// shorten returns dir, or a link to it if libpq could not use its name. A comma separates hosts there.
+func shorten(dir string) (string, error) {
+	if len(dir) <= maxSocketDir && !strings.Contains(dir, ",") {
+		return dir, nil
+	}
+	links, err := linksDir()
+	if err != nil {
+		return "", fmt.Errorf("make a short name for %s: %w", dir, err)
+	}
+	link := filepath.Join(links, fmt.Sprintf("%.12x", sha256.Sum256([]byte(dir))))
+	if err := os.Symlink(dir, link); errors.Is(err, fs.ErrExist) {
+		return link, nil
+	} else if err != nil {
+		return "", err
+	}
+	others, _ := filepath.Glob(filepath.Join(links, "*")) // the pattern is valid
+	for _, other := range others {
+		if _, err := os.Stat(other); errors.Is(err, fs.ErrNotExist) {
+			_ = os.Remove(other) // a dead link does no harm
+		}
+	}
+	return link, nil
+}
+
+// linksDir returns a directory that only the agent can change.
+func linksDir() (string, error) {
+	dir, self := "/run/isonomia-sockets", os.Geteuid()
+	if self != 0 {
+		dir = fmt.Sprintf("/tmp/isonomia-sockets-%d", self)
+	}
+	if err := os.Mkdir(dir, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	var st syscall.Stat_t
+	if err := syscall.Lstat(dir, &st); err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFDIR || int(st.Uid) != self {
+		return "", errors.Join(err, fmt.Errorf("%s is not the agent's directory: remove it", dir))
+	}
+	return dir, nil
+}

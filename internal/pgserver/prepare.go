@@ -1,0 +1,69 @@
+package pgserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+)
+
+// Prepare checks the programs, the settings and the port.
+func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
+	if len(in.Spec.Ports) != 1 {
+		return fmt.Errorf("postgresql %q: it needs one port, and has %d", in.Service, len(in.Spec.Ports))
+	}
+	s, err := Open(ctx, in)
+	if err == nil {
+		err = s.checkSettings(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("postgresql %q: %w", in.Service, err)
+	}
+	return m.run.Prepare(ctx, s.Process())
+}
+
+// complaint matches a message of the server, without the place in the generated file.
+var complaint = regexp.MustCompile(`(?m)(?:LOG|FATAL|DETAIL|HINT): +(.*?)(?: in file ".*)?$`)
+
+// checkSettings has PostgreSQL read the configuration, in a temporary directory.
+func (s Server) checkSettings(ctx context.Context) error {
+	dir, err := os.MkdirTemp("", "isonomia-postgresql-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	s.Layout = Layout(filepath.Join(dir, "server"))
+	if err := errors.Join(s.WriteConfig(nil), s.OwnDir(s.Data())); err != nil {
+		return err
+	}
+	c := s.Command("postgres", append([]string{"-C", "port"}, s.arguments()...)...)
+	c.Timeout = runner.DefaultTimeout
+	err = runner.Run(ctx, c)
+	var said []string
+	if failed := new(runner.Error); errors.As(err, &failed) {
+		for _, m := range complaint.FindAllStringSubmatch(failed.Stderr, -1) {
+			if !strings.Contains(m[1], dir) {
+				said = append(said, m[1])
+			}
+		}
+	}
+	if len(said) > 0 {
+		return fmt.Errorf("PostgreSQL %d refuses its settings: %s", s.Major, strings.Join(said, "; "))
+	}
+	return err
+}
+
+// explainFull says what to do if a program has failed for lack of space.
+func (l Layout) explainFull(err error) error {
+	if err != nil && strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error()) {
+		return fmt.Errorf("the disk of %s is full: make room on it (%w)", l, syscall.ENOSPC)
+	}
+	return err
+}

@@ -1,0 +1,97 @@
+package pgserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// Programs are an installation of PostgreSQL's server.
+type Programs struct {
+	Bin     string // their directory
+	Major   int
+	Release string // as "15.8"
+}
+
+// Version returns product and release, as snapshots record them.
+func (p Programs) Version() string { return types.ProductPostgreSQL + " " + p.Release }
+
+// serverDirs returns the directories with a server: named, unless that is "", and then the machine's, the newest first.
+func serverDirs(named string) (dirs []string) {
+	for _, dir := range slices.Concat([]string{named}, pglocal.Installed(), filepath.SplitList(runner.Path)) {
+		program, err := filepath.EvalSymlinks(filepath.Join(dir, "postgres"))
+		if err == nil && filepath.IsAbs(dir) && !slices.Contains(dirs, filepath.Dir(program)) {
+			dirs = append(dirs, filepath.Dir(program))
+		}
+	}
+	return dirs
+}
+
+// Available returns an error if the machine has no server in the usual places.
+func Available() error {
+	if len(serverDirs("")) == 0 {
+		return errors.New("the program postgres is not installed")
+	}
+	return nil
+}
+
+// FindPrograms returns the programs of a major version, or the first ones if major is 0. It looks in the directory named first.
+func FindPrograms(ctx context.Context, named string, major int) (Programs, error) {
+	if _, err := os.Stat(filepath.Join(named, "postgres")); named != "" && major == 0 && err != nil {
+		return Programs{}, fmt.Errorf("setting %s: %w", types.PostgreSQLPrograms, err)
+	}
+	others := ""
+	for _, dir := range serverDirs(named) {
+		switch p, err := programsIn(ctx, dir); {
+		case major == 0 || p.Major == major:
+			return p, err
+		case err != nil:
+			others += fmt.Sprintf("; %s: %v", dir, err)
+		default:
+			others += fmt.Sprintf("; %s has version %d", dir, p.Major)
+		}
+	}
+	wanted := "PostgreSQL"
+	if major != 0 {
+		wanted += fmt.Sprint(" ", major)
+	}
+	return Programs{}, fmt.Errorf("this node lacks the server programs of %s: install them, or name their directory in the setting %s%s", wanted, types.PostgreSQLPrograms, others)
+}
+
+// askedPrograms has an asked for each directory, so that a switchover need not wait for the answer.
+var askedPrograms sync.Map
+
+type asked struct {
+	Programs
+	file os.FileInfo
+}
+
+func programsIn(ctx context.Context, dir string) (Programs, error) {
+	program := filepath.Join(dir, "postgres")
+	file, err := os.Stat(program)
+	if err != nil {
+		return Programs{}, err
+	}
+	known, _ := askedPrograms.Load(dir)
+	if a, ok := known.(asked); ok && os.SameFile(a.file, file) && a.file.ModTime().Equal(file.ModTime()) {
+		return a.Programs, nil
+	}
+	said, err := runner.Output(ctx, runner.Command{Program: program, Dirs: []string{dir}, Args: []string{"--version"}, User: runner.Nobody(), View: &runner.View{}})
+	if err != nil {
+		return Programs{}, err
+	}
+	p := Programs{Bin: dir, Major: pglocal.Major(said), Release: types.FindVersion(said)}
+	if p.Major < types.OldestPostgreSQL {
+		return Programs{}, fmt.Errorf("%s is older than version %d", program, types.OldestPostgreSQL)
+	}
+	askedPrograms.Store(dir, asked{p, file})
+	return p, nil
+}

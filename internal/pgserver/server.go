@@ -1,0 +1,72 @@
+package pgserver
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// workTimeout bounds a program that reads or writes all data.
+const workTimeout = 24 * time.Hour
+
+// Server is a server on this node, whether or not it runs.
+type Server struct {
+	Layout
+	Programs
+	Owner *statedir.Owner // nil: the agent, which is not root
+	In    activate.Instance
+}
+
+// Open returns an instance's server, with the programs of the version that the instance asks for. It changes nothing.
+func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
+	s = Server{Layout: Layout(in.StateDir), In: in}
+	if in.Spec.UID == 0 && in.Spec.User == "" { // only its mark describes it
+		s.Owner, err = statedir.OwnerAt(s.Data())
+	} else {
+		s.Owner, err = statedir.OwnerOf(in.Spec)
+	}
+	if err != nil {
+		return s, err
+	}
+	major := pglocal.Major(types.PostgreSQLVersion.In(in.Settings))
+	if major == 0 {
+		major, _ = s.DataMajor() // without data, any version will do
+	}
+	return s.WithMajor(ctx, major)
+}
+
+// WithMajor returns s with the programs of another major version. Those that ran the data last count, too.
+func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) {
+	if s.Programs, err = FindPrograms(ctx, types.PostgreSQLPrograms.In(s.In.Settings), major); err != nil && major != 0 {
+		last, _ := os.ReadFile(s.Conf(programsFile)) // absent before the first start
+		if p, lastErr := FindPrograms(ctx, string(last), major); lastErr == nil {
+			s.Programs, err = p, nil
+		}
+	}
+	return s, err
+}
+
+// Command runs one of PostgreSQL's programs as the server's user. It sees only the server's directory, which MakeDirs has made.
+// A client reaches the server as its superuser, if the server ran when Command was called.
+func (s Server) Command(program string, args ...string) runner.Command {
+	c := runner.Command{Program: filepath.Join(s.Bin, program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: workTimeout,
+		View: &runner.View{Write: []string{string(s.Layout)}},
+		Env:  []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions}}
+	if s.Owner != nil { // initdb and postgres --single insist on a name for their user
+		c.View.Lent = map[string]string{"/etc/passwd": statedir.RealPath(s.Conf(passwdFile))}
+	}
+	socket, err := pglocal.FindSocket(s.Sockets())
+	if err != nil {
+		c.Env = append(c.Env, "PGHOST="+s.Sockets()) // never the machine's server
+		return c
+	}
+	c.Env, c.View.Sockets = append(c.Env, "PGHOST="+socket.Dir, "PGPORT="+socket.Port), []string{socket.Path()}
+	return c
+}

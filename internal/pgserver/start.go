@@ -1,0 +1,65 @@
+package pgserver
+
+import (
+	"context"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+)
+
+// Start runs the server as the primary, and waits until it answers. It needs no commit to be acknowledged.
+func (m *Module) Start(ctx context.Context, in activate.Instance) error {
+	if err := m.endOthers(ctx, in); err != nil {
+		return err
+	}
+	if err := m.Create(ctx, in); err != nil {
+		return err
+	}
+	s, err := Open(ctx, in)
+	if err != nil {
+		return err
+	}
+	if err := s.MakeDirs(); err != nil {
+		return s.explainFull(err)
+	}
+	if err := m.Activate(in); err != nil {
+		return s.explainFull(err)
+	}
+	return s.explainFull(m.startPrimary(ctx, s))
+}
+
+func (m *Module) startPrimary(ctx context.Context, s Server) error {
+	resumed := s.Runs()
+	if _, err := s.WriteCommitRule(s.In.Commits); err != nil {
+		return err
+	}
+	if err := s.Launch(ctx, m.run, nil); err != nil {
+		return err
+	}
+	if resumed { // it may have read an older rule
+		return s.AwaitReady(ctx, m.run, s.Reload)
+	}
+	return s.AwaitReady(ctx, m.run, s.Ping)
+}
+
+// endOthers ends the servers of the component's other instances.
+func (m *Module) endOthers(ctx context.Context, in activate.Instance) error {
+	all, err := m.Activated()
+	for _, other := range all {
+		if err == nil && other.StateDir == in.StateDir && other.ID != in.ID {
+			other.Spec.Grace = in.Spec.Grace
+			err = m.run.Stop(ctx, other)
+		}
+	}
+	return err
+}
+
+// Stop is a fast shutdown: it ends all sessions, and writes a checkpoint.
+func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
+	if err := m.run.Stop(ctx, in); err != nil {
+		return err
+	}
+	if own, err := m.Owns(in); err != nil || !own {
+		return err
+	}
+	return m.Deactivate(in)
+}
