@@ -168,6 +168,8 @@ func (r *reader) stray(s schema, name string, at hcl.Range, isBlock bool) {
 		r.rep.dropped++
 	case isBlock && slices.Contains(s.attrs, name):
 		r.rep.fail(at, fmt.Sprintf("Write %s = ...", name), "%s is an attribute, not a block", name)
+	case s.what == "state" && slices.Contains(serverAttributes, name):
+		r.rep.fail(at, `Write it beside type = "postgresql". For snapshots on other nodes, write copies.`, "state has no %s %q", kind, name)
 	case blockKnown && label != "":
 		r.rep.fail(at, fmt.Sprintf("Write %s %q { ... }.", name, label), "%s is a block, not an attribute", name)
 	case blockKnown:

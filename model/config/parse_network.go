@@ -50,6 +50,9 @@ func (p *parser) exposure(d *serviceDecl, port *Port, c content) {
 	if port.Expose = p.model.Expose; expose != nil {
 		port.Expose = p.exposeOf(expose)
 	}
+	if port.Expose == "" && d.Replicates() {
+		port.Expose = ExposeCluster
+	}
 	systems := p.allowedSystems(allow)
 	switch {
 	case port.Protocol == ProtocolUnix:

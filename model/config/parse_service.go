@@ -31,6 +31,8 @@ type serviceDecl struct {
 	perNodeAt   hcl.Range
 	exclusiveAt hcl.Range
 	stateAt     hcl.Range
+	takeOverAt  hcl.Range
+	hasCopies   bool // its state block says how many
 	healthPort  located
 	apart       []located // services that it names in anti_affinity
 	container   located   // the service that it names as the provider of its container
@@ -105,6 +107,7 @@ func (p *parser) service(b block) {
 	p.read.completeSupervision(d)
 	p.settings(d, c.has("settings"))
 	defaultState(d)
+	p.postgreSQLServer(d, c)
 	if p.first(b, fmt.Sprintf("service %q", d.Name)) {
 		p.services[d.Name] = d
 		p.model.Services = append(p.model.Services, d.Service)
@@ -655,9 +658,10 @@ func (p *parser) state(d *serviceDecl, b block) {
 		Freeze:       p.read.boolOf(c.has("freeze"), false),
 		TakeOver:     p.read.orNever(c.has("take_over"), time.Second, 30*24*time.Hour, 0),
 	}
-	if a := c.has("take_over"); a != nil && d.State.TakeOver > 0 && d.State.Copies < 2 {
-		p.rep.fail(a.nameAt, "Write copies = 2, so that another node has a copy, and every = \"1h\" or the like, so that it is not old.", "take_over needs copies on other nodes")
+	if a := c.has("take_over"); a != nil {
+		d.takeOverAt = a.nameAt
 	}
+	d.hasCopies = c.has("copies") != nil
 	p.drill(d.State, c)
 	d.stateAt = b.at
 }
@@ -697,6 +701,9 @@ func (r *reader) settingsFor(typ string, a *attribute) map[string]hclsyntax.Expr
 	object, ok := r.object(a, "Write settings = { NAME = VALUE ... }.")
 	if !ok {
 		return nil
+	}
+	if typ == types.PostgreSQLServer {
+		return r.serverSettings(object)
 	}
 	out := map[string]hclsyntax.Expression{}
 	for _, it := range object.Items {

@@ -35,7 +35,7 @@ func (s *Service) ReadsAny(alias string, attributes ...string) bool {
 
 // ReadsAddress reports whether the address of a dependency may end up in a value of the service. In doubt it does.
 func (s *Service) ReadsAddress(alias string) bool {
-	return s.ReadsAny(alias, "host", "port", "address", types.LoginURL, "all", anyElement)
+	return s.ReadsAny(alias, "host", "port", "address", types.LoginURL, types.ReadURL, "all", anyElement)
 }
 
 func (s *Service) readings() map[reading]bool {

@@ -99,6 +99,10 @@ type Service struct {
 	Settings  map[string]hcl.Expression // module settings
 	// Container names the service in which it runs, such as a database server: dep.container. "" = none of the model's.
 	Container string
+	// Carried says that Container is a server of type postgresql, with which its data move.
+	Carried bool
+	// Version is the major version of such a server; 0 if the model does not say.
+	Version int
 
 	Constraints []*Constraint    // on its nodes: its own, then those of the distribution
 	Distinct    []string         // attributes: its instances are on nodes with different values

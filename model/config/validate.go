@@ -33,6 +33,7 @@ func (p *parser) validate() {
 		checkModule(p.rep, d)
 		checkHealth(p.rep, d)
 		checkState(p.rep, d)
+		checkTakeOver(p.rep, d)
 		checkExclusive(p.rep, d)
 		p.checkAccept(d)
 		p.checkOnDemand(d)
@@ -44,6 +45,7 @@ func (p *parser) validate() {
 	for _, s := range p.model.Services {
 		p.checkExprs(p.services[s.Name])
 		p.checkLocalUses(p.services[s.Name])
+		p.checkCarriedUses(p.services[s.Name])
 		s.readsAll, s.reads = s.aliasesWithAll(), s.readings()
 	}
 }

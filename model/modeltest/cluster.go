@@ -160,6 +160,8 @@ func (c *Cluster) Advance(r state.Instance) {
 	case n.Down:
 	case state.CanSave(c.S, r) == "":
 		claim(state.Saving)
+	case r.Phase == state.Saving && state.SwitchoverTo(c.S, r) != "":
+		c.Apply(state.Reports{Node: r.Node, Epoch: n.Epoch, Items: []state.Report{{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Switchover: state.SwitchoverTo(c.S, r)}}})
 	case r.Phase == state.Saving:
 		c.Apply(state.Reports{Node: r.Node, Epoch: n.Epoch, Items: []state.Report{{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Snapshot: &state.Snapshot{ID: cmp.Or(c.Data, "state")}}}})
 	case state.CanRestore(c.S, r) == "":

@@ -1,10 +1,6 @@
 package modeltest
 
-import (
-	"maps"
-
-	"github.com/isonomia-mesh/isonomia/model/state"
-)
+import "github.com/isonomia-mesh/isonomia/model/state"
 
 // HostedDatabase is a model with a database, db, inside a server service.
 const HostedDatabase = `service "db" { type = "postgresql-database" }
@@ -21,10 +17,5 @@ service "server" {
 // Redirect has nodes announce that they redirect connections and close ports.
 func (c *Cluster) Redirect(names ...string) {
 	c.t.Helper()
-	for _, name := range names {
-		n, _ := c.S.NodeByName(name)
-		attributes := maps.Clone(n.Attributes)
-		attributes[state.AttrNetwork] = "yes"
-		c.Must(state.UpdateNode{ID: n.ID, Attributes: attributes, Host: n.Host, StateMax: n.StateMax})
-	}
+	c.Announce(state.AttrNetwork, "yes", names...)
 }

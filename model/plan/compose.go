@@ -91,6 +91,7 @@ type composer struct {
 	settled   map[string]map[string]string                  // service/node -> settings; nil while they are evaluated
 	existing  map[serviceOn][]*state.Instance               // in State, without savers
 	restarts  map[state.Slot]uint64                         // Spec.Restarted of the instances in Compose.Prefer
+	versions  map[string]majors                             // by server of type postgresql
 	secrets   config.Secrets
 	ingresses []state.Ingress
 	warnings  []string
@@ -112,6 +113,7 @@ func (in Compose) composer() *composer {
 	c.choose()
 	c.checkNodes()
 	c.checkTypes()
+	c.checkCarriers()
 	c.checkDescriptions()
 	c.checkMetrics()
 	c.checkNetworkVersion()
@@ -129,6 +131,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	c.recall()
 	warnings, diags := c.in.changeSchemas(c.services)
 	c.warnings, c.diags = append(c.warnings, warnings...), append(c.diags, diags...)
+	c.chooseVersions()
 	if c.place(); c.in.State.Version < 3 {
 		refuseJobs(c)
 	}
@@ -145,6 +148,7 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 		}
 	}
 	c.wake(services)
+	c.checkReplicas()
 	m := c.manifest()
 	if !in.Adapt {
 		c.diags = append(c.diags, ingressConflicts(in.State, in.System, in.Model, m)...)
@@ -347,6 +351,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 		}
 	}
 	r.Guest, r.Network = s.Container, s.Network
+	r.Replicates, r.Carrier = s.Replicates(), c.in.carrier(s)
 	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
 	r.Exclusive = c.exclusive(s, node)
 	if r.Managed {
@@ -530,7 +535,7 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 		all[types.LoginURL] = typ.URL(t.Name, user, c.depHost(serviceOn{user, from}, serviceOn{t.Name, id}), state.SecretPlaceholder(state.LoginSecret(t.Name, user)), settings)
 	}
 	for _, o := range typ.Outputs {
-		if id != from && o.Local {
+		if (id != from || t.Carried) && o.Local {
 			delete(all, o.Name)
 		}
 	}
@@ -554,6 +559,11 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 		for _, k := range state.SortedKeys(s.Settings) {
 			out[k] = c.string(s.Settings[k], sc)
 		}
+	}
+	if s.Replicates() {
+		out = c.serverSettings(s, node, out)
+	} else if s.Carried {
+		c.leadToCarrier(s, node, out)
 	}
 	c.settled[key] = out
 	return out
@@ -588,6 +598,9 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		if c.in.State.Version < 3 && sp.Launch != (state.Launch{Umask: sp.Launch.Umask, StopSignal: sp.Launch.StopSignal}) {
 			c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
 		}
+	}
+	if s.Replicates() {
+		sp.Grace = serverGrace
 	}
 	c.resolveVolumes(s, &sp)
 	if s.State != nil && (s.State.Drill > 0 || s.State.Verify != "") {

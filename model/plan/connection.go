@@ -61,6 +61,7 @@ func connection(client, typ string, d config.DepScope, settings map[string]strin
 		return map[string]string{
 			types.LoginUser:     types.Login(t.Database(d.Service, settings), client),
 			types.LoginPassword: state.SecretPlaceholder(state.LoginSecret(d.Service, client)),
+			types.ReadURL:       d.Outputs[types.LoginURL],
 			types.LoginPort:     t.Port(settings),
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Provenance says where an attribute of a node comes from.
@@ -49,6 +50,7 @@ func nodeInfo(m *config.Model, n state.Node) NodeInfo {
 	}
 	delete(info.Attributes, state.AttrNetwork)
 	delete(info.Attributes, state.AttrRuntime)
+	delete(info.Attributes, types.AttrPostgreSQL)
 	if m != nil {
 		info.add(m.Inventory[n.Name], FromGenerator)
 		if i, found := slices.BinarySearchFunc(m.Nodes, n.Name, func(d *config.NodeDecl, name string) int { return strings.Compare(d.Name, name) }); found {

@@ -48,8 +48,9 @@ func announces(n state.Node, attribute, value string) bool {
 }
 
 // needsModule reports whether nodes differ in whether they can run a service of the type. A service in a container goes where the provider is.
+// For a server of type postgresql, see cannotBePrimary.
 func needsModule(s *config.Service) bool {
-	return !types.Runs(s.Type) && s.Type != types.SystemdUnit && s.Container == ""
+	return !types.Runs(s.Type) && s.Type != types.SystemdUnit && s.Container == "" && !s.Replicates()
 }
 
 // saysWhere reports whether a service's own settings say where its programs or its server are.

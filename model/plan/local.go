@@ -159,6 +159,9 @@ func (in Compose) heaviest(services []*config.Service) []*config.Service {
 // leavesContainer refuses a change of container that would leave a service's data behind. The caller has found such data.
 // It returns a summary ("" if none) and a hint.
 func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
+	if s.Carried || in.State.Custody.At(in.component(s)).Carrier != "" {
+		return in.strandsData(s)
+	}
 	where := func(host string) string {
 		if host == "" {
 			return "a server of its node"
@@ -166,7 +169,7 @@ func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
 		return fmt.Sprintf("service %q", host)
 	}
 	for _, old := range in.State.ServiceInstances(in.System, s.Name) {
-		if !old.Obsolete && old.Managed && old.Guest != s.Container && old.Container == s.Type {
+		if !old.Obsolete && old.Managed && old.Carrier == "" && old.Guest != s.Container && old.Container == s.Type {
 			return fmt.Sprintf("the data of service %q are in %s, and it is to be in %s", s.Name, where(old.Guest), where(s.Container)),
 				fmt.Sprintf("Take a snapshot (isonomia snapshot %s), deploy the service under another name, and restore the snapshot there.", s.Name)
 		}

@@ -46,6 +46,7 @@ type layout struct {
 func (c *composer) place() {
 	c.where, c.moved = map[string][]string{}, map[string]string{}
 	c.bind()
+	c.followPrimaries()
 	c.followFallBacks()
 	c.bringHome()
 	c.withholdSpares()
@@ -117,6 +118,7 @@ func (l *layout) buildProblem() {
 	for i := range l.units {
 		l.poseItem(i)
 	}
+	l.poseReplicas()
 	l.poseRules()
 	l.posePorts()
 }
@@ -209,6 +211,7 @@ func (l *layout) allow(i int) {
 		}
 	}
 	l.preferRunning(i)
+	l.holdPrimary(i)
 }
 
 // numbers returns the indexes of nodes in l.nodes. Services with the same candidates share one list.
@@ -329,7 +332,7 @@ func (l *layout) assignUnits(units []int) {
 		for _, k := range l.solver.Where(i) {
 			ids = append(ids, l.nodes[k])
 		}
-		ids = l.withUnreplaced(i, ids)
+		ids = l.orPrimary(i, l.withUnreplaced(i, ids))
 		for _, s := range l.units[i].services {
 			l.where[s.Name] = ids
 		}
@@ -528,7 +531,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 			return "it " + why
 		}
 	}
-	if why := lacksWhatItNeeds(c, s, id); why != "" {
+	if why := cmp.Or(lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id)); why != "" {
 		return why
 	}
 	if holder := c.in.custodian(s); holder != "" && holder != id && !canLeave(c.in.State, holder) {
@@ -568,6 +571,9 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 // isThere reports whether a node has the service's state, or an instance of it that is more than planned.
 func (in Compose) isThere(s *config.Service, id string) bool {
 	there := func(r state.Instance) bool { return r.Node == id && (r.Phase != state.Planned || r.MayRun) }
+	if s.Carried && in.home(in.Model.Service(s.Container)) == id {
+		return true
+	}
 	return in.home(s) == id || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), there)
 }
 
@@ -633,6 +639,9 @@ func (c *composer) askedOf(s *config.Service) string {
 	}
 	if len(c.portsToPlace(s)) > 0 {
 		b.WriteString(" ports of " + s.Name)
+	}
+	if s.Replicates() {
+		b.WriteString(" server " + s.Name)
 	}
 	present := c.sick
 	if asked, some := asks(s); some {
@@ -703,19 +712,11 @@ func (in Compose) whyWait(s *config.Service, id string) string {
 	return "no other node may run it"
 }
 
-func (in Compose) custodian(s *config.Service) string {
-	if s.State == nil || !s.State.Managed {
-		return ""
-	}
-	return in.State.Custody.At(state.CustodyKey(in.System, s.Name, s.Type)).Node
-}
+func (in Compose) custodian(s *config.Service) string { return in.ownCustody(s).Node }
 
 // home returns the node where the state of a service is, or came from if it is on its way. It can start there without restoring.
 func (in Compose) home(s *config.Service) string {
-	if s.State == nil || !s.State.Managed {
-		return ""
-	}
-	cu := in.State.Custody.At(state.CustodyKey(in.System, s.Name, s.Type))
+	cu := in.ownCustody(s)
 	return cmp.Or(cu.Node, cu.From)
 }
 

@@ -103,7 +103,7 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 		if n, ok := s.Nodes.Get(r.Node); !ok || !n.Takes() || n.Host != s.AnnouncedHost(r) || !newestSecrets(s, r) {
 			return false
 		}
-		if c := s.Custody.At(r.CustodyKey()); r.Managed && c.Node != "" && c.Node != r.Node && !canLeave(s, c.Node) {
+		if c := s.Custody.At(r.CustodyKey()); r.Managed && c.Node != "" && c.Node != r.Node && (r.Replicates || !canLeave(s, c.Node)) {
 			return false
 		}
 		for _, res := range instanceReservations(r) {

@@ -43,6 +43,9 @@ func FormatServerVersions(versions map[string]string) string {
 
 // VersionOn returns the product and version that a node announces for the server; "" if none.
 func (v Server) VersionOn(n state.Node) string {
+	if major := types.PostgreSQLVersion.In(v.Settings); major != "" {
+		return types.ProductPostgreSQL + " " + major
+	}
 	prefix := v.Name() + beforeVersion
 	for entry := range strings.SplitSeq(n.Attributes[state.AttrServerVersions], betweenServers) {
 		if version, ok := strings.CutPrefix(entry, prefix); ok {
@@ -62,7 +65,7 @@ func ServersOn(s *state.State, node string) map[string]Server {
 	used, possible, systems := map[string]Server{}, map[string]Server{}, map[string]bool{}
 	for key := range s.Policies.All() {
 		for _, r := range s.ServiceInstances(state.SplitLeaseKey(key)) {
-			if v := ServerOf(r.InstanceSpec); hasServer(v.Type) && !r.IsSaver() {
+			if v := ServerOf(r.InstanceSpec); hasServer(v.Type) && !r.IsSaver() && r.Carrier == "" {
 				if systems[r.System] = true; r.Node == node {
 					used[v.Name()] = v
 				}
@@ -88,7 +91,7 @@ func ServersOn(s *state.State, node string) map[string]Server {
 
 // serverOn returns the server that a service would use on a node. known is false if that depends on where others are placed.
 func (c *composer) serverOn(s *config.Service, id string) (_ Server, known bool) {
-	if !hasServer(s.Type) || !isManaged(s) {
+	if !hasServer(s.Type) || !isManaged(s) || s.Carried {
 		return Server{}, false
 	}
 	settings := plain(c.info[id].Containers[s.Type])
@@ -109,6 +112,9 @@ func ArrivesFrom(s *state.State, component, node string) string {
 	return arrivesFrom(s, component, s.Custody.At(component), node)
 }
 
+// otherServer stands for the node of data that change their carrier: they are loaded even on their own node.
+const otherServer = "-"
+
 func arrivesFrom(s *state.State, component string, c state.Custody, node string) string {
 	if c.Wanted == "" && cmp.Or(c.Node, c.From) == node {
 		return ""
@@ -119,7 +125,7 @@ func arrivesFrom(s *state.State, component string, c state.Custody, node string)
 	}
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, r := range s.ServiceInstances(system, service) {
-		if version := ServerOf(r.InstanceSpec).VersionOn(s.Nodes.At(c.Node)); r.Node == c.Node && version != "" {
+		if version := ServerOf(r.InstanceSpec).VersionOn(s.Nodes.At(c.Node)); c.IsWith(r.InstanceSpec) && version != "" {
 			return version
 		}
 	}
@@ -160,6 +166,7 @@ func (c *composer) ableToLoad(u unit, ids []string) []string {
 type LoadError struct {
 	Service, Node string
 	From, To      string // the servers
+	carrier       string
 }
 
 func (e *LoadError) Error() string {
@@ -168,6 +175,9 @@ func (e *LoadError) Error() string {
 
 // Hint says what to do.
 func (e *LoadError) Hint() string {
+	if e.carrier != "" {
+		return fmt.Sprintf("Give service %q version = %d or later.", describeCarrier(e.carrier), types.MajorVersion(e.From))
+	}
 	return fmt.Sprintf("Install %s or later on %s, or choose a node that has it: isonomia infrastructure shows the versions.", e.From, e.Node)
 }
 
@@ -181,9 +191,15 @@ func CheckLoads(s *state.State, instances []state.InstanceSpec, returns []state.
 		if i := slices.IndexFunc(returns, func(x state.Return) bool { return x.Service == r.Service }); i >= 0 {
 			c = state.Returned(c, returns[i])
 		}
-		from, to := arrivesFrom(s, r.CustodyKey(), c, r.Node), ServerOf(r).VersionOn(s.Nodes.At(r.Node))
+		node := r.Node
+		if c.Carrier != r.Carrier {
+			node = otherServer
+		} else if r.Carrier != "" {
+			node = cmp.Or(c.Node, c.From, node) // the data come with their server
+		}
+		from, to := arrivesFrom(s, r.CustodyKey(), c, node), ServerOf(r).VersionOn(s.Nodes.At(r.Node))
 		if types.CheckLoad(from, to) != nil {
-			return &LoadError{Service: r.Service, Node: s.NodeName(r.Node), From: from, To: to}
+			return &LoadError{Service: r.Service, Node: s.NodeName(r.Node), From: from, To: to, carrier: r.Carrier}
 		}
 	}
 	return nil

@@ -37,12 +37,12 @@ func (c *composer) takesAnyInstance(s *config.Service, alias string, t *config.S
 }
 
 // isVirtual reports whether dep.ALIAS of s on a node has the virtual address of t. That of a public service stays real,
-// because models hand it to outsiders.
+// because models hand it to outsiders. A server that can fail over has no real address that lasts.
 func (c *composer) isVirtual(s *config.Service, node, alias string, t *config.Service) bool {
 	if t == nil || !c.redirects(node) {
 		return false
 	}
-	if l := listener(c.named, t); !c.onlyByName(s, l) && (!l.HasClosedPort() || !c.takesAnyInstance(s, alias, t)) {
+	if l := listener(c.named, t); !c.onlyByName(s, l) && (!l.HasClosedPort() && !l.Replicates() || !c.takesAnyInstance(s, alias, t)) {
 		return false
 	}
 	return t.Listens() || len(c.where[t.Name]) > 0 && !slices.ContainsFunc(c.where[t.Name], func(id string) bool { return c.hostedPort(t, id) == 0 })
@@ -119,6 +119,12 @@ func (c *composer) virtualScope(s *config.Service, alias string, d config.DepSco
 	settings := maps.Clone(c.settings(t, node))
 	settings[types.PostgreSQLPort.String()], settings[types.MySQLPort.String()] = port, port
 	d.Outputs[types.LoginURL] = typ.URL(t.Name, s.Name, d.Host, state.SecretPlaceholder(state.LoginSecret(t.Name, s.Name)), settings)
+	if d.Outputs[types.ReadURL] != "" {
+		if t.Carried {
+			settings[types.PostgreSQLPort.String()] = strconv.Itoa(types.ReadPort(c.hostedPort(t, node)))
+		}
+		d.Outputs[types.ReadURL] = typ.URL(t.Name, s.Name, d.Host, state.SecretPlaceholder(state.LoginSecret(t.Name, s.Name)), settings)
+	}
 	if d.Outputs[types.LoginPort] != "" {
 		d.Outputs[types.LoginPort] = port
 	}
@@ -128,7 +134,7 @@ func (c *composer) virtualScope(s *config.Service, alias string, d config.DepSco
 // isFenced reports whether t takes no writes from s once its final snapshot begins. A program has ended by then. The server
 // of a hosted database has not, and is only sure to shut out the logins that the cluster made.
 func isFenced(s *config.Service, alias string, t *config.Service) bool {
-	return t.Listens() || s.ReadsAny(alias, types.LoginURL, types.LoginPassword)
+	return t.Listens() || s.ReadsAny(alias, types.LoginURL, types.ReadURL, types.LoginPassword)
 }
 
 // followed returns the dependencies of s on a node that it reaches wherever they are, sorted.
@@ -157,6 +163,7 @@ func (c *composer) follow(s *config.Service, r *state.InstanceSpec, deps []state
 	if follower.Follows = c.followed(s, r.Node); len(follower.Follows) == 0 {
 		return
 	}
+	deps = c.followCarriers(&follower, deps)
 	follower.DependsOn = namesOf(deps, func(d state.InstanceSpec) string {
 		if slices.Contains(follower.Follows, d.Service) {
 			return d.Place()
@@ -215,7 +222,7 @@ func (c *composer) tellPublicMoves(s *config.Service, r state.InstanceSpec) {
 			was := c.current(t.Name, node)
 			return was != nil && !slices.Contains(c.where[t.Name], node) && (!was.Managed || was.Spec.Timeline == c.in.timeline(t.Name, t.Type))
 		}
-		if l := listener(c.named, t); !l.HasClosedPort() && !c.onlyByName(s, l) && c.takesAnyInstance(s, alias, t) && isFenced(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
+		if l := listener(c.named, t); !l.HasClosedPort() && !l.Replicates() && !c.onlyByName(s, l) && c.takesAnyInstance(s, alias, t) && isFenced(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
 			c.warnOnce(`%s restarts because the public address of %s changes; expose = "cluster" on the port of %s avoids that in later moves`, s.Name, t.Name, l.Name)
 		}
 	}

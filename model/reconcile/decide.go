@@ -78,9 +78,10 @@ type Memory struct {
 
 // inputs are the tables whose changes can call for an adaptation.
 type inputs struct {
-	nodes   state.Table[state.Node]
-	custody state.Table[state.Custody]
-	secrets state.Table[state.Secret]
+	nodes       state.Table[state.Node]
+	custody     state.Table[state.Custody]
+	secrets     state.Table[state.Secret]
+	replication state.Table[state.Replication]
 }
 
 // Print caches a result of nodesPrint, with the parts of State from which it was computed.
@@ -108,7 +109,7 @@ func (f Flap) steadyFor() time.Duration { return Backoff(f.Downs - 1) }
 func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Command, next Memory, wake time.Time) {
 	d := &decision{s: s, v: v, old: m, now: now, next: Memory{Seen: map[string]time.Time{}, Composed: map[string]string{}, Prints: map[string]Print{}}}
 	d.next.Flaps = maps.Clone(m.Flaps)
-	d.next.inputs, d.next.inputsSince = inputs{s.Nodes, s.Custody, s.Secrets}, m.inputsSince
+	d.next.inputs, d.next.inputsSince = inputs{s.Nodes, s.Custody, s.Secrets, s.Replication}, m.inputsSince
 	if d.next.inputs != m.inputs {
 		d.next.inputsSince = now
 	}
@@ -124,8 +125,11 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 	if len(d.cmds) > 0 {
 		return d.cmds, d.next, time.Time{}
 	}
-	for name := range s.Systems.All() {
-		d.system(name)
+	for name, sys := range s.Systems.All() {
+		before := len(d.cmds)
+		if d.system(name); len(d.cmds) == before { // else the replicas would be chosen for a generation that ends
+			d.replicaNodes(sys)
+		}
 	}
 	return d.cmds, d.next, d.wake
 }
@@ -516,6 +520,9 @@ func nodesSum(s *state.State, sys state.System) string {
 		if state.WasTakenOver(c.Timeline) {
 			fmt.Fprintf(h, "%s %q;", key, c.Timeline)
 		}
+	}
+	for key, all := range s.Replication.Prefix(sys.Name + "/") {
+		fmt.Fprintf(h, "%s %s %t %q;", key, all.Primary, all.Promoting, all.Nodes(state.Sync))
 	}
 	for key, secret := range s.Secrets.Prefix(state.SecretKey(sys.Name, "")) {
 		fmt.Fprintf(h, "%s %d;", key, secret.Newest().Number)

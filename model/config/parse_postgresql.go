@@ -1,0 +1,176 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+const (
+	serverPort      = "main"
+	maxMajorVersion = 99
+)
+
+// serverAttributes belong to the type postgresql alone.
+var serverAttributes = []string{"replicas", "strict", "version"}
+
+// Replicates reports whether the service is a server that can have replicas, and carries its databases.
+func (s *Service) Replicates() bool { return s.Type == types.PostgreSQLServer }
+
+// postgreSQLServer reads the attributes of such a server, and gives it its port and its container.
+func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
+	if !d.Replicates() {
+		refuseServerAttributes(p.rep, d, c)
+		return
+	}
+	d.Version = p.read.intOf(c.has("version"), types.OldestPostgreSQL, maxMajorVersion, 0)
+	before := p.rep.count()
+	d.State.Replicas = p.read.intOf(c.has("replicas"), 0, state.MaxReplicas, 0)
+	if d.State.Strict = p.read.boolOf(c.has("strict"), false); d.State.Strict && d.State.Replicas == 0 && p.rep.count() == before {
+		p.rep.fail(c.has("strict").nameAt, "Add replicas = 1, or remove strict.", "service %q is strict and has no replicas for its commits to wait for", d.Name)
+	}
+	if !d.hasCopies && d.State.Replicas > 0 { // the archive outlives the primary, too
+		d.State.Copies = 2
+	}
+	if a := c.has("instances"); a != nil {
+		p.rep.fail(a.nameAt, "Write replicas = 1 for a standby on another node.", "service %q cannot have instances: a server has one primary", d.Name)
+		d.Instances, d.All = 1, false
+	}
+	if len(d.Packages) > 0 && !d.HasImage() {
+		p.rep.fail(d.Packages[0].Range, fmt.Sprintf("Give SQL files to a service of type %q.", types.PostgreSQL), "service %q runs the programs of its node, and cannot have a package", d.Name)
+	}
+	for _, x := range d.provided {
+		p.rep.fail(x.typ.at, "Remove the block: databases are in it without one.", "a service of type %q cannot have provides_container", d.Type)
+	}
+	d.provided = []provided{{typ: located{types.PostgreSQL, d.Range}}}
+	checkOneCopy(p.rep, d)
+	p.closeServerPort(d)
+}
+
+func refuseServerAttributes(rep *Reporter, d *serviceDecl, c content) {
+	for _, name := range serverAttributes {
+		a := c.has(name)
+		if a == nil || d.badType {
+			continue
+		}
+		hint := fmt.Sprintf("Remove it: it is for type = %q.", types.PostgreSQLServer)
+		switch {
+		case d.Type == types.PostgreSQL:
+			hint = fmt.Sprintf("Write it in its server, a service of type = %q.", types.PostgreSQLServer)
+		case name == "replicas" && d.State != nil:
+			hint = "Write state { copies = 2 } to have its snapshots on another node."
+		case name == "replicas":
+			hint = "Write instances = 2 to run it on two nodes."
+		}
+		rep.fail(a.nameAt, hint, "service %q of type %q cannot have %s", d.Name, d.Type, name)
+	}
+}
+
+// checkOneCopy refuses what would let a server or one of its databases run in two places.
+func checkOneCopy(rep *Reporter, d *serviceDecl) {
+	if !d.State.Managed {
+		rep.fail(d.stateAt, "Remove managed = false.", "the state of service %q is always managed, as all data in a server of type %q", d.Name, types.PostgreSQLServer)
+	}
+	if d.Exclusive != nil && !*d.Exclusive {
+		rep.fail(d.exclusiveAt, "Remove exclusive.", "service %q is always exclusive: only one primary may take writes", d.Name)
+	}
+}
+
+func (p *parser) closeServerPort(d *serviceDecl) {
+	if len(d.Ports) == 0 {
+		d.Ports = []*Port{{Name: serverPort, Assign: state.PortPrivate, Expose: ExposeCluster, Range: d.Range}}
+		d.network().Closed = []string{serverPort}
+	}
+	if port := d.Ports[0]; port.Protocol == ProtocolUDP {
+		p.rep.fail(port.Range, "Remove protocol.", "PostgreSQL does not listen on UDP")
+	}
+	p.networkAttribute(&attribute{name: "a server of type " + d.Type, nameAt: d.Range})
+}
+
+// serverSettings reads PostgreSQL's parameters. Compose checks the values that depend on placement.
+func (r *reader) serverSettings(object *hclsyntax.ObjectConsExpr) map[string]hclsyntax.Expression {
+	out := map[string]hclsyntax.Expression{}
+	for _, it := range object.Items {
+		name, ok := r.parameterName(it.KeyExpr)
+		if name = types.PostgreSQLParameter(name); !ok {
+			continue
+		}
+		why, hint := types.RefusedParameter(name)
+		if out[name] != nil {
+			why, hint = "it is there twice", "Remove one of the two."
+		} else if len(syntax.Variables(it.ValueExpr)) == 0 {
+			value, ok := r.settingName(it.ValueExpr)
+			if !ok {
+				continue
+			}
+			why, hint = types.RefusedValue(name, value)
+		}
+		if out[name] = it.ValueExpr; why != "" {
+			r.rep.fail(it.KeyExpr.Range(), hint, "setting %.80q is refused: %s", name, why)
+		}
+	}
+	return out
+}
+
+// parameterName also takes a name with dots and without quotes, as postgresql.conf has it.
+func (r *reader) parameterName(key hclsyntax.Expression) (string, bool) {
+	path, diags := hcl.AbsTraversalForExpr(key)
+	if diags.HasErrors() || len(path) < 2 {
+		return r.settingName(key)
+	}
+	var parts []string
+	for _, s := range stepsOf(path) {
+		parts = append(parts, s.name)
+	}
+	return strings.Join(parts, "."), true
+}
+
+// carry makes a database part of its server's state.
+func carry(rep *Reporter, d, server *serviceDecl) {
+	d.Carried = true
+	checkOneCopy(rep, d)
+	for _, s := range types.CarrierSettings() {
+		if e := d.Settings[s.String()]; e != nil {
+			rep.fail(e.Range(), "Remove it.", "service %q is in the server %q, which decides its %s", d.Name, server.Name, s)
+		}
+	}
+	if !server.hasCopies {
+		server.State.Copies = max(server.State.Copies, d.State.Copies)
+	}
+}
+
+// checkTakeOver refuses a take_over that has nothing to go on from. The plan explains that of a carried database.
+func checkTakeOver(rep *Reporter, d *serviceDecl) {
+	if d.State == nil || d.State.TakeOver <= 0 || d.State.Copies > 1 || d.State.Replicas > 0 || d.Carried {
+		return
+	}
+	hint := `Write copies = 2, so that another node has a copy, and every = "1h" or the like, so that it is not old.`
+	if d.Replicates() {
+		hint = "Add replicas = 1 to the service, or copies = 2 here."
+	}
+	rep.fail(d.takeOverAt, hint, "take_over needs copies on other nodes")
+}
+
+// checkCarriedUses refuses the socket of a carried database, which is the superuser's way in.
+func (p *parser) checkCarriedUses(d *serviceDecl) {
+	carried := func(alias string) *Service {
+		if t := p.services[d.DependsOn[alias]]; t != nil && t.Carried {
+			return t.Service
+		}
+		return nil
+	}
+	for _, e := range d.exprs {
+		for _, t := range syntax.Variables(e.expr) {
+			if alias, output, at, ok := LocalOutput(t, carried); ok {
+				p.rep.fail(at, fmt.Sprintf("Use dep.%s.url, or its parts: host, port, user, password and database.", alias),
+					"there is no dep.%s.%s: the socket of server %q is private", alias, output, carried(alias).Container)
+			}
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package modeltest
+
+import (
+	"maps"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Server is the component of the server in CarriedDatabase.
+const Server = "default/pg/postgresql"
+
+// CarriedDatabase returns a model with a server pg that has more attributes, its database db, and a client web.
+func CarriedDatabase(more string) string {
+	return "service \"pg\" {\n type = \"postgresql\"\n" + more + `
+}
+service "db" { type = "postgresql-database" }
+service "web" {
+  type       = "process"
+  depends_on = ["db"]
+  run {
+    command = ["run"]
+    env     = { URL = dep.db.url, READ = dep.db.read_url }
+  }
+}
+`
+}
+
+// Announce sets an attribute of nodes.
+func (c *Cluster) Announce(attribute, value string, names ...string) {
+	c.t.Helper()
+	for _, name := range names {
+		n, _ := c.S.NodeByName(name)
+		attributes := maps.Clone(n.Attributes)
+		attributes[attribute] = value
+		c.Must(state.UpdateNode{ID: n.ID, Attributes: attributes, Host: n.Host, StateMax: n.StateMax})
+	}
+}
+
+// Replicas names the primary of Server and its replicas, as "n1: n2 n3".
+func (c *Cluster) Replicas() string {
+	all := c.S.Replication.At(Server)
+	names := []string{c.S.NodeName(all.Primary) + ":"}
+	for _, id := range all.Nodes() {
+		names = append(names, c.S.NodeName(id))
+	}
+	return strings.Join(names, " ")
+}
+
+// Sync lets the replica of Server on a node catch up.
+func (c *Cluster) Sync(name string) {
+	c.t.Helper()
+	for _, status := range []state.ReplicaStatus{state.CatchingUp, state.Sync} {
+		all := c.S.Replication.At(Server)
+		replica, _ := all.Replica("id-" + name)
+		c.Must(state.MarkReplica{Component: Server, Node: all.Primary, Replica: replica.Node, Base: replica.Revision, Status: status})
+	}
+}
+
+// Promote gives Server to its replica on a node. The primary's node must be fenced.
+func (c *Cluster) Promote(name string) {
+	c.t.Helper()
+	replica, _ := c.S.Replication.At(Server).Replica("id-" + name)
+	c.Must(state.Promote{Component: Server, Node: replica.Node, Base: replica.Revision, Forced: true})
+}

@@ -1,0 +1,128 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// This file composes servers of type postgresql and the databases that they carry.
+
+// serverGrace is the time that a server has for its last checkpoint.
+const serverGrace = 2 * time.Minute
+
+func (in Compose) component(s *config.Service) string {
+	return state.CustodyKey(in.System, s.Name, s.Type)
+}
+
+// carrier returns InstanceSpec.Carrier for a service.
+func (in Compose) carrier(s *config.Service) string {
+	if !s.Carried {
+		return ""
+	}
+	return state.CustodyKey(in.System, s.Container, types.PostgreSQLServer)
+}
+
+// ownCustody returns the custody that bears on where a service goes. Data that are in their carrier have none.
+func (in Compose) ownCustody(s *config.Service) state.Custody {
+	if !isManaged(s) {
+		return state.Custody{}
+	}
+	held := in.State.Custody.At(in.component(s))
+	if s.Carried && held.Carrier == in.carrier(s) {
+		return state.Custody{}
+	}
+	return held
+}
+
+// checkCarriers refuses servers that the cluster cannot run yet, and explains what a database's policy does not do in one.
+func (c *composer) checkCarriers() {
+	if c.in.Adapt {
+		return
+	}
+	for _, s := range c.services {
+		if s.Replicates() && c.in.State.Version < state.ReplicationVersion {
+			c.fail(s.Range, fmt.Sprintf("service %q has type %q, which not all nodes support yet", s.Name, s.Type), upgradeHint)
+		}
+		if !s.Carried {
+			continue
+		}
+		server := *c.in.Model.Service(s.Container).State
+		switch own := *s.State; {
+		case own.TakeOver != 0:
+			c.warn("take_over of %s has no effect, because its data follow %s: write it in the state block of that server", s.Name, s.Container)
+		case own.Every > 0 && own.Copies > 1 && server.Replicas == 0 && server.TakeOver == 0 && server.Every == 0:
+			c.warn("no node takes %s over from its copies, because its data follow %s: give that server replicas or take_over", s.Name, s.Container)
+		}
+	}
+}
+
+// strandsData refuses a change of carrier for which no instance can dump the data. It returns a summary ("" if none) and a hint.
+func (in Compose) strandsData(s *config.Service) (summary, hint string) {
+	held := in.State.Custody.At(in.component(s))
+	dumps := func(r state.Instance) bool { return r.Managed && held.IsWith(r.InstanceSpec) && r.Halted == "" }
+	if held.Node == "" || held.Carrier == in.carrier(s) || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), dumps) {
+		return "", ""
+	}
+	return fmt.Sprintf("the data of service %q are in %s, where it does not run now", s.Name, describeCarrier(held.Carrier)),
+		"Deploy or start it there first. The next deployment can then move it."
+}
+
+func describeCarrier(carrier string) string {
+	_, server, _ := state.SplitCustodyKey(carrier)
+	return cmp.Or(server, "another server")
+}
+
+// serverSettings returns the evaluated settings of a server as its module gets them.
+func (c *composer) serverSettings(s *config.Service, node string, given map[string]string) map[string]string {
+	out := map[string]string{}
+	for _, name := range state.SortedKeys(given) {
+		if why, hint := types.RefusedValue(name, given[name]); why != "" {
+			at := s.Range
+			if e := s.Settings[name]; e != nil {
+				at = e.Range()
+			}
+			if !c.in.Adapt { // a failover goes on without it
+				c.fail(at, fmt.Sprintf("setting %.80q of service %q on %s is refused: %s", name, s.Name, c.in.State.NodeName(node), why), hint)
+			}
+			continue
+		}
+		out[types.PostgreSQLParameter(name)] = given[name]
+	}
+	if v := c.versions[s.Name].wanted; v != 0 {
+		out[types.PostgreSQLVersion.String()] = strconv.Itoa(v)
+	}
+	return out
+}
+
+// leadToCarrier replaces the settings with which a database would reach the node's own server.
+func (c *composer) leadToCarrier(s *config.Service, node string, settings map[string]string) {
+	server := c.named[s.Container]
+	for _, name := range types.CarrierSettings() {
+		delete(settings, name.String())
+		if value := c.settings(server, node)[name.String()]; value != "" {
+			settings[name.String()] = value
+		}
+	}
+	ports, _ := c.portNumbers(server, node)
+	settings[types.PostgreSQLPort.String()] = strconv.Itoa(ports[server.Ports[0].Name])
+}
+
+// followCarriers lets r follow the servers of the databases that it follows. So it restarts when a server gets other data.
+func (c *composer) followCarriers(r *state.InstanceSpec, deps []state.InstanceSpec) []state.InstanceSpec {
+	all := slices.Clone(deps)
+	for _, d := range deps {
+		isServer := func(o state.InstanceSpec) bool { return o.Service == d.Guest }
+		if d.Carrier != "" && slices.Contains(r.Follows, d.Service) && !slices.ContainsFunc(all, isServer) {
+			all, r.Follows = append(all, c.instance(d.Guest, d.Node)), append(r.Follows, d.Guest)
+		}
+	}
+	slices.Sort(r.Follows)
+	return all
+}

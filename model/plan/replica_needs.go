@@ -1,0 +1,85 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// nodeNeeds has amounts of resources, by node id and attribute. A replica needs what its primary does.
+type nodeNeeds map[string]map[string]int64
+
+func (all nodeNeeds) add(node string, needs map[string]int64) {
+	for name, n := range needs {
+		if all[node] == nil {
+			all[node] = map[string]int64{}
+		}
+		all[node][name] += n
+	}
+}
+
+func (all nodeNeeds) addInstances(s *state.State, counts func(*state.Instance) bool) {
+	for _, r := range s.Instances.Refs("") {
+		if !r.Obsolete && counts(r) {
+			all.add(r.Node, r.Needs)
+		}
+	}
+}
+
+func (all nodeNeeds) addReplicas(s *state.State, counts func(component string) bool) {
+	for component, replication := range s.Replication.All() {
+		server := newestOf(s, component)
+		for _, id := range replication.Nodes() {
+			if id != server.Node && counts(component) {
+				all.add(id, server.Needs)
+			}
+		}
+	}
+}
+
+func (c *composer) capacity(node, resource string) int64 {
+	n, _ := quantity.Parse(c.info[node].Attributes[resource].Text) // a value that is no amount counts as 0
+	return n
+}
+
+// poseReplicas takes the needs of replicas from their nodes, as far as that evicts nothing. Their own server may use that room.
+func (l *layout) poseReplicas() {
+	s := l.in.State
+	if s.Replication.Len() == 0 || len(l.problem.Dimensions) == 0 {
+		return
+	}
+	taken := nodeNeeds{}
+	taken.addInstances(s, func(*state.Instance) bool { return true })
+	for component, all := range s.Replication.All() {
+		server := newestOf(s, component)
+		ids := slices.DeleteFunc(all.Nodes(), func(id string) bool { return id == server.Node || !s.Nodes.At(id).Takes() })
+		own := server.System == l.in.System
+		if own {
+			next := l.named[server.Service]
+			if next == nil || !next.Replicates() {
+				continue
+			}
+			server.Needs, ids = next.Needs, ids[:min(len(ids), next.State.Replicas)]
+		}
+		for _, id := range ids {
+			for d, name := range l.problem.Dimensions {
+				held := min(server.Needs[name], max(l.capacity(id, name)-taken[id][name], 0))
+				l.problem.Nodes[l.index[id]].Used[d] += held
+				if own && held > 0 {
+					l.demandOn(l.unitOf[server.Service], id)[d] -= held
+				}
+			}
+			taken.add(id, server.Needs)
+		}
+	}
+}
+
+// demandOn returns what unit i needs on one node, to be changed.
+func (l *layout) demandOn(i int, id string) []int64 {
+	it := &l.problem.Items[i]
+	for len(it.DemandOn) < len(l.nodes) {
+		it.DemandOn = append(it.DemandOn, slices.Clone(it.Demand))
+	}
+	return it.DemandOn[l.index[id]]
+}

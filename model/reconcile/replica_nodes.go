@@ -1,0 +1,69 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ReplicaPatience is how long a replica must have had a Problem before another node gets one.
+const ReplicaPatience = 30 * time.Second
+
+// replicaNodes proposes the nodes of the replicas of a system's servers.
+func (d *decision) replicaNodes(sys state.System) {
+	for component, all := range d.s.Replication.Prefix(sys.Name + "/") {
+		failing := d.failingReplicas(component, all)
+		memo, print := "replicas "+component, d.replicasPrint(sys, component, failing)
+		if d.old.Composed[memo] != print {
+			if nodes := plan.WantedReplicas(d.v.parser(), d.s, component, failing); !slices.Equal(nodes, all.Nodes()) {
+				d.cmds = append(d.cmds, state.SetReplicas{Component: component, Base: all.Revision, Nodes: nodes})
+				continue
+			}
+		}
+		d.next.Composed[memo] = print
+	}
+}
+
+func (d *decision) failingReplicas(component string, all state.Replication) (nodes []string) {
+	for _, replica := range all.Replicas {
+		if replica.Problem == "" {
+			continue
+		}
+		key := "replica/" + component + "/" + replica.Node
+		first, seen := d.old.Seen[key]
+		if !seen {
+			first = d.now
+		}
+		d.next.Seen[key] = first
+		if at := first.Add(ReplicaPatience); d.now.Before(at) {
+			d.wakeAt(at)
+		} else {
+			nodes = append(nodes, replica.Node)
+		}
+	}
+	return nodes
+}
+
+// replicasPrint returns a fingerprint of the inputs of plan.WantedReplicas. Other systems and servers may free resources.
+func (d *decision) replicasPrint(sys state.System, component string, failing []string) string {
+	_, service, _ := state.SplitCustodyKey(component)
+	print := fmt.Append(nil, d.nodesPrint(sys), failing)
+	for _, r := range d.s.ServiceInstances(sys.Name, service) {
+		print = fmt.Append(print, r.Phase)
+	}
+	for _, other := range d.s.Systems.All() {
+		print = fmt.Appendln(print, other.Generation)
+	}
+	for _, other := range d.s.Replication.All() {
+		print = fmt.Appendln(print, other.Revision)
+	}
+	for id, n := range d.s.Nodes.Refs("") {
+		if n.Fenced || n.Removed || n.Away > 0 {
+			print = fmt.Appendln(print, id, n.Fenced, n.Removed)
+		}
+	}
+	return string(print)
+}

@@ -1,0 +1,68 @@
+package types
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var parameterName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}(\.[a-z_][a-z0-9_]{0,62}){0,3}$`)
+
+// ownedParameters are those that the module writes, with what a model says in their place. A final * matches any rest.
+var ownedParameters = []struct{ names, hint string }{
+	{"port listen_addresses", `Use a port block: port "main" { assign = 5432 }.`},
+	{"postgresqlversion", "Write version = 17, or the like, beside the type."},
+	{"data_directory config_file hba_file ident_file external_pid_file unix_socket_* include include_dir include_if_exists",
+		"Remove it: the server's files are in its state directory."},
+	{"synchronous_standby_names primary_conninfo primary_slot_name promote_trigger_file hot_standby wal_log_hints cluster_name recovery_min_apply_delay",
+		"Remove it: replicas and strict set up replication."},
+	{"archive_mode archive_command archive_library archive_cleanup_command restore_command recovery_end_command recovery_target*",
+		"Remove it: snapshots have the WAL, and isonomia restore --at goes back to a time."},
+}
+
+// safeValues has the only values of some parameters with which an acknowledged commit survives. The first is the default.
+var safeValues = map[string][]string{
+	"fsync":              {"on", "true", "yes", "1"},
+	"full_page_writes":   {"on", "true", "yes", "1"},
+	"synchronous_commit": {"on", "true", "yes", "1", "remote_apply"},
+	"wal_level":          {"replica", "logical"},
+}
+
+// PostgreSQLParameter returns the one spelling of a setting of a PostgreSQLServer. PostgreSQL ignores case.
+func PostgreSQLParameter(name string) string {
+	if strings.EqualFold(name, PostgreSQLPrograms.name) {
+		return PostgreSQLPrograms.name
+	}
+	return strings.ToLower(name)
+}
+
+// RefusedParameter returns why a model cannot give a PostgreSQLServer the setting; "" if it can.
+func RefusedParameter(name string) (why, hint string) {
+	if name = strings.ToLower(name); !parameterName.MatchString(name) {
+		return "no parameter of PostgreSQL has such a name", "Write it as in postgresql.conf: max_connections, auto_explain.log_analyze."
+	}
+	for _, owned := range ownedParameters {
+		for pattern := range strings.FieldsSeq(owned.names) {
+			if prefix, open := strings.CutSuffix(pattern, "*"); name == pattern || open && strings.HasPrefix(name, prefix) {
+				return "Isonomia sets it", owned.hint
+			}
+		}
+	}
+	return "", ""
+}
+
+// RefusedValue is RefusedParameter for a setting with its value.
+func RefusedValue(name, value string) (why, hint string) {
+	if safe := safeValues[strings.ToLower(name)]; safe != nil && !slices.Contains(safe, strings.ToLower(value)) {
+		return "with this value a failure could lose acknowledged commits", `Remove it, or write "` + safe[0] + `".`
+	}
+	if strings.ContainsAny(value, "\x00\r\n") {
+		return "its value is not one line of text", "Write it on one line."
+	}
+	return RefusedParameter(name)
+}
+
+// CarrierSettings returns the settings of a database that its PostgreSQLServer decides.
+func CarrierSettings() []Setting {
+	return []Setting{PostgreSQLPassword, PostgreSQLPort, PostgreSQLPrograms, PostgreSQLRuntimeDir, PostgreSQLUsername, PostgreSQLVersion}
+}
