@@ -167,6 +167,7 @@ func recordLog(t *testing.T) recordedLog {
 	s.recordFallBack()
 	s.recordSiblings()
 	s.recordRewiring()
+	s.recordReplicas()
 	s.deploy("aborted", s.simModel(7, "2", ""))
 	s.accept(state.Abort{Proposal: "abort", System: simSystem, By: "ann"})
 	s.await(10 * time.Minute)

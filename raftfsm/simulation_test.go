@@ -24,6 +24,7 @@ type sim struct {
 	siblings bool // its models have per_node
 
 	simCounts
+	wal     simWAL
 	elected time.Time
 	t       *testing.T
 	rng     *rand.Rand
@@ -56,6 +57,7 @@ type simLate struct {
 
 type simNode struct {
 	simLeases
+	pg       simPostgres
 	id       string
 	up       bool
 	since    time.Time // of the last change of up
@@ -354,6 +356,7 @@ func (s *sim) turn() {
 	s.deliverLate()
 	s.lead()
 	s.write()
+	s.replicate()
 	s.check()
 }
 
@@ -381,7 +384,7 @@ func (s *sim) snapshot(n *simNode) {
 func (s *sim) write() {
 	for _, n := range s.nodes {
 		for _, key := range sorted(n.procs) {
-			if r := n.specs[key]; s.acknowledges(n, key) && s.rng.IntN(4) == 0 {
+			if r := n.specs[key]; s.acknowledges(n, key) && !followsWAL(r) && s.rng.IntN(4) == 0 {
 				line := r.Service + " on timeline " + r.Spec.Timeline
 				if n.disk[r.Service] != s.truth[line] {
 					s.fatal("%s on %s serves state %d, and %d was acknowledged", line, n.id, n.disk[r.Service], s.truth[line])
@@ -567,13 +570,15 @@ func (s *sim) perform(n *simNode, b simStep) {
 		claim = r.Claim
 	}
 	n.mark(reconcile.Marks(st, b.step), max(claim, st.Index))
+	s.takeData(n, r, b.step.Kind)
 	var snap *state.Snapshot
+	var switchover string
 	report := func(phase state.Phase, reason string) {
 		if s.rng.IntN(12) == 0 || !n.up {
 			s.note("%s: report %s of %s was lost", n.id, phase, r.Key)
 			return
 		}
-		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap,
+		res := s.send(state.Reports{Node: n.id, Epoch: st.Nodes.At(n.id).Epoch, At: s.now, Items: []state.Report{{Instance: b.step.Instance, Phase: phase, Claim: claim, Reason: reason, Snapshot: snap, Switchover: switchover,
 			Unloadable: phase == state.Failed && s.rejects(st.Custody.At(r.CustodyKey()))}}})
 		s.note("%s: report %s of %s: %+v", n.id, phase, b.step.Instance, res)
 	}
@@ -587,7 +592,9 @@ func (s *sim) perform(n *simNode, b simStep) {
 			s.failed(n, r, b.step.Instance, claim)
 			return
 		}
-		report(state.Prepared, "")
+		if !s.awaitsReplica(st, r) {
+			report(state.Prepared, "")
+		}
 	case reconcile.StepProve:
 		report(state.Proven, "")
 	case reconcile.StepArm:
@@ -627,7 +634,11 @@ func (s *sim) perform(n *simNode, b simStep) {
 			s.failed(n, r, b.step.Instance, claim)
 			return
 		}
-		snap = &state.Snapshot{ID: fmt.Sprintf("%s=%d", r.Service, n.disk[r.Service])}
+		if switchover = state.SwitchoverTo(st, r); switchover == "" {
+			snap = &state.Snapshot{ID: fmt.Sprintf("%s=%d", r.Service, n.disk[r.Service])}
+		} else {
+			s.wal.switchovers++
+		}
 		report(state.Saved, "")
 	case reconcile.StepRestore:
 		c := st.Custody.At(r.CustodyKey())
@@ -742,7 +753,7 @@ func (s *sim) check() {
 			if other, twice := exclusive[spec.Service]; twice && spec.Exclusive && n.acts(key) {
 				s.fatal("%s, which is exclusive, runs as %s and %s", spec.Service, other, key)
 			}
-			if spec.Exclusive && n.acts(key) {
+			if spec.Exclusive && n.acts(key) && !followsWAL(spec) {
 				exclusive[spec.Service] = key
 			}
 			for _, port := range spec.Spec.Ports {
