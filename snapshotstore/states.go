@@ -278,14 +278,14 @@ type ImportOptions struct {
 // ImportTar makes a snapshot of a tar archive: see archive.Import. After an error, the next Collect removes what was
 // stored.
 func (s *Store) ImportTar(ctx context.Context, r io.Reader, opts ImportOptions) (StateInfo, error) {
-	info, err := s.importTar(ctx, r, opts)
+	info, err := s.importTar(ctx, r, opts, nil)
 	if err != nil {
 		return StateInfo{}, fmt.Errorf("import archive: %w", err)
 	}
 	return info, nil
 }
 
-func (s *Store) importTar(ctx context.Context, r io.Reader, opts ImportOptions) (info StateInfo, err error) {
+func (s *Store) importTar(ctx context.Context, r io.Reader, opts ImportOptions, seed walker) (info StateInfo, err error) {
 	by, err := s.keys.sealer(opts.Key)
 	if err != nil {
 		return info, err
@@ -300,7 +300,7 @@ func (s *Store) importTar(ctx context.Context, r io.Reader, opts ImportOptions) 
 	}
 	var stored atomic.Uint64
 	objects := s.snapshotWriter(key, by, &stored)
-	got, err := archive.Import(ctx, r, objects, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign})
+	got, err := archive.ImportOver(ctx, seed, r, objects, archive.Options{Limits: opts.Limits, Foreign: opts.Foreign})
 	if err == nil {
 		info = StateInfo{Totals: got.Root.Dir.Totals, Read: got.Read, Skipped: got.Skipped}
 		err = s.putRoot(ctx, objects, got.Root, nil, &info)

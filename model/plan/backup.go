@@ -59,8 +59,9 @@ func CopyOf(snaps []state.Snapshot) (c state.OffsiteCopy) {
 }
 
 // UsableCopy returns a component's newest copy on a remote that is not known to be bad; its ID is "" if there is none.
-// bad is the generation of a newer one that is, or 0.
+// bad is the generation of a newer one that is, or 0. The copy of a carried state is that of its carrier.
 func UsableCopy(s *state.State, remote, component string) (usable state.OffsiteCopy, bad uint64) {
+	component = BackedUpIn(s, component)
 	have, r := s.Offsite.At(state.OffsiteKey(remote, component)), s.Remotes.At(remote)
 	newest, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.ID == have.ID && x.Generation == have.Generation })
 	if !newest.Bad() {

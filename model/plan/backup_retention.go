@@ -15,6 +15,9 @@ const (
 	DefaultBackupKeep = 365 * oneDay
 	// longestGap is the most by which two recent backups are apart while clocks and backups work.
 	longestGap = 3 * BackupEvery
+	// keepRecent is the age up to which every backup stays, and keepChains that up to which every chain does.
+	keepRecent = 6 * time.Hour
+	keepChains = 30 * oneDay
 )
 
 // StoredBackup is what retention knows of a backup.
@@ -23,6 +26,9 @@ type StoredBackup struct {
 	At     time.Time
 	Broken bool            // some of it cannot be read
 	States map[string]bool // its components; true if it has a verified snapshot of one
+	// Chains says until when it has the WAL of each chain. Rest is a digest of all else.
+	Chains map[string]time.Time
+	Rest   string
 }
 
 // KeepReason says why retention keeps a backup.
@@ -34,6 +40,7 @@ const (
 	KeptLastCopy KeepReason = "last copy"
 	KeptVerified KeepReason = "last verified"
 	KeptDrilled  KeepReason = "last drilled"
+	KeptChain    KeepReason = "end of a chain"
 	KeptRecent   KeepReason = "recent"
 	KeptHourly   KeepReason = "hourly"
 	KeptDaily    KeepReason = "daily"
@@ -56,6 +63,7 @@ func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[s
 	last := lastCopies{living: BackedUp(s, r.Name), verified: map[string]bool{}}
 	drilled := s.DrilledBackups(r.Name)
 	newest := slices.IndexFunc(backups, func(b StoredBackup) bool { return !b.Broken })
+	chains := chainEnds{until: map[string]time.Time{}}
 	var age time.Duration
 	for i, b := range backups {
 		if gap := backups[max(i-1, 0)].At.Sub(b.At); gap > 0 && gap <= longestGap+age {
@@ -63,6 +71,8 @@ func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[s
 		}
 		young := age <= cmp.Or(r.Keep, DefaultBackupKeep)
 		thinned, period := periodOf(b, age)
+		ends, superseded := chains.note(b)
+		superseded = superseded && thinned == KeptRecent
 		switch needed := last.note(b, young); {
 		case i == 0 || i == newest:
 			kept[b.ID] = KeptNewest
@@ -70,8 +80,10 @@ func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[s
 			kept[b.ID] = needed
 		case drilled[b.ID]:
 			kept[b.ID] = KeptDrilled
-		case young && !periods[period] || newest < 0:
+		case young && !periods[period] && !superseded || newest < 0:
 			kept[b.ID] = thinned
+		case young && ends && age <= keepChains:
+			kept[b.ID] = KeptChain
 		}
 		periods[period] = periods[period] || !b.Broken
 	}
@@ -82,7 +94,7 @@ func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[s
 func periodOf(b StoredBackup, age time.Duration) (KeepReason, string) {
 	at := b.At.UTC()
 	switch {
-	case age <= 6*time.Hour:
+	case age <= keepRecent:
 		return KeptRecent, b.ID
 	case age <= 2*oneDay:
 		return KeptHourly, at.Format("2006-01-02 15")
@@ -116,4 +128,25 @@ func (l lastCopies) note(b StoredBackup, young bool) (why KeepReason) {
 		}
 	}
 	return why
+}
+
+// chainEnds follows the chains in backups that it is shown newest first.
+type chainEnds struct {
+	until map[string]time.Time
+	newer StoredBackup // the last one that is not broken
+}
+
+// note reports whether b has WAL that no newer backup has, and whether one of the same hour differs only by more WAL.
+func (c *chainEnds) note(b StoredBackup) (ends, superseded bool) {
+	for chain, until := range b.Chains {
+		ends = ends || until.After(c.until[chain])
+		if !b.Broken {
+			c.until[chain] = later(until, c.until[chain])
+		}
+	}
+	superseded = len(b.Chains) > 0 && !ends && b.Rest == c.newer.Rest && b.At.Truncate(time.Hour).Equal(c.newer.At.Truncate(time.Hour))
+	if !b.Broken {
+		c.newer = b
+	}
+	return ends, superseded
 }

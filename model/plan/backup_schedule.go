@@ -12,7 +12,8 @@ const BackupEvery = 24 * time.Hour
 
 const (
 	leastTaskPause = 5 * time.Second
-	mostGathering  = time.Minute // snapshots wait at most so long for others, to share a backup
+	mostGathering  = time.Minute     // snapshots wait at most so long for others, to share a backup
+	walGathering   = 2 * time.Minute // the same if only WAL is new
 	mostRetryPause = 5 * time.Minute
 	mostUpkeepWait = time.Hour // before a failed prune or check is repeated, and between prunes of a full remote
 )
@@ -34,6 +35,8 @@ func TaskWait(s *state.State, r state.Remote, task state.RemoteTask, now time.Ti
 		return backupWait(s, r, now), true
 	case failed:
 		return remaining(retryPause(last.At, last.Failure, mostUpkeepWait), last.At, now), true
+	case task == state.TaskPrune && s.Replication.Len() > 0 && r.Last.At.After(last.At): // backups of WAL supersede each other
+		return min(upkeepWait(r, task, now), remaining(mostUpkeepWait, later(last.At, r.Since), now)), true
 	}
 	return upkeepWait(r, task, now), true
 }
@@ -51,8 +54,10 @@ func backupWait(s *state.State, r state.Remote, now time.Time) time.Duration {
 		return remaining(retryPause(last.At, last.Failure, min(pace/2, mostRetryPause)), last.At, now)
 	case newSetup && !deploying(s):
 		return remaining(leastTaskPause, last.At, now)
-	case newSetup || lacksSnapshots(s, r.Name):
+	case newSetup || lacksSnapshots(s, r.Name, false):
 		return remaining(min(max(pace/4, leastTaskPause), mostGathering), last.At, now)
+	case lacksSnapshots(s, r.Name, true):
+		return remaining(walGathering, last.At, now)
 	}
 	return remaining(BackupEvery, r.Last.At, now)
 }
@@ -102,9 +107,12 @@ func deploying(s *state.State) bool {
 	return false
 }
 
-func lacksSnapshots(s *state.State, remote string) bool {
+// lacksSnapshots reports whether a backup would have something new. More WAL for a chain counts only with wal.
+func lacksSnapshots(s *state.State, remote string, wal bool) bool {
 	return slices.ContainsFunc(BackedUp(s, remote), func(component string) bool {
 		want, have := CopyOf(BackupSnapshots(s.ComponentSnapshots(component))), s.Offsite.At(state.OffsiteKey(remote, component))
-		return want.ID != "" && (!SameSnapshot(want, have) || want.Verified > have.Verified)
+		newest, _ := s.NewestSnapshot(component, nil)
+		onlyWAL := newest.Archive.Routine && !have.Taken.Before(newest.Archive.From)
+		return want.ID != "" && (!SameSnapshot(want, have) && (wal || !onlyWAL) || want.Verified > have.Verified)
 	})
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -39,7 +40,8 @@ func WantedHolders(s *state.State, snap state.Snapshot) []string {
 			rest = append(rest, id)
 		}
 	}
-	slices.SortFunc(rest, func(a, b string) int { return strings.Compare(rendezvous(snap.ID, a), rendezvous(snap.ID, b)) })
+	name := cmp.Or(snap.Archive.Lineage, snap.ID) // a chain grows where its base backup is
+	slices.SortFunc(rest, func(a, b string) int { return strings.Compare(rendezvous(name, a), rendezvous(name, b)) })
 	for _, role := range []string{state.RoleManager, state.RoleWorker} {
 		for _, otherZone := range []bool{true, false} {
 			for _, id := range rest {

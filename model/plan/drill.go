@@ -140,7 +140,7 @@ func NextDrill(s *state.State, now time.Time) (next ScheduledDrill, ok bool) {
 			continue
 		}
 		for _, d := range ScheduledDrills(s, r, now) {
-			if s.Offsite.Has(state.OffsiteKey(d.Remote, r.CustodyKey())) && (!ok || d.Due.Before(next.Due)) {
+			if s.Offsite.Has(state.OffsiteKey(d.Remote, BackedUpIn(s, r.CustodyKey()))) && (!ok || d.Due.Before(next.Due)) {
 				next, ok = d, true
 			}
 		}

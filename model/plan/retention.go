@@ -8,7 +8,7 @@ import (
 )
 
 // Surplus returns the keys of a system's snapshots that may be dropped under the policies of its services, in order.
-// They are among those of state.Expired, which counts all snapshots alike.
+// They are among those of state.Expired, which counts all snapshots alike, unless they belong to chains.
 func Surplus(s *state.State, system string, policyOf func(service string) state.StatePolicy) []string {
 	components := map[string]bool{}
 	for _, snap := range s.Snapshots.Prefix(system + "/") {
@@ -19,6 +19,11 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 		_, service, container := state.SplitCustodyKey(component)
 		p := policyOf(service)
 		kept := retained(s, component, p)
+		if slices.ContainsFunc(s.ComponentSnapshots(component), isChain) {
+			kept, p = retainedChains(s, component, p), state.StatePolicy{}
+		}
+		keepJudged(s, component, kept)
+		keys = append(keys, spentTargets(s, component)...)
 		for _, key := range state.Expired(s, system, service, p) {
 			if snap := s.Snapshots.At(key); snap.Container == container && !kept[snap.Generation] {
 				keys = append(keys, key)
@@ -37,7 +42,11 @@ func retained(s *state.State, component string, p state.StatePolicy) map[uint64]
 	good := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Stray || x.Bad() })
 	kept := p.Keeps(slices.DeleteFunc(slices.Clone(good), func(x state.Snapshot) bool { return x.Incidental }))
 	maps.Copy(kept, newestIncidental(good, kept, max(p.Keep, 1)))
+	return kept
+}
 
+// keepJudged adds the generations that verifications have last dealt with.
+func keepJudged(s *state.State, component string, kept map[uint64]bool) {
 	system, service, _ := state.SplitCustodyKey(component)
 	copies := s.Policy(system, service).Copies
 	for _, such := range []func(state.Snapshot) bool{
@@ -52,7 +61,6 @@ func retained(s *state.State, component string, p state.StatePolicy) map[uint64]
 			kept[snap.Generation] = true
 		}
 	}
-	return kept
 }
 
 // newestIncidental returns the generations of up to n incidental snapshots, with contents that no other kept one has.

@@ -26,7 +26,8 @@ func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []st
 	touched := touchedSince(s, system, target.Last)
 	for _, k := range keys {
 		r := s.Specs.At(k)
-		if !touched[r.Service] || !r.Managed {
+		_, carrier, _ := state.SplitCustodyKey(r.Carrier)
+		if !touched[r.Service] || !r.Managed || r.Carrier != "" && touched[carrier] { // it returns with its server
 			continue
 		}
 		snap, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Of > 0 && x.Of <= target.Last })
@@ -69,7 +70,9 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 			}
 			touched[r.Service] = true
 			for _, on := range r.DependsOn {
-				touched[dependedOn(on, s.Specs.Ref(on))] = true
+				if s.Specs.At(on).CustodyKey() != r.Carrier { // the server's other databases keep their data
+					touched[dependedOn(on, s.Specs.Ref(on))] = true
+				}
 			}
 		}
 	}

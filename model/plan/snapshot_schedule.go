@@ -16,10 +16,19 @@ const (
 // SnapshotInterval returns the time between a service's scheduled snapshots; 0 if it has none.
 func SnapshotInterval(s *state.State, system, service string) time.Duration {
 	every := s.Policy(system, service).Every
-	if _, backedUp := backedUpSince(s, system, service); backedUp && every == 0 {
+	if _, backedUp := backedUpSince(s, system, service); backedUp && every == 0 && !backedUpInCarrier(s, system, service) {
 		return BackupEvery
 	}
 	return every
+}
+
+func backedUpInCarrier(s *state.State, system, service string) bool {
+	for component := range s.Custody.Refs(system + "/" + service + "/") {
+		if BackedUpIn(s, component) != component {
+			return true
+		}
+	}
+	return false
 }
 
 // backedUpSince returns since when a remote takes a service's snapshots.
@@ -35,7 +44,7 @@ func backedUpSince(s *state.State, system, service string) (since time.Time, ok 
 // NextSnapshot returns when the schedule asks for a snapshot of an instance's state. It asks for none while the instance
 // cannot have written since the last one.
 func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bool) {
-	if !r.Managed || r.Obsolete {
+	if !r.Managed || r.Obsolete || r.Replicates && r.Phase == state.Active { // see BaseBackupDue
 		return time.Time{}, false
 	}
 	every := SnapshotInterval(s, r.System, r.Service)

@@ -38,8 +38,18 @@ type Imported struct {
 // Names must be relative and free of "..", and their parents must be directories. If a file appears twice, the later
 // one wins, as in tar. A refused archive gives a *tree.EntryError or ErrTar.
 func Import(ctx context.Context, r io.Reader, objects *tree.Writer, opts Options) (out Imported, err error) {
+	return ImportOver(ctx, nil, r, objects, opts)
+}
+
+// ImportOver is Import into a tree that has the entries of walk already, unless that is nil. Their objects must be stored.
+func ImportOver(ctx context.Context, walk func(each func(string, *tree.Entry) error) error, r io.Reader, objects *tree.Writer, opts Options) (out Imported, err error) {
 	m := &importer{ctx: ctx, objects: objects, limits: opts.Limits.Or(Limits), foreign: opts.Foreign, top: newDir(),
 		first: map[*tree.Entry]string{}}
+	if walk != nil {
+		if err := walk(func(path string, e *tree.Entry) error { return m.put(path, new(*e), &tar.Header{Linkname: e.Target}) }); err != nil {
+			return out, err
+		}
+	}
 	tail := &tailReader{r: r}
 	objects.Workers.Do(func() {
 		if err = m.run(tar.NewReader(tail)); err != nil {

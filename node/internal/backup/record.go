@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/repository"
@@ -29,6 +30,7 @@ type Backup struct {
 	Packages  []string
 
 	checkpoint snapshotstore.ID
+	setup      string // plan.SetupDigest; "" in backups of earlier releases
 }
 
 // SnapshotsOf returns a component's snapshots, the newest first. That one may be bad; an older one is then the best.
@@ -55,7 +57,7 @@ func (b Backup) items() ([]repository.Item, error) {
 	if err != nil {
 		return nil, err
 	}
-	items := []repository.Item{{Scope: StateScope, Roots: []snapshotstore.ID{b.checkpoint}}, {Scope: PackagesScope, Roots: packages}}
+	items := []repository.Item{{Scope: StateScope, Roots: []snapshotstore.ID{b.checkpoint}, Meta: []byte(strconv.Quote(b.setup))}, {Scope: PackagesScope, Roots: packages}}
 	for _, snap := range b.Snapshots {
 		item := repository.Item{Scope: ScopeOf(snap.CustodyKey())}
 		if item.Roots, err = parseRoots(snap.ID, snap.Facts); err != nil {
@@ -74,7 +76,7 @@ func parseBackup(record repository.Backup) (Backup, error) {
 	for _, item := range record.Items {
 		switch {
 		case item.Scope == StateScope && len(item.Roots) == 1:
-			b.checkpoint = item.Roots[0]
+			b.checkpoint, b.setup = item.Roots[0], strings.Trim(string(item.Meta), `"`)
 		case item.Scope == PackagesScope:
 			for _, root := range item.Roots {
 				b.Packages = append(b.Packages, root.String())

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -46,11 +47,24 @@ func (r *Reader) eachBackup(ctx context.Context, refs []repository.BackupRef, fo
 }
 
 func stored(b Backup, damage error) plan.StoredBackup {
-	out := plan.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}}
+	out := plan.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}, Chains: map[string]time.Time{}}
+	rest := []byte(b.setup)
 	for _, snap := range b.Snapshots {
 		out.States[snap.CustodyKey()] = out.States[snap.CustodyKey()] || !snap.Proven.IsZero()
+		if a := snap.Archive; a.Chain == "" {
+			rest = fmt.Appendln(rest, snap.Key(), snap.ID)
+		} else if a.Until.After(out.Chains[a.Chain]) {
+			out.Chains[a.Chain] = a.Until
+		}
 	}
+	out.Rest = fmt.Sprintf("%.16x", sha256.Sum256(rest))
 	return out
+}
+
+// ReadAll returns the tables of contents of backups. That of a damaged one is empty.
+func (r *Reader) ReadAll(ctx context.Context, refs []repository.BackupRef) ([]Backup, error) {
+	all := make([]Backup, len(refs))
+	return all, r.eachBackup(ctx, refs, func(i int, b Backup, _ error) { all[i] = b })
 }
 
 // retention returns all backups, and why those stay that do.

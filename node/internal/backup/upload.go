@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -116,9 +117,12 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 		}
 	}
 	wanted, told := plan.CopyOf(plan.BackupSnapshots(candidates)), false
-	added := map[uint64]bool{}
+	added, uploaded := map[uint64]bool{}, u.from.Offsite.At(state.OffsiteKey(u.remote.Name, component)).Generation
+	slices.SortFunc(candidates, func(a, b state.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
 	for failures := 0; ; {
 		chosen := plan.BackupSnapshots(candidates)
+		chosen = append(chosen, plan.ClosedChains(candidates, chosen, uploaded)...)
+		slices.SortFunc(chosen, func(a, b state.Snapshot) int { return cmp.Compare(b.Generation, a.Generation) })
 		i := slices.IndexFunc(chosen, func(snap state.Snapshot) bool { return !added[snap.Generation] })
 		if i < 0 {
 			return chosen
@@ -215,6 +219,7 @@ func (u *upload) commit(ctx context.Context) (made repository.Backup, err error)
 	if u.next.checkpoint, err = u.to.AddBytes(ctx, StateScope, checkpoint.Bytes()); err != nil {
 		return made, err
 	}
+	u.next.setup = plan.SetupDigest(u.from)
 	items, err := u.next.items()
 	if err != nil {
 		return made, err

@@ -1,0 +1,179 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	// ArchiveEvery is how often a server's WAL is added to its chain while there are writes.
+	ArchiveEvery = time.Minute
+	// retryBadChain is the least age at which a bad chain is replaced: a damaged server gives one after the other.
+	retryBadChain = time.Hour
+	// A snapshot with a target is kept so long for its restore, and there are at most maxTargeted.
+	keepTargeted = 6 * time.Hour
+	maxTargeted  = 4
+	shownRanges  = 8
+)
+
+func isChain(x state.Snapshot) bool { return x.Archive.Chain != "" && !x.Stray }
+
+// Chains returns the newest snapshot of each chain. Both lists are of one component, the oldest first.
+func Chains(snaps []state.Snapshot) (heads []state.Snapshot) {
+	seen := map[string]bool{}
+	for _, x := range slices.Backward(snaps) {
+		if isChain(x) && !seen[x.Archive.Chain] {
+			seen[x.Archive.Chain], heads = true, append(heads, x)
+		}
+	}
+	slices.Reverse(heads)
+	return heads
+}
+
+// Superseded reports whether a snapshot was only a step of its chain, which a later one has too.
+func Superseded(s *state.State, snap state.Snapshot) bool {
+	return snap.Archive.Routine && LastOfChain(s, snap, func(state.Snapshot) bool { return true }).Generation > snap.Generation
+}
+
+// LastOfChain returns the newest snapshot that is in one chain with snap and satisfies such; the zero value if none does.
+func LastOfChain(s *state.State, snap state.Snapshot, such func(state.Snapshot) bool) state.Snapshot {
+	last, _ := s.NewestSnapshot(snap.CustodyKey(), func(x state.Snapshot) bool { return isChain(x) && x.Archive.Chain == snap.Archive.Chain && such(x) })
+	return last
+}
+
+// ChainVerdict returns the snapshot of a chain that was last found good or bad.
+func ChainVerdict(s *state.State, snap state.Snapshot) state.Snapshot {
+	return LastOfChain(s, snap, func(x state.Snapshot) bool { return x.Bad() || isVerified(x) })
+}
+
+// OpenChain returns the snapshot to which a server with data of a lineage adds its WAL: the newest one that a live node
+// has. If the chain is out of reach, it returns the newest one all the same. ok is false if the lineage has none.
+func OpenChain(s *state.State, component, lineage string) (head state.Snapshot, ok bool) {
+	own := func(x state.Snapshot) bool { return isChain(x) && x.Archive.Lineage == lineage }
+	if head, ok = s.NewestSnapshot(component, func(x state.Snapshot) bool { return own(x) && state.HeldByOther(s, x, "") }); ok {
+		return head, true
+	}
+	return s.NewestSnapshot(component, own)
+}
+
+// BaseBackupDue reports whether a chain is to be followed by a new one.
+func BaseBackupDue(s *state.State, head state.Snapshot, now time.Time) bool {
+	every := cmp.Or(s.Policy(head.System, head.Service).Every, BackupEvery)
+	if ChainVerdict(s, head).Bad() {
+		every = min(every, retryBadChain)
+	}
+	return passed(every, head.Archive.From, now)
+}
+
+// StartedSince reports whether a server or one of its databases became active between two times.
+func StartedSince(s *state.State, server state.Instance, since, now time.Time) bool {
+	for r := range s.SystemRefs(server.System) {
+		if (r.Key == server.Key || r.Carrier == server.CustodyKey()) && r.Phase == state.Active && r.At.After(since) && r.At.Before(now) {
+			return true
+		}
+	}
+	return false
+}
+
+// ArchivedWAL returns the last segment that a node need not keep in its spool; "" = none. A replica keeps what would be
+// lost with the primary's node.
+func ArchivedWAL(s *state.State, component, lineage, node string) string {
+	last, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool {
+		return isChain(x) && x.Archive.Lineage == lineage && (slices.Contains(x.Holders, node) || len(x.Holders) >= min(s.PolicyOf(component).Copies, 2))
+	})
+	return last.Archive.LastWAL
+}
+
+// ChainAt returns the snapshot from which to recover to a time: one that is not bad, then the one with the latest base
+// backup, then the longest. After a failover only that has the history on which the server went on.
+func ChainAt(snaps []state.Snapshot, at time.Time) (state.Snapshot, bool) {
+	covering := slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !x.Archive.Covers(at) })
+	if good := slices.DeleteFunc(slices.Clone(covering), state.Snapshot.Bad); len(good) > 0 {
+		covering = good
+	}
+	if len(covering) == 0 {
+		return state.Snapshot{}, false
+	}
+	return slices.MaxFunc(covering, func(a, b state.Snapshot) int {
+		return cmp.Or(a.Archive.From.Compare(b.Archive.From), a.Archive.Until.Compare(b.Archive.Until))
+	}), true
+}
+
+// DescribeCoverage names the last ranges of time that chains cover; "" if there are none.
+func DescribeCoverage(snaps []state.Snapshot) string {
+	chains := slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !isChain(x) })
+	slices.SortFunc(chains, func(a, b state.Snapshot) int { return a.Archive.From.Compare(b.Archive.From) })
+	var ranges []string
+	for len(chains) > 0 {
+		from, until := chains[0].Archive.From, chains[0].Archive.Until
+		for chains = chains[1:]; len(chains) > 0 && !chains[0].Archive.From.After(until); chains = chains[1:] {
+			until = later(until, chains[0].Archive.Until)
+		}
+		ranges = append(ranges, from.UTC().Format(time.RFC3339Nano)+" to "+until.UTC().Format(time.RFC3339Nano))
+	}
+	if more := len(ranges) - shownRanges; more > 0 {
+		ranges = slices.Replace(ranges, 1, more+1, fmt.Sprintf("%d more", more))
+	}
+	return strings.Join(ranges, ", ")
+}
+
+// BackedUpIn returns the component whose snapshots take a state to remotes: its carrier, or else itself.
+func BackedUpIn(s *state.State, component string) string {
+	if carrier := s.Custody.At(component).Carrier; carrier != "" && !s.PolicyOf(carrier).NotOffsite {
+		return carrier
+	}
+	return component
+}
+
+// ClosedChains returns the ends of chains that a backup needs beside the chosen snapshots, because the remote has only
+// the generations up to uploaded.
+func ClosedChains(snaps, chosen []state.Snapshot, uploaded uint64) []state.Snapshot {
+	return slices.DeleteFunc(Chains(snaps), func(x state.Snapshot) bool {
+		return x.Generation <= uploaded || slices.ContainsFunc(chosen, func(c state.Snapshot) bool { return c.Generation == x.Generation })
+	})
+}
+
+// retainedChains returns the generations that a policy keeps of a component with chains. Chains, snapshots that were
+// asked for within them, and copies of the stopped server are each counted apart.
+func retainedChains(s *state.State, component string, p state.StatePolicy) map[uint64]bool {
+	all := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Stray })
+	heads := Chains(all)
+	kept := p.Keeps(slices.DeleteFunc(slices.Clone(heads), func(x state.Snapshot) bool { return ChainVerdict(s, x).Bad() }))
+	maps.Copy(kept, p.Keeps(slices.DeleteFunc(slices.Clone(all), isChain)))
+	verified, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return isChain(x) && isVerified(x) })
+	stays := map[string]bool{}
+	for i, head := range heads {
+		if kept[head.Generation] || head.Archive.Chain == verified.Archive.Chain || i == len(heads)-1 {
+			safer := LastOfChain(s, head, func(x state.Snapshot) bool {
+				return len(x.Holders) > len(head.Holders) && len(head.Holders) < s.PolicyOf(component).Copies
+			})
+			stays[head.Archive.Chain], kept[head.Generation], kept[safer.Generation], kept[ChainVerdict(s, head).Generation] = true, true, true, true
+		}
+	}
+	for _, incidental := range []bool{false, true} {
+		maps.Copy(kept, p.Keeps(slices.DeleteFunc(slices.Clone(all), func(x state.Snapshot) bool {
+			return x.Archive.Routine || !stays[x.Archive.Chain] || x.Incidental != incidental
+		})))
+	}
+	return kept
+}
+
+// spentTargets returns the keys of the snapshots with a target that no restore needs any more.
+func spentTargets(s *state.State, component string) (keys []string) {
+	all, held, newer := s.ComponentSnapshots(component), s.Custody.At(component), 0
+	for _, x := range slices.Backward(all) {
+		if !x.Stray || x.Archive.Target.IsZero() || x.ID == held.Wanted || x.ID == held.Snapshot {
+			continue
+		}
+		if newer++; newer > maxTargeted || all[len(all)-1].At.Sub(x.At) > keepTargeted {
+			keys = append(keys, x.Key())
+		}
+	}
+	return keys
+}
