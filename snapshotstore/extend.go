@@ -28,11 +28,11 @@ func (s *Store) Extend(ctx context.Context, base ID, key *[32]byte, write func(i
 	return info, err
 }
 
-// walker calls each for the entries of a snapshot, as tree.Reader.Walk does.
-type walker = func(each func(string, *tree.Entry) error) error
+// entryWalk calls each for the entries of a snapshot, as tree.Reader.Walk does.
+type entryWalk = func(each func(string, *tree.Entry) error) error
 
 // seed returns the entries of base, with objects of that key.
-func (s *Store) seed(ctx context.Context, base ID, key *[32]byte) (walker, error) {
+func (s *Store) seed(ctx context.Context, base ID, key *[32]byte) (entryWalk, error) {
 	if base.IsZero() {
 		return nil, nil
 	}

@@ -285,7 +285,7 @@ func (s *Store) ImportTar(ctx context.Context, r io.Reader, opts ImportOptions) 
 	return info, nil
 }
 
-func (s *Store) importTar(ctx context.Context, r io.Reader, opts ImportOptions, seed walker) (info StateInfo, err error) {
+func (s *Store) importTar(ctx context.Context, r io.Reader, opts ImportOptions, seed entryWalk) (info StateInfo, err error) {
 	by, err := s.keys.sealer(opts.Key)
 	if err != nil {
 		return info, err

@@ -78,6 +78,7 @@ func (s Server) owned() Settings {
 	all := Settings{"fsync": "on", "full_page_writes": "on", "synchronous_commit": "on", "wal_level": "replica", "wal_log_hints": "on",
 		"hot_standby": "on", "max_wal_senders": "40", "max_replication_slots": "40", "synchronous_standby_names": "",
 		"data_directory": s.Data(), "hba_file": s.Conf(accessFile), "ident_file": s.Conf(identFile), "logging_collector": "off", "log_destination": "stderr",
+		"archive_mode": "always", "archive_command": archiveCommand, // a standby may have to continue the chain
 		// The path is relative to PGDATA, because the whole one may be too long for a socket.
 		"unix_socket_directories": "../" + socketsName, "unix_socket_permissions": "0700", "unix_socket_group": "",
 		"listen_addresses": cmp.Or(s.In.Spec.Host, "*")}
@@ -132,7 +133,7 @@ func (s Server) WriteConfig(role Settings) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.WriteConf(accessFile, access), s.WriteConf(identFile, ""), s.blockUnlessRuled(),
+	return errors.Join(s.WriteConf(accessFile, access), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool(),
 		s.WriteConf(configFile, all.String()+Settings{"include": commitsFile}.String()))
 }
 

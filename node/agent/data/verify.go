@@ -66,7 +66,7 @@ func (d *Store) testRestore(ctx context.Context, s *state.State, t Target, snap 
 			return activate.Untried(err)
 		}
 	}
-	p, err := d.unpackForTest(ctx, s, t, snap, onServer)
+	p, err := d.unpackForTest(ctx, s, t, snap, types.Of(t.Instance.Type).HasLogin())
 	switch {
 	case err != nil && slices.ContainsFunc(snap.Holders, func(id string) bool { return id != d.cfg.Node }):
 		return activate.Untried(err) // that node's copy may be whole

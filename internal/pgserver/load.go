@@ -1,0 +1,238 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+)
+
+// scratchSettings are for a server that nobody else reaches, and whose files are synced afterwards or deleted.
+var scratchSettings = Settings{"listen_addresses": "", "ssl": "off", "fsync": "off", "synchronous_commit": "local", "archive_mode": "off", "hot_standby": "off",
+	"shared_buffers": "64MB", "huge_pages": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off",
+	"wal_recycle": "off", "log_checkpoints": "off", "lc_messages": "C", "dynamic_shared_memory_type": "mmap", "default_transaction_read_only": "off"}
+
+// disarm takes from the roles of a foreign archive their passwords and all that reaches beyond their databases.
+const disarm = `UPDATE pg_authid SET rolpassword = NULL;
+UPDATE pg_authid SET rolsuper = false, rolcreaterole = false, rolcreatedb = false, rolreplication = false, rolbypassrls = false WHERE oid <> 10;
+UPDATE pg_authid SET rolname = 'postgres', rolsuper = true, rolcanlogin = true WHERE oid = 10;
+DELETE FROM pg_auth_members WHERE roleid < 16384 AND member >= 16384;
+DELETE FROM pg_db_role_setting WHERE setrole = 10;
+UPDATE pg_subscription SET subenabled = false;
+`
+
+// Load recovers a payload beside the present data, gives it a new lineage, and swaps it in.
+func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
+	if Layout(in.StateDir).Runs() {
+		return fmt.Errorf("load the data of %q: a server still runs on them", in.Service)
+	}
+	s, err := Open(ctx, in)
+	if err != nil {
+		return activate.Untried(err)
+	}
+	if err = m.Made(in); err == nil {
+		err = s.Replace(func(fresh Server) error {
+			_, err := fresh.restore(ctx, p)
+			return err
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("load the data of %q: %w", in.Service, s.explainFull(err))
+	}
+	return nil
+}
+
+// TestLoad implements activate.TestLoader. It also reads every page, and compares its checksum.
+func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
+	s, err := restoreScratch(ctx, in, p, dir)
+	if err != nil {
+		return err
+	}
+	return runner.Run(ctx, s.Command("pg_checksums", "--check", "--pgdata="+s.Data()))
+}
+
+// ServeScratch recovers a payload in the directory dir, and calls use while a server without a network runs on it.
+func ServeScratch(ctx context.Context, in activate.Instance, p activate.Payload, dir string, use func(context.Context, Server) error) error {
+	s, err := restoreScratch(ctx, in, p, dir)
+	if err != nil {
+		return err
+	}
+	c := s.Command("postgres", s.arguments()...)
+	c.Isolated = true
+	return dbserver.Serve(ctx, c, s.Ping, func(ctx context.Context) error { return use(ctx, s) })
+}
+
+func restoreScratch(ctx context.Context, in activate.Instance, p activate.Payload, dir string) (Server, error) {
+	in.StateDir = filepath.Join(dir, "server")
+	s, err := Open(ctx, in)
+	if err == nil {
+		err = s.MakeDirs()
+	}
+	if err != nil {
+		return s, activate.Untried(err)
+	}
+	return s.restore(ctx, p)
+}
+
+// restore makes a payload the data of s, which has none, and leaves them shut down. It returns s with the programs of their version.
+func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error) {
+	if err := s.takeFiles(p.Dir); err != nil {
+		return s, err
+	}
+	major, err := s.DataMajor()
+	if err != nil {
+		return s, fmt.Errorf("the snapshot is no data directory of PostgreSQL: %w", err)
+	}
+	if major > s.Major {
+		return s, fmt.Errorf("%w: the snapshot is of PostgreSQL %d, and the server has version %d", activate.ErrUntried, major, s.Major)
+	}
+	if s, err = s.WithMajor(ctx, major); err != nil {
+		return s, activate.Untried(err)
+	}
+	r, err := s.planRecovery()
+	if err != nil {
+		return s, err
+	}
+	if p.Facts == nil {
+		r.statements += disarm
+	}
+	if err := s.replay(ctx, r); err != nil {
+		return s, err
+	}
+	return s, cmp.Or(s.finishRecovery(ctx), s.WriteConfig(scratchSettings), s.NewLineage())
+}
+
+// takeFiles moves a payload to PGDATA, for the server's user alone. Links could lead to this machine's files.
+func (s Server) takeFiles(dir string) error {
+	if err := cmp.Or(os.RemoveAll(s.Data()), statedir.Take(dir, s.Data())); err != nil {
+		return err
+	}
+	return filepath.WalkDir(s.Data(), func(path string, e fs.DirEntry, err error) error {
+		mode := fs.FileMode(0o600)
+		switch {
+		case err != nil:
+			return err
+		case e.IsDir():
+			mode = 0o700
+		case !e.Type().IsRegular():
+			return fmt.Errorf("%q in the snapshot is not a regular file; tablespaces are not supported", strings.TrimPrefix(path, s.Data()+"/"))
+		}
+		err = os.Chmod(path, mode)
+		if _, isWAL := parseSegment(e.Name()); isWAL && err == nil {
+			err = os.Truncate(path, segmentSize)
+		}
+		if s.Owner != nil && err == nil {
+			err = os.Lchown(path, s.Owner.UID, s.Owner.GID)
+		}
+		return err
+	})
+}
+
+// recovery is how a payload becomes the data of a primary.
+type recovery struct {
+	settings   Settings
+	archive    bool   // it begins a new timeline. That empties unlogged tables, which a clean shutdown has kept
+	statements string // one on each line
+}
+
+// fellShort is in the output of a recovery that has not reached the end of its chain. PostgreSQL takes any damage for the end.
+const fellShort = "isonomia: fell short"
+
+func (s Server) planRecovery() (r recovery, err error) {
+	r.settings = maps.Clone(scratchSettings)
+	maps.Copy(r.settings, Settings{"restore_command": "false", "recovery_target_action": "promote", "exit_on_error": "on", "search_path": "pg_catalog"})
+	for _, name := range []string{"backup_label", "standby.signal"} {
+		if _, err := os.Lstat(filepath.Join(s.Data(), name)); err == nil {
+			r.archive = true
+		}
+	}
+	name, err := s.note(endFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return r, nil
+	}
+	end, ok := parseSegment(name)
+	if !ok || !r.archive {
+		return r, errors.Join(fmt.Errorf("the chain lacks its backup_label, or %s names no segment", endFile), err)
+	}
+	r.settings["recovery_target_timeline"] = fmt.Sprint(end.timeline)
+	text, err := s.note(targetFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", fellShort, (end.number+1)*segmentSize)
+		return r, nil
+	}
+	at, badTime := time.Parse(time.RFC3339Nano, text)
+	r.settings["recovery_target_time"] = at.UTC().Format("2006-01-02 15:04:05.000000+00")
+	return r, cmp.Or(err, badTime)
+}
+
+// replay recovers the data in single-user mode, which has no socket and ends with a clean shutdown.
+func (s Server) replay(ctx context.Context, r recovery) error {
+	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", "standby.signal", "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, targetFile)
+	if r.archive && err == nil {
+		err = s.WriteData("recovery.signal", "")
+	}
+	if err := cmp.Or(err, s.WriteConfig(r.settings)); err != nil {
+		return err
+	}
+	c := s.Command("postgres", append(append([]string{"--single"}, s.arguments()...), "postgres")...)
+	c.Isolated, c.Stdin = true, strings.NewReader(r.statements)
+	said, err := runner.Output(ctx, c)
+	if err == nil && strings.Contains(said, fellShort) {
+		err = errors.New("the recovery stopped before the end of the chain: its WAL is damaged or incomplete")
+	}
+	return err
+}
+
+// finishRecovery removes the WAL of earlier timelines, and gives checksums to data from elsewhere.
+func (s Server) finishRecovery(ctx context.Context) error {
+	control, err := runner.Output(ctx, s.Command("pg_controldata", s.Data()))
+	if err != nil {
+		return err
+	}
+	field := func(name string) string {
+		_, rest, _ := strings.Cut(control, name+":")
+		value, _, _ := strings.Cut(rest, "\n")
+		return strings.TrimSpace(value)
+	}
+	redo := field("REDO WAL file")
+	if _, ok := parseSegment(redo); !ok || field("cluster state") != "shut down" || field("Bytes per WAL segment") != fmt.Sprint(segmentSize) {
+		return fmt.Errorf("the recovered data are %q, with segments of %s bytes; they must be shut down, with %d", field("cluster state"), field("Bytes per WAL segment"), segmentSize)
+	}
+	spent := []string{walDir + "/archive_status/*", "backup_label.old"}
+	files, err := os.ReadDir(filepath.Join(s.Data(), walDir))
+	for _, f := range files {
+		if _, isWAL := parseSegment(f.Name()); isWAL && f.Name() < redo {
+			spent = append(spent, walDir+"/"+f.Name())
+		}
+	}
+	if err = cmp.Or(err, s.removeData(spent...)); err != nil || field("checksum version") != "0" {
+		return err
+	}
+	return runner.Run(ctx, s.Command("pg_checksums", "--enable", "--no-sync", "--pgdata="+s.Data()))
+}
+
+// removeData removes what matches the patterns in PGDATA. It follows no link out of there.
+func (l Layout) removeData(patterns ...string) error {
+	root, err := os.OpenRoot(l.Data())
+	if err != nil {
+		return err
+	}
+	for _, pattern := range patterns {
+		names, _ := fs.Glob(root.FS(), pattern) // only a malformed pattern fails
+		for _, name := range names {
+			err = errors.Join(err, root.RemoveAll(name))
+		}
+	}
+	return errors.Join(err, root.Close())
+}

@@ -1,0 +1,78 @@
+package pgserver
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+const (
+	segmentSize    = 16 << 20
+	segmentsPerLog = 1 << 32 / segmentSize
+	walDir         = "pg_wal"
+)
+
+// ErrGap says that a chain cannot be continued, because WAL is missing.
+var ErrGap = errors.New("WAL is missing")
+
+// segment is one file of WAL.
+type segment struct {
+	timeline uint32
+	number   uint64
+}
+
+func (g segment) String() string {
+	return fmt.Sprintf("%08X%08X%08X", g.timeline, g.number/segmentsPerLog, g.number%segmentsPerLog)
+}
+
+func (g segment) historyFile() string { return fmt.Sprintf("%08X.history", g.timeline) }
+
+func parseSegment(name string) (g segment, ok bool) {
+	var high, low uint64
+	_, err := fmt.Sscanf(name, "%8X%8X%8X", &g.timeline, &high, &low)
+	g.number = high*segmentsPerLog + low
+	return g, err == nil && g.String() == name
+}
+
+// parseHistory returns the earlier timelines in a history file, each with the segment in which the next one begins.
+func parseHistory(text string) (ends []segment, err error) {
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		var timeline, high, low uint32
+		if _, err := fmt.Sscanf(line, "%d %X/%X", &timeline, &high, &low); err != nil {
+			return nil, fmt.Errorf("line %.80q of a timeline's history: %w", line, err)
+		}
+		ends = append(ends, segment{timeline, uint64(high)*segmentsPerLog + uint64(low)/segmentSize})
+	}
+	return ends, nil
+}
+
+// continuation returns the segments that lead from a chain to end, whose timeline has that history. The chain ended with first
+// after its base backup, and ends with last. A promotion may have branched off before that: a replica lacks what nobody waited for.
+func continuation(first, last, end segment, history []segment, has func(segment) bool) (needed []segment, err error) {
+	next, related := last.number+1, last.timeline == end.timeline
+	for _, left := range history {
+		if left.timeline == last.timeline {
+			next, related = min(next, left.number), true
+		}
+	}
+	if !related || next <= first.number || next > end.number {
+		return nil, fmt.Errorf("%w: segment %s does not descend from %s", ErrGap, end, last)
+	}
+	for ; next <= end.number; next++ {
+		for len(history) > 0 && history[0].number <= next {
+			history = history[1:]
+		}
+		g := segment{end.timeline, next}
+		if len(history) > 0 {
+			g.timeline = history[0].timeline
+		}
+		if !has(g) {
+			return nil, fmt.Errorf("%w: segment %s is not in this node's spool", ErrGap, g)
+		}
+		needed = append(needed, g)
+	}
+	return needed, nil
+}
