@@ -44,6 +44,8 @@ func Claim(in activate.Instance, database, mark string, known bool) (write bool,
 	switch {
 	case own == "" || mark == own:
 		return false, nil
+	case in.Carried && strings.HasSuffix(mark, "/"+in.Service): // its server may have the data of another system
+		return false, nil
 	case known && (mark == "" || strings.HasSuffix(mark, "/"+service)), mark == "" && types.Adopt.In(in.Settings) == "true":
 		return true, nil
 	case in.ManagedServer && strings.HasSuffix(mark, "/"+service): // it was recovered with its server

@@ -115,6 +115,10 @@ func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) 
 	err = a.asOwner(ctx, a.database, func(own server) error {
 		if guard == "" { // this psql runs a dump's shell commands: not as a user that the server trusts
 			own.by = runner.Nobody()
+			if a.by != nil { // that user cannot open a carrier's socket
+				addresses := slices.Collect(a.addresses(ctx))
+				own.socket = addresses[len(addresses)-1]
+			}
 		}
 		return a.load(ctx, sections, func(r io.Reader) error {
 			return own.run(ctx, a.database, io.MultiReader(strings.NewReader(guard), r))

@@ -45,7 +45,7 @@ type component struct {
 
 // find queries the server. It returns a *dbserver.ForeignError if the database exists and is not the component's.
 func (m *Module) find(ctx context.Context, in activate.Instance) (c component, err error) {
-	c = component{server: serverOf(in.Settings), name: databaseOf(in), owner: dbserver.Owner(in)}
+	c = component{server: serverFor(in), name: databaseOf(in), owner: dbserver.Owner(in)}
 	if c.there, err = c.databases(ctx, c.name); err != nil {
 		return c, fmt.Errorf("find database %q: %w", c.name, err)
 	}
@@ -198,7 +198,7 @@ func (c component) tidy(ctx context.Context, before time.Time) error {
 
 // DataDir returns the server's data directory.
 func (m *Module) DataDir(ctx context.Context, in activate.Instance) (string, error) {
-	names, err := serverOf(in.Settings).names(ctx, "SELECT json_build_array(current_setting('data_directory'));")
+	names, err := serverFor(in).names(ctx, "SELECT json_build_array(current_setting('data_directory'));")
 	return strings.Join(names, ""), err
 }
 

@@ -1,6 +1,7 @@
 package postgresql
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -42,7 +43,7 @@ func (c component) asOwner(ctx context.Context, name string, work func(own serve
 // as returns a server that connects to a database as role, by the socket or else by TCP.
 func (s server) as(ctx context.Context, database, role, password string) (server, error) {
 	own := s
-	own.user, own.password, own.by = role, password, runner.LookupUser(s.user)
+	own.user, own.password, own.by = role, password, cmp.Or(s.by, runner.LookupUser(s.user))
 	var refused error
 	for at := range s.addresses(ctx) {
 		own.socket = at

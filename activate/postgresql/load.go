@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
 // Files of imported payloads and of those from earlier releases: one plain dump, and the roles.
@@ -47,6 +48,13 @@ func (m *Module) claimStopped(ctx context.Context, in activate.Instance) (compon
 // Load loads the payload into a database beside the state, verifies it, and renames it into place. The replaced state
 // stays as NAME.old. A later Load of that same state only renames it back.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
+	if err := m.load(ctx, in, p); err != nil {
+		return err
+	}
+	return awaitReplicas(ctx, in)
+}
+
+func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	c, err := m.claimStopped(ctx, in)
 	if err != nil {
 		return err
@@ -85,7 +93,7 @@ func blameServer(err error) error {
 func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload, mend *mender) error {
 	d, err := describe(p)
 	if err == nil {
-		err = suitHeaders(p.Dir, firstNumber(d.Server))
+		err = suitHeaders(p.Dir, pglocal.Major(d.Server))
 	}
 	if err != nil {
 		return err
@@ -98,7 +106,7 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 	if err != nil {
 		return err
 	}
-	if fromElsewhere(p) && firstNumber(d.Server) > roles.major {
+	if fromElsewhere(p) && pglocal.Major(d.Server) > roles.major {
 		return fmt.Errorf("the archive is from PostgreSQL %.10s, which is newer than this server's version %d", d.Server, roles.major)
 	}
 	mend.of = d

@@ -31,6 +31,9 @@ func (m *Module) SetLogins(ctx context.Context, in activate.Instance) error {
 	if err == nil {
 		err = c.logins(ctx, in)
 	}
+	if err == nil {
+		err = awaitReplicas(ctx, in)
+	}
 	if err != nil {
 		return fmt.Errorf("logins to database %q: %w", databaseOf(in), err)
 	}

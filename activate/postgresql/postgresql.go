@@ -30,6 +30,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/registry"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/migration"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -70,7 +71,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	if _, err := registry.PackageFiles(in, ".sql", maxSchema); err != nil {
 		return err
 	}
-	if _, err := runner.Find("pg_dump", serverOf(in.Settings).dirs...); err != nil {
+	if _, err := runner.Find("pg_dump", serverFor(in).dirs...); err != nil {
 		return err
 	}
 	if _, err := m.find(ctx, in); errors.As(err, new(*dbserver.ForeignError)) {
@@ -82,6 +83,10 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 // Observe returns the active instances whose databases exist and allow connections.
 func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 	return m.Running(func(e registry.Entry) (bool, error) {
+		if e.CarrierSockets != "" {
+			is, err := statusOf(ctx, e.Instance())
+			return is.open || pglocal.IsBusy(err), ctx.Err()
+		}
 		there, err := serverOf(e.Settings).databases(ctx, databaseOf(e.Instance()))
 		return err == nil && there[""].open, ctx.Err()
 	})
@@ -129,9 +134,16 @@ func (m *Module) make(ctx context.Context, in activate.Instance, c component, op
 
 // Start makes the database reachable.
 func (m *Module) Start(ctx context.Context, in activate.Instance) error {
+	if in.CarrierSockets != "" {
+		return m.startCarried(ctx, in)
+	}
 	if err := awaitServer(ctx, in); err != nil {
 		return err
 	}
+	return m.start(ctx, in)
+}
+
+func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	defer m.busy.Lock(databaseOf(in))()
 	c, err := m.find(ctx, in)
 	if err == nil {
@@ -154,7 +166,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	}
 	var statements string
 	if !c.has("") {
-		statements = fmt.Sprintf("BEGIN;ALTER DATABASE %s RESET %s;", identifier(c.name+stopped), markHolds) + rename(c.name+stopped, c.name) + "COMMIT;"
+		statements = fmt.Sprintf("BEGIN;ALTER DATABASE %s RESET %s;ALTER DATABASE %[1]s RESET %[3]s;", identifier(c.name+stopped), markHolds, markStarted) + rename(c.name+stopped, c.name) + "COMMIT;"
 	}
 	if _, err := c.ask(ctx, statements+admits(c.name, true)); err != nil {
 		return fmt.Errorf("start database %q: %w", c.name, err)
@@ -164,13 +176,16 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 
 func awaitServer(ctx context.Context, in activate.Instance) error {
 	return dbserver.Await(ctx, in.Spec.ReadyWithin(), func() error {
-		_, err := serverOf(in.Settings).databases(ctx, databaseOf(in))
+		_, err := serverFor(in).databases(ctx, databaseOf(in))
 		return err
 	})
 }
 
 // Stop refuses new connections, ends the open ones, and renames the database.
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
+	if in.CarrierSockets != "" {
+		return m.stopCarried(ctx, in)
+	}
 	if own, err := m.Owns(in); err != nil || !own {
 		return err
 	}
@@ -178,6 +193,10 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if active, err := m.IsActive(in); err != nil || !active {
 		return err
 	}
+	return m.stop(ctx, in)
+}
+
+func (m *Module) stop(ctx context.Context, in activate.Instance) error {
 	defer m.busy.Lock(databaseOf(in))()
 	c, err := m.claim(ctx, in)
 	switch {
@@ -209,12 +228,12 @@ func (c component) close(ctx context.Context, patience time.Duration) error {
 
 // Delete drops the database and what it replaced, if it is garbage.
 func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
-	there, err := serverOf(in.Settings).databases(ctx, databaseOf(in))
+	there, err := serverFor(in).databases(ctx, databaseOf(in))
 	if err != nil {
 		return err
 	}
 	if len(there) > 0 {
-		if err := m.Deletable(in); err != nil {
+		if err := m.Deletable(in); err != nil && in.CarrierSockets == "" { // a carried one may have been stopped on another node
 			return err
 		}
 		c, err := m.claim(ctx, in)
@@ -248,9 +267,9 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 // Available returns an error if the programs that the module needs are not installed. It ignores the directories that a
 // service's settings name, and does not check for a running server.
 func Available() error {
-	_, err := runner.Find("psql", installed()...)
+	_, err := runner.Find("psql", pglocal.Installed()...)
 	if err == nil {
-		_, err = runner.Find("pg_dump", installed()...)
+		_, err = runner.Find("pg_dump", pglocal.Installed()...)
 	}
 	return err
 }

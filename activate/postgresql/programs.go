@@ -11,34 +11,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
-
-// installations are where Debian, RHEL, SUSE and Alpine keep the programs of each major version.
-var installations = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql[0-9]*/bin", "/usr/libexec/postgresql[0-9]*"}
-
-// installed returns the directories of the installed versions, the newest first. Any psql works with an older server.
-func installed() []string {
-	var dirs []string
-	for _, pattern := range installations {
-		found, _ := filepath.Glob(pattern) // the patterns are valid
-		dirs = append(dirs, found...)
-	}
-	slices.SortStableFunc(dirs, func(a, b string) int { return firstNumber(b) - firstNumber(a) })
-	return dirs
-}
-
-var digits = regexp.MustCompile(`[0-9]+`)
-
-// firstNumber returns the major version in a directory's name or in a version; 0 if there is none.
-func firstNumber(text string) int {
-	n, _ := strconv.Atoi(digits.FindString(text))
-	return n
-}
 
 // dumper is a server with the pg_dump that suits it best.
 type dumper struct {
@@ -57,7 +35,7 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 		return dumper{}, err
 	}
 	best := dumper{release: strings.Join(release, "")}
-	best.major = firstNumber(best.release)
+	best.major = pglocal.Major(best.release)
 	var others error
 	for _, dir := range slices.Concat(s.dirs, filepath.SplitList(runner.Path)) {
 		program, err := runner.Find("pg_dump", dir)
@@ -67,7 +45,7 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 		candidate := s
 		candidate.dirs = append([]string{dir}, slices.DeleteFunc(slices.Clone(s.dirs), func(d string) bool { return d == dir })...)
 		said, err := runner.Output(ctx, candidate.command("postgres", "pg_dump", "--version"))
-		switch client := firstNumber(said); {
+		switch client := pglocal.Major(said); {
 		case err != nil && dir == s.dirs[0]: // the model names it
 			return dumper{}, err
 		case err != nil:

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -15,7 +16,7 @@ func (c *cluster) major(t *testing.T) int {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(c.dir, "data", "PG_VERSION"))
 	succeed(t, err)
-	return firstNumber(string(b))
+	return pglocal.Major(string(b))
 }
 
 // otherClients has programs of other versions before the server's own, and a snapshot that a newer one took.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -144,7 +145,7 @@ func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
 	for _, r := range rows {
 		is := func(i int) bool { return r.Text(i) == "true" }
 		all.has[r.Text(0)] = serverRole{super: is(1), ours: is(2), theirs: is(3), powerful: is(4), expires: is(5), bypasses: is(8), settings: strings.Split(r.Text(6), "\n")}
-		all.major = firstNumber(r.Text(7))
+		all.major = pglocal.Major(r.Text(7))
 	}
 	return all, err
 }

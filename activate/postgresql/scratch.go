@@ -72,14 +72,14 @@ func (b blueprint) serverPrograms(ctx context.Context, scratch *dbserver.Scratch
 // TestLoad implements activate.TestLoader.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
 	return m.ServeScratch(ctx, in, p.Server, dir, func(ctx context.Context, settings map[string]string) error {
-		in.Settings, in.Known = settings, false
+		in.Settings, in.Known, in.CarrierSockets = settings, false, ""
 		return New(filepath.Join(dir, "marks")).Load(ctx, in, p)
 	})
 }
 
 // ServeScratch implements activate.StandIn.
 func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
-	live := serverOf(in.Settings)
+	live := serverFor(in)
 	like, err := live.blueprintFor(ctx, version)
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version
 	maps.Copy(settings, in.Settings)
 	settings[types.PostgreSQLRuntimeDir.String()] = scratch.Sockets
 	delete(settings, types.PostgreSQLPassword.String())
-	postgres := scratch.Command(filepath.Join(bin, "postgres"), slices.Concat([]string{"-D", data, "-k", `"` + scratch.Sockets + `"`, "-p", live.port}, scratchOptions, like.options)...)
+	postgres := scratch.Command(filepath.Join(bin, "postgres"), slices.Concat([]string{"-D", data, "-k", `"` + scratch.Sockets + `"`, "-p", serverOf(settings).port}, scratchOptions, like.options)...)
 	ready := func(ctx context.Context) error {
 		_, err := serverOf(settings).ask(ctx, "")
 		return err

@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -29,7 +30,7 @@ func serverOf(settings map[string]string) server {
 		password: types.PostgreSQLPassword.In(settings),
 		port:     types.PostgreSQLPort.In(settings),
 		socket:   types.PostgreSQLRuntimeDir.In(settings),
-		dirs:     append([]string{types.PostgreSQLPrograms.In(settings)}, installed()...),
+		dirs:     append([]string{types.PostgreSQLPrograms.In(settings)}, pglocal.Installed()...),
 	}
 }
 

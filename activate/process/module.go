@@ -97,7 +97,8 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 			return false
 		}
 		id, err := m.keeper.Owner(ctx, pid)
-		inst, _, ok := m.parseID(id)
+		_, start, _ := strings.Cut(id, ":") // the service may have had another type
+		inst, _, ok := m.parseID(m.prefix + start)
 		return err == nil && ok && slices.Contains(replaced, inst)
 	}
 	for _, name := range sortedPorts(in.Spec) {

@@ -128,6 +128,11 @@ func (l *Registry) Deletable(in activate.Instance) error {
 // Deleted forgets the component.
 func (l *Registry) Deleted(in activate.Instance) error { return l.remove(l.garbage(in)) }
 
+// Forget removes both marks of a component whose server keeps track of its state.
+func (l *Registry) Forget(in activate.Instance) error {
+	return errors.Join(l.remove(l.active(in)), l.Deleted(in))
+}
+
 // Active returns the active components, in the order of instance ids. A malformed file is an error.
 func (l *Registry) Active() ([]Entry, error) { return l.entries("activated") }
 

@@ -9,14 +9,11 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-const (
-	// noStandby is a name that no standby has, so commits wait for it for ever.
-	noStandby  = "isonomia_blocked"
-	ruleHeader = "# epoch %d, index %d\n"
-)
+const ruleHeader = "# epoch %d, index %d\n"
 
 // ruling is held, by layout, while a commit rule is compared and written.
 var ruling locks.ByName
@@ -24,7 +21,7 @@ var ruling locks.ByName
 // StandbyNames returns a rule as the value of synchronous_standby_names. A standby's application_name is the id of its node.
 func StandbyNames(rule state.CommitRule) string {
 	if rule.Blocked {
-		return noStandby
+		return pglocal.NoStandby
 	}
 	if len(rule.Nodes) == 0 {
 		return ""

@@ -166,7 +166,8 @@ func recoveryProgress(postmaster int) string {
 // RunPrivately runs the server without a port as a child of the agent, calls use once it answers, and shuts it down cleanly.
 // It is for work on data that no client may see. The server sees its own directory, and may read the others.
 func (s Server) RunPrivately(ctx context.Context, role Settings, use func(context.Context) error, others ...string) error {
-	private := Settings{"listen_addresses": "", "ssl": "off", "archive_mode": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off", "log_checkpoints": "off"}
+	private := Settings{"listen_addresses": "", "ssl": "off", "archive_mode": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off", "log_checkpoints": "off",
+		"dynamic_shared_memory_type": "mmap"} // a view has no /dev/shm
 	maps.Copy(private, role)
 	if err := s.prepareLaunch(private); err != nil {
 		return err

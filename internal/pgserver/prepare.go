@@ -21,7 +21,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	}
 	s, err := Open(ctx, in)
 	if err == nil {
-		err = s.checkSettings(ctx)
+		err = errors.Join(s.checkSettings(ctx), s.checkUpgrade(ctx))
 	}
 	if err != nil {
 		return fmt.Errorf("postgresql %q: %w", in.Service, err)

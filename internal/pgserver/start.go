@@ -24,6 +24,9 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if err := m.Activate(in); err != nil {
 		return s.explainFull(err)
 	}
+	if err := s.upgrade(ctx); err != nil {
+		return s.explainFull(err)
+	}
 	return s.explainFull(m.startPrimary(ctx, s))
 }
 

@@ -1,6 +1,15 @@
 package agent
 
 import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/postgresql"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -17,4 +26,58 @@ func (p paths) stateOf(r state.InstanceSpec) string {
 func (p paths) server(component string) pgserver.Layout {
 	system, service, _ := state.SplitCustodyKey(component)
 	return pgserver.Layout(p.state(system, service+pgserver.DirSuffix))
+}
+
+// ownedIn returns the parts of a state directory that a service's user may own, named like the directory. That of a server is the agent's.
+func (p paths) ownedIn(system, name string) (parts []string) {
+	if !strings.HasSuffix(name, pgserver.DirSuffix) {
+		return []string{name}
+	}
+	entries, _ := os.ReadDir(p.state(system, name)) // it may have been deleted since
+	for _, e := range entries {
+		parts = append(parts, filepath.Join(name, e.Name()))
+	}
+	return parts
+}
+
+// carrierOf returns the key of the custody of an instance's carrier; "" if it has none.
+func carrierOf(in activate.Instance) string {
+	if !in.Carried {
+		return ""
+	}
+	return state.CustodyKey(in.System, strings.TrimSuffix(filepath.Base(filepath.Dir(in.CarrierSockets)), pgserver.DirSuffix), pgserver.Type)
+}
+
+// stopForData is stop before a dump or a restore. It closes a carried database, too.
+func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Instance) error {
+	in := i.of(s, r.InstanceSpec, r.Claim)
+	in.KeepsOpen = false
+	return i.stop(ctx, in)
+}
+
+// tellingUpgrade returns a context in which the steps of a server's major upgrade become events.
+func (i *instances) tellingUpgrade(ctx context.Context, r state.InstanceSpec) context.Context {
+	return pgserver.WithProgress(ctx, func(step string) { i.cfg.emit("converting", r, "%s", step) })
+}
+
+// withCarried replaces the carried databases among marked with those in this node's primaries. Marks do not follow a server.
+func (g *Garbage) withCarried(ctx context.Context, s *state.State, system string, marked []activate.Instance) ([]activate.Instance, error) {
+	marked = slices.DeleteFunc(marked, func(in activate.Instance) bool { return in.Carried })
+	for r := range g.instances.active(s) {
+		if !r.Replicates || r.System != system {
+			continue
+		}
+		found, err := postgresql.CarriedBy(ctx, g.instances.of(s, r.InstanceSpec, r.Claim), g.instances.dir.server(r.CustodyKey()).Sockets())
+		if err != nil {
+			return nil, fmt.Errorf("list the databases in %s: %w", r.Service, err)
+		}
+		for _, in := range found {
+			// A mark is only a setting. Without a custody, the database may be one that an import has brought.
+			if s.Custody.Has(state.CustodyKey(system, in.Service, in.Container)) {
+				in.StateDir = g.instances.dir.state(system, in.Service)
+				marked = append(marked, in)
+			}
+		}
+	}
+	return marked, nil
 }

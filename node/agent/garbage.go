@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,8 +15,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
-	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -44,6 +47,9 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 			continue
 		}
 		marked, err := mod.Garbage(ctx)
+		if err == nil && m.typ == types.PostgreSQL {
+			marked, err = g.withCarried(ctx, s, req.System, marked)
+		}
 		if err != nil {
 			return out, err
 		}
@@ -52,7 +58,7 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 			if !ok || r.System != req.System || len(req.Services) > 0 && !slices.Contains(req.Services, r.Service) {
 				continue
 			}
-			why, last := plan.Garbage(s, g.cfg.Node, r.System, r.Service, r.Container)
+			why, last := reconcile.GarbageCopy(s, r)
 			if why == "" {
 				continue
 			}
@@ -163,7 +169,7 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	below, err := filepath.Rel(g.instances.dir.state("", ""), in.StateDir)
 	system, service, two := strings.Cut(strings.TrimSuffix(below, pgserver.DirSuffix), "/")
 	r = state.InstanceSpec{System: system, Service: service, Node: g.cfg.Node, Container: in.Container, Managed: true}
-	r.Spec.Type = in.Type
+	r.Spec.Type, r.Carrier = in.Type, carrierOf(in)
 	return r, err == nil && two && service == in.Service && system != ".."
 }
 
@@ -175,11 +181,15 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	if err != nil {
 		return err
 	}
-	why, last := plan.Garbage(s, g.cfg.Node, t.Spec.System, t.Spec.Service, t.Spec.Container)
+	why, last := reconcile.GarbageCopy(s, t.Spec)
 	if why == "" {
 		return errors.New("it is wanted again")
 	}
-	if host := g.hostOf(t); host != "" && !s.HasInstanceIn(t.Spec.System, state.Active, func(r state.Instance) bool { return r.Service == host && r.Node == g.cfg.Node }) {
+	if host := g.hostOf(t); host != "" && !s.HasInstanceIn(t.Spec.System, state.Active, func(r state.Instance) bool { return r.Service == host && r.Node == g.cfg.Node && !r.Replicates }) {
+		marks, ok := t.Module.(interface{ Forget(activate.Instance) error })
+		if _, err := os.Lstat(g.instances.dir.state(t.Spec.System, host)); ok && !last && errors.Is(err, fs.ErrNotExist) {
+			return marks.Forget(t.Instance) // it went with the server's files
+		}
 		return fmt.Errorf("it is in the server that service %s provided, which does not run here: deploy that service again first, or delete all data of the server: %s",
 			host, g.instances.dir.state(t.Spec.System, host))
 	}

@@ -99,7 +99,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)
 	}
 	if in.Carried {
-		in.CarrierSockets = i.dir.server(r.Carrier).Sockets()
+		in.CarrierSockets, in.KeepsOpen = i.dir.server(r.Carrier).Sockets(), reconcile.KeepsOpen(s, r)
 	}
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after
@@ -157,7 +157,7 @@ func (i *instances) forgotten(inst string) activate.Instance {
 	if m := i.modules.of(typ); m != nil {
 		in = m.forgotten(inst)
 	}
-	in.SecretsDir, in.Spec.LinkDirs = i.secretsDir(inst), linkDirs(i.cfg.Allowed)
+	in.SecretsDir, in.Spec.LinkDirs, in.KeepsOpen = i.secretsDir(inst), linkDirs(i.cfg.Allowed), in.Carried
 	return in
 }
 
@@ -242,7 +242,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
 		i.own.mayArm(r.Key)
 	}
-	return m.Start(ctx, in)
+	return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in)
 }
 
 // stop has the module stop all that is left of an instance.

@@ -152,7 +152,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 
 // stopPatiently is stop for a save or a restore, which has only a few attempts.
 func (i *instances) stopPatiently(ctx context.Context, s *state.State, r state.Instance) error {
-	return i.patiently(ctx, s, r, func() error { return i.stop(ctx, i.of(s, r.InstanceSpec, r.Claim)) })
+	return i.patiently(ctx, s, r, func() error { return i.stopForData(ctx, s, r) })
 }
 
 // patiently repeats work on r while r's database server on this node may be recovering from a crash, until that server's start deadline.

@@ -180,8 +180,10 @@ func statesByOwner(dir paths) map[int][]stateName {
 	for _, system := range systems {
 		services, _ := os.ReadDir(dir.state(system.Name(), ""))
 		for _, service := range services {
-			if o, _ := statedir.OwnerAt(dir.state(system.Name(), service.Name())); o != nil {
-				owned[o.UID] = append(owned[o.UID], stateName{system.Name(), service.Name()})
+			for _, name := range dir.ownedIn(system.Name(), service.Name()) {
+				if o, _ := statedir.OwnerAt(dir.state(system.Name(), name)); o != nil {
+					owned[o.UID] = append(owned[o.UID], stateName{system.Name(), name})
+				}
 			}
 		}
 	}

@@ -125,7 +125,7 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 	defer a.paused.Lock(r.Key)() // a frozen program cannot stop in order
 	began := time.Now()
 	s := a.cfg.Replica.State()
-	if err := a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim)); err != nil {
+	if err := a.instances.stopForData(ctx, s, r); err != nil {
 		return 0, fmt.Errorf("stop %s: %w", r.Service, err)
 	}
 	err = f(ctx)

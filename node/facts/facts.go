@@ -4,6 +4,7 @@ package facts
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math/bits"
 	"os"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/dysnomia"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -39,6 +41,7 @@ func Of(dir string, own, announced map[string]string, allowed rights.Allowed) ma
 	out[state.AttrDysnomia] = cmp.Or(strings.Join(dysnomia.Installed(), ","), state.None)
 	out[state.AttrServers] = cmp.Or(strings.Join(servers(), ","), state.None)
 	out[state.AttrServerVersions] = cmp.Or(announced[state.AttrServerVersions], state.None) // until the agent has asked them
+	out[types.AttrPostgreSQL] = cmp.Or(types.FormatInstallations(pgserver.Installations(context.Background())), state.None)
 	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]
 	if total, err := memory(); err == nil {
 		out[state.AttrMemory] = strconv.FormatUint(roundSize(total, sizeDigits), 10)

@@ -16,6 +16,9 @@ import (
 // Superuser is the role that the private socket admits without a password. It is also the name of the maintenance database.
 const Superuser = "postgres"
 
+// NoStandby is a name that no standby has. As synchronous_standby_names, it makes commits wait for ever.
+const NoStandby = "isonomia_blocked"
+
 // SessionOptions override a model's settings in Isonomia's own sessions. Their commits wait for no replica.
 const SessionOptions = "-c synchronous_commit=local -c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 " +
 	`-c default_transaction_read_only=off -c default_transaction_isolation=read\ committed -c standard_conforming_strings=on -c role=none`

@@ -1,0 +1,143 @@
+package postgresql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/dbserver"
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// A carried database is in a server of type postgresql, and reaches other nodes with it. So that server says what became of
+// the database, and this node's registry only says which instance runs.
+
+// markStarted is the startDigest of the instance that opened a carried database.
+const markStarted = "isonomia.started"
+
+// serverFor returns an instance's server. A carrier's socket admits only the user who owns it.
+func serverFor(in activate.Instance) server {
+	s := serverOf(in.Settings)
+	if in.CarrierSockets == "" {
+		return s
+	}
+	s.user, s.password, s.socket, s.by = pglocal.Superuser, "", in.CarrierSockets, runner.Nobody()
+	s.options = " -c synchronous_commit=local"                            // see awaitReplicas
+	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // else the programs say that they cannot connect
+		s.socket, s.port = socket.Dir, socket.Port
+	}
+	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil {
+		s.by = owner.User()
+	}
+	return s
+}
+
+// startDigest is equal for instances that have the same migrations.
+func startDigest(in activate.Instance) string {
+	return dbserver.Digest(map[string]string{"owner": dbserver.Owner(in), "package": filepath.Base(in.Package), "schema": fmt.Sprint(in.Schema, in.ConfinedSQL)})
+}
+
+// carriedStatus is what a carrier says of a database.
+type carriedStatus struct {
+	standby bool // the server is one
+	open    bool
+	started bool // by an instance with the same startDigest
+}
+
+// statusOf takes one query and starts no program, because clients wait for it in a switchover.
+func statusOf(ctx context.Context, in activate.Instance) (carriedStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, dbserver.AskTimeout)
+	defer cancel()
+	rows, err := pglocal.Ask(ctx, in.CarrierSockets, `SELECT pg_is_in_recovery(), bool_or(datallowconn), bool_or($2 = ANY (setconfig))
+		FROM pg_database d LEFT JOIN pg_db_role_setting ON setdatabase = d.oid AND setrole = 0 WHERE datname = $1`, databaseOf(in), markStarted+"="+startDigest(in))
+	if err != nil {
+		return carriedStatus{}, err
+	}
+	return carriedStatus{standby: rows[0][0] == "true", open: rows[0][1] == "true", started: rows[0][2] == "true"}, nil
+}
+
+// startCarried has nothing to do for a database that arrived open. SetLogins follows each start.
+func (m *Module) startCarried(ctx context.Context, in activate.Instance) error {
+	var is carriedStatus
+	err := dbserver.Await(ctx, in.Spec.ReadyWithin(), func() (err error) {
+		if is, err = statusOf(ctx, in); is.standby {
+			return errors.New("its server is a standby on this node")
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if is.open && is.started {
+		return m.Activate(in)
+	}
+	if err := m.start(ctx, in); err != nil {
+		return err
+	}
+	if err := awaitReplicas(ctx, in); err != nil {
+		return err
+	}
+	_, err = pglocal.Ask(ctx, in.CarrierSockets, setMark(databaseOf(in), markStarted, startDigest(in)))
+	return err
+}
+
+// stopCarried also closes a database that was started on another node. Where the server is gone or a standby, nobody can write.
+func (m *Module) stopCarried(ctx context.Context, in activate.Instance) error {
+	if in.KeepsOpen {
+		if own, err := m.Owns(in); err != nil || !own {
+			return err
+		}
+		return m.Forget(in)
+	}
+	is, err := statusOf(ctx, in)
+	if errors.Is(err, pglocal.ErrNotRunning) || is.standby {
+		return m.Forget(in)
+	}
+	if err == nil {
+		err = m.stop(ctx, in)
+	}
+	if err == nil {
+		err = awaitReplicas(ctx, in)
+	}
+	if err != nil {
+		return err
+	}
+	return m.Forget(in)
+}
+
+// awaitReplicas returns when no failover can undo the module's work on a database. Its single commits do not wait, so that
+// a strict server can be deployed, restored and stopped while it has no replica.
+func awaitReplicas(ctx context.Context, in activate.Instance) error {
+	if in.CarrierSockets == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dbserver.AskTimeout)
+	defer cancel()
+	_, err := pglocal.Ask(ctx, in.CarrierSockets, `SELECT set_config('synchronous_commit', 'on', false), pg_logical_emit_message(true, 'isonomia', '')
+		WHERE current_setting('synchronous_standby_names') NOT IN ('', $1)`, pglocal.NoStandby)
+	if err != nil {
+		return fmt.Errorf("wait for the replicas of database %q: %w", databaseOf(in), err)
+	}
+	return nil
+}
+
+// CarriedBy returns the databases of services in a running server of type postgresql, whose socket is in sockets. Each has
+// what Delete needs, except its StateDir.
+func CarriedBy(ctx context.Context, carrier activate.Instance, sockets string) (all []activate.Instance, err error) {
+	ctx, cancel := context.WithTimeout(ctx, dbserver.AskTimeout)
+	defer cancel()
+	rows, err := pglocal.Ask(ctx, sockets, `SELECT DISTINCT regexp_replace(datname, '\.(stopped|loading|old|da[maged]*)(\.?\d+)?$', ''), c FROM pg_database d
+		JOIN pg_db_role_setting ON setdatabase = d.oid AND setrole = 0, unnest(setconfig) c WHERE starts_with(c, $1) AND NOT pg_is_in_recovery() ORDER BY 1`, markOwner+"=")
+	for _, r := range rows {
+		all = append(all, activate.Instance{Service: r[1][strings.LastIndexByte(r[1], '/')+1:], Type: Type, Container: Type,
+			Cluster: carrier.Cluster, System: carrier.System, Carried: true, CarrierSockets: sockets,
+			Settings: map[string]string{types.PostgreSQLDatabase.String(): r[0], types.PostgreSQLPrograms.String(): types.PostgreSQLPrograms.In(carrier.Settings)}})
+	}
+	return all, err
+}

@@ -1,0 +1,38 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// KeepsOpen reports whether a carried database stays open when instance r stops, other than for a dump or a restore. It does if
+// only its server or its node makes it stop.
+func KeepsOpen(s *state.State, r state.InstanceSpec) bool {
+	self, exists := s.Instances.Get(r.Key)
+	if !exists || s.Custody.At(r.Carrier).Node != r.Node || !self.Obsolete && self.Halted == "" {
+		return true
+	}
+	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o state.Instance) bool {
+		return !o.Obsolete && o.Halted == "" && o.Carrier == r.Carrier && (o.Spec.Package == r.Spec.Package || o.Phase == state.Starting || o.Phase == state.Active)
+	})
+}
+
+// GarbageCopy is plan.Garbage for the copy of a state that r describes. A node has two after a move into or out of a carrier.
+func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
+	held, known := s.Custody.Get(r.CustodyKey())
+	needs := func(o state.Instance) bool {
+		return o.Container == r.Container && o.Carrier == r.Carrier && (o.Node == r.Node || r.Carrier != "")
+	}
+	switch {
+	case r.Carrier != "" && s.Custody.At(r.Carrier).Node != r.Node, slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):
+		return "", false
+	case !known || held.Carrier == r.Carrier:
+		return plan.Garbage(s, r.Node, r.System, r.Service, r.Container)
+	case held.Node == "": // the move may yet fail
+		return "", false
+	}
+	return fmt.Sprintf("its state is in another server now, on %s", s.NodeName(held.Node)), false
+}
