@@ -284,8 +284,8 @@ func newRemoveCommand(c *console) *cobra.Command {
 		Use:   "remove NODE",
 		Short: "Remove a lost or compromised node from the cluster for ever",
 		Long: "Remove a node from the cluster for ever, whether it is up or not. From then on its key is refused, and the keys that it\n" +
-			"knew are replaced. Services whose data were on it continue from the newest snapshot that another node has; you see first\n" +
-			"how old that is. To take a healthy node out with its newest data, use isonomia leave.\n\n" +
+			"knew are replaced. Services whose data were on it continue from a replica in sync, or else from the newest snapshot that\n" +
+			"another node has; you see first how old that is. To take a healthy node out with its newest data, use isonomia leave.\n\n" +
 			"If the node's agent can still be reached, it stops its services. Otherwise they run until somebody stops them.",
 		Example:           "  isonomia remove n3",
 		Args:              between(1, 1),
@@ -362,6 +362,12 @@ func exposedSecrets(r api.Removal) string {
 }
 
 func removedState(s api.RemovedState, now time.Time) string {
+	if s.Server != "" {
+		return fmt.Sprintf("data of %s: they go on with those of %s", s.Service, s.Server)
+	}
+	if p := s.Promotion; p != nil {
+		return fmt.Sprintf("data of %s: the replica on %s becomes the primary; %s", s.Service, p.Node, p.Loss())
+	}
 	if s.Generation == 0 {
 		return fmt.Sprintf("data of %s: no other node has a snapshot, so they are lost with the node", s.Service)
 	}

@@ -173,7 +173,8 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"new one. If anything fails, the data are what they were.\n\n" +
 			"With --node the service also moves to that node. With --take-over a service whose node is down continues on another\n" +
 			"node from the snapshot; what its old node wrote later stays on that node. Its lease is waited out first. A service\n" +
-			"without a lease may still be running there, so switch that machine off if you can.\n\n" +
+			"without a lease may still be running there, so switch that machine off if you can. For a PostgreSQL server or one of its\n" +
+			"databases, a replica that is in sync is promoted instead, unless you give a GENERATION.\n\n" +
 			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. Data of\n" +
 			"another system get the owners, roles and passwords of this one. The source does not change.",
 		Example: "  isonomia restore staff --dry-run\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
@@ -212,7 +213,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if !yes {
 				question := fmt.Sprintf("Replace the data of %s%s? The present data are kept as a snapshot.", strings.Join(restoredServices(wanted), ", "), from.describe(system))
 				if takeOver {
-					question = fmt.Sprintf("Continue %s from a snapshot on another node? What its node wrote later stays there, and it may still be running there.", oneLine(wanted[0].Service))
+					question = takeOverQuestion(cmd.Context(), client, wanted[0], from.given())
 				}
 				if err := c.confirm(cmd.Context(), question); err != nil {
 					return err
@@ -311,7 +312,11 @@ func restoredServices(reqs []api.RestoreRequest) (names []string) {
 
 func sayRestored(c *console, done api.Restored) {
 	if done.Node == "" {
-		c.sayf("%s continues from snapshot %d (%s) on another node; see isonomia status.", oneLine(done.Service), done.Generation, byteSize(done.Size))
+		if p := done.Promotion; p != nil {
+			c.sayf("The replica of %s on %s becomes its primary: %s. See isonomia status.", oneLine(done.Service), oneLine(p.Node), p.Loss())
+		} else {
+			c.sayf("%s continues from snapshot %d (%s) on another node; see isonomia status.", oneLine(done.Service), done.Generation, byteSize(done.Size))
+		}
 		if done.MayRunOn != "" {
 			c.sayf("It may still be running on %s, which cannot be reached. That node stops it when it learns of this, and keeps its data.", oneLine(done.MayRunOn))
 		}

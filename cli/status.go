@@ -110,10 +110,14 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	var b strings.Builder
 	var t table
 	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
-	for _, in := range sortedInstances(s.Instances) {
+	instances := sortedInstances(s.Instances)
+	for i, in := range instances {
 		phase, paint := in.ShownPhase, p.byPhase(in)
 		t.row(plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
 			plain(instanceNote(in, s.Generation, now)))
+		if i == len(instances)-1 || instances[i+1].Service != in.Service {
+			addReplicas(&t, s.Replicas, in.Service, p)
+		}
 	}
 	b.WriteString(t.render(width))
 	for _, in := range s.Instances {
@@ -184,6 +188,9 @@ func (p painter) byPhase(in api.Instance) func(string) string {
 // instanceNote returns the NOTE column of an instance, which explains its phase.
 func instanceNote(in api.Instance, newest uint64, now time.Time) string {
 	var parts []string
+	if in.Role != "" {
+		parts = append(parts, in.Role)
+	}
 	if in.Obsolete {
 		parts = append(parts, fmt.Sprintf("obsolete (generation %d of %d)", in.Generation, newest))
 	}

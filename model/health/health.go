@@ -34,6 +34,12 @@ const (
 	InstanceFailed     Code = "instance_failed"
 	PortUnanswered     Code = "port_unanswered"
 
+	Unprotected     Code = "unprotected"
+	WritesBlocked   Code = "writes_blocked"
+	ReplicasMissing Code = "replicas_missing"
+	ReplicaFailing  Code = "replica_failing"
+	FailoverBlocked Code = "failover_blocked"
+
 	SnapshotFailing      Code = "snapshot_failing"
 	SnapshotOverdue      Code = "snapshot_overdue"
 	SnapshotBad          Code = "snapshot_bad"
@@ -85,6 +91,7 @@ var severities = map[Code]Severity{
 	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
+	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, FailoverBlocked: Critical,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
@@ -128,6 +135,9 @@ type Observations struct {
 	Listeners map[string]Listener
 	// Proxies has what the nodes say about their proxies, by node id.
 	Proxies map[string]Proxy
+	// Lags and ReplicaObstacles are by the custody key of a server. An obstacle says why one node cannot have a replica.
+	Lags             map[string]Lags
+	ReplicaObstacles map[string][]string
 }
 
 // Node is what was observed of a member.

@@ -18,6 +18,9 @@ var displacedBy = map[Code][]Code{
 	SnapshotFailing:    {SnapshotOverdue},
 	SnapshotUntried:    {SnapshotBad},
 	BackupFailing:      {RemoteReadOnly},
+	ReplicasMissing:    {Unprotected, WritesBlocked, ServiceUnavailable, ServiceWaiting},
+	Unprotected:        {WritesBlocked, ServiceUnavailable, ServiceWaiting},
+	WritesBlocked:      {ServiceUnavailable, ServiceWaiting},
 	DrillOverdue:       {DrillUntried},
 
 	CertificateExpiring: {CertificateExpired},

@@ -35,6 +35,7 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 		e.checkInstance(r)
 		e.checkSnapshots(r)
 		e.checkOffsite(r)
+		e.checkReplicas(r)
 	}
 	for name := range services {
 		e.checkService(system, name, wanted)

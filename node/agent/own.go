@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/reports"
@@ -400,6 +401,8 @@ type Observation struct {
 	Done bool `json:"done,omitempty"`
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
+	// Lags are those of its replicas, if it is a primary. A pointer keeps Observation comparable.
+	Lags *health.Lags `json:"lags,omitempty"`
 }
 
 // crashing is how long an instance that died twice in a row must run before it counts as healthy again.

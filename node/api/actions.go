@@ -14,6 +14,8 @@ type ActionPlan struct {
 	Plans    []Plan   `json:"plans"` // of the systems that would get a new generation
 	// Generation is the snapshot that a restore would load. Send it with the restore: a newer one may be taken meanwhile.
 	Generation uint64 `json:"generation,omitempty"`
+	// Promotion is set if a take-over would use a replica, and no snapshot.
+	Promotion *Promotion `json:"promotion,omitempty"`
 }
 
 // PlanDrain returns what Drain would do, or its refusal.

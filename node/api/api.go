@@ -111,6 +111,8 @@ type Instance struct {
 	Dispensable bool `json:"dispensable,omitempty"`
 	// Index tells apart the instances of a service on one node, from 0. It is absent without per_node.
 	Index *int `json:"index,omitempty"`
+	// Role is "primary" for the instance that has the data of a server which can have replicas.
+	Role string `json:"role,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.
@@ -150,6 +152,7 @@ type Status struct {
 	Summary   string          `json:"summary"` // one line for people
 	Services  []ServiceStatus `json:"services"`
 	Progress  Progress        `json:"progress"`
+	Replicas  []Replica       `json:"replicas,omitempty"`
 }
 
 // SickNode is a node that takes no new instances; those that it has stay.

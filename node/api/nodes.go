@@ -52,6 +52,10 @@ type RemovedState struct {
 	Service    string     `json:"service"`
 	Generation uint64     `json:"generation"` // 0: nobody else has a snapshot, the state is lost with the node
 	At         *time.Time `json:"at"`
+	// Promotion is set if a replica goes on. Generation is then 0, although the state is not lost.
+	Promotion *Promotion `json:"promotion,omitempty"`
+	// Server names the service with whose data those of this database go on. The fields above are then the server's.
+	Server string `json:"server,omitempty"`
 }
 
 // WhatIf returns one plan for each system: what would happen if nodes were down or drained.

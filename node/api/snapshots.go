@@ -78,6 +78,8 @@ type Restored struct {
 	SetAside string `json:"set_aside,omitempty"`
 	// Omitted names the derived objects that could not be built from the restored rows, each with the reason.
 	Omitted string `json:"omitted,omitempty"`
+	// Promotion is set if a take-over used a replica, and no snapshot. Service is then its server.
+	Promotion *Promotion `json:"promotion,omitempty"`
 }
 
 // Kinds of events about data that are in no snapshot.

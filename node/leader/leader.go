@@ -82,7 +82,7 @@ func (l *Leader) Lead(ctx context.Context, term uint64) {
 	defer loops.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for _, loop := range []func(context.Context){w.run, l.keepSealed, l.trimSnapshots} {
+	for _, loop := range []func(context.Context){w.run, l.keepSealed, l.trimSnapshots, l.tellReplication} {
 		loops.Go(func() { loop(ctx) })
 	}
 	l.decide(ctx, w)

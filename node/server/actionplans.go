@@ -126,6 +126,9 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
+	if d.method == restoreByPromotion {
+		return promotionPlan(s, d, req.Force)
+	}
 	r, snap := d.instance, d.snapshot
 	p := newActionPlan("Restore %s from snapshot %d, of %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
 	p.Generation = snap.Generation
@@ -180,6 +183,9 @@ func (p *actionPlan) addTakeOver(s *state.State, d restoreDecision, force bool) 
 	}
 	p.stepf("%s continues on another node from snapshot %d.", r.Service, d.snapshot.Generation)
 	p.warnf("nothing is saved first: what %s wrote after that snapshot stays on that node", holder.Name)
+	if heir := state.Heir(s, r.CustodyKey()); heir.Node != "" {
+		p.warnf("the replica on %s has newer data, which are given up too; a take-over that names no snapshot promotes it", s.NodeName(heir.Node))
+	}
 	if mayRun {
 		p.warnf("%s may still be running on %s: switch that machine off if you can", r.Service, holder.Name)
 	}

@@ -128,15 +128,27 @@ func statesOf(s *state.State, id string) []api.RemovedState {
 		if c.Node != id {
 			continue
 		}
-		system, service, _ := state.SplitCustodyKey(key)
-		st := api.RemovedState{System: system, Service: service}
-		snap, ok := s.NewestOwn(key, func(snap state.Snapshot) bool {
-			return slices.ContainsFunc(snap.Holders, func(h string) bool { return h != id && s.IsMember(h) })
-		})
-		if ok {
-			st.Generation, st.At = snap.Generation, &snap.At
+		st := survivor(s, key, id)
+		if server := survivor(s, c.Carrier, id); server != (api.RemovedState{}) {
+			st = server
+			_, st.Server, _ = state.SplitCustodyKey(c.Carrier)
 		}
+		st.System, st.Service, _ = state.SplitCustodyKey(key)
 		out = append(out, st)
 	}
 	return out
+}
+
+// survivor returns the replica or the snapshot from which a component goes on without a node; zero if there is none.
+func survivor(s *state.State, component, id string) (st api.RemovedState) {
+	if heir := state.Heir(s, component); heir.Node != "" {
+		return api.RemovedState{Promotion: apiPromotion(s, heir)}
+	}
+	snap, ok := s.NewestOwn(component, func(snap state.Snapshot) bool {
+		return slices.ContainsFunc(snap.Holders, func(h string) bool { return h != id && s.IsMember(h) })
+	})
+	if ok {
+		st.Generation, st.At = snap.Generation, &snap.At
+	}
+	return st
 }

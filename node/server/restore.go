@@ -137,6 +137,7 @@ const (
 	restoreInPlace      restoreMethod = iota // by the instance's agent alone
 	restoreByDeployment                      // see restoreInOrder
 	restoreByTakeOver
+	restoreByPromotion
 )
 
 // restoreDecision is what a restore does, and so what its plan says.
@@ -144,7 +145,8 @@ type restoreDecision struct {
 	method   restoreMethod
 	instance state.Instance
 	snapshot state.Snapshot
-	holder   state.Node // for a take-over: the node that is down
+	holder   state.Node    // for a take-over: the node that is down
+	heir     state.Replica // for a promotion
 }
 
 func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, err error) {
@@ -174,6 +176,12 @@ func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, e
 }
 
 func decideTakeOver(s *state.State, r state.Instance, holder state.Node, req api.RestoreRequest) (d restoreDecision, err error) {
+	if carrier := s.Custody.At(r.CustodyKey()).Carrier; carrier != "" {
+		return decideForCarrier(s, carrier, holder, req)
+	}
+	if heir := state.Heir(s, r.CustodyKey()); heir.Node != "" && req.Generation == 0 {
+		return decidePromotion(s, r, holder, heir, req)
+	}
 	snap, err := snapshotToTakeOver(s, r, req.Generation)
 	switch {
 	case err != nil:
@@ -182,14 +190,18 @@ func decideTakeOver(s *state.State, r state.Instance, holder state.Node, req api
 		return d, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the state of %s is on %s, which is down", r.Service, holder.Name),
 			Hint: fmt.Sprintf("To go on elsewhere from generation %d, of %s, without what %s wrote since, add --take-over.", snap.Generation, snap.At.UTC().Format(time.RFC3339), holder.Name)}
 	case !holder.Fenced:
-		return d, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", r.Service, holder.Name),
-			Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
+		return d, notFenced(r, holder)
 	case !state.HeldByOther(s, snap, holder.ID):
 		return d, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no node that is up has snapshot %d of %s", snap.Generation, r.Service),
 			Hint: "See isonomia snapshots " + r.Service + "."}
 	}
 	d = restoreDecision{method: restoreByTakeOver, instance: r, snapshot: snap, holder: holder}
 	return d, checkAdaptation(afterTakeOver(s, r, snap), r.System, func(component string) bool { return component == r.CustodyKey() })
+}
+
+func notFenced(r state.Instance, holder state.Node) error {
+	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", r.Service, holder.Name),
+		Hint: fmt.Sprintf("Try again %v after it was marked down.", reconcile.FenceAfter)}
 }
 
 // afterTakeOver returns a copy of s in which a snapshot has custody of the state of r.

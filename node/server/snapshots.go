@@ -221,6 +221,9 @@ func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if d.method == restoreByPromotion {
+		return n.promote(r.Context(), s, d, req.Force)
+	}
 	if d.method == restoreByTakeOver {
 		return n.takeOver(r.Context(), s, d, req)
 	}

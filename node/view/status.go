@@ -26,5 +26,6 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(a.Generation, b.Generation))
 	})
+	out.Replicas = replicas(s, system, seen)
 	return out.Assessed()
 }

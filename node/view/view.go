@@ -49,6 +49,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
 	}
+	if isPrimary(s, r) {
+		i.Role = api.RolePrimary
+	}
 	if r.Run.Generation != 0 {
 		i.Run = &api.Run{Generation: r.Run.Generation, Outcome: string(r.Run.Ended), ExitCode: r.Run.ExitCode, Reason: Hinted(s, r.System, r.Run.Reason)}
 	}
@@ -129,6 +132,9 @@ func trialReason(s *state.State, r state.Instance) string {
 func waitsForNode(s *state.State, r state.Instance) string {
 	if r.Phase != state.Lost || r.Obsolete || !r.Managed {
 		return ""
+	}
+	if why := waitsForPrimary(s, r); why != "" {
+		return why
 	}
 	_, wait, why := plan.TakeOverOf(s, r.CustodyKey(), time.Now())
 	if why == "" {

@@ -43,6 +43,7 @@ func (k *Cluster) collect(c *collector) {
 	}
 	k.collectProblems(c)
 	k.collectSystems(c)
+	k.collectReplicas(c)
 	k.collectBackups(c)
 	k.collectCertificates(c)
 }

@@ -14,6 +14,7 @@ const MAX_PAUSE_MS = 400;
 /** Measurements change without an announcement, so they are polled, at these intervals in milliseconds. */
 const POLLED = new Map([
   ["/v1/usage", 5000],
+  ["/v1/status", 5000],
   ["/v1/ingress/log", 5000],
   ["/v1/usage/history", 15_000],
   ["/v1/entrance", 60_000],

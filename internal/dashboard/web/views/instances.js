@@ -17,8 +17,9 @@ function addresses({ service, address, ports, sockets, closed_ports }) {
 }
 
 /** @param {Api["Instance"]} instance */
-function phase({ condition, shown_phase, reason, obsolete, next_try, next_run }) {
+function phase({ condition, shown_phase, reason, obsolete, next_try, next_run, role }) {
   const notes = dotted(
+    role,
     obsolete && "obsolete",
     condition === "unknown" && "health unknown",
     condition !== "ready" && reason,

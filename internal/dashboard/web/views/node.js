@@ -11,6 +11,7 @@ import { duration, label } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { Instances } from "./instances.js";
+import { replicaSection } from "./replicas.js";
 
 /** @param {{node: string, instances: Api["Instance"][]}} props */
 const IfItFails = ({ node, instances }) =>
@@ -45,6 +46,7 @@ const gauge = (title, content) => html`
 export function NodePage({ overview, node }) {
   const usage = useQuery("/v1/usage").data?.nodes.find((each) => each.node === node);
   const instances = overview.systems.flatMap((system) => system.instances).filter((instance) => instance.node === node);
+  const replicas = overview.systems.flatMap((system) => system.replicas ?? []).filter((replica) => replica.node === node);
   return loaded(useQuery("/v1/members"), ({ members }) => {
     const member = members.find(({ name, status }) => name === node && status !== "removed");
     if (!member) return notFound(`node ${node}`);
@@ -64,12 +66,13 @@ export function NodePage({ overview, node }) {
         </div>
       `,
       h(Charts, { of: { node }, measures: ["cpu", "memory", "disk"] }),
-      section(
+      (instances.length > 0 || replicas.length === 0) && section(
         "Instances",
         instances.length > 0
           ? h(Instances, { instances, namedBy: "Service" })
           : empty("box", "Nothing runs here", "No system that you may see has an instance on this node."),
       ),
+      replicaSection({ replicas, namedBy: "Service" }),
       status === "alive" && h(IfItFails, { node, instances }),
       section("Machine", details(member)),
     ];

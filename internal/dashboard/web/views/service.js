@@ -12,6 +12,7 @@ import { serviceLink, systemLink } from "../lib/router.js";
 import { EventTable } from "./events.js";
 import { Instances } from "./instances.js";
 import { Logs } from "./logs.js";
+import { replicaSection } from "./replicas.js";
 import { Snapshots } from "./snapshots.js";
 
 /** @param {string[]} names @param {Api["Status"]} status */
@@ -54,8 +55,8 @@ function description({ name, type, group, attributes, instances }, edges, status
   return html`<div class="columns">${section("Model", model)}${section("Why it runs there", places)}</div>`;
 }
 
-/** @param {Api["Instance"][]} instances @param {{system: string, service: string}} of */
-function running(instances, of) {
+/** @param {Api["Instance"][]} instances @param {Api["Replica"][]} replicas @param {{system: string, service: string}} of */
+function running(instances, replicas, of) {
   if (instances.length === 0) {
     return empty(
       "box",
@@ -68,6 +69,7 @@ function running(instances, of) {
   return [
     failed?.output && section(`Last output on ${failed.node}`, output(failed.output)),
     section("Instances", h(Instances, { instances, namedBy: "Node" })),
+    replicaSection({ replicas, namedBy: "Node" }),
     h(Charts, { of, measures: serves ? ["cpu", "memory", "connections", "received", "sent"] : ["cpu", "memory"] }),
   ];
 }
@@ -77,6 +79,7 @@ export function Service({ overview, system, service, tab }) {
   const status = overview.systems.find((each) => each.system === system);
   const state = status?.services.find(({ name }) => name === service);
   const instances = status?.instances.filter((instance) => instance.service === service) ?? [];
+  const replicas = status?.replicas?.filter((replica) => replica.service === service) ?? [];
   const managed = instances.some((instance) => instance.managed);
   const nodes = instances.filter(({ obsolete, index }) => !obsolete && !index).length;
   const graph = useQuery("/v1/graph", { system }).data;
@@ -92,7 +95,7 @@ export function Service({ overview, system, service, tab }) {
     if (tab === "snapshots") return h(Snapshots, { system, service });
     return [
       problemList(overview.problems.filter((problem) => problem.system === system && problem.service === service)),
-      running(instances, { system, service }),
+      running(instances, replicas, { system, service }),
       status && graph && described && description(described, graph.edges, status),
     ];
   }

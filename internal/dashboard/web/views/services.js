@@ -16,12 +16,15 @@ export function totalUsed(instances, resource) {
 }
 
 /** @param {{status: Api["Status"]}} props */
-export function Services({ status: { system, services, instances } }) {
+export function Services({ status: { system, services, instances, replicas = [] } }) {
   const [search] = useParam("q");
   const usage = Map.groupBy(useQuery("/v1/usage", { system }).data?.instances ?? [], ({ service }) => service);
   const placed = Map.groupBy(instances, ({ service }) => service);
   /** @param {string} service */
   const nodes = (service) => [...new Set(placed.get(service)?.map(({ node }) => node))].join(", ");
+  /** @param {string} name */
+  const standbys = (name) =>
+    replicas.filter(({ service }) => service === name).map(({ node, status }) => html`<p class="muted note">replica on ${node}: ${status}</p>`);
   const rows = urgentFirst(
     services.filter(({ name, condition, shown_phase }) => matches(search, name, condition, shown_phase, nodes(name))),
   );
@@ -32,7 +35,7 @@ export function Services({ status: { system, services, instances } }) {
       ({ condition, reason }) => html`${statusText(condition)}<p class="muted note">${condition !== "ready" && reason}</p>`,
     ],
     ["Ready", ({ ready, wanted }) => `${ready} of ${wanted}`],
-    ["Nodes", ({ name }) => nodes(name)],
+    ["Nodes", ({ name }) => [nodes(name), standbys(name)]],
     ["Processor", ({ name }) => totalUsed(usage.get(name), "cpu"), "number"],
     ["Memory", ({ name }) => totalUsed(usage.get(name), "memory"), "number"],
   ]);

@@ -1,0 +1,131 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Lag is what a primary observes of one replica.
+type Lag struct {
+	Streaming bool          `json:"streaming"`
+	Bytes     int64         `json:"bytes"` // of WAL
+	Time      time.Duration `json:"time"`
+}
+
+// Lags are those of one server's replicas, by node id; nil if its primary said nothing.
+type Lags map[string]Lag
+
+// ReplicaTrouble returns what is wrong with a replica; "" if it is in sync, or on its way there.
+func ReplicaTrouble(s *state.State, replica state.Replica, lags Lags) string {
+	switch lag, observed := lags[replica.Node]; {
+	case s.Nodes.At(replica.Node).Down:
+		return "its node is down"
+	case replica.Problem != "":
+		return replica.Problem
+	case observed && !lag.Streaming && replica.Status != state.Async:
+		return "it does not stream"
+	}
+	return ""
+}
+
+// Failover says what becomes of a server with replicas whose node is down, and whether that needs no person.
+func Failover(s *state.State, component string) (outlook string, automatic bool) {
+	heir := state.Heir(s, component)
+	switch name := s.NodeName(heir.Node); {
+	case heir.Node == "":
+		return "no replica is in sync", false
+	case heir.Unproven:
+		return "the replica on " + name + " may lack commits, since the cluster was rebuilt", false
+	case s.Nodes.At(heir.Node).Down:
+		return "the replica that is in sync is on " + name + ", which is down too", false
+	case !s.PolicyOf(component).FailsOver():
+		return "the replica on " + name + " is in sync, but the model leaves its promotion to you", false
+	}
+	return "a replica is in sync, and is promoted when the primary's lease is over", true
+}
+
+// checkReplicas examines the server of which r is the wanted instance.
+func (e *examination) checkReplicas(r *state.Instance) {
+	if !r.Replicates || r.Obsolete || r.Halted != "" {
+		return
+	}
+	all, wanted := e.s.Replication.At(r.CustodyKey()), e.s.PolicyOf(r.CustodyKey()).Replicas
+	for _, replica := range all.Replicas {
+		if node := e.s.Nodes.At(replica.Node); replica.Problem != "" && !node.Down {
+			e.add(Problem{Code: ReplicaFailing, System: r.System, Service: r.Service, Node: node.Name, Hint: "isonomia logs " + r.Service + " --on " + node.Name,
+				Message: withReason("the replica of "+r.Service+" on "+node.Name+" fails", replica.Problem)})
+		}
+	}
+	if primary := e.s.Nodes.At(all.Primary); primary.Down {
+		if why, automatic := Failover(e.s, r.CustodyKey()); !automatic && wanted > 0 {
+			e.add(Problem{Code: FailoverBlocked, System: r.System, Service: r.Service, Since: e.seen.Nodes[primary.ID].GoneSince,
+				Message: withReason(r.Service+" waits for its primary on "+primary.Name, why), Hint: "isonomia restore " + r.Service + " --take-over --dry-run"})
+		}
+		return
+	}
+	for _, primary := range e.s.ServiceInstances(r.System, r.Service) { // in a move it is an obsolete one
+		if primary.Node == all.Primary && primary.Phase == state.Active {
+			e.checkProtection(primary, all)
+		}
+	}
+}
+
+// checkProtection reports a running primary that has fewer replicas in sync than its model asks for.
+func (e *examination) checkProtection(r state.Instance, all state.Replication) {
+	policy, lags := e.s.PolicyOf(r.CustodyKey()), e.seen.Lags[r.CustodyKey()]
+	ready, gaps := e.replicaGaps(r, all, policy.Replicas)
+	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent)
+	fresh := min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace
+	if ready >= policy.Replicas || fresh && !slices.ContainsFunc(gaps, func(g gap) bool { return !g.expected }) {
+		return
+	}
+	confirms := func(node string) bool { // a standby outlives its agent
+		lag, observed := lags[node]
+		return lag.Streaming && lag.Bytes == 0 || !e.s.Nodes.At(node).Down && (lag.Streaming || !observed)
+	}
+	p := Problem{System: r.System, Service: r.Service, Since: gaps[0].since, Hint: gaps[0].hint}
+	switch {
+	case ready > 0:
+		p.Code, p.Message = ReplicasMissing, fmt.Sprintf("%s has %d of %d replicas in sync", r.Service, ready, policy.Replicas)
+	case policy.Strict && !slices.ContainsFunc(all.Nodes(state.CatchingUp, state.Sync), confirms):
+		p.Code, p.Message = WritesBlocked, "the commits of "+r.Service+" wait for a replica (strict = true)"
+	default:
+		p.Code, p.Message = Unprotected, "no replica could take over "+r.Service+" if "+e.s.NodeName(r.Node)+" failed"
+	}
+	p.Message = withReason(p.Message, reasons(gaps))
+	e.add(p)
+}
+
+// replicaGaps counts the replicas that could be promoted, and explains the others.
+func (e *examination) replicaGaps(r state.Instance, all state.Replication, wanted int) (ready int, gaps []gap) {
+	for _, replica := range all.Replicas {
+		name := e.s.NodeName(replica.Node)
+		logs := "isonomia logs " + r.Service + " --on " + name
+		switch trouble := ReplicaTrouble(e.s, replica, e.seen.Lags[r.CustodyKey()]); {
+		case e.s.Nodes.At(replica.Node).Down:
+			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: seeMembers})
+		case replica.Problem != "":
+			gaps = append(gaps, gap{why: "on " + name + " it fails", hint: logs})
+		case trouble == "" && replica.Status == state.Sync:
+			ready++
+		default:
+			gaps = append(gaps, gap{why: "on " + name + " " + cmp.Or(trouble, "it is not in sync yet"), hint: logs, expected: true})
+		}
+	}
+	if len(all.Replicas) < wanted {
+		obstacles := e.seen.ReplicaObstacles[r.CustodyKey()]
+		for _, why := range obstacles {
+			gaps = append(gaps, gap{why: why, hint: seeMembers})
+		}
+		if e.members() <= wanted {
+			gaps = append(gaps, gap{why: fmt.Sprintf("it needs %d nodes, and the cluster has %d", wanted+1, e.members()), hint: seeMembers})
+		} else if len(obstacles) == 0 {
+			gaps = append(gaps, gap{why: "no node is chosen yet", hint: "isonomia events", expected: true})
+		}
+	}
+	return ready, gaps
+}

@@ -1,0 +1,44 @@
+package api
+
+// RolePrimary is the Role of the instance that takes the writes of a server.
+const RolePrimary = "primary"
+
+// Kinds of Event.
+const (
+	EventPromotion = "promotion" // a replica has become the primary
+	EventReplica   = "replica"   // one was added or dropped, or has entered or left sync
+)
+
+// Replica is a standby of a database server. It is no Instance: it comes and goes without a generation.
+type Replica struct {
+	System    string    `json:"system"`
+	Service   string    `json:"service"`
+	Node      string    `json:"node"`   // name
+	Status    string    `json:"status"` // async|catching-up|sync; the last has every acknowledged commit
+	Condition Condition `json:"condition"`
+	Reason    string    `json:"reason,omitempty"` // why it is not ready
+	Port      int       `json:"port,omitempty"`   // closed if the primary's is
+	// Lag is absent if the replica does not stream, or the primary's node did not answer.
+	Lag *ReplicaLag `json:"lag,omitempty"`
+}
+
+// ReplicaLag says how far a replica is behind its primary.
+type ReplicaLag struct {
+	Bytes   int64   `json:"bytes"` // of WAL
+	Seconds float64 `json:"seconds"`
+}
+
+// Promotion names the replica that takes the place of a lost primary.
+type Promotion struct {
+	Node string `json:"node"` // name
+	// Unproven says that it may lack commits, because the cluster was rebuilt since it was known to be in sync.
+	Unproven bool `json:"unproven,omitempty"`
+}
+
+// Loss says what the promotion costs, for people.
+func (p Promotion) Loss() string {
+	if p.Unproven {
+		return "it may lack commits, if it fell behind just before the cluster was rebuilt"
+	}
+	return "no acknowledged commit is lost"
+}

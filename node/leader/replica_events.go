@@ -1,0 +1,58 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// tellReplication emits an event for each change of a primary or a replica. It compares States, because many commands, of any
+// node, cause such changes.
+func (l *Leader) tellReplication(ctx context.Context) {
+	changed, stop := l.cfg.Replica.Watch()
+	defer stop()
+	for before := l.cfg.Replica.State(); ctx.Err() == nil; wait.Until(ctx, time.Time{}, changed) {
+		s := l.cfg.Replica.State()
+		for component := range s.Replication.All() {
+			for _, e := range replicationEvents(before, s, component) {
+				l.cfg.Emit(e)
+			}
+		}
+		before = s
+	}
+}
+
+func replicationEvents(before, s *state.State, component string) (events []api.Event) {
+	was, now := before.Replication.At(component), s.Replication.At(component)
+	system, service, _ := state.SplitCustodyKey(component)
+	tell := func(kind, node, what string) {
+		events = append(events, api.Event{Kind: kind, System: system, Service: service, Message: fmt.Sprintf("the replica on %s %s", s.NodeName(node), what)})
+	}
+	if heir, promoted := was.Replica(now.Primary); promoted && was.Primary != "" {
+		how := "in a switchover from "
+		if s.Nodes.At(was.Primary).Down || !s.IsMember(was.Primary) {
+			how = "in a failover from "
+		}
+		tell(api.EventPromotion, heir.Node, "becomes the primary, "+how+before.NodeName(was.Primary)+"; "+api.Promotion{Unproven: heir.Unproven}.Loss())
+	}
+	for _, x := range now.Replicas {
+		switch old, known := was.Replica(x.Node); {
+		case x.Status == state.Sync && old.Status != state.Sync:
+			tell(api.EventReplica, x.Node, "is in sync")
+		case x.Status != state.Sync && old.Status == state.Sync:
+			tell(api.EventReplica, x.Node, "is no longer in sync")
+		case !known:
+			tell(api.EventReplica, x.Node, "is added")
+		}
+	}
+	for _, node := range was.Nodes() {
+		if _, kept := now.Replica(node); !kept && node != now.Primary {
+			tell(api.EventReplica, node, "is dropped")
+		}
+	}
+	return events
+}

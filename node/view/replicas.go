@@ -1,0 +1,79 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Lags returns what the primaries say of their replicas, by custody key.
+func Lags(s *state.State, seen map[string]agent.Observation) map[string]health.Lags {
+	all := map[string]health.Lags{}
+	for key, o := range seen {
+		if o.Lags == nil {
+			continue
+		}
+		if r := s.Instances.At(key); isPrimary(s, r) {
+			all[r.CustodyKey()] = *o.Lags
+		}
+	}
+	return all
+}
+
+func isPrimary(s *state.State, r state.Instance) bool {
+	return r.Replicates && s.Replication.At(r.CustodyKey()).Primary == r.Node && (r.Phase.Alive() || r.Phase == state.Lost)
+}
+
+// replicas returns those of a system, by service and node.
+func replicas(s *state.State, system string, seen map[string]agent.Observation) (out []api.Replica) {
+	for component, all := range s.Replication.Prefix(system + "/") {
+		lags := Lags(s, seen)[component]
+		for _, x := range all.Replicas {
+			out = append(out, replica(s, component, x, lags))
+		}
+	}
+	slices.SortFunc(out, func(a, b api.Replica) int {
+		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node))
+	})
+	return out
+}
+
+func replica(s *state.State, component string, x state.Replica, lags health.Lags) api.Replica {
+	out := api.Replica{Node: s.NodeName(x.Node), Status: string(x.Status), Port: x.Port, Reason: health.ReplicaTrouble(s, x, lags), Condition: api.ConditionDeploying}
+	out.System, out.Service, _ = state.SplitCustodyKey(component)
+	if lag := lags[x.Node]; lag.Streaming {
+		out.Lag = &api.ReplicaLag{Bytes: lag.Bytes, Seconds: lag.Time.Seconds()}
+	}
+	switch {
+	case s.Nodes.At(x.Node).Down:
+		out.Condition = api.ConditionDown
+	case out.Reason != "":
+		out.Condition = api.ConditionDegraded
+	case x.Status == state.Sync:
+		out.Condition = api.ConditionReady
+	case x.Unproven:
+		out.Reason = "not checked since the cluster was rebuilt"
+	case lags != nil && out.Lag == nil:
+		out.Reason = "it does not stream yet"
+	}
+	return out
+}
+
+// waitsForPrimary returns what becomes of a lost instance whose data are in a server that replicates; "" if no replica matters.
+func waitsForPrimary(s *state.State, r state.Instance) string {
+	switch all := s.Replication.At(r.CustodyKey()); {
+	case r.Carrier != "":
+		_, server, _ := state.SplitCustodyKey(r.Carrier)
+		return "its data go where " + server + " goes"
+	case all.Promoting && all.Primary != r.Node:
+		return "the replica on " + s.NodeName(all.Primary) + " is being promoted"
+	case s.PolicyOf(r.CustodyKey()).Replicas > 0 && s.Nodes.At(all.Primary).Down:
+		outlook, _ := health.Failover(s, r.CustodyKey())
+		return outlook
+	}
+	return ""
+}
