@@ -39,11 +39,12 @@ func (s Server) checkSettings(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+	data := s.Layout
 	s.Layout = Layout(filepath.Join(dir, "server"))
 	if err := errors.Join(s.WriteConfig(nil), s.OwnDir(s.Data())); err != nil {
 		return err
 	}
-	c := s.Command("postgres", append([]string{"-C", "port"}, s.arguments()...)...)
+	c := s.Command("postgres", append([]string{"-C", s.probeSetting(data)}, s.arguments()...)...)
 	c.Timeout = runner.DefaultTimeout
 	err = runner.Run(ctx, c)
 	var said []string
@@ -58,6 +59,28 @@ func (s Server) checkSettings(ctx context.Context) error {
 		return fmt.Errorf("PostgreSQL %d refuses its settings: %s", s.Major, strings.Join(said, "; "))
 	}
 	return err
+}
+
+// probeSetting returns the setting to ask for. To compute its shared memory, PostgreSQL 15 or newer also loads libraries and
+// compares limits. That takes a control file, which s gets from the present data, if there are any.
+func (s Server) probeSetting(data Layout) string {
+	const control = "global/pg_control"
+	root, err := os.OpenRoot(data.Data())
+	if err != nil {
+		return "port"
+	}
+	defer func() { _ = root.Close() }()
+	if major, _ := data.DataMajor(); major != s.Major || major < 15 {
+		return "port"
+	}
+	if fi, err := root.Stat(control); err != nil || !fi.Mode().IsRegular() || fi.Size() > maxNote {
+		return "port"
+	}
+	text, err := root.ReadFile(control)
+	if errors.Join(err, s.OwnDir(filepath.Join(s.Data(), "global")), s.WriteData(control, string(text)), s.WriteData(versionFile, fmt.Sprintln(s.Major))) != nil {
+		return "port"
+	}
+	return "shared_memory_size"
 }
 
 // explainFull says what to do if a program has failed for lack of space.

@@ -57,6 +57,10 @@ func (s Server) upgrade(ctx context.Context) error {
 	if major > s.Major {
 		return fmt.Errorf("the data of %s are of PostgreSQL %d, which version %d cannot read: set version = %[2]d, or restore a snapshot from before the upgrade", s.In.Service, major, s.Major)
 	}
+	return s.convert(ctx, major)
+}
+
+func (s Server) convert(ctx context.Context, major int) error {
 	old, err := s.WithMajor(ctx, major)
 	if err == nil {
 		old.In.Settings = maps.Clone(s.In.Settings)
@@ -65,7 +69,7 @@ func (s Server) upgrade(ctx context.Context) error {
 			if err := fresh.initdb(ctx); err != nil {
 				return err
 			}
-			return old.RunPrivately(ctx, nil, func(ctx context.Context) error {
+			return old.RunPrivately(ctx, Settings{"archive_mode": "always"}, func(ctx context.Context) error { // a failure leaves no gap in its chain
 				return fresh.RunPrivately(ctx, unlogged, conversion{from: s, to: fresh}.run)
 			})
 		})
@@ -144,9 +148,12 @@ func (c conversion) copyDatabase(ctx context.Context, name string, open bool) (e
 	if err := cmp.Or(err, activate.CompareFacts(want, got)); err != nil {
 		return err
 	}
-	analyze := c.to.Command("vacuumdb", "--analyze-only") // a dump has no statistics
-	analyze.Env = append(analyze.Env, "PGDATABASE="+name)
-	return runner.Run(ctx, analyze)
+	session, err := pglocal.Connect(ctx, c.to.Sockets(), name)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	return session.Exec(ctx, "ANALYZE") // a dump has no statistics
 }
 
 // pipe runs two programs, and feeds the output of the first to the second.
