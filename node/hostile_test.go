@@ -204,7 +204,7 @@ func (h *hostile) routes() {
 		"POST /challenges": refused, "POST /certificate-keys": answered, // for the hosts that it serves
 		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
-		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
+		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /replication": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
 		"POST /state":      refused,                           // of which it is not the custodian
 		"POST /promise":    refused,                           // it is no primary
 		"POST /sign-https": answered,                          // by the CA of workers
@@ -242,6 +242,8 @@ func (h *hostile) routes() {
 				body = []byte(`1`)
 			case "/profile":
 				body = []byte(`{"kind":"heap"}`)
+			case "/replication":
+				body = []byte(`{"kind":"offer","component":"default/theirs/process"}`)
 			case "/warm":
 				body = []byte(`["default","theirs","process"]`)
 			case "/ahead", "/lock":

@@ -2,18 +2,13 @@ package postgresql
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/pbkdf2"
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -53,7 +48,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	statements := pinned + "SET client_min_messages = warning;\n" + made(users)
 	if shared == nil {
 		statements += fmt.Sprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL;\n", identifier(users))
-	} else if verifier := scram(shared, had[users]); verifier != had[users] {
+	} else if verifier := pglocal.Verifier(shared, had[users]); verifier != had[users] {
 		statements += powerless(users, verifier)
 	}
 	author := ""
@@ -63,7 +58,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	statements += grants(name, users, author)
 	for service, password := range in.Logins {
 		role := types.Login(c.name, service)
-		if verifier := scram(password, had[role]); verifier != had[role] {
+		if verifier := pglocal.Verifier(password, had[role]); verifier != had[role] {
 			statements += powerless(role, verifier) + fmt.Sprintf("GRANT %[2]s TO %[1]s;\nALTER ROLE %[1]s SET role = %[3]s;\n", identifier(role), identifier(users), literal(users))
 		}
 		delete(had, role)
@@ -120,36 +115,4 @@ SELECT format('REVOKE TRIGGER, REFERENCES ON %%s FROM %%I CASCADE', c.oid::regcl
 	WHERE (rolsuper OR rolname = %[5]s) AND relkind IN ('r', 'p', 'v', 'f') AND nspname <> 'isonomia' AND %[4]s \gexec
 COMMIT;
 `, identifier(database), identifier(role), literal(role), users, literal(author))
-}
-
-// scram returns the SCRAM verifier of a password (RFC 5802, RFC 7677), so that no statement log contains the password
-// itself. If has is a verifier of the same password, it returns has.
-func scram(password []byte, has string) string {
-	b64 := base64.StdEncoding
-	rounds, salt := 4096, make([]byte, 16)
-	_, _ = rand.Read(salt) // never fails (crypto/rand)
-	if head, _, ok := strings.Cut(strings.TrimPrefix(has, "SCRAM-SHA-256$"), "$"); ok {
-		n, of, _ := strings.Cut(head, ":")
-		if r, err := strconv.Atoi(n); err == nil && r > 0 && r < 1e6 {
-			if s, err := b64.DecodeString(of); err == nil && scramWith(password, r, s) == has {
-				return has
-			}
-		}
-	}
-	return scramWith(password, rounds, salt)
-}
-
-func scramWith(password []byte, rounds int, salt []byte) string {
-	salted, err := pbkdf2.Key(sha256.New, string(password), salt, rounds, sha256.Size)
-	if err != nil {
-		panic(err) // only for lengths that are not these
-	}
-	sign := func(text string) []byte {
-		h := hmac.New(sha256.New, salted)
-		h.Write([]byte(text))
-		return h.Sum(nil)
-	}
-	stored := sha256.Sum256(sign("Client Key"))
-	b64 := base64.StdEncoding.EncodeToString
-	return fmt.Sprintf("SCRAM-SHA-256$%d:%s$%s:%s", rounds, b64(salt), b64(stored[:]), b64(sign("Server Key")))
 }

@@ -28,6 +28,8 @@ type Module struct {
 	*registry.Registry
 	run *process.Module
 	log *slog.Logger
+
+	standbys, copies *process.Module
 }
 
 var _ interface {
@@ -41,7 +43,8 @@ var _ interface {
 
 // New makes the module. Its marks are in dir; servers run under k.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
-	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log), log: log}
+	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log), log: log,
+		standbys: process.NewFor(standbyModule, k, log), copies: process.NewFor(copyModule, k, log)}
 }
 
 // Observe returns the primaries on this node.

@@ -24,6 +24,9 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if err := m.Activate(in); err != nil {
 		return s.explainFull(err)
 	}
+	if err := m.beginPromotion(ctx, s); err != nil {
+		return s.explainFull(err)
+	}
 	if err := s.upgrade(ctx); err != nil {
 		return s.explainFull(err)
 	}
@@ -34,6 +37,9 @@ func (m *Module) startPrimary(ctx context.Context, s Server) error {
 	resumed := s.Runs()
 	if _, err := s.WriteCommitRule(s.In.Commits); err != nil {
 		return err
+	}
+	if role, _ := s.Role(); role == Promoting { // beginPromotion has read it
+		return m.finishPromotion(ctx, s)
 	}
 	if err := s.Launch(ctx, m.run, nil); err != nil {
 		return err

@@ -69,6 +69,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 		stops.Wait()
 		left = later
 	}
+	a.Replication.StopAll(ctx)
 	return errors.Join(append(failed, ctx.Err())...)
 }
 

@@ -29,6 +29,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/reports"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/replication"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -101,6 +102,8 @@ type Agent struct {
 	Locks     *UpgradeLocks
 	Crowded   func() bool // reports whether so many steps are under way that their reports may be waiting
 
+	Replication *replication.Manager
+
 	cfg       Config
 	modules   modules
 	own       *own
@@ -141,6 +144,8 @@ func New(cfg Config) *Agent {
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
 	a.promises.held, a.promises.given = map[promise]time.Duration{}, map[string]time.Time{}
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
+	a.Replication = a.newReplication()
+	all.replication = a.Replication
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a
 }
@@ -152,7 +157,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watch,
-		a.takeScheduled, a.verifyDue, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+		a.takeScheduled, a.verifyDue, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()

@@ -52,7 +52,10 @@ func carrierOf(in activate.Instance) string {
 func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Instance) error {
 	in := i.of(s, r.InstanceSpec, r.Claim)
 	in.KeepsOpen = false
-	return i.stop(ctx, in)
+	if err := i.stop(ctx, in); err != nil {
+		return err
+	}
+	return i.stopStandby(ctx, r.InstanceSpec)
 }
 
 // tellingUpgrade returns a context in which the steps of a server's major upgrade become events.

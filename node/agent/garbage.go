@@ -177,6 +177,7 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 // without a snapshot if it cannot be dumped.
 func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bool) error {
 	defer g.deleting.Lock(t.Spec.CustodyKey())()
+	defer g.instances.replication.Exclude(t.Spec.CustodyKey())()
 	s, err := g.cfg.Replica.Read(ctx)
 	if err != nil {
 		return err
@@ -256,6 +257,9 @@ func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target
 
 // keepStray saves an old copy as a stray snapshot, unless a snapshot has the same data. The node may have written after it lost custody.
 func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target) error {
+	if isReplica(t.Instance) {
+		return nil
+	}
 	d, err := g.cfg.States.Dump(ctx, s, t, data.Ended)
 	if err != nil {
 		return fmt.Errorf("take a snapshot of what only this copy may have: %w", err)

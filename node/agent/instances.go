@@ -24,6 +24,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/node/internal/replication"
 )
 
 // instances carries out all operations on this node's instances and their states, through their modules.
@@ -47,6 +48,7 @@ type instances struct {
 	guards   map[string]guarded
 
 	imageChecks imageChecks
+	replication *replication.Manager
 
 	hostless atomic.Int32 // steps that wait in awaitHost
 }
@@ -242,7 +244,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 		defer i.tellCutOff(r.InstanceSpec, in, process.CutOff(in))
 		i.own.mayArm(r.Key)
 	}
-	return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in)
+	return i.asPrimary(r.InstanceSpec, func() error { return m.Start(i.tellingUpgrade(ctx, r.InstanceSpec), in) })
 }
 
 // stop has the module stop all that is left of an instance.
@@ -380,7 +382,16 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 	if derivedData, constraints := reconcile.MayOmit(s, i.cfg.Node, snap); derivedData {
 		t.Omit, t.Salvage = omitted.add, constraints
 	}
-	l, err := i.cfg.States.Load(ctx, t, snap)
+	var l data.Loaded
+	err = i.asPrimary(r.InstanceSpec, func() (err error) {
+		if r.Replicates {
+			err = i.replication.Distrust(ctx, r.CustodyKey())
+		}
+		if err == nil {
+			l, err = i.cfg.States.Load(ctx, t, snap)
+		}
+		return err
+	})
 	i.noteOmitted(r, omitted)
 	return l, err
 }

@@ -35,6 +35,12 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 	if from, up := s.Nodes.Get(c.Node); !ok || !r.Managed || c.Node == a.cfg.Node || !up || from.Down {
 		return nil
 	}
+	if r.Replicates {
+		return a.awaitReplica(ctx, r)
+	}
+	if r.Carrier != "" && r.Carrier == c.Carrier { // it comes with its server
+		return nil
+	}
 	select {
 	case a.warms <- struct{}{}:
 		defer func() { <-a.warms }()
@@ -118,6 +124,9 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	err := a.instances.stopPatiently(ctx, s, r)
 	if err == nil {
 		err = a.instances.finishRestore(ctx, s, r)
+	}
+	if err == nil && r.Replicates && a.switchOver(ctx, s, r) {
+		return
 	}
 	var d data.Dumped
 	wanted := s.Custody.At(r.CustodyKey()).Wanted

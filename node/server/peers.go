@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/replication"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -56,6 +57,7 @@ import (
 //	POST /profile        a profile of its agent                 (any, for managers)
 //	POST /hold           fetch these trees and keep them        (any, for managers)
 //	POST /warm           take a warm copy of a service's state  (where it is active)
+//	POST /replication    see package replication                (between a primary and its replicas)
 //	POST /state-key      let the asking node read a service's snapshots  (leader)
 //	POST /logins         make the logins to a database          (where it is active)
 //	POST /lock           ask an instance whether it may be replaced  (where it is active)
@@ -168,6 +170,9 @@ func (n *Server) peerRoutes() http.Handler {
 	mux.HandleFunc("POST /ahead", n.only(access.OfUser, agent.ServiceOf, n.cfg.Agent.HandleAhead))
 	mux.HandleFunc("POST /lock", n.only(access.OfHolder, agent.ServiceOf, n.cfg.Agent.Locks.Handle))
 	mux.HandleFunc("POST /warm", n.only(access.OfHolder, agent.WarmOf, n.cfg.Agent.HandleWarm))
+	mux.HandleFunc("POST /replication", handle(asked(func(ctx context.Context, q replication.Question) (replication.Answer, error) {
+		return n.cfg.Agent.Replication.Answer(ctx, access.Node(ctx), q)
+	})))
 	mux.HandleFunc("POST /drill", n.obeyDrill)
 	mux.Handle("/v1/", n.handler())
 	return mux

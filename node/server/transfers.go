@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"maps"
 	"net/http"
 	"slices"
@@ -24,7 +25,7 @@ func (n *Server) getTransfers(r *http.Request) (any, error) {
 	}
 	slices.Sort(nodes)
 	all := []api.Transfer{}
-	for _, a := range peer.Each(slices.Compact(nodes), func(id string) ([]api.Transfer, error) { return n.cfg.Content.TransfersTo(r.Context(), id) }) {
+	for _, a := range peer.Each(slices.Compact(nodes), func(id string) ([]api.Transfer, error) { return n.transfersTo(r.Context(), id) }) {
 		for _, t := range a.Value {
 			if t.Node = s.NodeName(a.Node); slices.Contains(ours, t.Of) {
 				all = append(all, t)
@@ -46,5 +47,15 @@ func (n *deploys) proposedPackages(system string) (trees []string) {
 
 // handleTransfers is the other side of getTransfers.
 func (n *Server) handleTransfers(r *http.Request) (any, error) {
-	return n.cfg.Content.TransfersTo(r.Context(), n.id.ID)
+	return n.transfersTo(r.Context(), n.id.ID)
+}
+
+func (n *Server) transfersTo(ctx context.Context, node string) ([]api.Transfer, error) {
+	all, err := n.cfg.Content.TransfersTo(ctx, node)
+	if node == n.id.ID {
+		for _, c := range n.cfg.Agent.Replication.Clones() {
+			all = append(all, api.Transfer{Kind: api.TransferSnapshot, Of: c.Component, Done: c.Done, Total: c.Total}) // a base backup
+		}
+	}
+	return all, err
 }

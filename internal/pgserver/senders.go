@@ -1,0 +1,235 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	// replicaGroup is the role that may read what pg_rewind needs.
+	replicaGroup = "isonomia_replica"
+	replicaNames = "^" + replicaGroup + "_[0-9a-f]{20}$"
+	// replicaKeyFile has the key from which this node derives the passwords of its replicas.
+	replicaKeyFile = "replicas.key"
+)
+
+// admitting is held, by layout, while roles and slots change.
+var admitting locks.ByName
+
+// ReplicaName returns the name of a replica's role and slot.
+func ReplicaName(lineage, node string) string {
+	return fmt.Sprintf("%s_%.10x", replicaGroup, sha256.Sum256([]byte(lineage+"/"+node)))
+}
+
+// Senders is a session for the replication of a primary, or of a standby that is about to become one. It is not safe for concurrent use.
+type Senders struct {
+	*pglocal.Conn
+	layout  Layout
+	lineage string
+}
+
+// Senders opens that session, if the data have the given role.
+func (l Layout) Senders(ctx context.Context, want Role) (*Senders, error) {
+	role, err := l.Role()
+	if _, status := l.postmaster(); err != nil || role != want || status != "ready" {
+		return nil, cmp.Or(err, pglocal.ErrNotRunning)
+	}
+	c, err := l.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	lineage, err := l.Lineage() // it does not change while the session lasts
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return &Senders{c, l, lineage}, nil
+}
+
+// Offer is what a primary tells a replica.
+type Offer struct {
+	Lineage  string              `json:"lineage"`
+	Major    int                 `json:"major"`
+	Password string              `json:"password"`
+	Timeline uint32              `json:"timeline"`
+	Forks    map[uint32]Position `json:"forks"`  // where each earlier timeline was left
+	Oldest   Position            `json:"oldest"` // of the WAL that it can send
+}
+
+// Admit gives a replica its role and its slot.
+func (c *Senders) Admit(ctx context.Context, node string) (o Offer, err error) {
+	defer admitting.Lock(string(c.layout))()
+	o.Lineage = c.lineage
+	if o.Password, err = c.makeRole(ctx, ReplicaName(c.lineage, node)); err != nil {
+		return o, err
+	}
+	if err := c.Reserve(ctx, node); err != nil {
+		return o, err
+	}
+	if o.Major, err = c.layout.DataMajor(); err != nil {
+		return o, err
+	}
+	if o.Timeline, o.Oldest, err = c.layout.walExtent(); err != nil || o.Timeline == 1 {
+		return o, err
+	}
+	history, err := c.Value(ctx, "SELECT pg_read_file($1, 0, 1000000, true)", walDir+"/"+segment{timeline: o.Timeline}.historyFile())
+	o.Forks = parseForks(history)
+	return o, err
+}
+
+func (c *Senders) makeRole(ctx context.Context, name string) (password string, err error) {
+	key, err := os.ReadFile(c.layout.Conf(replicaKeyFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		key = []byte(rand.Text())
+		err = durable.WriteFile(c.layout.Conf(replicaKeyFile), key, 0o600)
+	}
+	if err != nil {
+		return "", err
+	}
+	sum := hmac.New(sha256.New, key)
+	sum.Write([]byte(name))
+	password = hex.EncodeToString(sum.Sum(nil))
+	has, err := c.Value(ctx, "SELECT rolpassword FROM pg_authid WHERE rolname = $1", name)
+	verifier := pglocal.Verifier([]byte(password), has)
+	if err != nil || verifier == has {
+		return password, err
+	}
+	return password, c.Exec(ctx, fmt.Sprintf(`DO $roles$ BEGIN
+			IF to_regrole('%[1]s') IS NULL THEN CREATE ROLE %[1]s; END IF;
+			IF to_regrole('%[2]s') IS NULL THEN CREATE ROLE %[2]s IN ROLE %[1]s; END IF;
+		END $roles$;
+		GRANT CONNECT ON DATABASE postgres TO %[1]s;
+		GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),
+			pg_read_binary_file(text, bigint, bigint, boolean) TO %[1]s;
+		ALTER ROLE %[2]s LOGIN REPLICATION PASSWORD '%[3]s'`, replicaGroup, name, verifier))
+}
+
+// Reserve makes slots for replicas, and replaces those that were lost. A new slot keeps the WAL since the last checkpoint.
+func (c *Senders) Reserve(ctx context.Context, nodes ...string) (err error) {
+	for _, node := range nodes {
+		err = errors.Join(err, c.Exec(ctx, fmt.Sprintf(`
+			SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '%[1]s' AND wal_status = 'lost' AND NOT active;
+			SELECT pg_create_physical_replication_slot('%[1]s', true) WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '%[1]s')`,
+			ReplicaName(c.lineage, node))))
+	}
+	return err
+}
+
+// Unreserve drops the slots of a standby that was not promoted after all.
+func (c *Senders) Unreserve(ctx context.Context) error {
+	return c.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ $1", replicaNames)
+}
+
+// Disconnect ends the sessions of a replica that are older than age.
+func (c *Senders) Disconnect(ctx context.Context, node string, age time.Duration) error {
+	return c.Exec(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1 AND backend_start < now() - make_interval(secs => $2)",
+		ReplicaName(c.lineage, node), age.Seconds())
+}
+
+// Dismiss drops the roles and slots of all nodes but those that named returns. It fails while a session that it has ended holds a slot.
+func (c *Senders) Dismiss(ctx context.Context, named func() []string) error {
+	defer admitting.Lock(string(c.layout))()
+	rows, err := c.Query(ctx, "SELECT rolname FROM pg_roles WHERE rolname ~ $1 UNION SELECT slot_name FROM pg_replication_slots WHERE slot_name ~ $1", replicaNames)
+	for _, row := range rows {
+		if !slices.ContainsFunc(named(), func(node string) bool { return ReplicaName(c.lineage, node) == row[0] }) {
+			err = errors.Join(err,
+				c.Exec(ctx, fmt.Sprintf(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+					WHERE usename = '%[1]s' OR pid = (SELECT active_pid FROM pg_replication_slots WHERE slot_name = '%[1]s'); DROP ROLE IF EXISTS %[1]s`, row[0])),
+				c.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1", row[0]))
+		}
+	}
+	return err
+}
+
+// Sender is the stream to one replica.
+type Sender struct {
+	Flushed, Replayed Position
+	ReplayLag         time.Duration
+}
+
+// Sample is a primary's streams at one moment.
+type Sample struct {
+	Flushed Position          // by the primary
+	Senders map[string]Sender // by node; of those that stream
+}
+
+// Sample observes the streams. Only the one that holds a replica's slot counts.
+func (c *Senders) Sample(ctx context.Context) (Sample, error) {
+	rows, err := c.Query(ctx, `SELECT pg_current_wal_flush_lsn(), application_name, slot_name, flush_lsn, replay_lsn, extract(epoch FROM replay_lag)::text
+		FROM (SELECT) AS one LEFT JOIN (pg_stat_replication JOIN pg_replication_slots ON active_pid = pid)
+		ON state IN ('catchup', 'streaming') AND flush_lsn IS NOT NULL AND usename = slot_name`)
+	sample := Sample{Senders: map[string]Sender{}}
+	for _, row := range rows {
+		if sample.Flushed = parsePosition(row[0]); row[2] == ReplicaName(c.lineage, row[1]) {
+			lag, _ := time.ParseDuration(row[5] + "s") // an idle stream has none
+			sample.Senders[row[1]] = Sender{parsePosition(row[3]), parsePosition(row[4]), lag}
+		}
+	}
+	return sample, err
+}
+
+// Checkpoint writes one, and returns a position behind its record.
+func (c *Senders) Checkpoint(ctx context.Context) (Position, error) {
+	if err := c.Exec(ctx, "CHECKPOINT"); err != nil {
+		return 0, err
+	}
+	text, err := c.Value(ctx, "SELECT checkpoint_lsn FROM pg_control_checkpoint()")
+	return parsePosition(text) + 1, err
+}
+
+// Size returns the bytes of all databases.
+func (c *Senders) Size(ctx context.Context) (int64, error) {
+	text, err := c.Value(ctx, "SELECT sum(pg_database_size(oid)) FROM pg_database")
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseInt(text, 10, 64)
+}
+
+// Barrier returns a new position in the WAL, behind which every commit waits as the stored rule says.
+//
+// A new session has the postmaster's settings, so it shows that all processes were told to reload. A walsender does that before it
+// reads the reply to any later WAL. Whether sessions wait at all is up to a flag that the checkpointer sets when it reloads. It may
+// begin one checkpoint before that, but not two.
+func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (Position, error) {
+	if err := l.Reread(); err != nil {
+		return 0, err
+	}
+	c, err := l.Senders(ctx, Primary)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	if names, err := c.Value(ctx, "SHOW synchronous_standby_names"); err != nil || names != StandbyNames(rule) {
+		return 0, cmp.Or(err, fmt.Errorf("synchronous_standby_names is %q", names))
+	}
+	if _, err := c.Checkpoint(ctx); err != nil {
+		return 0, err
+	}
+	return c.Checkpoint(ctx)
+}
+
+// Altered reports whether somebody has got around the ban on ALTER SYSTEM, and so may have weakened the commit rule.
+func (l Layout) Altered() bool {
+	text, _ := l.note(alteredFile) // a missing file overrides nothing
+	return text != ""
+}
+
+// ResetAltered undoes that.
+func (s Server) ResetAltered() error { return cmp.Or(s.forbidAlterSystem(), s.Reread()) }

@@ -1,0 +1,225 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	// The keeper's prefixes for standbys, and for the programs that copy their data. Observe shows neither.
+	standbyModule = Type + "-standby"
+	copyModule    = Type + "-copy"
+
+	passwordFile = "pgpass"
+	standbyPort  = "main"
+	// streamTimeout ends a silent stream on both sides. The proxy between them may keep a dead connection open for minutes.
+	streamTimeout = "10s"
+)
+
+// Standby is a server in the role of a replica.
+type Standby struct {
+	Server
+	m *Module
+}
+
+// Upstream is the way to a primary. The zero value leads nowhere.
+type Upstream struct {
+	Host string
+	Port int
+	Node string // id of the replica's own
+}
+
+// standbyInstance returns what the keeper knows of the standby of an instance's state. It needs no lease.
+func standbyInstance(in activate.Instance) activate.Instance {
+	in.ID, in.RunDir = state.CustodyKey(in.System, in.Service, in.Container), in.StateDir+"/standby"
+	in.Exclusive, in.Secrets, in.SecretsDir, in.Package, in.Epoch = false, nil, "", "", 0
+	in.Spec.Ports, in.Spec.Closed, in.Spec.Launch.Own, in.Spec.Watchdog = nil, nil, "", 0
+	return in
+}
+
+// Standby returns the standby for a server's instance, which is described as if it were on this node. It changes nothing.
+func (m *Module) Standby(ctx context.Context, in activate.Instance) (Standby, error) {
+	s, err := Open(ctx, standbyInstance(in))
+	return Standby{s, m}, err
+}
+
+// Standbys returns the custody keys of the standbys and copies that the keeper has.
+func (m *Module) Standbys(ctx context.Context) (components []string, err error) {
+	standbys, err := m.standbys.Observe(ctx)
+	copies, copiesErr := m.copies.Observe(ctx)
+	for _, r := range append(standbys, copies...) {
+		components = append(components, r.ID)
+	}
+	return components, cmp.Or(err, copiesErr)
+}
+
+// StopStandby shuts down the standby on an instance's state, and ends a copy that an earlier agent has begun.
+func (m *Module) StopStandby(ctx context.Context, in activate.Instance) error {
+	in = standbyInstance(in)
+	return errors.Join(m.standbys.Stop(ctx, in), m.copies.Stop(ctx, in))
+}
+
+// Stop is StopStandby.
+func (s Standby) Stop(ctx context.Context) error { return s.m.StopStandby(ctx, s.In) }
+
+// conninfo returns the connection string for a primary with data of the given lineage. No other primary has that role.
+func (s Standby) conninfo(up Upstream, lineage string) string {
+	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace
+	return fmt.Sprintf("host='%s' port=%d user=%s passfile='%s' dbname=postgres gssencmode=disable connect_timeout=10",
+		quote(up.Host), up.Port, ReplicaName(lineage, up.Node), quote(s.Conf(passwordFile)))
+}
+
+// SetPassword stores the password for the next connection to the primary.
+func (s Standby) SetPassword(password string) error {
+	line := "*:*:*:*:" + password + "\n"
+	err := s.MakeDirs()
+	if was, _ := os.ReadFile(s.Conf(passwordFile)); err == nil && string(was) != line {
+		err = durable.WriteFile(s.Conf(passwordFile), []byte(line), 0o600)
+	}
+	if err != nil || s.Owner == nil {
+		return err
+	}
+	return os.Chown(s.Conf(passwordFile), s.Owner.UID, s.Owner.GID)
+}
+
+func (s Standby) role(up Upstream) (Settings, error) {
+	lineage, err := s.Lineage()
+	role := Settings{"primary_conninfo": "", "primary_slot_name": ReplicaName(lineage, up.Node), "recovery_target_timeline": "latest",
+		"recovery_min_apply_delay": "0", "wal_receiver_timeout": streamTimeout, "wal_receiver_status_interval": "1s", "wal_retrieve_retry_interval": "1s",
+		"default_transaction_read_only": "on"} // for the moment between a promotion in place and the shutdown
+	if up.Host != "" {
+		role["primary_conninfo"] = fmt.Sprintf("%s application_name=%s options='-c wal_sender_timeout=%s'", s.conninfo(up, lineage), up.Node, streamTimeout)
+	}
+	return role, err
+}
+
+// Follow has the standby run with the instance's settings, and stream from up. It returns the port for queries, without waiting for
+// the server. If the standby has died, Follow returns an *activate.ExitedError once, and the next call starts it.
+func (s Standby) Follow(ctx context.Context, up Upstream) (port int, err error) {
+	role, err := s.role(up)
+	if err != nil {
+		return 0, err
+	}
+	// A later agent sees by the number of the attempt whether the standby runs with these settings.
+	s.In.Attempt = int(crc32.ChecksumIEEE(fmt.Append(nil, s.In.Settings, s.In.Spec.Needs, s.In.Spec.Host, s.In.Spec.UID, s.Programs)) >> 1)
+	r, launched, err := s.m.standbys.Launched(ctx, s.In)
+	switch {
+	case err != nil:
+	case launched && r.Exit != nil && !r.Exit.Stopped:
+		output, _ := s.m.standbys.Output(ctx, s.In) // the error is of use without it
+		err = cmp.Or[error](s.Stop(ctx), &activate.ExitedError{Exit: *r.Exit, Output: output})
+	case launched && r.Exit == nil && r.Attempt == s.In.Attempt:
+		err = s.reconfigure(role)
+	default:
+		if err = s.launch(ctx, role); err == nil {
+			r, _, err = s.m.standbys.Launched(ctx, s.In)
+		}
+	}
+	return r.Ports[standbyPort], s.explainFull(err)
+}
+
+func (s Standby) reconfigure(role Settings) error {
+	was, _ := os.ReadFile(s.Conf(configFile)) // a missing one differs
+	if err := s.WriteConfig(role); err != nil {
+		return err
+	}
+	if now, err := os.ReadFile(s.Conf(configFile)); err != nil || string(now) == string(was) {
+		return err
+	}
+	return s.Reread()
+}
+
+// Reread has the server read its configuration, if it runs. Unlike Reload, it also reaches one that takes no sessions yet.
+func (l Layout) Reread() error {
+	if pid, _ := l.postmaster(); pid != 0 {
+		return syscall.Kill(pid, syscall.SIGHUP)
+	}
+	return nil
+}
+
+func (s Standby) launch(ctx context.Context, role Settings) error {
+	if err := s.Stop(ctx); err != nil {
+		return err
+	}
+	if err := s.prepareLaunch(role); err != nil {
+		return err
+	}
+	limits, err := s.limits(ctx)
+	if err != nil {
+		return err
+	}
+	in := s.Process()
+	in.Spec.Floating, in.Spec.Ports = true, map[string]int{standbyPort: 0}
+	in.Spec.Command = slices.Concat(in.Spec.Command, in.Spec.Args, limits,
+		[]string{"--port=" + state.PortPlaceholder(standbyPort), "--synchronous_standby_names=" + pglocal.NoStandby})
+	in.Spec.Args = nil
+	return s.m.standbys.Launch(ctx, in)
+}
+
+// sharedLimits are the settings that may not be lower on a standby than they were on the primary whose WAL it replays.
+var sharedLimits = map[string]struct{ label, standard string }{
+	"max_connections":           {"max_connections", "100"},
+	"max_worker_processes":      {"max_worker_processes", "8"},
+	"max_wal_senders":           {"max_wal_senders", "10"},
+	"max_prepared_transactions": {"max_prepared_xacts", "0"},
+	"max_locks_per_transaction": {"max_locks_per_xact", "64"},
+}
+
+// limits returns arguments for those that the model has lowered.
+func (s Standby) limits(ctx context.Context) (args []string, err error) {
+	fields, err := s.controlFields(ctx)
+	all, settingsErr := s.settings(nil)
+	for _, name := range slices.Sorted(maps.Keys(sharedLimits)) {
+		needed, _ := strconv.Atoi(fields[sharedLimits[name].label+" setting"]) // 0 raises nothing
+		if set, _ := strconv.Atoi(cmp.Or(all[name], sharedLimits[name].standard)); needed > set {
+			args = append(args, fmt.Sprintf("--%s=%d", name, needed))
+		}
+	}
+	return args, cmp.Or(err, settingsErr)
+}
+
+// Replay is what a standby says of itself.
+type Replay struct {
+	Streaming bool
+	Starved   bool     // it has replayed all WAL that it has
+	Paused    bool     // as for a limit that is too low
+	Position  Position // the end of the last replayed record
+	Redo      Position // where a restart would begin
+}
+
+// Replay asks the standby. It fails until the data are consistent.
+func (l Layout) Replay(ctx context.Context) (Replay, error) {
+	if _, status := l.postmaster(); status != "ready" {
+		return Replay{}, errors.New("the standby does not take queries")
+	}
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	rows, err := l.Ask(ctx, `SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND sender_port > 0),
+		EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')),
+		pg_is_wal_replay_paused(), pg_last_wal_replay_lsn(), (pg_control_checkpoint()).redo_lsn`)
+	if err != nil {
+		return Replay{}, err
+	}
+	row := rows[0]
+	return Replay{row[0] == "true", row[1] == "true", row[2] == "true", parsePosition(row[3]), parsePosition(row[4])}, nil
+}
+
+// Timeline returns the newest timeline of which the data have WAL.
+func (l Layout) Timeline() (uint32, error) {
+	timeline, _, err := l.walExtent()
+	return timeline, err
+}

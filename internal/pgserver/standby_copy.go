@@ -1,0 +1,122 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// copyTimeout is how long a clone or a rewind may make no progress. Each begins with a checkpoint or a scan of the WAL.
+const copyTimeout = 5 * time.Minute
+
+// Source is a primary whose data are copied.
+type Source struct {
+	Upstream
+	Lineage  string
+	Progress func(done, total int64) // in bytes
+}
+
+// Release makes sure that no server runs on the data, and marks them as garbage for when the replica is not wanted any more.
+// rule is from a State in which another node is the primary.
+func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
+	if err := s.m.endOthers(ctx, s.In); err != nil {
+		return err
+	}
+	if s.Runs() {
+		return fmt.Errorf("a server that Isonomia did not start runs in %s: stop it", s.Data())
+	}
+	return s.explainFull(cmp.Or(s.m.Deactivate(s.In), s.m.Made(s.In), s.noteDemotion(rule)))
+}
+
+// DropCopy deletes what an interrupted clone or rewind has left. No other work on the data may be under way.
+func (l Layout) DropCopy() error { return statedir.Remove(string(l.beside())) }
+
+// Clone replaces the released data with a base backup.
+func (s Standby) Clone(ctx context.Context, from Source) error {
+	return s.explainFull(s.Replace(func(fresh Server) error {
+		return s.copyInto(ctx, fresh, from, "pg_basebackup", "--pgdata="+fresh.Data(), "--dbname="+s.conninfo(from.Upstream, from.Lineage),
+			"--slot="+ReplicaName(from.Lineage, from.Node), "--wal-method=stream", "--checkpoint=fast", "--no-manifest", "--no-password")
+	}))
+}
+
+// Rewind takes the released data back to where the primary's timeline has left theirs. It moves them aside first, so
+// a failure or a crash leaves no data, rather than damaged ones.
+func (s Standby) Rewind(ctx context.Context, from Source) error {
+	return s.explainFull(s.Replace(func(fresh Server) error {
+		if err := cmp.Or(os.Remove(fresh.Data()), os.Rename(s.Data(), fresh.Data()), durable.SyncDir(string(s.Layout))); err != nil {
+			return err
+		}
+		if err := fresh.shutDownCleanly(ctx); err != nil {
+			return err
+		}
+		return s.copyInto(ctx, fresh, from, "pg_rewind", "--target-pgdata="+fresh.Data(), "--source-server="+s.conninfo(from.Upstream, from.Lineage), "--no-ensure-shutdown")
+	}))
+}
+
+// shutDownCleanly recovers a crashed primary. pg_rewind could do that, but its checkpoint would delete the WAL that it needs next.
+func (s Server) shutDownCleanly(ctx context.Context) error {
+	role, err := s.Role()
+	last, lastErr := s.LastCheckpoint(ctx)
+	if err = cmp.Or(err, lastErr); err != nil || role == Replica || last.Shutdown {
+		return err
+	}
+	return s.RunPrivately(ctx, Settings{"archive_mode": "off", "wal_keep_size": "1TB"}, func(context.Context) error { return nil })
+}
+
+// copyInto runs a program that fills fresh from the primary. It runs under the keeper, whose services reach other nodes through the proxy.
+func (s Standby) copyInto(ctx context.Context, fresh Server, from Source, program string, args ...string) error {
+	fresh.In.Spec.Grace = time.Second
+	in := fresh.Process()
+	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, program)}, append(args, "--progress", "--no-sync")
+	err := s.m.copies.Launch(ctx, in)
+	if err == nil {
+		err = s.awaitCopy(ctx, from.Progress)
+	}
+	if err = cmp.Or(err, s.m.copies.Stop(context.WithoutCancel(ctx), in)); err != nil {
+		return fmt.Errorf("%s: %w", program, err)
+	}
+	if lineage, err := fresh.Lineage(); err != nil || lineage != from.Lineage {
+		return errors.Join(errors.New("the primary's data were replaced meanwhile"), err)
+	}
+	return fresh.makeReplica()
+}
+
+func (s Standby) awaitCopy(ctx context.Context, progress func(done, total int64)) error {
+	began := time.Now()
+	for advanced, most := began, int64(0); time.Since(advanced) < copyTimeout; wait.For(ctx, pollPause(began)) {
+		r, launched, err := s.m.copies.Launched(ctx, s.In)
+		output, outputErr := s.m.copies.Output(ctx, s.In)
+		output = slices.DeleteFunc(output, func(line string) bool {
+			var done, total int64
+			_, err := fmt.Sscanf(line, "%d/%d kB", &done, &total)
+			if err == nil && done > most {
+				advanced, most = time.Now(), done
+				progress(done<<10, total<<10)
+			}
+			return err == nil
+		})
+		switch err = cmp.Or(ctx.Err(), err, outputErr); {
+		case err != nil:
+			return err
+		case !launched:
+			return errors.New("it ended with the keeper")
+		case r.Exit == nil:
+		case r.Exit.Status() == 0:
+			return nil
+		default:
+			return fmt.Errorf("%v: %s", r.Exit, strings.Join(output, "; "))
+		}
+	}
+	return fmt.Errorf("no progress for %v", copyTimeout)
+}

@@ -1,0 +1,158 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// The files in PGDATA that give it a Role.
+const (
+	standbySignal = "standby.signal"
+	promotingFile = "isonomia_promoting"
+)
+
+// demotedFile names the State from which on the data were a replica's.
+const demotedFile = "demoted"
+
+// Role is what the data on a node were used for last.
+type Role int
+
+// The roles. Data are Promoting from the start of a promotion until the primary has answered.
+const (
+	NoData Role = iota
+	Primary
+	Replica
+	Promoting
+)
+
+// Role returns that of the data.
+func (l Layout) Role() (Role, error) {
+	for _, sign := range []struct {
+		file string
+		role Role
+	}{{promotingFile, Promoting}, {standbySignal, Replica}, {versionFile, Primary}} {
+		if _, err := os.Lstat(filepath.Join(l.Data(), sign.file)); !errors.Is(err, fs.ErrNotExist) {
+			return sign.role, err
+		}
+	}
+	return NoData, nil
+}
+
+// Demote makes the stopped data a replica's. rule is from a State in which another node is the primary.
+func (s Server) Demote(rule state.CommitRule) error {
+	if err := s.noteDemotion(rule); err != nil {
+		return err
+	}
+	return s.makeReplica()
+}
+
+func (s Server) noteDemotion(rule state.CommitRule) error {
+	return cmp.Or(s.MakeDirs(), s.WriteConf(demotedFile, fmt.Sprintf(ruleHeader, rule.Epoch, rule.Index)))
+}
+
+// makeReplica also drops the replication slots, which would keep WAL for clients that never come.
+func (s Server) makeReplica() error {
+	const slotsDir = "pg_replslot"
+	root, err := os.OpenRoot(s.Data())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	slots, err := fs.ReadDir(root.FS(), slotsDir)
+	for _, slot := range slots {
+		name := filepath.Join(slotsDir, slot.Name())
+		err = errors.Join(err, root.Rename(name, name+".tmp")) // PostgreSQL deletes those at its start
+	}
+	if err != nil {
+		return err
+	}
+	return s.WriteData(standbySignal, "")
+}
+
+func (l Layout) removeDurably(name string) error {
+	return cmp.Or(l.removeData(name), durable.SyncDir(l.Data()))
+}
+
+// Position is a place in the WAL, in bytes: a log sequence number. 0 = none.
+type Position uint64
+
+// parsePosition reads the form 16/B374D848.
+func parsePosition(text string) Position {
+	high, low, _ := strings.Cut(text, "/")
+	h, errHigh := strconv.ParseUint(high, 16, 32)
+	l, errLow := strconv.ParseUint(low, 16, 32)
+	if errHigh != nil || errLow != nil {
+		return 0
+	}
+	return Position(h<<32 | l)
+}
+
+// parseForks reads a timeline's history file. It returns where each earlier timeline was left.
+func parseForks(history string) map[uint32]Position {
+	forks := map[uint32]Position{}
+	for line := range strings.Lines(history) {
+		if f := strings.Fields(line); len(f) >= 2 && parsePosition(f[1]) != 0 {
+			if timeline, err := strconv.ParseUint(f[0], 10, 32); err == nil {
+				forks[uint32(timeline)] = parsePosition(f[1])
+			}
+		}
+	}
+	return forks
+}
+
+// walExtent returns the newest timeline of the WAL segments in PGDATA, and where the oldest segment begins.
+func (l Layout) walExtent() (timeline uint32, oldest Position, err error) {
+	entries, err := os.ReadDir(filepath.Join(l.Data(), walDir))
+	for _, e := range entries {
+		if g, ok := parseSegment(e.Name()); ok {
+			begins := Position(g.number * segmentSize)
+			timeline, oldest = max(timeline, g.timeline), min(cmp.Or(oldest, begins), begins)
+		}
+	}
+	return timeline, oldest, err
+}
+
+// Checkpoint is the last checkpoint of the data, or the last restartpoint of a standby.
+type Checkpoint struct {
+	Position Position // at which its record begins
+	Timeline uint32
+	Shutdown bool // it is the last record of a primary that was shut down
+}
+
+// controlFields returns the output of pg_controldata, by label.
+func (s Server) controlFields(ctx context.Context) (map[string]string, error) {
+	c := s.Command("pg_controldata", "--pgdata="+s.Data())
+	c.Timeout, c.View.Sockets = runner.DefaultTimeout, nil
+	out, err := runner.Output(ctx, c)
+	fields := map[string]string{}
+	for line := range strings.Lines(out) {
+		label, value, _ := strings.Cut(line, ":")
+		fields[label] = strings.TrimSpace(value)
+	}
+	return fields, err
+}
+
+// LastCheckpoint reads the control file.
+func (s Server) LastCheckpoint(ctx context.Context) (Checkpoint, error) {
+	fields, err := s.controlFields(ctx)
+	if err != nil {
+		return Checkpoint{}, err
+	}
+	timeline, err := strconv.ParseUint(fields["Latest checkpoint's TimeLineID"], 10, 32)
+	c := Checkpoint{parsePosition(fields["Latest checkpoint location"]), uint32(timeline), fields["Database cluster state"] == "shut down"}
+	if err != nil || c.Position == 0 {
+		return Checkpoint{}, fmt.Errorf("the control file in %s names no checkpoint", s.Data())
+	}
+	return c, nil
+}

@@ -1,0 +1,39 @@
+package reconcile
+
+import "github.com/isonomia-mesh/isonomia/model/state"
+
+// ReplicatedServer returns the instance whose settings and address the standbys of a component go by: the primary that runs, or else
+// the next one. runs is false if the server is stopped or not deployed.
+func ReplicatedServer(s *state.State, component string) (server state.Instance, runs bool) {
+	system, service, _ := state.SplitCustodyKey(component)
+	primary, best := s.Replication.At(component).Primary, -1
+	for _, r := range s.ServiceInstances(system, service) {
+		if !r.Replicates || r.CustodyKey() != component || r.IsSaver() {
+			continue
+		}
+		rank := 0
+		for _, merit := range []bool{r.Node == primary, r.Phase.Alive(), !r.Obsolete} {
+			if rank *= 2; merit {
+				rank++
+			}
+		}
+		if rank > best {
+			server, best = r, rank
+		}
+		runs = runs || r.Phase.Alive() || !r.Obsolete && r.Halted == ""
+	}
+	return server, runs
+}
+
+// MayFollow reports whether a node may use its data for a replica. It may not while the custody could come to them in another way.
+func MayFollow(s *state.State, component, node string) bool {
+	held := s.Custody.At(component)
+	return held.Node != "" && held.Node != node && held.From != node && held.Attempt.From != node
+}
+
+// MaySwitchOver reports whether a server that moves to a node could do so by a switchover: it runs elsewhere, and keeps its data.
+func MaySwitchOver(s *state.State, component, to string) bool {
+	held := s.Custody.At(component)
+	server, _ := ReplicatedServer(s, component)
+	return MayFollow(s, component, to) && held.Wanted == "" && held.Next == "" && server.Node == held.Node && server.Phase == state.Active
+}

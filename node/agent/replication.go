@@ -1,0 +1,103 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/replication"
+)
+
+func (a *Agent) newReplication() *replication.Manager {
+	module, _ := a.modules.of(pgserver.Type).Module.(*pgserver.Module)
+	return replication.New(replication.Config{
+		Node: a.cfg.Node, Cluster: a.cfg.Replica, Module: module, Peers: a.cfg.Peers, Log: a.cfg.Log, Emit: a.cfg.Emit,
+		SoleVoter: func() bool { return a.cfg.SoleVoter != nil && a.cfg.SoleVoter() },
+		Booting:   func() bool { return a.quorum.get() == booting }, Offline: a.isOffline,
+		Layout: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepFormerPrimary,
+		AwaitRoutes: func(ctx context.Context, s *state.State) {
+			if a.cfg.Routes != nil {
+				a.cfg.Routes.Await(ctx, s)
+			}
+		},
+		BeforeSwitchover: func(context.Context, state.Instance) {},
+	})
+}
+
+// asReplica returns a server's instance as it would be on this node, after the checks of a start.
+func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Instance) (activate.Instance, error) {
+	r.Node, r.Spec.Host = i.cfg.Node, s.ListenHost(i.cfg.Node)
+	err := cmp.Or(i.readSecrets(ctx, s, r), i.checkRights(ctx, s, r))
+	if err == nil && !i.dir.server(r.CustodyKey()).Runs() {
+		err = i.parkFormer(ctx, s, r)
+	}
+	return i.of(s, r.InstanceSpec, 0), err
+}
+
+// keepFormerPrimary saves its data as a stray. A full catalogue must not cost the server its replica, if they are dispensable.
+func (a *Agent) keepFormerPrimary(ctx context.Context, r state.InstanceSpec, in activate.Instance, dispensable bool) error {
+	r.Node = a.cfg.Node
+	t, err := a.instances.target(r, in)
+	if err == nil {
+		err = a.Garbage.keepStray(ctx, a.cfg.Replica.State(), t)
+	}
+	if refused := new(state.ResultError); dispensable && errors.As(err, &refused) && refused.Result.Code == state.ErrLimit {
+		a.cfg.emit("replica", r, "the former primary's data are not kept: %v", refused)
+		return nil
+	}
+	return err
+}
+
+// asPrimary runs work on the data of an instance. If that is a server, the loop of its replica is kept away meanwhile.
+func (i *instances) asPrimary(r state.InstanceSpec, work func() error) error {
+	if !r.Replicates {
+		return work()
+	}
+	defer i.replication.Exclude(r.CustodyKey())()
+	s := i.cfg.Replica.State()
+	if slices.Contains(s.Replication.At(r.CustodyKey()).Nodes(), i.cfg.Node) && reconcile.MayFollow(s, r.CustodyKey(), i.cfg.Node) {
+		return fmt.Errorf("%s has become a replica of %s", i.cfg.Name, r.Service)
+	}
+	return work()
+}
+
+// stopStandby ends the standby on data that are about to be saved or replaced.
+func (i *instances) stopStandby(ctx context.Context, r state.InstanceSpec) error {
+	if !r.Replicates {
+		return nil
+	}
+	return i.asPrimary(r, func() error { return i.replication.StopStandby(ctx, r.CustodyKey()) })
+}
+
+// awaitReplica is the warm copy of a server that moves here.
+func (a *Agent) awaitReplica(ctx context.Context, r state.Instance) error {
+	if err := a.Replication.AwaitSync(ctx, r.CustodyKey()); err != nil {
+		return stays{err} // the replica has had its tries
+	}
+	return nil
+}
+
+// switchOver hands the data of a stopped server to a replica. It reports false if they need a final snapshot instead.
+func (a *Agent) switchOver(ctx context.Context, s *state.State, r state.Instance) bool {
+	in := a.instances.of(s, r.InstanceSpec, r.Claim)
+	to := a.Replication.Successor(ctx, r, in)
+	if to == "" {
+		return false
+	}
+	a.own.forgetFailure(r.Key)
+	a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Saved, Claim: r.Claim, Switchover: to})
+	a.Replication.HandedOver(ctx, r.CustodyKey(), in, to)
+	return true
+}
+
+// isReplica reports whether an instance's data are only a copy of a primary's.
+func isReplica(in activate.Instance) bool {
+	role, err := pgserver.Layout(in.StateDir).Role()
+	return in.Type == pgserver.Type && err == nil && role == pgserver.Replica
+}

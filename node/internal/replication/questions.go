@@ -1,0 +1,89 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/peer"
+)
+
+const (
+	checkpointTimeout = 10 * time.Minute
+	// ghostAge is the age from which a session cannot be one that a replica has opened after it said that it has none.
+	ghostAge = 2 * time.Second
+)
+
+type questionKind string
+
+// A replica asks its primary all but the last.
+const (
+	askOffer      questionKind = "offer"
+	askSize       questionKind = "size"
+	askCheckpoint questionKind = "checkpoint"
+	askSwitchover questionKind = "switchover" // get ready for one, and write a checkpoint
+	askConfirm    questionKind = "confirm"    // has the replica got the record of the shutdown?
+)
+
+// Question is the body of POST /replication, between the nodes of a server.
+type Question struct {
+	Kind      questionKind      `json:"kind"`
+	Component string            `json:"component"`
+	Detached  bool              `json:"detached,omitempty"` // the replica has no connection
+	Lineage   string            `json:"lineage,omitempty"`
+	Shutdown  pgserver.Position `json:"shutdown,omitempty"`
+}
+
+// Answer has the field that a Question asks for.
+type Answer struct {
+	Offer      pgserver.Offer    `json:"offer,omitzero"`
+	Size       int64             `json:"size,omitempty"`
+	Checkpoint pgserver.Position `json:"checkpoint,omitempty"`
+}
+
+func (m *Manager) ask(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return peer.Ask[Answer](ctx, m.cfg.Peers, node, http.MethodPost, "/replication", q)
+}
+
+// Answer answers the question of a node.
+func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer, err error) {
+	s, primary, replica := m.cfg.Cluster.State(), m.cfg.Node, from
+	if q.Kind == askConfirm {
+		primary, replica = replica, primary
+	}
+	all := s.Replication.At(q.Component)
+	if _, named := all.Replica(replica); !named || all.Primary != primary {
+		return a, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s has no replica of %.200q on %s", s.NodeName(replica), q.Component, s.NodeName(primary))}
+	}
+	if q.Kind == askConfirm {
+		return a, m.confirm(ctx, s, q)
+	}
+	c, err := m.cfg.Layout(q.Component).Senders(ctx, pgserver.Primary)
+	if err != nil {
+		return a, err
+	}
+	defer c.Close()
+	switch q.Kind {
+	case askOffer:
+		if a.Offer, err = c.Admit(ctx, from); err == nil && q.Detached {
+			err = c.Disconnect(ctx, from, ghostAge)
+		}
+	case askSize:
+		a.Size, err = c.Size(ctx)
+	case askSwitchover:
+		server, _ := reconcile.ReplicatedServer(s, q.Component)
+		m.cfg.BeforeSwitchover(ctx, server)
+		fallthrough
+	case askCheckpoint:
+		a.Checkpoint, err = c.Checkpoint(ctx)
+	default:
+		err = fmt.Errorf("unknown question %.20q", q.Kind)
+	}
+	return a, err
+}

@@ -1,0 +1,292 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	// streamingPoll leaves the time to restart a dead standby before the primary gives it up.
+	streamingPoll = 2 * time.Second
+	// maxFailures is how often in a row a standby may die, or a copy fail, before that is a problem.
+	maxFailures = 3
+	// copyPause bounds the pause after failed copies, each of which loads the primary.
+	copyPause = 30 * time.Second
+)
+
+// replica is the loop that keeps a standby. It works in passes, each by one State.
+type replica struct {
+	loop
+	// Guarded by mu:
+	task       task               // of the pass under way
+	cancel     context.CancelFunc // ends that pass
+	clone      Clone
+	unanswered time.Time // since when the primary has made no offer; zero: it has
+	slotless   bool      // the standby is known to have no slots
+
+	port    int // on which the standby has answered
+	problem string
+	due     time.Time // since when a promotion is
+	trouble trouble
+}
+
+// trouble is what has happened since the standby last streamed from this primary.
+type trouble struct {
+	since            time.Time
+	deaths, failures int // of the standby; of copies
+	copyAfter        time.Time
+	saved            bool // as a stray
+	rewound, cloned  bool
+	position         pgserver.Position
+	advanced         time.Time // when that last changed, or the primary did not answer
+}
+
+// task is what State asks of a replica's node. A pass ends when it changes.
+type task struct {
+	primary, timeline string
+	named, runs       bool
+}
+
+func (r *replica) taskIn(s *state.State) task {
+	all := s.Replication.At(r.component)
+	_, named := all.Replica(r.cfg.Node)
+	_, runs := reconcile.ReplicatedServer(s, r.component)
+	return task{all.Primary, all.Timeline, named, runs && reconcile.MayFollow(s, r.component, r.cfg.Node)}
+}
+
+// transient is an error that is no fault of this node.
+type transient struct{ error }
+
+func (r *replica) run(ctx context.Context) {
+	for ctx.Err() == nil && r.cfg.Booting() {
+		wait.For(ctx, busyPoll)
+	}
+	for ctx.Err() == nil && !r.pass(ctx) {
+		pause := streamingPoll
+		if since := cmp.Or(r.due, r.trouble.since); !since.IsZero() {
+			pause = min(max(time.Since(since)/5, busyPoll), streamingPoll)
+		}
+		wait.For(ctx, pause, r.wake)
+	}
+}
+
+// pass reports whether the loop is over. It reads State only when it has the data, so none from before this node's start as a primary.
+func (r *replica) pass(ctx context.Context) (over bool) {
+	defer r.Exclude(r.component)()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r.mu.Lock()
+	s := r.cfg.Cluster.State()
+	if now := r.taskIn(s); now != r.task {
+		r.task, r.trouble, r.problem, r.unanswered = now, trouble{}, "", time.Time{}
+	}
+	r.cancel = cancel
+	r.mu.Unlock()
+	if !r.task.named {
+		return r.retire(ctx, s)
+	}
+	err := r.keep(ctx, s)
+	switch {
+	case ctx.Err() != nil:
+		return false
+	case errors.As(err, &transient{}):
+		r.cfg.Log.Debug("keeping a replica", "server", r.component, "err", err)
+	case err != nil:
+		r.complain(err)
+	}
+	r.report(ctx)
+	return false
+}
+
+// complain keeps the first words for a problem. Figures in later ones would cost a log entry each.
+func (r *replica) complain(err error) {
+	text := fmt.Sprintf("%.500s", strings.ToValidUTF8(err.Error(), "?"))
+	if topic, _, _ := strings.Cut(text, ":"); !strings.HasPrefix(r.problem, topic) {
+		r.problem = text
+		r.cfg.Log.Warn("keeping a replica", "server", r.component, "err", err)
+	}
+}
+
+func (r *replica) report(ctx context.Context) {
+	me, named := r.cfg.Cluster.State().Replication.At(r.component).Replica(r.cfg.Node)
+	if named && (me.Port != r.port || me.Problem != r.problem) && !r.cfg.Offline() {
+		_ = r.propose(ctx, state.ReportReplica{Component: r.component, Node: r.cfg.Node, Port: r.port, Problem: r.problem}) // each pass tries
+	}
+}
+
+// retire stops a standby that State does not name. One that was promoted is left to the primary's start.
+func (r *replica) retire(ctx context.Context, s *state.State) (over bool) {
+	all := s.Replication.At(r.component)
+	if _, runs := reconcile.ReplicatedServer(s, r.component); runs && all.Promoting && all.Primary == r.cfg.Node {
+		return false
+	}
+	return !r.cfg.Offline() && r.stop(ctx) == nil // a journal may be older than the standby
+}
+
+func (r *replica) stop(ctx context.Context) error {
+	r.port = 0
+	return r.StopStandby(ctx, r.component)
+}
+
+// keep does the next thing for a replica that State names.
+func (r *replica) keep(ctx context.Context, s *state.State) error {
+	promote, delay, due := reconcile.Promotion(s, r.component, r.cfg.Node)
+	if r.due = cmp.Or(r.due, time.Now()); !due {
+		r.due = time.Time{}
+	}
+	if !r.task.runs && !due {
+		return r.stop(ctx)
+	}
+	standby, err := r.open(ctx, s, r.component)
+	if err != nil {
+		return cmp.Or(r.stop(ctx), err)
+	}
+	role, err := standby.Role()
+	if err != nil {
+		return err
+	}
+	r.trouble.since = cmp.Or(r.trouble.since, time.Now())
+	d := local{role: role}
+	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
+	switch major, _ := standby.DataMajor(); { // data without a version are cloned
+	case role != pgserver.Replica && me.Status != state.Async:
+		return r.withdraw(ctx, s)
+	case due && time.Since(r.due) >= delay:
+		return r.promote(ctx, s, standby, promote)
+	case !r.task.runs:
+		return nil
+	case role == pgserver.Replica && major == standby.Major:
+		if d.replay, err = r.follow(ctx, s, standby); d.replay.Streaming && r.streams(ctx, s, standby) {
+			return nil
+		}
+	}
+	mendErr := r.mend(ctx, s, standby, d)
+	if err != nil && (mendErr == nil || errors.As(mendErr, &transient{})) && r.trouble.deaths >= maxFailures {
+		return err
+	}
+	return mendErr
+}
+
+func (r *replica) upstream(s *state.State) pgserver.Upstream {
+	up := pgserver.Upstream{Node: r.cfg.Node}
+	if server, _ := reconcile.ReplicatedServer(s, r.component); server.Node == r.task.primary {
+		for _, port := range server.Spec.Ports {
+			up.Host, up.Port = s.AnnouncedHost(server.InstanceSpec), port
+		}
+	}
+	return up
+}
+
+// follow runs the standby, and returns what it says, if it answers.
+func (r *replica) follow(ctx context.Context, s *state.State, standby pgserver.Standby) (pgserver.Replay, error) {
+	r.cfg.AwaitRoutes(ctx, s)
+	port, err := standby.Follow(ctx, r.upstream(s))
+	if exited := new(activate.ExitedError); errors.As(err, &exited) {
+		err = fmt.Errorf("%v: %s", exited.Exit, strings.Join(exited.Output[max(0, len(exited.Output)-5):], "; "))
+	}
+	if err != nil {
+		r.port = 0
+		r.trouble.deaths++
+		return pgserver.Replay{}, fmt.Errorf("the standby does not run: %w", err)
+	}
+	replay, err := standby.Replay(ctx)
+	if r.port = port; err != nil {
+		r.port = 0
+	}
+	if replay.Paused { // the next start takes the primary's limits
+		return pgserver.Replay{}, r.stop(ctx)
+	}
+	return replay, nil
+}
+
+// streams notes that the standby has a connection. It reports whether the primary agrees that all is well.
+func (r *replica) streams(ctx context.Context, s *state.State, standby pgserver.Standby) bool {
+	var slotless bool
+	if r.locked(func() { slotless, r.unanswered = r.slotless, time.Time{} }); !slotless && r.due.IsZero() {
+		slotless = withSenders(ctx, standby.Layout, pgserver.Replica, func(ctx context.Context, c *pgserver.Senders) error { return c.Unreserve(ctx) }) == nil
+		r.locked(func() { r.slotless = slotless })
+	}
+	if me, _ := s.Replication.At(r.component).Replica(r.cfg.Node); me.Status == state.Async {
+		return false
+	}
+	r.trouble, r.problem = trouble{}, ""
+	return true
+}
+
+// withdraw stops the standby and takes it out of the record. The log accepts that only if s is up to date about this replica.
+func (r *replica) withdraw(ctx context.Context, s *state.State) error {
+	if err := r.stop(ctx); err != nil {
+		return err
+	}
+	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
+	if err := r.markAsync(ctx, r.component, me); err != nil {
+		return transient{err}
+	}
+	return nil
+}
+
+// promote ends the stream, and asks for the custody. If that is refused, a later pass streams again.
+func (r *replica) promote(ctx context.Context, s *state.State, standby pgserver.Standby, c state.Promote) error {
+	_, err := standby.LastCheckpoint(ctx)
+	if _, lineageErr := standby.Lineage(); cmp.Or(err, lineageErr) != nil { // it stays in the record: the cause may pass, and no other copy may be left
+		return fmt.Errorf("its data cannot be promoted: %w", cmp.Or(err, lineageErr))
+	}
+	if standby.Runs() {
+		r.reserve(ctx, s, r.component)
+		_, err := standby.Follow(ctx, pgserver.Upstream{Node: r.cfg.Node})
+		detached := func() bool {
+			replay, err := standby.Replay(ctx)
+			return err == nil && !replay.Streaming
+		}
+		if err != nil || !wait.Retry(ctx, time.Second, 10*time.Millisecond, detached) {
+			if err := r.stop(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	if err := r.propose(ctx, c); err != nil {
+		return transient{err}
+	}
+	return nil
+}
+
+// reserve has a standby that is about to be promoted keep the WAL for the other nodes. Without it, they may need a clone.
+func (m *Manager) reserve(ctx context.Context, s *state.State, component string) {
+	if s.PolicyOf(component).Replicas == 0 {
+		return
+	}
+	m.locked(func() {
+		if r := m.replicas[component]; r != nil {
+			r.slotless = false
+		}
+	})
+	all := s.Replication.At(component)
+	others := slices.DeleteFunc(append(all.Nodes(), all.Primary), func(node string) bool { return node == m.cfg.Node })
+	err := withSenders(ctx, m.cfg.Layout(component), pgserver.Replica, func(ctx context.Context, c *pgserver.Senders) error { return c.Reserve(ctx, others...) })
+	if err != nil {
+		m.cfg.Log.Info("keeping WAL for the other replicas", "server", component, "err", err)
+	}
+}
+
+// withSenders does brief work in a session of its own.
+func withSenders(ctx context.Context, l pgserver.Layout, role pgserver.Role, work func(context.Context, *pgserver.Senders) error) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	c, err := l.Senders(ctx, role)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return work(ctx, c)
+}
