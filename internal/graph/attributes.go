@@ -42,6 +42,11 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 	}
 	add("health check", healthText(m, s.Health))
 	add("state", stateTexts(s.State)...)
+	if p := s.State; p != nil && p.Replicas > 0 && p.Strict {
+		add("replicas", fmt.Sprint(p.Replicas), "strict")
+	} else if p != nil && p.Replicas > 0 {
+		add("replicas", fmt.Sprint(p.Replicas))
+	}
 	add("requires", each(s.Requires, types.Requirement.String)...)
 	add("resources", each(state.SortedKeys(s.Needs), func(name string) string { return name + " " + quantity.Format(name, s.Needs[name]) })...)
 	add("pinned to", m.Distribution.Pin[s.Name]...)

@@ -147,7 +147,8 @@ func (v view) mayRestart(id string) error {
 
 // harms are the problems that an upgrade must not add. Others, such as an unconfirmed key, a new release merely notices.
 var harms = []health.Code{health.NoQuorum, health.NodeDown, health.NodeUnreachable, health.NodeAway, health.NodeSick, health.NodeFaulty,
-	health.ServiceUnavailable, health.InstancesMissing, health.InstanceCrashing, health.InstanceUnhealthy, health.InstanceFailed, health.PortUnanswered}
+	health.ServiceUnavailable, health.InstancesMissing, health.InstanceCrashing, health.InstanceUnhealthy, health.InstanceFailed, health.PortUnanswered,
+	health.Unprotected, health.WritesBlocked, health.ReplicasMissing, health.ReplicaFailing}
 
 // well returns nil if a node is back with the offered version, and nothing is worse than before.
 func (v view) well(f Facts, before view) error {

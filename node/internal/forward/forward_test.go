@@ -235,6 +235,7 @@ func TestFencingAndRemovalResetConnections(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(a, b *node, r routing.Route){
 		"fenced":           func(a, b *node, _ routing.Route) { a.set(routing.Route{Fenced: []string{b.id}}, b) },
+		"knows its fence":  func(a, b *node, _ routing.Route) { b.set(routing.Route{Fenced: []string{b.id}}, a) },
 		"receiver removed": func(a, _ *node, r routing.Route) { a.set(r) },
 		"sender removed":   func(_, b *node, r routing.Route) { b.set(r) },
 	} {

@@ -66,12 +66,13 @@ export function NodePage({ overview, node }) {
         </div>
       `,
       h(Charts, { of: { node }, measures: ["cpu", "memory", "disk"] }),
-      (instances.length > 0 || replicas.length === 0) && section(
-        "Instances",
-        instances.length > 0
-          ? h(Instances, { instances, namedBy: "Service" })
-          : empty("box", "Nothing runs here", "No system that you may see has an instance on this node."),
-      ),
+      (instances.length > 0 || replicas.length === 0) &&
+        section(
+          "Instances",
+          instances.length > 0
+            ? h(Instances, { instances, namedBy: "Service" })
+            : empty("box", "Nothing runs here", "No system that you may see has an instance on this node."),
+        ),
       replicaSection({ replicas, namedBy: "Service" }),
       status === "alive" && h(IfItFails, { node, instances }),
       section("Machine", details(member)),

@@ -24,7 +24,9 @@ export function Services({ status: { system, services, instances, replicas = [] 
   const nodes = (service) => [...new Set(placed.get(service)?.map(({ node }) => node))].join(", ");
   /** @param {string} name */
   const standbys = (name) =>
-    replicas.filter(({ service }) => service === name).map(({ node, status }) => html`<p class="muted note">replica on ${node}: ${status}</p>`);
+    replicas
+      .filter(({ service }) => service === name)
+      .map(({ node, status }) => html`<p class="muted note">replica on ${node}: ${status}</p>`);
   const rows = urgentFirst(
     services.filter(({ name, condition, shown_phase }) => matches(search, name, condition, shown_phase, nodes(name))),
   );

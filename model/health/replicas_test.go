@@ -1,0 +1,54 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+func TestReplicaProblems(t *testing.T) {
+	t.Parallel()
+	const one, strict = "replicas = 1", "replicas = 1\nstrict = true"
+	later := func(s *scene) { s.seen.Now = s.seen.Now.Add(time.Hour) }
+	syncedUntil := func(down string) func(*scene) { return func(s *scene) { s.Sync("n2"); s.Down(down) } }
+	for name, k := range map[string]struct {
+		model  string
+		happen func(*scene)
+		want   string
+	}{
+		"just deployed": {one, func(*scene) {}, ""},
+		"none wanted":   {"", later, ""},
+		"in sync":       {one, func(s *scene) { s.Sync("n2"); later(s) }, ""},
+		"slow":          {one, later, "unprotected: on n2 it is not in sync yet"},
+		"one of two":    {"replicas = 2", syncedUntil("n3"), "replicas_missing: n3 is down"},
+		"few nodes":     {"replicas = 3", func(s *scene) { s.Sync("n2"); s.Sync("n3") }, "replicas_missing: it needs 4 nodes, and the cluster has 3"},
+		"replica dead":  {one, syncedUntil("n2"), "unprotected: n2 is down"},
+		"strict":        {strict, syncedUntil("n2"), "writes_blocked: n2 is down"},
+		"only its agent dead": {strict, func(s *scene) {
+			syncedUntil("n2")(s)
+			s.seen.Lags = map[string]Lags{modeltest.Server: {"id-n2": {Streaming: true}}}
+		}, "unprotected: n2 is down"},
+		"disk full": {one, func(s *scene) { s.Must(state.ReportReplica{Component: modeltest.Server, Node: "id-n2", Problem: "no space"}) },
+			"unprotected: on n2 it fails, replica_failing: no space"},
+		"failover":  {one, syncedUntil("n1"), ""},
+		"too early": {one, func(s *scene) { s.Down("n1") }, "failover_blocked: no replica is in sync"},
+		"never": {one + "\nstate { take_over = \"never\" }", syncedUntil("n1"),
+			"failover_blocked: the replica on n2 is in sync, but the model leaves its promotion to you"},
+	} {
+		s := &scene{modeltest.NewReplicated(t, k.model), Observations{Now: modeltest.Epoch, Leader: "id-n3", Systems: map[string]Wanted{"default": {}}}}
+		k.happen(s)
+		var found []string
+		for _, p := range Problems(s.S, s.seen) {
+			if _, why, _ := strings.Cut(p.Message, ": "); slices.Contains([]Code{Unprotected, WritesBlocked, ReplicasMissing, ReplicaFailing, FailoverBlocked}, p.Code) {
+				found = append(found, string(p.Code)+": "+why)
+			}
+		}
+		if got := strings.Join(found, ", "); got != k.want {
+			t.Errorf("%s: %q, want %q", name, got, k.want)
+		}
+	}
+}

@@ -1,0 +1,22 @@
+package server
+
+import (
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// replicaObstacles says why further nodes have no replicas. That takes the model, so it is only for servers that lack nodes.
+func replicaObstacles(s *state.State) map[string][]string {
+	found := map[string][]string{}
+	for component, all := range s.Replication.All() {
+		if len(all.Replicas) >= s.PolicyOf(component).Replicas {
+			continue
+		}
+		for _, o := range plan.ReplicaObstacles(ParseModel, s, component) {
+			if _, has := all.Replica(o.Node); !has && s.IsMember(o.Node) {
+				found[component] = append(found[component], s.NodeName(o.Node)+" can have none ("+o.Why+")")
+			}
+		}
+	}
+	return found
+}
