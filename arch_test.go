@@ -195,7 +195,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/secrets":         {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
 	"node/agent/data":      {[]string{"activate", "activate/runner", "model/state", "model/types", "snapshotstore", "snapshotstore/directory", "node/disk"}, nil},
 	"node/agent/reports":   {[]string{"model/state"}, nil},
-	"node/agent":           {[]string{"model/rights", "activate/...", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/internal/drill", "node/internal/replication", "node/internal/resolver", "node/internal/sandbox", "node/internal/usage", "snapshotstore", "node/api", "node/disk", "node/peer"}, nil},
+	"node/agent":           {[]string{"model/rights", "activate/...", "model/health", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent/data", "node/agent/reports", "node/internal/drill", "node/internal/replication", "node/internal/resolver", "node/internal/sandbox", "node/internal/usage", "snapshotstore", "node/api", "node/disk", "node/peer"}, nil},
 	"node/server":          {[]string{"activate/confine", "activate/keeper/...", "activate/runner", "mesh", "model/...", "node/...", "raftfsm", "raftfsm/codec", "snapshotstore"}, []string{"golang.org/x/sync", "github.com/fxamacker/cbor", "github.com/prometheus/client_golang"}},
 
 	"node/client":      {[]string{"cli/login", "cli/pack", "cli/source", "cli/words", "model/config", "model/image", "model/state", "model/types", "node/api", "snapshotstore/tree"}, nil},

@@ -380,6 +380,7 @@ func (a *Agent) Observed() map[string]Observation {
 	s, leases := a.cfg.Replica.State(), a.leased()
 	all := a.own.observed(s)
 	a.schedule.tellFailures(s, all)
+	a.tellLags(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
 			ob.Trouble = a.lease.lacking()
