@@ -14,8 +14,8 @@ const postgresPrograms = "/usr/lib/postgresql/*/bin/initdb"
 // carriedClient is a database and a process that has its URLs.
 const carriedClient = `
 service "db" {
-  type = "postgresql-database"
-  pkg  = "./db"
+  type    = "postgresql-database"
+  package = "./db"
 }
 service "client" {
   type       = "process"
@@ -192,7 +192,7 @@ func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 	}
 	r = n.DeployDir(carriedModel(t, upgraded))
 	deployed(t, r)
-	if addItem(t, n, 1002); major() != newer || !strings.Contains(r.Stdout+r.Stderr, `database "db"`) {
+	if addItem(t, n, 1002); major() != newer || !strings.Contains(cli(t, n, "events").Stdout, `database "db"`) {
 		t.Errorf("version %s after %+v", major(), r)
 	}
 	if r := n.DeployDir(carriedModel(t, carrierService("version = "+older)+carriedClient)); r.Code == 0 {
