@@ -184,6 +184,11 @@ compose-apps: TOOLS += dockerd:docker.io
 compose-apps: deps docker-compose ## three Compose applications beside Docker; then an update, drains, power cuts and a recovery
 	ISONOMIA_SOAK=1 go test -timeout 1h -v -run TestComposeApps $(TESTFLAGS) ./testcluster
 
+bench: TOOLS += patroni:patroni etcd:etcd-server $(PYTHON)/etcd:python3-etcd
+.PHONY: failovers
+failovers: deps ## PostgreSQL with replicas through 100 rounds of faults, a lost quorum, dead agents and a full disk
+	ISONOMIA_SOAK=1 SERVERS_DIR=$(SERVERS_DIR) go test -timeout 2h -v -run '^TestFailover' $(TESTFLAGS) ./testcluster
+
 soak: h2spec
 h2spec: ## check the HTTP/2 of the ingress with h2spec
 	GOBIN="$(CURDIR)/bin/tools" go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
@@ -229,7 +234,7 @@ s3-servers: ## install SeaweedFS and rclone from conda-forge, for the long tests
 	  "ISONOMIA_TEST_S3_SERVERS=$$dir); tests that need them are skipped, and fail on CI"; fi
 
 soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86_64:qemu-system-x86
-soak: deps build twins machines servers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
+soak: deps build twins machines servers failovers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -v -run TestGoInstall ./internal/compat
 	ISONOMIA_SOAK=1 go test -timeout 1h ./internal/repository
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm

@@ -224,6 +224,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"cli":                       {[]string{"cli/...", "node", "node/client", "node/api", "node/build", "model/state", "model/config", "model/image", "model/quantity", "snapshotstore", "model/ids", "model/types"}, []string{"github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/term", "golang.org/x/sys/windows"}},
 	"testcluster":               {[]string{"node/api", "testcluster/..."}, []string{"golang.org/x/sys"}},
 	"testcluster/lineservice":   {nil, nil},
+	"testcluster/pgwriter":      {nil, []string{"github.com/lib/pq"}},
 	"testcluster/sqliteservice": {nil, []string{"modernc.org/sqlite"}},
 	// The idle cost is compared with this: raft and serf alone.
 	"testcluster/bare": {nil, []string{"github.com/hashicorp"}},

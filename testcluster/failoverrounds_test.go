@@ -1,0 +1,230 @@
+//go:build linux
+
+package testcluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+var failoverSetups = []failoverSetup{
+	{nodes: 3, replicas: 1},
+	{nodes: 3, replicas: 1, strict: true},
+	{nodes: 5, replicas: 2},
+	{nodes: 3, replicas: 2, strict: true},
+	{nodes: 3, replicas: 1, path: Path{RoundTrip: 60 * time.Millisecond, Jitter: 10 * time.Millisecond, Mbit: 100}},
+}
+
+// TestFailoverRounds_Long strikes a replicated PostgreSQL server under writes from all nodes, and calls verify after each round.
+// With ISONOMIA_SOAK, 100 rounds are spread over all setups.
+func TestFailoverRounds_Long(t *testing.T) {
+	Require(t)
+	t.Parallel()
+	setups, usual := failoverSetups[:1], "3"
+	if os.Getenv("ISONOMIA_SOAK") != "" {
+		setups, usual = failoverSetups, "100"
+	}
+	rounds, roundsErr := strconv.Atoi(cmp.Or(os.Getenv("ISONOMIA_SOAK_ROUNDS"), usual))
+	seed, seedErr := strconv.ParseUint(cmp.Or(os.Getenv("ISONOMIA_TEST_SEED"), fmt.Sprint(rand.Uint32())), 10, 64)
+	chosen, err := regexp.Compile(os.Getenv("ISONOMIA_FAILOVER_FAULTS"))
+	succeeded(t, roundsErr, seedErr, err)
+	names := slices.DeleteFunc(sorted(failoverFaults), func(name string) bool { return !chosen.MatchString(name) })
+	if len(names) == 0 {
+		t.Fatalf("ISONOMIA_FAILOVER_FAULTS matches none of %q", sorted(failoverFaults))
+	}
+	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
+	var clusters sync.WaitGroup // they mostly wait, so -parallel shall not limit them
+	for i, setup := range setups {
+		clusters.Go(func() {
+			t.Run(setup.String(), func(t *testing.T) {
+				l := startFailoverLab(t, setup)
+				order := rand.New(rand.NewPCG(seed+1, uint64(i))).Perm(len(names))
+				for round := i; round < rounds; round += len(setups) {
+					r := failoverRound{failoverLab: l, random: rand.New(rand.NewPCG(seed, uint64(round)))}
+					r.run(round, names[order[round/len(setups)%len(names)]])
+				}
+				t.Logf("%d commits were acknowledged, by %d servers in turn", len(l.history().acknowledged()), len(l.history().servers()))
+			})
+		})
+	}
+	clusters.Wait()
+}
+
+// failoverFaults return while their faults last.
+var failoverFaults = map[string]func(*failoverRound){
+	"power-off":    func(r *failoverRound) { r.powerOff(r.primary); r.survive() },
+	"pause":        func(r *failoverRound) { r.pause(r.primary); r.survive() },
+	"alone":        func(r *failoverRound) { r.isolate(r.primary); r.survive() },
+	"agent-killed": func(r *failoverRound) { r.killAgent(r.primary); r.linger(2 * fenceTime); r.survive() },
+	"minority": func(r *failoverRound) { // of three nodes, that is the primary alone
+		r.isolate(append(r.draw(r.except(r.primary))[:r.setup.nodes/2-1], r.primary)...)
+		r.survive()
+	},
+	"cut-from-replicas": func(r *failoverRound) {
+		for _, n := range r.replicas {
+			r.c.Cut(r.primary, n)
+		}
+		r.note("cut from its replicas", r.c.Heal, r.primary)
+		r.awaitWrites(r.c.Nodes()...)
+	},
+	"brief":   func(r *failoverRound) { r.strike(r.primary); r.linger(fenceTime + time.Second) },
+	"replica": func(r *failoverRound) { r.strike(r.draw(r.replicas)[0]); r.survive() },
+	"lagging-replica": func(r *failoverRound) { // it returns when the primary has died, and must not take its place
+		r.isolate(r.replicas[0])
+		r.survive()
+		r.powerOff(r.primary)
+		r.c.Heal()
+		time.Sleep(fenceTime)
+		r.linger(fenceTime / 2)
+	},
+	"switchover": func(r *failoverRound) {
+		to := r.switchOver()
+		if r.awaitSync(); r.primary != to {
+			r.t.Fatalf("the primary is on %s, not on %s", r.primary.Name, to.Name)
+		}
+	},
+	"during-switchover": func(r *failoverRound) {
+		to := r.switchOver("--no-wait")
+		r.linger(time.Second)
+		r.strike(r.draw([]*Node{r.primary, to})[0])
+		r.linger(2 * fenceTime)
+	},
+	"before-promotion": func(r *failoverRound) {
+		r.fell(r.primary)
+		r.linger(fenceTime)
+		r.strike(r.draw(r.except(r.primary))[0])
+		r.linger(fenceTime)
+	},
+	"during-promotion": func(r *failoverRound) {
+		r.fell(r.primary)
+		heir := r.awaitHeir()
+		r.linger(time.Second / 2)
+		r.strike(heir)
+		r.repairs[0]() // the former primary returns first
+		r.linger(2 * fenceTime)
+	},
+}
+
+// fenceTime is roughly how long after its death a primary is replaced. It scales the lengths of faults.
+const fenceTime = 10 * time.Second
+
+// failoverRound has the faults of one round.
+type failoverRound struct {
+	*failoverLab
+	random     *rand.Rand
+	victims    []*Node
+	repairs    []func()
+	story      []string
+	pinned     bool
+	partitions int // how many it has made
+}
+
+func (r *failoverRound) run(number int, fault string) {
+	began, was := time.Now(), r.primary
+	defer func() {
+		r.t.Logf("round %d at %s, %s (%s): primary %s, then %s; %.0f s", number, began.Format(time.TimeOnly), fault,
+			strings.Join(r.story, ", "), was.Name, r.primary.Name, time.Since(began).Seconds())
+	}()
+	failoverFaults[fault](r)
+	for _, repair := range r.repairs {
+		repair()
+	}
+	if r.pinned { // or else the primary would return there after each failover
+		r.verify()
+		r.deploy(nil)
+	}
+	r.verify()
+}
+
+func (r *failoverRound) note(what string, repair func(), victims ...*Node) {
+	r.victims, r.repairs = append(r.victims, victims...), append(r.repairs, sync.OnceFunc(repair))
+	for _, n := range victims {
+		r.story = append(r.story, n.Name+" "+what)
+	}
+}
+
+func (r *failoverRound) powerOff(n *Node) { n.PowerOff(); r.note(faultPowerOff, n.PowerOn, n) }
+
+func (r *failoverRound) pause(n *Node) { n.Freeze(); r.note("paused", n.Thaw, n) }
+
+func (r *failoverRound) killAgent(n *Node) { n.KillAgent(); r.note(faultAgentKilled, n.Revive, n) }
+
+// isolate replaces an earlier partition, whose repair then does nothing.
+func (r *failoverRound) isolate(nodes ...*Node) {
+	r.c.Partition(nodes, r.except(nodes...))
+	r.partitions++
+	own := r.partitions
+	r.note("cut off", func() {
+		if r.partitions == own {
+			r.c.Heal()
+		}
+	}, nodes...)
+}
+
+// fell takes a whole node away, in a random way.
+func (r *failoverRound) fell(n *Node) {
+	ways := []func(*Node){r.powerOff, r.pause, func(n *Node) { r.isolate(n) }}
+	ways[r.random.IntN(len(ways))](n)
+}
+
+// strike is fell, or kills only the agent.
+func (r *failoverRound) strike(n *Node) {
+	if r.random.IntN(4) == 0 {
+		r.killAgent(n)
+	} else {
+		r.fell(n)
+	}
+}
+
+func (r *failoverRound) switchOver(args ...string) *Node {
+	to := r.draw(r.except(r.primary))[0]
+	r.story, r.pinned = append(r.story, "move to "+to.Name), true
+	r.deploy(to, args...)
+	return to
+}
+
+func (r *failoverRound) draw(nodes []*Node) []*Node {
+	return slices.DeleteFunc(shuffled(r.c, r.random), func(n *Node) bool { return !slices.Contains(nodes, n) })
+}
+
+// linger lets the faults last for a random time.
+func (r *failoverRound) linger(most time.Duration) {
+	d := time.Duration(r.random.Int64N(int64(most))).Round(time.Millisecond)
+	r.story = append(r.story, d.String())
+	time.Sleep(d)
+}
+
+// survive waits until all nodes without a fault write again.
+func (r *failoverRound) survive() {
+	r.t.Helper()
+	began := time.Now()
+	r.awaitWrites(r.except(r.victims...)...)
+	r.story = append(r.story, fmt.Sprintf("writes after %.0f s", time.Since(began).Seconds()))
+}
+
+// awaitHeir returns a replica as soon as the log has promoted it.
+func (l *failoverLab) awaitHeir() (heir *Node) {
+	l.t.Helper()
+	Await(l.t, "a promotion", failoverTimeout, func() error {
+		s, err := l.replicas[0].Status()
+		for _, heir = range l.replicas {
+			if !slices.ContainsFunc(s.Replicas, func(r api.Replica) bool { return r.Node == heir.Name }) {
+				return err
+			}
+		}
+		return errors.New("all are still replicas")
+	})
+	return heir
+}

@@ -1,0 +1,94 @@
+// Command pgwriter is a test service that commits numbered rows to PostgreSQL, and reports each acknowledged one out of band.
+//
+// One session keeps its connection, and pauses for $PAUSE_KEPT between commits. Another connects for each commit, and pauses
+// for $PAUSE_NEW. Both use $DATABASE_URL. Neither has a timeout, so a connection that hangs for ever fails the test.
+// The outcome of each attempt is posted to $REPORT_URL before the session's next attempt begins.
+package main
+
+import (
+	"bytes"
+	"crypto/rand"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"log"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/lib/pq"
+)
+
+const (
+	create = `CREATE TABLE IF NOT EXISTS commits (session text, number int, at timestamptz DEFAULT clock_timestamp(), PRIMARY KEY (session, number))`
+	// A server names itself by its timeline and the time of its start.
+	insert = `INSERT INTO commits VALUES ($1, $2) RETURNING left(pg_walfile_name(pg_current_wal_insert_lsn()), 8) || ' ' || pg_postmaster_start_time()`
+
+	undefinedTable = "42P01"
+	reportPause    = 100 * time.Millisecond
+)
+
+// attempt has either Server or Failure.
+type attempt struct {
+	Node, Boot, Kind string
+	Number           int
+	Server, Failure  string
+}
+
+func main() {
+	node, hostErr := os.Hostname()
+	kept, keptErr := time.ParseDuration(os.Getenv("PAUSE_KEPT"))
+	fresh, freshErr := time.ParseDuration(os.Getenv("PAUSE_NEW"))
+	connector, err := pq.NewConnector(os.Getenv("DATABASE_URL"))
+	if err := errors.Join(hostErr, keptErr, freshErr, err); err != nil {
+		log.Fatal(err)
+	}
+	boot, unpooled := rand.Text()[:8], sql.OpenDB(connector)
+	unpooled.SetMaxIdleConns(0)
+	go write(unpooled, attempt{Node: node, Boot: boot, Kind: "new"}, fresh)
+	write(sql.OpenDB(connector), attempt{Node: node, Boot: boot, Kind: "kept"}, kept)
+}
+
+func write(db *sql.DB, session attempt, pause time.Duration) {
+	for ; ; time.Sleep(pause) {
+		session.Number++
+		a := session
+		server, err := commit(db, a)
+		if refusal, ok := errors.AsType[*pq.Error](err); ok && refusal.Code == undefinedTable {
+			_, creating := db.Exec(create)
+			err = errors.Join(err, creating)
+		}
+		if err == nil {
+			a.Server = server
+		} else {
+			a.Failure = err.Error()
+		}
+		for report(a) != nil {
+			time.Sleep(reportPause)
+		}
+	}
+}
+
+func commit(db *sql.DB, a attempt) (server string, err error) {
+	tx, err := db.Begin()
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = tx.Rollback() }() // fails after a commit
+	if err := tx.QueryRow(insert, a.Node+"/"+a.Boot+"/"+a.Kind, a.Number).Scan(&server); err != nil {
+		return "", err
+	}
+	return server, tx.Commit()
+}
+
+func report(a attempt) error {
+	body, err := json.Marshal(a)
+	if err != nil {
+		return err
+	}
+	answer, err := http.Post(os.Getenv("REPORT_URL"), "application/json", bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	return answer.Body.Close()
+}
