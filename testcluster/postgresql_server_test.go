@@ -133,7 +133,7 @@ func TestPostgreSQLReplacesScript_Long(t *testing.T) {
 	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
 	addItem(t, n, 1001)
 	wantCarried(t, n, "db")
-	deployed(t, cli(t, n, "rollback"))
+	deployed(t, cli(t, n, "rollback", "--yes"))
 	addItem(t, n, 1002)
 	deployed(t, cli(t, n, "gc", "--yes"))
 	addItem(t, n, 1003)
@@ -187,12 +187,12 @@ func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 	newer, _, _ := strings.Cut(strings.TrimPrefix(n.Exec(t.Context(), filepath.Join(testkit.Programs(), "postgres"), "-V").Stdout, "postgres (PostgreSQL) "), ".")
 	upgraded := carrierService(fmt.Sprintf("version = %s\nsettings = { postgresqlPrograms = %q }", newer, testkit.Programs())) + carriedClient
 	r := n.DeployDir(carriedModel(t, strings.Replace(upgraded, `"sleep"`, `"false"`, 1)))
-	if addItem(t, n, 1001); r.Code == 0 || major() != older {
+	if addItem(t, n, 1001); r.Code == 0 || major() != older || !strings.Contains(cli(t, n, "events").Stdout, `database "db"`) {
 		t.Fatalf("a failed upgrade has left version %s: %+v", major(), r)
 	}
 	r = n.DeployDir(carriedModel(t, upgraded))
 	deployed(t, r)
-	if addItem(t, n, 1002); major() != newer || !strings.Contains(cli(t, n, "events").Stdout, `database "db"`) {
+	if addItem(t, n, 1002); major() != newer {
 		t.Errorf("version %s after %+v", major(), r)
 	}
 	if r := n.DeployDir(carriedModel(t, carrierService("version = "+older)+carriedClient)); r.Code == 0 {

@@ -37,7 +37,7 @@ func TestCommitRuleIsNeverOlder(t *testing.T) {
 func TestPrepareRefuses_Long(t *testing.T) {
 	r := newRig(t)
 	r.must(r.Prepare(t.Context(), r.in), r.Create(t.Context(), r.in), r.Prepare(t.Context(), r.in))
-	for _, c := range [][3]string{{"work_mem", "lots", `invalid value for parameter "work_mem"`}, {"wrok_mem", "1MB", `unrecognized configuration parameter "wrok_mem"`},
+	for _, c := range [][3]string{{"work_mem", "lots", `its settings: invalid value for parameter "work_mem"`}, {"wrok_mem", "1MB", `unrecognized configuration parameter "wrok_mem"`},
 		{"include", "other.conf", "no such name"}, {"max_slot_wal_keep_size", "-1", "fill the disk"}, {"postgresqlVersion", "99", "programs of PostgreSQL 99"},
 		{"shared_preload_libraries", "absent", `"absent"`}, {"max_connections", "2", "max_connections"}} {
 		r.in.Settings = map[string]string{c[0]: c[1]}

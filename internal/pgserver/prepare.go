@@ -49,7 +49,7 @@ func (s Server) checkSettings(ctx context.Context) error {
 	err = runner.Run(ctx, c)
 	var said []string
 	if failed := new(runner.Error); errors.As(err, &failed) {
-		for _, m := range complaint.FindAllStringSubmatch(failed.Stderr, -1) {
+		for _, m := range complaint.FindAllStringSubmatch(strings.ReplaceAll(failed.Stderr, " | ", "\n"), -1) {
 			if !strings.Contains(m[1], dir) {
 				said = append(said, m[1])
 			}

@@ -84,9 +84,6 @@ func (s Server) convert(ctx context.Context, major int) error {
 type conversion struct{ from, to Server }
 
 func (c conversion) run(ctx context.Context) error {
-	if _, err := c.from.Ask(ctx, "SELECT pg_promote(true, $1) WHERE pg_is_in_recovery()", int(workTimeout.Seconds())); err != nil { // after a failover
-		return err
-	}
 	if prepared, err := c.from.Ask(ctx, "SELECT gid FROM pg_prepared_xacts LIMIT 1"); err != nil {
 		return err
 	} else if len(prepared) > 0 {
