@@ -126,6 +126,9 @@ func stateIsTrue(o Observation) (bad []string) {
 		return nil
 	}
 	alive := map[[2]string]bool{} // service, node
+	for _, r := range o.Status.Replicas {
+		alive[[2]string{r.Service, r.Node}] = true
+	}
 	for _, i := range o.instances() {
 		w, on := o.node(i.Node)
 		if slices.Contains(alivePhases, i.Phase) {

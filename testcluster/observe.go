@@ -103,6 +103,7 @@ func (c *Cluster) all(ctx context.Context, n *Node) (all Status, err error) {
 		}
 		if i > 0 {
 			s.Instances = append(all.Instances, s.Instances...)
+			s.Replicas = append(all.Replicas, s.Replicas...)
 			s.Settled = s.Settled && all.Settled
 		}
 		all = s
@@ -154,7 +155,9 @@ func litter(h *host, dir string, files *[]File) error {
 			return nil
 		}
 		socket := d.Type()&os.ModeSocket != 0
-		if socket || isTemporary(d.Name()) {
+		// A promoted PostgreSQL keeps the last segment of the former timeline under such a name.
+		lastSegment := filepath.Base(filepath.Dir(path)) == "pg_wal" && strings.HasSuffix(path, ".partial")
+		if socket || isTemporary(d.Name()) && !lastSegment {
 			*files = append(*files, File{Path: inside, Socket: socket})
 		}
 		return nil
@@ -174,7 +177,11 @@ func (w NodeWorld) Service(name string) (roots []Process) {
 		byPID[p.PID] = p
 	}
 	for _, p := range w.Processes {
-		if p.Service == name && !p.zombie() && byPID[p.PPID].Service != name && !byPID[p.PPID].isAgent() {
+		parent := byPID[p.PPID]
+		if parent.Service == "" && byPID[parent.PPID].Service == name { // PostgreSQL's children overwrite their environment with a title
+			continue
+		}
+		if p.Service == name && !p.zombie() && parent.Service != name && !parent.isAgent() {
 			roots = append(roots, p)
 		}
 	}
