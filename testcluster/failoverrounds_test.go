@@ -76,8 +76,10 @@ var failoverFaults = map[string]func(*failoverRound){
 		for _, n := range r.replicas {
 			r.c.Cut(r.primary, n)
 		}
-		r.note("cut from its replicas", r.c.Heal, r.primary)
-		r.awaitWrites(r.c.Nodes()...)
+		// Their writers' open connections wait for the repair, as direct ones would. New streams go through another node.
+		r.note("cut from the primary", r.c.Heal, r.replicas...)
+		r.survive()
+		r.awaitSync()
 	},
 	"brief":   func(r *failoverRound) { r.strike(r.primary); r.linger(fenceTime + time.Second) },
 	"replica": func(r *failoverRound) { r.strike(r.draw(r.replicas)[0]); r.survive() },
