@@ -72,6 +72,7 @@ type drain struct {
 	dryRun            bool
 	leave             bool // also take the node out of the cluster
 	timeout           time.Duration
+	staying           []string // says which replicas could not be replaced
 }
 
 func newDrainCommand(c *console) *cobra.Command {
@@ -135,6 +136,8 @@ func (d *drain) run(ctx context.Context, client *api.Client, node string) error 
 		d.sayf("Instances may be placed on %s again. Those that have left it stay where they are.", oneLine(node))
 	case d.noWait:
 		d.sayf("%s is drained from now on.", oneLine(node))
+	case len(d.staying) > 0:
+		d.sayf("No instance is left on %s, but %s.", oneLine(node), oneLine(strings.Join(d.staying, "; ")))
 	default:
 		d.sayf("Nothing is left on %s.", oneLine(node))
 	}
@@ -234,11 +237,12 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 func (d *drain) await(ctx context.Context, client *api.Client, node string, plans []api.Plan) error {
 	told, said := "", map[string]bool{}
 	for {
-		left, err := instancesOn(ctx, client, node, plans)
+		left, staying, err := instancesOn(ctx, client, node, plans)
 		if code := api.CodeOf(err); err != nil && code != api.CodeUnreachable && code != api.CodeNoQuorum {
 			return err
 		}
 		if err == nil && len(left) == 0 {
+			d.staying = staying
 			return nil
 		}
 		if now := strings.Join(left, ", "); err == nil {
@@ -256,12 +260,19 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 }
 
 // instancesOn returns the services on a node with their phases, sorted and without duplicates.
-func instancesOn(ctx context.Context, client *api.Client, node string, plans []api.Plan) ([]string, error) {
-	var left []string
+// staying describes the replicas there that cannot be replaced.
+func instancesOn(ctx context.Context, client *api.Client, node string, plans []api.Plan) (left, staying []string, err error) {
 	for _, p := range plans {
 		status, err := client.Status(ctx, p.System, false)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
+		}
+		for _, r := range status.DrainedReplicas {
+			if r.Node == node && r.Stays {
+				staying = append(staying, r.Message)
+			} else if r.Node == node {
+				left = append(left, r.Service+" (replica)")
+			}
 		}
 		for _, i := range status.Instances {
 			switch {
@@ -275,7 +286,7 @@ func instancesOn(ctx context.Context, client *api.Client, node string, plans []a
 		}
 	}
 	slices.Sort(left)
-	return slices.Compact(left), nil
+	return slices.Compact(left), staying, nil
 }
 
 func newRemoveCommand(c *console) *cobra.Command {

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -125,4 +126,26 @@ func (c *composer) followCarriers(r *state.InstanceSpec, deps []state.InstanceSp
 	}
 	slices.Sort(r.Follows)
 	return all
+}
+
+// ownSpec returns the spec of an instance without the settings that its carrier decides.
+func ownSpec(r state.InstanceSpec) state.Spec {
+	if r.Carrier != "" {
+		r.Spec.Settings = maps.Clone(r.Spec.Settings)
+		for _, name := range types.CarrierSettings() {
+			delete(r.Spec.Settings, name.String())
+		}
+	}
+	return r.Spec
+}
+
+// Endangers reports whether the data of used, which is r or a dependency, need a snapshot ahead of r's start. A client endangers
+// its database, not the whole server. A database that only restarts with its server endangers nothing.
+func Endangers(s *state.State, r, used state.InstanceSpec) bool {
+	if used.Key != r.Key {
+		return !used.Replicates
+	}
+	return r.Carrier == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
+		return old.Obsolete && program(ownSpec(old.InstanceSpec)) == program(ownSpec(r))
+	})
 }

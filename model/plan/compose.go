@@ -228,6 +228,9 @@ func (c *composer) checkTypes() {
 				}
 				continue
 			}
+			if was == types.PostgreSQLServer && !isManaged(s) {
+				continue // its files are apart from those of other types
+			}
 			way := fmt.Sprintf("isonomia undeploy %s --delete-state", s.Name)
 			if len(c.in.State.ServiceInstances(c.in.System, s.Name)) == 0 {
 				way = fmt.Sprintf("isonomia gc --service %s", s.Name)

@@ -58,7 +58,8 @@ func WantedHolders(s *state.State, snap state.Snapshot) []string {
 // Hosts reports whether a node has the state of a component, or is to have it.
 func Hosts(s *state.State, node, component string) bool {
 	system, service, container := state.SplitCustodyKey(component)
-	return s.Custody.At(component).Node == node ||
+	_, replicates := s.Replication.At(component).Replica(node)
+	return s.Custody.At(component).Node == node || replicates ||
 		slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Node == node && r.Container == container })
 }
 
@@ -76,6 +77,9 @@ func Garbage(s *state.State, node, system, service, container string) (why strin
 		if r.Node == node && r.Container == container {
 			return "", false
 		}
+	}
+	if _, replicates := s.Replication.At(state.CustodyKey(system, service, container)).Replica(node); replicates {
+		return "", false
 	}
 	c, held := s.Custody.Get(state.CustodyKey(system, service, container))
 	switch {

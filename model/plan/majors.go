@@ -85,8 +85,11 @@ func (in Compose) dataVersion(s *config.Service) int {
 	if tells(now) {
 		return majorOf(now)
 	}
-	if snap, _ := in.State.SnapshotByID(key, cmp.Or(held.Wanted, held.Snapshot)); snap.Server != "" {
-		return types.MajorVersion(snap.Server)
+	if snap, loads := in.State.SnapshotByID(key, cmp.Or(held.Wanted, held.Snapshot)); loads {
+		if snap.Server != "" {
+			return types.MajorVersion(snap.Server)
+		}
+		timeline = snap.Timeline
 	}
 	for g, kept := in.State.Generation(in.System, in.State.Systems.At(in.System).Generation); kept; g, kept = in.State.Generation(in.System, g.Number-1) {
 		if i := slices.IndexFunc(g.Gone, func(k string) bool { return tells(in.State.Specs.At(k)) }); i >= 0 {
@@ -186,4 +189,15 @@ func missingExtensions(s *state.State, major int, source, id string) []string {
 	theirs, _ := installation(s.Nodes.At(source), major)
 	own, _ := installation(s.Nodes.At(id), major)
 	return slices.DeleteFunc(theirs.Extensions, func(name string) bool { return slices.Contains(own.Extensions, name) })
+}
+
+// upgradedSince returns the components of the servers whose major version is no longer that of their instance among keys.
+func upgradedSince(s *state.State, keys []string) map[string]bool {
+	upgraded := map[string]bool{}
+	for _, k := range keys {
+		if r := s.Specs.At(k); r.Replicates && majorOf(r) != 0 && majorOf(newestOf(s, r.CustodyKey())) > majorOf(r) {
+			upgraded[r.CustodyKey()] = true
+		}
+	}
+	return upgraded
 }

@@ -222,8 +222,8 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			c.Action, c.Reasons = ActRestart, p.differences(s, *old, r, now, wanted)
 		default:
 			c.Action, c.From, c.Reasons = ActMove, old.Node, []string{p.whyLeft(s, old.Service, old.Node)}
-			if s.Custody.At(r.CustodyKey()).Node == old.Node && r.Managed {
-				c.Reasons = append(c.Reasons, "its state moves with it")
+			if how := describeMove(s, *old, r); how != "" {
+				c.Reasons = append(c.Reasons, how)
 			}
 			if old.Spec.Timeline != r.Spec.Timeline || s.Custody.At(r.CustodyKey()).TakingOver() {
 				c.Reasons = append(c.Reasons, p.describeTimeline(s, *old, r))
@@ -231,6 +231,9 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		}
 		if t := types.Of(r.Spec.Type); !paired && t.HasLogin() {
 			c.Reasons = append(c.Reasons, fmt.Sprintf("its database is called %q", t.Database(r.Service, r.Spec.Settings)))
+		}
+		if !paired && r.Replicates && majorOf(r) != 0 {
+			c.Reasons = append(c.Reasons, fmt.Sprintf("PostgreSQL %d", majorOf(r)))
 		}
 		p.Changes = append(p.Changes, c)
 	}
@@ -243,6 +246,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 			p.Changes = append(p.Changes, Change{Action: ActStop, Service: service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{why}})
 		}
 	}
+	p.tellReplicas(s, wanted)
 	slices.SortStableFunc(p.Changes, func(a, b Change) int {
 		if a.Service != b.Service {
 			return strings.Compare(a.Service, b.Service)
@@ -311,7 +315,13 @@ func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted 
 func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
 	var out []string
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	x, y := a.Spec, b.Spec
+	x, y := ownSpec(a), ownSpec(b)
+	switch {
+	case a.Carrier != b.Carrier && b.Managed:
+		return []string{describeMove(s, a, b)}
+	case a.Replicates != b.Replicates:
+		return []string{"its type changed to " + y.Type}
+	}
 	if x.Package != y.Package {
 		add("its package changed")
 	}
@@ -332,6 +342,10 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("file %s changed", k)
 	}
 	for _, k := range changedKeys(x.Settings, y.Settings) {
+		if b.Replicates && k == types.PostgreSQLVersion.String() {
+			add("its version changed to %s", y.Settings[k])
+			continue
+		}
 		add("setting %s changed", k)
 	}
 	for _, k := range changedKeys(x.Secrets, y.Secrets) {

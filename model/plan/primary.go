@@ -35,7 +35,7 @@ func (c *composer) followPrimaries() {
 		if !s.Replicates() || !c.in.State.Replication.Has(c.in.component(s)) {
 			continue
 		}
-		if primary := c.in.custodian(s); c.in.Prefer != nil && primary != "" {
+		if primary := c.in.custodian(s); c.in.Adapt && c.in.Prefer != nil && primary != "" {
 			for _, m := range c.placedWith(s) {
 				c.previous[m.Name] = []string{primary}
 			}

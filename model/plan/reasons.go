@@ -15,7 +15,9 @@ import (
 func PlacementReasons(s *state.State, in state.Intent, m *config.Model) map[string][]string {
 	c := composeParsed(s, in, m).composer()
 	c.recall()
+	c.chooseVersions()
 	c.bind()
+	c.followPrimaries()
 	reasons, common := map[string][]string{}, c.commonNodes()
 	for r := range s.SystemRefs(in.System) {
 		service := c.named[r.Service]

@@ -67,7 +67,7 @@ func (l *layout) poseReplicas() {
 				held := min(server.Needs[name], max(l.capacity(id, name)-taken[id][name], 0))
 				l.problem.Nodes[l.index[id]].Used[d] += held
 				if own && held > 0 {
-					l.demandOn(l.unitOf[server.Service], id)[d] -= held
+					l.lowerDemand(l.unitOf[server.Service], l.index[id], d, held)
 				}
 			}
 			taken.add(id, server.Needs)
@@ -75,11 +75,12 @@ func (l *layout) poseReplicas() {
 	}
 }
 
-// demandOn returns what unit i needs on one node, to be changed.
-func (l *layout) demandOn(i int, id string) []int64 {
+// lowerDemand lets unit i need less of dimension d on node k.
+func (l *layout) lowerDemand(i, k, d int, by int64) {
 	it := &l.problem.Items[i]
 	for len(it.DemandOn) < len(l.nodes) {
 		it.DemandOn = append(it.DemandOn, slices.Clone(it.Demand))
 	}
-	return it.DemandOn[l.index[id]]
+	it.DemandOn[k][d] -= by
+	it.Demand[d] = min(it.Demand[d], it.DemandOn[k][d])
 }

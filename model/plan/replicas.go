@@ -189,7 +189,7 @@ func WantedReplicas(parse config.Parser, s *state.State, component string, faili
 		return all.Nodes()
 	}
 	system, service, _ := state.SplitCustodyKey(component)
-	if s.PolicyOf(component).Replicas == 0 && !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete || r.Phase.Alive() }) {
+	if s.PolicyOf(component).Replicas == 0 && !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Replicates && (!r.Obsolete || r.Phase.Alive()) }) {
 		return nil
 	}
 	x := deployedChoice(parse, s, component)
@@ -209,26 +209,6 @@ func ReplicaObstacles(parse config.Parser, s *state.State, component string) []N
 	return nil
 }
 
-// DrainedReplicas describes the replicas on a drained node: those that are being replaced, and those that cannot be.
-func DrainedReplicas(parse config.Parser, s *state.State, node string) (leaving, staying []string) {
-	for component, all := range s.Replication.All() {
-		if _, has := all.Replica(node); !has {
-			continue
-		}
-		system, service, _ := state.SplitCustodyKey(component)
-		what := fmt.Sprintf("the replica of %s (system %s) on %s", service, system, s.NodeName(node))
-		switch x := deployedChoice(parse, s, component); {
-		case x == nil || s.Nodes.At(all.Primary).Down || newestOf(s, component).Halted != "":
-			staying = append(staying, what+" is not replaced while the primary does not run")
-		case len(x.filled(all.Nodes())) < x.server.State.Replicas:
-			staying = append(staying, what+" cannot be replaced: "+x.describeObstacles())
-		default:
-			leaving = append(leaving, what+" stays until another one is in sync")
-		}
-	}
-	return leaving, staying
-}
-
 func (x *replicaChoice) describeObstacles() string {
 	var reasons []string
 	all := x.obstacles()
@@ -238,9 +218,9 @@ func (x *replicaChoice) describeObstacles() string {
 	return cmp.Or(strings.Join(reasons, "; "), "the cluster has no further node")
 }
 
-// checkReplicas says which servers of a deployment will lack replicas.
+// checkReplicas says which servers will lack replicas.
 func (c *composer) checkReplicas() {
-	if c.in.Adapt || len(c.versions) == 0 {
+	if len(c.versions) == 0 {
 		return
 	}
 	taken := nodeNeeds{}
@@ -280,7 +260,7 @@ func (x *replicaChoice) tellShortage(possible int) {
 	s, key := x.server, x.in.component(x.server)
 	was := x.in.State.PolicyOf(key)
 	absent := slices.DeleteFunc(x.now.Nodes(), func(id string) bool { return x.in.State.Nodes.At(id).Takes() })
-	if !s.State.Strict || was.Strict && possible+len(absent) >= s.State.Replicas {
+	if !s.State.Strict || x.in.Adapt || was.Strict && possible+len(absent) >= s.State.Replicas {
 		x.warn("%s has replicas = %d, and nodes for %d (%s)", s.Name, s.State.Replicas, possible, x.describeObstacles())
 		return
 	}

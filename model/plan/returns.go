@@ -23,10 +23,15 @@ func ChooseReturns(s *state.State, system string, target state.Intent) (returns 
 // snapshotsAt returns the snapshots of ChooseReturns.
 func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []state.Snapshot, lack []string) {
 	keys, _ := s.Manifest(system, target.Last)
-	touched := touchedSince(s, system, target.Last)
+	touched, upgraded := touchedSince(s, system, target.Last), upgradedSince(s, keys)
 	for _, k := range keys {
 		r := s.Specs.At(k)
 		_, carrier, _ := state.SplitCustodyKey(r.Carrier)
+		if r.Replicates { // it would take all its databases back
+			touched[r.Service] = upgraded[r.CustodyKey()]
+		} else if upgraded[r.Carrier] && sameJSON(r.Spec.Schema, newestOf(s, r.CustodyKey()).Spec.Schema) {
+			continue // the server's snapshot has its data
+		}
 		if !touched[r.Service] || !r.Managed || r.Carrier != "" && touched[carrier] { // it returns with its server
 			continue
 		}
@@ -60,12 +65,12 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 		for i, keys := range [][]string{g.Added, g.Gone} {
 			for _, k := range keys {
 				r := s.Specs.At(k)
-				programs[r.Service+" "+program(r.Spec)] += 1 - 2*i
+				programs[r.Service+" "+program(ownSpec(r))] += 1 - 2*i
 			}
 		}
 		for _, k := range slices.Concat(g.Added, g.Gone) {
 			r := s.Specs.At(k)
-			if programs[r.Service+" "+program(r.Spec)] == 0 {
+			if programs[r.Service+" "+program(ownSpec(r))] == 0 {
 				continue // only restarted or moved
 			}
 			touched[r.Service] = true
@@ -152,6 +157,9 @@ func describeReturn(s *state.State, r state.InstanceSpec, returns []state.Return
 	for _, back := range returns {
 		if back.Service != r.Service || back.Container != r.Container {
 			continue
+		}
+		if back.Stays && r.Replicates {
+			return "its data are converted; they are kept as a snapshot first"
 		}
 		snap, ok := s.SnapshotByID(r.CustodyKey(), back.Snapshot)
 		if !ok {

@@ -54,8 +54,12 @@ func WhySaved(s *state.State, r state.Instance) SaveReason {
 	switch custody := s.Custody.At(r.CustodyKey()); {
 	case custody.Wanted != "":
 		return SaveReason{"its data return to a snapshot", "before it returns to an earlier snapshot"}
+	case custody.Next != "" && r.Replicates:
+		return SaveReason{"its major version changes", "before its major upgrade"}
 	case custody.Next != "":
 		return SaveReason{"its schema changes", "before its schema changes"}
+	case state.MovesTo(s, r.InstanceSpec) == r.Node:
+		return SaveReason{"its state moves to another server", "moves to another server"}
 	case state.MustMove(s, r.InstanceSpec):
 		return SaveReason{"its state moves to another node", "moves to another node"}
 	case !r.Obsolete && r.OnDemand != nil && r.OnDemand.Stored:

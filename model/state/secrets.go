@@ -227,9 +227,12 @@ func UnsealedSecrets(s *State) (missing []SecretSeal) {
 	return missing
 }
 
-// readersOf returns the nodes that need a secret of an instance: the instance's node and, for a login, the database's nodes.
+// readersOf returns the nodes that need a secret of an instance: its node, those of its replicas and, for a login, the database's nodes.
 func readersOf(s *State, r Instance, name string) []string {
 	nodes := []string{r.Node}
+	if r.Replicates {
+		nodes = append(nodes, slices.DeleteFunc(s.Replication.At(r.CustodyKey()).Nodes(), func(id string) bool { return id == r.Node })...)
+	}
 	if database, _, login := LoginOf(name); login {
 		for _, d := range s.ServiceInstances(r.System, database) {
 			if !d.Obsolete && !slices.Contains(nodes, d.Node) {

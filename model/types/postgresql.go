@@ -12,9 +12,6 @@ var PostgreSQLVersion = Setting{"postgresqlVersion", ""}
 // OldestPostgreSQL is the first major version that a PostgreSQLServer may have.
 const OldestPostgreSQL = 13
 
-// PostgreSQLSocketDir has the Unix socket of a PostgreSQLServer, below its state directory.
-const PostgreSQLSocketDir = "run"
-
 // ReadURL is the name of the output that is LoginURL for the replicas of a database's server.
 const ReadURL = "read_url"
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -40,7 +41,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		if held.Wanted != "" {
 			continue // it is saved anyway before the wanted snapshot replaces it
 		}
-		if !used.Managed || !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade {
+		if !used.Managed || !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade || !plan.Endangers(s, r.InstanceSpec, used) {
 			continue
 		}
 		err := a.saveOneAhead(ctx, s, used, on == r.Key, at.ID, g.Number)

@@ -153,6 +153,8 @@ type Status struct {
 	Services  []ServiceStatus `json:"services"`
 	Progress  Progress        `json:"progress"`
 	Replicas  []Replica       `json:"replicas,omitempty"`
+
+	DrainedReplicas []DrainedReplica `json:"drained_replicas,omitempty"`
 }
 
 // SickNode is a node that takes no new instances; those that it has stay.

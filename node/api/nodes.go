@@ -13,6 +13,14 @@ type WhatIfRequest struct {
 	Drained bool     `json:"drained,omitempty"`
 }
 
+// DrainedReplica is a replica of a database server on a node that is drained.
+type DrainedReplica struct {
+	Service string `json:"service"`
+	Node    string `json:"node"`
+	Stays   bool   `json:"stays,omitempty"` // it cannot be replaced now, so a drain does not wait for it
+	Message string `json:"message"`
+}
+
 // DrainRequest is the body of POST /v1/drain.
 type DrainRequest struct {
 	Node string `json:"node"` // name

@@ -71,11 +71,21 @@ func decideDrain(s *state.State, req api.DrainRequest, visible func(system strin
 		if req.Undo || !visible(system) {
 			continue
 		}
+		if err := plan.CheckSwitchovers(ParseModel, then, system, node.ID); err != nil {
+			return node, nil, &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "Install the same PostgreSQL on another node with the same operating system."}
+		}
 		if err := checkAdaptation(then, system, func(component string) bool { return s.Custody.At(component).Node == node.ID }); err != nil {
 			return node, nil, err
 		}
 	}
 	return node, then, nil
+}
+
+func drainedReplicas(s *state.State, system string) (all []api.DrainedReplica) {
+	for _, r := range plan.DrainedReplicas(ParseModel, s, system) {
+		all = append(all, api.DrainedReplica{Service: r.Service, Node: s.NodeName(r.Node), Stays: r.Stays, Message: r.Message})
+	}
+	return all
 }
 
 // postLeave takes an empty node out of the cluster.
@@ -95,7 +105,7 @@ func (n *Server) postLeave(r *http.Request) (any, error) {
 	case node.Down:
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s is down", node.Name), Hint: fmt.Sprintf("It cannot leave by itself: isonomia remove %s.", node.Name)}
 	}
-	if why := state.MayLeave(s, node.ID); why != "" {
+	if why := plan.MayLeave(ParseModel, s, node.ID); why != "" {
 		return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot leave yet: %s", node.Name, why),
 			Hint: "The state of a service that is not deployed stays where it is: deploy the service elsewhere, or delete its state with isonomia gc."}
 	}

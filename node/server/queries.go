@@ -24,6 +24,7 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 		return nil, err
 	}
 	st := n.overview(r.Context(), s, []string{systemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
+	st.DrainedReplicas = drainedReplicas(s, st.System)
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.ways(r.Context(), s))
 	}

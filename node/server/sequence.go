@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -50,7 +51,7 @@ func isEmpty(answer []byte) precondition {
 		if node.Removed || !node.Draining && !node.Left {
 			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("node %s is no longer being drained", drained.Name)}
 		}
-		return node.Left || !node.Down && state.MayLeave(s, node.ID) == "", nil
+		return node.Left || !node.Down && plan.MayLeave(ParseModel, s, node.ID) == "", nil
 	}
 }
 

@@ -81,5 +81,10 @@ func forecast(then *state.State, in state.Intent, quorumLost bool) (api.Plan, er
 	if diags.HasErrors() {
 		return api.Plan{}, invalid(diags, in.Source)
 	}
+	for _, r := range drainedReplicas(then, in.System) {
+		if !r.Stays { // the plan has warned of the others
+			p.Warnings = append(p.Warnings, r.Message)
+		}
+	}
 	return apiPlan(then, change{plan: p, same: p.Empty()}), nil
 }

@@ -1,0 +1,83 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// DrainedReplica is a replica on a node that is drained.
+type DrainedReplica struct {
+	Service string
+	Node    string // id
+	Stays   bool   // it cannot be replaced now, so a drain does not wait for it
+	Message string
+}
+
+// DrainedReplicas returns those of a system's servers.
+func DrainedReplicas(parse config.Parser, s *state.State, system string) (found []DrainedReplica) {
+	for component, all := range s.Replication.Prefix(system + "/") {
+		_, service, _ := state.SplitCustodyKey(component)
+		for _, node := range all.Nodes() {
+			if !s.Nodes.At(node).Draining {
+				continue
+			}
+			stays, why := true, "is not replaced while the primary does not run"
+			switch x := deployedChoice(parse, s, component); {
+			case x == nil || s.Nodes.At(all.Primary).Down || newestOf(s, component).Halted != "":
+			case len(x.filled(all.Nodes())) < x.server.State.Replicas:
+				why = "cannot be replaced (" + x.describeObstacles() + ")"
+			default:
+				stays, why = false, "goes once another one is in sync"
+			}
+			found = append(found, DrainedReplica{service, node, stays, fmt.Sprintf("the replica of %s on %s %s", service, s.NodeName(node), why)})
+		}
+	}
+	return found
+}
+
+// MayLeave is state.MayLeave that also waits for the node's replicas to be replaced, where they can be. A strict server
+// keeps its last one, because it would take no more writes.
+func MayLeave(parse config.Parser, s *state.State, node string) string {
+	if why := state.MayLeave(s, node); why != "" {
+		return why
+	}
+	drained := WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node)
+	for system := range s.Systems.All() {
+		for _, r := range DrainedReplicas(parse, drained, system) {
+			component := state.CustodyKey(system, r.Service, types.PostgreSQLServer)
+			all := s.Replication.At(component)
+			isLast := slices.Equal(all.Nodes(state.Sync), []string{node})
+			switch {
+			case r.Node != node:
+			case !r.Stays, isLast && s.Nodes.At(all.Primary).Down:
+				return r.Message
+			case s.PolicyOf(component).Strict && (isLast || len(all.Replicas) == 1):
+				return r.Message + ", and its server is strict: add a node, or remove strict"
+			}
+		}
+	}
+	return ""
+}
+
+// CheckSwitchovers returns an error if a system has a primary on the node whose data no other node's PostgreSQL can read.
+func CheckSwitchovers(parse config.Parser, s *state.State, system, node string) error {
+	for component, all := range s.Replication.Prefix(system + "/") {
+		x := deployedChoice(parse, s, component)
+		if all.Primary != node || x == nil {
+			continue
+		}
+		others := slices.DeleteFunc(slices.Clone(x.nodes), func(id string) bool {
+			n := s.Nodes.At(id)
+			return id == node || !n.Takes() || x.excluded[id] != "" || len(types.Installations(n.Attributes)) == 0
+		})
+		reads := func(id string) bool { return x.cannotRead(x.server, majors{x.major, x.major}, node, id) == "" }
+		if len(others) > 0 && !slices.ContainsFunc(others, reads) {
+			return fmt.Errorf("%s cannot leave %s (%s)", x.server.Name, s.NodeName(node), x.describeObstacles())
+		}
+	}
+	return nil
+}
