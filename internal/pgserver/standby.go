@@ -218,6 +218,12 @@ func (l Layout) Replay(ctx context.Context) (Replay, error) {
 	return Replay{row[0] == "true", row[1] == "true", row[2] == "true", parsePosition(row[3]), parsePosition(row[4])}, nil
 }
 
+// EndQueries ends the sessions of a standby's clients.
+func (l Layout) EndQueries(ctx context.Context) error {
+	_, err := l.Ask(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'client backend' AND usename <> current_user")
+	return err
+}
+
 // Timeline returns the newest timeline of which the data have WAL.
 func (l Layout) Timeline() (uint32, error) {
 	timeline, _, err := l.walExtent()

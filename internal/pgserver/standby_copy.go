@@ -60,8 +60,40 @@ func (s Standby) Rewind(ctx context.Context, from Source) error {
 		if err := fresh.shutDownCleanly(ctx); err != nil {
 			return err
 		}
-		return s.copyInto(ctx, fresh, from, "pg_rewind", "--target-pgdata="+fresh.Data(), "--source-server="+s.conninfo(from.Upstream, from.Lineage), "--no-ensure-shutdown")
+		err := s.copyInto(ctx, fresh, from, "pg_rewind", "--target-pgdata="+fresh.Data(), "--source-server="+s.conninfo(from.Upstream, from.Lineage), "--no-ensure-shutdown")
+		if err != nil {
+			return err
+		}
+		return fresh.checkRewound(ctx)
 	}))
+}
+
+// checkRewound fails if the data lack WAL that they need to become consistent. pg_rewind copies what the primary has left, and says nothing.
+func (s Server) checkRewound(ctx context.Context) error {
+	var from string
+	label, err := s.note("backup_label") // absent if pg_rewind saw nothing to do, although the data have diverged
+	if err == nil {
+		_, err = fmt.Sscanf(label, "START WAL LOCATION: %s", &from)
+	}
+	fields, controlErr := s.controlFields(ctx)
+	timeline, timelineErr := s.Timeline()
+	history, historyErr := s.note(filepath.Join(walDir, segment{timeline: timeline}.historyFile()))
+	if err := cmp.Or(err, controlErr, timelineErr, historyErr); err != nil {
+		return err
+	}
+	forks, end := parseForks(history), parsePosition(fields["Latest checkpoint's REDO location"])
+	for number := uint64(parsePosition(from)) / segmentSize; number < uint64(end)/segmentSize; number++ { // the slot keeps the rest
+		g := segment{timeline, number}
+		for earlier, fork := range forks {
+			if number < uint64(fork)/segmentSize {
+				g.timeline = min(g.timeline, earlier)
+			}
+		}
+		if _, err := os.Lstat(filepath.Join(s.Data(), walDir, g.String())); err != nil {
+			return fmt.Errorf("%w: the primary has dropped segment %s", ErrGap, g)
+		}
+	}
+	return nil
 }
 
 // shutDownCleanly recovers a crashed primary. pg_rewind could do that, but its checkpoint would delete the WAL that it needs next.

@@ -42,7 +42,14 @@ func (r *replica) mend(ctx context.Context, s *state.State, standby pgserver.Sta
 		r.problem = ""
 		return nil
 	case how == follow:
-		return standby.Reread() // an earlier agent may have died between the configuration and the signal
+		return nil
+	case how == rewind && !r.trouble.checkpointed:
+		// pg_rewind reads the primary's timeline from its last checkpoint. That may drop WAL, so the next offer decides.
+		if _, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askCheckpoint, Component: r.component}); err != nil {
+			return transient{err}
+		}
+		r.trouble.checkpointed = true
+		return nil
 	case d.broken && r.trouble.cloned && d.lineage == offer.Lineage:
 		if r.trouble.deaths >= maxFailures {
 			return nil // its last words say more
@@ -81,10 +88,10 @@ func (r *replica) describe(ctx context.Context, standby pgserver.Standby, d loca
 	if position := cmp.Or(d.replay.Position, d.checkpoint.Position); position != t.position || t.advanced.IsZero() || r.cfg.Offline() {
 		t.position, t.advanced = position, time.Now()
 	}
-	if d.replay.Starved && !d.replay.Streaming {
+	if d.replay.Starved {
 		timeout = starvedTimeout
 	}
-	d.broken, d.rewound = t.deaths >= maxFailures && !d.replay.Streaming || time.Since(t.advanced) > timeout, t.rewound
+	d.broken, d.rewound = d.broken || !d.replay.Streaming && time.Since(t.advanced) > timeout, t.rewound
 	return d
 }
 
@@ -148,10 +155,6 @@ func (r *replica) copy(ctx context.Context, s *state.State, standby pgserver.Sta
 	kind, did, work := api.EventClone, "cloned", standby.Clone
 	if how == rewind {
 		kind, did, work = api.EventRewind, "rewound", standby.Rewind
-		// pg_rewind reads the primary's timeline from its last checkpoint.
-		if _, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askCheckpoint, Component: r.component}); err != nil {
-			return transient{err}
-		}
 	}
 	r.cfg.AwaitRoutes(ctx, s)
 	began := time.Now()

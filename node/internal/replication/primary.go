@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // primary is the loop of a server whose custody is here.
@@ -182,7 +183,7 @@ func (p *primary) repair(ctx context.Context, s *state.State) error {
 		err = server.ResetAltered()
 	}
 	if err == nil {
-		p.emit("replica", p.component, "postgresql.auto.conf was emptied: put settings into the model")
+		p.emit(api.EventReplica, p.component, "postgresql.auto.conf was emptied: put settings into the model")
 	}
 	return err
 }

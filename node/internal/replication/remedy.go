@@ -28,23 +28,23 @@ func remedyFor(d local, o pgserver.Offer) (remedy, string) {
 	fork, forked := o.Forks[d.timeline]
 	switch {
 	case d.role == pgserver.NoData:
-		return clone, "it has no data"
+		return clone, "the node had no copy"
 	case d.lineage != o.Lineage:
-		return clone, "the primary's data were replaced"
+		return clone, "the primary's data had been replaced"
 	case d.role == pgserver.Promoting, !forked && (d.role == pgserver.Primary || d.timeline != o.Timeline):
-		return clone, "its timeline is not in the primary's history"
+		return clone, "its timeline was not in the primary's history"
 	case d.role == pgserver.Primary && d.checkpoint.Shutdown && d.checkpoint.Position < fork:
 		return demote, "it has handed over all its WAL"
 	case d.role == pgserver.Primary && fork < o.Oldest, d.replay.Starved && d.replay.Position < o.Oldest:
-		return clone, "the primary no longer has the WAL that it needs"
+		return clone, "the primary no longer had the WAL that it needed"
 	case d.role == pgserver.Primary:
-		return rewind, "it was the primary"
+		return rewind, "it had been the primary"
 	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind goes by the checkpoint
-		return clone, "it is ahead of the new primary"
+		return clone, "it was ahead of the new primary"
 	case forked && d.replay.Position > fork:
-		return rewind, "it is ahead of the new primary"
+		return rewind, "it was ahead of the new primary"
 	case d.broken:
-		return clone, "its standby does not work"
+		return clone, "its standby did not work"
 	}
 	return follow, ""
 }

@@ -48,6 +48,7 @@ type trouble struct {
 	copyAfter        time.Time
 	saved            bool // as a stray
 	rewound, cloned  bool
+	checkpointed     bool // the primary, for a rewind
 	position         pgserver.Position
 	advanced         time.Time // when that last changed, or the primary did not answer
 }
@@ -72,6 +73,7 @@ func (r *replica) run(ctx context.Context) {
 	for ctx.Err() == nil && r.cfg.Booting() {
 		wait.For(ctx, busyPoll)
 	}
+	_ = r.cfg.Layout(r.component).Reread() // an earlier agent may have died between a configuration and its signal
 	for ctx.Err() == nil && !r.pass(ctx) {
 		pause := streamingPoll
 		if since := cmp.Or(r.due, r.trouble.since); !since.IsZero() {
@@ -149,8 +151,10 @@ func (r *replica) keep(ctx context.Context, s *state.State) error {
 		return r.stop(ctx)
 	}
 	standby, err := r.open(ctx, s, r.component)
-	if err != nil {
+	if errors.As(err, &Refusal{}) {
 		return cmp.Or(r.stop(ctx), err)
+	} else if err != nil {
+		return err // commits may wait for a standby that runs
 	}
 	role, err := standby.Role()
 	if err != nil {
@@ -164,15 +168,16 @@ func (r *replica) keep(ctx context.Context, s *state.State) error {
 		return r.withdraw(ctx, s)
 	case due && time.Since(r.due) >= delay:
 		return r.promote(ctx, s, standby, promote)
-	case !r.task.runs:
+	case !r.task.runs, s.Replication.At(r.component).Promoting: // there is nothing to stream from yet
 		return nil
 	case role == pgserver.Replica && major == standby.Major:
 		if d.replay, err = r.follow(ctx, s, standby); d.replay.Streaming && r.streams(ctx, s, standby) {
 			return nil
 		}
 	}
+	d.broken = err != nil && r.trouble.deaths >= maxFailures
 	mendErr := r.mend(ctx, s, standby, d)
-	if err != nil && (mendErr == nil || errors.As(mendErr, &transient{})) && r.trouble.deaths >= maxFailures {
+	if d.broken && (mendErr == nil || errors.As(mendErr, &transient{})) {
 		return err
 	}
 	return mendErr

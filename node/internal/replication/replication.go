@@ -48,7 +48,7 @@ type Config struct {
 	// Booting reports whether the agent still waits for a newer State than its journal's. Offline says that none came.
 	Booting, Offline func() bool
 	Layout           func(component string) pgserver.Layout
-	// Instance describes a server as if it were on this node. It fails if the node would refuse to run it.
+	// Instance describes a server as if it were on this node. It returns a Refusal if the node may not run it.
 	Instance func(context.Context, *state.State, state.Instance) (activate.Instance, error)
 	// AwaitRoutes returns when connections of services follow a State.
 	AwaitRoutes func(context.Context, *state.State)
@@ -57,6 +57,11 @@ type Config struct {
 	// BeforeSwitchover is called on the primary's node while it still serves.
 	BeforeSwitchover func(context.Context, state.Instance)
 }
+
+// Refusal says that a server asks for rights which this node does not give.
+type Refusal struct{ Reason error }
+
+func (r Refusal) Error() string { return r.Reason.Error() }
 
 // Manager runs one loop for each primary on this node, and one for each replica.
 type Manager struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 const (
@@ -58,7 +59,7 @@ func (m *Manager) checkpointBoth(ctx context.Context, primary, component string)
 	for _, kind := range []questionKind{askSwitchover, askCheckpoint} {
 		a, err := m.ask(ctx, primary, checkpointTimeout, Question{Kind: kind, Component: component})
 		if err == nil {
-			err = awaitReplay(ctx, m.cfg.Layout(component), a.Checkpoint)
+			err = awaitReplay(ctx, m.cfg.Layout(component), a.Checkpoint, false)
 		}
 		if err == nil {
 			_, err = m.cfg.Layout(component).Ask(ctx, "CHECKPOINT")
@@ -71,13 +72,16 @@ func (m *Manager) checkpointBoth(ctx context.Context, primary, component string)
 }
 
 // awaitReplay waits for a standby to reach a position. It replays only whole records, and only those that it has flushed.
-func awaitReplay(ctx context.Context, l pgserver.Layout, position pgserver.Position) error {
+// If it is urgent, queries may not delay that.
+func awaitReplay(ctx context.Context, l pgserver.Layout, position pgserver.Position, urgent bool) error {
 	for began := time.Now(); ; wait.For(ctx, min(replayPoll+time.Since(began)/10, idlePoll)) {
 		switch replay, err := l.Replay(ctx); {
 		case err != nil || replay.Position >= position:
 			return err
 		case replay.Starved && !replay.Streaming && time.Since(began) > idlePoll:
 			return errors.New("the standby lacks WAL")
+		case urgent:
+			_ = l.EndQueries(ctx) // the next round tells whether the standby answers
 		}
 	}
 }
@@ -89,7 +93,7 @@ func (m *Manager) confirm(ctx context.Context, s *state.State, q Question) error
 		return errors.Join(errors.New("the replica has other data"), err)
 	}
 	m.reserve(ctx, s, q.Component)
-	return awaitReplay(ctx, l, q.Shutdown+1)
+	return awaitReplay(ctx, l, q.Shutdown+1, true)
 }
 
 // Successor returns the node that can have the data of a stopped primary without a snapshot; "" = none.
@@ -107,7 +111,7 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 		case held.Wanted != "" || held.Next != "" || !runs || r.IsSaver() || !named && !s.Nodes.At(target).Down:
 			return ""
 		case unclean != nil || time.Since(began) > confirmPatience:
-			m.emit("replica", r.CustodyKey(), "it moves to %s by a snapshot: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica there is not in sync")))
+			m.emit(api.EventReplica, r.CustodyKey(), "it moves to %s by a snapshot: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica there is not in sync")))
 			return ""
 		case to != "":
 			if _, err = m.ask(ctx, to, requestTimeout/2, q); err == nil {
