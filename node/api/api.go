@@ -113,6 +113,8 @@ type Instance struct {
 	Index *int `json:"index,omitempty"`
 	// Role is "primary" for the instance that has the data of a server which can have replicas.
 	Role string `json:"role,omitempty"`
+	// Replicated says that a replica in sync has its data too.
+	Replicated bool `json:"replicated,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.

@@ -49,6 +49,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
 	}
+	i.Replicated = r.Managed && len(s.Replication.At(cmp.Or(r.Carrier, r.CustodyKey())).Nodes(state.Sync)) > 0
 	if isPrimary(s, r) {
 		i.Role = api.RolePrimary
 	}

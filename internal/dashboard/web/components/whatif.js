@@ -16,7 +16,7 @@ export function useWhatIf(nodes) {
 }
 
 /**
- * Data cannot be fetched from a failed node, so a service with state leaves it only from a snapshot.
+ * Data cannot be fetched from a failed node, so a service with state leaves it only from a replica or a snapshot.
  * @param {Api["Plan"][]} plans @param {Api["Instance"][]} lost the instances on the failed nodes
  */
 function lostWrites(plans, lost) {
@@ -24,7 +24,8 @@ function lostWrites(plans, lost) {
     plans.flatMap(({ system, changes }) => changes.map(({ service, from }) => `${system} ${service} ${from}`)),
   );
   const names = lost
-    .filter(({ managed, system, service, node }) => managed && moved.has(`${system} ${service} ${node}`))
+    .filter(({ managed, replicated }) => managed && !replicated)
+    .filter(({ system, service, node }) => moved.has(`${system} ${service} ${node}`))
     .map(({ service }) => service);
   const text = `${names.join(", ")} would go on from a snapshot.`;
   return names.length > 0 && notice("warning", html`<p><strong>Recent writes would be missing:</strong> ${text}</p>`);

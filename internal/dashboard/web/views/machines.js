@@ -15,8 +15,8 @@ import { serviceLink, useParam } from "../lib/router.js";
  * @param {Api["Change"] | undefined} change @param {boolean} gone whether its node is clicked away
  * @returns {[verdict: string, text: string] | undefined}
  */
-function fate(change, gone, managed = false) {
-  if (change?.action === "move" && gone && managed) return ["warning", `To ${change.node}, from a snapshot`];
+function fate(change, gone, bySnapshot = false) {
+  if (change?.action === "move" && gone && bySnapshot) return ["warning", `To ${change.node}, from a snapshot`];
   if (change?.action === "move") return ["unknown", `Would move to ${change.node}`];
   if (gone || change?.action === "stop") return ["down", "Would stop"];
   return change && ["warning", `Would ${change.action}`];
@@ -29,6 +29,15 @@ const newcomer = ({ service, index, from }) => html`
     <strong class="grow clip">${service}${indexMark(index)}</strong>
     ${from ? `From ${from}` : "Would start"}
   </div>
+`;
+
+/** @param {Api["Replica"]} replica */
+const standby = ({ system, service, condition, status, reason }) => html`
+  <a class="resident row" data-tone=${look(condition).tone} href=${serviceLink(system, service)} title=${reason}>
+    ${sign(condition, "")}
+    <div class="grow clip"><strong>${service}</strong><p class="muted clip">replica</p></div>
+    ${muted(label(status))}
+  </a>
 `;
 
 /** @param {{status: Api["Status"]}} props */
@@ -44,9 +53,10 @@ export function Machines({ status }) {
   const [needed, setNeeded] = useState(/** @type {string[]} */ ([]));
 
   /** @param {Api["Instance"]} instance */
-  function resident({ system, service, index, node, container, managed, condition, shown_phase, reason }) {
+  function resident({ system, service, index, node, container, managed, replicated, condition, shown_phase, reason }) {
     const change = changes.find((each) => each.service === service && each.index === index && (each.from ?? each.node) === node);
-    const [verdict, text] = (whatIf.data && fate(change, away.includes(node), managed)) ?? [condition, label(shown_phase)];
+    const bySnapshot = managed && !replicated;
+    const [verdict, text] = (whatIf.data && fate(change, away.includes(node), bySnapshot)) ?? [condition, label(shown_phase)];
     const needs = [...new Set(edges.get(service)?.map(({ to }) => to))];
     const [enter, leave] = [() => setNeeded(needs), () => setNeeded([])];
     return html`
@@ -75,6 +85,7 @@ export function Machines({ status }) {
     const gone = away.includes(name);
     const toggle = () => setWithout((gone ? away.filter((node) => node !== name) : [...away, name]).join(","));
     const here = instances.get(name) ?? [];
+    const replicas = status.replicas?.filter(({ node }) => node === name) ?? [];
     const coming = changes.filter(({ node, action }) => node === name && (action === "move" || action === "start"));
     return html`
       <div class="card machine stack ${gone ? "gone" : ""}" role="group" aria-label=${name}>
@@ -84,8 +95,9 @@ export function Machines({ status }) {
           <span class="push row">${health !== "alive" && badge(health)}</span>
           <button class="button" aria-pressed=${gone} onClick=${toggle}>${icon("power-off")}What if it fails?</button>
         </div>
-        ${bounded(here, 10, (shown) => shown.map(resident))}${bounded(coming, 5, (shown) => shown.map(newcomer))}
-        ${here.length + coming.length === 0 && html`<p class="more row">Nothing of ${status.system} runs here.</p>`}
+        ${bounded(here, 10, (shown) => shown.map(resident))}${bounded(replicas, 5, (shown) => shown.map(standby))}
+        ${bounded(coming, 5, (shown) => shown.map(newcomer))}
+        ${here.length + replicas.length + coming.length === 0 && html`<p class="more row">Nothing of ${status.system} runs here.</p>`}
       </div>
     `;
   }
