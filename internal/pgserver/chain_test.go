@@ -94,14 +94,14 @@ func TestChainRecovers_Long(t *testing.T) {
 	var end Cut
 	var table string
 	ok(s.RunPrivately(ctx, Settings{"archive_mode": "always", "dynamic_shared_memory_type": "mmap"}, func(ctx context.Context) error {
-		ask("CREATE ROLE boss SUPERUSER PASSWORD 'x' IN ROLE pg_execute_server_program; CREATE TABLE t AS SELECT 1 n; CREATE TABLE cold AS SELECT 1")
-		table = ask("SELECT pg_relation_filepath('cold')")
+		ask("CREATE ROLE boss SUPERUSER PASSWORD 'x' IN ROLE pg_execute_server_program; CREATE TABLE public.t AS SELECT 1 n; CREATE TABLE public.cold AS SELECT 1")
+		table = ask("SELECT pg_relation_filepath('public.cold')")
 		begin, err := s.Cut(ctx)
 		ok(err)
 		untar(chain, func(w io.Writer) error { return s.BaseBackup(ctx, w) })
-		ask("INSERT INTO t VALUES (2)")
+		ask("INSERT INTO public.t VALUES (2)")
 		between = time.Now()
-		ask("INSERT INTO t VALUES (3)")
+		ask("INSERT INTO public.t VALUES (3)")
 		end, err = s.Cut(ctx)
 		ok(err)
 		wal, err := s.WAL(begin.Segment(), begin.Segment(), end)
@@ -112,7 +112,7 @@ func TestChainRecovers_Long(t *testing.T) {
 		if now, err := s.Activity(ctx); now != end.Activity {
 			t.Errorf("an idle server went from %s to %s: %v", end.Activity, now, err)
 		}
-		ask("INSERT INTO t VALUES (4)")
+		ask("INSERT INTO public.t VALUES (4)")
 		_ = exec.Command("cp", "-a", s.Data()+"/.", crashed).Run() // the archiver's marks may vanish meanwhile
 		return nil
 	}))
@@ -128,7 +128,7 @@ func TestChainRecovers_Long(t *testing.T) {
 		was, _ := s.Lineage()
 		ok(m.Load(ctx, in, p))
 		ok(s.RunPrivately(ctx, scratchSettings, func(context.Context) error {
-			got := ask("SELECT (SELECT max(n) FROM t), rolpassword IS NOT NULL OR pg_has_role(oid, 'pg_execute_server_program', 'member') FROM pg_authid WHERE rolname = 'boss'")
+			got := ask("SELECT (SELECT max(n) FROM public.t), rolpassword IS NOT NULL OR pg_has_role(oid, 'pg_execute_server_program', 'member') FROM pg_authid WHERE rolname = 'boss'")
 			if now, _ := s.Lineage(); got != want || now == was {
 				t.Errorf("%s: %s, want %s; lineage %s, was %s", what, got, want, now, was)
 			}
