@@ -84,7 +84,7 @@ func RemoteHint(r state.Remote, cause state.FailureCause) string {
 
 // checkOffsite goes by the age of the data on each remote, whatever the reason for it is.
 func (e *examination) checkOffsite(r *state.Instance) {
-	if !r.Managed || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite {
+	if !r.Managed || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || plan.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {
 		return
 	}
 	for name, remote := range e.s.Remotes.All() {

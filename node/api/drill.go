@@ -38,8 +38,10 @@ type Drill struct {
 	Backup     string       `json:"backup,omitempty"`
 	Generation uint64       `json:"generation,omitempty"` // of the snapshot
 	Taken      time.Time    `json:"taken,omitzero"`       // when the snapshot was
-	Node       string       `json:"node,omitempty"`
-	At         time.Time    `json:"at"`
+	// Target is the random time to which the archive of a PostgreSQL server was recovered.
+	Target time.Time `json:"target,omitzero"`
+	Node   string    `json:"node,omitempty"`
+	At     time.Time `json:"at"`
 	// RestoreSeconds run from the first request to the remote until the service was healthy.
 	RestoreSeconds float64          `json:"restore_seconds,omitempty"`
 	Verify         []string         `json:"verify,omitempty"`

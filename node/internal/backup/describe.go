@@ -63,11 +63,11 @@ func ManagedStates(s *state.State) (all []state.Instance) {
 
 // Status says how safe an instance's state is.
 func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
-	component := r.CustodyKey()
+	component := plan.BackedUpIn(s, r.CustodyKey())
 	newest, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Bad() })
 	out := api.BackupStatus{System: r.System, Service: r.Service, LastSnapshot: orNull(newest.At), Remotes: []api.OffsiteCopy{}}
 	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
-	drill, drilled := s.Drills.At(component).LastPassed()
+	drill, drilled := s.Drills.At(r.CustodyKey()).LastPassed()
 	out.LastVerified = orNull(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
 	if drilled {
 		out.RestoreSeconds = seconds(drill.Restore)

@@ -1,0 +1,26 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// gapShown is how long a gap is a problem. Nothing can close it.
+const gapShown = 24 * time.Hour
+
+func (e *examination) archiveProblem(r state.Instance) Problem {
+	if !r.Replicates || r.Phase != state.Active {
+		return Problem{}
+	}
+	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {
+		return Problem{Code: ArchiveStuck, Message: withReason("the archive of "+r.Service+" is stuck", why), Hint: "isonomia snapshot " + r.Service}
+	}
+	snap, ok := e.s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Archive.GapSince.IsZero() })
+	if a := snap.Archive; ok && e.seen.Now.Sub(a.From) < gapShown {
+		return Problem{Code: ArchiveGap, Since: a.From, Hint: "isonomia snapshots " + r.Service,
+			Message: fmt.Sprintf("%s cannot be restored to a time between %s and %s", r.Service, a.GapSince.UTC().Format(time.RFC3339), a.From.UTC().Format(time.RFC3339))}
+	}
+	return Problem{}
+}

@@ -1,0 +1,122 @@
+package data
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/disk"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// Extend returns the next snapshot of a chain, with the server's WAL up to a cut. The error is pgserver.ErrGap if there can be none.
+func (d *Store) Extend(ctx context.Context, s *state.State, server pgserver.Server, head state.Snapshot, to pgserver.Cut) (state.Snapshot, error) {
+	defer d.cfg.Objects.Hold().Release()
+	wal, err := server.WAL(head.Archive.FirstWAL, head.Archive.LastWAL, to)
+	if err != nil {
+		return head, err
+	}
+	if !state.HeldByOther(s, head, "") {
+		return head, fmt.Errorf("%w: no node that is up has snapshot %d", pgserver.ErrGap, head.Generation)
+	}
+	if err := d.Fetch(ctx, s, head); err != nil {
+		if whole, looked := d.Has(ctx, head); looked == nil && !whole && slices.Equal(head.Holders, []string{d.cfg.Node}) {
+			err = fmt.Errorf("%w: %w", pgserver.ErrGap, err)
+		}
+		return head, err
+	}
+	next, err := d.withFiles(ctx, head, wal)
+	next.Archive.Until, next.Archive.LastWAL = to.At, to.Segment()
+	return next, err
+}
+
+// BaseBackup begins a chain of the running server of a target, after a cut. It returns the cut from which the chain counts.
+func (d *Store) BaseBackup(ctx context.Context, s *state.State, t Target, server pgserver.Server, after pgserver.Cut) (snap state.Snapshot, end pgserver.Cut, err error) {
+	defer d.cfg.Objects.Hold().Release()
+	d.UseKey(s)
+	snap = state.Snapshot{System: t.Spec.System, Service: t.Spec.Service, Container: t.Spec.Container, Type: t.Spec.Spec.Type, Server: server.Version(), Schema: after.Lineage}
+	if snap.Facts, err = d.putServerFacts(ctx, t, server); err != nil {
+		return snap, end, err
+	}
+	copying, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go watchSpace(copying, t.Stage, cancel)
+	base, err := d.withFiles(copying, snap, func(w io.Writer) error { return server.BaseBackup(copying, w) })
+	if err != nil && disk.IsFull(context.Cause(copying)) {
+		err = fmt.Errorf("it would fill the disk: %w", syscall.ENOSPC)
+	}
+	if err == nil {
+		end, err = server.Cut(ctx)
+	}
+	if err == nil && end.Lineage != after.Lineage {
+		err = errors.New("the server was restored meanwhile")
+	}
+	if err != nil {
+		return snap, end, err
+	}
+	wal, err := server.WAL(after.Segment(), after.Segment(), end)
+	if err == nil {
+		snap, err = d.withFiles(ctx, base, wal)
+	}
+	snap.Stored += base.Stored
+	snap.Archive = state.Archive{Chain: rand.Text(), Lineage: end.Lineage, From: end.At, Until: end.At, FirstWAL: end.Segment(), LastWAL: end.Segment()}
+	return snap, end, err
+}
+
+func (d *Store) putServerFacts(ctx context.Context, t Target, server pgserver.Server) (string, error) {
+	key, err := d.Key(ctx, t.Spec.CustodyKey())
+	if err != nil {
+		return "", err
+	}
+	defer d.stages.Lock(string(t.Stage))()
+	return d.putFacts(ctx, t, pgserver.Facts(server.Major), nil, key, "")
+}
+
+// WithTarget returns a stray snapshot that recovers a stored chain to a time.
+func (d *Store) WithTarget(ctx context.Context, chain state.Snapshot, at time.Time) (state.Snapshot, error) {
+	snap, err := d.withFiles(ctx, chain, pgserver.Target(at))
+	snap.Stray, snap.Archive, snap.Why = true, state.Archive{Target: at.UTC()}, "as it was at "+at.UTC().Format(time.RFC3339Nano)
+	return snap, err
+}
+
+// withFiles returns a new snapshot like a stored one, with the files of a tar archive too. One without an ID is empty.
+func (d *Store) withFiles(ctx context.Context, of state.Snapshot, files func(io.Writer) error) (state.Snapshot, error) {
+	var base snapshotstore.ID
+	key, err := d.Key(ctx, of.CustodyKey())
+	if err == nil && of.ID != "" {
+		base, err = snapshotstore.ParseID(of.ID)
+	}
+	if err != nil {
+		return of, err
+	}
+	info, err := d.cfg.Objects.Extend(ctx, base, key, files)
+	now := time.Now().UTC()
+	return state.Snapshot{System: of.System, Service: of.Service, Container: of.Container, Type: of.Type, Facts: of.Facts, Server: of.Server, Schema: of.Schema, Archive: of.Archive,
+		ID: info.Root.String(), Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Encrypted: key != nil}, err
+}
+
+// Extract dumps a database from a snapshot of its server, through a scratch server. Both targets are scratch ones.
+func (d *Store) Extract(ctx context.Context, s *state.State, server, database Target, from state.Snapshot) (out Dumped, err error) {
+	err = server.Stage.Try(ctx, 0, func(ctx context.Context) error {
+		p, err := d.unpackForTest(ctx, s, server, from, false)
+		if err != nil {
+			return err
+		}
+		return pgserver.ServeScratch(ctx, server.Instance, p, string(server.Stage), func(ctx context.Context, scratch pgserver.Server) error {
+			database.Instance.CarrierSockets, database.Instance.Known = scratch.Sockets(), true
+			out, err = d.Dump(ctx, s, database, Running)
+			return err
+		})
+	})
+	if from.Facts == "" { // it is from elsewhere, so it is loaded like an archive
+		out.Snapshot.Facts, out.Snapshot.Ownership = "", true
+	}
+	return out, err
+}
