@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,21 +12,34 @@ import (
 )
 
 // restoreSource has the flags with which restore takes its snapshots from elsewhere.
-type restoreSource struct{ system, backup, remote string }
+type restoreSource struct {
+	system, backup, remote, at string
+	target                     time.Time // at, once it is checked
+}
 
 func (s *restoreSource) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&s.system, "from-system", "", "take the snapshot from the service of the same name in this `SYSTEM`")
 	cmd.Flags().StringVar(&s.backup, "from-backup", "", "take the snapshot from the backup with this `ID`; or a time, or \"latest\"")
+	cmd.Flags().StringVar(&s.at, "at", "", "recover a PostgreSQL server or one of its databases to this `TIME`")
 	cmd.Flags().StringVar(&s.remote, "remote", "", "with --from-backup: `NAME` of the remote, if there are several")
 }
 
 func (s restoreSource) given() bool { return s != restoreSource{} }
 
 // check refuses an empty value, as from an unset variable: it would restore other data than were meant.
-func (s restoreSource) check(cmd *cobra.Command) error {
+func (s *restoreSource) check(cmd *cobra.Command) (err error) {
+	if cmd.Flags().Changed("at") {
+		if s.target, err = parseTarget(s.at, time.Local); err != nil {
+			return err
+		}
+	}
 	switch changed := cmd.Flags().Changed; {
 	case changed("from-system") && s.system == "", changed("from-backup") && s.backup == "":
 		return usagef("", "--from-system and --from-backup need a value")
+	case s.at != "" && cmd.Flags().NArg() == 0:
+		return usagef("name the server or a database", "--at is for one service")
+	case s.at != "" && (changed("dry-run") || changed("node")):
+		return usagef("isonomia snapshots shows which times are covered", "--at does not go with --dry-run or --node")
 	case s.remote != "" && s.backup == "":
 		return usagef("add --from-backup latest", "--remote says where a backup is")
 	case s.given() && changed("dry-run"):
@@ -60,6 +74,9 @@ func (s restoreSource) describe(system string) string {
 	if s.backup != "" {
 		text += " in backup " + s.backup
 	}
+	if s.at != "" {
+		text += " as they were at " + s.target.Format(time.RFC3339Nano)
+	}
 	return text
 }
 
@@ -71,11 +88,16 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 	}
 	show := c.display()
 	defer show.Close()
-	defer show.Meter("copying").End()
+	doing := "copying"
+	if s.at != "" {
+		doing = "recovering"
+		show.Line("Taking the data of " + s.target.Format(time.RFC3339Nano) + " from the archive. The service runs on meanwhile.")
+	}
+	defer show.Meter(doing).End()
 	for _, req := range wanted {
 		var snap api.Snapshot
 		snap, err = client.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation,
-			FromSystem: s.system, FromBackup: backupSelector(s.backup), Remote: s.remote})
+			FromSystem: s.system, FromBackup: backupSelector(s.backup), Remote: s.remote, At: s.target})
 		switch {
 		case err == nil:
 			req.Generation = snap.Generation

@@ -12,8 +12,10 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -164,4 +166,9 @@ func Target(at time.Time) func(io.Writer) error {
 	return func(w io.Writer) error {
 		return endTar(tar.NewWriter(w), map[string]string{targetFile: at.UTC().Format(time.RFC3339Nano)})
 	}
+}
+
+// SetTarget is Target for a chain that is unpacked.
+func SetTarget(p activate.Payload, at time.Time) error {
+	return durable.WriteFile(filepath.Join(p.Dir, targetFile), []byte(at.UTC().Format(time.RFC3339Nano)), 0o600)
 }

@@ -43,6 +43,9 @@ func Superseded(s *state.State, snap state.Snapshot) bool {
 
 // LastOfChain returns the newest snapshot that is in one chain with snap and satisfies such; the zero value if none does.
 func LastOfChain(s *state.State, snap state.Snapshot, such func(state.Snapshot) bool) state.Snapshot {
+	if !isChain(snap) {
+		return state.Snapshot{}
+	}
 	last, _ := s.NewestSnapshot(snap.CustodyKey(), func(x state.Snapshot) bool { return isChain(x) && x.Archive.Chain == snap.Archive.Chain && such(x) })
 	return last
 }
@@ -129,6 +132,13 @@ func BackedUpIn(s *state.State, component string) string {
 		return carrier
 	}
 	return component
+}
+
+// ComesInCarrier reports whether, of these snapshots, its server's have the newest data of a component. A newer dump counts
+// instead: the database may have only just moved in.
+func ComesInCarrier(s *state.State, snaps []state.Snapshot, component string) bool {
+	servers, dumps := UsableSnapshots(snaps, s.Custody.At(component).Carrier), UsableSnapshots(snaps, component)
+	return len(servers) > 0 && (len(dumps) == 0 || !dumps[len(dumps)-1].At.After(servers[len(servers)-1].At))
 }
 
 // ClosedChains returns the ends of chains that a backup needs beside the chosen snapshots, because the remote has only

@@ -146,7 +146,7 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 				x := &r.Snapshots[i]
 				x.Node, x.Holders, x.Of, x.Before, x.Timeline, x.Incidental, x.Why = c.Holder, []string{c.Holder}, 1, 0, "", false, "from backup "+c.Backup
 			}
-			r.Carried = c.comesInCarrier(key)
+			r.Carried = ComesInCarrier(c.Old, c.Snapshots, key)
 			c.describeData(r)
 		}
 		if r.ServerSQL || len(r.Snapshots) > 0 {
@@ -154,13 +154,6 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 		}
 	}
 	return states
-}
-
-// comesInCarrier reports whether the backup has a component's data in those of its server. A dump that is newer than
-// those counts instead: the database may have only just moved in.
-func (c *recoverer) comesInCarrier(component string) bool {
-	servers, dumps := UsableSnapshots(c.Snapshots, c.Old.Custody.At(component).Carrier), UsableSnapshots(c.Snapshots, component)
-	return len(servers) > 0 && (len(dumps) == 0 || !dumps[len(dumps)-1].At.After(servers[len(servers)-1].At))
 }
 
 func (c *recoverer) describeData(r state.RecoveredState) {

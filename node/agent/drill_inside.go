@@ -88,6 +88,11 @@ func (c *scratchSite) run(ctx context.Context) error {
 		if err := c.restore(ctx, m); err != nil {
 			return fmt.Errorf("snapshot %d of %s does not load: %w", m.Snapshot.Generation, m.Spec.Service, err)
 		}
+		if m.Carried && m.Spec.Key == c.Subject().Spec.Key {
+			if err := c.measureCarried(ctx, m); err != nil {
+				return err
+			}
+		}
 		if err := c.start(ctx, m); err != nil {
 			return fmt.Errorf("%s does not start: %w", m.Spec.Service, err)
 		}
@@ -232,7 +237,9 @@ func (c *scratchSite) restore(ctx context.Context, m drill.Member) error {
 		return activate.Untried(err)
 	}
 	t.Omit = func(what string) { c.report.Omitted = append(c.report.Omitted, what) }
-	if _, err := c.agent.cfg.States.Load(ctx, t, m.Snapshot); err != nil || m.Spec.Key != c.Subject().Spec.Key {
+	t.At = m.Target
+	// The size of a chain says nothing about its rows.
+	if _, err := c.agent.cfg.States.Load(ctx, t, m.Snapshot); err != nil || m.Spec.Key != c.Subject().Spec.Key || r.Replicates {
 		return err
 	}
 	facts, err := c.agent.cfg.States.Facts(ctx, t.Stage, m.Snapshot)

@@ -72,6 +72,10 @@ func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) 
 		defer unlock()
 		return a.snapshotVolumes(ctx, r, group, why, 0)
 	}
+	if r.Replicates && r.Phase == state.Active {
+		snap, err := a.archive(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
+		return Taken{Snapshot: snap, New: true}, err
+	}
 	s, done, err := a.hold(ctx, r)
 	if err != nil {
 		return Taken{}, err

@@ -117,7 +117,7 @@ func (c *Client) RecoverSite(ctx context.Context, req SiteRecoveryRequest) iter.
 	return stream(ctx, c.patient(), http.MethodPost, "/v1/recover/site", req, func(ev RecoveryEvent) bool { return ev.Result != nil }, nil)
 }
 
-// CopySnapshotRequest is the body of POST /v1/snapshots/copy. It needs at least one of FromSystem, FromBackup and At.
+// CopySnapshotRequest is the body of POST /v1/snapshots/copy. It needs FromSystem, FromBackup, At or FromCarrier.
 type CopySnapshotRequest struct {
 	System     string `json:"system"`
 	Service    string `json:"service"`
@@ -127,6 +127,8 @@ type CopySnapshotRequest struct {
 	Generation uint64 `json:"generation,omitempty"`  // at the source; 0: the newest that is not bad
 	// At is as in RestoreRequest. The copy of a server is then a stray snapshot.
 	At time.Time `json:"at,omitzero"`
+	// FromCarrier, in place of all other sources, is a snapshot of the database's server, from which it is dumped.
+	FromCarrier uint64 `json:"from_carrier,omitempty"`
 }
 
 // CopySnapshot makes a snapshot from another system or from a backup the newest one of a service. Nothing is restored.

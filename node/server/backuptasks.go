@@ -13,7 +13,9 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/backup"
 	"github.com/isonomia-mesh/isonomia/node/view"
@@ -129,11 +131,18 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		out.Summary = "it has not run yet, and has no data"
 		return out
 	}
+	if _, server, _ := state.SplitCustodyKey(plan.BackedUpIn(s, inst.CustodyKey())); server != inst.Service && s.Policy(inst.System, inst.Service).Every == 0 {
+		out.Summary = "its data are in the snapshot of " + server
+		return out
+	}
 	if snap, ok := s.NewestSnapshot(inst.CustodyKey(), nil); ok && inst.Halted != "" && !state.RestsWithData(s, inst) {
 		out.Summary = fmt.Sprintf("it is stopped, so snapshot %d of %s is its newest; later writes are not in it", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 		return out
 	}
 	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: "backup"}
+	if inst.Replicates {
+		req.Why = agent.WhyArchive
+	}
 	var answer any
 	err := throughElections(r.Context(), func() (err error) {
 		answer, err = betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.snapshot(r, req) })

@@ -20,6 +20,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
@@ -70,6 +71,8 @@ type Target struct {
 	// Omit and Salvage are those of activate.Payload.
 	Omit    func(what string)
 	Salvage bool
+	// At, unless it is zero, is the time to which Load recovers a chain.
+	At time.Time
 }
 
 // UseKey gives the store the cluster's key and the snapshot keys, once State has them.

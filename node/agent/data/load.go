@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -30,6 +31,9 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 	began := time.Now()
 	defer d.stages.Lock(string(t.Stage))()
 	p, written, err := d.unpack(ctx, t, snap)
+	if err == nil && !t.At.IsZero() {
+		err = pgserver.SetTarget(p, t.At)
+	}
 	if err != nil {
 		return Loaded{}, err
 	}

@@ -119,7 +119,7 @@ func (a *attempt) read(ctx context.Context) error {
 		if b.Cluster != s.Cluster.ID && s.Remotes.At(a.begun.Remote).ReadOnly == state.ReadOnlyChosen {
 			return errors.New("the remote holds the backups of another cluster")
 		}
-		if len(b.SnapshotsOf(component)) == 0 {
+		if len(b.SnapshotsOf(component))+len(b.SnapshotsOf(a.subject.Carrier)) == 0 {
 			continue
 		}
 		a.begun.Backup = ref.ID
@@ -212,6 +212,6 @@ func (a *attempt) enter(record *state.Drills) {
 func (a *attempt) describe() api.Drill {
 	d := a.result
 	return api.Drill{System: a.subject.System, Service: a.subject.Service, Verdict: api.DrillVerdict(d.Verdict), Reason: d.Reason, Remote: a.begun.Remote,
-		Backup: d.Backup, Generation: d.Generation, Taken: d.Taken, Node: d.Node, At: d.At, RestoreSeconds: d.Restore.Seconds(),
+		Backup: d.Backup, Generation: d.Generation, Taken: d.Taken, Target: d.Target, Node: d.Node, At: d.At, RestoreSeconds: d.Restore.Seconds(),
 		Verify: a.order.Verify, Amounts: a.amounts, Notes: a.notes}
 }

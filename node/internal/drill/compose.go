@@ -46,7 +46,7 @@ func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
 	}
 	snap := a.order.Subject().Snapshot
 	a.result.Generation, a.result.Taken = snap.Generation, snap.At
-	return nil
+	return a.chooseTarget(subject)
 }
 
 // verifyFor returns today's command, unless the backup has another package: that may lack the program, or its tables.
@@ -71,6 +71,8 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 	}
 	switch snaps := b.SnapshotsOf(r.CustodyKey()); {
 	case !r.Managed:
+	case len(b.SnapshotsOf(r.Carrier)) > 0:
+		m.Carried = true
 	case len(snaps) == 0:
 		a.notef("the backup has no data of %s, which started empty", r.Service)
 	default:

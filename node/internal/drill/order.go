@@ -39,6 +39,8 @@ type Member struct {
 	Snapshot state.Snapshot // without an ID: it starts empty
 	Keys     [][32]byte     // of the snapshot
 	Secrets  map[string][]byte
+	Target   time.Time `json:",omitzero"`  // to which the snapshot, a chain, is recovered
+	Carried  bool      `json:",omitempty"` // its data come with its server's
 }
 
 // Place is where dependents look for an instance.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -18,7 +19,7 @@ import (
 )
 
 // Copy puts a snapshot of another system or of a backup into this node's store, for the service of an instance. The caller
-// adds the result to the catalogue, and holds the store meanwhile.
+// adds the result to the catalogue, and holds the store meanwhile. For a carried database it may be a stray snapshot of its server.
 func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (out state.Snapshot, err error) {
 	key, err := r.cfg.Vault.Key(ctx, to.CustodyKey())
 	if err != nil {
@@ -26,18 +27,39 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	}
 	from := state.CustodyKey(cmp.Or(req.FromSystem, to.System), to.Service, to.Container)
 	var snap state.Snapshot
-	if req.FromBackup != "" {
-		snap, err = r.fromBackup(ctx, s, from, key, req)
-	} else if snap, err = pick(s.ComponentSnapshots(from), from, req.Generation, "the cluster"); err == nil {
-		snap.Why, err = "", r.cfg.FetchSnapshot(ctx, s, snap)
+	switch {
+	case !req.At.IsZero():
+		snap, err = r.chainAt(ctx, s, SourceServer(s, cmp.Or(req.FromSystem, to.System), to), key, req)
+	case req.FromBackup != "":
+		snap, err = r.fromBackup(ctx, s, from, to, key, req)
+	default:
+		snaps := slices.Concat(s.ComponentSnapshots(from), s.ComponentSnapshots(s.Custody.At(from).Carrier))
+		if snap, err = pick(snaps, holding(s, snaps, from, to, req.Generation), req.Generation, "the cluster"); err == nil {
+			snap.Why, err = "", r.cfg.FetchSnapshot(ctx, s, snap)
+		}
 	}
+	if err != nil {
+		return out, err
+	}
+	if snap.Container == to.Container {
+		return r.adopt(ctx, snap, to)
+	}
+	_, to.Service, to.Container = state.SplitCustodyKey(to.Carrier)
+	out, err = r.adopt(ctx, snap, to)
+	out.Stray, out.Archive.Target = true, snap.At
+	return out, err
+}
+
+// adopt makes a stored snapshot one of the service of an instance.
+func (r *Recoverer) adopt(ctx context.Context, snap state.Snapshot, to state.InstanceSpec) (out state.Snapshot, err error) {
+	key, err := r.cfg.Vault.Key(ctx, to.CustodyKey())
 	if err != nil {
 		return out, err
 	}
 	out = state.Snapshot{System: to.System, Service: to.Service, Container: to.Container, Type: snap.Type, ID: snap.ID, Facts: snap.Facts, Size: snap.Size,
 		Files: snap.Files, Ownership: snap.Ownership, Encrypted: key != nil, Server: snap.Server, Schema: snap.Schema, Node: r.cfg.Node, At: time.Now().UTC(),
 		Why: fmt.Sprintf("snapshot %d of system %s, of %s%s", snap.Generation, snap.System, stamp(snap.At), snap.Why)}
-	if from == to.CustodyKey() && checkKeys(ctx, r.cfg.Store, snap, r.cfg.Vault.All(from)) == nil {
+	if from := snap.CustodyKey(); from == to.CustodyKey() && checkKeys(ctx, r.cfg.Store, snap, r.cfg.Vault.All(from)) == nil {
 		return out, nil
 	}
 	// Without facts, modules load it like an archive: its owners, roles and passwords do not count.
@@ -46,20 +68,12 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	return out, err
 }
 
-func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, component string, key *[32]byte, req api.CopySnapshotRequest) (snap state.Snapshot, err error) {
+func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, component string, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (snap state.Snapshot, err error) {
 	cfg, err := remoteNamed(s, req.Remote)
 	if err != nil {
 		return snap, err
 	}
-	managers, err := r.cfg.ManagersKeys(s.Cluster)
-	if err != nil {
-		return snap, err
-	}
-	reader, err := backup.Open(ctx, cfg, managers)
-	if err != nil {
-		return snap, fmt.Errorf("open remote %s: %w", cfg.Name, err)
-	}
-	src, err := read(ctx, reader, req.FromBackup)
+	src, err := r.openBackup(ctx, s, cfg, req.FromBackup)
 	if err != nil {
 		return snap, err
 	}
@@ -68,11 +82,24 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, component st
 		return snap, &api.Error{Code: api.CodeConflict, Message: src.warnings[0],
 			Hint: fmt.Sprintf("The next one that can be read is of %s: --from-backup %s", stamp(src.backup.Time), src.backup.ID)}
 	}
+	component = holding(src.state, src.backup.Snapshots, component, to, req.Generation)
 	if snap, err = pick(src.backup.Snapshots, component, req.Generation, "backup "+src.backup.ID); err != nil {
 		return snap, err
 	}
 	snap.Why = ", from backup " + src.backup.ID
 	return r.download(ctx, src, snap, key, nil)
+}
+
+func (r *Recoverer) openBackup(ctx context.Context, s *state.State, cfg state.RemoteConfig, selector string) (*source, error) {
+	managers, err := r.cfg.ManagersKeys(s.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	reader, err := backup.Open(ctx, cfg, managers)
+	if err != nil {
+		return nil, fmt.Errorf("open remote %s: %w", cfg.Name, err)
+	}
+	return read(ctx, reader, selector)
 }
 
 func remoteNamed(s *state.State, name string) (state.RemoteConfig, error) {

@@ -55,7 +55,7 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 func (t *site) undeployedLost(system string, deployed []plan.RecoveredService) (warnings []string) {
 	for component := range t.src.state.Custody.Prefix(system + "/") {
 		_, name, _ := state.SplitCustodyKey(component)
-		if len(t.src.backup.SnapshotsOf(component)) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
+		if len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
 			warnings = append(warnings, fmt.Sprintf("%s was not deployed, and its data are not in this backup; an older one may have them", name))
 		}
 	}
@@ -147,7 +147,8 @@ func (t *site) create(ctx context.Context, sys *api.RecoveredSystem) error {
 		if err != nil {
 			return err
 		}
-		if len(plan.UsableSnapshots(got, component)) == 0 && len(got) < len(t.src.backup.SnapshotsOf(component)) && !t.req.AllowEmpty {
+		carried := plan.ComesInCarrier(t.src.state, t.src.backup.Snapshots, component)
+		if !carried && len(plan.UsableSnapshots(got, component)) == 0 && len(got) < len(t.src.backup.SnapshotsOf(component)) && !t.req.AllowEmpty {
 			_, service, _ := state.SplitCustodyKey(component)
 			sys.Action = api.RecoveryRefuse
 			sys.Reason = fmt.Sprintf("the data of %s are damaged in this backup: choose another with --backup, or do without them with --allow-empty", service)

@@ -1,0 +1,141 @@
+package server
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
+)
+
+// Data from another system, a backup or a point in time first become a snapshot of the service, and that is restored.
+
+const copyPath = "/v1/snapshots/copy"
+
+func (n *Server) postCopySnapshot(r *http.Request) (any, error) {
+	req, err := decode[api.CopySnapshotRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	req.System = systemOf(req.System)
+	return n.copySnapshot(r, req)
+}
+
+// copySnapshot leads the steps of a copy. A node to which one is passed does only that.
+func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
+	s, err := n.cfg.Replica.Read(r.Context())
+	elsewhere, timed := req.FromBackup != "" || req.FromSystem != "" && req.FromSystem != req.System, !req.At.IsZero()
+	switch {
+	case err != nil:
+		return out, err
+	case !elsewhere && !timed && req.FromCarrier == 0:
+		return out, &api.Error{Code: api.CodeUsage, Message: "the snapshot must come from another system or from a backup", Hint: "--system names the system that gets the data."}
+	case timed && req.Generation != 0, req.FromCarrier != 0 && (timed || elsewhere):
+		return out, &api.Error{Code: api.CodeUsage, Message: "give either a time or the number of a snapshot"}
+	case !access.MaySee(r.Context(), s, req.FromSystem): // a person has one role in all their systems
+		return out, &api.Error{Code: api.CodeDenied, Message: "refused: that needs the right to deploy system " + req.FromSystem + " too", Hint: "Ask an admin."}
+	}
+	to, err := stateInstance(s, req.System, req.Service)
+	switch {
+	case err != nil:
+		return out, err
+	case to.Carrier == "" && (timed && !to.Replicates || req.FromCarrier != 0):
+		return out, &api.Error{Code: api.CodeConflict, Hint: "Restore a snapshot: see isonomia snapshots " + req.Service + ".",
+			Message: req.Service + " has no archive of WAL: only a service of type postgresql and its databases have one"}
+	case req.FromCarrier != 0:
+		return n.extract(r, s, to, req)
+	case access.Node(r.Context()) != "":
+		return n.copyHere(r, to, req)
+	}
+	stuck := n.archiveNewest(r, s, to, req)
+	// The leader surely has the keys of remotes, and may know those of both systems.
+	out, passed, err := passOn[api.Snapshot](n, r, cmp.Or(n.fsm.Leader(), n.id.ID), copyPath, req)
+	if !passed {
+		out, err = n.copyHere(r, to, req)
+	}
+	if err != nil && stuck != nil {
+		e := *asError(err)
+		e.Message += fmt.Sprintf("; the newest WAL could not be archived: %v", stuck)
+		return out, &e
+	}
+	if err != nil || out.Service == req.Service {
+		return out, err
+	}
+	return n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, FromCarrier: out.Generation})
+}
+
+// archiveNewest brings the source's chain up to date if the time needs that. So it does before a server goes back, which may
+// be asked to go forward again.
+func (n *Server) archiveNewest(r *http.Request, s *state.State, to state.Instance, req api.CopySnapshotRequest) error {
+	component := recovery.SourceServer(s, cmp.Or(req.FromSystem, req.System), to.InstanceSpec)
+	chains := plan.Chains(s.ComponentSnapshots(component))
+	if len(chains) == 0 || req.At.IsZero() || req.FromBackup != "" || req.At.After(time.Now()) {
+		return nil
+	}
+	last := chains[len(chains)-1]
+	if _, covered := plan.ChainAt(chains, req.At); !req.At.After(last.Archive.Until) && (!covered || component != to.CustodyKey()) {
+		return nil
+	}
+	server, err := custodian(s, last.System, last.Service)
+	if err == nil && s.Nodes.At(server.Node).Down {
+		err = fmt.Errorf("%s is down", s.NodeName(server.Node))
+	}
+	if err == nil {
+		_, err = n.snapshot(r, api.SnapshotRequest{System: last.System, Service: last.Service, Why: agent.WhyArchive})
+	}
+	return err
+}
+
+// copyHere adds the copy to the catalogue. For a carried database that may be a stray snapshot of its server.
+func (n *Server) copyHere(r *http.Request, to state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
+	s, err := n.cfg.Replica.Read(r.Context())
+	if err != nil {
+		return api.Snapshot{}, err
+	}
+	defer n.cfg.Store.Hold().Release()
+	snap, err := n.recoverer.Copy(r.Context(), s, to.InstanceSpec, req)
+	if err == nil && !req.At.IsZero() {
+		snap, err = n.cfg.States.WithTarget(r.Context(), snap, req.At)
+	}
+	if err == nil {
+		snap, _, err = n.cfg.Agent.Catalogue.Add(r.Context(), snap, true)
+	}
+	return n.describe(snap), err
+}
+
+// extract has the server's node, which has the programs, dump a database from a snapshot of the server.
+func (n *Server) extract(r *http.Request, s *state.State, database state.Instance, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
+	_, service, _ := state.SplitCustodyKey(database.Carrier)
+	server, err := stateInstance(s, req.System, service)
+	if err != nil {
+		return out, err
+	}
+	if out, passed, err := passOn[api.Snapshot](n, r, server.Node, copyPath, req); passed {
+		return out, err
+	}
+	snap, err := generationOf(s, database.Carrier, service, req.FromCarrier)
+	if err == nil {
+		snap, err = n.cfg.Agent.Extract(r.Context(), s, server, database, snap)
+	}
+	return n.describe(snap), err
+}
+
+// listed returns a snapshot as lists show it. The newest one of a chain stands for the chain.
+func (n *Server) listed(s *state.State, snap state.Snapshot) api.Snapshot {
+	head := plan.LastOfChain(s, snap, func(state.Snapshot) bool { return true })
+	if judged := plan.ChainVerdict(s, head); head.Generation == snap.Generation && snap.Verification.Verdict == "" {
+		snap.Verification, snap.Proven = judged.Verification, judged.Proven
+	}
+	out := n.describe(snap)
+	if head.Generation == snap.Generation {
+		out.CoversFrom, out.CoversUntil = snap.Archive.From, snap.Archive.Until
+	}
+	_, out.Carrier, _ = state.SplitCustodyKey(s.Custody.At(snap.CustodyKey()).Carrier)
+	return out
+}
