@@ -52,6 +52,9 @@ type Drill struct {
 // String returns the result for people.
 func (d Drill) String() string {
 	what := fmt.Sprintf("drill of %s from remote %s", d.Service, d.Remote)
+	if !d.Target.IsZero() {
+		what += ", at " + d.Target.UTC().Format(time.RFC3339Nano) + " of its archive,"
+	}
 	switch d.Verdict {
 	case DrillPassed:
 		return fmt.Sprintf("%s passed: snapshot %d was back on %s in %.1fs", what, d.Generation, d.Node, max(d.RestoreSeconds, 0.1))

@@ -132,7 +132,7 @@ func drillEntries(service string, drills state.Drills) (entries []api.TimelineEn
 }
 
 func drillEntry(service, remote string, d state.Drill) api.TimelineEntry {
-	told := api.Drill{Service: service, Remote: remote, Verdict: api.DrillVerdict(d.Verdict), Reason: d.Reason, Generation: d.Generation, Node: d.Node,
+	told := api.Drill{Service: service, Remote: remote, Verdict: api.DrillVerdict(d.Verdict), Reason: d.Reason, Generation: d.Generation, Target: d.Target, Node: d.Node,
 		RestoreSeconds: d.Restore.Seconds()}
 	e := api.TimelineEntry{At: d.At, Kind: api.TimelineDrill, Result: okUnless(d.Verdict != state.DrillPassed), Generation: d.Generation, Node: d.Node,
 		Remote: remote, Message: told.String()}

@@ -175,7 +175,7 @@ func requestFor(s *state.State, asked api.DrillRequest) (request, error) {
 func byNeed(s *state.State, component string) []string {
 	drills := s.Drills.At(component).Remotes
 	rank := func(name string) int {
-		copied := s.Offsite.Has(state.OffsiteKey(name, component))
+		copied := s.Offsite.Has(state.OffsiteKey(name, plan.BackedUpIn(s, component)))
 		return slices.Index([]bool{copied && drills[name].Last.Verdict != state.DrillPassed, copied, true}, true)
 	}
 	return slices.SortedFunc(maps.Keys(maps.Collect(s.Remotes.All())), func(a, b string) int {

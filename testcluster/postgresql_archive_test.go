@@ -1,0 +1,162 @@
+package testcluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// awaitChains awaits that postgres has so many chains, and returns them, the newest first.
+func awaitChains(t *testing.T, n *Node, want int) (chains []api.Snapshot) {
+	t.Helper()
+	Await(t, "the chains", 2*smokeTimeout, func() error {
+		all, err := n.API().Snapshots(t.Context(), "", "postgres")
+		if chains = slices.DeleteFunc(all, func(x api.Snapshot) bool { return x.CoversFrom.IsZero() }); err == nil && len(chains) != want {
+			err = fmt.Errorf("want %d: %+v", want, chains)
+		}
+		return err
+	})
+	return chains
+}
+
+// timeBefore returns the time as psql prints it, and then runs a statement.
+func timeBefore(t *testing.T, n *Node, statement string) string {
+	t.Helper()
+	at, err := clientSQL(t, n, "SELECT now()")
+	if err == nil {
+		_, err = clientSQL(t, n, statement)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return at
+}
+
+func cliSays(t *testing.T, n *Node, succeeds bool, want string, args ...string) {
+	t.Helper()
+	r := cli(t, n, args...)
+	if t.Log(args, "\n"+r.Stdout+r.Stderr); (r.Code == 0) != succeeds || !strings.Contains(strings.Join(strings.Fields(r.Stdout+r.Stderr), " "), want) {
+		t.Fatalf("exit code %d; want %q", r.Code, want)
+	}
+}
+
+// TestDroppedTableFromRemote_Long brings a table back from the moment before its loss, on a cluster that has only the remote.
+func TestDroppedTableFromRemote_Long(t *testing.T) {
+	needs(t, postgresPrograms)
+	c := Start(t, 1, WithoutInvariants())
+	n := c.Node(0)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
+	key := addSiteRemote(t, n)
+	awaitChains(t, n, 1)
+	deployed(t, cli(t, n, "snapshot", "db")) // the recovery must not load it
+	addItem(t, n, 1000)
+	at := timeBefore(t, n, "DROP TABLE item")
+	cliSays(t, n, true, "in the snapshot of postgres", "backup", "run")
+	cliSays(t, n, true, "of its archive, passed", "drill", "db")
+	gap := time.Now().Format(time.RFC3339Nano)
+
+	n = replaceSite(t, c, 1).Node(0)
+	cliSays(t, n, true, "come with those of postgres", "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes")
+	awaitChains(t, n, 2)
+	for _, wrong := range []string{"2001-01-01 00:00", gap, "2999-01-01 00:00"} {
+		cliSays(t, n, false, "not in the archive of postgres, which covers 2", "restore", "db", "--at", wrong, "--yes")
+	}
+	if got, err := clientSQL(t, n, "SELECT to_regclass('item') IS NULL"); got != "t" {
+		t.Fatalf("the recovered database has the table: %v", err)
+	}
+	deployed(t, cli(t, n, "exec", "postgres", "--", "psql", "-Xc", "CREATE TABLE bystander ()"))
+	cliSays(t, n, true, "as it was at", "restore", "db", "--at", at, "--from-backup", "latest", "--yes")
+	addItem(t, n, 1001)
+	deployed(t, cli(t, n, "exec", "postgres", "--", "psql", "-Xc", "TABLE bystander"))
+}
+
+// TestServerGoesBackAndForth_Long restores a server to two times of a chain that a restart has not ended.
+func TestServerGoesBackAndForth_Long(t *testing.T) {
+	needs(t, postgresPrograms)
+	n := real(t, 1).Node(0)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
+	awaitChains(t, n, 1)
+	early := timeBefore(t, n, "DELETE FROM item WHERE id > 10")
+	deployed(t, n.DeployDir(carriedModel(t, carrierService(`settings = { work_mem = "7MB" }`)+carriedClient)))
+	addItem(t, n, 10)
+	afterLastCommit := time.Now()
+	cliSays(t, n, true, "as it was at", "restore", "postgres", "--at", early, "--yes")
+	addItem(t, n, 1000)
+	if old := awaitChains(t, n, 2)[1]; old.Stored > 1<<20 {
+		t.Errorf("a little WAL took %d bytes", old.Stored)
+	}
+	if _, err := n.API().Restore(t.Context(), api.RestoreRequest{Service: "postgres", At: afterLastCommit}); err != nil {
+		t.Fatal(err)
+	}
+	addItem(t, n, 11)
+	awaitChains(t, n, 3)
+	cliSays(t, n, true, "postgres", "check", "--restore")
+	cliSays(t, n, true, " covers 2", "snapshots")
+}
+
+// TestArchiveTrouble follows a chain through a stuck archiver and lost WAL, and into another system.
+func TestArchiveTrouble(t *testing.T) {
+	soakOnly(t)
+	needs(t, postgresPrograms)
+	n := Start(t, 1, WithoutInvariants()).Node(0)
+	model := carriedModel(t, carrierService("")+carriedClient)
+	deployed(t, n.DeployDir(model))
+	deployed(t, n.DeployDir(model, "--system", "staging"))
+	awaitChains(t, n, 1)
+	addItem(t, n, 1000)
+	at := timeBefore(t, n, "DROP TABLE item")
+	for _, service := range []string{"db", "postgres"} {
+		cliSays(t, n, true, "as it was at", "restore", service, "--system", "staging", "--from-system", "default", "--at", at, "--yes")
+		cliSays(t, n, true, "DELETE 1001", "exec", "client", "--system", "staging", "--", "sh", "-c", `psql "$URL" -Xc "DELETE FROM item"`)
+	}
+	inSpool := func(script string) {
+		deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", `cd "$0"/state/default/postgres@postgresql/spool; `+script, n.DataDir()))
+	}
+	problem := func(code string) {
+		Await(t, code, 2*time.Minute, func() error {
+			if r := cli(t, n, "status", "--json"); !strings.Contains(r.Stdout, code) {
+				return fmt.Errorf("%+v", r)
+			}
+			return nil
+		})
+	}
+	inSpool("chmod 500 .")
+	cliSays(t, n, false, "has not copied segment", "snapshot", "postgres")
+	problem("archive_stuck")
+	inSpool("for f in ../live/pg_wal/archive_status/*.ready; do mv $f ${f%ready}done; done; chmod 700 .")
+	problem("archive_gap")
+	awaitChains(t, n, 2)
+}
+
+// TestChainOutlivesPrimary goes back to before a switchover and a failover, with WAL that only a replica had.
+func TestChainOutlivesPrimary(t *testing.T) {
+	soakOnly(t)
+	needs(t, postgresPrograms)
+	c := real(t, 3)
+	n := c.Node(0)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("replicas = 1")+carriedClient)))
+	awaitChains(t, n, 1)
+	addItem(t, n, 1000)
+	first := where(t, c, "postgres").Node
+	deployed(t, cli(t, n, "drain", first, "--yes"))
+	addItem(t, n, 1001)
+	n = c.NodeNamed(first)
+	Await(t, "a replica in sync and a copy of the chain", 2*smokeTimeout, func() error {
+		r := cli(t, n, "status", "--json")
+		if !strings.Contains(r.Stdout, `"sync"`) || len(awaitChains(t, n, 1)[0].Holders) < 2 {
+			return fmt.Errorf("%+v", r)
+		}
+		return nil
+	})
+	at := timeBefore(t, n, "DELETE FROM item")
+	c.NodeNamed(where(t, c, "postgres").Node).PowerOff()
+	Await(t, "the failover", 3*smokeTimeout, func() error { return cli(t, n, "snapshot", "postgres").Failure() })
+	addItem(t, n, 0)
+	awaitChains(t, n, 1)
+	cliSays(t, n, true, "as it was at", "restore", "db", "--at", at, "--yes")
+	addItem(t, n, 1002)
+}
