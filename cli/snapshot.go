@@ -70,7 +70,7 @@ func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) s
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
 			plain(strconv.FormatInt(s.Files, 10)), plain(strings.Join(s.Holders, ",")), cell{s.ID[:min(len(s.ID), 12)], p.dim}, verifiedCell(s, p), plain(strayMark(s)+s.Why))
 	}
-	return t.render(width) + verificationNotes(list)
+	return t.render(width) + coverageNotes(list, now.Location()) + verificationNotes(list)
 }
 
 func strayMark(s api.Snapshot) string {
@@ -176,9 +176,11 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"without a lease may still be running there, so switch that machine off if you can. For a PostgreSQL server or one of its\n" +
 			"databases, a replica that is in sync is promoted instead, unless you give a GENERATION.\n\n" +
 			"With --from-system or --from-backup the snapshot is first copied from there, and GENERATION is its number there. Data of\n" +
-			"another system get the owners, roles and passwords of this one. The source does not change.",
+			"another system get the owners, roles and passwords of this one. The source does not change.\n\n" +
+			"With --at a service of type postgresql, or one database in it, returns to any time that its archive covers, here or on\n" +
+			"a remote. TIME is local unless it has an offset, as in RFC 3339 and the output of psql.",
 		Example: "  isonomia restore staff --dry-run\n  isonomia restore staff@12 --yes\n  isonomia restore staff@12 --node n3\n  isonomia restore staff --take-over\n" +
-			"  isonomia restore staff --system staging --from-system prod\n  isonomia restore staff --from-backup 2026-12-24",
+			"  isonomia restore staff --system staging --from-system prod\n  isonomia restore staff --from-backup 2026-12-24\n  isonomia restore orders --at '2026-12-29 14:03:05'",
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
@@ -293,7 +295,7 @@ func restoreRequests(ctx context.Context, client *api.Client, system string, arg
 	}
 	var out []api.RestoreRequest
 	for _, s := range newestSnapshots(list) {
-		if slices.Contains(managed, s.Service) {
+		if slices.Contains(managed, s.Service) && s.Carrier == "" { // else it returns with its server
 			out = append(out, api.RestoreRequest{System: system, Service: s.Service})
 		}
 	}

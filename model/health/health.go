@@ -40,6 +40,8 @@ const (
 	ReplicaFailing  Code = "replica_failing"
 	FailoverBlocked Code = "failover_blocked"
 
+	ArchiveStuck         Code = "archive_stuck"
+	ArchiveGap           Code = "archive_gap"
 	SnapshotFailing      Code = "snapshot_failing"
 	SnapshotOverdue      Code = "snapshot_overdue"
 	SnapshotBad          Code = "snapshot_bad"
@@ -92,6 +94,7 @@ var severities = map[Code]Severity{
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, FailoverBlocked: Critical,
+	ArchiveStuck: Warning, ArchiveGap: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,

@@ -31,6 +31,11 @@ type Snapshot struct {
 	Server string `json:"server,omitempty"`
 	// Verification is the last attempt; Proven is the time of the last success.
 	Verification Verification `json:"verification,omitzero"`
+	// CoversFrom and CoversUntil are set in the newest snapshot of each chain of a PostgreSQL server: see RestoreRequest.At.
+	CoversFrom  time.Time `json:"covers_from,omitzero"`
+	CoversUntil time.Time `json:"covers_until,omitzero"`
+	// Carrier is the service of type postgresql whose snapshots have this service's data too.
+	Carrier string `json:"carrier,omitempty"`
 }
 
 // SnapshotRequest is the body of POST /v1/snapshots.
@@ -60,6 +65,8 @@ type RestoreRequest struct {
 	// Force has a take-over not wait for the end of the service's lease. The caller knows that its machine is off.
 	Force bool   `json:"force,omitempty"`
 	By    string `json:"by,omitempty"` // see DeployRequest
+	// At, in place of Generation, is the time to which a PostgreSQL server or one of its databases returns.
+	At time.Time `json:"at,omitzero"`
 }
 
 // Restored is the answer of POST /v1/restore. After a take-over the service has not started yet, so only Service,
@@ -84,8 +91,9 @@ type Restored struct {
 
 // Kinds of events about data that are in no snapshot.
 const (
-	EventSetAside = "set-aside" // a restore keeps a damaged database on its server
-	EventLeftOut  = "left-out"  // a state moves or is restored without some of its parts
+	EventSetAside   = "set-aside"   // a restore keeps a damaged database on its server
+	EventArchiveGap = "archive-gap" // WAL of a server is in no chain
+	EventLeftOut    = "left-out"    // a state moves or is restored without some of its parts
 )
 
 // stateTimeout is that of work whose time grows with the size of a state.

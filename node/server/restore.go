@@ -150,6 +150,9 @@ type restoreDecision struct {
 }
 
 func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, err error) {
+	if !req.At.IsZero() {
+		return d, &api.Error{Code: api.CodeUsage, Message: "a restore to a time has no plan until its snapshot is made", Hint: "Copy the snapshot first."}
+	}
 	r, err := stateInstance(s, req.System, req.Service)
 	if err != nil {
 		return d, err
@@ -169,7 +172,8 @@ func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, e
 		return d, &api.Error{Code: api.CodeConflict, Message: r.Service + " is in the middle of a run", Hint: "Try again when that has ended; see isonomia status."}
 	}
 	d.instance = r
-	if _, _, stored := state.InStore(s, r); stored || r.Phase == state.Failed || len(s.UsersOf(r.InstanceSpec)) > 0 {
+	// A server needs a new timeline, which ends the sync of its replicas.
+	if _, _, stored := state.InStore(s, r); stored || r.Replicates || r.Phase == state.Failed || len(s.UsersOf(r.InstanceSpec)) > 0 {
 		d.method = restoreByDeployment
 	}
 	return d, nil
@@ -294,7 +298,7 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 			Hint: fmt.Sprintf("See isonomia history --system %s.", r.System)}
 	}
 	for _, x := range n.fsm.State().ComponentSnapshots(r.CustodyKey()) {
-		if x.At.Before(began) {
+		if x.At.Before(began) || x.Archive.Chain != "" {
 			continue
 		}
 		if out.Now = x.Generation; x.ID != snap.ID { // the replaced data come first, unless they were missing or identical

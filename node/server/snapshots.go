@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -54,8 +55,8 @@ func (n *Server) getSnapshots(r *http.Request) (any, error) {
 	system, service := systemOf(r.URL.Query().Get("system")), r.URL.Query().Get("service")
 	out := []api.Snapshot{}
 	for _, snap := range s.Snapshots.Prefix(system + "/") {
-		if service == "" || snap.Service == service || snap.Service+"/"+snap.Container == service {
-			out = append(out, n.describe(snap))
+		if (service == "" || snap.Service == service || snap.Service+"/"+snap.Container == service) && !plan.Superseded(s, snap) {
+			out = append(out, n.listed(s, snap))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b api.Snapshot) int {
@@ -198,6 +199,13 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 	}
 	req.System, req.By = systemOf(req.System), access.Asker(r.Context(), req.By)
 	n.awaitStart(r.Context(), req)
+	if !req.At.IsZero() {
+		snap, err := n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, At: req.At})
+		if err != nil {
+			return nil, err
+		}
+		req.At, req.Generation = time.Time{}, snap.Generation
+	}
 	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r, req) })
 }
 

@@ -97,9 +97,9 @@ func (k *Cluster) collectBackups(c *collector) {
 		backedUp.time(r.Last.At, name)
 	}
 	for of, component := range components(s) {
-		newest, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return !x.Bad() })
+		newest, _ := s.NewestSnapshot(plan.BackedUpIn(s, component), func(x state.Snapshot) bool { return !x.Bad() })
 		taken.time(newest.At, of.System, of.Name)
-		verified.time(lastProven(s.ComponentSnapshots(component)), of.System, of.Name)
+		verified.time(lastProven(s.ComponentSnapshots(plan.BackedUpIn(s, component))), of.System, of.Name)
 		drill, _ := s.Drills.At(component).LastPassed()
 		drilled.time(drill.At, of.System, of.Name)
 		for remote := range s.Remotes.All() {
