@@ -62,7 +62,7 @@ func (f *archiveFailure) note(err error, longestPause time.Duration) {
 }
 
 func (a *Agent) archiverOf(component string) *archiver {
-	ar, _ := a.archivers.LoadOrStore(component, &archiver{turn: make(chan struct{}, 1)})
+	ar, _ := a.schedule.archivers.LoadOrStore(component, &archiver{turn: make(chan struct{}, 1)})
 	return ar.(*archiver)
 }
 
@@ -257,11 +257,11 @@ func (w *chainWork) record(ctx context.Context, snap state.Snapshot, label func(
 }
 
 // tellArchiveFailures adds to observations why archives are stuck.
-func (a *Agent) tellArchiveFailures(s *state.State, all map[string]Observation) {
-	for component, known := range a.archivers.Range {
+func (sc *schedule) tellArchiveFailures(s *state.State, all map[string]Observation) {
+	for component, known := range sc.archivers.Range {
 		ar := known.(*archiver)
 		system, service, container := state.SplitCustodyKey(component.(string))
-		r, _ := reconcile.ActiveOn(s, a.cfg.Node, system, service, container)
+		r, _ := reconcile.ActiveOn(s, s.Custody.At(component.(string)).Node, system, service, container)
 		why := cmp.Or(ar.wal.why.Load(), ar.base.why.Load())
 		if ob, ok := all[r.Key]; ok && why != nil {
 			ob.SnapshotFailure = *why

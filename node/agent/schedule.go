@@ -28,6 +28,8 @@ type schedule struct {
 	mu      sync.Mutex
 	running map[string]bool
 	failed  map[string]missedSnapshot
+
+	archivers sync.Map // *archiver by custody key
 }
 
 // missedSnapshot counts as long as the same snapshot is due, so any later one ends it.
@@ -40,6 +42,7 @@ type missedSnapshot struct {
 func (a *Agent) takeScheduled(ctx context.Context) {
 	var taking sync.WaitGroup
 	defer taking.Wait()
+	taking.Go(func() { a.keepArchives(ctx) })
 	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
 		due, scheduled := plan.NextSnapshot(s, r)
 		every := plan.SnapshotInterval(s, r.System, r.Service)
@@ -118,6 +121,7 @@ func (sc *schedule) end(key string, missed *missedSnapshot) {
 
 // tellFailures adds to observations why the snapshots that are due could not be taken.
 func (sc *schedule) tellFailures(s *state.State, all map[string]Observation) {
+	sc.tellArchiveFailures(s, all)
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	for key, missed := range sc.failed {
