@@ -152,7 +152,7 @@ const fellShort = "isonomia: fell short"
 func (s Server) planRecovery() (r recovery, err error) {
 	r.settings = maps.Clone(scratchSettings)
 	maps.Copy(r.settings, Settings{"restore_command": "false", "recovery_target_action": "promote", "exit_on_error": "on", "search_path": "pg_catalog"})
-	for _, name := range []string{"backup_label", "standby.signal"} {
+	for _, name := range []string{"backup_label", standbySignal} {
 		if _, err := os.Lstat(filepath.Join(s.Data(), name)); err == nil {
 			r.archive = true
 		}
@@ -178,7 +178,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 
 // replay recovers the data in single-user mode, which has no socket and ends with a clean shutdown.
 func (s Server) replay(ctx context.Context, r recovery) error {
-	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", "standby.signal", "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, targetFile)
+	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, targetFile)
 	if r.archive && err == nil {
 		err = s.WriteData("recovery.signal", "")
 	}

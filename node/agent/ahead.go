@@ -158,6 +158,8 @@ func (a *Agent) takeAhead(ctx context.Context, of ahead, prepared string) error 
 	var d data.Dumped
 	if r, ok := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); !ok {
 		d, err = a.instances.dumpUnsaved(ctx, s, of, prepared)
+	} else if r.Replicates {
+		return a.archiveAhead(ctx, s, r, of.Generation)
 	} else if r.CopiesLive() {
 		d, err = a.instances.dumpActive(ctx, s, r)
 	}

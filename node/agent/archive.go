@@ -121,7 +121,8 @@ func (a *Agent) archiveDue(ctx context.Context, ar *archiver, component string) 
 		activity, _ := l.Activity(ctx) // likewise
 		ar.looked, due = now, spooled > 0 || activity != ar.cut.Activity
 	}
-	if now.After(ar.wal.retry) && (base || due && open) {
+	calm := now.Sub(r.At).Abs() >= keepEvery && now.Sub(ar.cut.At).Abs() >= keepEvery // a cut delays commits, of which a switchover leaves many
+	if now.After(ar.wal.retry) && (base || due && open && calm) {
 		if _, err := a.addToChain(ctx, ar, r, base, nil); err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("archiving", "service", service, "err", err)
 		}

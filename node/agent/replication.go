@@ -26,7 +26,7 @@ func (a *Agent) newReplication() *replication.Manager {
 				a.cfg.Routes.Await(ctx, s)
 			}
 		},
-		BeforeSwitchover: func(context.Context, state.Instance) {},
+		BeforeSwitchover: a.archiveBeforeSwitchover,
 	})
 }
 
