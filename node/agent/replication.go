@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/replication"
 )
 
@@ -33,7 +33,10 @@ func (a *Agent) newReplication() *replication.Manager {
 // asReplica returns a server's instance as it would be on this node, after the checks of a start.
 func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Instance) (activate.Instance, error) {
 	r.Node, r.Spec.Host = i.cfg.Node, s.ListenHost(i.cfg.Node)
-	err := cmp.Or(i.readSecrets(ctx, s, r), i.checkRights(ctx, s, r))
+	if err := i.checkRights(ctx, s, r); err != nil {
+		return activate.Instance{}, replication.Refusal{Reason: err}
+	}
+	err := i.readSecrets(ctx, s, r)
 	if err == nil && !i.dir.server(r.CustodyKey()).Runs() {
 		err = i.parkFormer(ctx, s, r)
 	}
@@ -48,7 +51,7 @@ func (a *Agent) keepFormerPrimary(ctx context.Context, r state.InstanceSpec, in 
 		err = a.Garbage.keepStray(ctx, a.cfg.Replica.State(), t)
 	}
 	if refused := new(state.ResultError); dispensable && errors.As(err, &refused) && refused.Result.Code == state.ErrLimit {
-		a.cfg.emit("replica", r, "the former primary's data are not kept: %v", refused)
+		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", refused)
 		return nil
 	}
 	return err
