@@ -219,7 +219,8 @@ servers: deps ## the tests of the database modules on other servers and versions
 	@command -v micromamba >/dev/null || { echo "make servers needs micromamba: https://mamba.readthedocs.io"; exit 1; }
 	@failed=; for server in $(SERVERS); do packages=$${server#*:}; name=$${packages%%,*}; dir=$(SERVERS_DIR)/$${name/=/-}; echo "== $$name"; \
 	  [ -e $$dir/installed ] || { micromamba create -qy -p $$dir --override-channels -c conda-forge $${packages//,/ }; touch $$dir/installed; }; \
-	  ISONOMIA_TEST_PROGRAMS=$$dir/bin go test -timeout 1h $(TESTFLAGS) ./activate/$${server%%:*} || failed+=" $$name"; done; \
+	  ISONOMIA_TEST_PROGRAMS=$$dir/bin go test -timeout 1h $(TESTFLAGS) ./activate/$${server%%:*} || failed+=" $$name"; \
+	  [ $${server%%:*} != postgresql ] || ISONOMIA_TEST_PROGRAMS=$$dir/bin go test $(TESTFLAGS) -run '^Test(PostgreSQLMajor)?Upgrade_Long' ./internal/pgserver ./testcluster || failed+=" upgrade-to-$$name"; done; \
 	[ -z "$$failed" ] || { echo "== FAILED:$$failed"; exit 1; }
 
 # Debian has no S3 server.
