@@ -94,6 +94,9 @@ func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.Co
 			if !ok || r.System != req.System || len(req.Services) > 0 && !slices.Contains(req.Services, r.Service) {
 				continue
 			}
+			if in.Carried && g.cfg.Replica.State().Custody.At(r.Carrier).Node != g.cfg.Node {
+				continue // a failover has left the mark behind
+			}
 			if req.Strays {
 				out = append(out, g.dropDamaged(ctx, m.Module, in, req.DryRun)...)
 			}
