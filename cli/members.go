@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -99,7 +100,7 @@ func memberNote(m api.Member) string {
 	for _, key := range slices.Sorted(maps.Keys(m.Attributes)) {
 		_, notSize := strconv.ParseUint(m.Attributes[key], 10, 64)
 		given := !slices.Contains(state.FactNames(), key) || key == state.AttrDisk && notSize != nil
-		if key != "zone" && key != state.AttrNetwork && key != state.AttrRuntime && given {
+		if key != "zone" && key != state.AttrNetwork && key != state.AttrRuntime && key != types.AttrPostgreSQL && given {
 			parts = append(parts, key+"="+m.Attributes[key])
 		}
 	}

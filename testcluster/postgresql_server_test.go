@@ -22,7 +22,7 @@ service "client" {
   depends_on = ["db"]
   run {
     command = ["sleep", "1000000"]
-    env     = { URL = dep.db.url }
+    env     = { URL = dep.db.url, READ_URL = dep.db.read_url }
   }
 }
 `
@@ -59,6 +59,18 @@ func addItem(t *testing.T, n *Node, rows int) {
 	}
 }
 
+// awaitReads awaits that dep.db.read_url leads the client to so many rows on a node.
+func awaitReads(t *testing.T, from *Node, rows int) {
+	t.Helper()
+	Await(t, "reads from "+from.Name, smokeTimeout, func() error {
+		r := cli(t, from, "exec", "client", "--", "sh", "-c", `psql "$READ_URL" -XAtc "SELECT inet_server_addr(), count(*) FROM item"`)
+		if want := fmt.Sprintf("%s|%d", from.Address(), rows); strings.TrimSpace(r.Stdout) != want {
+			return fmt.Errorf("want %s: %+v", want, r)
+		}
+		return nil
+	})
+}
+
 func wantCarried(t *testing.T, n *Node, want string) {
 	t.Helper()
 	r := cli(t, n, "exec", "postgres", "--", "psql", "-XAtc", "SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE datname LIKE 'db%'")
@@ -74,6 +86,7 @@ func TestPostgreSQLServer_Long(t *testing.T) {
 	n := c.Node(0)
 	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
 	addItem(t, n, 1000)
+	awaitReads(t, n, 1001)
 	before := where(t, c, "postgres")
 	r := n.DeployDir(carriedModel(t, carrierService(`settings = { work_mem = "lots" }`)+carriedClient))
 	if r.Code == 0 || !strings.Contains(r.Stdout+r.Stderr, `invalid value for parameter "work_mem"`) || where(t, c, "postgres").Since != before.Since {
