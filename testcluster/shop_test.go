@@ -1,6 +1,8 @@
 package testcluster
 
 import (
+	"encoding/json"
+	"slices"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -8,7 +10,7 @@ import (
 
 const shopURL = "https://shop.localhost"
 
-// TestShop_Long deploys examples/shop, orders something, takes a snapshot, and drills the database.
+// TestShop_Long deploys examples/shop, orders something, takes a snapshot, drills the database, and drains its node.
 func TestShop_Long(t *testing.T) {
 	needs(t, "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask", "/usr/lib/python3/dist-packages/psycopg2", "/usr/lib/python3/dist-packages/redis")
 	c := real(t, 3, WithoutInvariants()) // they look at system default
@@ -21,4 +23,11 @@ func TestShop_Long(t *testing.T) {
 	if d := drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db"); d.Amounts["rows.public.purchase"] != 1 {
 		t.Errorf("%+v", d)
 	}
+	var status api.Status
+	if err := json.Unmarshal([]byte(cli(t, c.Node(0), "status", "--system", "shop", "--json").Stdout), &status); err != nil {
+		t.Fatal(err)
+	}
+	primary := status.Instances[slices.IndexFunc(status.Instances, func(i api.Instance) bool { return i.Service == "postgres" })].Node
+	says(t, cli(t, c.Node(0), "drain", primary, "--yes"), 0, "switchover", "Nothing is left")
+	awaitSite(t, c.Node(2), shopURL, "1 sent")
 }

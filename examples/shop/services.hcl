@@ -67,7 +67,7 @@ service "report" {
   }
 }
 
-# The data. They move with their service, and another node has a copy that is at most 15 minutes old.
+# The data. They move with their server, and another node has a dump that is at most 15 minutes old.
 service "db" {
   description = "Products and orders."
   group       = "Data"
@@ -90,22 +90,11 @@ service "queue" {
   port "main" {}
 }
 
+# Another node has a synchronous replica, which takes over if this one dies.
 service "postgres" {
   description = "The PostgreSQL server that holds db."
   group       = "Data"
 
-  type = "process"
-  port "main" {
-    listen = "service"
-  }
-  run {
-    user        = "postgres"
-    dir         = self.state
-    stop_signal = "SIGINT"
-    env         = { PATH = "/usr/lib/postgresql/15/bin:/usr/bin:/bin" }
-    command     = ["sh", "-ec", file("postgres.sh"), self.host, self.port.main]
-  }
-  provides_container "postgresql-database" {
-    settings = { postgresqlPort = self.port.main, postgresqlRuntimeDir = self.state }
-  }
+  type     = "postgresql"
+  replicas = 1
 }
