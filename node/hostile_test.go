@@ -202,6 +202,7 @@ func (h *hostile) routes() {
 		"POST /with-files": answered, "POST /orphans": refused, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
 		"POST /usage": answered, "POST /usage/history": answered, "POST /service-metrics": refused, "POST /metrics": answered, "POST /profile": refused,
 		"POST /challenges": refused, "POST /certificate-keys": answered, // for the hosts that it serves
+		"POST /access-log": refused, "POST /proxy": answered, // ports and faults, which status shows on a worker, too
 		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /replication": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
@@ -232,7 +233,7 @@ func (h *hostile) routes() {
 				body = []byte(`"default/theirs/process"`)
 			case "/state":
 				path += "?of=default/theirs/process"
-			case "/usage", "/orphans", "/usage/history", "/drill", "/drill-objects", "/sign-https", "/https":
+			case "/usage", "/orphans", "/usage/history", "/drill", "/drill-objects", "/sign-https", "/https", "/proxy", "/access-log":
 				body = []byte(`{}`)
 			case "/with-files": // workers make plans, too
 				body = []byte(`[]`)

@@ -52,6 +52,7 @@ import (
 //	POST /usage, /usage/history   what it and its instances use  (any)
 //	POST /service-metrics the metrics of an instance            (any, for managers)
 //	POST /https          how its HTTPS listener is doing        (any)
+//	POST /proxy          its proxy's ports and faults           (any)
 //	POST /metrics        its metrics                            (any)
 //	POST /access-log     requests that its ingress has answered  (any, for managers)
 //	POST /profile        a profile of its agent                 (any, for managers)
