@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // Everything wrong that a source can send of a snapshot: see TestBadSources. An object that is named with another key,
@@ -111,11 +113,28 @@ func TestFetchStateIncrement(t *testing.T) {
 		t.Fatalf("%d of %d were here, %d asked", had, all, src.asked)
 	}
 	check(t, os.WriteFile(filepath.Join(dir, "conf/new"), []byte("new"), 0o644))
+	had = from.Stats().Objects
 	second := putState(t, from, dir, StateOptions{})
-	src.asked = 0
+	wrappers := 0
+	src.asked, src.spoil = 0, func(ids []ID, s []byte) (io.Reader, error) {
+		wrappers += countWrappers(from, ids)
+		return bytes.NewReader(s), nil
+	}
 	check(t, to.Fetch(ctxb, second.Root, []Source{src}, FetchOptions{}))
-	if src.asked > 4 { // the file, two directories, the root
-		t.Fatalf("asked for %d objects", src.asked)
+	if added := from.Stats().Objects - had; src.asked != added || added-wrappers != 4 { // the file, two directories, the root
+		t.Fatalf("asked for %d objects, %d of them wrappers; %d are new", src.asked, wrappers, added)
 	}
 	mustHave(t, to, second.Root, true)
+}
+
+// countWrappers counts the objects that only refer to the single part of a directory. One directory in 256 has such an object,
+// because its hash is a split point. The hash covers the times of its files.
+func countWrappers(s *Store, ids []ID) (n int) {
+	for _, id := range ids {
+		plain, _ := s.Get(id) // it has just been sent
+		if o, err := tree.Decode(plain); err == nil && o.Kind == tree.Directory && len(o.Refs) == 1 {
+			n++
+		}
+	}
+	return n
 }
