@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -84,6 +85,33 @@ func TestNamesAndAddressesLeadToInstances(t *testing.T) {
 		if got := way(k.table, k.host, k.port); got != k.want {
 			t.Errorf("%s:%d: %s, want %s", k.host, k.port, got, k.want)
 		}
+	}
+}
+
+func TestRoutesAndAddressFollowANewHost(t *testing.T) {
+	t.Parallel()
+	const host = "10.0.0.101"
+	c := running(t, database(`["n1"]`, ""))
+	old := c.Instance("db")
+	c.Must(state.UpdateNode{ID: thisNode, Host: host, StateMax: state.StateVersion})
+	c.Deploy(database(`["n1"]`, ""))
+	all := c.S.SystemInstances("default")
+	key := all[slices.IndexFunc(all, func(r state.Instance) bool { return r.Key != old.Key })].Key
+	for _, want := range []string{old.Spec.Host, old.Spec.Host, host} { // prepared, starting, on trial
+		c.Advance(c.S.Instances.At(key))
+		c.Decide()
+		phase := c.S.Instances.At(key).Phase
+		if got := reconcile.Addresses(c.S, thisNode, nil, nil, nil, modeltest.Epoch)[0].Host; got != want {
+			t.Errorf("%s: the address is at %s, want %s", phase, got, want)
+		}
+		for _, route := range routing.Build(c.S, routing.Local{Node: thisNode}, routing.Table{}).Routes {
+			if got := route.Upstreams[0].Address; !strings.HasPrefix(got, want+":") {
+				t.Errorf("%s: %v leads to %s, want %s", phase, route.Target, got, want)
+			}
+		}
+	}
+	if !c.S.Instances.At(key).Trial || !c.S.Instances.At(old.Key).Serves() {
+		t.Error("the new instance is not on trial beside the old one")
 	}
 }
 

@@ -55,7 +55,7 @@ func (b *builder) route(target Target, instances []*state.Instance) Route {
 	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitness(r) == fit })
 	primary := b.primaryOf(instances)
 	for _, here := range byNode(instances) {
-		best := slices.MinFunc(here, func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
+		best := slices.MinFunc(reconcile.Reachable(b.s, here), func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
 		fitness := b.fitness(best)
 		if fitness == absent && target.Node == "" || slices.Contains(route.Fenced, best.Node) || primary != "" && best.Node != primary {
 			continue

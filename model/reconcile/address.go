@@ -44,7 +44,7 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 		if boundByItself(s, self, port) {
 			continue
 		}
-		at := held[port]
+		at := Reachable(s, held[port])
 		slices.SortStableFunc(at, func(a, b *state.Instance) int {
 			return cmp.Or(rank(a, last)-rank(b, last), cmp.Compare(b.Claim, a.Claim))
 		})
@@ -60,6 +60,19 @@ func Addresses(s *state.State, self string, ports map[string]int, ill map[string
 		out = append(out, a)
 	}
 	return out
+}
+
+// Reachable returns those instances of one node's port that its address can lead to. After a change of the node's host, the address
+// moves as soon as an instance answers there, even on trial: its dependents start then, and the former host is usually gone.
+func Reachable(s *state.State, at []*state.Instance) []*state.Instance {
+	if len(at) < 2 {
+		return at
+	}
+	host := s.ListenHost(at[0].Node)
+	if !slices.ContainsFunc(at, func(r *state.Instance) bool { return r.Spec.Host == host && r.Answers() }) {
+		return at
+	}
+	return slices.DeleteFunc(slices.Clone(at), func(r *state.Instance) bool { return r.Spec.Host != host })
 }
 
 // spread returns the keys of the first instance and its siblings, one for each index; nil if it has none. Those for which last
