@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
 )
 
 const maxRedirects = 10
@@ -28,7 +30,7 @@ func (g loginGuard) RoundTrip(req *http.Request) (*http.Response, error) {
 func staysHere(req *http.Request) bool {
 	host := req.URL.Hostname()
 	if !strings.HasSuffix(host, ".localhost") {
-		return host == "localhost" || net.ParseIP(host).IsLoopback()
+		return hostaddr.IsLoopback(host)
 	}
 	if proxy, _ := http.ProxyFromEnvironment(req); proxy != nil {
 		return false

@@ -15,6 +15,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
 )
 
 // Scheme is the kind of a remote.
@@ -166,7 +168,7 @@ func parseS3(parsed *url.URL) (URL, error) {
 }
 
 func defaultProtocol(host string) string {
-	if host == "localhost" || net.ParseIP(host).IsLoopback() {
+	if hostaddr.IsLoopback(host) {
 		return "http"
 	}
 	return "https"

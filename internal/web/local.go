@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -51,7 +52,7 @@ func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) 
 			}
 			return nil
 		}}
-	return Serve(ctx, l.listener, Site{Files: files, API: proxy, Serves: IsLoopback, HostHint: "Use 127.0.0.1 or localhost.", Admit: l.admit}, quiet)
+	return Serve(ctx, l.listener, Site{Files: files, API: proxy, Serves: hostaddr.IsLoopback, HostHint: "Use 127.0.0.1 or localhost.", Admit: l.admit}, quiet)
 }
 
 func (l *Local) admit(ctx context.Context, token, _ string) (context.Context, error) {
@@ -60,9 +61,6 @@ func (l *Local) admit(ctx context.Context, token, _ string) (context.Context, er
 	}
 	return ctx, nil
 }
-
-// IsLoopback reports whether a host is this machine, whatever DNS says.
-func IsLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // again repeats a query whose node died while it was asked. The next connection leads to another manager, if there is one.
 type again struct{ node http.RoundTripper }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
 	"github.com/isonomia-mesh/isonomia/internal/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/forward"
@@ -70,7 +71,7 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 			sockets[proxy.SharedSocket(target)] = keeper.ProxySocket{Host: host, TCP: true}
 		}
 	}
-	if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+	if !hostaddr.IsLoopback(host) {
 		host = ""
 	}
 	for _, site := range routes.Sites {

@@ -10,6 +10,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
 )
 
 const loopbackIndex = 1
@@ -25,7 +27,7 @@ func setUpNetwork(hosts []string) error {
 		ip, notIP := netip.ParseAddr(host)
 		var err error
 		switch {
-		case host == "" || host == "localhost" || ip.IsLoopback() || ip.IsUnspecified():
+		case host == "" || hostaddr.IsLoopback(host) || ip.IsUnspecified():
 		case notIP != nil:
 			named = named.Next()
 			names = fmt.Appendf(names, "%s %s\n", named, host)
