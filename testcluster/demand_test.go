@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -315,8 +316,10 @@ func remains(t *testing.T, c *Cluster) map[string]remain {
 			t.Fatal(err)
 		}
 		has := remain{groups: h.group.count()}
-		for _, p := range w.Processes {
-			if !p.isIsonomia() {
+		// An upgraded keeper has one shell that launches its containers.
+		launcher := slices.IndexFunc(w.Processes, func(p Process) bool { return p.Service == "" && slices.Contains(p.Args, "isonomia-launcher") })
+		for i, p := range w.Processes {
+			if !p.isIsonomia() && i != launcher {
 				has.services = append(has.services, p)
 			}
 			if !p.isKeeper() {
