@@ -49,7 +49,8 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	return c, err
 }
 
-// route keeps the container from the machine's loopback addresses. The gateway's address stands for the machine.
+// route keeps the container from the machine's loopback addresses, and from link-local ones, where clouds hand out the machine's
+// credentials: rules for forwarded packets do not see the keeper's connections. The gateway's address stands for the machine.
 func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
 	switch to := asked.Addr(); {
 	case to == routing.GatewayAddress:
@@ -57,7 +58,7 @@ func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
 			return way, allowed
 		}
 		return g.route(netip.AddrPortFrom(machineAddress(g.Host), asked.Port()))
-	case subnet.Contains(to), !to.IsGlobalUnicast() && !to.IsLinkLocalUnicast():
+	case subnet.Contains(to), !to.IsGlobalUnicast():
 		return sockhook.Way{}, false
 	}
 	return g.set.rules.Route(g.System, g.Name, asked)

@@ -139,6 +139,16 @@ func TestNoRouteLeadsToTheMachinesLoopback(t *testing.T) {
 	}
 }
 
+func TestNoRouteLeadsToLinkLocalAddresses(t *testing.T) {
+	t.Parallel()
+	g := &Gateway{set: NewSet(toLoopback{})}
+	for asked, want := range map[string]bool{"169.254.0.1:80": false, "169.254.255.254:53": false, "[::ffff:169.254.3.4]:80": false, "10.0.0.1:80": true} {
+		if _, allowed := g.route(netip.MustParseAddrPort(asked)); allowed != want {
+			t.Errorf("%s is allowed: %v", asked, allowed)
+		}
+	}
+}
+
 func FuzzRefusal(f *testing.F) {
 	f.Add([]byte("E123456789abcdefghijklmnopqrstuvwxyzABCDEFG"))
 	f.Fuzz(func(t *testing.T, packet []byte) {
