@@ -74,8 +74,10 @@ func newDeployCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func (op *operation) volumesFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&op.req.AbandonVolumes, "abandon-volumes", false, "go on even if a service would no longer see the data in one of its volumes")
+func (op *operation) volumesFlag(cmd *cobra.Command) { abandonFlag(cmd, &op.req.AbandonVolumes) }
+
+func abandonFlag(cmd *cobra.Command, abandon *bool) {
+	cmd.Flags().BoolVar(abandon, "abandon-volumes", false, "go on even if a service would no longer see the data in one of its volumes")
 }
 
 func newUndeployCommand(c *console) *cobra.Command {

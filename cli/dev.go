@@ -43,6 +43,7 @@ type devCluster struct {
 
 	given       []config.Argument // values for variables of the model
 	insecure    []string          // registries
+	abandon     bool              // volumes
 	givenSystem func() bool
 }
 
@@ -77,6 +78,7 @@ func newDevCommand(c *console) *cobra.Command {
 	valueFlags(cmd, &d.given)
 	c.composeFlags(cmd)
 	insecureFlag(cmd, &d.insecure)
+	abandonFlag(cmd, &d.abandon)
 	_ = cmd.MarkFlagDirname("data")
 	return cmd
 }
@@ -284,7 +286,7 @@ func (d *devCluster) await(ctx context.Context, try func() error) error {
 func (d *devCluster) deploy(ctx context.Context, system, dir string) error {
 	op := &operation{console: d.console, kind: deployKind, client: d.nodes[0].Client, yes: true, why: "isonomia dev", insecure: d.insecure,
 		given: d.given, givenSystem: d.givenSystem}
-	op.req = api.PlanRequest{System: system, Kind: deployKind}
+	op.req = api.PlanRequest{System: system, Kind: deployKind, AbandonVolumes: d.abandon}
 	defer func() { _ = op.client.EndUpload(ctx) }() // otherwise the node ends it after a time
 	err := op.readModel(ctx, dir)
 	if err == nil {
