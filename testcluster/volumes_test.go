@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // volumeImage writes the image $0.tar, which has a shell, a file in /files, and declares the volume $1.
@@ -170,6 +172,14 @@ func ownVolumeStays(p volumeProject) {
 	p.prints("db", "cat /data/tables; echo new > /other/file", "precious")
 
 	says(p.T, p.cli("rollback", "--yes"), ExitFailed, "volume at /other")
+	back := api.PlanRequest{System: p.system, Kind: api.KindRollback, AbandonVolumes: true}
+	plan, err := p.node.API().Plan(p.Context(), back)
+	succeeded(p.T, err)
+	back.AbandonVolumes = false
+	_, err = p.node.API().Deploy(p.Context(), api.DeployRequest{PlanRequest: back, Proposal: "direct", Base: plan.Base, Digest: plan.Digest})
+	if api.CodeOf(err) != api.CodeConflict || !strings.Contains(err.Error(), "volume at /other") {
+		p.Fatalf("a deploy request with the digest of another plan: %v", err)
+	}
 	deployed(p.T, p.cli("rollback", "--yes", "--abandon-volumes"))
 	p.prints("db", "cat /data/tables", "precious")
 }

@@ -105,6 +105,21 @@ func (p *Plan) ImageChanges(s *state.State) (changes []ImageChange) {
 	return changes
 }
 
+// HadImages reports whether a generation of the system that is kept has an image. If not, no plan has ImageChanges.
+func HadImages(s *state.State, system string) bool {
+	for _, r := range s.Instances.Refs("") {
+		if r.System == system && r.Spec.Launch.Image {
+			return true
+		}
+	}
+	for _, r := range s.Specs.Refs("") {
+		if r.System == system && r.Spec.Launch.Image {
+			return true
+		}
+	}
+	return false
+}
+
 // lastDeployed returns the instances of a service in the newest generation that had any.
 func lastDeployed(s *state.State, system, service string) (all []state.InstanceSpec) {
 	for _, r := range s.ServiceInstances(system, service) {

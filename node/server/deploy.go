@@ -354,6 +354,9 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 	}
 	req.By = access.Asker(r.Context(), req.By)
 	schemas, err := n.schemasToDeploy(r.Context(), req)
+	if err == nil {
+		err = n.recheckVolumes(r.Context(), req, schemas)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/volumes"
 	"github.com/isonomia-mesh/isonomia/model/image"
@@ -52,6 +53,26 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 		}
 	}
 	return nil
+}
+
+// recheckVolumes is checkVolumes for a deploy request. Its digest proves nothing here: the plan may have been asked for with
+// AbandonVolumes, or while a volume was empty. The leader does not check, since it may lack the packages.
+func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, schemas map[string]state.Schema) error {
+	system, kind := systemOf(req.System), cmp.Or(req.Kind, state.KindDeploy)
+	if req.AbandonVolumes || kind != state.KindDeploy && kind != state.KindRollback || !plan.HadImages(n.fsm.State(), system) {
+		return nil
+	}
+	reading, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(20*time.Second))
+	defer cancel()
+	s, err := n.fsm.Read(reading)
+	if err != nil || s.Systems.At(system).Generation != req.Base { // stale, or stored already: the leader says which
+		return err
+	}
+	u, err := planChange(s, req.PlanRequest, schemas)
+	if err != nil {
+		return err
+	}
+	return n.checkVolumes(ctx, s, req.PlanRequest, &u.plan)
 }
 
 func (n *deploys) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind, error) {
