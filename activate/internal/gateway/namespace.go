@@ -24,6 +24,8 @@ const (
 	// gatewayIndex differs from that of the container's device. Otherwise the kernel may take a second to notice the carrier.
 	gatewayIndex = 100
 	subnetBits   = 30
+	// congestionControl is the cheapest, and in every kernel. The machine's may be BBR, whose pacing is wasted on a veth pair.
+	congestionControl = "reno"
 )
 
 var subnet = netip.PrefixFrom(routing.GatewayAddress, subnetBits)
@@ -90,13 +92,14 @@ func wire(inner, outer *os.File) error {
 			return fmt.Errorf("make a veth pair: %w", err)
 		}
 		_ = os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_all", []byte("1"), 0) // it would answer for hosts that are down
+		_ = os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestionControl), 0)
 		return configure(pair.Name, routing.GatewayAddress, netlink.Route{Dst: everywhere, Type: unix.RTN_LOCAL, Scope: netlink.SCOPE_HOST, LinkIndex: loopbackIndex})
 	})
 	if err != nil {
 		return err
 	}
 	return within(inner, func() error {
-		return configure(device, routing.ContainerAddress, netlink.Route{Dst: everywhere, Gw: routing.GatewayAddress.AsSlice()})
+		return configure(device, routing.ContainerAddress, netlink.Route{Dst: everywhere, Gw: routing.GatewayAddress.AsSlice(), Congctl: congestionControl})
 	})
 }
 
