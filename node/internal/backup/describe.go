@@ -153,6 +153,7 @@ func consequences(s *state.State) (warnings []string) {
 		p, name := s.Policy(r.System, r.Service), r.System+"/"+r.Service
 		switch {
 		case r.Obsolete || r.Spec.Type == types.Echo || r.Spec.Type == types.Package:
+		case !r.Managed && keepsDataElsewhere(r.Spec.Launch.Binds.List()):
 		case !r.Managed:
 			services[unmanaged] = append(services[unmanaged], name)
 		case p.NotOffsite:
@@ -170,6 +171,12 @@ func consequences(s *state.State) (warnings []string) {
 			"Make a new one with isonomia recovery-key FILE, or confirm your copy with isonomia recovery-key --confirm FILE")
 	}
 	return warnings
+}
+
+// keepsDataElsewhere reports whether a service writes to shared volumes, which have their own backups, and names no other volume.
+func keepsDataElsewhere(binds []state.Bind) bool {
+	return slices.ContainsFunc(binds, func(b state.Bind) bool { return b.Shared != "" && !b.ReadOnly }) &&
+		!slices.ContainsFunc(binds, func(b state.Bind) bool { return b.Own != "" })
 }
 
 func orNull(t time.Time) *time.Time {

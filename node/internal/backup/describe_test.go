@@ -2,6 +2,7 @@ package backup
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,5 +40,18 @@ func TestBadSnapshotIsNoFreshCopy(t *testing.T) {
 		if !slices.ContainsFunc(problems, func(p health.Problem) bool { return p.Code == health.BackupTooOld && p.Service == "db" }) {
 			t.Errorf("%s: %+v", name, problems)
 		}
+	}
+}
+
+func TestDataInSharedVolumesCountAsBackedUp(t *testing.T) {
+	t.Parallel()
+	s, shared := new(state.State), state.Bind{At: "/a", Shared: "data"}
+	for name, binds := range map[string][]state.Bind{"shared": {shared}, "both": {shared, {At: "/b", Own: "b"}}, "none": nil} {
+		var r state.Instance
+		r.System, r.Service, r.Spec.Launch.Binds = "shop", name, state.BindsOf(binds)
+		s.Instances = s.Instances.Set(name, r)
+	}
+	if got := consequences(s); !strings.Contains(got[0], "not managed: shop/both, shop/none.") {
+		t.Error(got)
 	}
 }
