@@ -51,6 +51,7 @@ func TestCompose_Long(t *testing.T) {
 	deployed(t, p.node.DeployDir(p.dir))
 	p.prints("web", "echo $URL; cat /data/setup /etc/web.conf /first/first; [ ! -e /first/.env ]", "db://me:hush-one@My_DB done v1 first")
 	p.prints("my-db", "cat /data/argument /run/secrets/key; echo kept > /data/row", "hush-one hush-one")
+	says(t, cli(t, p.node, "logs", "web"), ExitFailed, "--system")
 	says(t, p.cli("snapshot", "my-db"), 0) // the image's volume is managed state
 	says(t, p.cli("deploy", "--yes", p.dir), 0, "Unchanged")
 

@@ -151,8 +151,11 @@ func (n *streams) knowsService(ctx context.Context, q logQuery) error {
 	if n.known.fsm.Leader() == "" {
 		return n.hasOwnLog(ctx, q)
 	}
-	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service %q is or was deployed", q.service),
-		Hint: config.Suggestion(q.service, serviceNames(s, q.system))}
+	hint := config.Suggestion(q.service, serviceNames(s, q.system))
+	if !s.Systems.Has(q.system) {
+		hint = fmt.Sprintf("Nothing is deployed as system %s. Name another with --system.", q.system)
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no service %q is or was deployed", q.service), Hint: hint}
 }
 
 // hasOwnLog returns an error unless this node has lines of a service. They may be newer than what it knows of the cluster.
