@@ -98,6 +98,9 @@ func TestHealthCheckMergesWithTheImages(t *testing.T) {
 	has(t, load(t, web+"    healthcheck: {test: b, timeout: 1s}", nil).Translate(images), `["bash", "-c", "b"] interval = "30s" timeout = "1s" retries = 7 start_period = "1m0s"`)
 	has(t, load(t, web, nil).Translate(images), "!start_deadline")
 	has(t, load(t, web+"    healthcheck: {disable: true}", nil).Translate(images), "disabled = true", "start_deadline")
+	onlyTimes := load(t, web+"    healthcheck: {interval: 1s}", nil)
+	has(t, onlyTimes.Translate(images), "!disabled", "!start_deadline")
+	has(t, onlyTimes.Translate(map[string]image.Config{"web": {}}), "!disabled", "start_deadline")
 }
 
 func TestValuesStayText(t *testing.T) {
@@ -148,6 +151,7 @@ func TestDiagnosticsNameTheLine(t *testing.T) {
 	more := files{".env": "PASSWORD=hush", "open.env": "A=1\nB='hush", "cut.env": "\nTOKEN=a$hush", "bomb.env": variables, "conf/x": "", "base.yaml": "services:\n  b:\n    pid: host"}
 	for yaml, want := range map[string]string{
 		web + "    privileged: true":                              "compose.yaml:4 error privileged",
+		"name: магазин\n" + web:                                   `compose.yaml:1 warning called "my_shop"`,
 		web + "    labels: [a=b]":                                 "compose.yaml:4 warning labels has no effect",
 		web + "    port: [80]":                                    `compose.yaml:4 error "ports"?`,
 		web + "    ports: 80":                                     "compose.yaml:4 error must be",

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/compose-spec/compose-go/v2/consts"
 	"github.com/compose-spec/compose-go/v2/loader"
@@ -126,6 +127,9 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 	found := findKeys(merged, nil, "") // before ModelToProject changes the map
 	if p.spec, err = loader.ModelToProject(merged, used, details); err != nil {
 		return err
+	}
+	if written := p.docs.text(p.docs.written(place{"name"})); name == "" && strings.ContainsFunc(written, func(r rune) bool { return r > unicode.MaxASCII }) {
+		p.warn(place{"name"}, "Write it with a to z, digits and hyphens.", "a name keeps only ASCII letters, so the project is called %q", p.spec.Name)
 	}
 	for _, profile := range profiles {
 		if profile != "*" && !slices.Contains(p.spec.AllServices().GetProfiles(), profile) {

@@ -296,7 +296,7 @@ func (t *translator) health(s *service) {
 		return
 	}
 	t.block(at, "health", "", func() {
-		if !s.hasHealthCheck() {
+		if h.Disable || slices.Index(h.Test, "NONE") == 0 {
 			t.set(at, "disabled", true)
 			return
 		}
@@ -315,7 +315,7 @@ func (t *translator) health(s *service) {
 
 // hasHealthCheck reports whether the file or the image has a check, whose times then limit the start.
 func (s *service) hasHealthCheck() bool {
-	if h := s.HealthCheck; h != nil {
+	if h := s.HealthCheck; h != nil && (h.Disable || len(h.Test) > 0) {
 		return !h.Disable && slices.Index(h.Test, "NONE") != 0
 	}
 	return s.image.Health != nil && len(s.image.Health.Test) > 1
