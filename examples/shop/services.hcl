@@ -30,7 +30,8 @@ service "web" {
   instances  = 2
   port "http" {}
   run {
-    command = ["gunicorn", "--bind", hostport(self.host, self.port.http), "shop:app"]
+    # With threads gunicorn keeps connections open, and a page does not wait for the commit of an order.
+    command = ["gunicorn", "--threads", "8", "--bind", hostport(self.host, self.port.http), "shop:app"]
     env     = { DATABASE = dep.db.url, QUEUE = dep.queue.url, SHOP_NAME = var.name }
   }
   health {

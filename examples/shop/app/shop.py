@@ -1,13 +1,15 @@
 """The shop's pages: what there is, and a button to order it."""
+import functools
 import os
+import time
 
-import psycopg2
 import redis
 from flask import Flask, redirect, url_for
 
+from database import query
+
 app = Flask(__name__)
 queue = redis.Redis.from_url(os.environ["QUEUE"], retry_on_error=[redis.ConnectionError])
-connection = None
 
 PAGE = app.jinja_env.from_string("""<!doctype html>
 <meta charset="utf-8"><meta name="viewport" content="width=device-width">
@@ -23,24 +25,14 @@ td { padding: .25rem 1rem .25rem 0 }</style>
 """)
 
 
-def query(statement, *values, tries=3):
-    """Runs a statement that is safe to repeat. The connection breaks when the database restarts or moves."""
-    global connection
-    try:
-        if not connection or connection.closed:
-            connection = psycopg2.connect(os.environ["DATABASE"])
-            connection.autocommit = True
-        with connection.cursor() as rows:
-            rows.execute(statement, values)
-            return rows.fetchall()
-    except psycopg2.Error:
-        if tries == 1 or connection and not connection.closed:
-            raise
-        return query(statement, *values, tries=tries - 1)
-
-
 @app.get("/")
 def products():
+    return page(second=int(time.monotonic()))
+
+
+@functools.lru_cache(maxsize=1)
+def page(second):
+    """Is kept for a second, because counting takes longer with every order."""
     rows = query("""SELECT p.id, p.name, p.price, count(o.sent) FROM product p LEFT JOIN purchase o ON o.product = p.id
                     GROUP BY p.id ORDER BY p.id""")
     return PAGE.render(name=os.environ["SHOP_NAME"], products=rows)

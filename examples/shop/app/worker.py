@@ -3,16 +3,16 @@ import os
 import signal
 import sys
 
-import psycopg2
 import redis
+
+from database import query
 
 queue = redis.Redis.from_url(os.environ["QUEUE"])
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # an order that is under way stays in "sending"
 
 
 def send(number):
-    with psycopg2.connect(os.environ["DATABASE"]) as db, db.cursor() as rows:
-        rows.execute("UPDATE purchase SET sent = now() WHERE id = %s AND sent IS NULL", (number,))
+    query("UPDATE purchase SET sent = now() WHERE id = %s AND sent IS NULL RETURNING id", number)
     print(f"order {number} is sent", flush=True)
 
 
