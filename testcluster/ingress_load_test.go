@@ -23,7 +23,7 @@ import (
 const (
 	loadHost = "shop.example.org"
 	loadRate = 200 // requests a second
-	// maxUnanswered slows the load down on a machine that cannot keep up. A backlog would outlast any drain.
+	// maxUnanswered is the number of clients. Requests that are due while all of them wait are sent late, and none is left out.
 	maxUnanswered = 24
 )
 
@@ -34,6 +34,7 @@ type siteLoad struct {
 	entries  []*Node
 	ca       *acmetest.CA
 	stop     func()
+	began    time.Time
 	answered atomic.Int64
 
 	mu      sync.Mutex
@@ -58,11 +59,12 @@ func loadSite(t *testing.T, entries []*Node, ca *acmetest.CA, requests ...string
 		clients = append(clients, siteTransport(n, ca.Roots, false), siteTransport(n, ca.Roots, true))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
+	l.began = time.Now()
 	var running sync.WaitGroup
 	running.Go(func() {
-		tick, slots := time.Tick(time.Second/loadRate), make(chan struct{}, maxUnanswered)
+		slots := make(chan struct{}, maxUnanswered)
 		for i := 0; ctx.Err() == nil; i++ {
-			<-tick
+			time.Sleep(time.Until(l.began.Add(time.Duration(i) * time.Second / loadRate)))
 			slots <- struct{}{}
 			running.Go(func() {
 				l.send(clients[i%len(clients)], requests[i/len(clients)%len(requests)])
@@ -129,6 +131,20 @@ func (l *siteLoad) through(event string, happen func()) {
 		l.t.Errorf("%s: %d requests failed:\n%s", event, len(l.failed), strings.Join(l.failed[:min(10, len(l.failed))], "\n"))
 	}
 	l.failed, l.longest = nil, 0
+}
+
+// atFullRate is through, and also waits until the requests that were due meanwhile have been answered.
+func (l *siteLoad) atFullRate(event string, happen func()) {
+	l.t.Helper()
+	l.through(event, func() {
+		happen()
+		Await(l.t, "the load to catch up", smokeTimeout, func() error {
+			if late := int64(time.Since(l.began).Seconds()*loadRate) - l.answered.Load(); late > maxUnanswered {
+				return fmt.Errorf("%d requests are late: is the machine busy?", late)
+			}
+			return nil
+		})
+	})
 }
 
 // awaitCertificate returns the serial number that all nodes serve, once it is not the former.
@@ -252,17 +268,18 @@ func TestNobodyNoticesInTheShop(t *testing.T) {
 	deployed(t, deploy("Tea"))
 
 	l := loadSite(t, c.Nodes(), ca, "GET /", "GET /", "GET /", "POST /order/2")
-	l.through("a good deploy", func() { deployed(t, deploy("Coffee")) })
+	l.atFullRate("a good deploy", func() { deployed(t, deploy("Coffee")) })
 	os.WriteFile(filepath.Join(dir, "app", "shop.py"), []byte("import missing\n"), 0o644)
-	l.through("a bad deploy", func() { l.rolledBack(deploy("Coffee")) })
+	l.atFullRate("a bad deploy", func() { l.rolledBack(deploy("Coffee")) })
 	for _, drained := range c.Nodes() {
-		l.through("a drain of "+drained.Name, func() { l.drain(drained.Name) })
+		l.atFullRate("a drain of "+drained.Name, func() { l.drain(drained.Name) })
 	}
 	if t.Failed() {
 		t.Log(cli(t, n, "logs", "--system", "shop", "web").Stdout)
 	}
-	l.through("a renewal", l.renew)
-	l.through("without agents", func() { l.withoutAgents(time.Minute); l.stop() })
+	l.atFullRate("a renewal", l.renew)
+	l.atFullRate("without agents", func() { l.withoutAgents(time.Minute) })
+	l.through("the last requests", l.stop)
 	if ca.Orders() != 2 {
 		t.Errorf("%d orders for a certificate and its renewal", ca.Orders())
 	}
