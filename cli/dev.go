@@ -110,7 +110,7 @@ func (d *devCluster) run(ctx context.Context, n int, system string, args []strin
 	if err := d.start(ctx, n); err != nil {
 		return d.interrupted(ctx, err)
 	}
-	d.sayf("%s run. Reach them from another terminal with\n\n  export ISONOMIA_NODE=%s\n", countNodes(n), d.nodes[0].Socket())
+	d.sayf("%s from another terminal with\n\n  export ISONOMIA_NODE=%s\n", nodesRun(n), d.nodes[0].Socket())
 	stop := d.serveDashboard(ctx)
 	defer stop()
 	if len(args)+len(d.compose.flags.Files) > 0 {
@@ -149,11 +149,11 @@ func (d *devCluster) serveDashboard(ctx context.Context) (stop func()) {
 	return func() { cancel(); serving.Wait() }
 }
 
-func countNodes(n int) string {
+func nodesRun(n int) string {
 	if n == 1 {
-		return "One node"
+		return "One node runs. Reach it"
 	}
-	return fmt.Sprintf("%d nodes", n)
+	return fmt.Sprintf("%d nodes run. Reach them", n)
 }
 
 // interrupted returns nil after Ctrl-C, which is the normal end. If an agent has exited, it adds the agent's last output to err.

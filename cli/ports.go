@@ -112,6 +112,9 @@ func renderReach(ports []api.Reservation, several bool, p painter, width int) st
 		} else if len(r.Systems) > 0 {
 			clients = plain("services of " + strings.Join(r.Systems, ", "))
 		}
+		if len(r.Hosts) > 0 {
+			clients.text += "; visitors of " + strings.Join(r.Hosts, ", ")
+		}
 		name := r.Name
 		if several {
 			name = r.FullName

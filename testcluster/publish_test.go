@@ -75,6 +75,7 @@ func TestPublish_Long(t *testing.T) {
 	awaitSite(t, other, url+"/staff/", "status 401", "-u", "ann:one")
 	awaitSite(t, other, url+"/staff/", "I am web", "-u", "ann:two")
 	says(t, cli(t, n, "ingress"), 0, "served by n1, n2", "web:http", "password of ann")
+	says(t, cli(t, n, "ports"), 0, "services of default; visitors of shop.test")
 
 	during := func(model string) (answers string, r Result) {
 		done := make(chan Result, 1)
@@ -101,6 +102,9 @@ func TestPublish_Long(t *testing.T) {
 	deployed(t, cli(t, n, "rollback", "--to", "1", "--yes"))
 	awaitSite(t, n, url, "I am front")
 	says(t, cli(t, n, "ingress"), 0, "Nothing is published")
+
+	noCertificate := strings.Replace(site("web"), `"off"`, "\"own\"\ncertificate = secret.ann\nkey = secret.ann", 1)
+	says(t, deploy(noCertificate), 0, "no valid certificate yet for shop.test")
 }
 
 // followsAccessLog checks that each request comes once, with its node and its bytes.

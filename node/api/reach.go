@@ -5,6 +5,8 @@ type Reach struct {
 	Expose string `json:"expose"` // cluster|public
 	// Systems are those whose services may connect to a closed port, its own first. The ingress may, too.
 	Systems []string `json:"systems,omitempty"`
+	// Hosts are those under which an ingress publishes the port.
+	Hosts []string `json:"hosts,omitempty"`
 	// OpenOn names the nodes that cannot close the port, although the model asks for that.
 	OpenOn []string `json:"open_on,omitempty"`
 	// Name and Aliases are valid in the service's system.

@@ -125,5 +125,5 @@ func maintenanceCommand(s *state.State, req api.MaintenanceRequest) (state.SetMa
 }
 
 func noIngress(system, detail string) error {
-	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %.80s has no ingress%s", system, detail), Hint: "Check the host, and name its system with --system."}
+	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %.80s has no ingress%s", system, detail), Hint: "Name the system with --system. To see the hosts and their systems: isonomia ingress"}
 }

@@ -1,6 +1,8 @@
 package view
 
 import (
+	"slices"
+
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -18,7 +20,7 @@ func Reach(s *state.State, res state.Reservation) *api.Reach {
 		}
 		full := state.FullName(r.System, r.Service)
 		reach := &api.Reach{Expose: config.ExposePublic, Systems: r.Admitted(res.Name), OpenOn: plan.OpenOn(s, r.InstanceSpec, res.Name),
-			Name: r.Service, Aliases: r.Aliases(), FullName: full,
+			Name: r.Service, Aliases: r.Aliases(), FullName: full, Hosts: publishedHosts(s, res),
 			VirtualAddress: state.VirtualAddress(full).String(), VirtualPort: r.Spec.VirtualPorts()[res.Name]}
 		if r.Closes(res.Name) {
 			reach.Expose = config.ExposeCluster
@@ -26,6 +28,16 @@ func Reach(s *state.State, res state.Reservation) *api.Reach {
 		return reach
 	}
 	return nil
+}
+
+// publishedHosts returns the hosts of the ingresses that lead to a port.
+func publishedHosts(s *state.State, port state.Reservation) (hosts []string) {
+	for _, in := range s.Systems.At(port.System).Ingresses() {
+		if slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == port.Service && b.Port == port.Name }) {
+			hosts = append(hosts, in.Hosts...)
+		}
+	}
+	return hosts
 }
 
 // closedPorts returns the virtual ports of an instance's closed ports, by name.
