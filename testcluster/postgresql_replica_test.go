@@ -1,0 +1,52 @@
+package testcluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// awaitReplica awaits that the server has its only replica on a node, in sync and with a port.
+func awaitReplica(t *testing.T, c *Cluster, n *Node) {
+	t.Helper()
+	Await(t, "a replica in sync", smokeTimeout, func() error {
+		s, err := c.settled(0)
+		if err != nil {
+			return err
+		}
+		if len(s.Replicas) != 1 || s.Replicas[0].Node != n.Name || s.Replicas[0].Status != "sync" || s.Replicas[0].Port == 0 {
+			return fmt.Errorf("replicas: %+v", s.Replicas)
+		}
+		return nil
+	})
+}
+
+// TestPostgreSQLReplica_Long moves a server to its replica, and cuts the power there. Only the first replica is a clone.
+func TestPostgreSQLReplica_Long(t *testing.T) {
+	needs(t, postgresPrograms)
+	c := real(t, 3)
+	first, second := c.Node(1), c.Node(2)
+	c.AwaitVoters(3)
+	deployed(t, cli(t, first, "drain", c.Node(0).Name, "--yes")) // so that it gets no replica
+	deploy := func(primary *Node) {
+		t.Helper()
+		deployed(t, first.DeployDir(carriedModel(t, carrierService("replicas = 1\nstate { take_over = \"1s\" }")+carriedClient+
+			fmt.Sprintf("distribution {\n  pin = { postgres = [%q], client = [%q] }\n}\n", primary.Name, first.Name))))
+	}
+	deploy(first)
+	awaitReplica(t, c, second)
+	addItem(t, first, 1000)
+	deploy(second)
+	addItem(t, first, 1001)
+	awaitReplica(t, c, first)
+	addItem(t, first, 1002)
+	second.PowerOff()
+	addItem(t, first, 1003)
+	second.Revive()
+	awaitReplica(t, c, first) // the pin brings the primary back, once its node is in sync
+	addItem(t, first, 1004)
+	events := cli(t, first, "events").Stdout
+	if strings.Count(events, "was cloned") != 1 || !strings.Contains(events, "was rewound") || strings.Contains(events, "by a snapshot") {
+		t.Errorf("events:\n%s", events)
+	}
+}
