@@ -23,12 +23,12 @@ func awaitChains(t *testing.T, n *Node, want int) (chains []api.Snapshot) {
 	return chains
 }
 
-// timeBefore returns the time as psql prints it, and then runs a statement.
+// timeBefore returns the time as psql prints it, and then runs a statement as the superuser.
 func timeBefore(t *testing.T, n *Node, statement string) string {
 	t.Helper()
 	at, err := clientSQL(t, n, "SELECT now()")
 	if err == nil {
-		_, err = clientSQL(t, n, statement)
+		err = cli(t, n, "exec", "postgres", "--", "psql", "-Xc", statement, "db").Failure()
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -105,14 +105,10 @@ func TestArchiveTrouble(t *testing.T) {
 	n := Start(t, 1, WithoutInvariants()).Node(0)
 	model := carriedModel(t, carrierService("")+carriedClient)
 	deployed(t, n.DeployDir(model))
-	deployed(t, n.DeployDir(model, "--system", "staging"))
 	awaitChains(t, n, 1)
 	addItem(t, n, 1000)
 	at := timeBefore(t, n, "DROP TABLE item")
-	for _, service := range []string{"db", "postgres"} {
-		cliSays(t, n, true, "as it was at", "restore", service, "--system", "staging", "--from-system", "default", "--at", at, "--yes")
-		cliSays(t, n, true, "DELETE 1001", "exec", "client", "--system", "staging", "--", "sh", "-c", `psql "$URL" -Xc "DELETE FROM item"`)
-	}
+	deployed(t, cli(t, n, "snapshot", "postgres"))
 	inSpool := func(script string) {
 		deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", `cd "$0"/state/default/postgres@postgresql/spool; `+script, n.DataDir()))
 	}
@@ -130,6 +126,12 @@ func TestArchiveTrouble(t *testing.T) {
 	inSpool("for f in ../live/pg_wal/archive_status/*.ready; do mv $f ${f%ready}done; done; chmod 700 .")
 	problem("archive_gap")
 	awaitChains(t, n, 2)
+
+	deployed(t, n.DeployDir(model, "--system", "staging"))
+	for _, service := range []string{"db", "postgres"} {
+		cliSays(t, n, true, "as it was at", "restore", service, "--system", "staging", "--from-system", "default", "--at", at, "--yes")
+		cliSays(t, n, true, "DELETE 1001", "exec", "client", "--system", "staging", "--", "sh", "-c", `psql "$URL" -Xc "DELETE FROM item"`)
+	}
 }
 
 // TestChainOutlivesPrimary goes back to before a switchover and a failover, with WAL that only a replica had.
@@ -159,4 +161,33 @@ func TestChainOutlivesPrimary(t *testing.T) {
 	awaitChains(t, n, 1)
 	cliSays(t, n, true, "as it was at", "restore", "db", "--at", at, "--yes")
 	addItem(t, n, 1002)
+}
+
+// TestChainsExpire restores from a remote a time whose chain the cluster has dropped, after a take-over from a copy.
+func TestChainsExpire(t *testing.T) {
+	soakOnly(t)
+	needs(t, postgresPrograms)
+	c := Start(t, 3, WithoutInvariants())
+	n := c.Node(0)
+	addSiteRemote(t, n)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("state {\n every = \"20s\"\n keep = 1\n copies = 2\n}")+carriedClient)))
+	home := c.NodeNamed(where(t, c, "postgres").Node)
+	if home == n {
+		n = c.Node(1)
+	}
+	deployed(t, cli(t, n, "snapshot", "postgres"))
+	at, deleted := timeBefore(t, n, "DELETE FROM item"), time.Now()
+	Await(t, "the end of the first chain", 5*time.Minute, func() error {
+		deployed(t, cli(t, n, "check", "--restore")) // the newest verified chain stays
+		all, err := n.API().Snapshots(t.Context(), "", "postgres")
+		if slices.ContainsFunc(all, func(x api.Snapshot) bool { return !x.CoversFrom.IsZero() && x.CoversFrom.Before(deleted) }) {
+			return fmt.Errorf("%+v", all)
+		}
+		return err
+	})
+	home.PowerOff()
+	Await(t, "the take-over", 2*smokeTimeout, func() error { return cli(t, n, "restore", "postgres", "--take-over", "--force", "--yes").Failure() })
+	addItem(t, n, 0)
+	cliSays(t, n, true, "as it was at", "restore", "db", "--at", at, "--yes")
+	addItem(t, n, 1000)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,20 +59,10 @@ func FuzzContinuation(f *testing.F) {
 }
 
 func TestChainRecovers_Long(t *testing.T) {
-	ctx := t.Context()
-	ok := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	in := activate.Instance{ID: "n/1", Service: "pg", Container: Type, Type: Type, StateDir: filepath.Join(t.TempDir(), "pg"),
-		Spec: activate.Spec{UID: 61234, GID: 61234, Ports: map[string]int{"main": 5432}}}
+	r := newRig(t)
+	ctx, m, in, ok := t.Context(), r.Module, r.in, r.must
 	s, err := Open(ctx, in)
-	if err != nil {
-		t.Skip(err)
-	}
-	m := New(t.TempDir(), nil, slog.New(slog.DiscardHandler))
+	ok(err)
 	ok(m.Create(ctx, in))
 	ask := func(query string) string {
 		t.Helper()
@@ -93,7 +82,7 @@ func TestChainRecovers_Long(t *testing.T) {
 	var between time.Time
 	var end Cut
 	var table string
-	ok(s.RunPrivately(ctx, Settings{"archive_mode": "always", "dynamic_shared_memory_type": "mmap"}, func(ctx context.Context) error {
+	ok(s.RunPrivately(ctx, Settings{"archive_mode": "always"}, func(ctx context.Context) error {
 		ask("CREATE ROLE boss SUPERUSER PASSWORD 'x' IN ROLE pg_execute_server_program; CREATE TABLE public.t AS SELECT 1 n; CREATE TABLE public.cold AS SELECT 1")
 		table = ask("SELECT pg_relation_filepath('public.cold')")
 		begin, err := s.Cut(ctx)

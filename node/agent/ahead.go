@@ -38,7 +38,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		}
 		held := s.Custody.At(used.CustodyKey())
 		at, up := s.Nodes.Get(held.Node)
-		if held.Wanted != "" {
+		if held.Wanted != "" || s.Custody.At(held.Carrier).Wanted != "" {
 			continue // it is saved anyway before the wanted snapshot replaces it
 		}
 		if !used.Managed || !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade || !plan.Endangers(s, r.InstanceSpec, used) {

@@ -19,8 +19,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// The snapshots of a running PostgreSQL server are chains. Taking one does not reserve the instance, so a base backup never
-// delays a repair or a switchover: it fails, and is repeated.
+// The snapshots of a running PostgreSQL server are chains. Taking one does not reserve the instance, so a base backup does not
+// hold up a repair or a switchover: it fails, and is repeated.
 
 // WhyArchive is the reason for a snapshot that only brings a chain up to date, so that the next one supersedes it.
 const WhyArchive = "archive"
@@ -28,8 +28,8 @@ const WhyArchive = "archive"
 const (
 	// spoolBatch is how many segments may wait for the next turn.
 	spoolBatch = 16
-	// switchoverArchiving is how long a switchover waits for the archive.
-	switchoverArchiving = 10 * time.Second
+	// archivePatience is how long a deployment or a switchover waits for the archive, which may be busy with a base backup.
+	archivePatience = 10 * time.Second
 )
 
 // archiver is what this node knows of the archive of one server.
@@ -146,7 +146,9 @@ func (a *Agent) archive(ctx context.Context, r state.Instance, label func(*state
 // archiveAhead is archive ahead of a generation. A stuck archive holds up no deployment, which may be its cure: what could
 // damage the server's data takes a final snapshot anyway.
 func (a *Agent) archiveAhead(ctx context.Context, s *state.State, r state.Instance, generation uint64) error {
-	_, err := a.archive(ctx, r, func(x *state.Snapshot) {
+	brief, cancel := context.WithTimeout(ctx, archivePatience)
+	defer cancel()
+	_, err := a.archive(brief, r, func(x *state.Snapshot) {
 		x.Why, x.Before = reconcile.WhyAhead(s, r.CustodyKey(), generation), generation
 	})
 	if err != nil {
@@ -157,7 +159,7 @@ func (a *Agent) archiveAhead(ctx context.Context, s *state.State, r state.Instan
 
 // archiveBeforeSwitchover adds the WAL that the next primary may lack. After a failure that one begins a new chain.
 func (a *Agent) archiveBeforeSwitchover(ctx context.Context, r state.Instance) {
-	ctx, cancel := context.WithTimeout(ctx, switchoverArchiving)
+	ctx, cancel := context.WithTimeout(ctx, archivePatience)
 	defer cancel()
 	if _, err := a.archive(ctx, r, nil); err != nil {
 		a.cfg.Log.Warn("archiving before a switchover", "service", r.Service, "err", err)
