@@ -176,6 +176,7 @@ func TestPostgreSQLLeavesMachine_Long(t *testing.T) {
 	if r := n.Exec(t.Context(), "/usr/bin/setpriv", old...); r.Code == 0 {
 		t.Errorf("gc has left %s", r.Stdout)
 	}
+	deployed(t, n.Exec(t.Context(), "/usr/bin/setpriv", asPostgres("pg_ctl stop -D machine")...))
 	wantCarried(t, n, "db")
 	addItem(t, n, 1002)
 }
