@@ -14,7 +14,7 @@ func awaitReplica(t *testing.T, c *Cluster, n *Node) {
 		if err != nil {
 			return err
 		}
-		if len(s.Replicas) != 1 || s.Replicas[0].Node != n.Name || s.Replicas[0].Status != "sync" || s.Replicas[0].Port == 0 {
+		if len(s.Replicas) != 1 || s.Replicas[0].Node != n.Name || s.Replicas[0].Status != "sync" || s.Replicas[0].Port == 0 || s.Replicas[0].Lag == nil {
 			return fmt.Errorf("replicas: %+v", s.Replicas)
 		}
 		return nil
@@ -36,16 +36,21 @@ func TestPostgreSQLReplica_Long(t *testing.T) {
 	deploy(first)
 	awaitReplica(t, c, second)
 	addItem(t, first, 1000)
+	awaitReads(t, second, 1001)
 	deploy(second)
 	addItem(t, first, 1001)
 	awaitReplica(t, c, first)
 	addItem(t, first, 1002)
 	second.PowerOff()
 	addItem(t, first, 1003)
+	awaitReads(t, first, 1004) // the primary, for lack of a replica
 	second.Revive()
 	awaitReplica(t, c, first) // the pin brings the primary back, once its node is in sync
 	addItem(t, first, 1004)
 	events := cli(t, first, "events").Stdout
+	if !strings.Contains(events, "in a failover from "+second.Name) {
+		t.Errorf("no promotion among the events:\n%s", events)
+	}
 	if strings.Count(events, "was cloned") != 1 || !strings.Contains(events, "was rewound") || strings.Contains(events, "by a snapshot") {
 		t.Errorf("events:\n%s", events)
 	}
