@@ -32,7 +32,9 @@ func TestReplicaProblems(t *testing.T) {
 			syncedUntil("n2")(s)
 			s.seen.Lags = map[string]Lags{modeltest.Server: {"id-n2": {Streaming: true}}}
 		}, "unprotected: n2 is down"},
-		"disk full": {one, func(s *scene) { s.Must(state.ReportReplica{Component: modeltest.Server, Node: "id-n2", Problem: "no space"}) },
+		"disk full": {one, func(s *scene) {
+			s.Must(state.ReportReplica{Component: modeltest.Server, Node: "id-n2", Problem: "no space"})
+		},
 			"unprotected: on n2 it fails, replica_failing: no space"},
 		"failover":  {one, syncedUntil("n1"), ""},
 		"too early": {one, func(s *scene) { s.Down("n1") }, "failover_blocked: no replica is in sync"},
