@@ -218,6 +218,17 @@ func (l Layout) Replay(ctx context.Context) (Replay, error) {
 	return Replay{row[0] == "true", row[1] == "true", row[2] == "true", parsePosition(row[3]), parsePosition(row[4])}, nil
 }
 
+// Recovering returns the beginning of the segment that the standby reads or waits for; 0 if that is unknown. It needs no session.
+func (l Layout) Recovering() Position {
+	pid, _ := l.postmaster()
+	for word := range strings.FieldsSeq(strings.ReplaceAll(recoveryProgress(pid), "\x00", " ")) {
+		if g, ok := parseSegment(word); ok {
+			return Position(g.number * segmentSize)
+		}
+	}
+	return 0
+}
+
 // EndQueries ends the sessions of a standby's clients.
 func (l Layout) EndQueries(ctx context.Context) error {
 	_, err := l.Ask(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'client backend' AND usename <> current_user")

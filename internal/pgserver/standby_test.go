@@ -83,6 +83,9 @@ func TestPromotionsAndRewinds_Long(t *testing.T) {
 	a.must(b.copyFrom(a, Standby.Clone), c.copyFrom(a, Standby.Clone))
 	a.exec("INSERT INTO public.t VALUES (1)")
 	b.awaitRows(a, "1")
+	if at := b.layout().Recovering(); at < 2*segmentSize {
+		t.Errorf("the standby reads the segment at %X, which is before its base backup", at)
+	}
 	b.must(b.StopStandby(ctx, b.in))
 	a.exec("INSERT INTO public.t VALUES (2)")
 	c.awaitRows(a, "1 2")

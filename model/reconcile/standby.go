@@ -37,3 +37,13 @@ func MaySwitchOver(s *state.State, component, to string) bool {
 	server, _ := ReplicatedServer(s, component)
 	return MayFollow(s, component, to) && held.Wanted == "" && held.Next == "" && server.Node == held.Node && server.Phase == state.Active
 }
+
+// ReplicaMayBeNewest reports whether a replica's data may have commits that are nowhere else. That is so if the server has gone
+// on without them: from a snapshot in a take-over, or from nothing.
+func ReplicaMayBeNewest(s *state.State, component, lineage string) bool {
+	timeline := s.Custody.At(component).Timeline
+	_, continued := s.NewestSnapshot(component, func(x state.Snapshot) bool {
+		return x.Archive.Lineage == lineage && (x.Timeline == timeline || !state.WasTakenOver(timeline))
+	})
+	return !continued
+}

@@ -260,7 +260,7 @@ func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target
 
 // keepStray saves an old copy as a stray snapshot, unless a snapshot has the same data. The node may have written after it lost custody.
 func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target) error {
-	if isReplica(t.Instance) {
+	if is, newest := replicaIn(s, t); is && !newest {
 		return nil
 	}
 	d, err := g.cfg.States.Dump(ctx, s, t, data.Ended)

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/replication"
 )
@@ -20,7 +21,7 @@ func (a *Agent) newReplication() *replication.Manager {
 		Node: a.cfg.Node, Cluster: a.cfg.Replica, Module: module, Peers: a.cfg.Peers, Log: a.cfg.Log, Emit: a.cfg.Emit,
 		SoleVoter: func() bool { return a.cfg.SoleVoter != nil && a.cfg.SoleVoter() },
 		Booting:   func() bool { return a.quorum.get() == booting }, Offline: a.isOffline,
-		Layout: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepFormerPrimary,
+		Layout: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepDiverged,
 		AwaitRoutes: func(ctx context.Context, s *state.State) {
 			if a.cfg.Routes != nil {
 				a.cfg.Routes.Await(ctx, s)
@@ -43,8 +44,8 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 	return i.of(s, r.InstanceSpec, 0), err
 }
 
-// keepFormerPrimary saves its data as a stray. A full catalogue must not cost the server its replica, if they are dispensable.
-func (a *Agent) keepFormerPrimary(ctx context.Context, r state.InstanceSpec, in activate.Instance, dispensable bool) error {
+// keepDiverged saves the data that a replica replaces as a stray. A full catalogue must not cost the server its replica, if they are dispensable.
+func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, in activate.Instance, dispensable bool) error {
 	r.Node = a.cfg.Node
 	t, err := a.instances.target(r, in)
 	if err == nil {
@@ -99,8 +100,23 @@ func (a *Agent) switchOver(ctx context.Context, s *state.State, r state.Instance
 	return true
 }
 
-// isReplica reports whether an instance's data are only a copy of a primary's.
-func isReplica(in activate.Instance) bool {
-	role, err := pgserver.Layout(in.StateDir).Role()
-	return in.Type == pgserver.Type && err == nil && role == pgserver.Replica
+// replicaIn reports whether a target's data are a replica's, and whether they may have commits of their own.
+func replicaIn(s *state.State, t data.Target) (is, newest bool) {
+	l := pgserver.Layout(t.Instance.StateDir)
+	if role, err := l.Role(); t.Instance.Type != pgserver.Type || err != nil || role != pgserver.Replica {
+		return false, false
+	}
+	lineage, err := l.Lineage()
+	return true, err != nil || reconcile.ReplicaMayBeNewest(s, t.Spec.CustodyKey(), lineage)
+}
+
+// keepReplica saves a replica that a take-over is about to replace with an older snapshot. A failure must not prevent the take-over.
+func (a *Agent) keepReplica(ctx context.Context, s *state.State, r state.Instance) {
+	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
+	if _, newest := replicaIn(s, t); err == nil && newest {
+		err = a.Garbage.keepStray(ctx, s, t)
+	}
+	if err != nil {
+		a.cfg.emit(api.EventReplica, r.InstanceSpec, "the replica's data on %s are not kept: %v", a.cfg.Name, err)
+	}
 }

@@ -14,8 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// A standby is broken after so long without progress, although its primary runs. One that takes no queries shows only its restartpoints.
+// A standby is broken after so long without progress, although its primary runs. One that takes no queries shows only its segment.
 const (
+	segmentTimeout  = 20 * time.Second // after that, it is taken to wait for WAL
 	starvedTimeout  = time.Minute
 	recoveryTimeout = 15 * time.Minute
 )
@@ -85,11 +86,15 @@ func (r *replica) describe(ctx context.Context, standby pgserver.Standby, d loca
 		d.checkpoint, _ = standby.LastCheckpoint(ctx)
 	}
 	t, timeout := &r.trouble, recoveryTimeout
-	if position := cmp.Or(d.replay.Position, d.checkpoint.Position); position != t.position || t.advanced.IsZero() || r.cfg.Offline() {
+	segment := standby.Recovering()
+	if position := cmp.Or(d.replay.Position, segment, d.checkpoint.Position); position != t.position || t.advanced.IsZero() || r.cfg.Offline() {
 		t.position, t.advanced = position, time.Now()
 	}
 	if d.replay.Starved {
 		timeout = starvedTimeout
+	}
+	if d.replay.Position == 0 && segment != 0 && time.Since(t.advanced) > segmentTimeout {
+		d.replay = pgserver.Replay{Starved: true, Position: segment}
 	}
 	d.broken, d.rewound = d.broken || !d.replay.Streaming && time.Since(t.advanced) > timeout, t.rewound
 	return d
@@ -111,6 +116,11 @@ func (r *replica) counted(err error) error {
 
 // rebuild applies a remedy. The data change only after the log has accepted that this node is a replica, and not in sync.
 func (r *replica) rebuild(ctx context.Context, s *state.State, standby pgserver.Standby, d local, offer pgserver.Offer, how remedy, why string) error {
+	if how == clone {
+		if err := r.checkRoom(ctx, standby); err != nil {
+			return err
+		}
+	}
 	if err := r.withdraw(ctx, s); err != nil {
 		return err
 	}
@@ -123,12 +133,7 @@ func (r *replica) rebuild(ctx context.Context, s *state.State, standby pgserver.
 	if how == demote {
 		return standby.Demote(rule)
 	}
-	if how == clone {
-		if err := r.checkRoom(ctx, standby); err != nil {
-			return err
-		}
-	}
-	if wasPrimary := d.role == pgserver.Primary || d.role == pgserver.Promoting; wasPrimary && !r.trouble.saved {
+	if mereCopy := d.role == pgserver.Replica && d.lineage == offer.Lineage; d.role != pgserver.NoData && !mereCopy && !r.trouble.saved {
 		server, _ := reconcile.ReplicatedServer(s, r.component)
 		if err := r.cfg.KeepStray(ctx, server.InstanceSpec, standby.In, d.lineage == offer.Lineage); err != nil {
 			return err
@@ -143,7 +148,7 @@ func (r *replica) checkRoom(ctx context.Context, standby pgserver.Standby) error
 	if err != nil {
 		return transient{err}
 	}
-	if err := cmp.Or(standby.DropCopy(), disk.RoomFor(string(standby.Layout), a.Size)); err != nil {
+	if err := cmp.Or(r.stop(ctx), standby.DropCopy(), disk.RoomFor(string(standby.Layout), a.Size)); err != nil {
 		return fmt.Errorf("there is no room for a replica in %s: %w", standby.Layout, err)
 	}
 	return nil
