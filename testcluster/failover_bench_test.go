@@ -90,7 +90,7 @@ func BenchmarkPostgreSQLTransactions(b *testing.B) {
 	l, m := startFailoverLab(b, failoverSetup{nodes: 3, replicas: 1}, WithoutInvariants()), medians{}
 	url := l.replicateByHand()
 	sides := map[string]func(*Node, string) Result{"ours": l.pgbench, "hand": func(n *Node, args string) Result {
-		return n.Exec(b.Context(), postgresBin(b)+"/pgbench", append(strings.Fields(args), url)...)
+		return n.Exec(b.Context(), inNodeCgroup, strings.Fields("run "+postgresBin(b)+"/pgbench "+args+" "+url)...)
 	}}
 	for _, pgbench := range sides {
 		succeeded(b, pgbench(l.primary, "-i -I dtGvp -s 10").Failure())
@@ -117,12 +117,16 @@ func BenchmarkPostgreSQLTransactions(b *testing.B) {
 // peerDir is where the servers that Isonomia is compared with keep their files.
 const peerDir = etcDir + "/peer"
 
+// inNodeCgroup runs a program with its node's share of the processors. Outside, each of its processes would get as much as a whole node.
+const inNodeCgroup = binDir + "/hostinit"
+
 // spawnPeer runs a script in peerDir as the user nobody, with PostgreSQL's programs on its path.
 func spawnPeer(n *Node, script string) {
 	const nobody = 65534
 	t, dir := n.c.t, filepath.Join(n.machine.etc, filepath.Base(peerDir))
 	succeeded(t, os.MkdirAll(dir, 0o700), os.Chown(dir, nobody, nobody))
-	task, err := n.Spawn([]string{"HOME=" + peerDir}, "/usr/bin/setpriv", fmt.Sprint("--reuid=", nobody), fmt.Sprint("--regid=", nobody), "--clear-groups",
+	task, err := n.Spawn([]string{"HOME=" + peerDir}, inNodeCgroup, "run", "/usr/bin/setpriv",
+		fmt.Sprint("--reuid=", nobody), fmt.Sprint("--regid=", nobody), "--clear-groups",
 		"/bin/sh", "-ec", "cd; PATH="+postgresBin(t)+":$PATH\n"+script)
 	succeeded(t, err)
 	t.Cleanup(func() {

@@ -32,13 +32,13 @@ var failoverSetups = []failoverSetup{
 func TestFailoverRounds_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	setups, usual := failoverSetups[:1], "3"
+	setups, usual, faults := failoverSetups[:1], "3", "^(alone|switchover|during-promotion)$"
 	if os.Getenv("ISONOMIA_SOAK") != "" {
-		setups, usual = failoverSetups, "100"
+		setups, usual, faults = failoverSetups, "100", ""
 	}
 	rounds, roundsErr := strconv.Atoi(cmp.Or(os.Getenv("ISONOMIA_SOAK_ROUNDS"), usual))
 	seed, seedErr := strconv.ParseUint(cmp.Or(os.Getenv("ISONOMIA_TEST_SEED"), fmt.Sprint(rand.Uint32())), 10, 64)
-	chosen, err := regexp.Compile(os.Getenv("ISONOMIA_FAILOVER_FAULTS"))
+	chosen, err := regexp.Compile(cmp.Or(os.Getenv("ISONOMIA_FAILOVER_FAULTS"), faults))
 	succeeded(t, roundsErr, seedErr, err)
 	names := slices.DeleteFunc(sorted(failoverFaults), func(name string) bool { return !chosen.MatchString(name) })
 	if len(names) == 0 {
@@ -73,11 +73,12 @@ var failoverFaults = map[string]func(*failoverRound){
 		r.survive()
 	},
 	"cut-from-replicas": func(r *failoverRound) {
-		for _, n := range r.replicas {
+		cut := r.replicas[:min(len(r.replicas), r.setup.nodes-2)] // it is not alone
+		for _, n := range cut {
 			r.c.Cut(r.primary, n)
 		}
 		// Their writers' open connections wait for the repair, as direct ones would. New streams go through another node.
-		r.note("cut from the primary", r.c.Heal, r.replicas...)
+		r.note("cut from the primary", r.c.Heal, cut...)
 		r.survive()
 		r.awaitSync()
 	},
