@@ -48,6 +48,15 @@ func carrierOf(in activate.Instance) string {
 	return state.CustodyKey(in.System, strings.TrimSuffix(filepath.Base(filepath.Dir(in.CarrierSockets)), pgserver.DirSuffix), pgserver.Type)
 }
 
+// restoreEpoch returns the epoch for the marker of a restore in place. A carried database returns to a node without the load that
+// ends an old marker, and finishing that restore would undo all writes since the failover.
+func restoreEpoch(s *state.State, r state.Instance) uint64 {
+	if r.Carrier == "" {
+		return 0
+	}
+	return s.Custody.At(r.CustodyKey()).Epoch
+}
+
 // stopForData is stop before a dump or a restore. It closes a carried database, too.
 func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Instance) error {
 	in := i.of(s, r.InstanceSpec, r.Claim)

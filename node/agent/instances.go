@@ -402,7 +402,7 @@ func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.I
 		return nil
 	}
 	stage := i.stage(r.InstanceSpec)
-	snap, err := stage.Restoring()
+	snap, err := stage.RestoringIn(restoreEpoch(s, r))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -247,13 +247,13 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 		return 0, 0, fmt.Errorf("snapshot before the restore: %w", err)
 	}
 	stage := a.instances.stage(r.InstanceSpec)
-	if err := stage.BeginRestore(snap); err != nil {
+	if err := stage.BeginRestoreIn(restoreEpoch(s, r), snap); err != nil {
 		return before.Generation, 0, err
 	}
 	if l, err := a.instances.load(ctx, s, r, snap); err != nil {
 		err = fmt.Errorf("restore generation %d of %s: %w", snap.Generation, r.Service, err)
 		if l.Replaced {
-			return before.Generation, 0, errors.Join(err, stage.BeginRestore(before)) // which is finished before the instance starts
+			return before.Generation, 0, errors.Join(err, stage.BeginRestoreIn(restoreEpoch(s, r), before)) // which is finished before the instance starts
 		}
 		return before.Generation, 0, errors.Join(err, stage.EndRestore()) // the previous state is intact
 	}

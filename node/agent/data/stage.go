@@ -52,12 +52,20 @@ func (s Stage) Sweep() error {
 
 // BeginRestore writes a marker that the state is being replaced. From then on the service must not start until the
 // snapshot is loaded.
-func (s Stage) BeginRestore(snap state.Snapshot) error {
+func (s Stage) BeginRestore(snap state.Snapshot) error { return s.BeginRestoreIn(0, snap) }
+
+type restoreMarker struct {
+	state.Snapshot
+	CustodyEpoch uint64 `json:",omitempty"`
+}
+
+// BeginRestoreIn is BeginRestore with a marker that counts only in one epoch of the state's custody.
+func (s Stage) BeginRestoreIn(epoch uint64, snap state.Snapshot) error {
 	path, err := s.path(restoringFile)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(snap)
+	b, err := json.Marshal(restoreMarker{snap, epoch})
 	if err != nil {
 		return err
 	}
@@ -76,10 +84,17 @@ func (s Stage) EndRestore() error {
 }
 
 // Restoring returns the snapshot of a restore that did not come to its end. Without one the error is fs.ErrNotExist.
-func (s Stage) Restoring() (snap state.Snapshot, err error) {
+func (s Stage) Restoring() (snap state.Snapshot, err error) { return s.RestoringIn(0) }
+
+// RestoringIn is Restoring in an epoch. It removes the marker of any other.
+func (s Stage) RestoringIn(epoch uint64) (state.Snapshot, error) {
+	var m restoreMarker
 	b, err := os.ReadFile(filepath.Join(string(s), restoringFile))
 	if err == nil {
-		err = json.Unmarshal(b, &snap)
+		err = json.Unmarshal(b, &m)
 	}
-	return snap, err
+	if err == nil && m.CustodyEpoch != epoch {
+		return state.Snapshot{}, cmp.Or(s.EndRestore(), fs.ErrNotExist)
+	}
+	return m.Snapshot, err
 }
