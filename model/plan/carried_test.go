@@ -128,3 +128,27 @@ func TestReplicaNodeGetsTheSecretsOfItsServer(t *testing.T) {
 	c.replicated(`settings = { "app.key" = secret.key }`)
 	c.says(state.UnsealedSecrets(c.S), "key 1 id-n2")
 }
+
+func TestReadURLWaitsForAllNodes(t *testing.T) {
+	t.Parallel()
+	c := newPGCluster(t, 1)
+	_, plain, _ := strings.Cut(modeltest.CarriedDatabase(""), "}\n")
+	c.MustCompose(plain)
+	c.S.Version = state.ReplicationVersion - 1
+	c.refuses(plain, "cannot use dep.db.read_url yet")
+}
+
+// The settings vary the order of the instances' keys.
+func TestRollbackWithStateReturnsACarriedDatabase(t *testing.T) {
+	t.Parallel()
+	for _, digit := range "12345678" {
+		c, text := newPGCluster(t, 1), modeltest.CarriedDatabase(`settings = { work_mem = "`+string(digit)+`MB" }`)
+		c.Run(text)
+		c.AddSnapshot("db", state.Snapshot{ID: "before"})
+		before := c.S.Systems.At("default").Generation
+		c.Run(strings.NewReplacer(`["run"]`, `["damage"]`, "MB", "0MB").Replace(text))
+		if returns, lack := c.Back(before); len(returns) != 1 || returns[0].Snapshot != "before" || len(lack) > 0 {
+			t.Errorf("%c: returns %v, lacks %v", digit, returns, lack)
+		}
+	}
+}

@@ -47,6 +47,9 @@ func (c *composer) addConnection(s *config.Service, alias string, d config.DepSc
 			continue
 		}
 		c.needsVersion7(s, "dep."+alias+"."+o.Name)
+		if o.Name == types.ReadURL {
+			c.needsVersion(state.ReplicationVersion, s, "dep."+alias+"."+o.Name)
+		}
 		parts := connection(s.Name, target.Type, d, c.settings(target, node))
 		d.Outputs[o.Name] = parts[o.Name]
 		if o.Name == types.LoginPassword { // without it, PostgreSQL's user is the administrator, as in every release
@@ -72,10 +75,12 @@ func connection(client, typ string, d config.DepScope, settings map[string]strin
 	return parts
 }
 
-// needsVersion7 refuses a name that an older leader could not evaluate when it adapts the deployment.
-func (c *composer) needsVersion7(s *config.Service, name string) {
+func (c *composer) needsVersion7(s *config.Service, name string) { c.needsVersion(7, s, name) }
+
+// needsVersion refuses a name that an older leader could not evaluate when it adapts the deployment.
+func (c *composer) needsVersion(version int, s *config.Service, name string) {
 	summary := fmt.Sprintf("service %q cannot use %s yet", s.Name, name)
-	if c.in.State.Version < 7 && !slices.ContainsFunc(c.diags, func(d config.Diagnostic) bool { return d.Summary == summary }) {
+	if c.in.State.Version < version && !slices.ContainsFunc(c.diags, func(d config.Diagnostic) bool { return d.Summary == summary }) {
 		c.fail(s.Range, summary, upgradeHint)
 	}
 }

@@ -26,13 +26,12 @@ func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []st
 	touched, upgraded := touchedSince(s, system, target.Last), upgradedSince(s, keys)
 	for _, k := range keys {
 		r := s.Specs.At(k)
-		_, carrier, _ := state.SplitCustodyKey(r.Carrier)
 		if r.Replicates { // it would take all its databases back
 			touched[r.Service] = upgraded[r.CustodyKey()]
 		} else if upgraded[r.Carrier] && sameJSON(r.Spec.Schema, newestOf(s, r.CustodyKey()).Spec.Schema) {
 			continue // the server's snapshot has its data
 		}
-		if !touched[r.Service] || !r.Managed || r.Carrier != "" && touched[carrier] { // it returns with its server
+		if !touched[r.Service] || !r.Managed {
 			continue
 		}
 		snap, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Of > 0 && x.Of <= target.Last })
