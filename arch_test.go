@@ -134,7 +134,7 @@ var allowed = map[string]struct{ ours, others []string }{
 
 	"internal/pgserver":         {[]string{"activate", "activate/confine", "activate/dbserver", "activate/keeper", "activate/process", "activate/registry", "activate/runner", "activate/statedir", "model/state", "model/types"}, []string{"github.com/lib/pq", "golang.org/x/sys"}},
 	"node/internal/replication": {[]string{"activate", "model/reconcile", "model/state", "node/api", "node/disk", "node/peer"}, nil},
-	"internal/pgserver/pglocal": {nil, []string{"github.com/lib/pq"}},
+	"internal/pgserver/pglocal": {nil, []string{"github.com/lib/pq", "golang.org/x/sys"}},
 
 	"internal/routing":      {[]string{"model/plan", "model/reconcile", "model/state", "model/types"}, nil},
 	"internal/graph":        {[]string{"model/config", "model/plan", "model/quantity", "model/state", "model/types", "node/api"}, nil},

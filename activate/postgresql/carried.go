@@ -32,7 +32,7 @@ func serverFor(in activate.Instance) server {
 	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // else the programs say that they cannot connect
 		s.socket, s.port = socket.Dir, socket.Port
 	}
-	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil {
+	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil && (owner == nil || owner.UID != 0) { // a new directory is root's at first
 		s.by = owner.User()
 	}
 	return s

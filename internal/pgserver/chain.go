@@ -109,7 +109,7 @@ func (l Layout) WAL(first, last string, to Cut) (func(io.Writer) error, error) {
 	notes := map[string]string{endFile: to.Segment()}
 	historyFile := path.Join(walDir, to.end.historyFile())
 	if to.end.timeline > 1 {
-		text, err := statedir.ReadFile(filepath.Join(l.Data(), historyFile), segmentSize)
+		text, err := l.readData(historyFile, segmentSize)
 		if err != nil {
 			return nil, err
 		}

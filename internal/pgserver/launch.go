@@ -73,13 +73,23 @@ func (l Layout) postmaster() (pid int, status string) {
 	}
 	data, _ := os.Stat(l.Data())
 	cwd, err := os.Stat(fmt.Sprintf("/proc/%d/cwd", pid))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(cwd, data) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(cwd, data) || err != nil && !runsAsOwner(pid, data) {
 		return 0, ""
 	}
 	if len(lines) > statusLine {
 		status = strings.TrimSpace(lines[statusLine])
 	}
 	return pid, status
+}
+
+// runsAsOwner is for a process whose directory the agent may not see, as without root or CAP_SYS_PTRACE.
+func runsAsOwner(pid int, data fs.FileInfo) bool {
+	var proc syscall.Stat_t
+	if data == nil || syscall.Stat(fmt.Sprintf("/proc/%d", pid), &proc) != nil {
+		return false
+	}
+	owner, ok := data.Sys().(*syscall.Stat_t)
+	return ok && owner.Uid == proc.Uid
 }
 
 // Runs reports whether a server has the data open.

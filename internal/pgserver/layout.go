@@ -5,10 +5,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"syscall"
 
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -49,8 +52,26 @@ func (l Layout) HasData() (bool, error) {
 	return err == nil, err
 }
 
+// readData reads a regular file in PGDATA. It follows no link out of there.
+func (l Layout) readData(name string, limit int64) ([]byte, error) {
+	root, err := os.OpenRoot(l.Data())
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = root.Close() }()
+	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, fmt.Errorf("in %s: %w", l.Data(), err)
+	}
+	defer func() { _ = f.Close() }()
+	if fi, err := f.Stat(); err != nil || !fi.Mode().IsRegular() || fi.Size() > limit {
+		return nil, errors.Join(err, fmt.Errorf("%s is not a regular file of at most %d bytes", f.Name(), limit))
+	}
+	return io.ReadAll(io.LimitReader(f, limit))
+}
+
 func (l Layout) note(name string) (string, error) {
-	b, err := statedir.ReadFile(filepath.Join(l.Data(), name), maxNote)
+	b, err := l.readData(name, maxNote)
 	return strings.TrimSpace(string(b)), err
 }
 
@@ -64,7 +85,16 @@ func (l Layout) DataMajor() (int, error) {
 }
 
 // Lineage returns the id that all copies of the data share, until a restore or a major upgrade.
-func (l Layout) Lineage() (string, error) { return l.note(lineageFile) }
+func (l Layout) Lineage() (string, error) {
+	lineage, err := l.note(lineageFile)
+	if err == nil && !lineageForm.MatchString(lineage) {
+		return "", fmt.Errorf("%s in %s is damaged: restore the server", lineageFile, l.Data())
+	}
+	return lineage, err
+}
+
+// lineageForm keeps a lineage from being a path: the server can write it, and the agent names files after it.
+var lineageForm = regexp.MustCompile(`^[0-9A-Za-z]{1,64}$`)
 
 // Connect opens a session of the superuser on the maintenance database. Its commits wait for no replica.
 func (l Layout) Connect(ctx context.Context) (*pglocal.Conn, error) {

@@ -65,19 +65,11 @@ func (s Server) checkSettings(ctx context.Context) error {
 // compares limits. That takes a control file, which s gets from the present data, if there are any.
 func (s Server) probeSetting(data Layout) string {
 	const control = "global/pg_control"
-	root, err := os.OpenRoot(data.Data())
-	if err != nil {
-		return "port"
-	}
-	defer func() { _ = root.Close() }()
 	if major, _ := data.DataMajor(); major != s.Major || major < 15 {
 		return "port"
 	}
-	if fi, err := root.Stat(control); err != nil || !fi.Mode().IsRegular() || fi.Size() > maxNote {
-		return "port"
-	}
-	text, err := root.ReadFile(control)
-	if errors.Join(err, s.OwnDir(filepath.Join(s.Data(), "global")), s.WriteData(control, string(text)), s.WriteData(versionFile, fmt.Sprintln(s.Major))) != nil {
+	text, err := data.readData(control, maxNote)
+	if err != nil || errors.Join(s.OwnDir(filepath.Join(s.Data(), "global")), s.WriteData(control, string(text)), s.WriteData(versionFile, fmt.Sprintln(s.Major))) != nil {
 		return "port"
 	}
 	return "shared_memory_size"

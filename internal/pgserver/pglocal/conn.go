@@ -49,7 +49,7 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	socket, err := new(net.Dialer).DialContext(ctx, "unix", at.Path())
+	socket, err := at.dial(ctx)
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotRunning
 	} else if err != nil {

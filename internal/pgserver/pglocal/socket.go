@@ -1,14 +1,18 @@
 package pglocal
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -24,6 +28,19 @@ type Socket struct{ Dir, Port string }
 
 // Path returns the socket's file.
 func (s Socket) Path() string { return filepath.Join(s.Dir, socketPrefix+s.Port) }
+
+// dial follows no link in the socket's place. The server could put one there, to a socket that admits the agent to another server.
+func (s Socket) dial(ctx context.Context) (net.Conn, error) {
+	f, err := os.OpenFile(s.Path(), unix.O_PATH|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	if fi, err := f.Stat(); err != nil || fi.Mode().Type() != fs.ModeSocket {
+		return nil, errors.Join(err, fmt.Errorf("%s is not a socket", s.Path()))
+	}
+	return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
+}
 
 // FindSocket returns the socket in a server's private directory, whatever its port. Its path is short enough to connect to.
 func FindSocket(dir string) (Socket, error) {

@@ -1,0 +1,29 @@
+package pglocal
+
+import (
+	"net"
+	"os"
+	"testing"
+)
+
+func TestDialFollowsNoLink(t *testing.T) {
+	t.Parallel()
+	own, linked := Socket{t.TempDir(), "1"}, Socket{t.TempDir(), "1"}
+	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", own.Path())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+	if err := os.Symlink(own.Path(), linked.Path()); err != nil {
+		t.Fatal(err)
+	}
+	for socket, reached := range map[Socket]bool{own: true, linked: false} {
+		c, err := socket.dial(t.Context())
+		if err == nil {
+			_ = c.Close()
+		}
+		if (err == nil) != reached {
+			t.Errorf("%s: %v", socket.Path(), err)
+		}
+	}
+}
