@@ -267,7 +267,7 @@ func (n *Node) openRaft(context.Context) error {
 	}
 	n.onClose(n.closeRaft)
 	n.known = n.journal.Recall(n.fsm.State)
-	n.upkeep = trust.New(trust.Config{Cluster: n.trust, Identity: n.id, Mesh: n.mesh, Replica: n.fsm, Peers: n.peers, Log: n.log, RecoveryFile: n.dir.recoveryKey()})
+	n.upkeep = trust.New(trust.Config{Cluster: n.trust, Identity: n.id, Mesh: n.mesh, Replica: n.fsm, Peers: n.peers, Log: n.log, RecoveryFile: n.dir.recoveryKey(), Pins: n.pins})
 	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: recalling{n.fsm, n.known}, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery, RecoveryOf: n.upkeep.RecoveryOf,
 		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.api.AskKey(ctx, component) }})
 	n.relay = relay.New(relay.Config{Node: n.id.ID, Replica: n.fsm, Emit: n.emit, Log: n.log,

@@ -174,7 +174,9 @@ func (r *Rebuilder) Run(ctx context.Context) error {
 	}
 	for ctx.Err() == nil {
 		own, seen := r.cfg.Replica.Epochs()
-		err := r.cfg.Journal.Write(r.cfg.Replica.State()) // in case no other node has a newer State
+		// Without its log, this node knows the members by the journal alone. Raft's State may be older, or empty.
+		known, _ := r.Known() // raft's State does for a damaged journal
+		err := r.cfg.Journal.Write(known)
 		if err == nil {
 			err = r.seedOnce(func() error { return raftfsm.SeedEmpty(r.cfg.Dir.empty(), seen) })
 		}

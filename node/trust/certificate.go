@@ -114,16 +114,19 @@ func known(s *state.State, id string) Known {
 }
 
 // Look returns what is known of a node.
-func (p *Pins) Look(id string) Known {
+func (p *Pins) Look(id string) Known { return known(p.newest(), id) }
+
+// newest returns State, or the journal's while that is newer.
+func (p *Pins) newest() *state.State {
 	s := &state.State{}
 	if now := p.state.Load(); now != nil {
 		s = (*now)()
 	}
 	if j := p.journal.Load(); j != nil {
 		if j.Newer(s) {
-			return known(j, id)
+			return j
 		}
 		p.journal.Store(nil)
 	}
-	return known(s, id)
+	return s
 }

@@ -39,6 +39,8 @@ type Config struct {
 	Log      *slog.Logger
 	// RecoveryFile is the path for a recovery key that the cluster creates by itself, with no operator to receive it.
 	RecoveryFile string
+	// Pins, if set, names the managers to ask for the gossip key while Replica is behind the journal.
+	Pins *Pins
 }
 
 // Upkeep keeps this node's credentials current, and disconnects removed nodes.
@@ -72,7 +74,11 @@ func (u *Upkeep) Expel(ctx context.Context) error {
 func (u *Upkeep) FollowKeys(ctx context.Context) error {
 	var r rotation
 	return u.follow(ctx, func(s *state.State) time.Time {
-		next, look := u.followKeys(ctx, s, &r), u.endLoneliness(ctx, s, &r)
+		newest := s
+		if u.cfg.Pins != nil {
+			newest = u.cfg.Pins.newest()
+		}
+		next, look := u.followKeys(ctx, s, &r), u.endLoneliness(ctx, newest, &r)
 		if next.IsZero() || look.Before(next) {
 			return look
 		}
