@@ -66,7 +66,7 @@ func collationLibrary(ctx context.Context) string {
 	defer libc.Unlock()
 	program, _ := runner.Find("getconf") // then Stat fails
 	if file, err := os.Stat(program); err == nil && !file.ModTime().Equal(libc.of) {
-		if said, err := runner.Output(ctx, runner.Command{Program: program, Args: []string{"GNU_LIBC_VERSION"}}); err == nil {
+		if said, err := runner.Output(ctx, runner.Command{Program: program, Args: []string{"GNU_LIBC_VERSION"}, User: runner.Nobody()}); err == nil {
 			libc.version, libc.of = strings.TrimSpace(said), file.ModTime()
 		}
 	}

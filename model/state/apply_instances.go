@@ -259,7 +259,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 func (t *tx) use(r Instance) {
 	data := []Instance{}
 	for _, on := range r.DependsOn {
-		if d, ok := t.s.Dependency(on); ok {
+		if d, ok := t.s.Dependency(on); ok && d.CustodyKey() != r.Carrier { // a carrier is used when one of its databases is
 			data = append(data, d)
 		}
 	}
@@ -267,10 +267,12 @@ func (t *tx) use(r Instance) {
 		data = append(data, r)
 	}
 	for _, d := range data {
-		c := t.s.Custody.At(d.CustodyKey())
-		if d.Managed && !c.Used && c.Node != "" && strings.HasSuffix(c.Timeline, newSchema) {
-			c.Used = true
-			putCustody(t.s, d.CustodyKey(), c)
+		for _, component := range []string{d.CustodyKey(), d.Carrier} {
+			c := t.s.Custody.At(component)
+			if d.Managed && !c.Used && c.Node != "" && strings.HasSuffix(c.Timeline, newSchema) {
+				c.Used = true
+				putCustody(t.s, component, c)
+			}
 		}
 	}
 }

@@ -74,7 +74,7 @@ func speaksOf(c Command, node string) bool {
 	case ReportReplica:
 		return c.Node == node
 	case Promote:
-		return c.Node == node && !c.Forced
+		return c.Node == node && !c.Forced && !c.Unproven
 	case GiveUpState:
 		return c.Node == node
 	case TakeSnapshot:
