@@ -140,6 +140,9 @@ func carry(rep *Reporter, d, server *serviceDecl) {
 			rep.fail(e.Range(), "Remove it.", "service %q is in the server %q, which decides its %s", d.Name, server.Name, s)
 		}
 	}
+	if !d.hasCopies && server.State.Replicas > 0 { // a restore of its dump can go on after a failover
+		d.State.Copies = 2
+	}
 	if !server.hasCopies {
 		server.State.Copies = max(server.State.Copies, d.State.Copies)
 	}

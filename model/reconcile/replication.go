@@ -76,3 +76,23 @@ func Promotion(s *state.State, component, self string) (cmd state.Promote, delay
 	order := append(slices.DeleteFunc(slices.Clone(up), unfit), up...)
 	return cmd, time.Duration(slices.Index(order, self)) * promotionTurn, true
 }
+
+// stranded rolls a deployment back if a database was to leave its server, and a failover has cost the instance that could dump it.
+func (d *decision) stranded(sys state.System, in state.Intent) bool {
+	if in.Outcome.Final() || in.Kind == state.KindAuto || sys.Settled == in.Number {
+		return false
+	}
+	for carrier := range d.s.Replication.Prefix(sys.Name + "/") {
+		for _, component := range d.s.Carried(carrier) {
+			_, service, _ := state.SplitCustodyKey(component)
+			held, all := d.s.Custody.At(component), d.s.ServiceInstances(sys.Name, service)
+			leaves := func(r state.Instance) bool { return !r.Obsolete && r.CustodyKey() == component && r.Carrier != carrier }
+			dumps := func(r state.Instance) bool { return held.IsWith(r.InstanceSpec) }
+			if held.Node != "" && slices.ContainsFunc(all, leaves) && !slices.ContainsFunc(all, dumps) {
+				d.rollback(in, state.RolledBack, "the server of "+service+" failed over before that was dumped: deploy again", state.Fault{})
+				return true
+			}
+		}
+	}
+	return false
+}

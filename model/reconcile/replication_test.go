@@ -136,3 +136,16 @@ func TestRemovedPrimaryLeavesItsDataToTheReplica(t *testing.T) {
 		}
 	}
 }
+
+func TestFailoverWhileADatabaseLeavesItsServer(t *testing.T) {
+	t.Parallel()
+	c := withReplica(t, "", state.Sync)
+	c.Deploy(`service "db" { type = "postgresql-database" }` + "\n" + modeltest.Pin(`db = ["n2"]`))
+	c.Fenced("n1")
+	c.Promote("n2")
+	c.Decide()
+	c.Settle()
+	if db := c.Instance("db"); c.Intent(2).Outcome != state.RolledBack || db.Phase != state.Active || db.Carrier != modeltest.Server {
+		t.Errorf("the deployment is %s, and db is %s in %q", c.Intent(2).Outcome, db.Phase, db.Carrier)
+	}
+}

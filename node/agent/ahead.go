@@ -25,7 +25,7 @@ import (
 // saveAhead makes the copies that the preparation of an instance waits for.
 func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance) error {
 	g, ok := s.Generation(r.System, s.Systems.At(r.System).Generation)
-	if !ok || g.Kind != state.KindDeploy && g.Kind != state.KindRollback {
+	if !ok || g.Kind != state.KindDeploy && g.Kind != state.KindRollback || r.ServedIn != 0 { // one that returns with its node is no upgrade
 		return nil
 	}
 	if err := a.fetchWanted(ctx, s, r.InstanceSpec); err != nil {
