@@ -110,7 +110,7 @@ func TestArchiveTrouble(t *testing.T) {
 	at := timeBefore(t, n, "DROP TABLE item")
 	deployed(t, cli(t, n, "snapshot", "postgres"))
 	inSpool := func(script string) {
-		deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", `cd "$0"/state/default/postgres@postgresql/spool; `+script, n.DataDir()))
+		deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", `cd "$0"/state/default/postgres@postgresql/spool; `+script, nodeDir+"/data"))
 	}
 	problem := func(code string) {
 		Await(t, code, 2*time.Minute, func() error {
@@ -147,10 +147,16 @@ func TestChainOutlivesPrimary(t *testing.T) {
 	deployed(t, cli(t, n, "drain", first, "--yes"))
 	addItem(t, n, 1001)
 	n = c.NodeNamed(first)
-	Await(t, "a replica in sync and a copy of the chain", 2*smokeTimeout, func() error {
+	Await(t, "a replica in sync", 2*smokeTimeout, func() error {
 		r := cli(t, n, "status", "--json")
-		if !strings.Contains(r.Stdout, `"sync"`) || len(awaitChains(t, n, 1)[0].Holders) < 2 {
+		if !strings.Contains(r.Stdout, `"sync"`) {
 			return fmt.Errorf("%+v", r)
+		}
+		return cli(t, n, "snapshot", "postgres").Failure()
+	})
+	Await(t, "a copy of the WAL from before its clone", smokeTimeout, func() error {
+		if holders := awaitChains(t, n, 1)[0].Holders; len(holders) < 2 {
+			return fmt.Errorf("held by %v", holders)
 		}
 		return nil
 	})

@@ -37,7 +37,7 @@ type archiver struct {
 	turn    chan struct{} // capacity 1: a snapshot is being taken and recorded; guards the times and the cut
 	cut     pgserver.Cut  // the last one that is in the catalogue
 	looked  time.Time     // when the server was last asked for writes
-	members uint64        // Replication.Revision at the last cut
+	members uint64        // lastJoined at the last cut
 	wal     archiveFailure
 	base    archiveFailure
 }
@@ -115,18 +115,29 @@ func (a *Agent) archiveDue(ctx context.Context, ar *archiver, component string) 
 	lineage, _ := l.Lineage() // the cut reports it
 	head, open := plan.OpenChain(s, component, lineage)
 	base := (!open || plan.BaseBackupDue(s, head, now) && !r.Obsolete) && now.After(ar.base.retry)
-	// A new replica lacks the WAL from before its clone, and a drill needs a time at which the databases ran.
-	due := spooled >= spoolBatch || !ar.wal.since.IsZero() || ar.members != s.Replication.At(component).Revision || plan.StartedSince(s, r, head.Archive.Until, now)
+	joined := ar.members < lastJoined(s, component) // a new replica lacks the WAL from before its clone
+	// A drill needs a time at which the databases ran.
+	due := spooled >= spoolBatch || !ar.wal.since.IsZero() || plan.StartedSince(s, r, head.Archive.Until, now)
 	if !due && now.Sub(ar.looked) >= plan.ArchiveEvery {
 		activity, _ := l.Activity(ctx) // likewise
 		ar.looked, due = now, spooled > 0 || activity != ar.cut.Activity
 	}
 	calm := now.Sub(r.At).Abs() >= keepEvery && now.Sub(ar.cut.At).Abs() >= keepEvery // a cut delays commits, of which a switchover leaves many
-	if now.After(ar.wal.retry) && (base || due && open && calm) {
+	if now.After(ar.wal.retry) && (base || open && (joined || due && calm)) {
 		if _, err := a.addToChain(ctx, ar, r, base, nil); err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("archiving", "service", service, "err", err)
 		}
 	}
+}
+
+// lastJoined returns the log index at which a replica last came into sync.
+func lastJoined(s *state.State, component string) (index uint64) {
+	for _, replica := range s.Replication.At(component).Replicas {
+		if replica.Status == state.Sync {
+			index = max(index, replica.Revision)
+		}
+	}
+	return index
 }
 
 // archive takes a snapshot of a running server now. label says who asked for it; without one the next supersedes it.
@@ -194,7 +205,7 @@ func (a *Agent) addToChain(ctx context.Context, ar *archiver, r state.Instance, 
 		}
 	}
 	if ar.wal.note(err, plan.ArchiveEvery); err == nil {
-		ar.cut, ar.looked, ar.members = w.cut, time.Now(), w.state.Replication.At(r.CustodyKey()).Revision
+		ar.cut, ar.looked, ar.members = w.cut, time.Now(), lastJoined(w.state, r.CustodyKey())
 	}
 	return w.head, err
 }
@@ -251,6 +262,13 @@ func (w *chainWork) record(ctx context.Context, snap state.Snapshot, label func(
 	}
 	if snap.Why, snap.Archive.Routine = WhyArchive, label == nil; label != nil {
 		label(&snap)
+	}
+	// A database that is being loaded is not in the chain yet, so its dump must count as newer: see plan.ComesInCarrier.
+	for r := range w.state.SystemRefs(snap.System) {
+		dump, loading := w.state.SnapshotByID(r.CustodyKey(), w.state.Custody.At(r.CustodyKey()).Snapshot)
+		if loading && r.Carrier == snap.CustodyKey() && !dump.At.After(snap.At) {
+			snap.At = dump.At.Add(-time.Millisecond)
+		}
 	}
 	snap, _, err := w.Catalogue.Add(ctx, snap, false)
 	if err == nil {
