@@ -146,10 +146,12 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 				x := &r.Snapshots[i]
 				x.Node, x.Holders, x.Of, x.Before, x.Timeline, x.Incidental, x.Why = c.Holder, []string{c.Holder}, 1, 0, "", false, "from backup "+c.Backup
 			}
-			r.Carried = ComesInCarrier(c.Old, c.Snapshots, key)
+			if ComesInCarrier(c.Old, c.Snapshots, key) {
+				r.Carrier = c.Old.Custody.At(key).Carrier
+			}
 			c.describeData(r)
 		}
-		if r.ServerSQL || len(r.Snapshots) > 0 {
+		if r.ServerSQL || r.Carrier != "" || len(r.Snapshots) > 0 {
 			states = append(states, r)
 		}
 	}
@@ -162,8 +164,8 @@ func (c *recoverer) describeData(r state.RecoveredState) {
 	if s == nil || s.Type != typ || !isManaged(c.model.Service(name)) {
 		return
 	}
-	if r.Carried {
-		_, server, _ := state.SplitCustodyKey(c.Old.Custody.At(r.Component).Carrier)
+	if r.Carrier != "" {
+		_, server, _ := state.SplitCustodyKey(r.Carrier)
 		s.note("its data come with those of %s", server)
 		return
 	}

@@ -149,3 +149,36 @@ func TestFailoverWhileADatabaseLeavesItsServer(t *testing.T) {
 		t.Errorf("the deployment is %s, and db is %s in %q", c.Intent(2).Outcome, db.Phase, db.Carrier)
 	}
 }
+
+// With custody, a database that its recovered server lacks is an error. Without, it would be created empty.
+func TestRecoveredDatabaseHasCustodyBeforeItStarts(t *testing.T) {
+	t.Parallel()
+	const database = "default/db/postgresql-database"
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Announce(types.AttrPostgreSQL, "15::", "n1")
+	c.S = c.S.WithRecovered([]state.RecoveredState{{Component: database, Carrier: modeltest.Server}}, modeltest.Epoch)
+	c.Deploy(modeltest.CarriedDatabase(""))
+	for _, service := range []string{"web", "db", "pg", "pg", "pg"} {
+		c.Advance(c.Instance(service))
+	}
+	if db := c.Instance("db"); db.Phase != state.Prepared || !c.S.Custody.At(database).IsWith(db.InstanceSpec) {
+		t.Errorf("db is %s, with %+v", db.Phase, c.S.Custody.At(database))
+	}
+}
+
+func TestStraysLeaveRoomForARestoreToATime(t *testing.T) {
+	t.Parallel()
+	c := withReplica(t, "", state.Sync)
+	stray := state.TakeSnapshot{Foreign: true, Epoch: c.S.Nodes.At(primaryID).Epoch,
+		Snapshot: state.Snapshot{System: "default", Service: "pg", Container: types.PostgreSQLServer, Node: primaryID, Stray: true}}
+	for range state.MaxStrays {
+		stray.Snapshot.ID += "x"
+		c.Must(stray)
+	}
+	if stray.Snapshot.ID = "more"; c.Apply(stray)[0].Code != state.ErrLimit {
+		t.Error("the strays have no limit")
+	}
+	stray.Snapshot.Archive.Target = modeltest.Epoch
+	c.Must(stray)
+}

@@ -125,7 +125,7 @@ func (t *tx) handOver(component, node string) {
 	if held.Node == node {
 		return
 	}
-	if t.s.PolicyOf(component).Replicas > 0 {
+	if t.s.Policies.At(LeaseKeyOf(component)).Replicas > 0 {
 		all.Replicas = append(slices.Clip(all.Replicas), t.newReplica(held.Node))
 	}
 	held.Node, held.Epoch, held.Pinned, all.Promoting = node, t.index, "", true

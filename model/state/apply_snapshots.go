@@ -123,9 +123,10 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 	return Result{Generation: snap.Generation, Value: snap.Key()}
 }
 
+// strays counts those of the same kind: the stale copies of many failovers must not block a restore to a time.
 func strays(s *State, of Snapshot) (n int) {
 	for _, snap := range s.ComponentSnapshots(CustodyKey(of.System, of.Service, of.Container)) {
-		if snap.Stray {
+		if snap.Stray && snap.Archive.Target.IsZero() == keptArchive(s, of.Archive).Target.IsZero() {
 			n++
 		}
 	}

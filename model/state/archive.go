@@ -26,8 +26,6 @@ func (a Archive) Covers(t time.Time) bool {
 	return a.Chain != "" && !t.Before(a.From) && !t.After(a.Until)
 }
 
-const maxArchiveNames = 256 // bytes
-
 // keptArchive returns what the catalogue stores of a proposer's description.
 func keptArchive(s *State, a Archive) Archive {
 	if s.Version < ReplicationVersion || len(a.Chain)+len(a.Lineage)+len(a.FirstWAL)+len(a.LastWAL) > maxArchiveNames {

@@ -25,7 +25,7 @@ func (c Custody) CameFrom(r InstanceSpec) bool { return c.From == r.Node && c.Ca
 func (s *State) Carried(carrier string) (components []string) {
 	system, _, _ := SplitCustodyKey(carrier)
 	for key, c := range s.Custody.Refs(system + "/") {
-		if c.Carrier == carrier && cmp.Or(c.Node, c.From) != "" {
+		if c.Carrier == carrier && (c.Snapshot == "" || c.From != "") {
 			components = append(components, key)
 		}
 	}
@@ -79,7 +79,7 @@ func (t *tx) arrived(component, node string) {
 func (t *tx) dropCarried(carrier string) {
 	for _, component := range t.s.Carried(carrier) {
 		held := t.s.Custody.At(component)
-		if t.s.Nodes.Has(held.Node) {
+		if t.s.Nodes.Has(held.Node) || held.Node == "" && held.Snapshot == "" {
 			dropCustody(t.s, component)
 			continue
 		}

@@ -148,6 +148,9 @@ const SupervisionVersion = 9
 // ReplicationVersion is the first version with replicas and carriers.
 const ReplicationVersion = 10
 
+// maxArchiveNames bounds the bytes of the names in an Archive.
+const maxArchiveNames = 256
+
 // MaxReplicas is how many replicas a model may ask for. Each may have a replacement, and a move adds one.
 const (
 	MaxReplicas     = 8

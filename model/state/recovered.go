@@ -45,8 +45,8 @@ type RecoveredState struct {
 	Component string     `cbor:"1,keyasint"`           // key in State.Custody
 	Snapshots []Snapshot `cbor:"2,keyasint,omitempty"` // oldest first; the last one gets custody
 	ServerSQL bool       `cbor:"3,keyasint,omitempty"` // see KeepsServerSQL
-	// Carried says that its data come with their carrier's, so no snapshot gets custody. Since Version 10.
-	Carried bool `cbor:"4,keyasint,omitempty"`
+	// Carrier is set if its data come with that server's, so no snapshot gets custody. Since Version 10.
+	Carrier string `cbor:"4,keyasint,omitempty"`
 }
 
 // WithRecovered returns a copy of s with these states, to compose the generation that brings them.
@@ -62,6 +62,9 @@ func addRecovered(s *State, states []RecoveredState, at time.Time) {
 		if i, listed := slices.BinarySearch(s.Cluster.ServerSQL, r.Component); r.ServerSQL && !listed {
 			s.Cluster.ServerSQL = slices.Insert(slices.Clone(s.Cluster.ServerSQL), i, r.Component)
 		}
+		if r.Carrier != "" { // it gets the node of its carrier, and so does not start empty if that lacks the data
+			putCustody(s, r.Component, Custody{Carrier: r.Carrier})
+		}
 		if len(r.Snapshots) == 0 {
 			continue
 		}
@@ -70,7 +73,7 @@ func addRecovered(s *State, states []RecoveredState, at time.Time) {
 		}
 		last := r.Snapshots[len(r.Snapshots)-1]
 		s.Counters = s.Counters.Set(snapshotCounter(r.Component), int(last.Generation))
-		if r.Carried {
+		if r.Carrier != "" {
 			continue
 		}
 		a := Attempt{Timeline: TakenOver(0, last), Snapshot: last.Generation, First: last.Generation, At: at, Manual: true}

@@ -30,6 +30,9 @@ func (a *Agent) promised() map[string]bool {
 	p, all := &a.promises, map[string]bool{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if len(p.held) == 0 {
+		return nil
+	}
 	for component, nodes := range reconcile.Promisers(a.cfg.Replica.State(), a.cfg.Node) {
 		all[component] = true
 		for _, node := range nodes {
