@@ -55,3 +55,34 @@ func TestPostgreSQLReplica_Long(t *testing.T) {
 		t.Errorf("events:\n%s", events)
 	}
 }
+
+// TestFailoverAfterARestore takes a server with a replica back in time, and through a power cut of all machines. The replica
+// must then have the restored data, and not those that it had streamed before.
+func TestFailoverAfterARestore(t *testing.T) {
+	soakOnly(t)
+	needs(t, postgresPrograms)
+	c := real(t, 3)
+	primary, replica := c.Node(1), c.Node(2)
+	c.AwaitVoters(3)
+	deployed(t, cli(t, primary, "drain", c.Node(0).Name, "--yes"))
+	deployed(t, primary.DeployDir(carriedModel(t, carrierService("replicas = 1")+carriedClient+
+		fmt.Sprintf("distribution {\n  pin = { postgres = [%q], client = [%q] }\n}\n", primary.Name, replica.Name))))
+	awaitReplica(t, c, replica)
+	deployed(t, cli(t, primary, "snapshot", "postgres"))
+	addItem(t, replica, 1000)
+	before, err := clientSQL(t, replica, "SELECT now()")
+	_, dropErr := clientSQL(t, replica, "DROP TABLE item")
+	succeeded(t, err, dropErr)
+	deployed(t, cli(t, primary, "restore", "postgres", "--at", before, "--yes"))
+	awaitReplica(t, c, replica)
+	addItem(t, replica, 1001)
+	for _, n := range c.Nodes() {
+		n.PowerOff()
+	}
+	c.Node(0).PowerOn()
+	replica.Revive()
+	addItem(t, replica, 1002)
+	primary.Revive()
+	awaitReplica(t, c, replica)
+	awaitReads(t, replica, 1003)
+}

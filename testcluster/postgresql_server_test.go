@@ -187,7 +187,9 @@ func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 	if testkit.Programs() == "" {
 		t.Skip("make servers runs it, with a newer version")
 	}
-	n := real(t, 1).Node(0)
+	const rest = carriedClient + `distribution { pin = { postgres = ["n1"] } }`
+	c := real(t, 2)
+	n := c.Node(0)
 	major := func() string {
 		got, err := clientSQL(t, n, "SELECT current_setting('server_version_num')::int / 10000")
 		if err != nil {
@@ -195,11 +197,12 @@ func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 		}
 		return got
 	}
-	deployed(t, n.DeployDir(carriedModel(t, carrierService("")+carriedClient)))
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("replicas = 1")+rest)))
+	awaitReplica(t, c, c.Node(1))
 	addItem(t, n, 1000)
 	older := major()
 	newer, _, _ := strings.Cut(strings.TrimPrefix(n.Exec(t.Context(), filepath.Join(testkit.Programs(), "postgres"), "-V").Stdout, "postgres (PostgreSQL) "), ".")
-	upgraded := carrierService(fmt.Sprintf("version = %s\nsettings = { postgresqlPrograms = %q }", newer, testkit.Programs())) + carriedClient
+	upgraded := carrierService(fmt.Sprintf("replicas = 1\nversion = %s\nsettings = { postgresqlPrograms = %q }", newer, testkit.Programs())) + rest
 	r := n.DeployDir(carriedModel(t, strings.Replace(upgraded, `"sleep"`, `"false"`, 1)))
 	if addItem(t, n, 1001); r.Code == 0 || major() != older || !strings.Contains(cli(t, n, "events").Stdout, `database "db"`) {
 		t.Fatalf("a failed upgrade has left version %s: %+v", major(), r)
@@ -213,4 +216,5 @@ func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 		t.Errorf("a downgrade: %+v", r)
 	}
 	addItem(t, n, 1003)
+	awaitReads(t, c.Node(1), 1004)
 }
