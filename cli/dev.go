@@ -204,17 +204,15 @@ func (d *devCluster) start(ctx context.Context, n int) error {
 	if err := first.AwaitAnswer(ctx); err != nil {
 		return err
 	}
-	token := ""
-	if n > 1 {
-		created, err := first.Client.CreateToken(ctx, api.TokenRequest{Uses: n - 1, TTL: devTokenLife})
-		if err != nil {
-			return err
-		}
-		token = created.Token
-	}
 	for i := 2; i <= n; i++ {
 		node := d.add(i)
-		node.Token = token
+		if node.IsNew() { // a token takes a quorum, and so the nodes of an earlier run
+			created, err := first.Client.CreateToken(ctx, api.TokenRequest{Uses: 1, TTL: devTokenLife})
+			if err != nil {
+				return err
+			}
+			node.Token = created.Token
+		}
 		if err := node.Launch(d.exe, "--join", first.Address); err != nil {
 			return err
 		}

@@ -68,7 +68,9 @@ func standInAgent(args []string) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(v()) })
 	}
 	reply("GET /v1/version", func() any { return api.Version{Node: name} })
-	reply("POST /v1/tokens", func() any { return api.TokenCreated{Token: "token-for-2"} })
+	if os.Getenv("STAND_IN") != "makes no token" {
+		reply("POST /v1/tokens", func() any { return api.TokenCreated{Token: "token-for-2"} })
+	}
 	reply("GET /v1/certificates/settings", func() any { return api.CertificateSettings{} })
 	reply("GET /v1/members", func() any {
 		sockets, _ := filepath.Glob(filepath.Join(filepath.Dir(dir), "*", socketName))
@@ -158,6 +160,21 @@ func TestDevRunsAndCleansUp(t *testing.T) {
 		t.Errorf("exit code %d:\n%s", code, said)
 	}
 	wantNothingLeft(t, tmp)
+}
+
+// The first node of an earlier run has no quorum before the others are back.
+func TestDevResumesWithoutAToken(t *testing.T) {
+	data := t.TempDir()
+	for _, name := range []string{"n1", "n2", "n3"} {
+		if err := os.MkdirAll(filepath.Join(data, name, "raft"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	said, _, stop := startDev(t, "makes no token", "--data", data)
+	said.await(t, "3 nodes run.")
+	if code := stop(); code != 0 {
+		t.Errorf("exit code %d:\n%s", code, said)
+	}
 }
 
 func TestDevSurvivesTheDeathOfAnAgent(t *testing.T) {

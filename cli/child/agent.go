@@ -48,9 +48,15 @@ func New(name, dir, address string) *Agent {
 // Socket returns the path of the agent's API socket.
 func (n *Agent) Socket() string { return filepath.Join(n.dir, "api.sock") }
 
+// IsNew reports whether the agent's data directory is unused.
+func (n *Agent) IsNew() bool {
+	known, err := os.ReadDir(n.dir)
+	return err != nil || len(known) == 0
+}
+
 // Launch starts the agent. how holds the flags for bootstrapping or joining; they are ignored if the data directory was used before.
 func (n *Agent) Launch(exe string, how ...string) error {
-	if known, err := os.ReadDir(n.dir); err == nil && len(known) > 0 {
+	if !n.IsNew() {
 		how = nil
 	}
 	log, err := os.OpenFile(n.dir+"-"+agentOutput, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
