@@ -196,18 +196,13 @@ func (s Server) replay(ctx context.Context, r recovery) error {
 
 // finishRecovery removes the WAL of earlier timelines, and gives checksums to data from elsewhere.
 func (s Server) finishRecovery(ctx context.Context) error {
-	control, err := runner.Output(ctx, s.Command("pg_controldata", s.Data()))
+	control, err := s.controlFields(ctx)
 	if err != nil {
 		return err
 	}
-	field := func(name string) string {
-		_, rest, _ := strings.Cut(control, name+":")
-		value, _, _ := strings.Cut(rest, "\n")
-		return strings.TrimSpace(value)
-	}
-	redo := field("REDO WAL file")
-	if _, ok := parseSegment(redo); !ok || field("cluster state") != "shut down" || field("Bytes per WAL segment") != fmt.Sprint(segmentSize) {
-		return fmt.Errorf("the recovered data are %q, with segments of %s bytes; they must be shut down, with %d", field("cluster state"), field("Bytes per WAL segment"), segmentSize)
+	redo, status, size := control["Latest checkpoint's REDO WAL file"], control["Database cluster state"], control["Bytes per WAL segment"]
+	if _, ok := parseSegment(redo); !ok || status != "shut down" || size != fmt.Sprint(segmentSize) {
+		return fmt.Errorf("the recovered data are %q, with segments of %s bytes; they must be shut down, with %d", status, size, segmentSize)
 	}
 	spent := []string{walDir + "/archive_status/*", "backup_label.old"}
 	files, err := os.ReadDir(filepath.Join(s.Data(), walDir))
@@ -216,7 +211,7 @@ func (s Server) finishRecovery(ctx context.Context) error {
 			spent = append(spent, walDir+"/"+f.Name())
 		}
 	}
-	if err = cmp.Or(err, s.removeData(spent...)); err != nil || field("checksum version") != "0" {
+	if err = cmp.Or(err, s.removeData(spent...)); err != nil || control["Data page checksum version"] != "0" {
 		return err
 	}
 	return runner.Run(ctx, s.Command("pg_checksums", "--enable", "--no-sync", "--pgdata="+s.Data()))

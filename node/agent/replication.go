@@ -19,7 +19,7 @@ func (a *Agent) newReplication() *replication.Manager {
 	module, _ := a.modules.of(pgserver.Type).Module.(*pgserver.Module)
 	return replication.New(replication.Config{
 		Node: a.cfg.Node, Cluster: a.cfg.Replica, Module: module, Peers: a.cfg.Peers, Log: a.cfg.Log, Emit: a.cfg.Emit,
-		SoleVoter: func() bool { return a.cfg.SoleVoter != nil && a.cfg.SoleVoter() },
+		SoleVoter: a.isSoleVoter,
 		Booting:   func() bool { return a.quorum.get() == booting }, Offline: a.isOffline,
 		Layout: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepDiverged,
 		AwaitRoutes: func(ctx context.Context, s *state.State) {
