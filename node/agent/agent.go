@@ -155,6 +155,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := a.terms.permits.load(); err != nil {
 		return fmt.Errorf("read the leases of this node: %w", err)
 	}
+	a.sweepServers()
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watch,
 		a.takeScheduled, a.verifyDue, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -29,6 +30,16 @@ func (a *Agent) newReplication() *replication.Manager {
 		},
 		BeforeSwitchover: a.archiveBeforeSwitchover,
 	})
+}
+
+// sweepServers removes the sockets that a power cut has left, also of servers that will not run here again. No loop may run yet.
+func (a *Agent) sweepServers() {
+	dirs, _ := filepath.Glob(a.instances.dir.state("*", "*"+pgserver.DirSuffix)) // only a malformed pattern fails
+	for _, dir := range dirs {
+		if err := pgserver.Layout(dir).ClearStale(); err != nil {
+			a.cfg.Log.Info("removing what a server has left", "dir", dir, "err", err)
+		}
+	}
 }
 
 // asReplica returns a server's instance as it would be on this node, after the checks of a start.
