@@ -119,12 +119,21 @@ func (h *history) missing(start Event, d Dep) string {
 	switch {
 	case ready == 0:
 		return "was not ready before"
-	case ready == stopped:
+	case ready == stopped && !h.servesOn(start):
 		return "had been stopped again"
 	case healthy && !d.Answered && !h.fault("", 0, start.Seq, func(what string) bool { return what != agentStarted }):
 		return "did not answer, though nothing happened to it"
 	}
 	return ""
+}
+
+// servesOn reports whether a start is the restart of a replaced instance whose node was given up and came back. State counts
+// it as active again, under a new claim, until it is its turn to stop. So it passes no gate: see state.servesOn.
+func (h *history) servesOn(start Event) bool {
+	return h.ends[end{start.Boot, EventStop}] > 0 && slices.ContainsFunc(h.ready[named{start.Service, start.Version}], func(former Event) bool {
+		return former.Node == start.Node && former.Seq < start.Seq && !h.ended(former, start.Seq, EventStop) &&
+			!h.replaced(former, start.Seq) && h.silent(start.Node, former.Seq, start.Seq)
+	})
 }
 
 // replacedInPlace reports whether a later process of the service has the same address, and had not ended at an event. A start that
