@@ -84,11 +84,12 @@ LONG := '_Long$$'
 SLOW := ./raftfsm ./activate/mysql ./node ./activate/postgresql
 
 # go-test FLAGS,PACKAGES. Clusters wait more than they compute, so their tests run beside the others, and print at the end.
+# A failed cluster prints hundreds of lines, so the beginning of each failure comes first.
 define go-test
 	@packages=$$(go list $(SLOW) $(2) | grep -v '/testcluster$$'); log=$$(mktemp); trap 'rm -f $$log' EXIT; failed=0; \
 	go test -vet off -timeout 30m $(1) $(TESTFLAGS) -parallel 4 ./testcluster >$$log 2>&1 & clusters=$$!; \
 	go test -vet off -timeout 30m $(1) $(TESTFLAGS) $$packages || failed=1; \
-	wait $$clusters || failed=1; cat $$log; exit $$failed
+	wait $$clusters || failed=1; grep -A12 -e '--- FAIL' $$log || true; cat $$log; exit $$failed
 endef
 
 test: deps check ## vet, every package's tests, and a real cluster for each capability
