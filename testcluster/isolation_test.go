@@ -51,7 +51,7 @@ service "strict" {
   port "http" { to = 80 }
   on_demand {}
   run {
-    command           = ["test -t 1; echo on a terminal; exec httpd -f -h /etc"]
+    command           = ["test -t 1; echo on a terminal with $(ulimit -n) files; exec httpd -f -h /etc"]
     user              = "app"
     groups            = ["44"]
     hostname          = "other"
@@ -117,10 +117,10 @@ func TestIsolation_Long(t *testing.T) {
 
 	// The attributes of run, in a container that a client wakes.
 	awaitHostname(t, n, "strict", "other")
-	logged("strict", "on a terminal")
+	logged("strict", "on a terminal with 100 files") // not by exec, where runc 1.1.5 may raise the soft limit: opencontainers/runc#4195
 	Await(t, "strict to be active", smokeTimeout, func() error { return in("strict", "touch /run/x; grep strict /etc/hosts").Failure() })
-	says(t, in("strict", `echo $(id -G) $(suid-id -u) $(ulimit -n) $(cat /proc/sys/kernel/msgmax); cat /proc/1/cmdline /proc/1/status; touch /home/app/x`), 1,
-		"1000 44 50 1000 100 999", "/dev/init", "CapBnd:\t0000000000000000", "Read-only")
+	says(t, in("strict", `echo $(id -G) $(suid-id -u) $(ulimit -Hn) $(cat /proc/sys/kernel/msgmax); cat /proc/1/cmdline /proc/1/status; touch /home/app/x`), 1,
+		"1000 44 50 1000 200 999", "/dev/init", "CapBnd:\t0000000000000000", "Read-only")
 
 	says(t, cli(t, n, "run", "task", "--", `as-app "echo by name > /dev/stdout"; exit 9`), 9)
 	logged("task", "by name")
