@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -16,12 +17,17 @@ func TestShop_Long(t *testing.T) {
 	c := real(t, 3, WithoutInvariants()) // they look at system default
 	deployed(t, c.Node(0).DeployDir("../examples/shop"))
 	awaitSite(t, c.Node(0), shopURL, "0 sent")
+	awaitSite(t, c.Node(1), shopURL, "0 sent")
+	ordering := time.Now()
 	awaitSite(t, c.Node(1), shopURL+"/order/2", "status 30", "-XPOST")
+	ordered := time.Now()
 	awaitSite(t, c.Node(2), shopURL, "1 sent")
 	deployed(t, cli(t, c.Node(0), "snapshot", "--system", "shop", "db"))
 	drillRemote(t, c.Node(0))
-	if d := drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db"); d.Amounts["rows.public.purchase"] != 1 {
-		t.Errorf("%+v", d)
+	d := drilled(t, c.Node(0), api.DrillPassed, "", "--system", "shop", "db") // of a random time
+	orders := d.Amounts["rows.public.purchase"]
+	if d.Amounts["rows.public.product"] != 3 || d.Target.Before(ordering) && orders != 0 || d.Target.After(ordered) && orders != 1 {
+		t.Errorf("%v, with %v; the order was placed between %v and %v", d, d.Amounts, ordering, ordered)
 	}
 	var status api.Status
 	if err := json.Unmarshal([]byte(cli(t, c.Node(0), "status", "--system", "shop", "--json").Stdout), &status); err != nil {
