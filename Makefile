@@ -241,7 +241,7 @@ soak: deps build twins machines servers failovers ## the long suites: the twins,
 	ISONOMIA_SOAK=1 go test -timeout 1h ./internal/repository
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestDump|TestSnapshots|TestUnderWrites|TestConformance|TestInterruptedLoads|TestAtRandom|TestVersion2' ./activate/... ./node/agent/data
-	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestArchiveTrouble|TestChainOutlivesPrimary|TestDataOfARelease|TestGarbageOfANodeThatDies|TestStateMovesThroughDeaths|TestBadDump|TestUpgradeOfStoppedServers|TestPartitions|TestPausedHost|TestKillRounds|TestReconstruct|TestReturnToNewKeys|TestNobodyNotices|TestSleepCycles|TestImagesOfDocker|TestAgentMemory|TestSoak' ./testcluster
+	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestArchiveTrouble|TestChainOutlivesPrimary|TestChainsExpire|TestDataOfARelease|TestGarbageOfANodeThatDies|TestStateMovesThroughDeaths|TestBadDump|TestUpgradeOfStoppedServers|TestPartitions|TestPausedHost|TestKillRounds|TestReconstruct|TestReturnToNewKeys|TestNobodyNotices|TestSleepCycles|TestImagesOfDocker|TestAgentMemory|TestSoak' ./testcluster
 
 demo: build ## a three-node cluster here: StaffTracker, leader killed, upgraded through another node
 	go run ./testcluster/demo -bin $(BIN)
