@@ -108,6 +108,25 @@ func ChainAt(snaps []state.Snapshot, at time.Time) (state.Snapshot, bool) {
 	}), true
 }
 
+// EarliestDrillTarget returns from when on a chain has the schema that the verify command of a server or database expects. Jobs
+// and programs may migrate it as they start, so that is after the last start in the system. ok is false if the chain ends
+// before the database began.
+func EarliestDrillTarget(s *state.State, subject state.InstanceSpec, chain state.Archive) (from time.Time, ok bool) {
+	if r := s.Instances.At(subject.Key); subject.Carrier != "" && (r.Phase != state.Active || r.At.After(chain.Until)) {
+		return chain.Until, r.Phase != state.Active
+	}
+	from = chain.From
+	for r := range s.SystemRefs(subject.System) {
+		if !r.Obsolete && r.OnDemand == nil {
+			from = later(from, r.At)
+		}
+	}
+	if from.After(chain.Until) {
+		return chain.Until, true
+	}
+	return from, true
+}
+
 // DescribeCoverage names the last ranges of time that chains cover; "" if there are none.
 func DescribeCoverage(snaps []state.Snapshot) string {
 	chains := slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !isChain(x) })

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -100,5 +101,23 @@ func TestRemoteKeepsChainsWithoutPilingUp(t *testing.T) {
 	}
 	if len(kept) > 70 || kept[fmt.Sprint(minutes-20)] != plan.KeptRecent {
 		t.Errorf("want one backup an hour, and the last before a change: %v", kept)
+	}
+}
+
+func TestDrillTargetFollowsMigrations(t *testing.T) {
+	chain := state.Archive{Chain: "a", From: atMinute(10), Until: atMinute(20)}
+	for _, k := range []struct {
+		db, web, want int // minutes; of their starts
+		covered       bool
+	}{{1, 2, 10, true}, {12, 2, 12, true}, {12, 15, 15, true}, {12, 25, 20, true}, {25, 26, 20, false}} {
+		c := modeltest.NewReplicated(t, "")
+		for service, minute := range map[string]int{"pg": 0, "db": k.db, "web": k.web} {
+			r := c.Instance(service)
+			r.At = atMinute(minute)
+			c.S.Instances = c.S.Instances.Set(r.Key, r)
+		}
+		if from, ok := plan.EarliestDrillTarget(c.S, c.Instance("db").InstanceSpec, chain); !from.Equal(atMinute(k.want)) || ok != k.covered {
+			t.Errorf("%+v: %v, %t", k, from, ok)
+		}
 	}
 }
