@@ -84,6 +84,23 @@ func TestUnreadableStateStopsNoOther(t *testing.T) {
 	})
 }
 
+func TestClosedChainIsSentLate(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		var closed state.Snapshot
+		readable := s.State().ServiceSnapshots("default", "a")[0].ID
+		s.change(func(c *modeltest.Cluster) {
+			closed = c.AddSnapshot("a", state.Snapshot{ID: strings.Repeat("ab", 32), At: time.Now(), Archive: state.Archive{Chain: "closed"}})
+			c.AddSnapshot("a", state.Snapshot{ID: readable, At: time.Now(), Archive: state.Archive{Chain: "open"}})
+		})
+		s.do(state.TaskBackup, "lacks snapshot 2 of default/a")
+		s.wantSnapshots("a3 b1")
+		closed.ID = readable
+		s.change(func(c *modeltest.Cluster) { c.S.Snapshots = c.S.Snapshots.Set(closed.Key(), closed) })
+		s.do(state.TaskBackup, "")
+		s.wantSnapshots("a3 a2 b1")
+	})
+}
+
 func TestRemoteHasOneWriter(t *testing.T) {
 	onSite(t, func(t *testing.T, first *site) {
 		second, yes, no := newSite(t, first.dir), true, false

@@ -147,6 +147,7 @@ func consequences(s *state.State) (warnings []string) {
 		restarted = "a daily snapshot will restart %s. With state { freeze = true } a program is only paused; offsite = false leaves it out"
 		unmanaged = "not backed up, because their state is not managed: %s. If one keeps data, give it a state block"
 		optedOut  = "not backed up, because of offsite = false: %s"
+		carried   = "backed up with their server, despite offsite = false: %s"
 	)
 	services := map[string][]string{}
 	for _, r := range s.Instances.Refs("") {
@@ -156,6 +157,8 @@ func consequences(s *state.State) (warnings []string) {
 		case !r.Managed && keepsDataElsewhere(r.Spec.Launch.Binds.List()):
 		case !r.Managed:
 			services[unmanaged] = append(services[unmanaged], name)
+		case p.NotOffsite && plan.BackedUpIn(s, r.CustodyKey()) != r.CustodyKey():
+			services[carried] = append(services[carried], name)
 		case p.NotOffsite:
 			services[optedOut] = append(services[optedOut], name)
 		case r.Spec.Type == types.Process && p.Every == 0 && !p.Freeze:

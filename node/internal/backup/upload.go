@@ -118,6 +118,9 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 	}
 	wanted, told := plan.CopyOf(plan.BackupSnapshots(candidates)), false
 	added, uploaded := map[uint64]bool{}, u.from.Offsite.At(state.OffsiteKey(u.remote.Name, component)).Generation
+	if u.from.Remotes.At(u.remote.Name).Tasks[state.TaskBackup].Failure.Cause != "" {
+		uploaded = 0 // the last backup may have gone on without the end of an older chain
+	}
 	slices.SortFunc(candidates, func(a, b state.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
 	for failures := 0; ; {
 		chosen := plan.BackupSnapshots(candidates)
@@ -133,7 +136,7 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 			continue
 		}
 		failures++
-		if !told && u.from.Snapshots.Has(snap.Key()) && (snap.Generation == wanted.Generation || snap.Generation == wanted.Verified) {
+		if !told && u.from.Snapshots.Has(snap.Key()) && (snap.Generation == wanted.Generation || snap.Generation == wanted.Verified || snap.Archive.Chain != "") {
 			u.gaps, told = append(u.gaps, fmt.Sprintf("snapshot %d of %s/%s: %v", snap.Generation, snap.System, snap.Service, err)), true
 		}
 		candidates = slices.DeleteFunc(candidates, func(c state.Snapshot) bool { return c.Generation == snap.Generation })
