@@ -120,6 +120,9 @@ func renderReach(ports []api.Reservation, several bool, p painter, width int) st
 			name = r.FullName
 		}
 		t.row(plain(port), plain(name+":"+strconv.Itoa(r.VirtualPort)), plain(strings.Join(r.Aliases, " ")), clients)
+		if r.ReadPort != 0 {
+			t.row(plain(port+" (replicas)"), plain(name+":"+strconv.Itoa(r.ReadPort)), plain(strings.Join(r.Aliases, " ")), clients)
+		}
 	}
 	return "\n" + t.render(width)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -81,10 +82,14 @@ func (s restoreSource) describe(system string) string {
 }
 
 // copy makes all copies before anything is restored, and returns the restores of those. Of several services, those that
-// the source lacks are skipped.
+// the source lacks are skipped, and so are the databases of a server that it has.
 func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) (copied []api.RestoreRequest, err error) {
 	if !s.given() {
 		return wanted, nil
+	}
+	wanted, carriers, err := serversFirst(ctx, client, wanted)
+	if err != nil {
+		return nil, err
 	}
 	show := c.display()
 	defer show.Close()
@@ -95,6 +100,10 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 	}
 	defer show.Meter(doing).End()
 	for _, req := range wanted {
+		if server := carriers[req.Service]; slices.Contains(restoredServices(copied), server) {
+			show.Line(oneLine(fmt.Sprintf("The data of %s come with those of %s.", req.Service, server)))
+			continue
+		}
 		var snap api.Snapshot
 		snap, err = client.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation,
 			FromSystem: s.system, FromBackup: backupSelector(s.backup), Remote: s.remote, At: s.target})
@@ -113,4 +122,21 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 		return nil, err
 	}
 	return copied, nil
+}
+
+// serversFirst puts the restores of carried databases last, and returns the server of each.
+func serversFirst(ctx context.Context, client *api.Client, wanted []api.RestoreRequest) (_ []api.RestoreRequest, carriers map[string]string, _ error) {
+	if len(wanted) == 1 {
+		return wanted, nil, nil
+	}
+	status, err := client.Status(ctx, wanted[0].System, true)
+	carriers = map[string]string{}
+	for _, in := range status.Instances {
+		if !in.Obsolete {
+			carriers[in.Service] = in.Carrier
+		}
+	}
+	return slices.SortedStableFunc(slices.Values(wanted), func(a, b api.RestoreRequest) int {
+		return cmp.Compare(carriers[a.Service], carriers[b.Service])
+	}), carriers, err
 }

@@ -295,9 +295,16 @@ func restoreRequests(ctx context.Context, client *api.Client, system string, arg
 	}
 	var out []api.RestoreRequest
 	for _, s := range newestSnapshots(list) {
-		if slices.Contains(managed, s.Service) && s.Carrier == "" { // else it returns with its server
-			out = append(out, api.RestoreRequest{System: system, Service: s.Service})
+		if !slices.Contains(managed, s.Service) || s.Carrier != "" { // it returns with its server
+			continue
 		}
+		req := api.RestoreRequest{System: system, Service: s.Service}
+		if !s.CoversFrom.IsZero() { // an archive may need a time: say so before other services have gone back
+			if _, err := client.PlanRestore(ctx, req); err != nil {
+				return nil, err
+			}
+		}
+		out = append(out, req)
 	}
 	if len(out) == 0 {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: "no service has managed state and a snapshot of it", Hint: "See isonomia snapshots."}

@@ -203,7 +203,7 @@ func (h *hostile) routes() {
 		"POST /usage": answered, "POST /usage/history": answered, "POST /service-metrics": refused, "POST /metrics": answered, "POST /profile": refused,
 		"POST /challenges": refused, "POST /certificate-keys": answered, // for the hosts that it serves
 		"POST /access-log": refused, "POST /proxy": answered, // ports and faults, which status shows on a worker, too
-		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /drill": refused, "POST /drill-objects": refused,
+		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /restore-remarks": refused, "POST /drill": refused, "POST /drill-objects": refused,
 		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
 		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /replication": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
 		"POST /state":      refused,                           // of which it is not the custodian

@@ -197,3 +197,33 @@ func TestChainsExpire(t *testing.T) {
 	cliSays(t, n, true, "as it was at", "restore", "db", "--at", at, "--yes")
 	addItem(t, n, 1000)
 }
+
+// TestArchiveOnAWorker_Long restores a database to a time, and a whole system into another, with the servers on a worker.
+func TestArchiveOnAWorker_Long(t *testing.T) {
+	needs(t, postgresPrograms)
+	t.Parallel()
+	c := New(t, 2, WithoutInvariants())
+	n := c.Node(0)
+	n.Start()
+	token, err := n.CreateToken("--role", "worker")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Node(1).Start(WithJoin("--join", n.Bind()), WithEnv("ISONOMIA_TOKEN="+token))
+	c.AwaitMembers(2)
+	model := carriedModel(t, carrierService("")+carriedClient+`distribution { pin = { postgres = ["n2"] } }`)
+	deployed(t, n.DeployDir(model))
+	deployed(t, cli(t, n, "snapshot"))
+	addItem(t, n, 1000)
+	at := timeBefore(t, n, "UPDATE pg_class SET relfilenode = 999999 WHERE relname = 'item'") // a file that is missing
+	cliSays(t, n, true, `"db.damaged"`, "restore", "db", "--at", at, "--yes")
+	cliSays(t, n, false, "The last snapshot that was asked for is postgres@", "restore", "--yes")
+	deployed(t, cli(t, n, "gc", "--strays", "--yes"))
+	addItem(t, n, 1001)
+	cliSays(t, n, true, "postgres:5433", "ports")
+
+	deployed(t, cli(t, n, "snapshot"))
+	deployed(t, n.DeployDir(model, "--system", "staging"))
+	cliSays(t, n, true, "The data of db come with those of postgres", "restore", "--system", "staging", "--from-system", "default", "--yes")
+	cliSays(t, n, true, "DELETE 1002", "exec", "client", "--system", "staging", "--", "sh", "-c", `psql "$URL" -Xc "DELETE FROM item"`)
+}

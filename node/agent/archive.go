@@ -308,7 +308,8 @@ func (a *Agent) Extract(ctx context.Context, s *state.State, server, database st
 	if err != nil {
 		return from, fmt.Errorf("take %s out of %s %s: %w", database.Service, server.Service, from.Why, err)
 	}
-	d.Snapshot.Why, d.Snapshot.Incidental = from.Why, true
+	// As a stray it does not pass for the newest data, and a worker may add it. The target lets it expire.
+	d.Snapshot.Why, d.Snapshot.Stray, d.Snapshot.Archive.Target = from.Why, true, cmp.Or(from.Archive.Target, from.At)
 	snap, _, err := a.Catalogue.Add(ctx, d.Snapshot, true)
 	return snap, err
 }

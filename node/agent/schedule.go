@@ -78,7 +78,7 @@ func (a *Agent) eachManaged(ctx context.Context, visit func(*state.State, state.
 
 // takeDue takes one scheduled snapshot. The result is nil unless that has failed.
 func (a *Agent) takeDue(ctx context.Context, r state.Instance, due time.Time, every time.Duration) *missedSnapshot {
-	_, err := a.TakeSnapshot(ctx, r, "every "+every.String())
+	_, err := a.takeSnapshot(ctx, r, "every "+every.String())
 	if err == nil || ctx.Err() != nil || errors.As(err, new(ChangingError)) {
 		return nil
 	}

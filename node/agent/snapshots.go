@@ -23,6 +23,9 @@ import (
 // about to end.
 const holdPatience = 2 * time.Second
 
+// schedulePatience is how long a requested snapshot waits for a scheduled one.
+const schedulePatience = 10 * time.Minute
+
 // ChangingError refuses a request because its instance is between two phases. Nothing was done, so the request may be repeated.
 type ChangingError struct{ Refusal *api.Error }
 
@@ -65,8 +68,16 @@ type Taken struct {
 
 // TakeSnapshot saves the state of an active, sleeping or halted instance to the store and the catalogue. If the state cannot be copied consistently
 // while it is in use, a warm copy comes first. Then the program is stopped, or the programs that write the files are paused, to copy the
-// remaining changes.
-func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (Taken, error) {
+// remaining changes. It waits for a scheduled snapshot that is under way, since the caller cannot know of that.
+func (a *Agent) TakeSnapshot(ctx context.Context, r state.Instance, why string) (taken Taken, err error) {
+	wait.Retry(ctx, schedulePatience, 50*time.Millisecond, func() bool {
+		taken, err = a.takeSnapshot(ctx, r, why)
+		return !errors.As(err, new(ChangingError)) || !a.schedule.takesAny([]state.Instance{r})
+	})
+	return taken, err
+}
+
+func (a *Agent) takeSnapshot(ctx context.Context, r state.Instance, why string) (Taken, error) {
 	if r.Spec.Type == types.Volume && r.Phase == state.Active {
 		group, unlock := a.lockGroup(r)
 		defer unlock()
@@ -259,7 +270,7 @@ func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instan
 	}
 	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
 	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
-	snap.Incidental, snap.Bystander = true, false
+	snap.Incidental, snap.Bystander, snap.Archive = true, false, state.Archive{}
 	after, _, err := a.Catalogue.Add(ctx, snap, false)
 	return before.Generation, after.Generation, errors.Join(err, stage.EndRestore())
 }

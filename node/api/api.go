@@ -115,6 +115,8 @@ type Instance struct {
 	Role string `json:"role,omitempty"`
 	// Replicated says that a replica in sync has its data too.
 	Replicated bool `json:"replicated,omitempty"`
+	// Carrier names the service of type postgresql that has its data.
+	Carrier string `json:"carrier,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.

@@ -18,4 +18,6 @@ type Reach struct {
 	VirtualAddress string `json:"virtual_address"`
 	// VirtualPort is the port's number at that address.
 	VirtualPort int `json:"virtual_port"`
+	// ReadPort, at the same address, leads to the replicas of a PostgreSQL server.
+	ReadPort int `json:"read_port,omitempty"`
 }

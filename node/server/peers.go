@@ -63,6 +63,7 @@ import (
 //	POST /logins         make the logins to a database          (where it is active)
 //	POST /lock           ask an instance whether it may be replaced  (where it is active)
 //	POST /ahead          take a snapshot of a service's state ahead of an upgrade  (where it is active)
+//	POST /restore-remarks  what a restore has set aside or left out  (any, for managers)
 //	POST /drill          see package drill                      (any, for managers)
 //	*    /v1/...         the public API, passed on for a user of another node
 //
@@ -174,6 +175,7 @@ func (n *Server) peerRoutes() http.Handler {
 	mux.HandleFunc("POST /replication", handle(asked(func(ctx context.Context, q replication.Question) (replication.Answer, error) {
 		return n.cfg.Agent.Replication.Answer(ctx, access.Node(ctx), q)
 	})))
+	mux.HandleFunc("POST /restore-remarks", n.handleBytes(n.ofManager(n.handleRemarks)))
 	mux.HandleFunc("POST /drill", n.obeyDrill)
 	mux.Handle("/v1/", n.handler())
 	return mux

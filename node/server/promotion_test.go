@@ -33,3 +33,20 @@ func TestTakeOverPrefersAReplica(t *testing.T) {
 		t.Errorf("with the replica down too: %v", err)
 	}
 }
+
+// The failover may finish while the operator reads the question.
+func TestLateTakeOverRestoresNothing(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewReplicated(t, "replicas = 1")
+	for _, service := range []string{"db", "pg"} {
+		c.AddSnapshot(service, state.Snapshot{ID: "old", At: modeltest.Epoch})
+		req := api.RestoreRequest{System: "default", Service: service}
+		if _, err := decideRestore(c.S, req); err != nil {
+			t.Fatal(err)
+		}
+		req.TakeOver = true
+		if _, err := decideRestore(c.S, req); err == nil || !strings.Contains(err.Error(), "nothing to take over") {
+			t.Errorf("%s: %v", service, err)
+		}
+	}
+}

@@ -1,10 +1,7 @@
 package server
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -160,6 +157,10 @@ func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, e
 	if holder := s.Nodes.At(s.Custody.At(r.CustodyKey()).Node); holder.Down {
 		return decideTakeOver(s, r, holder, req)
 	}
+	if req.TakeOver && req.Generation == 0 && (r.Replicates || r.Carrier != "") { // a promotion was meant, and the leader may have been first
+		return d, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is nothing to take over: the data of %s are not on a node that is down", r.Service),
+			Hint: "See isonomia status --system " + r.System + "."}
+	}
 	if r.Phase != state.Failed { // else its data may be the cause of the failure
 		if r, err = custodian(s, req.System, req.Service); err != nil {
 			return d, err
@@ -167,6 +168,9 @@ func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, e
 	}
 	if d.snapshot, err = snapshotToRestore(s, r, req.Generation); err != nil {
 		return d, err
+	}
+	if req.Generation == 0 && d.snapshot.Archive.Routine && r.Phase == state.Active {
+		return d, needsTarget(s, r)
 	}
 	if r.IsJob() && r.Phase == state.Active {
 		return d, &api.Error{Code: api.CodeConflict, Message: r.Service + " is in the middle of a run", Hint: "Try again when that has ended; see isonomia status."}
@@ -177,6 +181,15 @@ func decideRestore(s *state.State, req api.RestoreRequest) (d restoreDecision, e
 		d.method = restoreByDeployment
 	}
 	return d, nil
+}
+
+// needsTarget refuses to restore a running server to the end of its archive, which has the mistake that is to be undone.
+func needsTarget(s *state.State, r state.Instance) error {
+	hint := fmt.Sprintf("Name a time: isonomia restore %s --at TIME --system %s.", r.Service, r.System)
+	if asked, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Archive.Routine && !x.Incidental }); ok {
+		hint += fmt.Sprintf(" The last snapshot that was asked for is %s@%d, of %s.", r.Service, asked.Generation, asked.At.UTC().Format(time.RFC3339))
+	}
+	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the newest snapshot of %s is its archive, which follows the present data", r.Service), Hint: hint}
 }
 
 func decideTakeOver(s *state.State, r state.Instance, holder state.Node, req api.RestoreRequest) (d restoreDecision, err error) {
@@ -275,88 +288,4 @@ func leaseToOutwait(s *state.State, r state.Instance, holder state.Node, force b
 			Hint: "Wait for that. Or make sure that the machine is off, and add --force."}
 	}
 	return term, false, nil
-}
-
-// restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their
-// clients wait. If the restore fails, it is rolled back.
-func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (api.Restored, error) {
-	began := time.Now().UTC()
-	out := api.Restored{Service: r.Service, Node: n.cfg.Name, Generation: snap.Generation, Size: snap.Size}
-	if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
-		return out, err
-	}
-	rep, err := n.beginRestore(ctx, r, snap, by)
-	if err != nil {
-		return out, err
-	}
-	in, pause, err := n.awaitOutcome(ctx, r, rep)
-	if err != nil {
-		return out, err
-	}
-	if in.Outcome != state.Settled {
-		return out, &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the data of %s are unchanged: restoring snapshot %d failed: %s", r.Service, snap.Generation, cmp.Or(in.Reason, string(in.Outcome))),
-			Hint: fmt.Sprintf("See isonomia history --system %s.", r.System)}
-	}
-	for _, x := range n.fsm.State().ComponentSnapshots(r.CustodyKey()) {
-		if x.At.Before(began) || x.Archive.Chain != "" {
-			continue
-		}
-		if out.Now = x.Generation; x.ID != snap.ID { // the replaced data come first, unless they were missing or identical
-			out.Safety = x.Generation
-		}
-	}
-	out.Pause, out.SetAside, out.Omitted = pause, n.cfg.Agent.SetAside(ctx, r), n.cfg.Agent.Omitted(r, began)
-	return out, nil
-}
-
-func restoreDeployment(s *state.State, r state.Instance, snap state.Snapshot) api.PlanRequest {
-	return api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: s.NodeName(r.Node), Snapshot: snap.Generation}
-}
-
-// beginRestore plans and deploys a restore. It retries if the plan has become stale.
-func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (rep api.DeployReply, err error) {
-	req := restoreDeployment(n.fsm.State(), r, snap)
-	for attempt := 1; ; attempt++ {
-		s, err := n.cfg.Replica.Read(ctx)
-		if err != nil {
-			return rep, err
-		}
-		c, err := planChange(s, req, nil)
-		if err != nil {
-			return rep, err
-		}
-		rep, err = n.deploys.askLeader(ctx, origin{Origin: n.id.ID, DeployRequest: api.DeployRequest{PlanRequest: req, Proposal: rand.Text(),
-			Base: c.plan.Base, Digest: c.plan.Digest, By: by}})
-		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == 3 {
-			return rep, err
-		}
-	}
-}
-
-// awaitOutcome waits until an intent has ended, and says for how long the service was away.
-func (n *Server) awaitOutcome(ctx context.Context, r state.Instance, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
-	if _, err := n.fsm.Wait(ctx, rep.Index); err != nil {
-		return in, 0, err
-	}
-	news, stop := n.fsm.Watch()
-	defer stop()
-	var since time.Time
-	for {
-		s := n.fsm.State()
-		active := slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o state.Instance) bool { return o.Phase == state.Active })
-		switch {
-		case !active && since.IsZero():
-			since = time.Now()
-		case active && !since.IsZero() && away == 0:
-			away = time.Since(since)
-		}
-		if in, ok := s.Intent(r.System, rep.Intent); !ok || in.Outcome.Final() || in.Outcome == state.Stuck {
-			return in, away, nil
-		}
-		select {
-		case <-news:
-		case <-ctx.Done():
-			return in, away, context.Cause(ctx)
-		}
-	}
 }

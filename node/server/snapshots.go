@@ -235,6 +235,9 @@ func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
 	if d.method == restoreByTakeOver {
 		return n.takeOver(r.Context(), s, d, req)
 	}
+	if d.method == restoreByDeployment && !s.Nodes.At(d.instance.Node).Server { // a worker may not deploy
+		return n.restoreInOrder(r.Context(), d.instance, d.snapshot, req.By)
+	}
 	if out, passed, err := passOn[api.Restored](n, r, d.instance.Node, "/v1/restore", req); passed {
 		return out, err
 	}

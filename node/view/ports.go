@@ -6,6 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -24,6 +25,9 @@ func Reach(s *state.State, res state.Reservation) *api.Reach {
 			VirtualAddress: state.VirtualAddress(full).String(), VirtualPort: r.Spec.VirtualPorts()[res.Name]}
 		if r.Closes(res.Name) {
 			reach.Expose = config.ExposeCluster
+		}
+		if r.Replicates {
+			reach.ReadPort = types.ReadPort(reach.VirtualPort)
 		}
 		return reach
 	}

@@ -1,0 +1,140 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their
+// clients wait. If the restore fails, it is rolled back.
+func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (api.Restored, error) {
+	began := time.Now().UTC()
+	out := api.Restored{Service: r.Service, Node: n.fsm.State().NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
+	if r.Node == n.id.ID || !slices.Contains(snap.Holders, r.Node) {
+		if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
+			return out, err
+		}
+	}
+	rep, err := n.beginRestore(ctx, r, snap, by)
+	if err != nil {
+		return out, err
+	}
+	in, pause, err := n.awaitOutcome(ctx, r, rep)
+	if err != nil {
+		return out, err
+	}
+	if in.Outcome != state.Settled {
+		return out, &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the data of %s are unchanged: restoring snapshot %d failed: %s", r.Service, snap.Generation, cmp.Or(in.Reason, string(in.Outcome))),
+			Hint: fmt.Sprintf("See isonomia history --system %s.", r.System)}
+	}
+	for _, x := range n.fsm.State().ComponentSnapshots(r.CustodyKey()) {
+		if x.At.Before(began) || x.Archive.Chain != "" {
+			continue
+		}
+		if out.Now = x.Generation; x.ID != snap.ID { // the replaced data come first, unless they were missing or identical
+			out.Safety = x.Generation
+		}
+	}
+	remarks := n.remarksOn(ctx, r, began)
+	out.Pause, out.SetAside, out.Omitted = pause, remarks.SetAside, remarks.Omitted
+	return out, nil
+}
+
+func restoreDeployment(s *state.State, r state.Instance, snap state.Snapshot) api.PlanRequest {
+	return api.PlanRequest{System: r.System, Kind: kindRestore, Services: []string{r.Service}, Node: s.NodeName(r.Node), Snapshot: snap.Generation}
+}
+
+// beginRestore plans and deploys a restore. It retries if the plan has become stale.
+func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (rep api.DeployReply, err error) {
+	req := restoreDeployment(n.fsm.State(), r, snap)
+	for attempt := 1; ; attempt++ {
+		s, err := n.cfg.Replica.Read(ctx)
+		if err != nil {
+			return rep, err
+		}
+		c, err := planChange(s, req, nil)
+		if err != nil {
+			return rep, err
+		}
+		rep, err = n.deploys.askLeader(ctx, origin{Origin: n.id.ID, DeployRequest: api.DeployRequest{PlanRequest: req, Proposal: rand.Text(),
+			Base: c.plan.Base, Digest: c.plan.Digest, By: by}})
+		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == 3 {
+			return rep, err
+		}
+	}
+}
+
+// awaitOutcome waits until an intent has ended, and says for how long the service was away.
+func (n *Server) awaitOutcome(ctx context.Context, r state.Instance, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
+	if _, err := n.fsm.Wait(ctx, rep.Index); err != nil {
+		return in, 0, err
+	}
+	news, stop := n.fsm.Watch()
+	defer stop()
+	var since time.Time
+	for {
+		s := n.fsm.State()
+		active := slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o state.Instance) bool { return o.Phase == state.Active })
+		switch {
+		case !active && since.IsZero():
+			since = time.Now()
+		case active && !since.IsZero() && away == 0:
+			away = time.Since(since)
+		}
+		if in, ok := s.Intent(r.System, rep.Intent); !ok || in.Outcome.Final() || in.Outcome == state.Stuck {
+			return in, away, nil
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			return in, away, context.Cause(ctx)
+		}
+	}
+}
+
+// remarksRequest asks the node of a service for the SetAside and Omitted of a restore.
+type remarksRequest struct {
+	System, Service string
+	Age             time.Duration // of the restore; clocks differ
+}
+
+// remarksOn returns what only the node of r knows about its restore. That has succeeded, so a failure is only logged.
+func (n *Server) remarksOn(ctx context.Context, r state.Instance, began time.Time) (out api.Restored) {
+	if r.Node == n.id.ID {
+		return n.ownRemarks(ctx, r, began)
+	}
+	body, err := json.Marshal(remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
+	if err == nil {
+		body, err = n.cfg.Peers.Call(ctx, r.Node, http.MethodPost, "/restore-remarks", body)
+	}
+	if err = cmp.Or(err, json.Unmarshal(body, &out)); err != nil {
+		n.cfg.Log.Warn("asking what a restore has left out", "service", r.Service, "err", err)
+	}
+	return out
+}
+
+func (n *Server) ownRemarks(ctx context.Context, r state.Instance, began time.Time) api.Restored {
+	return api.Restored{SetAside: n.cfg.Agent.SetAside(ctx, r), Omitted: n.cfg.Agent.Omitted(r, began)}
+}
+
+func (n *Server) handleRemarks(ctx context.Context, body []byte) ([]byte, error) {
+	var req remarksRequest
+	if err := json.Unmarshal(body, &req); err != nil {
+		return nil, err
+	}
+	r, err := stateInstance(n.fsm.State(), req.System, req.Service)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(n.ownRemarks(ctx, r, time.Now().Add(-req.Age)))
+}
