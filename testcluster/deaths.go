@@ -127,10 +127,16 @@ func (n *Node) Freeze() {
 func (n *Node) freeze(signal func(syscall.Signal) error, meant func(Process) bool, what string) {
 	n.c.t.Helper()
 	n.c.observer.Fault(n.Name, what)
-	err := signal(syscall.SIGSTOP)
-	if err == nil {
-		err = Poll(StopTimeout, func() error { return n.machine.stopped(meant) })
-	}
+	err := Poll(StopTimeout, func() error {
+		if err := signal(syscall.SIGSTOP); err != nil {
+			return giveUp{err}
+		}
+		err := Poll(2*time.Second, func() error { return n.machine.stopped(meant) })
+		if err != nil { // a parent in vfork cannot stop until its child has gone on
+			err = errors.Join(err, signal(syscall.SIGCONT))
+		}
+		return err
+	})
 	if err != nil {
 		n.c.t.Fatalf("freeze %s: %v", n.Name, err)
 	}

@@ -47,7 +47,7 @@ func TestPostgreSQLReplica_Long(t *testing.T) {
 	second.Revive()
 	awaitReplica(t, c, first) // the pin brings the primary back, once its node is in sync
 	addItem(t, first, 1004)
-	events := cli(t, first, "events").Stdout
+	events := cli(t, first, "events", "--tail=-1").Stdout
 	if !strings.Contains(events, "in a failover from "+second.Name) {
 		t.Errorf("no promotion among the events:\n%s", events)
 	}

@@ -105,6 +105,7 @@ func TestUploads(t *testing.T) {
 	io.WriteString(w, "12345"+head("PUT /", "Content-Length: 5")+"123")
 	equal(t, "after 100", w.answer().status, 200)
 	equal(t, "whole", outcome(f.nextEntry()), "200 in=5 out=2")
+	await(t, "the second request", func() bool { return f.Stats().Active == 1 })
 	w.Close()
 	equal(t, "cut", outcome(f.nextEntry()), "499 in=3 out=0 client-left")
 	f.ask("HEAD /", "Connection: close")
