@@ -26,7 +26,13 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	needs := func(o state.Instance) bool {
 		return o.Container == r.Container && o.Carrier == r.Carrier && (o.Node == r.Node || r.Carrier != "")
 	}
+	isDeployed := func(component string) bool {
+		_, service, _ := state.SplitCustodyKey(component)
+		return len(s.ServiceInstances(r.System, service)) > 0
+	}
 	switch {
+	case held.Node == r.Node && slices.ContainsFunc(s.Carried(r.CustodyKey()), isDeployed): // a database has yet to leave this server
+		return "", false
 	case r.Carrier != "" && s.Custody.At(r.Carrier).Node != r.Node, slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):
 		return "", false
 	case !known || held.Carrier == r.Carrier:

@@ -423,6 +423,7 @@ func (d *decision) rollback(in state.Intent, ending state.Outcome, why string, f
 	m, diags := plan.ComposeRollback(d.s, in.System, sys.Settled, plan.UndoReturns(d.s, specs))
 	if diags.HasErrors() {
 		d.stuck(sys, in, fmt.Sprintf("%s; it cannot be rolled back: %s. %s", why, diags.Error(), diags[0].Hint))
+		d.adapt(sys, in) // until a person acts, what still works must be able to leave a dead node
 		return
 	}
 	d.propose(plan.Diff(d.s, in.System, m), plan.Draft{Kind: state.KindAuto, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,

@@ -85,6 +85,9 @@ func wantedTerms(s *state.State, self string, soleVoter bool) map[string]time.Du
 		}
 		l := s.Leases.At(r.LeaseKey())
 		term := l.Wanted.Term
+		if term == 0 && r.Carrier != "" && l.Holder == self { // it was undeployed, and binds its server until it has stopped
+			term = s.Leases.At(state.LeaseKeyOf(r.Carrier)).Wanted.Term
+		}
 		if term == 0 || !state.MayAcquire(s, *r) && (l.Holder != self || r.Obsolete) {
 			continue
 		}

@@ -77,21 +77,28 @@ func Promotion(s *state.State, component, self string) (cmd state.Promote, delay
 	return cmd, time.Duration(slices.Index(order, self)) * promotionTurn, true
 }
 
-// stranded rolls a deployment back if a database was to leave its server, and a failover has cost the instance that could dump it.
+// stranded rolls a deployment back if a database was to leave its server, and nothing can dump it any more.
 func (d *decision) stranded(sys state.System, in state.Intent) bool {
-	if in.Outcome.Final() || in.Kind == state.KindAuto || sys.Settled == in.Number {
+	if in.Outcome.Final() || sys.Settled == in.Number {
 		return false
 	}
 	for carrier := range d.s.Replication.Prefix(sys.Name + "/") {
+		_, runs := ReplicatedServer(d.s, carrier)
 		for _, component := range d.s.Carried(carrier) {
 			_, service, _ := state.SplitCustodyKey(component)
 			held, all := d.s.Custody.At(component), d.s.ServiceInstances(sys.Name, service)
 			leaves := func(r state.Instance) bool { return !r.Obsolete && r.CustodyKey() == component && r.Carrier != carrier }
 			dumps := func(r state.Instance) bool { return held.IsWith(r.InstanceSpec) }
-			if held.Node != "" && slices.ContainsFunc(all, leaves) && !slices.ContainsFunc(all, dumps) {
-				d.rollback(in, state.RolledBack, "the server of "+service+" failed over before that was dumped: deploy again", state.Fault{})
-				return true
+			if held.Node == "" || !slices.ContainsFunc(all, leaves) || runs && slices.ContainsFunc(all, dumps) {
+				continue
 			}
+			why := "the server of " + service + " stopped or failed over before that was dumped"
+			if in.Kind == state.KindAuto { // there is nothing to go back to
+				d.stuck(sys, in, why+": deploy a model with that server")
+				return false
+			}
+			d.rollback(in, state.RolledBack, why+": try again while it runs", state.Fault{})
+			return true
 		}
 	}
 	return false
