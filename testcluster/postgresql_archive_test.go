@@ -227,3 +227,37 @@ func TestArchiveOnAWorker_Long(t *testing.T) {
 	cliSays(t, n, true, "The data of db come with those of postgres", "restore", "--system", "staging", "--from-system", "default", "--yes")
 	cliSays(t, n, true, "DELETE 1002", "exec", "client", "--system", "staging", "--", "sh", "-c", `psql "$URL" -Xc "DELETE FROM item"`)
 }
+
+// TestFailoverKeepsAFormerPrimary takes a server over onto a node whose old data have commits that no snapshot has.
+func TestFailoverKeepsAFormerPrimary(t *testing.T) {
+	soakOnly(t)
+	needs(t, postgresPrograms)
+	c := real(t, 3, WithoutInvariants())
+	n := c.Node(0)
+	c.AwaitVoters(3)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("state { copies = 3 }")+carriedClient+`distribution { pin = { postgres = ["n2", "n3"], client = ["n1"] } }`)))
+	for range 2 {
+		deployed(t, cli(t, n, "snapshot", "postgres"))
+		Await(t, "three copies", smokeTimeout, func() error {
+			all, err := n.API().Snapshots(t.Context(), "", "postgres")
+			if err == nil && len(all[0].Holders) < 3 {
+				err = fmt.Errorf("held by %v", all[0].Holders)
+			}
+			return err
+		})
+		addItem(t, n, 1000)
+		home := c.NodeNamed(where(t, c, "postgres").Node)
+		home.PowerOff()
+		Await(t, "the take-over", 2*smokeTimeout, func() error { return cli(t, n, "restore", "postgres", "--take-over", "--force", "--yes").Failure() })
+		Await(t, "the database", smokeTimeout, func() error { _, err := clientSQL(t, n, "SELECT"); return err })
+		home.Revive()
+		c.AwaitVoters(3)
+	}
+	all, err := n.API().Snapshots(t.Context(), "", "postgres")
+	i := slices.IndexFunc(all, func(x api.Snapshot) bool { return x.Stray })
+	if i < 0 {
+		t.Fatalf("no stray among %+v: %v", all, err)
+	}
+	deployed(t, cli(t, n, "restore", fmt.Sprint("postgres@", all[i].Generation), "--yes"))
+	addItem(t, n, 1001)
+}

@@ -113,6 +113,14 @@ func TestPostgreSQLServer_Long(t *testing.T) {
 	wantCarried(t, n, "db.old db.stopped")
 	deployed(t, cli(t, n, "gc", "--yes"))
 	wantCarried(t, n, "")
+
+	// A database that its server has lost, as by a restore to an earlier time, can begin anew.
+	deployed(t, n.DeployDir(carriedModel(t, tuned+carriedClient)))
+	deployed(t, n.DeployDir(carriedModel(t, tuned)))
+	deployed(t, cli(t, n, "exec", "postgres", "--", "psql", "-Xc", `DROP DATABASE "db.stopped"`))
+	cliSays(t, n, true, "postgres no longer has it", "gc", "--yes")
+	deployed(t, n.DeployDir(carriedModel(t, tuned+carriedClient)))
+	addItem(t, n, 1000)
 }
 
 // scriptedPostgres is a server as models ran it before the type postgresql.

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/postgresql"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // stateOf returns the state directory of an instance.
@@ -92,4 +93,31 @@ func (g *Garbage) withCarried(ctx context.Context, s *state.State, system string
 		}
 	}
 	return marked, nil
+}
+
+// forgetVanished ends the custody of undeployed databases that this node's primaries do not have, as after a restore of the server
+// to an earlier time. Otherwise each later deployment of one would fail for lack of its data. found is from withCarried.
+func (g *Garbage) forgetVanished(ctx context.Context, s *state.State, req api.GCRequest, found []activate.Instance) (out []api.CollectedState) {
+	for server := range g.instances.active(s) {
+		if !server.Replicates || server.System != req.System {
+			continue
+		}
+		for _, component := range s.Carried(server.CustodyKey()) {
+			system, service, container := state.SplitCustodyKey(component)
+			there := slices.ContainsFunc(found, func(in activate.Instance) bool { return in.Service == service && carrierOf(in) == server.CustodyKey() })
+			if there || s.Custody.At(component).Node != g.cfg.Node || len(s.ServiceInstances(system, service)) > 0 ||
+				len(req.Services) > 0 && !slices.Contains(req.Services, service) {
+				continue
+			}
+			c := api.CollectedState{Service: service, Container: container, Node: g.cfg.Name, Why: "it is not deployed, and " + server.Service + " no longer has it"}
+			if !req.DryRun {
+				if err := g.endCustody(ctx, s, state.InstanceSpec{System: system, Service: service, Container: container}); err != nil {
+					c.Error = err.Error()
+				}
+				c.Deleted = c.Error == ""
+			}
+			out = append(out, c)
+		}
+	}
+	return out
 }

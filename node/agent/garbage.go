@@ -48,7 +48,9 @@ func (g *Garbage) Collect(ctx context.Context, req api.GCRequest) ([]api.Collect
 		}
 		marked, err := mod.Garbage(ctx)
 		if err == nil && m.typ == types.PostgreSQL {
-			marked, err = g.withCarried(ctx, s, req.System, marked)
+			if marked, err = g.withCarried(ctx, s, req.System, marked); err == nil {
+				out = append(out, g.forgetVanished(ctx, s, req, marked)...)
+			}
 		}
 		if err != nil {
 			return out, err
@@ -247,6 +249,10 @@ func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target
 			return fmt.Errorf("take a last snapshot: %w", err)
 		}
 	}
+	return g.endCustody(ctx, s, r)
+}
+
+func (g *Garbage) endCustody(ctx context.Context, s *state.State, r state.InstanceSpec) error {
 	proposing, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	res, err := g.cfg.Replica.Propose(proposing, state.GiveUpState{System: r.System, Service: r.Service, Container: r.Container,

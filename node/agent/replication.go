@@ -121,10 +121,10 @@ func replicaIn(s *state.State, t data.Target) (is, newest bool) {
 	return true, err != nil || reconcile.ReplicaMayBeNewest(s, t.Spec.CustodyKey(), lineage)
 }
 
-// keepReplica saves a replica that a take-over is about to replace with an older snapshot. A failure must not prevent the take-over.
+// keepReplica saves a replica or a former primary that a take-over is about to replace with an older snapshot. A failure must not prevent the take-over.
 func (a *Agent) keepReplica(ctx context.Context, s *state.State, r state.Instance) {
 	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
-	if _, newest := replicaIn(s, t); err == nil && newest {
+	if there, _ := a.instances.dir.server(r.CustodyKey()).HasData(); err == nil && there {
 		err = a.Garbage.keepStray(ctx, s, t)
 	}
 	if err != nil {
