@@ -74,11 +74,11 @@ func (u *Upkeep) Expel(ctx context.Context) error {
 func (u *Upkeep) FollowKeys(ctx context.Context) error {
 	var r rotation
 	return u.follow(ctx, func(s *state.State) time.Time {
-		newest := s
+		newest := s // after a boot without a quorum that is a checkpoint, which may name a revoked key
 		if u.cfg.Pins != nil {
 			newest = u.cfg.Pins.newest()
 		}
-		next, look := u.followKeys(ctx, s, &r), u.endLoneliness(ctx, newest, &r)
+		next, look := u.followKeys(ctx, newest, &r), u.endLoneliness(ctx, newest, &r)
 		if next.IsZero() || look.Before(next) {
 			return look
 		}
