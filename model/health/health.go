@@ -67,6 +67,7 @@ const (
 	DNSRecordWrong      Code = "dns_record_wrong"
 
 	ProxyFailing     Code = "proxy_failing"
+	IngressUnserved  Code = "ingress_unserved"
 	IngressPortTaken Code = "ingress_port_taken"
 
 	ReceiverFailing Code = "receiver_failing"
@@ -100,7 +101,7 @@ var severities = map[Code]Severity{
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
 	HTTPSFailing: Warning, CertificateExpiring: Warning,
 	CertificateExpired: Critical, CertificateFailing: Warning, CertificateMissing: Critical, DNSRecordWrong: Warning,
-	ProxyFailing: Critical, IngressPortTaken: Warning,
+	ProxyFailing: Critical, IngressUnserved: Critical, IngressPortTaken: Warning,
 	ReceiverFailing: Warning, ReceiverMuted: Info,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
@@ -178,6 +179,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 	}
 	e.checkSharedPorts()
 	e.checkCertificates()
+	e.checkIngresses()
 	for _, r := range s.Remotes.All() {
 		e.checkRemote(r)
 	}

@@ -36,3 +36,18 @@ func (e *examination) checkProxy(n state.Node) {
 			Message: fmt.Sprintf("%s cannot update its routes between services: %.500s", n.Name, p.Fault)})
 	}
 }
+
+func (e *examination) checkIngresses() {
+	for system := range e.seen.Systems {
+		for _, in := range e.s.Systems.At(system).Ingresses() {
+			served := false
+			for _, n := range e.s.Nodes.All() {
+				served = served || in.ServedBy(n) && !n.Left
+			}
+			if !served {
+				e.add(Problem{Code: IngressUnserved, System: system, Subject: in.Name(), Hint: "isonomia members",
+					Message: "no node serves " + in.Name() + ": none of the nodes that its ingress names is a member"})
+			}
+		}
+	}
+}

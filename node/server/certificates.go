@@ -25,6 +25,7 @@ func (n *Server) newCertificates() *certificates.Manager {
 			}
 			return n.cfg.Network.SetCertificates(ctx, all)
 		},
+		Listens: func(ctx context.Context) bool { return n.cfg.Network != nil && n.cfg.Network.Status(ctx).HTTP != 0 },
 		AskInstall: func(ctx context.Context, node string, index uint64) error {
 			_, err := peer.Ask[struct{}](ctx, n.cfg.Peers, node, http.MethodPost, "/challenges", index)
 			return err

@@ -37,6 +37,8 @@ type Config struct {
 	Keys      func(state.Cluster) ([][]byte, error)      // of managers
 	// Publish returns once this node's proxy uses the certificates.
 	Publish func(context.Context, routing.Certificates) error
+	// Listens reports whether this node's proxy has the port for HTTP.
+	Listens func(context.Context) bool
 	// AskInstall and AskKeys call Install and KeysFor on another node.
 	AskInstall func(ctx context.Context, node string, index uint64) error
 	AskKeys    func(ctx context.Context, node string, hosts []string) (map[string]routing.Certificate, error)
@@ -53,6 +55,7 @@ type Manager struct {
 	records     locks.ByName // a wildcard and its domain share a TXT record, which a simple hook overwrites
 
 	installing sync.Mutex            // guards what follows
+	unsaved    bool                  // held is newer than Config.File
 	held       *held                 // nil until Config.File is read
 	published  *routing.Certificates // nil: unknown
 }

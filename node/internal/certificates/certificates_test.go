@@ -67,6 +67,17 @@ func TestKeysReachOnlyServingNodesAndLast(t *testing.T) {
 		t.Errorf("after a boot with an old journal: %d certificates, %v", len(published.Certificates), err)
 	}
 
+	cfg.Known, cfg.Listens = w.s.Load, func(context.Context) bool { return false }
+	if err := New(cfg).Install(t.Context(), 0); err == nil || !strings.Contains(err.Error(), "does not listen") {
+		t.Errorf("a proxy without its port is ready for the CA: %v", err)
+	}
+	cfg.File = t.TempDir() // which cannot be written
+	full := New(cfg)
+	_ = full.follow(t.Context())
+	if _, err := full.install(t.Context(), nil); err == nil || len(published.Certificates) != 1 {
+		t.Errorf("with a file that cannot be written: %d certificates, %v", len(published.Certificates), err)
+	}
+
 	w.deploy(state.Ingress{Hosts: []string{shop}, Nodes: []string{manager}})
 	w.await(shop, func(state.Certificate) bool { return len(w.proxy(worker).Certificates) == 0 })
 	if got, _ := w.nodes[manager].KeysFor(worker, []string{shop}); len(got) > 0 {
@@ -295,4 +306,11 @@ func TestBadSettings(t *testing.T) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
+}
+
+func TestIngressWhoseNodesAreGone(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, acmetest.Config{})
+	w.deploy(state.Ingress{Hosts: []string{shop}, Nodes: []string{"removed"}})
+	w.awaitProblem("ingress_unserved no node serves " + shop)
 }

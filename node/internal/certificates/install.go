@@ -82,6 +82,9 @@ func (m *Manager) Install(ctx context.Context, index uint64) error {
 		return err
 	}
 	_, err := m.install(ctx, nil)
+	if err == nil && !m.cfg.Listens(ctx) { // the web server that it replaces would tell the CA that there is no such token
+		return errors.New("the ingress does not listen yet")
+	}
 	return err
 }
 
@@ -149,18 +152,16 @@ func (m *Manager) readHeld() *held {
 }
 
 func (m *Manager) hold(next *held) error {
-	if maps.EqualFunc(next.Hosts, m.held.Hosts, func(a, b routing.Certificate) bool { return a.Chain == b.Chain }) {
+	if !m.unsaved && maps.EqualFunc(next.Hosts, m.held.Hosts, func(a, b routing.Certificate) bool { return a.Chain == b.Chain }) {
 		return nil
 	}
 	text, err := json.Marshal(next)
 	if err != nil {
 		return err
 	}
-	if err := durable.WriteFile(m.cfg.File, text, 0o600); err != nil {
-		return err
-	}
-	m.held = next
-	return nil
+	err = durable.WriteFile(m.cfg.File, text, 0o600)
+	m.held, m.unsaved = next, err != nil // a full disk must not bring the old certificates back
+	return err
 }
 
 // fetchKeys needs no leader: any raft server can decrypt. All are asked at once, because some may be dead or behind.

@@ -113,6 +113,7 @@ func (w *world) newNode(id string) *Manager {
 			w.locked(func() { w.proxies[id] = c })
 			return nil
 		},
+		Listens:    func(context.Context) bool { return true },
 		AskInstall: func(ctx context.Context, node string, index uint64) error { return w.nodes[node].Install(ctx, index) },
 		AskKeys: func(_ context.Context, node string, hosts []string) (map[string]routing.Certificate, error) {
 			return w.nodes[node].KeysFor(id, hosts)

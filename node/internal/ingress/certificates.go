@@ -63,8 +63,13 @@ func (s *Server) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, e
 	if name == "" { // clients send no name for an IP address
 		name = addrPort(hello.Conn.LocalAddr()).Addr().String()
 	}
-	if _, host := sites.find(canonicalHost(name)); certificates[host] != nil {
+	found, host := sites.find(canonicalHost(name))
+	if certificates[host] != nil {
 		return certificates[host], nil
+	}
+	_, parent, _ := strings.Cut(host, ".") // a new host keeps the certificate of its system's wildcard until it has its own
+	if wildcard, c := sites.byHost["*."+parent], certificates["*."+parent]; found != nil && wildcard != nil && c != nil && wildcard.System == found.System {
+		return c, nil
 	}
 	if hello.ServerName == "" { // nor do many balancers
 		peer := addrPort(hello.Conn.RemoteAddr()).Addr()

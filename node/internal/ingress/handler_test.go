@@ -98,6 +98,12 @@ func TestCertificatesChange(t *testing.T) {
 	equal(t, "a stranger without a name", served(""), "none")
 	f.publish(func(s *routing.Site) { s.TrustedProxies = networks("127.0.0.0/8") })
 	equal(t, "a balancer without a name", served(""), "[shop.test]")
+
+	equal(t, "error", f.SetCertificates([]routing.Certificate{f.certificate("*.shop.test")}), nil)
+	f.publish(func(s *routing.Site) { s.Hosts = []string{"*.shop.test"} },
+		routing.Site{System: "shop", Hosts: []string{"new.shop.test"}}, routing.Site{System: "blog", Hosts: []string{"blog.shop.test"}})
+	equal(t, "a new host below a wildcard", served("new.shop.test"), "[*.shop.test]")
+	equal(t, "that of another system", served("blog.shop.test"), "none")
 }
 
 var spellingsOfAdmin = []string{
