@@ -102,3 +102,13 @@ func neededByRollback(s *state.State, system string) map[string]bool {
 	}
 	return needed
 }
+
+// Retention returns the policy by which the leader drops a service's snapshots. That of an undeployed service is forgotten, and
+// the default may keep far less. So all stay, until it is deployed again or a person drops them.
+func Retention(s *state.State, system, service string) state.StatePolicy {
+	p := s.Policy(system, service)
+	if !slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete }) {
+		p.Keep = state.MaxSnapshots
+	}
+	return p
+}

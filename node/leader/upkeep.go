@@ -130,7 +130,7 @@ func expired(s *state.State) []string {
 	}
 	var keys []string
 	for system := range systems {
-		keys = append(keys, plan.Surplus(s, system, func(service string) state.StatePolicy { return s.Policy(system, service) })...)
+		keys = append(keys, plan.Surplus(s, system, func(service string) state.StatePolicy { return plan.Retention(s, system, service) })...)
 	}
 	slices.Sort(keys)
 	return keys

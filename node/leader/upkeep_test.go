@@ -40,3 +40,16 @@ func TestRetentionSparesWhatIsBeingUploaded(t *testing.T) {
 		}
 	})
 }
+
+func TestUndeployDropsNoSnapshots(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	c.Run(modeltest.Service("db", "state { keep = 30 }"))
+	for _, id := range "abcdefghijklmnopqrst" {
+		c.AddSnapshot("db", state.Snapshot{ID: string(id)})
+	}
+	if c.Run(modeltest.Service("web", "")); len(expired(c.S)) > 0 {
+		t.Errorf("dropped: %v", expired(c.S))
+	}
+}
