@@ -43,7 +43,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 		return change{}, invalid(diags, in.Source)
 	}
 	m, diags := plan.Compose{State: s, System: system, Model: parsed, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
-		Prefer: placedOn(s, system, name, to.ID), Returns: []state.Return{plan.ReturnTo(s, snap)}}.Run()
+		Halt: stoppedBeside(s, r), Prefer: placedOn(s, system, name, to.ID), Returns: []state.Return{plan.ReturnTo(s, snap)}}.Run()
 	if diags.HasErrors() {
 		return change{}, invalid(diags, in.Source)
 	}
@@ -55,6 +55,17 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	}
 	return newChange(s, system, m, plan.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
 		Origin: in.Origin, Why: fmt.Sprintf("restore %s@%d onto %s", name, snap.Generation, to.Name)}), checkLoads(s, m.Instances, m.Returns)
+}
+
+// stoppedBeside returns the services that a person has stopped while r runs. New data give r's users new keys, which would start them.
+func stoppedBeside(s *state.State, r state.Instance) map[string]bool {
+	stopped := map[string]bool{}
+	for o := range s.SystemRefs(r.System) {
+		if r.Halted == "" && !o.Obsolete && o.Halted != "" {
+			stopped[o.Service] = true
+		}
+	}
+	return stopped
 }
 
 // checkLoads refuses instances whose servers cannot load the data that they would get.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,5 +30,18 @@ func TestBadSnapshotMustBeNamed(t *testing.T) {
 	}
 	if snap, err := snapshotToTakeOver(c.S, c.Instance("db"), 0); err != nil || snap.Generation != 2 {
 		t.Errorf("a take-over uses %d: %v", snap.Generation, err)
+	}
+}
+
+func TestRestoreStartsNoStoppedUser(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewReplicated(t, "")
+	web := c.Instance("web")
+	web.Halted = "ann"
+	c.S.Instances = c.S.Instances.Set(web.Key, web)
+	snap := c.AddSnapshot("db", state.Snapshot{ID: "old"})
+	u, err := planChange(c.S, restoreDeployment(c.S, c.Instance("db"), snap), nil)
+	if err != nil || !slices.ContainsFunc(u.plan.Added, func(r state.InstanceSpec) bool { return r.Service == "web" && r.Halted != "" }) {
+		t.Errorf("%+v, %v", u.plan.Changes, err)
 	}
 }
