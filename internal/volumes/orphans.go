@@ -43,7 +43,7 @@ func (c Change) Orphans(d Disk) (found []Orphan) {
 		}
 		mounted := false
 		for _, kept := range after {
-			if !sameVolume(kept, old) {
+			if !sameVolume(kept, old) || kept.At == old.At && kept.Subpath != old.Subpath {
 				continue
 			}
 			mounted = true
@@ -83,6 +83,9 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 	wayOut = fmt.Sprintf("give %s the block volume %q { path = %q }", service, v.Own, v.At)
 	if v.Shared != "" {
 		wayOut = fmt.Sprintf("let %s mount the volume %s", service, v.Shared)
+	}
+	if v.Subpath != "" {
+		wayOut += " with the subpath " + v.Subpath
 	}
 	if o.Cover != "" {
 		return fmt.Sprintf("%s has data at %s, which a new volume there would hide", service, o.Cover), wayOut + ", and none at " + o.Cover

@@ -89,3 +89,11 @@ func TestTmpfsReplacesVolumeOfImage(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestAnotherSubpathOrphansTheOld(t *testing.T) {
+	t.Parallel()
+	c := Change{Old: []state.Bind{{Shared: "v", At: "/a", Subpath: "pg"}}, New: []state.Bind{{Shared: "v", At: "/a", Subpath: "postgres"}}, Mounted: []string{"v"}}
+	if got := c.Orphans(c.Assumed()); len(got) != 1 || got[0].Volume.Subpath != "pg" {
+		t.Errorf("%+v", got)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // ChooseReturns finds the snapshots to restore in a rollback to an intent. It covers the services with managed state
@@ -45,6 +46,20 @@ func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []st
 	return snaps, slices.Compact(lack)
 }
 
+// VolumesOfDependencies returns the volumes that ChooseReturns leaves alone, although a changed service may have changed
+// them through their writer, such as the image of a database.
+func VolumesOfDependencies(s *state.State, system string, target state.Intent) []string {
+	touched, left := touchedSince(s, system, target.Last), map[string]bool{}
+	for r := range s.SystemRefs(system) {
+		for _, b := range r.Spec.Launch.Binds.List() {
+			if touched[r.Service] && b.Shared != "" && !b.ReadOnly && !touched[b.Shared] {
+				left[b.Shared] = true
+			}
+		}
+	}
+	return state.SortedKeys(left)
+}
+
 // ReturnTo returns the Return that restores a snapshot in the system's next generation.
 func ReturnTo(s *state.State, snap state.Snapshot) state.Return {
 	line := fmt.Sprintf("%d from %d", s.Systems.At(snap.System).Generation+1, snap.Generation)
@@ -74,6 +89,9 @@ func touchedSince(s *state.State, system string, generation uint64) map[string]b
 			}
 			touched[r.Service] = true
 			for _, on := range r.DependsOn {
+				if d := s.Specs.At(on); d.Spec.Type == types.Volume && !slices.Contains(r.Spec.Launch.Writes(), d.Service) {
+					continue // a reader has changed nothing, and no snapshot was taken for it
+				}
 				if s.Specs.At(on).CustodyKey() != r.Carrier { // the server's other databases keep their data
 					touched[dependedOn(on, s.Specs.Ref(on))] = true
 				}

@@ -102,4 +102,38 @@ func TestVolumesAreTakenOverTogether(t *testing.T) {
 	if at := c.Instance("db").Node; at == home || c.Instance("a").Node != at || c.Instance("b").Node != at {
 		t.Error(c.Where())
 	}
+
+	for range 8 { // the old node returns while b is still loading
+		for _, service := range []string{"a", "b", "db"} {
+			if r := c.Instance(service); service == "a" || r.Phase == state.Planned {
+				c.Advance(r)
+			}
+		}
+	}
+	c.Up(c.S.NodeName(home))
+	c.Decide()
+	c.Settle()
+	for _, snap := range snaps {
+		if held := c.S.Custody.At(snap.CustodyKey()); !state.WasTakenOver(held.Timeline) || held.Node == home {
+			t.Errorf("%s is on %s, in timeline %q", snap.Service, held.Node, held.Timeline)
+		}
+	}
+}
+
+func TestRollbackRestoresOnlyWrittenVolumes(t *testing.T) {
+	t.Parallel()
+	version := func(v string) string {
+		return volumeService("read") + volumeService("tables") + volumeService("written") + imageService("db", mounting("tables", "")) +
+			imageService("web", mounting("read", "read_only = true")+mounting("written", "")+fmt.Sprintf("depends_on = [\"db\"]\nrun { command = [%q] }", v))
+	}
+	c := imageCluster(t, version("1"))
+	for _, volume := range []string{"read", "tables", "written"} {
+		c.AddSnapshot(volume, state.Snapshot{ID: volume})
+	}
+	deployImages(t, c, version("2"))
+	c.Settle()
+	returns, _ := plan.ChooseReturns(c.S, "default", c.Intent(1))
+	if left := plan.VolumesOfDependencies(c.S, "default", c.Intent(1)); len(returns) != 1 || returns[0].Service != "written" || fmt.Sprint(left) != "[tables]" {
+		t.Errorf("%+v return, with a warning for %v", returns, left)
+	}
 }

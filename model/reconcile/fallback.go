@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // fallBacks proposes the way on for take-overs that have not succeeded yet. It prefers what loses the least: the old node's
@@ -27,14 +28,24 @@ func (d *decision) fallBacks() {
 }
 
 // handsBack reports whether the old node, which is back, should have the state again. A person's decision stands while it can succeed.
+// So does a take-over that another volume has completed: otherwise a program would get data of two different times.
 func (d *decision) handsBack(key string, a state.Attempt) bool {
-	if !a.Manual || a.Failed {
+	if !a.Manual && !d.otherVolumeHasLeft(key, a.From) || a.Failed {
 		return true
 	}
 	system, service, _ := state.SplitCustodyKey(key)
 	c := d.s.Custody.At(key)
 	return !slices.ContainsFunc(d.s.ServiceInstances(system, service), func(r state.Instance) bool {
 		return !r.Obsolete && r.Node != a.From && r.Phase != state.Lost && state.HolderUp(d.s, r, c)
+	})
+}
+
+// otherVolumeHasLeft reports whether a volume that is taken over together with a component is in use on another node than from.
+func (d *decision) otherVolumeHasLeft(component, from string) bool {
+	return slices.ContainsFunc(d.s.LeaseGroup(state.LeaseKeyOf(component)), func(key string) bool {
+		system, service := state.SplitLeaseKey(key)
+		held := d.s.Custody.At(state.CustodyKey(system, service, types.Volume))
+		return held.Node != "" && held.Node != from
 	})
 }
 

@@ -164,8 +164,9 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 		return change{}, err
 	}
 	var returns []state.Return
-	var lack []string
+	var lack, indirect []string
 	if req.WithState {
+		indirect = plan.VolumesOfDependencies(s, system, target)
 		if returns, lack = plan.ChooseReturns(s, system, target); len(returns) == 0 {
 			return change{}, nothingToReturn(target, lack)
 		}
@@ -182,6 +183,9 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	u.same = u.same && s.Systems.At(system).Settled == target.Number
 	for _, service := range lack {
 		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("%s keeps the data that it has: there is no snapshot of it from generation %d or before", service, target.Last))
+	}
+	for _, volume := range indirect {
+		u.plan.Warnings = append(u.plan.Warnings, volume+" keeps the data that it has, because its writer has not changed. If a client has migrated them, restore it too")
 	}
 	return u, nil
 }
