@@ -185,7 +185,7 @@ var allowed = map[string]struct{ ours, others []string }{
 	"node/relay":           {[]string{"model/state", "model/reconcile", "activate", "node/api", "node/internal/forward", "node/internal/tunnel"}, nil},
 	"node/build":           {[]string{"model/state", "snapshotstore", "node/api", "node/disk", "node/peer"}, []string{"golang.org/x/sys"}},
 	"node/content":         {[]string{"model/image", "model/migration", "model/state", "model/types", "raftfsm", "snapshotstore", "node/api", "node/peer"}, nil},
-	"node/view":            {[]string{"activate/address", "activate/keeper", "model/config", "model/health", "model/plan", "model/reconcile", "model/state", "node/agent", "node/api"}, nil},
+	"node/view":            {[]string{"activate/address", "activate/keeper", "model/config", "model/health", "model/plan", "model/reconcile", "model/state", "model/types", "node/agent", "node/api"}, nil},
 	"node/leader":          {[]string{"mesh", "model/config", "model/plan", "model/reconcile", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/peer"}, nil},
 	"node/rebuild":         {[]string{"mesh", "model/state", "raftfsm", "raftfsm/codec", "node/api", "node/journal", "node/peer"}, nil},
 	"node/access":          {[]string{"mesh", "model/plan", "model/state", "node/api", "node/trust"}, nil},
