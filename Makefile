@@ -150,8 +150,8 @@ race: deps ## all tests under the race detector
 	CGO_ENABLED=1 go test -race -timeout 60m ./...
 
 CONCURRENT := ./internal/locks ./internal/wait ./mesh ./activate/address ./activate/keeper ./activate/process ./node/agent/reports \
-  ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/tunnel ./node/internal/alerts ./node/internal/backup \
-  ./node/internal/usage ./node/internal/https ./internal/web ./node/internal/ingress ./internal/accesslog ./node/internal/forward ./node/internal/network
+  ./node/content ./node/events ./node/fresh ./node/journal ./node/leader ./node/peer ./node/relay ./node/internal/net/tunnel ./node/internal/monitor/alerts ./node/internal/data/backup \
+  ./node/internal/monitor/usage ./node/internal/api/https ./internal/web ./node/internal/net/ingress ./internal/net/accesslog ./node/internal/net/forward ./node/internal/net/network
 race-quick: deps ## the race detector on the concurrent packages whose tests are quick
 	CGO_ENABLED=1 go test -race -vet off -timeout 20m -skip $(LONG) $(CONCURRENT)
 
@@ -193,7 +193,7 @@ failovers: deps ## PostgreSQL with replicas through 100 rounds of faults, a lost
 soak: h2spec
 h2spec: ## check the HTTP/2 of the ingress with h2spec
 	GOBIN="$(CURDIR)/bin/tools" go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
-	PATH="$(CURDIR)/bin/tools:$$PATH" ISONOMIA_SOAK=1 go test -v -run TestH2spec ./node/internal/ingress
+	PATH="$(CURDIR)/bin/tools:$$PATH" ISONOMIA_SOAK=1 go test -v -run TestH2spec ./node/internal/net/ingress
 
 FUZZTIME ?= 20s
 # go's fuzzer fails now and then with "context deadline exceeded" at the end of its time, with no failing input: golang/go#75804.
@@ -238,7 +238,7 @@ s3-servers: ## install SeaweedFS and rclone from conda-forge, for the long tests
 soak: TOOLS += dockerd:docker.io docker-registry:docker-registry qemu-system-x86_64:qemu-system-x86
 soak: deps build twins machines servers failovers ## the long suites: the twins, every crash point of deployments and of moves of each kind of state, 50 partitions, 200 kills, 200 services reconstructed, a large database, databases, repositories and files made at random, restores that end at each system call, many simulated systems and histories, 10,000 sleeps and calls, 200 followers, an hour of load (ISONOMIA_SOAK_FOR=1h)
 	ISONOMIA_SOAK=1 go test -v -run TestGoInstall ./internal/compat
-	ISONOMIA_SOAK=1 go test -timeout 1h ./internal/repository
+	ISONOMIA_SOAK=1 go test -timeout 1h ./internal/backup/repository
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestSimulation|TestManyFollowers|TestHistories' ./raftfsm
 	ISONOMIA_SOAK=1 go test -timeout 4h -v -run 'TestLarge|TestServer|TestDump|TestSnapshots|TestUnderWrites|TestConformance|TestInterruptedLoads|TestAtRandom|TestVersion2' ./activate/... ./node/agent/data
 	ISONOMIA_SOAK=1 go test -timeout 12h -v -run 'TestCrashPoints|TestArchiveTrouble|TestChainOutlivesPrimary|TestChainsExpire|TestDataOfARelease|TestGarbageOfANodeThatDies|TestStateMovesThroughDeaths|TestBadDump|TestUpgradeOfStoppedServers|TestPartitions|TestPausedHost|TestKillRounds|TestReconstruct|TestReturnToNewKeys|TestNobodyNotices|TestSleepCycles|TestImagesOfDocker|TestAgentMemory|TestSoak' ./testcluster

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/hint"
+	"github.com/isonomia-mesh/isonomia/internal/text/hint"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/phrase"
+	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

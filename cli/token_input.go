@@ -3,7 +3,7 @@ package cli
 import (
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
 // readToken returns the token from the flag, else from the file, else from the environment.

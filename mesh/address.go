@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 )
 
 // listenUDP opens the node's socket. It outwaits TryPort, so that a diagnosis cannot fail a node's start.

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 )
 
 func TestListenAndAnnounce(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/locate"
-	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/internal/version"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/rights"

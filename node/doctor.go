@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
-	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/machine"

@@ -3,9 +3,9 @@ package node
 import (
 	"context"
 
-	"github.com/isonomia-mesh/isonomia/node/internal/forward"
-	"github.com/isonomia-mesh/isonomia/node/internal/network"
-	"github.com/isonomia-mesh/isonomia/node/internal/proxy"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
 // IngressPorts are the ports on which a node serves ingresses.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
 )
 
 // OfflineBackup is a backup that is read without an agent.

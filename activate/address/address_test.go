@@ -23,7 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/splice"
+	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 

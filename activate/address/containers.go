@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 // Gateway leads into the network of a container.

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // door is a listener of the keeper: on an address itself, or on the same port of another local IP address.

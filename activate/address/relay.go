@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/splice"
+	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 // Traffic is what the ended connections of an address carried. It counts bytes as their clients sent and received them, without

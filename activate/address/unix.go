@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
-	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // An address with a Path is a Unix socket, and nothing listens on its number. The kernel cannot lead such connections, so all are relayed.

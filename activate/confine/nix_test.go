@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
 // Root is the root file system of a program that runs from a container image. It has the image's files, which the program may

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
 // Namespace identifies a mount namespace; 0 is none.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/procfile"
+	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
 // CPUTime returns the processor time of all processes that the group has ever had. Version 2 counts it without any controller.

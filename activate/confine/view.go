@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
 )
 
 // View is the machine's file system with a private /tmp, /var/tmp and /proc.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/priority"
+	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
 // children forks and reaps. It reaps every child, including orphans that the keeper got as subreaper. So no other code

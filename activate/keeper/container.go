@@ -14,7 +14,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
-	"github.com/isonomia-mesh/isonomia/internal/hosts"
+	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 )
 
 // Container is what a container needs beside Spec.Root and Spec.Launch. See activate/internal/oci/DESIGN.md.

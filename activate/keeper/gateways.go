@@ -10,14 +10,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/internal/sockhook"
-	"github.com/isonomia-mesh/isonomia/internal/handoff"
-	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// gateways are the networks of the keeper's containers: see activate/internal/gateway/DESIGN.md.
+// gateways are the networks of the keeper's containers: see activate/internal/net/gateway/DESIGN.md.
 type gateways struct {
 	*gateway.Set
 	mu      sync.Mutex        // guards entries

@@ -11,10 +11,10 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
-	"github.com/isonomia-mesh/isonomia/internal/hosts"
+	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 )
 
 // maxInstances is how many starts are kept, the exited ones that nobody has forgotten included.

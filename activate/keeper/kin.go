@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/procfile"
+	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
 // proc is what one line of /proc/PID/stat says.

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
-	"github.com/isonomia-mesh/isonomia/internal/priority"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
 // launcher is the shell that runs the runtime of containers, and kills them when the keeper dies. The keeper can do

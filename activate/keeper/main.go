@@ -20,8 +20,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/handoff"
-	"github.com/isonomia-mesh/isonomia/internal/priority"
+	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
+	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 

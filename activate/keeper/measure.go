@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
-	"github.com/isonomia-mesh/isonomia/internal/procfile"
+	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
 // Measurement is what all processes of a start use.

@@ -2,7 +2,7 @@ package keeper
 
 import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
-	"github.com/isonomia-mesh/isonomia/internal/priority"
+	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
 // Types of release 1ccab31 that have moved.

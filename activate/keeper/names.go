@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/hosts"
+	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 )
 
-// The keeper gives each start the hosts file of its system, and keeps that up to date: see internal/hosts/DESIGN.md.
+// The keeper gives each start the hosts file of its system, and keeps that up to date: see internal/net/hosts/DESIGN.md.
 
 func (k *keeper) givesNames(spec Spec) bool { return k.views && spec.Names != "" && spec.User != nil }
 

@@ -15,8 +15,8 @@ import (
 	"sync"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/sockhook"
-	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -53,7 +53,7 @@ func (c *Client) Proxy(ctx context.Context) (ProxyStatus, error) {
 	return r.Proxy, err
 }
 
-// proxy holds the sockets of the node's proxy, and runs it on demand: see node/internal/proxy.
+// proxy holds the sockets of the node's proxy, and runs it on demand: see node/internal/net/proxy.
 type proxy struct {
 	dir      string
 	children *children

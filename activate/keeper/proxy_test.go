@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 )
 
 // standInProxy tells each client its pid. It drains for ever, and fails at once while the file "broken" exists.

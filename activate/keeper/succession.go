@@ -20,8 +20,8 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
-	"github.com/isonomia-mesh/isonomia/activate/internal/sockhook"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/internal/firststart"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
-	"github.com/isonomia-mesh/isonomia/internal/volumes"
 )
 
 // volumeLocks are by state directory, for jobs and processes alike. A launch holds them until the keeper knows its program.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/internal/gateway"
-	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 // numbersInside returns Launch.Own for all ports of a container. Without to, it listens on the port's own number.

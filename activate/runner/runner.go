@@ -25,7 +25,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/isonomia-mesh/isonomia/internal/layer"
+	"github.com/isonomia-mesh/isonomia/internal/image/layer"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/image"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 )
 
 const maxRedirects = 10

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

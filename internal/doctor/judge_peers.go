@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
 const (

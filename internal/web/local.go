@@ -12,7 +12,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 
-	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // caller is the sender of a request. It is a local process, identified by the kernel; a remote person, identified by a

@@ -29,7 +29,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/reports"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/replication"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 

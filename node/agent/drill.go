@@ -25,8 +25,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
-	"github.com/isonomia-mesh/isonomia/node/internal/drill"
-	"github.com/isonomia-mesh/isonomia/node/internal/sandbox"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill/sandbox"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 

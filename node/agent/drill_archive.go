@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
-	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 )
 
 // measureCarried dumps a subject that came with its server. That proves that it is there and can be read, and counts its rows.

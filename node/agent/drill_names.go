@@ -8,11 +8,11 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/isonomia-mesh/isonomia/internal/hosts"
-	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/internal/drill"
-	"github.com/isonomia-mesh/isonomia/node/internal/resolver"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/resolver"
 )
 
 // giveNames has the names and virtual addresses of the members lead to them. A drill has no proxy, so those of other services lead nowhere.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 )
 
 func TestMembersOfADrillShareOneDataDirectory(t *testing.T) {

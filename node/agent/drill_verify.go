@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 )
 
 const (

@@ -24,7 +24,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/internal/replication"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
 // instances carries out all operations on this node's instances and their states, through their modules.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/usage"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 )
 
 // Measure returns the counters of this node's instances. If the keeper does not answer, they have only the restarts.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )

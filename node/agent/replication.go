@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/replication"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/replication"
 )
 
 func (a *Agent) newReplication() *replication.Manager {

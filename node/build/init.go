@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/isonomia-mesh/isonomia/internal/priority"
+	"github.com/isonomia-mesh/isonomia/internal/linux/priority"
 )
 
 // RunSandbox is the first process of a build's sandbox, its init. It makes the build's view of the machine, gives up

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/phrase"
+	"github.com/isonomia-mesh/isonomia/internal/text/phrase"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

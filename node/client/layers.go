@@ -10,7 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/pack"
 	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/layer"
+	"github.com/isonomia-mesh/isonomia/internal/image/layer"
 	"github.com/isonomia-mesh/isonomia/internal/poll"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 	"github.com/isonomia-mesh/isonomia/model/image"

@@ -6,7 +6,7 @@
 //
 //	DIR/ID        a package, read-only; it appears and vanishes by rename
 //	DIR/.gc-ID    one that is being removed
-//	DIR/.layers   the layers of images: see internal/rootfs
+//	DIR/.layers   the layers of images: see internal/image/rootfs
 package content
 
 import (
@@ -17,8 +17,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/isonomia-mesh/isonomia/internal/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
-	"github.com/isonomia-mesh/isonomia/internal/rootfs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"

@@ -19,14 +19,14 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
-	"github.com/isonomia-mesh/isonomia/internal/routing"
-	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/forward"
-	"github.com/isonomia-mesh/isonomia/node/internal/tunnel"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/tunnel"
 )
 
 const (

@@ -19,12 +19,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/splice"
-	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/internal/net/splice"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/forward"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 )
 
 // sharedState is a State with the nodes a, b, c (b and c in one zone) and instances of a service "web" with shared port 3000.

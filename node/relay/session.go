@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/node/internal/forward"
-	"github.com/isonomia-mesh/isonomia/node/internal/tunnel"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/tunnel"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/routing"
-	"github.com/isonomia-mesh/isonomia/internal/splice"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/internal/forward"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 )
 
 // opened is a tunnel that the other node has agreed to, and that has no client yet.

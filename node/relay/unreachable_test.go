@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 

@@ -4,7 +4,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/node/internal/forward"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 )
 
 // A stream of mesh.ProtoProxy begins with a request and its answer:

@@ -11,12 +11,12 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/accesslog"
+	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/proxy"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 

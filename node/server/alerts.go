@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/alerts"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/alerts"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 

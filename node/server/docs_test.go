@@ -9,9 +9,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/isonomia-mesh/isonomia/internal/remote"
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/mesh"
-	"github.com/isonomia-mesh/isonomia/node/internal/openapi"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/openapi"
 )
 
 var update = flag.Bool("update", false, "write the generated files")

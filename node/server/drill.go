@@ -9,7 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/drill"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 

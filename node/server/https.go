@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
-	"github.com/isonomia-mesh/isonomia/node/internal/https"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/https"
 )
 
 // HTTPS has the settings of the optional HTTPS listener.

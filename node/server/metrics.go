@@ -10,7 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/access"
-	"github.com/isonomia-mesh/isonomia/node/internal/metrics"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/metrics"
 )
 
 // scrapePatience is how long another node may take for its metrics. Prometheus waits 10 s by default.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
 )
 
 func newRecoverer(cfg Config) *recovery.Recoverer {

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/recovery"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
 )
 
 // Data from another system, a backup or a point in time first become a snapshot of the service, and that is restored.

@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/backup"
-	"github.com/isonomia-mesh/isonomia/node/internal/route"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/route"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 )
 
 //go:generate go test -run TestRoutesAreDocumented . -update

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/internal/usage"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 

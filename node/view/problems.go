@@ -1,7 +1,7 @@
 package view
 
 import (
-	"github.com/isonomia-mesh/isonomia/internal/hint"
+	"github.com/isonomia-mesh/isonomia/internal/text/hint"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"

@@ -18,7 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
-	"github.com/isonomia-mesh/isonomia/internal/volumes"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 )
 
 const asidePrefix = "cut-off-"

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/internal/volumes"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 )
 
 func TestResetFollowsNoLink(t *testing.T) {

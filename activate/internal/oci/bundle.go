@@ -13,7 +13,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/ownthread"
+	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
 // bundles is in memory: a configuration has the environment, with secrets.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
 // launcherScript runs the scripts whose paths it reads. Its input ends when the keeper dies; then it kills the containers.

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
-	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 

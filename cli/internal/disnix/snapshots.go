@@ -20,7 +20,7 @@ import (
 
 	"github.com/ulikunitz/xz"
 
-	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 

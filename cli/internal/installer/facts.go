@@ -18,7 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/provision"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
-	"github.com/isonomia-mesh/isonomia/internal/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node"
 	"github.com/isonomia-mesh/isonomia/node/trust"

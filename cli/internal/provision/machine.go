@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
 //go:embed survey.sh

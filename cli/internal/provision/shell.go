@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/words"
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
-	"github.com/isonomia-mesh/isonomia/internal/remote"
-	"github.com/isonomia-mesh/isonomia/internal/remote/remotetest"
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
 )
 
 type env map[string]string

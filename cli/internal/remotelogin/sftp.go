@@ -16,8 +16,8 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
-	"github.com/isonomia-mesh/isonomia/internal/remote"
-	"github.com/isonomia-mesh/isonomia/internal/textfile"
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
 // readSFTP takes no key from ~/.ssh unasked: the cluster would keep a person's own key.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
 const copySource = "cp -a . $out"

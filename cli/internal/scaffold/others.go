@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
 // process is a line of a Procfile.

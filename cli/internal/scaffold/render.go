@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
-	"github.com/isonomia-mesh/isonomia/internal/shellword"
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
-	"github.com/isonomia-mesh/isonomia/internal/unixnet"
+	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 )
 
 // FindAgent finds the process that listens on socket. An agent that is still joining has only its lock.

@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"os"
+	"syscall"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/splice"
+)
+
+// Kept is what the keeper's next program needs to take a Set over. Flows begin anew, and containers repeat unanswered SYNs.
+type Kept struct {
+	Gateways []keptGateway        `json:"gateways,omitempty"`
+	Pairs    [][2]splice.KeptSide `json:"pairs,omitempty"`
+}
+
+type keptGateway struct {
+	Owner
+	Files map[string]int `json:"files"`
+}
+
+// Descriptors returns all descriptors in k; 0 stands for none.
+func (k Kept) Descriptors() (all []int) {
+	for _, g := range k.Gateways {
+		for _, fd := range g.Files {
+			all = append(all, fd)
+		}
+	}
+	for _, pair := range k.Pairs {
+		for _, side := range pair {
+			all = append(all, side.Socket, side.Pipe[0], side.Pipe[1])
+		}
+	}
+	return all
+}
+
+// Freeze pauses all TCP until thaw is called. busy says why an exec would now lose a connection.
+func (s *Set) Freeze() (busy string, thaw func()) {
+	s.arriving.Lock()
+	if s.handshakes.Load() > 0 {
+		return "a container is connecting", s.arriving.Unlock
+	}
+	resume := s.pool.Freeze()
+	return "", func() { resume(); s.arriving.Unlock() }
+}
+
+// Keep describes a frozen Set. inherit duplicates a descriptor so that it survives an exec.
+func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
+	k.Pairs, err = s.pool.Keep(inherit)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range s.byStart {
+		files := map[string]int{}
+		for name, c := range map[string]syscall.Conn{"inner": g.inner, "outer": g.outer, "steering": g.steering, "tcp": g.tcp, "udp": g.udp, "raw": g.raw} {
+			err = cmp.Or(err, control(c, func(fd int) (err error) { files[name], err = inherit(fd); return err }))
+		}
+		k.Gateways = append(k.Gateways, keptGateway{g.Owner, files})
+	}
+	return k, err
+}
+
+// Adopt takes over what Keep described.
+func (s *Set) Adopt(k Kept) (failed error) {
+	for _, pair := range k.Pairs {
+		failed = cmp.Or(failed, s.pool.Adopt(context.Background(), pair))
+	}
+	for _, kept := range k.Gateways {
+		_, err := s.add(kept.Owner, kept.restore)
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+func (k keptGateway) restore(g *Gateway) error {
+	files := map[string]*os.File{}
+	for name, fd := range k.Files {
+		files[name] = os.NewFile(uintptr(fd), name)
+	}
+	g.inner, g.outer, g.steering = files["inner"], files["outer"], files["steering"]
+	tcp, tcpErr := net.FileListener(files["tcp"])
+	udp, udpErr := net.FilePacketConn(files["udp"])
+	raw, rawErr := net.FilePacketConn(files["raw"])
+	g.tcp, _ = tcp.(*net.TCPListener)
+	g.udp, _ = udp.(*net.UDPConn)
+	g.raw, _ = raw.(*net.IPConn)
+	return errors.Join(tcpErr, udpErr, rawErr, files["tcp"].Close(), files["udp"].Close(), files["raw"].Close())
+}

@@ -1,0 +1,250 @@
+package remote
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
+)
+
+// Scheme is the kind of a remote.
+type Scheme string
+
+const (
+	S3        Scheme = "s3"
+	SFTP      Scheme = "sftp"
+	Directory Scheme = "file"
+)
+
+// Addressing says where an S3 request names its bucket. The values are those of the parameter path-style.
+type Addressing string
+
+const (
+	AutoStyle Addressing = "" // in the host name for the providers that want it there, else in the path
+	PathStyle Addressing = "true"
+	HostStyle Addressing = "false"
+)
+
+const (
+	maxURL   = 2048
+	urlForms = "write s3://BUCKET/PREFIX?endpoint=https://HOST, sftp://USER@HOST/PATH or file:///PATH"
+	homeDir  = "/~"
+)
+
+// URL says where a remote is. It holds no secret. ParseURL reads what String writes.
+type URL struct {
+	Scheme Scheme
+	// Path is a directory's absolute path, or the prefix in a bucket without outer slashes. On an SFTP server a
+	// relative path starts at the user's home.
+	Path string
+
+	// SFTP.
+	User string
+	Host string // HOST or HOST:PORT
+
+	// S3.
+	Bucket     string
+	Endpoint   string // http(s)://HOST[:PORT]; "": AWS
+	Region     string // "": ask the server
+	Addressing Addressing
+}
+
+// errSecretInURL quotes nothing of the URL, and neither does any error that can precede it.
+var errSecretInURL = errors.New("a login does not belong in the URL, which is shown and logged: " +
+	"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, or use --ssh-key-file or --password-file for SFTP (in a path, write @ as %40)")
+
+// ParseURL reads the address of a remote. Its errors never repeat a password.
+func ParseURL(text string) (URL, error) {
+	u, err := parseURL(strings.TrimSpace(text))
+	if err == nil && len(u.String()) > maxURL {
+		err = fmt.Errorf("longer than %d bytes", maxURL)
+	}
+	if err != nil {
+		return URL{}, fmt.Errorf("the remote's URL: %w", err)
+	}
+	return u, nil
+}
+
+func parseURL(text string) (URL, error) {
+	if strings.HasPrefix(text, "/") {
+		text = URL{Scheme: Directory, Path: text}.String()
+	}
+	if hasPassword(text) {
+		return URL{}, errSecretInURL
+	}
+	// restic's form, s3:https://HOST/BUCKET.
+	if strings.HasPrefix(text, "s3:http") {
+		text = "s3+" + text[len("s3:"):]
+	}
+	parsed, err := url.Parse(text)
+	if err != nil || parsed.Opaque != "" || strings.Contains(text, "#") {
+		return URL{}, errors.New("malformed; " + urlForms)
+	}
+	if !printable(parsed.Path+parsed.Host+parsed.User.Username()) || slices.Contains(strings.Split(parsed.Path, "/"), "..") {
+		return URL{}, errors.New(`it must not contain ".." or control characters`)
+	}
+	switch Scheme(parsed.Scheme) {
+	case S3, "s3+http", "s3+https":
+		return parseS3(parsed)
+	case SFTP:
+		return parseSFTP(parsed)
+	case Directory:
+		if parsed.Host != "" && parsed.Host != "localhost" || parsed.User != nil || parsed.RawQuery != "" || len(path.Clean(parsed.Path)) < 2 {
+			return URL{}, errors.New("a directory needs three slashes and an absolute path, and has no parameters: file:///mnt/backup")
+		}
+		return URL{Scheme: Directory, Path: path.Clean(parsed.Path)}, nil
+	}
+	return URL{}, errors.New("unknown kind of remote; " + urlForms)
+}
+
+// hasPassword looks at the text itself: a password with '/', '?' or '#' would be parsed as a port and a path.
+func hasPassword(text string) bool {
+	_, rest, _ := strings.Cut(text, "://")
+	at := strings.LastIndex(rest, "@")
+	return at >= 0 && rest[0] != '/' && strings.Contains(rest[:at], ":")
+}
+
+func printable(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
+}
+
+func validHost(u *url.URL) bool {
+	port, err := strconv.ParseUint(cmp.Or(u.Port(), "1"), 10, 16)
+	isIPv6 := strings.HasPrefix(u.Host, "[") && net.ParseIP(u.Hostname()) != nil
+	return err == nil && port > 0 && !strings.HasSuffix(u.Host, ":") && (isIPv6 || validName(u.Hostname()))
+}
+
+func parseSFTP(parsed *url.URL) (URL, error) {
+	parsed.Host = strings.TrimSuffix(parsed.Host, ":") // HOST:/PATH, as scp has it
+	u := URL{Scheme: SFTP, User: parsed.User.Username(), Host: parsed.Host, Path: path.Clean(parsed.Path)}
+	if !validHost(parsed) || parsed.Path == "" || parsed.RawQuery != "" {
+		return URL{}, errors.New("write sftp://USER@HOST[:PORT]/PATH, or sftp://USER@HOST/~/PATH for a path in the user's home, without parameters")
+	}
+	if rest, ok := strings.CutPrefix(u.Path+"/", homeDir+"/"); ok {
+		u.Path = path.Clean(rest)
+	}
+	return u, nil
+}
+
+func parseS3(parsed *url.URL) (URL, error) {
+	if parsed.User != nil {
+		return URL{}, errSecretInURL
+	}
+	u := URL{Scheme: S3, Bucket: parsed.Host, Path: path.Clean("/" + parsed.Path)[1:]}
+	if err := u.setParameters(parsed.RawQuery); err != nil {
+		return URL{}, err
+	}
+	// Buckets may have dots, so a plain name is a bucket.
+	protocol, explicit := strings.CutPrefix(parsed.Scheme, "s3+")
+	if explicit || parsed.Port() != "" || s3utils.IsValidIP(parsed.Hostname()) || strings.HasSuffix(parsed.Host, ".amazonaws.com") {
+		if u.Endpoint != "" {
+			return URL{}, errors.New("it names two servers; write s3://BUCKET/PREFIX?endpoint=https://HOST")
+		}
+		if !explicit {
+			protocol = defaultProtocol(parsed.Hostname())
+		}
+		var err error
+		if u.Endpoint, err = ParseEndpoint(protocol + "://" + parsed.Host); err != nil {
+			return URL{}, err
+		}
+		u.Bucket, u.Path, _ = strings.Cut(u.Path, "/")
+	}
+	if s3utils.CheckValidBucketName(u.Bucket) != nil || !validName(u.Bucket) || strings.HasSuffix(u.Bucket, ".amazonaws.com") {
+		return URL{}, errors.New("it needs a bucket of 3 to 63 letters, digits, dots and hyphens: s3://BUCKET/PREFIX or s3://HOST:PORT/BUCKET/PREFIX")
+	}
+	return u, nil
+}
+
+func defaultProtocol(host string) string {
+	if hostaddr.IsLoopback(host) {
+		return "http"
+	}
+	return "https"
+}
+
+func (u *URL) setParameters(query string) error {
+	values, err := url.ParseQuery(query)
+	if err != nil {
+		return errors.New("malformed parameters; write ?endpoint=https://HOST&region=REGION")
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if len(values[key]) > 1 {
+			return fmt.Errorf("parameter %.20q is given twice", key)
+		}
+		if err := u.setParameter(key, values.Get(key)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (u *URL) setParameter(key, value string) (err error) {
+	switch strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(key)) {
+	case "endpoint", "endpointurl":
+		u.Endpoint, err = ParseEndpoint(value)
+	case "region":
+		if u.Region = value; !validName(value) || strings.Contains(value, "/") {
+			return errors.New("region must be a name such as eu-central-1")
+		}
+	case "pathstyle", "forcepathstyle", "s3forcepathstyle", "usepathstyle":
+		on, err := strconv.ParseBool(cmp.Or(value, "true"))
+		if err != nil {
+			return errors.New("path-style must be true or false")
+		}
+		u.Addressing = Addressing(strconv.FormatBool(on))
+	case "accesskey", "accesskeyid", "secretkey", "secretaccesskey", "secret", "password":
+		return errSecretInURL
+	default:
+		return fmt.Errorf("unknown parameter %.20q; there are endpoint (http://HOST:PORT for a server without TLS), region and path-style", key)
+	}
+	return err
+}
+
+// ParseEndpoint reads the address of an S3 server for URL.Endpoint. Without a protocol it is https, and http on loopback.
+func ParseEndpoint(text string) (string, error) {
+	if strings.Contains(text, "@") {
+		return "", errSecretInURL
+	}
+	if !strings.Contains(text, "://") {
+		text = defaultProtocol((&url.URL{Host: text}).Hostname()) + "://" + text
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || !validHost(u) || strings.Trim(u.Path, "/")+u.RawQuery+u.Fragment != "" {
+		return "", errors.New("the endpoint must be https://HOST[:PORT] or http://HOST[:PORT], without a path")
+	}
+	return u.Scheme + "://" + u.Host, nil
+}
+
+// String returns the URL in its canonical form.
+func (u URL) String() string {
+	out := url.URL{Scheme: string(u.Scheme), Host: u.Host, Path: u.Path}
+	if u.User != "" {
+		out.User = url.User(u.User)
+	}
+	if u.Scheme == SFTP && !path.IsAbs(u.Path) {
+		out.Path = path.Join(homeDir, u.Path)
+	}
+	if u.Scheme == S3 {
+		var query []string // none of the values needs escaping
+		for _, p := range [][2]string{{"endpoint", u.Endpoint}, {"region", u.Region}, {"path-style", string(u.Addressing)}} {
+			if p[1] != "" {
+				query = append(query, p[0]+"="+p[1])
+			}
+		}
+		out.Host, out.RawQuery = u.Bucket, strings.Join(query, "&")
+	}
+	out.RawPath = strings.ReplaceAll(out.EscapedPath(), "@", "%40") // see hasPassword
+	return out.String()
+}

@@ -1,0 +1,279 @@
+package repository
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+)
+
+const (
+	keySize = 32
+	// keyCopies is above one because nothing can be read without a key file.
+	keyCopies        = 2
+	signatureContext = "isonomia remote 1 keys\n"
+)
+
+// KeyRing has the secret keys of a remote. It encodes as JSON or CBOR.
+type KeyRing struct {
+	Repository string   `json:"repository"` // random; tells this repository from others
+	Keys       [][]byte `json:"keys"`       // the last one encrypts
+}
+
+// NewKeyRing returns the ring of a new repository.
+func NewKeyRing() KeyRing {
+	return KeyRing{Repository: hex.EncodeToString(randomBytes(len(digest{})))}.Rotated()
+}
+
+// Rotated returns the ring with a new key. What is on the remote stays in use.
+func (k KeyRing) Rotated() KeyRing {
+	k.Keys = append(slices.Clone(k.Keys), randomBytes(keySize))
+	return k
+}
+
+// String keeps the keys out of messages.
+func (k KeyRing) String() string { return "(key ring)" }
+
+func (k KeyRing) keySet() (*keySet, error) {
+	badKey := func(key []byte) bool { return len(key) != keySize }
+	if parseDigest(k.Repository).String() != k.Repository || len(k.Keys) == 0 || slices.ContainsFunc(k.Keys, badKey) {
+		return nil, fmt.Errorf("the key ring is %w", ErrDamaged)
+	}
+	set := &keySet{byID: map[digest][]byte{}}
+	for _, key := range k.Keys {
+		set.current = digest(derive(key, nil, "key id"))
+		set.byID[set.current] = key
+	}
+	return set, nil
+}
+
+// Recipient is a recovery key as the cluster knows it. Without a Signer its key files are unsigned.
+type Recipient struct {
+	Recipient string
+	Signer    ed25519.PrivateKey
+}
+
+type keyFile struct {
+	Content   []byte `cbor:"1,keyasint"` // keyContent
+	Signature []byte `cbor:"2,keyasint,omitempty"`
+}
+
+type keyContent struct {
+	Repository string   `cbor:"1,keyasint"`
+	Keys       [][]byte `cbor:"2,keyasint"`
+	Secret     []byte   `cbor:"3,keyasint"`
+	Sequence   uint32   `cbor:"4,keyasint"` // key files before this one
+}
+
+// PublishKeys claims an empty remote, and stores the ring and a secret for each recipient, unless intact copies are
+// there. Call it before each Begin. An unchanged secret must have the same bytes.
+func (r *Repository) PublishKeys(ctx context.Context, to []Recipient, secret []byte) error {
+	if r.opts.ReadOnly {
+		return ErrReadOnly
+	}
+	if len(to) == 0 {
+		return errors.New("there is no recovery key, so nobody could open the backups")
+	}
+	claimed, err := r.claimed(ctx)
+	if err != nil {
+		return err
+	}
+	l, err := list(ctx, r.remote, keysDir)
+	if err != nil {
+		return err
+	}
+	for _, recipient := range to {
+		if err := r.publish(ctx, l.keys, recipient, secret); err != nil {
+			return fmt.Errorf("store the keys: %w", err)
+		}
+	}
+	if claimed {
+		return nil
+	}
+	return r.remote.Put(ctx, versionName(r.ring.Repository), fmt.Appendf(nil, "isonomia remote %d\n", formatVersion))
+}
+
+// publish recognises its files by their names, because the writer cannot decrypt them. The tag covers the file's hash,
+// so nobody without the ring can make a file pass for one of them.
+func (r *Repository) publish(ctx context.Context, listed []string, to Recipient, secret []byte) error {
+	content := keyContent{Repository: r.ring.Repository, Keys: r.ring.Keys, Secret: secret}
+	subject, err := cbor.Marshal([]any{content, to.Recipient, to.Signer != nil})
+	if err != nil {
+		return err
+	}
+	nameOf := func(hash string) string {
+		return keysDir + digest(derive(subject, []byte(hash), "key file")).String() + "-" + hash
+	}
+	copies := 0
+	for _, name := range listed {
+		if _, hash, _ := strings.Cut(name, "-"); nameOf(hash) != name {
+			continue
+		}
+		if _, err := getWhole(ctx, r.remote, name); err == nil {
+			copies++
+		} else if !isLost(err) {
+			return err
+		}
+	}
+	for content.Sequence = uint32(len(listed)); copies < keyCopies; copies++ {
+		file, err := encryptKeyFile(content, to)
+		if err != nil {
+			return err
+		}
+		if err := r.putVerified(ctx, nameOf(digestOf(file).String()), file); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func encryptKeyFile(content keyContent, to Recipient) ([]byte, error) {
+	recipient, err := age.ParseX25519Recipient(to.Recipient)
+	if err != nil {
+		return nil, err
+	}
+	var file keyFile
+	if file.Content, err = cbor.Marshal(content); err != nil {
+		return nil, err
+	}
+	if to.Signer != nil {
+		file.Signature = ed25519.Sign(to.Signer, append([]byte(signatureContext), file.Content...))
+	}
+	plain, err := appendDocument(nil, file)
+	if err != nil {
+		return nil, err
+	}
+	encrypted, err := age.EncryptReader(bytes.NewReader(plain), recipient)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(encrypted)
+}
+
+func decryptKeyFile(data []byte, identity age.Identity) ([]byte, error) {
+	plain, err := age.Decrypt(bytes.NewReader(data), identity)
+	if _, other := errors.AsType[*age.NoIdentityMatchError](err); other {
+		return nil, ErrWrongKey
+	}
+	if err == nil {
+		data, err = io.ReadAll(plain)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return data, nil
+}
+
+func parseKeyFile(plain []byte, verifier ed25519.PublicKey) (content keyContent, signed bool, err error) {
+	var file keyFile
+	if err := parseDocument(plain, &file); err != nil {
+		return content, false, err
+	}
+	if err := decoder().Unmarshal(file.Content, &content); err != nil {
+		return content, false, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	_, err = KeyRing{content.Repository, content.Keys}.keySet()
+	signed = len(verifier) == ed25519.PublicKeySize && ed25519.Verify(verifier, append([]byte(signatureContext), file.Content...), file.Signature)
+	return content, signed, err
+}
+
+// Unlocked is what a recovery key finds on a remote.
+type Unlocked struct {
+	Ring    KeyRing
+	Secrets [][]byte // all that were published, newest first
+	Signed  bool
+}
+
+// Unlock finds the key ring. verifier is the public half of the recovery key's Signer. Anybody can encrypt to a
+// recovery key, so unsigned key files count only if they continue the signed ring, or there is none and they are allowed.
+func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifier ed25519.PublicKey, allowUnsigned bool) (Unlocked, error) {
+	claims, err := list(ctx, rem, versionDir)
+	if err != nil {
+		return Unlocked{}, err
+	}
+	l, err := list(ctx, rem, keysDir)
+	if err != nil {
+		return Unlocked{}, err
+	}
+	bySigned := map[bool][]keyContent{}
+	var wrongKey, damage error
+	for _, name := range l.keys {
+		switch content, signed, err := readKeyFile(ctx, rem, name, identity, verifier); {
+		case err == nil:
+			bySigned[signed] = append(bySigned[signed], content)
+		case errors.Is(err, ErrWrongKey):
+			wrongKey = err
+		case isLost(err):
+			damage = naming(name, err)
+		default:
+			return Unlocked{}, err
+		}
+	}
+	switch signed, unsigned := bySigned[true], bySigned[false]; {
+	case len(signed) > 0:
+		ring := mergeKeyFiles(signed, claims, true).Ring
+		unsigned = slices.DeleteFunc(unsigned, func(file keyContent) bool { return !file.continues(ring) })
+		return mergeKeyFiles(slices.Concat(signed, unsigned), claims, true), nil
+	case allowUnsigned && len(unsigned) > 0:
+		return mergeKeyFiles(unsigned, claims, false), nil
+	case len(bySigned) > 0:
+		return Unlocked{}, ErrUnsigned
+	}
+	absent := ErrEmpty
+	for repository := range claims.versions {
+		if _, err := claims.claimedBy(repository, false); err != nil {
+			return Unlocked{}, err
+		}
+		absent = fmt.Errorf("the remote is %w: %s is empty", ErrDamaged, keysDir)
+	}
+	return Unlocked{}, cmp.Or(errors.Join(wrongKey, damage), absent)
+}
+
+// continues reports whether the file adds keys to a ring. Its writer then knew the ring, and so could write backups anyway.
+func (c keyContent) continues(ring KeyRing) bool {
+	n := len(ring.Keys)
+	return c.Repository == ring.Repository && len(c.Keys) > n && slices.EqualFunc(c.Keys[:n], ring.Keys, bytes.Equal)
+}
+
+func readKeyFile(ctx context.Context, rem remote.Store, name string, identity age.Identity, verifier ed25519.PublicKey) (keyContent, bool, error) {
+	data, err := getWhole(ctx, rem, name)
+	if err == nil {
+		data, err = decryptKeyFile(data, identity)
+	}
+	if err != nil {
+		return keyContent{}, false, err
+	}
+	return parseKeyFile(data, verifier)
+}
+
+// mergeKeyFiles keeps every key and secret, so that a late file of a deposed writer hides nothing.
+func mergeKeyFiles(files []keyContent, claims *listing, signed bool) Unlocked {
+	slices.SortStableFunc(files, func(a, b keyContent) int {
+		return cmp.Or(len(claims.versions[b.Repository])-len(claims.versions[a.Repository]), len(b.Keys)-len(a.Keys), cmp.Compare(b.Sequence, a.Sequence))
+	})
+	out := Unlocked{Ring: KeyRing{Repository: files[0].Repository}, Signed: signed}
+	keys, secrets := set[string]{}, set[string]{}
+	for _, file := range files {
+		for _, key := range slices.Backward(file.Keys) {
+			if keys.add(string(key)) {
+				out.Ring.Keys = append(out.Ring.Keys, key)
+			}
+		}
+		if secrets.add(string(file.Secret)) {
+			out.Secrets = append(out.Secrets, file.Secret)
+		}
+	}
+	slices.Reverse(out.Ring.Keys)
+	return out
+}

@@ -1,0 +1,193 @@
+package repository
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/zeebo/blake3"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+)
+
+const (
+	formatVersion = 1
+
+	backupsDir = "backups/"
+	indexDir   = "index/"
+	keysDir    = "keys/"
+	locksDir   = "locks/"
+	marksDir   = "marks/"
+	packsDir   = "packs/"
+	versionDir = "version/"
+
+	timeLayout = "20060102T150405Z"
+	idDigits   = 16 // of a backup's ID
+)
+
+// digest is the first half of an object's BLAKE3 hash.
+type digest [16]byte
+
+func digestOf(data []byte) digest {
+	sum := blake3.Sum256(data)
+	return digest(sum[:])
+}
+
+func (d digest) String() string           { return hex.EncodeToString(d[:]) }
+func (d digest) compare(other digest) int { return bytes.Compare(d[:], other[:]) }
+
+// parseDigest returns zero for bad text.
+func parseDigest(text string) (d digest) {
+	if raw, err := hex.DecodeString(text); err == nil && len(raw) == len(d) {
+		d = digest(raw)
+	}
+	return d
+}
+
+func packName(d digest) string { return packsDir + d.String() }
+
+func versionName(repository string) string {
+	return fmt.Sprintf("%s%d-%s", versionDir, formatVersion, repository)
+}
+
+// markReason says why a pack must not be used again.
+type markReason string
+
+const (
+	markUnused  markReason = "unused"
+	markDamaged markReason = "damaged"
+)
+
+// mark is all in its object's name, so that it cannot be damaged, and a listing shows it.
+type mark struct {
+	pack   digest
+	time   time.Time
+	reason markReason
+}
+
+func (m mark) name() string {
+	return fmt.Sprintf("%s%s-%s-%s", marksDir, m.pack, m.time.UTC().Format(timeLayout), m.reason)
+}
+
+// indexRef names an index. Its generation is above that of each index that it replaces.
+type indexRef struct {
+	generation uint32
+	digest     digest
+}
+
+func (x indexRef) name() string { return fmt.Sprintf("%s%010d-%s", indexDir, x.generation, x.digest) }
+
+// listing is what the names on a remote tell.
+type listing struct {
+	versions map[string][]uint32 // by repository
+	keys     []string
+	receipts []string
+	backups  []BackupRef // newest first
+	indexes  []indexRef  // newest first
+	packs    map[digest]int64
+	marks    map[digest][]mark
+	written  map[string]time.Time // of backups and indexes
+	bytes    int64
+}
+
+func list(ctx context.Context, rem remote.Store, prefix string) (*listing, error) {
+	objects, err := rem.List(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+	return parseListing(objects), nil
+}
+
+func parseListing(objects []remote.Object) *listing {
+	l := &listing{versions: map[string][]uint32{}, packs: map[digest]int64{}, marks: map[digest][]mark{}, written: map[string]time.Time{}}
+	for _, o := range objects {
+		l.add(o)
+		l.bytes += o.Size
+	}
+	slices.SortFunc(l.backups, newestFirst)
+	slices.SortStableFunc(l.indexes, func(a, b indexRef) int { return cmp.Compare(b.generation, a.generation) })
+	return l
+}
+
+// add takes an object only if its parsed name prints as it was. Everything else is somebody else's.
+func (l *listing) add(o remote.Object) {
+	dir, base := path.Split(o.Name)
+	var fields [3]string
+	copy(fields[:], strings.Split(base, "-"))
+	number, _ := strconv.ParseUint(fields[0], 10, 32)
+	first, second := parseDigest(fields[0]), parseDigest(fields[1])
+	switch dir {
+	case packsDir:
+		if packName(first) == o.Name {
+			l.packs[first] = o.Size
+		}
+	case marksDir:
+		at, _ := time.Parse(timeLayout, fields[1])
+		if m := (mark{first, at, markReason(fields[2])}); m.name() == o.Name {
+			l.marks[first] = append(l.marks[first], m)
+		}
+	case backupsDir:
+		if ref, ok := parseBackupName(o.Name); ok {
+			l.backups, l.written[o.Name] = append(l.backups, ref), o.Modified
+		}
+	case indexDir:
+		if x := (indexRef{uint32(number), second}); x.name() == o.Name {
+			l.indexes, l.written[o.Name] = append(l.indexes, x), o.Modified
+		}
+	case keysDir:
+		if base == first.String()+"-"+second.String() {
+			l.keys = append(l.keys, o.Name)
+		}
+	case locksDir:
+		if base == first.String() {
+			l.receipts = append(l.receipts, o.Name)
+		}
+	case versionDir:
+		if base == fmt.Sprintf("%d-%s", number, second) {
+			l.versions[fields[1]] = append(l.versions[fields[1]], uint32(number))
+		}
+	}
+}
+
+func parseBackupName(name string) (BackupRef, bool) {
+	var fields [3]string
+	copy(fields[:], strings.Split(strings.TrimPrefix(name, backupsDir), "-"))
+	sequence, _ := strconv.ParseUint(fields[0], 10, 32)
+	at, _ := time.Parse(timeLayout, fields[1])
+	id, _ := hex.DecodeString(fields[2])
+	ref := BackupRef{ID: hex.EncodeToString(id), Sequence: uint32(sequence), Time: at}
+	return ref, len(ref.ID) == idDigits && ref.name() == name
+}
+
+// claimedBy reports whether the repository has its version object. A newer version beside it stops only writers.
+func (l *listing) claimedBy(repository string, readOnly bool) (bool, error) {
+	versions := l.versions[repository]
+	switch known := slices.Contains(versions, formatVersion); {
+	case len(l.versions) == 0:
+		return false, nil
+	case len(versions) == 0:
+		return false, ErrForeign
+	case known && (readOnly || slices.Max(versions) == formatVersion):
+		return true, nil
+	}
+	return false, fmt.Errorf("the remote has format %d: %w", slices.Max(versions), ErrFormat)
+}
+
+func (l *listing) hasPack(d digest) bool {
+	_, ok := l.packs[d]
+	return ok
+}
+
+func (l *listing) marked(d digest, reason markReason) bool {
+	return slices.ContainsFunc(l.marks[d], func(m mark) bool { return m.reason == reason })
+}
+
+// successor does not wrap around, whatever names others have put on the remote.
+func successor(n uint32) uint32 { return max(n, n+1) }

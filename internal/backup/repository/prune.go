@@ -1,0 +1,270 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+)
+
+// PruneResult says what a Prune has done, also if it failed.
+type PruneResult struct {
+	Dropped         int         // backups
+	Marked, Deleted int         // packs
+	Copied, Freed   int64       // bytes of packs
+	Stored          int64       // bytes on the remote at the end
+	Broken          []BackupRef // kept backups that lack objects, newest first
+}
+
+// Prune deletes the backups in drop and keeps all others. It marks the packs that are no longer needed, and deletes
+// those that were marked a grace time ago. It reads every kept record and node, so run it about daily.
+//
+// A backup that is locked stays listed, and must be dropped again. Prune deletes nothing if a kept record is
+// unreadable, if the listing is incomplete, or if no whole backup would remain.
+func (r *Repository) Prune(ctx context.Context, drop []BackupRef) (PruneResult, error) {
+	p := &pruning{r: r, dropped: set[BackupRef]{}}
+	if err := p.decide(ctx, drop); err != nil {
+		return p.result, fmt.Errorf("nothing was pruned: %w", err)
+	}
+	if err := p.deleteRecords(ctx); err != nil {
+		return p.result, err
+	}
+	if p.result.Dropped < len(p.drop) && r.opts.Lock == 0 { // locked for an unknown time, so they count as kept
+		if err := p.decide(ctx, nil); err != nil {
+			return p.result, err
+		}
+	}
+	// Deleting comes before writing, because the remote may be full.
+	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarks, p.markUnused, p.repackAll, p.compactIndexes} {
+		if err := step(ctx); err != nil {
+			return p.result, err
+		}
+	}
+	return p.result, nil
+}
+
+// pruning is one run of Prune.
+type pruning struct {
+	prunePlan
+	r       *Repository
+	earlier *listing // before that of the view
+	drop    []BackupRef
+	written []*pack
+
+	mu      sync.Mutex // guards what follows during parallel requests
+	dropped set[BackupRef]
+	result  PruneResult
+}
+
+func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
+	// A listing is not atomic. Only three of them order the marks before the records, and those before their packs.
+	first, err := p.r.viewForWriting(ctx)
+	if err != nil {
+		return err
+	}
+	second, err := p.r.viewForWriting(ctx)
+	if err != nil {
+		return err
+	}
+	v, err := p.r.viewForWriting(ctx)
+	if err != nil {
+		return err
+	}
+	p.earlier = first.listed
+	p.prunePlan = prunePlan{view: v, now: p.r.opts.Now(), grace: p.r.opts.Grace,
+		due: set[digest]{}, remove: map[digest]set[*pack]{}, needed: set[digest]{}, broken: set[BackupRef]{}}
+	for d, marks := range first.listed.marks {
+		if age := p.now.Sub(marks[0].time).Abs(); age >= max(p.grace, PutLock(p.r.opts.Lock)) && len(v.listed.marks[d]) > 0 {
+			p.due[d] = true
+		}
+	}
+	if err := v.incomplete(); err != nil {
+		return err
+	}
+	unlisted, err := p.findUnlisted(ctx, first, second)
+	if err != nil {
+		return err
+	}
+	if hidden := without(unlisted, v.listed.backups); len(hidden) > 0 {
+		return fmt.Errorf("%w: it lacks %s", ErrListing, hidden[0].name())
+	}
+	kept := without(second.listed.backups, drop)
+	p.drop = without(second.listed.backups, kept)
+	return p.planFor(ctx, append(kept, unlisted...))
+}
+
+// findUnlisted returns the backups that the first view knows, and that exist although the second does not list them.
+func (p *pruning) findUnlisted(ctx context.Context, first, second *view) (unlisted []BackupRef, err error) {
+	known := first.indexedBackups()
+	for _, ref := range first.listed.backups {
+		known[ref] = true
+	}
+	doubtful := without(slices.Collect(maps.Keys(known)), second.listed.backups)
+	err = inParallel(ctx, parallelRequests, doubtful, func(ctx context.Context, _ int, ref BackupRef) error {
+		_, err := p.r.remote.Get(ctx, ref.name(), 0, 1)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if errors.Is(err, remote.ErrNotFound) {
+			p.dropped[ref] = true
+			return nil
+		}
+		unlisted = append(unlisted, ref)
+		return err
+	})
+	return unlisted, err
+}
+
+func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
+	all, unreadable, err := p.r.readUsers(ctx, kept)
+	if err != nil {
+		return err
+	}
+	for _, ref := range kept {
+		if err := unreadable[ref]; errors.Is(err, ErrDamaged) {
+			return fmt.Errorf("%w; delete that object from the remote to give up this backup", err)
+		} else if err != nil {
+			return err
+		}
+		if ref.Time.After(p.newest) {
+			p.newest = ref.Time
+		}
+	}
+	for scope := range p.view.catalogs {
+		if all[scope] == nil {
+			all[scope] = nil // nothing of it is kept
+		}
+	}
+	for scope, roots := range all {
+		u, err := p.r.findUsage(ctx, p.view, scope, roots)
+		if err != nil {
+			return err
+		}
+		p.addScope(scope, u)
+	}
+	p.addUnreadable()
+	p.result.Broken = slices.SortedFunc(maps.Keys(p.broken), newestFirst)
+	if len(p.broken) == len(kept) && len(p.drop) > 0 {
+		p.r.markSuspects(ctx, p.view.listed)
+		return errors.New("no whole backup would remain; make a new one first")
+	}
+	return nil
+}
+
+// deleteRecords leaves a locked record for later. Its packs outlast it, because a mark is due only after a whole lock.
+func (p *pruning) deleteRecords(ctx context.Context) error {
+	return inParallel(ctx, parallelRequests, p.drop, func(ctx context.Context, _ int, ref BackupRef) error {
+		deleted, err := p.r.deleteUnlessLocked(ctx, ref.name(), p.view.listed.written[ref.name()])
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if deleted {
+			p.dropped[ref] = true
+			p.result.Dropped++
+		}
+		return err
+	})
+}
+
+// deletePacks first reads the packs that it relies on, so that it never deletes the last good copy of an object.
+func (p *pruning) deletePacks(ctx context.Context) error {
+	verdicts := map[*pack]error{}
+	for d, replacements := range p.remove {
+		for other := range replacements {
+			if _, verified := verdicts[other]; !verified {
+				verdicts[other] = p.r.verifyPack(ctx, other)
+			}
+			if err := verdicts[other]; isUnreadable(err) {
+				delete(p.remove, d)
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+	return inParallel(ctx, parallelRequests, slices.Collect(maps.Keys(p.remove)), func(ctx context.Context, _ int, d digest) error {
+		deleted, err := p.r.deleteUnlessLocked(ctx, packName(d), time.Time{})
+		if deleted {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.result.Deleted++
+			p.result.Freed += p.view.listed.packs[d]
+		}
+		return err
+	})
+}
+
+// deleteMarks takes only the marks of packs that an earlier Prune deleted. So no listing shows a pack without its mark.
+func (p *pruning) deleteMarks(ctx context.Context) error {
+	var marks []mark
+	for d := range p.due {
+		if !p.earlier.hasPack(d) && !p.view.listed.hasPack(d) {
+			marks = append(marks, p.view.listed.marks[d]...)
+		}
+	}
+	return inParallel(ctx, parallelRequests, marks, func(ctx context.Context, _ int, m mark) error {
+		_, err := p.r.deleteUnlessLocked(ctx, m.name(), m.time)
+		return err
+	})
+}
+
+func (p *pruning) markUnused(ctx context.Context) error { return p.markPacks(ctx, p.mark) }
+
+func (p *pruning) markPacks(ctx context.Context, packs []*pack) error {
+	err := inParallel(ctx, parallelRequests, packs, func(ctx context.Context, _ int, old *pack) error {
+		return p.r.putMark(ctx, old.digest, markUnused)
+	})
+	if err == nil {
+		p.result.Marked += len(packs)
+	}
+	return err
+}
+
+// repackAll leaves an object that proves unreadable where it is. Its pack is then marked, but not deleted.
+func (p *pruning) repackAll(ctx context.Context) error {
+	w := p.r.newPacker(ctx, p.view)
+	defer w.close()
+	for _, job := range p.repack {
+		_, err := p.r.read(ctx, p.view, job.scope, job.objects, func(o object) error {
+			from, _ := p.view.best(job.scope, o.key)
+			_, err := w.add(ctx, job.scope, o, from.created)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if p.written, err = w.flush(ctx); err != nil {
+			return err
+		}
+		p.result.Copied = w.uploaded.Load()
+		if err := p.markPacks(ctx, job.packs); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *pruning) compactIndexes(ctx context.Context) error {
+	v, err := p.r.viewForWriting(ctx, p.written...)
+	if err != nil {
+		return err
+	}
+	if x := v.compactedIndex(p.needed, p.dropped); x != nil {
+		if err := p.r.putIndex(ctx, v, x); err != nil {
+			return err
+		}
+		if v, err = p.r.viewForWriting(ctx); err != nil { // reads it back
+			return err
+		}
+	}
+	useless := slices.Clone(v.replaced)
+	for _, ref := range v.listed.indexes {
+		if errors.Is(v.unreadable[ref.name()], ErrDamaged) {
+			useless = append(useless, ref)
+		}
+	}
+	p.result.Stored = v.listed.bytes
+	return p.r.deleteIndexes(ctx, v, useless)
+}

@@ -1,0 +1,227 @@
+package rootfs
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/image/layer"
+	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
+)
+
+const maxPasswd = 1 << 20
+
+// ErrUnusable means that another try to unpack an image would fail too.
+var ErrUnusable = errors.New("it cannot be used")
+
+// Objects has the packages: see snapshotstore.Store.
+type Objects interface {
+	PackageFS(ctx context.Context, root tree.ID) (fs.FS, error)
+	Materialise(ctx context.Context, root tree.ID, dest string) error
+}
+
+// Store unpacks packages into Dir, and each layer of their images once.
+type Store struct {
+	Dir     string
+	Objects Objects
+
+	unlisted sync.RWMutex // shared while a layer may be in no list yet
+	making   locks.ByName // by layer
+}
+
+// Unpack lays a package out, whole or not at all. owners matters only for an image with layers; another call adds the
+// other form. Calls for one package must not overlap.
+func (s *Store) Unpack(ctx context.Context, id tree.ID, owners Owners) error {
+	dir := filepath.Join(s.Dir, id.String())
+	if _, err := readList(dir, owners); err == nil {
+		return nil
+	}
+	pkg, err := s.Objects.PackageFS(ctx, id)
+	if err != nil {
+		return err
+	}
+	if _, err := fs.Stat(pkg, layer.Dir); errors.Is(err, fs.ErrNotExist) {
+		return s.Objects.Materialise(ctx, id, dir)
+	}
+	if err := s.unpackImage(pkg, dir, owners); err != nil {
+		return fmt.Errorf("unpack the image: %w", err)
+	}
+	return nil
+}
+
+func (s *Store) unpackImage(pkg fs.FS, dir string, owners Owners) error {
+	if os.Geteuid() != 0 {
+		return fmt.Errorf("%w: the agent must run as root", ErrUnusable)
+	}
+	c, err := layer.ReadConfig(pkg)
+	if err != nil {
+		return err
+	}
+	s.unlisted.RLock()
+	defer s.unlisted.RUnlock()
+	names, err := s.unpackLayers(pkg, c.Layers, owners)
+	if err != nil {
+		return err
+	}
+	passwd, _ := layer.ReadFile(stacked(s.Dir, names), "etc/passwd", maxPasswd) // an image need not have one
+	c.User, c.Home = image.LookupUser(string(passwd), c.RunAs)
+	config, err := json.Marshal(c)
+	if err == nil {
+		err = makeOnce(dir, func(fresh string) error {
+			return durable.WriteFile(filepath.Join(fresh, image.ConfigFile), config, 0o444)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, listPrefix+string(owners)), []byte(strings.Join(names, "\n")), listMode)
+}
+
+// unpackLayers returns the names of an image's directories, the top one first.
+func (s *Store) unpackLayers(pkg fs.FS, digests []string, owners Owners) (names []string, err error) {
+	layers, err := layer.Read(pkg, digests)
+	if err != nil {
+		return nil, err
+	}
+	diffs, err := layer.Stack(layers)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
+	}
+	if err := os.MkdirAll(filepath.Join(s.Dir, layersDir), 0o700); err != nil {
+		return nil, err
+	}
+	open := func(id string) (fs.File, error) {
+		i := slices.IndexFunc(layers, func(l layer.Layer) bool { return l.ID == id })
+		return pkg.Open(path.Join(layer.Dir, layer.Name(digests[i]), layer.DataFile))
+	}
+	for _, diff := range slices.Backward(diffs) {
+		if owners == OneOwner {
+			giveToRoot(diff)
+		}
+		name, err := s.unpackLayer(diff, open)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(names, name) { // overlayfs refuses a directory twice, and the upper one covers the lower
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}
+
+// unpackLayer names a directory by all that is in it, so that no image can pass its files off as those of another.
+func (s *Store) unpackLayer(diff layer.Diff, open func(id string) (fs.File, error)) (string, error) {
+	sum := sha256.New()
+	if err := cbor.NewEncoder(sum).Encode(diff); err != nil {
+		return "", err
+	}
+	name := tree.ID(sum.Sum(nil)).String()
+	defer s.making.Lock(name)()
+	return name, makeOnce(filepath.Join(s.Dir, layersDir, name), func(fresh string) error { return write(fresh, diff, open) })
+}
+
+// giveToRoot converts to OneOwner, with the modes of a flat package: the owner may do everything, and nobody else may write.
+func giveToRoot(diff layer.Diff) {
+	for i := range diff {
+		c := &diff[i]
+		if c.Kind == layer.Directory || c.Mode&0o111 != 0 {
+			c.Mode |= 0o100
+		}
+		c.UID, c.GID, c.Xattrs = 0, 0, nil
+		if c.Kind == layer.File || c.Kind == layer.Directory || c.Kind == layer.Fifo {
+			c.Mode = c.Mode&0o755 | 0o600
+		}
+	}
+}
+
+// unfinished returns the name that a directory has while it is made or removed. snapshotstore.RemoveUnfinished knows it too.
+func unfinished(dir string) string {
+	return filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir)+".unfinished")
+}
+
+// makeOnce creates a directory by rename, unless it exists.
+func makeOnce(dir string, fill func(fresh string) error) error {
+	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	fresh := unfinished(dir)
+	err := cmp.Or(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755))
+	if err == nil {
+		err = fill(fresh)
+	}
+	if err == nil {
+		err = os.Rename(fresh, dir)
+	}
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(fresh))
+	}
+	return durable.SyncDir(filepath.Dir(dir))
+}
+
+// Unused returns the directories of the layers that no package has, but for those in without.
+func (s *Store) Unused(without ...string) ([]string, error) {
+	layers, err := os.ReadDir(filepath.Join(s.Dir, layersDir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	pkgs, listErr := os.ReadDir(s.Dir)
+	if err = cmp.Or(err, listErr); err != nil {
+		return nil, err
+	}
+	for _, pkg := range pkgs {
+		if !pkg.IsDir() || slices.Contains(without, pkg.Name()) {
+			continue
+		}
+		for _, owners := range []Owners{ImageOwners, OneOwner} {
+			used, err := readList(filepath.Join(s.Dir, pkg.Name()), owners)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
+			layers = slices.DeleteFunc(layers, func(l fs.DirEntry) bool { return slices.Contains(used, l.Name()) })
+		}
+	}
+	var dirs []string
+	for _, l := range layers {
+		dirs = append(dirs, filepath.Join(s.Dir, layersDir, l.Name()))
+	}
+	return dirs, nil
+}
+
+// Collect removes the unused layers, and what a killed agent left of others. While an image is unpacked it does nothing.
+func (s *Store) Collect() error {
+	if !s.unlisted.TryLock() { // a waiting writer would hold up all other images
+		return nil
+	}
+	defer s.unlisted.Unlock()
+	dirs, err := s.Unused()
+	for _, dir := range dirs {
+		err = errors.Join(err, remove(dir))
+	}
+	return err
+}
+
+// remove takes a layer's name away first, so that no image ever finds a part of it.
+func remove(dir string) error {
+	if !strings.HasPrefix(filepath.Base(dir), ".") {
+		if err := cmp.Or(os.Rename(dir, unfinished(dir)), durable.SyncDir(filepath.Dir(dir))); err != nil {
+			return err
+		}
+		dir = unfinished(dir)
+	}
+	return os.RemoveAll(dir)
+}

@@ -1,0 +1,181 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/secrets"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// retryFor is how long a call to a remote is retried. After that the task fails, shows as a problem, and is repeated.
+const retryFor = 15 * time.Second
+
+// Reader reads the backups on a remote. Close it.
+type Reader struct {
+	// ManagersKeys open the secrets and the keys of snapshots in a backup's State.
+	ManagersKeys [][]byte
+	// Unsigned says that nothing proves who wrote the backups.
+	Unsigned bool
+
+	url   remote.URL
+	creds credentials
+	store remote.Store
+	repo  *repository.Repository
+}
+
+// Open opens one of the cluster's remotes. managers are the result of trust.Upkeep.ManagersKeys.
+func Open(ctx context.Context, cfg state.RemoteConfig, managers [][]byte) (*Reader, error) {
+	r, err := dial(ctx, cfg, managers, remote.Options{})
+	if err != nil {
+		return nil, err
+	}
+	if r.repo, err = repository.Open(ctx, r.store, r.creds.Ring, repositoryOptions(cfg)); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+func repositoryOptions(cfg state.RemoteConfig) repository.Options {
+	return repository.Options{ReadOnly: !cfg.Writable(), Lock: cfg.Lock}
+}
+
+// dial returns a Reader without its repository.
+func dial(ctx context.Context, cfg state.RemoteConfig, managers [][]byte, opts remote.Options) (r *Reader, err error) {
+	r = &Reader{}
+	if r.creds, err = openCredentials(cfg, managers); err != nil {
+		return nil, err
+	}
+	if r.url, err = remote.ParseURL(cfg.URL); err != nil {
+		return nil, err
+	}
+	r.ManagersKeys = joinKeys(managers, r.creds.Inherited)
+	opts.ReadOnly, opts.Lock, opts.UploadRate, opts.RetryFor = !cfg.Writable(), repository.PutLock(cfg.Lock), cfg.Rate, retryFor
+	r.store, err = remote.Open(ctx, r.url, r.creds.Login, opts)
+	return r, err
+}
+
+// Unlock opens any remote with a recovery key, and never writes to it.
+func Unlock(ctx context.Context, url remote.URL, login remote.Login, key trust.RecoveryKey, allowUnsigned bool) (*Reader, error) {
+	return UnlockAsOf(ctx, url, login, key, allowUnsigned, time.Time{})
+}
+
+// UnlockAsOf is Unlock without the objects that reached the remote after a time, unless that is zero.
+func UnlockAsOf(ctx context.Context, url remote.URL, login remote.Login, key trust.RecoveryKey, allowUnsigned bool, asOf time.Time) (*Reader, error) {
+	store, err := remote.Open(ctx, url, login, remote.Options{ReadOnly: true, RetryFor: retryFor})
+	if err != nil {
+		return nil, err
+	}
+	if !asOf.IsZero() {
+		store = repository.AsOf(store, asOf)
+	}
+	found, err := repository.Unlock(ctx, store, key.Identity, key.Signer.Public().(ed25519.PublicKey), allowUnsigned)
+	if err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	r := &Reader{url: url, store: store, Unsigned: !found.Signed}
+	for _, secret := range found.Secrets {
+		r.ManagersKeys = joinKeys(r.ManagersKeys, slices.Collect(slices.Chunk(secret, managersKeySize)))
+	}
+	r.creds = credentials{Login: login, Ring: found.Ring, Inherited: r.ManagersKeys}
+	if r.repo, err = repository.Open(ctx, store, found.Ring, repository.Options{ReadOnly: true}); err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	return r, nil
+}
+
+// Close releases the connections.
+func (r *Reader) Close() error { return r.store.Close() }
+
+// Backups lists the backups, the newest first, without reading them.
+func (r *Reader) Backups(ctx context.Context) ([]repository.BackupRef, error) {
+	return r.repo.Backups(ctx)
+}
+
+// Backup reads what one backup holds.
+func (r *Reader) Backup(ctx context.Context, ref repository.BackupRef) (Backup, error) {
+	record, err := r.repo.Backup(ctx, ref)
+	if err != nil {
+		return Backup{}, err
+	}
+	return parseBackup(record)
+}
+
+// Newest returns the newest readable backup, and why each newer one was skipped.
+func (r *Reader) Newest(ctx context.Context) (b Backup, skipped []error, err error) {
+	record, skipped, err := r.repo.Newest(ctx)
+	if err == nil {
+		b, err = parseBackup(record)
+	}
+	return b, skipped, err
+}
+
+// State returns the cluster's State at the time of a backup.
+func (r *Reader) State(ctx context.Context, b Backup) (*state.State, error) {
+	checkpoint, err := r.repo.Bytes(ctx, StateScope, b.checkpoint)
+	if err != nil {
+		return nil, fmt.Errorf("read the State in backup %s: %w", b.ID, err)
+	}
+	return codec.ReadState(bytes.NewReader(checkpoint))
+}
+
+// Source provides the objects of a scope.
+func (r *Reader) Source(scope repository.Scope) snapshotstore.Source { return r.repo.Source(scope) }
+
+// SnapshotKeys returns the keys of a component in a backup's State, for snapshotstore.Store.UseStateKeys.
+func (r *Reader) SnapshotKeys(s *state.State, component string) [][32]byte {
+	return secrets.SnapshotKeys(s, r.ManagersKeys, component)
+}
+
+// FetchSnapshot copies a snapshot with its facts into a store that has its keys.
+func (r *Reader) FetchSnapshot(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, opts snapshotstore.FetchOptions) error {
+	scope := ScopeOf(snap.CustodyKey())
+	if err := r.Fetch(ctx, into, scope, snap.ID, opts); err != nil || snap.Facts == "" {
+		return err
+	}
+	return r.Fetch(ctx, into, scope, snap.Facts, snapshotstore.FetchOptions{})
+}
+
+// Fetch copies one tree into a store.
+func (r *Reader) Fetch(ctx context.Context, into *snapshotstore.Store, scope repository.Scope, tree string, opts snapshotstore.FetchOptions) error {
+	root, err := snapshotstore.ParseID(tree)
+	if err != nil {
+		return err
+	}
+	return r.repo.Fetch(ctx, into, scope, root, opts)
+}
+
+// Recovered returns the remotes of a backup's State for a cluster that is made from it, and has the given managers'
+// keys. All are read-only. The one that r reads gets r's address, login and keys, which may be newer.
+func (r *Reader) Recovered(s *state.State, managers [][]byte, now time.Time) (all []state.RemoteConfig, err error) {
+	for name, old := range s.Remotes.All() {
+		cfg := old.RemoteConfig
+		creds, err := openCredentials(cfg, r.ManagersKeys)
+		if err != nil {
+			continue // the original could not use it either
+		}
+		if creds.Ring.Repository == r.creds.Ring.Repository {
+			cfg.URL, creds = r.url.String(), r.creds
+		}
+		creds.Inherited = joinKeys(creds.Inherited, r.ManagersKeys)
+		if cfg.Secret, err = creds.seal(name, managers); err != nil {
+			return nil, err
+		}
+		if cfg.Writable() {
+			cfg.ReadOnly = state.ReadOnlyRecovered
+		}
+		cfg.Since, cfg.Owner, cfg.LoginCA = now, "", ""
+		all = append(all, cfg)
+	}
+	return all, nil
+}

@@ -1,0 +1,268 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+)
+
+const (
+	longestLock = 366 * 24 * time.Hour // nobody can shorten a lock
+	lowestRate  = 1000
+	maxLogin    = 256 << 10
+)
+
+// change is a remote on its way into State.
+type change struct {
+	state.Remote
+	s        *state.State
+	req      api.RemoteRequest
+	url      remote.URL
+	creds    credentials
+	warnings []string
+}
+
+// Named returns a remote, or an error for the person who named it.
+func Named(s *state.State, name string) (state.Remote, error) {
+	r, ok := s.Remotes.Get(name)
+	if !ok {
+		return r, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no remote %.80q", name), Hint: "See isonomia backup remote list."}
+	}
+	return r, nil
+}
+
+// Add probes a remote and adds it.
+func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.RemoteChanged, err error) {
+	s := m.cfg.Replica.State()
+	req.ReadOnly = cmp.Or(req.ReadOnly, new(bool))
+	switch {
+	case s.Version < state.RemotesVersion:
+		return out, &api.Error{Code: api.CodeConflict, Message: "a node of the cluster has a release that does not know remotes", Hint: "Upgrade every node first; isonomia members shows their versions."}
+	case !state.ValidName(req.Name): // it may be a URL with a password
+		return out, &api.Error{Code: api.CodeUsage, Message: "that cannot be the name of a remote", Hint: "Use lower-case letters, digits and hyphens: isonomia backup remote add NAME URL"}
+	case s.Remotes.Has(req.Name):
+		return out, &api.Error{Code: api.CodeConflict, Message: "there is a remote " + req.Name + " already", Hint: "To change it, see isonomia backup remote set --help."}
+	case s.Remotes.Len() >= state.MaxRemotes:
+		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there are %d remotes, the most there may be", state.MaxRemotes)}
+	case *req.ReadOnly != (req.RecoveryKey != ""):
+		return out, &api.Error{Code: api.CodeUsage, Message: "--read-only and --recovery-key-file belong together: the key of the cluster that wrote the backups opens them", Hint: adoptHint(req.Name)}
+	}
+	c := &change{s: s, req: req, creds: credentials{Ring: repository.NewKeyRing()}}
+	c.RemoteConfig = state.RemoteConfig{Name: req.Name, Keep: plan.DefaultBackupKeep, Since: time.Now().UTC(), KeyHolders: plan.KeyHolders(s.Cluster)}
+	return m.store(ctx, c)
+}
+
+func adoptHint(name string) string {
+	return fmt.Sprintf("To read a remote that has backups: isonomia backup remote add %[1]s URL --read-only --recovery-key-file FILE. "+
+		"To take it over afterwards: isonomia backup remote set %[1]s --writable", name)
+}
+
+// Set changes a remote. It contacts the remote only for what could fail there.
+func (m *Manager) Set(ctx context.Context, req api.RemoteRequest) (out api.RemoteChanged, err error) {
+	c := &change{s: m.cfg.Replica.State(), req: req}
+	if c.Remote, err = Named(c.s, req.Name); err != nil {
+		return out, err
+	}
+	managers, err := m.cfg.Keys.ManagersKeys(c.s.Cluster)
+	if err != nil {
+		return out, err
+	}
+	if c.creds, err = openCredentials(c.RemoteConfig, managers); err != nil && req.RecoveryKey == "" {
+		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("remote %s: %v", c.Name, err),
+			Hint: "Give both again with --login and --recovery-key-file FILE, or remove the remote and add another place."}
+	}
+	return m.store(ctx, c)
+}
+
+func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, err error) {
+	if err := cmp.Or(c.readPlace(), c.readLogin(), c.readSettings()); err != nil {
+		return out, &api.Error{Code: api.CodeUsage, Message: err.Error()}
+	}
+	managers, err := m.cfg.Keys.ManagersKeys(c.s.Cluster)
+	if err == nil && c.takesOver() {
+		_, err = m.cfg.Keys.RecoveryRecipients(c.s.Cluster)
+	}
+	if err != nil {
+		return out, err
+	}
+	if err := c.contact(ctx); err != nil {
+		return out, c.explain(err)
+	}
+	if c.Secret, err = c.creds.seal(c.Name, managers); err != nil {
+		return out, err
+	}
+	if out.Index, err = m.propose(ctx, state.SetRemote{Config: c.RemoteConfig, Revision: c.Revision}); err != nil {
+		return out, err
+	}
+	if c.Writable() && c.url.Scheme == remote.Directory && (c.takesOver() || c.req.URL != "") {
+		if others := m.cfg.NotSharing(ctx, c.Name); len(others) > 0 {
+			c.warnings = append(c.warnings, fmt.Sprintf("the managers do not share the directory %s: what the leader writes there is not seen on %s. "+
+				"Backups fail while one of these leads. Mount the same directory on all, or use sftp:// or s3://", c.url.Path, some(others, shownNames, ", ")))
+		}
+	}
+	if c.takesOver() {
+		c.warnings = append(c.warnings, consequences(c.s)...)
+	}
+	out.Remote, out.Warnings = Describe(c.Remote), append([]string{}, c.warnings...)
+	return out, nil
+}
+
+func (c *change) takesOver() bool { return c.req.ReadOnly != nil && !*c.req.ReadOnly }
+
+func (c *change) readPlace() (err error) {
+	if c.url, err = remote.ParseURL(cmp.Or(c.req.URL, c.URL)); err != nil {
+		return err
+	}
+	c.URL = c.url.String()
+	for name, other := range c.s.Remotes.All() {
+		if name != c.Name && other.URL == c.URL {
+			return fmt.Errorf("%s is remote %s already", c.URL, name)
+		}
+	}
+	return nil
+}
+
+func (c *change) readLogin() error {
+	if c.req.Login == nil {
+		return nil
+	}
+	var login remote.Login
+	if len(c.req.Login) > maxLogin || json.Unmarshal(c.req.Login, &login) != nil {
+		return fmt.Errorf("the login must be a JSON object of at most %d KiB", maxLogin>>10)
+	}
+	if before, err := remote.ParseURL(c.s.Remotes.At(c.Name).URL); err == nil && before.Host == c.url.Host && before.Endpoint == c.url.Endpoint {
+		login = login.Replacing(c.creds.Login)
+	}
+	managers := plan.Managers(c.s.Cluster)
+	if c.LoginCA != "" && c.LoginCA != managers && reflect.DeepEqual(login, c.creds.Login) {
+		c.warnings = append(c.warnings, "this is the login that a removed manager knows; it is no longer listed as a problem")
+	}
+	if c.creds.Login, c.LoginCA = login, managers; c.url.Scheme == remote.Directory {
+		c.LoginCA = ""
+	}
+	return nil
+}
+
+func (c *change) readSettings() error {
+	c.Keep, c.Lock, c.Rate = *cmp.Or(c.req.Keep, &c.Keep), *cmp.Or(c.req.Lock, &c.Lock), *cmp.Or(c.req.LimitRate, &c.Rate)
+	if readOnly := c.req.ReadOnly; readOnly != nil {
+		if *readOnly == c.Writable() {
+			c.Since = time.Now().UTC()
+		}
+		if c.ReadOnly = ""; *readOnly {
+			c.ReadOnly = state.ReadOnlyChosen
+		}
+	}
+	switch {
+	case c.Keep <= 0:
+		return errors.New("--keep must be more than 0")
+	case c.Lock < 0 || c.Lock > longestLock:
+		return errors.New("--lock must be between 0 and 366d: nobody can delete a locked object, or shorten its lock")
+	case c.Rate != 0 && c.Rate < lowestRate:
+		return errors.New("--limit-rate must be at least 1kB, or 0 for no limit")
+	case c.req.Lock != nil && c.Lock > 0 && c.Lock < 2*plan.BackupEvery:
+		c.warnings = append(c.warnings, "locks are extended with each backup, which may be a day apart: so short a lock can run out in between")
+	}
+	return nil
+}
+
+// contact tries the new settings on the remote.
+func (c *change) contact(ctx context.Context) error {
+	if c.req.URL == "" && c.req.Login == nil && c.req.Lock == nil && c.req.RecoveryKey == "" && !c.takesOver() {
+		return nil
+	}
+	if c.req.RecoveryKey != "" {
+		if err := c.unlock(ctx); err != nil {
+			return err
+		}
+	}
+	if c.Writable() {
+		report, err := remote.Probe(ctx, c.url, c.creds.Login, remote.Options{Lock: c.Lock})
+		if err != nil {
+			return err
+		}
+		c.warnings = append(c.warnings, report.Warnings...)
+	}
+	store, err := remote.Open(ctx, c.url, c.creds.Login, remote.Options{ReadOnly: !c.Writable(), RetryFor: retryFor})
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	repo, err := repository.Open(ctx, store, c.creds.Ring, repository.Options{ReadOnly: true})
+	if err != nil || !c.Writable() {
+		return err
+	}
+	last, err := lastMarker(ctx, store)
+	switch owned := last == marker(c.Owner, c.s.Cluster.Epoch); {
+	case err != nil:
+	case owned && c.req.Login != nil && c.url.Scheme == remote.S3:
+		c.Owner = nextOwner(last, c.s.Cluster) // see tampering; the worker puts the marker
+	case !owned && c.takesOver():
+		err = c.takeOver(ctx, store, repo, last)
+	}
+	return err
+}
+
+func (c *change) unlock(ctx context.Context) error {
+	key, err := trust.ParseRecoveryKey(c.req.RecoveryKey)
+	if err != nil {
+		return err
+	}
+	r, err := Unlock(ctx, c.url, c.creds.Login, key, c.req.AllowUnsigned)
+	if err != nil {
+		return err
+	}
+	if c.creds.Ring.Repository == r.creds.Ring.Repository { // the key may be an older one
+		r.creds.Ring.Keys = joinKeys(c.creds.Ring.Keys, r.creds.Ring.Keys)
+	}
+	c.creds.Ring, c.creds.Inherited, c.KeyHolders = r.creds.Ring, joinKeys(c.creds.Inherited, r.ManagersKeys), ""
+	return r.Close()
+}
+
+// takeOver makes this cluster the writer, after the one with the marker last.
+func (c *change) takeOver(ctx context.Context, store remote.Store, repo *repository.Repository, last string) error {
+	switch {
+	case c.Revision == 0 && last != "" && !strings.Contains(last, clusterTag(c.s.Cluster)):
+		return repository.ErrForeign // whose first backup is under way
+	case c.Revision > 0:
+		_, skipped, err := repo.Newest(ctx)
+		if slices.ContainsFunc(append(skipped, err), func(err error) bool { return errors.Is(err, repository.ErrUnknownKey) }) && c.req.RecoveryKey == "" {
+			return repository.ErrUnknownKey
+		}
+		c.KeyHolders = "" // the former writer knows the key
+	}
+	if c.url.Scheme != remote.Directory {
+		c.LoginCA = cmp.Or(c.LoginCA, plan.Managers(c.s.Cluster))
+	}
+	c.Owner = nextOwner(last, c.s.Cluster)
+	return putMarker(ctx, store, marker(c.Owner, c.s.Cluster.Epoch))
+}
+
+func (c *change) explain(err error) error {
+	e := &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("remote %s: %v", c.Name, err)}
+	switch {
+	case errors.Is(err, repository.ErrForeign):
+		e.Code, e.Hint = api.CodeConflict, "Choose an empty directory or prefix. "+adoptHint(c.Name)
+		e.Message = c.URL + " holds the backups of another cluster, or of a remote that was removed"
+	case errors.Is(err, repository.ErrUnknownKey):
+		e.Message, e.Hint = "remote "+c.Name+" has backups under a key that this cluster lacks", "Add --recovery-key-file FILE, with the key of the cluster that wrote last."
+	case errors.Is(err, repository.ErrUnsigned):
+		e.Hint = "If you trust everybody who could write there, add --allow-unsigned."
+	case c.url.Scheme == remote.Directory && !errors.Is(err, repository.ErrWrongKey):
+		e.Hint = "The directory is that of the leader's machine; isonomia members shows which that is."
+	}
+	return e
+}

@@ -1,0 +1,225 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	checkSample   = 256 << 20 // bytes that a check reads; providers charge for downloads
+	parallelReads = 8
+	shownDamages  = 3
+)
+
+// unreadable reports whether it is no use to read a backup again.
+func unreadable(err error) bool {
+	return errors.Is(err, repository.ErrDamaged) || errors.Is(err, repository.ErrUnknownKey) || errors.Is(err, remote.ErrNotFound)
+}
+
+// eachBackup reads backups and calls found for each, concurrently. damage is why one is unreadable.
+func (r *Reader) eachBackup(ctx context.Context, refs []repository.BackupRef, found func(i int, b Backup, damage error)) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelReads)
+	for i, ref := range refs {
+		g.Go(func() error {
+			b, err := r.Backup(ctx, ref)
+			if err != nil && !unreadable(err) {
+				return err
+			}
+			b.BackupRef = ref
+			found(i, b, err)
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+func stored(b Backup, damage error) plan.StoredBackup {
+	out := plan.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}, Chains: map[string]time.Time{}}
+	rest := []byte(b.setup)
+	for _, snap := range b.Snapshots {
+		out.States[snap.CustodyKey()] = out.States[snap.CustodyKey()] || !snap.Proven.IsZero()
+		if a := snap.Archive; a.Chain == "" {
+			rest = fmt.Appendln(rest, snap.Key(), snap.ID)
+		} else if a.Until.After(out.Chains[a.Chain]) {
+			out.Chains[a.Chain] = a.Until
+		}
+	}
+	out.Rest = fmt.Sprintf("%.16x", sha256.Sum256(rest))
+	return out
+}
+
+// ReadAll returns the tables of contents of backups. That of a damaged one is empty.
+func (r *Reader) ReadAll(ctx context.Context, refs []repository.BackupRef) ([]Backup, error) {
+	all := make([]Backup, len(refs))
+	return all, r.eachBackup(ctx, refs, func(i int, b Backup, _ error) { all[i] = b })
+}
+
+// retention returns all backups, and why those stay that do.
+func (w *worker) retention(ctx context.Context, r *Reader, broken []repository.BackupRef) ([]repository.BackupRef, map[string]plan.KeepReason, error) {
+	w.listing.Lock()
+	defer w.listing.Unlock()
+	refs, err := r.Backups(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	unread := slices.DeleteFunc(slices.Clone(refs), func(ref repository.BackupRef) bool { return w.contents[ref.ID].ID != "" })
+	read := make([]plan.StoredBackup, len(unread))
+	if err := r.eachBackup(ctx, unread, func(i int, b Backup, damage error) { read[i] = stored(b, damage) }); err != nil {
+		return nil, nil, err
+	}
+	all, contents := make([]plan.StoredBackup, len(refs)), map[string]plan.StoredBackup{}
+	for i, ref := range refs {
+		if all[i] = w.contents[ref.ID]; all[i].ID == "" {
+			all[i], read = read[0], read[1:]
+		}
+		if !all[i].Broken {
+			contents[ref.ID] = all[i]
+			all[i].Broken = has(broken, ref)
+		}
+	}
+	w.contents = contents
+	return refs, plan.RetainBackups(w.cfg.Replica.State(), w.remote, all), nil
+}
+
+func has(refs []repository.BackupRef, ref repository.BackupRef) bool {
+	return slices.ContainsFunc(refs, func(r repository.BackupRef) bool { return r.ID == ref.ID })
+}
+
+func (w *worker) extendLocks(ctx context.Context, r *Reader) error {
+	if w.remote.Lock == 0 {
+		return nil
+	}
+	refs, kept, err := w.retention(ctx, r, w.brokenBackups())
+	if err == nil {
+		_, err = r.repo.ExtendLocks(ctx, slices.DeleteFunc(refs, func(ref repository.BackupRef) bool { return kept[ref.ID] != "" }))
+	}
+	if err != nil {
+		return fmt.Errorf("extend the locks: %w", err)
+	}
+	return nil
+}
+
+// prune drops the expired backups, and with damaged also the broken ones that have nothing for the last time.
+func (w *worker) prune(ctx context.Context, r *Reader, damaged bool) (outcome, error) {
+	found, err := r.repo.Check(ctx, repository.CheckOptions{})
+	if err != nil {
+		return outcome{}, err
+	}
+	refs, kept, err := w.retention(ctx, r, found.Broken)
+	if err != nil {
+		return outcome{}, err
+	}
+	drop := slices.DeleteFunc(slices.Clone(refs), func(ref repository.BackupRef) bool {
+		unwanted := damaged && has(found.Broken, ref)
+		return kept[ref.ID].Irreplaceable() || kept[ref.ID] != "" && !unwanted
+	})
+	pruned, err := r.repo.Prune(ctx, drop)
+	if err != nil {
+		return outcome{}, err
+	}
+	out := outcome{summary: fmt.Sprintf("%s dropped, %d kept; %s freed, %s stored", count(pruned.Dropped, "backup"), len(refs)-pruned.Dropped, size(pruned.Freed), size(pruned.Stored))}
+	if locked := len(drop) - pruned.Dropped; locked > 0 {
+		out.summary += fmt.Sprintf("; %s still locked", count(locked, "expired backup"))
+	}
+	if pruned.Marked > 0 {
+		out.summary += fmt.Sprintf("; %s to be deleted in a day", count(pruned.Marked, "unused pack"))
+	}
+	switch now := w.cfg.Replica.State().Remotes.At(w.remote.Name); {
+	case damaged && now.Tasks[state.TaskPrune].Failure.Cause != "":
+		out.next = state.TaskPrune
+	case len(found.Problems)+len(found.Broken)+len(pruned.Broken) > 0 || now.Damage.Cause != "":
+		out.next = state.TaskCheck
+	}
+	return out, nil
+}
+
+// check looks for damage. It fails only if it cannot look.
+func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, error) {
+	opts := repository.CheckOptions{ReadBytes: checkSample}
+	before := w.cfg.Replica.State().Remotes.At(w.remote.Name)
+	if last := before.Tasks[state.TaskCheck]; readAll {
+		opts.ReadBytes = -1
+	} else if last.Requested <= last.Index && time.Since(before.Damage.Since) < plan.BackupEvery {
+		opts.ReadBytes = 0 // it only follows a repair, and is repeated often
+	}
+	refs, err := r.Backups(ctx)
+	if err != nil {
+		return outcome{}, err
+	}
+	found, err := r.repo.Check(ctx, opts)
+	if err != nil {
+		return outcome{}, err
+	}
+	news := slices.ContainsFunc(found.Broken, func(ref repository.BackupRef) bool { return !has(w.brokenBackups(), ref) })
+	w.broken.Store(&found.Broken)
+	if before.Writable() && before.Last.ID != "" && !has(refs, repository.BackupRef{ID: before.Last.ID}) {
+		found.Problems = append(found.Problems, fmt.Errorf("the newest backup, %s, is missing", before.Last.ID))
+	}
+	damage := damageOf(found, refs)
+	if damage.Cause == "" && before.Writable() {
+		if damage, err = w.tampering(ctx, r); err != nil {
+			return outcome{}, err
+		}
+	}
+	out := outcome{damage: &damage, summary: fmt.Sprintf("%s in %s checked, %s read", count(found.Backups, "backup"), count(found.Packs, "pack"), size(found.Read))}
+	if damage.Cause != "" && before.Writable() && (news || damage.Cause != before.Damage.Cause && damage.Cause != state.CauseLost) {
+		out.next = state.TaskBackup // which repairs what it can
+	}
+	return out, nil
+}
+
+// tampering finds objects that another program has deleted or overwritten, and that the bucket's versions still have.
+// Only those since this writer's marker count. A new login brings a new marker, and so ends the problem.
+func (w *worker) tampering(ctx context.Context, r *Reader) (state.RemoteFailure, error) {
+	objects, err := r.store.List(ctx, "")
+	name := marker(w.remote.Owner, w.cluster.Epoch)
+	own := slices.IndexFunc(objects, func(o remote.Object) bool { return o.Name == name })
+	for i, o := range objects {
+		if own >= 0 && o.Hidden && !strings.HasPrefix(o.Name, remote.ProbePrefix) && (i == own || o.Modified.After(objects[own].Modified)) {
+			return state.RemoteFailure{Cause: state.CauseLogin, Since: time.Now().UTC(), Message: "somebody with a login, or an expiry rule, has deleted or overwritten " +
+				o.Name + "; the backups are whole only because the bucket keeps versions"}, nil
+		}
+	}
+	return state.RemoteFailure{}, err
+}
+
+func damageOf(found repository.CheckResult, refs []repository.BackupRef) state.RemoteFailure {
+	var texts []string
+	for _, problem := range found.Problems {
+		texts = append(texts, problem.Error())
+	}
+	slices.Sort(texts)
+	damage := state.RemoteFailure{Cause: state.CauseDamaged, Since: time.Now().UTC()}
+	switch {
+	case len(found.Broken)+len(texts) == 0:
+		return state.RemoteFailure{}
+	case len(found.Broken) == 0:
+	case len(refs) > 0 && has(found.Broken, refs[0]):
+		texts = slices.Insert(texts, 0, "the newest backup cannot be restored in full")
+	default:
+		damage.Cause = state.CauseLost
+		texts = slices.Insert(texts, 0, count(len(found.Broken), "older backup")+" cannot be restored in full, but the newest can")
+	}
+	damage.Message = brief(some(texts, shownDamages, "; "))
+	return damage
+}
+
+func (w *worker) brokenBackups() []repository.BackupRef {
+	if refs := w.broken.Load(); refs != nil {
+		return *refs
+	}
+	return nil
+}

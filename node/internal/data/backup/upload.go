@@ -1,0 +1,256 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+const (
+	shownGaps = 3
+	// sourceTries is how many snapshots of one state are asked for in vain, before only the remote is looked at.
+	sourceTries = 2
+)
+
+// upload is one backup in the making.
+type upload struct {
+	*worker
+	from     *state.State
+	to       *repository.Upload
+	previous Backup
+	next     Backup
+	gaps     []string // what could not be read, and why
+	fatal    error    // the remote has failed
+}
+
+// backUp makes a backup of s. It goes on without what the cluster cannot read, and then also returns errIncomplete.
+func (w *worker) backUp(ctx context.Context, r *Reader, s *state.State) (outcome, error) {
+	w.sources.Store(w.remote.Name, s)
+	defer w.sources.Delete(w.remote.Name)
+	defer w.uploads.Delete(w.remote.Name)
+	u, err := w.begin(ctx, r, s)
+	if err != nil {
+		return outcome{}, err
+	}
+	out, err := u.run(ctx)
+	u.to.Close()
+	if err == nil {
+		err = w.extendLocks(ctx, r)
+	}
+	if err == nil && len(u.gaps) > 0 {
+		err = fmt.Errorf("%w %s", errIncomplete, some(u.gaps, shownGaps, "; "))
+	}
+	return out, err
+}
+
+func (w *worker) begin(ctx context.Context, r *Reader, s *state.State) (*upload, error) {
+	keys, err := w.cfg.Keys.RecoveryRecipients(s.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	var recipients []repository.Recipient
+	for _, key := range keys {
+		recipients = append(recipients, repository.Recipient(key))
+	}
+	if err := r.repo.PublishKeys(ctx, recipients, slices.Concat(r.ManagersKeys...)); err != nil {
+		return nil, err
+	}
+	u := &upload{worker: w, from: s}
+	if u.previous, _, err = r.Newest(ctx); err != nil && !errors.Is(err, repository.ErrEmpty) && !unreadable(err) {
+		return nil, err
+	}
+	var total int64
+	for _, component := range plan.BackedUp(s, w.remote.Name) {
+		for _, snap := range plan.BackupSnapshots(s.ComponentSnapshots(component)) {
+			total += snap.Size
+		}
+	}
+	u.to, err = r.repo.Begin(ctx, repository.UploadOptions{Store: w.cfg.Store, Writer: s.Cluster.ID, Progress: func(p repository.Progress) {
+		w.uploads.Store(w.remote.Name, api.BackupProgress{Remote: w.remote.Name, Done: p.Done, Total: max(p.Total, total), Uploaded: p.Uploaded})
+	}})
+	return u, err
+}
+
+func (u *upload) run(ctx context.Context) (outcome, error) {
+	copies := map[string]state.OffsiteCopy{}
+	for _, component := range plan.BackedUp(u.from, u.remote.Name) {
+		if snaps := u.addComponent(ctx, component); len(snaps) > 0 {
+			u.next.Snapshots, copies[component] = append(u.next.Snapshots, snaps...), plan.CopyOf(snaps)
+		}
+	}
+	u.addPackages(ctx)
+	if u.from.Remotes.At(u.remote.Name).Damage.Cause != "" {
+		u.repair(ctx)
+	}
+	if u.fatal != nil || u.repeatsFailure(copies) {
+		return outcome{}, u.fatal
+	}
+	made, err := u.commit(ctx)
+	if err != nil {
+		return outcome{}, err
+	}
+	return outcome{backup: state.BackupRecord{ID: made.ID, At: made.Time.UTC(), Setup: plan.SetupDigest(u.from)}, copies: u.changes(copies, made.Time.UTC()),
+		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, count(len(copies), "state"), count(len(u.next.Packages), "package"), size(u.to.Progress().Uploaded))}, nil
+}
+
+// addComponent returns the snapshots that the backup has of a component. If one cannot be read, the next best takes its
+// place, from the cluster or from the previous backup.
+func (u *upload) addComponent(ctx context.Context, component string) []state.Snapshot {
+	candidates := u.from.ComponentSnapshots(component)
+	newest := plan.CopyOf(plan.BackupSnapshots(candidates))
+	if u.from.Offsite.Has(state.OffsiteKey(u.remote.Name, component)) { // else the previous backup may be another cluster's
+		for _, snap := range u.previous.SnapshotsOf(component) {
+			if !u.from.Snapshots.Has(snap.Key()) && (newest.ID == "" || snap.Generation < newest.Generation) {
+				candidates = append(candidates, snap)
+			}
+		}
+	}
+	wanted, told := plan.CopyOf(plan.BackupSnapshots(candidates)), false
+	added, uploaded := map[uint64]bool{}, u.from.Offsite.At(state.OffsiteKey(u.remote.Name, component)).Generation
+	if u.from.Remotes.At(u.remote.Name).Tasks[state.TaskBackup].Failure.Cause != "" {
+		uploaded = 0 // the last backup may have gone on without the end of an older chain
+	}
+	slices.SortFunc(candidates, func(a, b state.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
+	for failures := 0; ; {
+		chosen := plan.BackupSnapshots(candidates)
+		chosen = append(chosen, plan.ClosedChains(candidates, chosen, uploaded)...)
+		slices.SortFunc(chosen, func(a, b state.Snapshot) int { return cmp.Compare(b.Generation, a.Generation) })
+		i := slices.IndexFunc(chosen, func(snap state.Snapshot) bool { return !added[snap.Generation] })
+		if i < 0 {
+			return chosen
+		}
+		snap := chosen[i]
+		err := u.addSnapshot(ctx, snap, failures < sourceTries)
+		if added[snap.Generation] = err == nil; err == nil {
+			continue
+		}
+		failures++
+		if !told && u.from.Snapshots.Has(snap.Key()) && (snap.Generation == wanted.Generation || snap.Generation == wanted.Verified || snap.Archive.Chain != "") {
+			u.gaps, told = append(u.gaps, fmt.Sprintf("snapshot %d of %s/%s: %v", snap.Generation, snap.System, snap.Service, err)), true
+		}
+		candidates = slices.DeleteFunc(candidates, func(c state.Snapshot) bool { return c.Generation == snap.Generation })
+	}
+}
+
+func (u *upload) addSnapshot(ctx context.Context, snap state.Snapshot, askHolders bool) error {
+	component := snap.CustodyKey()
+	if err := u.cfg.Store.UseStateKeys(u.reader.SnapshotKeys(u.from, component)...); err != nil {
+		return err
+	}
+	if !askHolders {
+		return u.add(ctx, ScopeOf(component), nil, snap.ID, snap.Facts)
+	}
+	now := u.cfg.Replica.State() // an upload may take hours
+	holders := slices.Concat([]string{snap.Node}, snap.Holders, now.Snapshots.At(snap.Key()).Holders)
+	err := u.add(ctx, ScopeOf(component), u.cfg.Sources(holders), snap.ID, snap.Facts)
+	if err != nil && !slices.ContainsFunc(holders, func(id string) bool { return now.IsMember(id) && !now.Nodes.At(id).Down }) {
+		return fmt.Errorf("%s is down, and no other node that is up has a copy", now.NodeName(snap.Node))
+	}
+	return err
+}
+
+func (u *upload) add(ctx context.Context, scope repository.Scope, sources []snapshotstore.Source, trees ...string) error {
+	if u.fatal != nil {
+		return u.fatal
+	}
+	roots, err := parseRoots(trees...)
+	for _, root := range roots {
+		if err := u.to.Add(ctx, scope, root, sources); err != nil {
+			if ctx.Err() != nil || remoteFails(err) {
+				u.fatal = err
+			}
+			return err
+		}
+	}
+	return err
+}
+
+func (u *upload) addPackages(ctx context.Context) {
+	packages, sources := plan.BackupPackages(u.from, u.previous.Packages), u.cfg.Sources(nil)
+	for _, tree := range state.SortedKeys(packages) {
+		if err := u.add(ctx, PackagesScope, sources, tree); err == nil {
+			u.next.Packages = append(u.next.Packages, tree)
+		} else if service := packages[tree]; service != "" {
+			u.gaps = append(u.gaps, fmt.Sprintf("the package of %s: %v", service, err))
+		}
+	}
+}
+
+// repair sends again what the broken backups lack, as far as the cluster still has it. The next check tells how far.
+func (u *upload) repair(ctx context.Context) {
+	tried := map[string]bool{}
+	for _, ref := range u.brokenBackups() {
+		b, _ := u.reader.Backup(ctx, ref)
+		for _, snap := range b.Snapshots {
+			if !tried[snap.Key()] && u.from.Snapshots.At(snap.Key()).ID == snap.ID {
+				tried[snap.Key()], _ = true, u.addSnapshot(ctx, snap, true)
+			}
+		}
+		for _, tree := range b.Packages {
+			if !tried[tree] {
+				tried[tree], _ = true, u.add(ctx, PackagesScope, u.cfg.Sources(nil), tree)
+			}
+		}
+	}
+}
+
+// repeatsFailure reports whether this is a retry that would only write the previous backup once more.
+func (u *upload) repeatsFailure(copies map[string]state.OffsiteCopy) bool {
+	r := u.from.Remotes.At(u.remote.Name)
+	last := r.Tasks[state.TaskBackup]
+	return len(u.gaps) > 0 && last.Failure.Cause == state.CauseSource && last.Requested <= last.Index &&
+		r.Last.ID == u.previous.ID && r.Last.Setup == plan.SetupDigest(u.from) && time.Since(r.Last.At).Abs() < plan.BackupEvery &&
+		len(u.changes(copies, time.Time{})) == 0 && slices.Equal(u.next.Packages, u.previous.Packages)
+}
+
+func (u *upload) commit(ctx context.Context) (made repository.Backup, err error) {
+	var checkpoint bytes.Buffer
+	if err := codec.WriteState(&checkpoint, u.from); err != nil {
+		return made, err
+	}
+	if u.next.checkpoint, err = u.to.AddBytes(ctx, StateScope, checkpoint.Bytes()); err != nil {
+		return made, err
+	}
+	u.next.setup = plan.SetupDigest(u.from)
+	items, err := u.next.items()
+	if err != nil {
+		return made, err
+	}
+	if err := u.fence(ctx, u.reader); err != nil {
+		return made, err
+	}
+	return u.to.Commit(ctx, items)
+}
+
+// changes returns how State's copies differ from those of a backup.
+func (u *upload) changes(copies map[string]state.OffsiteCopy, at time.Time) map[string]state.OffsiteCopy {
+	changed, prefix := map[string]state.OffsiteCopy{}, state.OffsiteKey(u.remote.Name, "")
+	for key := range u.from.Offsite.Refs(prefix) {
+		if component := key[len(prefix):]; copies[component].ID == "" {
+			changed[component] = state.OffsiteCopy{}
+		}
+	}
+	for component, c := range copies {
+		switch before := u.from.Offsite.At(prefix + component); {
+		case !plan.SameSnapshot(c, before):
+			c.Uploaded = at
+		case c.Verified != before.Verified:
+			c.Uploaded = before.Uploaded
+		default:
+			continue
+		}
+		changed[component] = c
+	}
+	return changed
+}

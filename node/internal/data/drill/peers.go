@@ -1,0 +1,195 @@
+package drill
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+const (
+	maxAnswer = 64 << 20    // bytes of all messages of one drill
+	lateness  = time.Minute // beyond an order's timeout, for the node to say so itself
+)
+
+// loan is the part of a remote that one node may read for one order.
+type loan struct {
+	node     string
+	order    Order
+	source   func(repository.Scope) snapshotstore.Source
+	packages map[snapshotstore.ID]struct{} // the objects of packages that it may have; nil: all
+	failure  atomic.Pointer[error]         // the remote's last, which a broken stream does not tell the node
+}
+
+// ObjectsRequest is the body of POST /drill-objects.
+type ObjectsRequest struct {
+	Order     string
+	Component string
+	IDs       []snapshotstore.ID
+}
+
+// runOn has a node carry out the order. The error is one of the remote.
+func (a *attempt) runOn(ctx context.Context, node string, tell func(Message)) (Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.order.Timeout+lateness)
+	defer cancel()
+	ctx, stop := a.whileUp(ctx, node)
+	defer stop()
+	l, err := a.lend(ctx, node)
+	a.lent.Store(l)
+	defer a.lent.Store(nil)
+	var r Report
+	if err == nil && node == a.cfg.Node {
+		r = a.Obey(ctx, node, a.order, tell)
+	} else if err == nil {
+		r, err = a.send(ctx, node, tell)
+	}
+	switch {
+	case err != nil:
+		r = Report{Verdict: state.DrillUntried, Reason: cmp.Or(context.Cause(ctx), err).Error()}
+	case r.Stage == Fetching && l.failure.Load() != nil:
+		return r, *l.failure.Load()
+	case r.Stage == Fetching && r.Verdict == state.DrillFailed:
+		return r, fmt.Errorf("the remote is %w: %s", repository.ErrDamaged, r.Reason)
+	}
+	return r, nil
+}
+
+func (a *attempt) lend(ctx context.Context, node string) (*loan, error) {
+	l := &loan{node: node, order: a.order, source: a.reader.Source}
+	if a.cfg.Replica.State().Nodes.At(node).Server {
+		return l, nil
+	}
+	l.packages = map[snapshotstore.ID]struct{}{}
+	for _, tree := range a.order.Packages() {
+		root, err := snapshotstore.ParseID(tree)
+		if err != nil {
+			return nil, err
+		}
+		ids, whole, err := a.cfg.Store.Reach(ctx, root)
+		if err != nil || !whole {
+			return nil, cmp.Or(err, errors.New("a worker gets only packages that the cluster still has"))
+		}
+		maps.Copy(l.packages, ids)
+	}
+	return l, nil
+}
+
+func (a *attempt) send(ctx context.Context, node string, tell func(Message)) (Report, error) {
+	body, err := json.Marshal(a.order)
+	if err != nil {
+		return Report{}, err
+	}
+	resp, err := a.cfg.Peers.Stream(ctx, node, http.MethodPost, "/drill", body)
+	if err != nil {
+		return Report{}, err
+	}
+	defer resp.Body.Close()
+	return Follow(resp.Body, tell)
+}
+
+// Follow reads messages up to the report.
+func Follow(messages io.Reader, tell func(Message)) (Report, error) {
+	for lines := json.NewDecoder(io.LimitReader(messages, maxAnswer)); ; {
+		var m Message
+		switch err := lines.Decode(&m); {
+		case err != nil:
+			return Report{}, fmt.Errorf("the drill broke off: %w", err)
+		case m.Report == nil:
+			tell(m)
+		case len(m.Report.Amounts) > state.MaxAmounts || !slices.Contains([]state.DrillVerdict{state.DrillPassed, state.DrillFailed, state.DrillUntried}, m.Report.Verdict):
+			return Report{}, errors.New("the drill's report is malformed")
+		default:
+			return *m.Report, nil
+		}
+	}
+}
+
+// Obey carries out the order of a leader on this node.
+func (d *Service) Obey(ctx context.Context, leader string, o Order, tell func(Message)) Report {
+	if len(o.Members) == 0 || slices.ContainsFunc(o.Members, func(m Member) bool { return len(m.Places) == 0 }) {
+		return Report{Verdict: state.DrillUntried, Reason: "the order is malformed"}
+	}
+	ctx, stop := d.whileUp(ctx, leader)
+	defer stop()
+	return d.cfg.Run(ctx, o, func(component string) snapshotstore.Source { return borrowed{d, leader, o.ID, component} }, tell)
+}
+
+// borrowed is a scope of the remote, read through the leader.
+type borrowed struct {
+	*Service
+	leader, order, component string
+}
+
+func (borrowed) String() string { return "the remote" }
+
+func (b borrowed) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadCloser, error) {
+	req := ObjectsRequest{b.order, b.component, ids}
+	if b.leader == b.cfg.Node {
+		return b.Lend(ctx, b.leader, req)
+	}
+	body, err := json.Marshal(req)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := b.cfg.Peers.Blob(ctx, b.leader, http.MethodPost, "/drill-objects", body)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Body, nil
+}
+
+// Lend returns frames from the remote to the node that drills.
+func (d *Service) Lend(ctx context.Context, node string, req ObjectsRequest) (io.ReadCloser, error) {
+	l := d.lent.Load()
+	if l == nil || !l.covers(node, req) {
+		return nil, &api.Error{Code: api.CodeDenied, Message: "no drill on that node needs these objects"}
+	}
+	scope := backup.PackagesScope
+	if req.Component != "" {
+		scope = backup.ScopeOf(req.Component)
+	}
+	note := func(err error) {
+		if err != nil && !errors.Is(err, io.EOF) && ctx.Err() == nil {
+			l.failure.Store(&err)
+		}
+	}
+	frames, err := l.source(scope).Objects(ctx, req.IDs)
+	if note(err); err != nil {
+		return nil, err
+	}
+	return watched{frames, note}, nil
+}
+
+func (l *loan) covers(node string, req ObjectsRequest) bool {
+	switch {
+	case node != l.node || req.Order != l.order.ID:
+		return false
+	case req.Component != "":
+		return slices.ContainsFunc(l.order.Members, func(m Member) bool { return m.Spec.CustodyKey() == req.Component })
+	}
+	return l.packages == nil || !slices.ContainsFunc(req.IDs, func(id snapshotstore.ID) bool { _, ok := l.packages[id]; return !ok })
+}
+
+type watched struct {
+	io.ReadCloser
+	note func(error)
+}
+
+func (w watched) Read(b []byte) (int, error) {
+	n, err := w.ReadCloser.Read(b)
+	w.note(err)
+	return n, err
+}

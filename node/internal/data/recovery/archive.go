@@ -1,0 +1,110 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
+)
+
+// SourceServer returns the component that has the data of a server or a carried database in a system.
+func SourceServer(s *state.State, system string, of state.InstanceSpec) string {
+	_, service, container := state.SplitCustodyKey(cmp.Or(of.Carrier, of.CustodyKey()))
+	return cmp.Or(s.Custody.At(state.CustodyKey(system, of.Service, of.Container)).Carrier, state.CustodyKey(system, service, container))
+}
+
+// search looks for a chain that covers a time.
+type search struct {
+	*Recoverer
+	req       api.CopySnapshotRequest
+	component string
+	seen      []state.Snapshot
+}
+
+// chainAt brings a chain that covers req.At into the store: from the cluster, or else from a remote.
+func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component string, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
+	q, trouble := &search{Recoverer: r, req: req, component: component}, ""
+	if req.FromBackup == "" {
+		q.seen = slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return !state.HeldByOther(s, x, "") })
+	} else if _, err := remoteNamed(s, req.Remote); err != nil {
+		return state.Snapshot{}, err
+	}
+	if snap, ok := plan.ChainAt(q.seen, req.At); ok {
+		err := r.cfg.FetchSnapshot(ctx, s, snap)
+		if err == nil {
+			return snap, nil
+		}
+		trouble = fmt.Sprintf("; snapshot %d cannot be read: %v", snap.Generation, err)
+	}
+	for name, remote := range s.Remotes.All() {
+		// One that was added only to be read has another cluster's data, perhaps under the same names.
+		if req.Remote != "" && req.Remote != name || req.FromBackup == "" && remote.ReadOnly == state.ReadOnlyChosen {
+			continue
+		}
+		snap, err := q.onRemote(ctx, s, remote.RemoteConfig, key)
+		if err != nil {
+			trouble += fmt.Sprintf("; remote %s: %v", name, err)
+		} else if snap.ID != "" {
+			return snap, nil
+		}
+	}
+	return state.Snapshot{}, q.refusal(trouble)
+}
+
+// onRemote returns no snapshot and no error if the remote's backups do not cover the time.
+func (q *search) onRemote(ctx context.Context, s *state.State, remote state.RemoteConfig, key *[32]byte) (none state.Snapshot, _ error) {
+	src, err := q.openBackup(ctx, s, remote, q.req.FromBackup)
+	if err != nil {
+		return none, err
+	}
+	defer src.close()
+	refs, _ := selectBackups(src.all, q.req.FromBackup) // it has just succeeded
+	backups, err := src.reader.ReadAll(ctx, refs)
+	if err != nil {
+		return none, err
+	}
+	var snaps []state.Snapshot
+	holders := map[string]backup.Backup{}
+	for _, b := range slices.Backward(backups) {
+		for _, snap := range b.SnapshotsOf(q.component) {
+			snaps, holders[snap.ID] = append(snaps, snap), b
+		}
+	}
+	q.seen = append(q.seen, snaps...)
+	snap, ok := plan.ChainAt(snaps, q.req.At)
+	if !ok {
+		return none, nil
+	}
+	src.backup = holders[snap.ID]
+	if src.state, err = src.reader.State(ctx, src.backup); err != nil {
+		return none, err
+	}
+	return q.download(ctx, src, snap, key, nil)
+}
+
+func (q *search) refusal(trouble string) error {
+	system, service, _ := state.SplitCustodyKey(q.component)
+	code, what := api.CodeNotFound, "is not in"
+	if q.req.At.After(time.Now()) {
+		what = "is in the future, and so not in"
+	} else if trouble != "" {
+		code, what = api.CodeFailed, "cannot be had from"
+	}
+	return &api.Error{Code: code, Hint: fmt.Sprintf("Nothing was changed. See isonomia snapshots %s --system %s.", service, system),
+		Message: fmt.Sprintf("%s %s the archive of %s, which covers %s%s", q.req.At.UTC().Format(time.RFC3339Nano), what, service, cmp.Or(plan.DescribeCoverage(q.seen), "no time"), trouble)}
+}
+
+// holding returns the component whose snapshots have the newest data of from, for the service of an instance: from itself,
+// or its server. s and snaps are those of the source.
+func holding(s *state.State, snaps []state.Snapshot, from string, to state.InstanceSpec, generation uint64) string {
+	if to.Carrier != "" && generation == 0 && plan.ComesInCarrier(s, snaps, from) {
+		return s.Custody.At(from).Carrier
+	}
+	return from
+}

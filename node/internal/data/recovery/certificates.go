@@ -1,0 +1,22 @@
+package recovery
+
+import (
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
+)
+
+// certificates returns the commands that bring back the certificates. They come before the systems, which would else order new ones.
+func (t *site) certificates(s *state.State, managers [][]byte) ([]state.Command, error) {
+	var systems []string
+	for _, sys := range t.out.Systems {
+		if sys.Action == api.RecoveryCreate {
+			systems = append(systems, sys.Name)
+		}
+	}
+	old := t.src.state
+	if own := certificates.Settings(s).Directory; s.Cluster.Issuers.Settings.Revision != 0 && old.Certificates.Len() > 0 {
+		t.warn("this cluster keeps its own DNS hooks and its settings for certificates, with the directory %s", own)
+	}
+	return certificates.Recovered(old, s, t.src.reader.ManagersKeys, managers, systems)
+}

@@ -1,0 +1,211 @@
+// Package recovery brings data back from backups: whole systems into a new cluster, one snapshot into a running cluster,
+// or one snapshot onto a machine without an agent. plan.Recovery decides; node/DESIGN.md has the order of the steps.
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// source is one backup, open for reading.
+type source struct {
+	reader   *backup.Reader
+	all      []repository.BackupRef // the newest first
+	backup   backup.Backup
+	state    *state.State
+	key      trust.RecoveryKey // if it was opened with one
+	warnings []string
+}
+
+func usage(err error) error { return &api.Error{Code: api.CodeUsage, Message: err.Error()} }
+
+// unlock opens a backup with a recovery key. See read for begun.
+func unlock(ctx context.Context, from api.BackupSource, begun ...string) (*source, error) {
+	url, err := remote.ParseURL(from.URL)
+	if err != nil {
+		return nil, usage(err)
+	}
+	var login remote.Login
+	if len(from.Login) > 0 && json.Unmarshal(from.Login, &login) != nil {
+		return nil, usage(errors.New("the login cannot be read"))
+	}
+	key, err := trust.ParseRecoveryKey(from.RecoveryKey)
+	if err != nil {
+		return nil, usage(err)
+	}
+	reader, err := backup.UnlockAsOf(ctx, url, login, key, from.AllowUnsigned, from.AsOf)
+	if err != nil {
+		return nil, explainUnlock(url, from.AsOf, err)
+	}
+	src, err := read(ctx, reader, from.Backup, begun...)
+	if err != nil {
+		return nil, err
+	}
+	if src.key = key; reader.Unsigned {
+		src.warnings = append(src.warnings, "the backup is not signed: anybody who can write to the remote may have made it")
+	}
+	return src, nil
+}
+
+func explainUnlock(url remote.URL, asOf time.Time, err error) error {
+	e := &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("open %s: %v", url, err)}
+	switch {
+	case errors.Is(err, repository.ErrWrongKey):
+		e.Hint = "Give the newest recovery key of the cluster that wrote the backups."
+	case errors.Is(err, repository.ErrUnsigned):
+		e.Hint = "If the key is from an earlier release and was never confirmed, and nobody else can write to the remote, add --allow-unsigned."
+	case errors.Is(err, repository.ErrEmpty) && !asOf.IsZero():
+		e.Code, e.Hint = api.CodeNotFound, "--as-of hides all that is newer than "+stamp(asOf)+". A copy of a remote has the times of the copying."
+	case errors.Is(err, repository.ErrEmpty), errors.Is(err, remote.ErrMissing):
+		e.Code, e.Hint = api.CodeNotFound, "Give the URL that isonomia backup remote add was given, with its whole path."
+	}
+	return e
+}
+
+// read opens the newest readable backup that a selector allows. An empty selector prefers those with the ids in begun.
+// The source owns the reader, which is closed after an error.
+func read(ctx context.Context, reader *backup.Reader, selector string, begun ...string) (_ *source, err error) {
+	src := &source{reader: reader}
+	defer func() {
+		if err != nil {
+			src.close()
+		}
+	}()
+	if src.all, err = reader.Backups(ctx); err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(src.all, func(b repository.BackupRef) bool { return slices.Contains(begun, b.ID) }); i >= 0 && selector == "" {
+		selector = src.all[i].ID
+	}
+	refs, err := selectBackups(src.all, selector)
+	for _, ref := range refs {
+		if src.backup, err = reader.Backup(ctx, ref); err == nil {
+			src.state, err = reader.State(ctx, src.backup)
+		}
+		if !isDamage(err) && !errors.Is(err, repository.ErrUnknownKey) {
+			break
+		}
+		src.warnings = append(src.warnings, fmt.Sprintf("backup %s of %s is skipped: %v", ref.ID, stamp(ref.Time), err))
+	}
+	if err == nil && src.state.Version > state.StateVersion {
+		err = fmt.Errorf("backup %s: %w", src.backup.ID, repository.ErrFormat)
+	}
+	return src, err
+}
+
+func (s *source) close() { _ = s.reader.Close() }
+
+func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// selectBackups returns the backups that api.BackupSource.Backup allows, at least one.
+func selectBackups(all []repository.BackupRef, selector string) ([]repository.BackupRef, error) {
+	if len(all) == 0 {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: repository.ErrEmpty.Error()}
+	}
+	if selector == "" || selector == api.LatestBackup {
+		return all, nil
+	}
+	until, err := time.Parse(time.RFC3339, selector)
+	isTime := err == nil
+	found := slices.DeleteFunc(slices.Clone(all), func(b repository.BackupRef) bool {
+		return isTime && b.Time.Truncate(time.Second).After(until) || !isTime && !strings.HasPrefix(b.ID, selector)
+	})
+	switch {
+	case len(found) == 0:
+		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no backup matches %.80q", selector),
+			Hint: fmt.Sprintf("Give an id or a time. The oldest backup is of %s; the newest is %s, of %s.", stamp(all[len(all)-1].Time), all[0].ID, stamp(all[0].Time))}
+	case len(found) > 1 && !isTime:
+		return nil, usage(fmt.Errorf("the ids of %d backups begin with %s: give more of it", len(found), selector))
+	}
+	return found, nil
+}
+
+// isDamage reports whether the remote has answered, and lacks what was asked for. Only then may older data stand in.
+func isDamage(err error) bool {
+	if errors.Is(err, remote.ErrUnavailable) || errors.Is(err, remote.ErrMissing) {
+		return false
+	}
+	return errors.Is(err, repository.ErrDamaged) || errors.Is(err, remote.ErrNotFound) ||
+		errors.Is(err, snapshotstore.ErrMissing) && !errors.As(err, new(*snapshotstore.SourceError))
+}
+
+// pick returns a generation of a component, or with 0 its best snapshot. where is for the error.
+func pick(snaps []state.Snapshot, component string, generation uint64, where string) (state.Snapshot, error) {
+	system, service, typ := state.SplitCustodyKey(component)
+	if usable := plan.UsableSnapshots(snaps, component); generation == 0 && len(usable) > 0 && !usable[len(usable)-1].Bad() {
+		return usable[len(usable)-1], nil
+	}
+	var have []string
+	for _, x := range snaps {
+		if x.CustodyKey() != component {
+			continue
+		}
+		if x.Generation == generation {
+			return x, nil
+		}
+		have = append(have, fmt.Sprintf("%s@%d (%s)", service, x.Generation, describe(x).Verdict))
+	}
+	if len(have) == 0 {
+		return state.Snapshot{}, &api.Error{Code: api.CodeNotFound, Where: service, Message: fmt.Sprintf("%s has no snapshot of a %s called %s in system %s", where, typ, service, system)}
+	}
+	return state.Snapshot{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has only %s", where, strings.Join(have, ", ")), Hint: "Name one with its number."}
+}
+
+func describe(x state.Snapshot) api.BackedUpSnapshot {
+	verdict := state.VerdictUntried
+	if x.Bad() {
+		verdict = state.VerdictBad
+	} else if !x.Proven.IsZero() {
+		verdict = state.VerdictVerified
+	}
+	return api.BackedUpSnapshot{System: x.System, Service: x.Service, Type: x.Container, Generation: x.Generation, At: x.At, Size: x.Size, Verdict: string(verdict)}
+}
+
+func nameOf(b repository.BackupRef) api.BackupName { return api.BackupName{ID: b.ID, At: b.Time} }
+
+// openStore opens a store that can also read the backup's unencrypted snapshots, whose objects have their cluster's names.
+func (s *source) openStore(dir string) (*snapshotstore.Store, error) {
+	var opts snapshotstore.Options
+	if key := s.state.Cluster.StoreKey; len(key) == 32 {
+		opts.Keys = [][32]byte{[32]byte(key)}
+	}
+	return snapshotstore.Open(dir, opts)
+}
+
+// fetch copies a snapshot into a store. progress may be nil.
+func (s *source) fetch(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, progress func(done, total int64)) error {
+	keys := s.reader.SnapshotKeys(s.state, snap.CustodyKey())
+	if err := into.UseStateKeys(keys...); err != nil {
+		return err
+	}
+	if err := s.reader.FetchSnapshot(ctx, into, snap, snapshotstore.FetchOptions{Progress: progress}); err != nil {
+		return fmt.Errorf("snapshot %d of %s in backup %s: %w", snap.Generation, snap.Service, s.backup.ID, err)
+	}
+	return checkKeys(ctx, into, snap, keys)
+}
+
+// checkKeys refuses a snapshot that refers to the data of another component: a worker may have named any root.
+func checkKeys(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, keys [][32]byte) error {
+	for _, root := range []string{snap.ID, snap.Facts} {
+		if id, err := snapshotstore.ParseID(root); err == nil {
+			if err := store.CheckKeys(ctx, id, keys...); err != nil {
+				return fmt.Errorf("snapshot %d of %s: %w", snap.Generation, snap.Service, err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,268 @@
+package recovery
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
+	"github.com/isonomia-mesh/isonomia/node/secrets"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// plan describes a system's recovery in sys, and returns its commands; none if it is refused.
+func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
+	p, diags := plan.Recovery{State: s, Old: t.src.state, System: sys.Name, Backup: t.src.backup.ID, Snapshots: snaps, Nodes: t.out.Nodes,
+		Holder: t.cfg.Node, AllowEmpty: t.req.AllowEmpty, Parse: t.cfg.Parse, At: time.Now().UTC()}.Run()
+	if diags.HasErrors() {
+		sys.Action, sys.Reason = api.RecoveryRefuse, "its model does not work on these nodes, which may need the old names or attributes: "+diags.Error()
+		return nil
+	}
+	values, warnings := t.secrets(s, sys.Name)
+	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), slices.Concat(sys.Warnings, p.Warnings, warnings, t.undeployedLost(sys.Name, p.Services))
+	for _, service := range p.Services {
+		service.Notes = append(service.Notes, drillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
+		sys.Services = append(sys.Services, describeService(s, service))
+	}
+	for _, name := range state.SortedKeys(p.Draft.Packages) {
+		if !slices.Contains(t.src.backup.Packages, p.Draft.Packages[name]) {
+			sys.Warnings = append(sys.Warnings, fmt.Sprintf("the backup lacks the package of %s: deploy it again", name))
+		}
+	}
+	p.Draft.ID, p.Draft.By = rand.Text(), t.by
+	return append(buildsOf(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
+}
+
+func describeService(s *state.State, of plan.RecoveredService) api.RecoveredService {
+	out := api.RecoveredService{Name: of.Name, Type: of.Type, Nodes: []string{}, NoData: of.NoData, Stopped: of.Stopped, Unplaced: of.Unplaced, Notes: of.Notes}
+	for _, id := range of.Nodes {
+		out.Nodes = append(out.Nodes, s.NodeName(id))
+	}
+	slices.Sort(out.Nodes)
+	if of.Snapshot != nil {
+		out.Snapshot = new(describe(*of.Snapshot))
+	}
+	return out
+}
+
+// undeployedLost names the data that the old cluster kept for services which were not deployed, and that the backup lacks.
+func (t *site) undeployedLost(system string, deployed []plan.RecoveredService) (warnings []string) {
+	for component := range t.src.state.Custody.Prefix(system + "/") {
+		_, name, _ := state.SplitCustodyKey(component)
+		if len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
+			warnings = append(warnings, fmt.Sprintf("%s was not deployed, and its data are not in this backup; an older one may have them", name))
+		}
+	}
+	return warnings
+}
+
+// stillLacking returns the services that an earlier recovery has left without a node or data. Repeating it does not make it a success.
+func stillLacking(s, old *state.State, system string) []api.RecoveredService {
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	lacking := []api.RecoveredService{}
+	for _, name := range state.KnownServices(old, system) {
+		was, is := old.ServiceInstances(system, name), s.ServiceInstances(system, name)
+		if len(was) == 0 || was[0].Job || slices.Contains(in.Excluded, name) {
+			continue
+		}
+		key := was[0].CustodyKey()
+		empty := len(is) > 0 && is[0].Halted != "" && old.Custody.Has(key) && !s.Custody.Has(key)
+		unplaced := len(is) == 0 && old.Systems.At(system).Settled == old.Systems.At(system).Intent // else it may be of the other model
+		if empty || unplaced {
+			lacking = append(lacking, api.RecoveredService{Name: name, Type: was[0].Spec.Type, Nodes: []string{}, NoData: empty, Stopped: empty, Unplaced: unplaced})
+		}
+	}
+	return lacking
+}
+
+// drillNotes tell of failed drills. The data may be wrong although they load, which only a person can decide.
+func drillNotes(d state.Drills) (notes []string) {
+	for _, remote := range state.SortedKeys(d.Remotes) {
+		last, passed := d.Remotes[remote].Judged, d.Remotes[remote].Passed
+		if last.Verdict != state.DrillFailed && last.Verdict != state.DrillShrunk {
+			continue
+		}
+		notes = append(notes, fmt.Sprintf("the drill of snapshot %d from %s did not pass: %s", last.Generation, remote, last.Reason))
+		if passed.Backup != "" {
+			notes = append(notes, fmt.Sprintf("backup %s on %s passed, with data of %s", passed.Backup, remote, stamp(passed.Taken)))
+		}
+	}
+	return notes
+}
+
+// buildsOf returns the records that spare the next deploy its builds. Without a signature, one counts while its output is deployed.
+func buildsOf(old *state.State, packages map[string]string) (cmds []state.Command) {
+	trees := slices.Sorted(maps.Values(packages))
+	for _, b := range old.Builds.All() {
+		if _, deployed := slices.BinarySearch(trees, b.Output); deployed {
+			cmds = append(cmds, state.RecordBuild{Build: state.BuildRecord{Input: b.Input, Output: b.Output, At: b.At}})
+		}
+	}
+	return cmds
+}
+
+// secretsAuthor marks the values that a recovery has set, and that its repetition may replace.
+const secretsAuthor = "isonomia recover"
+
+// secrets returns the values to set. Those that a person has set in s stay.
+func (t *site) secrets(s *state.State, system string) (values []api.SecretRequest, warnings []string) {
+	for key, secret := range t.src.state.Secrets.Prefix(state.SecretKey(system, "")) {
+		if have, set := s.Secrets.Get(key); set && have.Newest().By != secretsAuthor {
+			warnings = append(warnings, fmt.Sprintf("secret %s keeps the value that it has in this cluster", secret.Name))
+		} else if value, ok := secrets.NewestValue(secret, t.src.reader.ManagersKeys); ok {
+			values = append(values, api.SecretRequest{System: system, Name: secret.Name, Value: value, By: secretsAuthor})
+		} else {
+			warnings = append(warnings, fmt.Sprintf("secret %s cannot be read: set it again", secret.Name))
+		}
+	}
+	return values, warnings
+}
+
+func (t *site) bring(ctx context.Context, sys *api.RecoveredSystem) (err error) {
+	switch sys.Action {
+	case api.RecoveryCreate:
+		sys.Warnings = nil // it is planned again, with what has arrived
+		err = t.create(ctx, sys)
+	case api.RecoveryResume:
+		err = t.resume(ctx, sys)
+	case api.RecoveryRefuse:
+	}
+	if sys.Action != api.RecoveryRefuse {
+		sys.Intent = t.cfg.Replica.State().Systems.At(sys.Name).Intent
+	}
+	return err
+}
+
+// create fetches all that a system needs, and only then commits it.
+func (t *site) create(ctx context.Context, sys *api.RecoveredSystem) error {
+	var snaps []state.Snapshot
+	for component := range t.src.state.Custody.Prefix(sys.Name + "/") {
+		got, err := t.fetchState(ctx, sys, component)
+		if err != nil {
+			return err
+		}
+		carried := plan.ComesInCarrier(t.src.state, t.src.backup.Snapshots, component)
+		if !carried && len(plan.UsableSnapshots(got, component)) == 0 && len(got) < len(t.src.backup.SnapshotsOf(component)) && !t.req.AllowEmpty {
+			_, service, _ := state.SplitCustodyKey(component)
+			sys.Action = api.RecoveryRefuse
+			sys.Reason = fmt.Sprintf("the data of %s are damaged in this backup: choose another with --backup, or do without them with --allow-empty", service)
+			return nil
+		}
+		snaps = append(snaps, got...)
+	}
+	if err := t.fetchPackages(ctx, sys, plan.RecoveredIntent(t.src.state, sys.Name, snaps)); err != nil {
+		return err
+	}
+	s, err := t.setSecrets(ctx, sys.Name)
+	if err != nil {
+		return err
+	}
+	if err = t.propose(ctx, t.plan(s, sys, snaps)...); err == nil && sys.Action == api.RecoveryCreate {
+		t.cfg.Emit(api.Event{Kind: state.KindRecover, System: sys.Name, By: t.by, Message: fmt.Sprintf("from backup %s, of %s", t.src.backup.ID, stamp(t.src.backup.Time))})
+	}
+	return err
+}
+
+// setSecrets returns a State that has the system's secrets.
+func (t *site) setSecrets(ctx context.Context, system string) (*state.State, error) {
+	for values, _ := t.secrets(t.cfg.Replica.State(), system); ; values = values[1:] {
+		s, err := t.cfg.Replica.Read(ctx)
+		switch {
+		case err != nil:
+			return nil, err
+		case s.Systems.Has(system):
+			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("system %s was created meanwhile", system)}
+		case len(values) == 0:
+			return s, nil
+		}
+		if _, err := t.cfg.Vault.Set(ctx, values[0]); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// fetchState returns the backup's snapshots of a component without the damaged ones. The usable ones are then in the store.
+func (t *site) fetchState(ctx context.Context, sys *api.RecoveredSystem, component string) ([]state.Snapshot, error) {
+	snaps, fetched := t.src.backup.SnapshotsOf(component), map[uint64]bool{}
+	if len(snaps) == 0 {
+		return nil, nil
+	}
+	if err := t.cfg.Vault.AdoptKeys(ctx, component, t.src.reader.SnapshotKeys(t.src.state, component)); err != nil {
+		return nil, err
+	}
+	key, err := t.cfg.Vault.Key(ctx, component)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		wanted := slices.DeleteFunc(plan.UsableSnapshots(snaps, component), func(x state.Snapshot) bool { return fetched[x.Generation] })
+		if len(wanted) == 0 {
+			return snaps, nil
+		}
+		next := wanted[len(wanted)-1]
+		i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Generation == next.Generation })
+		fetched[next.Generation] = true
+		snaps[i], err = t.download(ctx, t.src, next, key, t.meter(fmt.Sprintf("snapshot %d of %s/%s", next.Generation, sys.Name, next.Service)))
+		if isDamage(err) {
+			snaps, sys.Warnings = slices.Delete(snaps, i, i+1), append(sys.Warnings, "left out: "+err.Error())
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// fetchPackages goes on after a damaged package: a deploy can replace it, but not the data.
+func (t *site) fetchPackages(ctx context.Context, sys *api.RecoveredSystem, in state.Intent) error {
+	seen := map[string]bool{}
+	for _, name := range state.SortedKeys(in.Packages) {
+		tree := in.Packages[name]
+		if seen[tree] || !slices.Contains(t.src.backup.Packages, tree) {
+			continue
+		}
+		seen[tree] = true
+		err := t.src.reader.Fetch(ctx, t.cfg.Store, backup.PackagesScope, tree, snapshotstore.FetchOptions{Progress: t.meter("the package of " + sys.Name + "/" + name)})
+		if isDamage(err) {
+			sys.Warnings = append(sys.Warnings, fmt.Sprintf("the package of %s is damaged, so deploy it again: %v", name, err))
+		} else if err != nil {
+			return fmt.Errorf("the package of %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// resume fetches what has not reached its services yet. The node that fetched it first may be gone.
+func (t *site) resume(ctx context.Context, sys *api.RecoveredSystem) error {
+	s := t.cfg.Replica.State()
+	in, _ := s.Intent(sys.Name, s.Systems.At(sys.Name).Intent)
+	if err := t.fetchPackages(ctx, sys, in); err != nil {
+		return err
+	}
+	for component := range s.Transit.Prefix(sys.Name + "/") {
+		got, err := t.fetchState(ctx, sys, component)
+		if err != nil {
+			return err
+		}
+		held := state.HoldSnapshots{Node: t.cfg.Node}
+		for _, snap := range t.cfg.Replica.State().ComponentSnapshots(component) {
+			if slices.ContainsFunc(plan.UsableSnapshots(got, component), func(x state.Snapshot) bool { return x.ID == snap.ID }) {
+				held.Items = append(held.Items, state.HeldSnapshot{Key: snap.Key(), ID: snap.ID})
+			}
+		}
+		if err := t.propose(ctx, held); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// meter tells that a download begins, and returns the function for its progress.
+func (t *site) meter(what string) func(done, total int64) {
+	t.progress(api.RecoveryEvent{Fetching: what})
+	return func(done, total int64) { t.progress(api.RecoveryEvent{Fetching: what, Done: done, Total: total}) }
+}

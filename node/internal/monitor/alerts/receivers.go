@@ -1,0 +1,174 @@
+package alerts
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
+	"github.com/isonomia-mesh/isonomia/node/trust"
+)
+
+func purpose(receiver string) string { return "isonomia receiver " + receiver }
+
+// AddReceiver checks, encrypts and stores a receiver. It needs the managers' keys.
+func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api.ReceiverAdded, error) {
+	added := api.ReceiverAdded{Name: req.Name}
+	r := state.Receiver{Name: req.Name, Kind: state.ReceiverKind(req.Kind), Severity: cmp.Or(req.Severity, api.SeverityWarning), Systems: req.Systems,
+		By: req.By, At: time.Now()}
+	if r.Kind == state.ReceiverWebhook && req.Endpoint.Secret == "" {
+		added.SigningKey = notify.NewSigningKey()
+		req.Endpoint.Secret = added.SigningKey
+	}
+	if err := cmp.Or(checkReceiver(r), notify.Target{Kind: r.Kind, Endpoint: req.Endpoint, AllowRoot: a.cfg.AllowRoot}.Check()); err != nil {
+		return api.ReceiverAdded{}, usage("See isonomia alerts receiver add --help.", "%v", err)
+	}
+	err := a.configure(ctx, func(s *state.State) (c state.ConfigureAlerts, err error) {
+		if old, exists := s.Receivers.Get(r.Name); exists && (!req.Replace || old.Kind != r.Kind) {
+			return c, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is a receiver %s of the kind %s already", r.Name, old.Kind),
+				Hint: "Remove it first, or give --replace and the same kind."}
+		}
+		r.Box, err = a.encrypt(s, r.Name, req.Endpoint)
+		return state.ConfigureAlerts{SetReceiver: &r}, err
+	})
+	added.Index = a.cfg.Known().Index
+	return added, err
+}
+
+func checkReceiver(r state.Receiver) error {
+	if i := slices.IndexFunc(r.Systems, func(name string) bool { return !state.ValidSystem(name) }); i >= 0 {
+		return fmt.Errorf("%.70q cannot be the name of a system", r.Systems[i])
+	}
+	switch {
+	case !state.ValidName(r.Name):
+		return fmt.Errorf("the name of a receiver has at most %d lower-case letters, digits and inner hyphens", state.MaxNameLength)
+	case !health.Severity(r.Severity).Valid():
+		return fmt.Errorf("there is no severity %.40q: choose critical, warning or info", r.Severity)
+	}
+	return nil
+}
+
+func (a *Alerter) encrypt(s *state.State, name string, e api.Endpoint) ([]byte, error) {
+	if s.Cluster.Exposed == state.ExposedAuthority {
+		return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are being replaced", Hint: "Try again in a moment."}
+	}
+	keys, err := a.cfg.Keys(s.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	plain, err := json.Marshal(e)
+	if err != nil {
+		return nil, err
+	}
+	return trust.Encrypt(keys[0], plain, purpose(name))
+}
+
+func decrypt(r state.Receiver, keys [][]byte) ([]byte, error) {
+	if plain := trust.DecryptWithAny(keys, r.Box, purpose(r.Name)); plain != nil {
+		return plain, nil
+	}
+	return nil, fmt.Errorf("the receiver %s was encrypted with a key that is lost: add it again with --replace", r.Name)
+}
+
+// Recovered returns a receiver from a backup as a new cluster stores it. It is muted, so a fire drill pages nobody and
+// does not call the heartbeat of the original. The keys are those of each cluster's managers.
+func Recovered(r state.Receiver, oldKeys, newKeys [][]byte) (state.Receiver, error) {
+	plain, err := decrypt(r, oldKeys)
+	if err == nil {
+		r.Box, err = trust.Encrypt(newKeys[0], plain, purpose(r.Name))
+	}
+	r.Muted, r.Failure = true, state.ReceiverFailure{}
+	return r, err
+}
+
+func (a *Alerter) send(ctx context.Context, s *state.State, r state.Receiver, n api.Notification) error {
+	keys, noKeys := a.cfg.Keys(s.Cluster)
+	plain, err := decrypt(r, keys)
+	if err != nil {
+		return cmp.Or(noKeys, err)
+	}
+	target := notify.Target{Kind: r.Kind, AllowRoot: a.cfg.AllowRoot}
+	if err := json.Unmarshal(plain, &target.Endpoint); err != nil {
+		return err
+	}
+	return target.Send(ctx, n)
+}
+
+// ChangeReceiver proposes a change to a receiver that must exist.
+func (a *Alerter) ChangeReceiver(ctx context.Context, c state.ConfigureAlerts) error {
+	return a.configure(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+		return c, hasReceiver(s, cmp.Or(c.RemoveReceiver, c.Mute, c.Unmute))
+	})
+}
+
+func hasReceiver(s *state.State, name string) error {
+	if s.Receivers.Has(name) {
+		return nil
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no receiver %.70q", name), Hint: "See isonomia alerts receiver list."}
+}
+
+// Test sends a test message from this node to one receiver, or with "" to all. It needs the managers' keys, and no leader.
+func (a *Alerter) Test(ctx context.Context, only string) ([]api.AlertTest, error) {
+	s := a.cfg.Known()
+	if err := hasReceiver(s, only); only != "" && err != nil {
+		return nil, err
+	}
+	if s.Receivers.Len() == 0 {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "there are no receivers", Hint: "See isonomia alerts receiver add --help."}
+	}
+	var results []api.AlertTest
+	for name := range s.Receivers.All() {
+		if only == "" || name == only {
+			results = append(results, api.AlertTest{Receiver: name, Node: s.NodeName(a.cfg.Node)})
+		}
+	}
+	var all sync.WaitGroup
+	for i := range results {
+		result := &results[i]
+		switch r := s.Receivers.At(result.Receiver); {
+		case only == "" && r.Muted:
+			result.Skipped = "it is muted"
+		case only == "" && r.Kind == state.ReceiverHeartbeat:
+			result.Skipped = "a call would say that all is well"
+		default:
+			all.Go(func() { result.Error = a.test(ctx, s, r) })
+		}
+	}
+	all.Wait()
+	return results, nil
+}
+
+// test returns why a test message failed. A success ends the problem receiver_failing.
+func (a *Alerter) test(ctx context.Context, s *state.State, r state.Receiver) string {
+	now, id := time.Now(), newID()
+	notice := health.Notice{ID: id, Receiver: r, Alerts: []state.Alert{{ID: id, Code: "test", Severity: r.Severity, Started: now, Fired: now,
+		Message: "this is a test of the receiver " + r.Name + ", sent by " + s.NodeName(a.cfg.Node)}}}
+	n := notification(s, notice, nil)
+	n.Test = true
+	err := a.send(ctx, s, r, n)
+	if e, ok := errors.AsType[*notify.Error](err); ok && e.Stderr != "" {
+		return e.Reason + ": " + e.Stderr
+	} else if err != nil {
+		return err.Error()
+	}
+	if err := a.record(ctx, health.Alerting{State: a.cfg.Known(), Now: now}.Delivered(notice, "")); err != nil {
+		a.cfg.Log.Debug("recording a test", "receiver", r.Name, "err", err)
+	}
+	return ""
+}
+
+func newID() string {
+	const length = 10
+	return strings.ToLower(rand.Text()[:length])
+}

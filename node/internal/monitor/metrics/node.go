@@ -1,0 +1,144 @@
+package metrics
+
+import (
+	"runtime"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
+	"github.com/isonomia-mesh/isonomia/raftfsm"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
+)
+
+// Node is what a node knows of itself.
+type Node struct {
+	ID, Version string
+	State       *state.State
+	Usage       usage.Reading
+	Raft        raftfsm.Stats
+	Peers       []Peer
+	Store       snapshotstore.Stats
+	Proxy       proxy.Stats
+}
+
+// Peer is another member, as the mesh knows it.
+type Peer struct {
+	Status  mesh.Status
+	Relayed bool
+	Sample  mesh.Sample // zero: there is none
+}
+
+func (n *Node) collect(c *collector) {
+	c.metric("build_info", "Always 1.", "version", "goversion")(1, n.Version, runtime.Version())
+	n.collectServices(c)
+	n.collectMachine(c)
+	n.collectRaft(c)
+	n.collectMesh(c)
+	n.collectProxy(c)
+	c.metric("store_objects", "Objects of packages and snapshots in the store.")(float64(n.Store.Objects))
+	c.metric("store_damaged_objects", "Objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
+	c.metric("store_disk_bytes", "Size of the store on the disk.")(float64(n.Store.Disk))
+}
+
+func (n *Node) collectServices(c *collector) {
+	define := func(name, help string) metric { return c.metric("service_"+name, help, labelSystem, labelService) }
+	var (
+		cpu            = define("cpu_seconds_total", "Processor time of all processes of the service.")
+		reservedCPU    = define("cpu_reserved_cores", "Cores in its resources block.")
+		memory         = define("memory_bytes", "Its anonymous and shared memory, without cached files.")
+		reservedMemory = define("memory_reserved_bytes", "Memory in its resources block.")
+		restarts       = define("restarts_total", "Restarts of its active instances by the node. Updates do not count.")
+		connections    = define("connections_total", "Closed connections to its addresses.")
+		received       = define("received_bytes_total", "Bytes from clients, counted when a connection closes.")
+		sent           = define("sent_bytes_total", "Bytes to clients, counted when a connection closes.")
+	)
+	for name, r := range usage.Newest(n.State, n.ID) {
+		labels, needs := []string{name.System, name.Name}, usage.ReservedWith(n.State, r)
+		reservedCPU.ifKnown(needs.CPU, labels...)
+		reservedMemory.ifKnown(needs.Memory, labels...)
+		if t, ok := n.Usage.Services[name]; ok {
+			cpu.ifKnown(t.CPUSeconds, labels...)
+			memory.ifKnown(t.Memory, labels...)
+			restarts(float64(t.Restarts), labels...)
+			connections.ifKnown(t.Connections, labels...)
+			received.ifKnown(t.Received, labels...)
+			sent.ifKnown(t.Sent, labels...)
+		}
+	}
+}
+
+func (n *Node) collectMachine(c *collector) {
+	has, reserved := usage.Capacity(n.State.Nodes.At(n.ID)), usage.Reserved(n.State, n.ID)
+	c.metric("node_cpu_seconds_total", "Processor time of the whole machine.").ifKnown(n.Usage.CPUSeconds)
+	c.metric("node_cpu_reserved_cores", "Cores that services have reserved.").ifKnown(reserved.CPU)
+	c.metric("node_cpu_capacity_cores", "The node's attribute cores.").ifKnown(has.CPU)
+	c.metric("node_memory_used_bytes", "Memory of the machine that is not available.").ifKnown(n.Usage.Used.Memory)
+	c.metric("node_memory_reserved_bytes", "Memory that services have reserved.").ifKnown(reserved.Memory)
+	c.metric("node_memory_capacity_bytes", "The node's attribute memory.").ifKnown(has.Memory)
+	c.metric("node_disk_used_bytes", "Space that is not available on the file system of the data directory.").ifKnown(n.Usage.Used.Disk)
+	c.metric("node_disk_reserved_bytes", "Space that services have reserved.").ifKnown(reserved.Disk)
+	c.metric("node_disk_capacity_bytes", "The node's attribute disk.").ifKnown(has.Disk)
+}
+
+func (n *Node) collectRaft(c *collector) {
+	c.metric("raft_has_leader", "1 if the node knows a leader.").flag(n.Raft.Leader != "")
+	c.metric("raft_is_leader", "1 if it leads.").flag(n.Raft.Leading)
+	c.metric("raft_is_voter", "1 if it votes.").flag(n.Raft.Voter)
+	c.metric("raft_applied_index", "Log index of the last command that it has applied.")(float64(n.Raft.StateIndex))
+	var (
+		term      = c.metric("raft_term", "Term of a raft server. It rises with each election.")
+		committed = c.metric("raft_commit_index", "Log index that a raft server knows to be committed.")
+		proposals = c.metric("raft_pending_proposals", "Proposals under way at a raft server.")
+		contact   = c.metric("raft_last_contact_seconds", "Time since a raft server heard the leader.")
+		write     = c.metric("raft_write_seconds", "Duration of a raft server's last write to its log, or of a longer one under way.")
+	)
+	if !slices.ContainsFunc(n.Raft.Servers, func(s raftfsm.Server) bool { return s.ID == n.ID }) {
+		return
+	}
+	term(float64(n.Raft.Term))
+	committed(float64(n.Raft.CommitIndex))
+	proposals(float64(n.Raft.ProposalsBegun))
+	if n.Raft.LeaderContact >= 0 {
+		contact(n.Raft.LeaderContact.Seconds())
+	}
+	if took := max(n.Raft.LastWrite, n.Raft.DiskStall); took > 0 {
+		write(took.Seconds())
+	}
+}
+
+// collectMesh has no series for each peer: their number would grow with the square of the cluster.
+func (n *Node) collectMesh(c *collector) {
+	byStatus, relayed := map[mesh.Status]float64{mesh.StatusAlive: 0, mesh.StatusSuspect: 0, mesh.StatusFailed: 0}, 0.0
+	var trips, offsets []float64
+	for _, p := range n.Peers {
+		if p.Status != mesh.StatusAlive && p.Status != mesh.StatusSuspect {
+			byStatus[mesh.StatusFailed]++
+			continue
+		}
+		if byStatus[p.Status]++; p.Relayed {
+			relayed++
+		}
+		if p.Sample.RTT > 0 {
+			trips = append(trips, p.Sample.RTT.Seconds())
+		}
+		if p.Sample.HasOffset {
+			offsets = append(offsets, p.Sample.Offset.Abs().Seconds())
+		}
+	}
+	peers := c.metric("mesh_peers", "Other members, as gossip sees them: alive, suspect or failed.", "status")
+	for status, count := range byStatus {
+		peers(count, string(status))
+	}
+	c.metric("mesh_relayed_peers", "Members that the node reaches only through another.")(relayed)
+	c.metric("mesh_max_round_trip_seconds", "Longest round trip to a member.").ifKnown(largest(trips))
+	c.metric("mesh_max_clock_offset_seconds", "Largest difference from a member's clock.").ifKnown(largest(offsets))
+}
+
+func largest(values []float64) *float64 {
+	if len(values) == 0 {
+		return nil
+	}
+	return new(slices.Max(values))
+}

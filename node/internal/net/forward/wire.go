@@ -1,0 +1,132 @@
+package forward
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+)
+
+// A link begins with a request, written as the query of a URL, and its answer. Unknown keys are ignored.
+//
+//	node=ID&port=PORT&service=SERVICE&system=SYSTEM\n    perhaps with the keys number, pinned, udp, insist and own
+//
+//	+\n          the instance is connected; its bytes follow
+//	-REASON\n    refused; the link ends
+//
+// Nothing follows a request before its answer. With udp, each datagram is preceded by its length in two bytes, big-endian.
+
+// MaxLine is the greatest length of a request or an answer, with its end.
+const MaxLine = 512
+
+// Request asks a node for a connection to its own upstream of a target.
+type Request struct {
+	Target    routing.Target
+	Node      string // the id of the node that is asked
+	Number    uint16 // the port, if that of Target is routing.AnyPort
+	Datagrams bool
+	Insist    bool // the sender has nothing better, so an upstream of last resort will do
+	OwnClient bool // the client is on the sender's machine, and no stranger at a shared port or an ingress
+
+	clientTag uint32 // set by the receiver: see routing.NodeTag
+}
+
+// Refusal is the reason in an answer. The texts of its constants are part of the protocol.
+type Refusal string
+
+const (
+	// ErrMalformed answers a request that cannot be read.
+	ErrMalformed    Refusal = "the request for a port is malformed"
+	errLastResort   Refusal = "the instance is ill, on trial or leaving"
+	errNotListening Refusal = "the container does not listen on this port"
+	errNoWay        Refusal = "the mesh does not reach the node"
+)
+
+func (r Refusal) Error() string { return string(r) }
+
+// answered reports whether the outcome of a request came from the node that was asked.
+func answered(err error) bool {
+	refusal, ok := errors.AsType[Refusal](err)
+	return err == nil || ok && refusal != errNoWay
+}
+
+// String returns the request's line, which has neither a space nor a slash.
+func (r Request) String() string {
+	v := url.Values{"node": {r.Node}, "system": {r.Target.System}, "service": {r.Target.Service}, "port": {r.Target.Port}}
+	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams, "insist": r.Insist, "own": r.OwnClient} {
+		if set {
+			v.Set(key, "")
+		}
+	}
+	if r.Number != 0 {
+		v.Set("number", strconv.Itoa(int(r.Number)))
+	}
+	return v.Encode()
+}
+
+// ParseRequest is the inverse of String.
+func ParseRequest(line string) (Request, error) {
+	v, err := url.ParseQuery(line)
+	r := Request{Target: routing.Target{System: v.Get("system"), Service: v.Get("service"), Port: v.Get("port")},
+		Node: v.Get("node"), Datagrams: v.Has("udp"), Insist: v.Has("insist"), OwnClient: v.Has("own")}
+	if err != nil || r.Node == "" {
+		return Request{}, ErrMalformed
+	}
+	if number, err := strconv.ParseUint(v.Get("number"), 10, 16); err == nil {
+		r.Number = uint16(number)
+	}
+	if v.Has("pinned") {
+		r.Target.Node = r.Node
+	}
+	return r, nil
+}
+
+// ReadLine reads up to the end of a line and not a byte further.
+func ReadLine(r io.Reader) (string, error) {
+	var line []byte
+	for b := make([]byte, 1); len(line) < MaxLine; {
+		if _, err := io.ReadFull(r, b); err != nil {
+			return "", fmt.Errorf("read a line from another node: %w", err)
+		}
+		if b[0] == '\n' {
+			return string(line), nil
+		}
+		line = append(line, b[0])
+	}
+	return "", fmt.Errorf("a line from another node is longer than %d bytes", MaxLine)
+}
+
+// Ask sends a request and waits for the answer.
+func Ask(c net.Conn, line string) error {
+	if _, err := io.WriteString(c, line+"\n"); err != nil {
+		return err
+	}
+	answer, err := ReadLine(c)
+	if err != nil || answer == "+" {
+		return err
+	}
+	return Refusal(strings.ToValidUTF8(strings.TrimPrefix(answer, "-"), "?"))
+}
+
+// Agree answers a request. If c is broken, its next reader finds that out.
+func Agree(c net.Conn) {
+	_ = c.SetDeadline(time.Time{})
+	_, _ = io.WriteString(c, "+\n")
+}
+
+// Refuse answers with a reason, and closes c.
+func Refuse(c net.Conn, reason error) {
+	if refusal, ok := errors.AsType[Refusal](reason); ok {
+		reason = refusal
+	}
+	why := strings.ReplaceAll(reason.Error(), "\n", " ")
+	_ = c.SetWriteDeadline(time.Now().Add(time.Second))
+	_, _ = io.WriteString(c, "-"+why[:min(len(why), MaxLine-2)]+"\n")
+	_ = c.Close()
+}

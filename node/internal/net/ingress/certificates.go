@@ -1,0 +1,84 @@
+package ingress
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+)
+
+// SetCertificates replaces the certificates. The hosts of one that does not load keep their present one.
+func (s *Server) SetCertificates(all []routing.Certificate) error {
+	present, next := *s.certificates.Load(), map[string]*tls.Certificate{}
+	var errs []error
+	for _, c := range all {
+		pair, err := tls.X509KeyPair([]byte(c.Chain), []byte(c.Key))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("load the certificate of %s: %w", strings.Join(c.Hosts, ", "), err))
+		}
+		for _, host := range c.Hosts {
+			if err == nil {
+				next[host] = &pair
+			} else if next[host] == nil {
+				next[host] = present[host]
+			}
+		}
+	}
+	s.certificates.Store(&next)
+	return errors.Join(errs...)
+}
+
+// SetChallenges replaces the answers to HTTP-01 challenges.
+func (s *Server) SetChallenges(all []routing.Challenge) { s.challenges.Store(&all) }
+
+// challengeAnswer returns "" unless path is that of an open challenge. A service may have challenges of its own.
+func (s *Server) challengeAnswer(path string) string {
+	if token, ok := strings.CutPrefix(path, routing.ChallengePath); ok {
+		for _, c := range *s.challenges.Load() {
+			if c.Token == token {
+				return c.Answer
+			}
+		}
+	}
+	return ""
+}
+
+func (s *Server) tlsConfig(protocols ...string) *tls.Config {
+	return &tls.Config{
+		GetCertificate: s.certificateFor, NextProtos: protocols, MinVersion: tls.VersionTLS12,
+		CipherSuites: []uint16{ // of TLS 1.2: Go's default without CBC
+			tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+			tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+			tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+		},
+	}
+}
+
+// certificateFor returns nil and no error if there is none. The client then gets the alert "unrecognized name".
+func (s *Server) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	sites, certificates, name := s.sites.Load(), *s.certificates.Load(), hello.ServerName
+	if name == "" { // clients send no name for an IP address
+		name = addrPort(hello.Conn.LocalAddr()).Addr().String()
+	}
+	found, host := sites.find(canonicalHost(name))
+	if certificates[host] != nil {
+		return certificates[host], nil
+	}
+	_, parent, _ := strings.Cut(host, ".") // a new host keeps the certificate of its system's wildcard until it has its own
+	if wildcard, c := sites.byHost["*."+parent], certificates["*."+parent]; found != nil && wildcard != nil && c != nil && wildcard.System == found.System {
+		return c, nil
+	}
+	if hello.ServerName == "" { // nor do many balancers
+		peer := addrPort(hello.Conn.RemoteAddr()).Addr()
+		for _, site := range sites.behindBalancers {
+			if c := certificates[site.Hosts[0]]; c != nil && contains(site.TrustedProxies, peer) {
+				return c, nil
+			}
+		}
+	}
+	s.counters.refused(accesslog.NoCertificate)
+	return nil, nil
+}

@@ -1,0 +1,31 @@
+package ingress
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+)
+
+func TestH2spec(t *testing.T) {
+	if os.Getenv("ISONOMIA_SOAK") == "" {
+		t.Skip("h2spec judges by timeouts, so it needs a quiet machine: make h2spec")
+	}
+	program, err := exec.LookPath("h2spec")
+	if err != nil {
+		testkit.Missing(t, "%v: make h2spec installs it", err)
+	}
+	f := start(t, says("a body that exceeds small windows"))
+	f.publish(func(s *routing.Site) { s.Hosts = []string{"127.0.0.1"} })
+	out, _ := exec.CommandContext(t.Context(), program, "-t", "-k", "-h", "127.0.0.1", "-p", fmt.Sprint(f.tlsPort.Load())).CombinedOutput()
+	summary := regexp.MustCompile(`(?s)(?:Failures:.*)?145 tests, (\d+) passed.*`).FindSubmatch(out)
+	if summary == nil || must(strconv.Atoi(string(summary[1]))) < 140 {
+		t.Fatalf("%s", out)
+	}
+	t.Logf("%s", summary[0])
+}

@@ -1,0 +1,199 @@
+package ingress
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"math"
+	"net/http"
+	"net/url"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+)
+
+const (
+	requestIDHeader = "X-Request-Id"
+	// linger is how long the rest of an unwanted body is read. To close at once would reset the connection, and lose the response.
+	linger = time.Second
+)
+
+// exchange is one request with its response. It is the http.ResponseWriter through which everything goes to the client.
+type exchange struct {
+	server   *Server
+	request  *http.Request
+	writer   http.ResponseWriter
+	ctx      context.Context
+	cancel   context.CancelCauseFunc // with a *refusal; the first one counts
+	admitted bool                    // by the quota of requests
+	port     string                  // in the Host header
+	site     *site
+	client   client
+	match    match
+	entry    accesslog.Entry
+	latency  time.Duration
+
+	body     requestBody
+	upstream *upstreamConn
+	watchdog watchdog
+	length   int64 // of the service's response, if it declares one
+	broken   bool  // the response has begun, and cannot be completed
+	received atomic.Int64
+	sent     atomic.Int64
+}
+
+func (s *Server) begin(w http.ResponseWriter, r *http.Request) *exchange {
+	from, authority := r.Context().Value(originKey{}).(*origin), url.URL{Host: r.Host}
+	x := &exchange{server: s, request: r, writer: w, port: authority.Port(), client: client{address: from.peer, https: from.tls}}
+	x.ctx, x.cancel = context.WithCancelCause(r.Context())
+	x.body.exchange, x.body.source, x.body.limit = x, r.Body, math.MaxInt64
+	x.entry = accesslog.Entry{
+		Time: time.Now(), ID: rand.Text(), Protocol: r.Proto, TLS: from.tls, Method: r.Method, UserAgent: r.UserAgent(),
+		Host: canonicalHost(authority.Hostname()), Path: cmp.Or(r.URL.RawPath, r.URL.EscapedPath(), "/"),
+	}
+	if x.site, _ = s.sites.Load().find(x.entry.Host); x.site != nil {
+		x.client, x.entry.System, x.entry.Site = x.site.clientOf(*from, r.Header), x.site.System, x.site.Hosts[0]
+	}
+	if x.client.vouched {
+		x.entry.ID = cmp.Or(r.Header.Get(requestIDHeader), x.entry.ID)
+	}
+	x.admitted = s.requests.take(x.client.address)
+	x.watchdog.start(x)
+	if x.bodyUnread() {
+		_ = x.control().EnableFullDuplex() // HTTP/1 supports it
+	}
+	return x
+}
+
+func (x *exchange) control() *http.ResponseController { return http.NewResponseController(x.writer) }
+
+// bodyUnread reports whether a part of this request stands before the connection's next one.
+func (x *exchange) bodyUnread() bool {
+	return x.request.ProtoMajor == 1 && x.request.ContentLength != 0 && !x.body.ended.Load()
+}
+
+// end sends the refusal if there is one, releases everything and logs the request. panicked is what the handler panicked with.
+func (x *exchange) end(panicked any) {
+	if panicked != nil {
+		x.broken = true
+		if err, _ := panicked.(error); !errors.Is(err, http.ErrAbortHandler) {
+			x.server.log.Error("serving a request", "panic", panicked, "stack", string(debug.Stack()))
+			x.cancel(errUpstreamFailed)
+		}
+	}
+	x.releaseUpstream()
+	upgraded := x.entry.Status == http.StatusSwitchingProtocols
+	if cause, own := errors.AsType[*refusal](context.Cause(x.ctx)); x.entry.Status == 0 || x.broken || upgraded && own {
+		x.fail(cmp.Or(cause, errClientLeft))
+	}
+	x.watchdog.stop()
+	x.cancel(nil)
+	if !upgraded {
+		x.boundRemainder()
+	}
+	x.record()
+	if x.admitted {
+		x.server.requests.release(x.client.address)
+	}
+	if x.broken {
+		panic(http.ErrAbortHandler) // a response that broke off must not look complete
+	}
+}
+
+func (x *exchange) fail(cause *refusal) {
+	x.entry.Failure = cause.failure
+	switch {
+	case x.entry.Status != 0:
+	case cause.failure == accesslog.ClientLeft:
+		x.entry.Status, x.latency, x.broken = cause.status, time.Since(x.entry.Time), true
+	default:
+		x.refuse(cause)
+	}
+}
+
+// boundRemainder sets deadlines for what the server reads and writes after the handler. They fail only on a closed connection.
+func (x *exchange) boundRemainder() {
+	control, now := x.control(), time.Now()
+	if x.request.ProtoMajor != 2 || x.sent.Load() > 0 && x.length >= 0 && !x.broken { // in HTTP/2 only unflushed data can wait
+		_ = control.SetWriteDeadline(now.Add(x.server.limits.client))
+	}
+	if x.bodyUnread() {
+		if !x.broken {
+			_ = control.Flush()
+		}
+		_ = control.SetReadDeadline(now.Add(linger))
+		x.request.Body.Close()
+	}
+}
+
+func (x *exchange) record() {
+	e := x.entry
+	if e.Path == HealthPath && e.Failure == "" {
+		return
+	}
+	e.Time, e.Duration = e.Time.UTC(), time.Since(e.Time)
+	e.Client, e.RequestBytes, e.ResponseBytes = x.client.address, x.received.Load(), x.sent.Load()
+	x.server.counters.count(&e, x.latency)
+	x.server.accessLog.Add(e)
+}
+
+func (x *exchange) Header() http.Header { return x.writer.Header() }
+
+func (x *exchange) WriteHeader(status int) {
+	if status >= http.StatusOK {
+		h := x.Header()
+		x.beginResponse(status, h)
+		if x.request.ProtoMajor < 3 && x.server.accepting.Err() != nil || x.bodyUnread() {
+			h.Set("Connection", "close") // GOAWAY in HTTP/2
+		}
+		if h["Content-Type"] == nil {
+			h["Content-Type"] = nil // or net/http would guess one
+		}
+	}
+	x.watchdog.enter(writing)
+	defer x.watchdog.leave(writing)
+	x.writer.WriteHeader(status)
+}
+
+func (x *exchange) beginResponse(status int, h http.Header) {
+	x.entry.Status, x.latency = status, time.Since(x.entry.Time)
+	x.watchdog.enter(responding)
+	h[requestIDHeader] = []string{x.entry.ID}
+	if altSvc := x.server.altSvc.Load(); altSvc != nil && x.entry.TLS && !x.client.balanced {
+		if h["Alt-Svc"] = []string{*altSvc}; x.port == "" {
+			h["Alt-Svc"][0] = defaultAltSvc
+		}
+	}
+	if x.match.rule == nil {
+		return
+	}
+	for name, value := range x.match.rule.Headers {
+		if h[name] = nil; value != "" {
+			h[name] = []string{value}
+		}
+	}
+}
+
+// Write holds nothing back. ReverseProxy flushes a response of unknown length, and the server flushes the end of any.
+func (x *exchange) Write(b []byte) (int, error) {
+	x.watchdog.enter(writing)
+	defer x.watchdog.leave(writing)
+	n, err := x.writer.Write(b)
+	if x.sent.Add(int64(n)) < x.length && err == nil {
+		err = x.control().Flush()
+	}
+	if err != nil {
+		x.broken = true
+		x.cancel(errClientLeft)
+	}
+	return n, err
+}
+
+func (x *exchange) FlushError() error {
+	x.watchdog.enter(writing)
+	defer x.watchdog.leave(writing)
+	return x.control().Flush()
+}

@@ -1,0 +1,88 @@
+package ingress
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+)
+
+// refusal is why a request did not get a service's whole response. Strangers read its text, so that names nothing internal.
+type refusal struct {
+	status  int
+	failure accesslog.Failure
+	text    string
+}
+
+func (r *refusal) Error() string { return r.text }
+
+var (
+	errBadTarget       = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's method, host or path is malformed."}
+	errDotSegment      = &refusal{http.StatusBadRequest, accesslog.BadRequest, `A path must not contain "..".`}
+	errBadBody         = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's body is malformed or incomplete."}
+	errConnect         = &refusal{http.StatusNotImplemented, accesslog.BadRequest, "CONNECT is not supported."}
+	errUnknownHost     = &refusal{http.StatusNotFound, accesslog.UnknownHost, "No site has this host name."}
+	errUnknownPath     = &refusal{http.StatusNotFound, accesslog.UnknownPath, "Nothing is published at this path."}
+	errMisdirected     = &refusal{http.StatusMisdirectedRequest, accesslog.Misdirected, "This connection was opened for another site."}
+	errNotAllowed      = &refusal{http.StatusForbidden, accesslog.NotAllowed, "Your address is not allowed here."}
+	errUnauthorized    = &refusal{http.StatusUnauthorized, accesslog.Unauthorized, "A user name and a password are required."}
+	errTooLarge        = &refusal{http.StatusRequestEntityTooLarge, accesslog.TooLarge, "The request's body is larger than this site accepts."}
+	errMaintenance     = &refusal{http.StatusServiceUnavailable, accesslog.Maintenance, "The site is down for maintenance."}
+	errOverloaded      = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "Too many requests are in progress. Try again shortly."}
+	errUnavailable     = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
+	errUpstreamFailed  = &refusal{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
+	errUpstreamTimeout = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
+	errClientTimeout   = &refusal{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
+	errClientLeft      = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client has left."}
+)
+
+const (
+	plainText       = "text/plain; charset=utf-8"
+	maintenancePage = `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width">
+<meta name="color-scheme" content="light dark">
+<title>Down for maintenance</title>
+<body style="font-family: system-ui, sans-serif; text-align: center; margin-top: 30vh">
+<h1>Down for maintenance</h1>
+<p>Please try again in a few minutes.</p>
+</html>
+`
+)
+
+func (x *exchange) refuse(r *refusal) {
+	h := x.Header()
+	h.Set("Cache-Control", "no-store")
+	switch r.status {
+	case http.StatusUnauthorized:
+		h.Set("WWW-Authenticate", fmt.Sprintf(`Basic realm=%q, charset="UTF-8"`, x.entry.Host))
+	case http.StatusServiceUnavailable:
+		h.Set("Retry-After", "30")
+	}
+	if r.failure == accesslog.Maintenance {
+		x.reply(r.status, "text/html; charset=utf-8", cmp.Or(x.site.MaintenancePage, maintenancePage))
+		return
+	}
+	x.reply(r.status, plainText, fmt.Sprintf("%d %s\n%s\n", r.status, http.StatusText(r.status), r.text))
+}
+
+func (x *exchange) redirect(status int, location string) {
+	if query := x.request.URL.RawQuery; query != "" {
+		location += "?" + query
+	}
+	x.Header().Set("Location", location)
+	x.reply(status, plainText, "")
+}
+
+// reply sends a response of the ingress itself.
+func (x *exchange) reply(status int, contentType, body string) {
+	x.Header().Set("Content-Type", contentType)
+	x.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	x.WriteHeader(status)
+	if x.request.Method != http.MethodHead {
+		fmt.Fprint(x, body)
+	}
+}

@@ -1,0 +1,101 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
+)
+
+// Ports are those of the ingress. 0 stands for the usual one, or for 8080 and 8443 if the agent may not bind that.
+type Ports struct{ HTTP, HTTPS int }
+
+// Check refuses ports that cannot work.
+func (p Ports) Check() error {
+	const flags = "(--ingress-http-port, --ingress-https-port)"
+	for _, port := range []int{p.HTTP, p.HTTPS} {
+		if port < 0 || port > math.MaxUint16 {
+			return fmt.Errorf("a port is between 1 and 65535, not %d %s", port, flags)
+		}
+	}
+	if port := cmp.Or(p.HTTP, state.HTTPPort); port == cmp.Or(p.HTTPS, state.HTTPSPort) {
+		return fmt.Errorf("the ingress cannot serve both HTTP and HTTPS on port %d %s", port, flags)
+	}
+	return nil
+}
+
+func (p Ports) withDefaults(ctx context.Context) Ports {
+	const unprivileged = 8000
+	orUsual := func(chosen, usual int) int {
+		if chosen == 0 && os.Geteuid() != 0 && errors.Is(activate.TryPort(ctx, "127.0.0.1", usual), os.ErrPermission) {
+			return unprivileged + usual
+		}
+		return cmp.Or(chosen, usual)
+	}
+	return Ports{orUsual(p.HTTP, state.HTTPPort), orUsual(p.HTTPS, state.HTTPSPort)}
+}
+
+// wantedSockets returns the sockets that the routes need, by name.
+func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func() Ports) map[string]keeper.ProxySocket {
+	table, sockets := routes.Table, map[string]keeper.ProxySocket{}
+	host := s.ListenHost(table.Node)
+	if len(table.Routes) > 0 {
+		sockets[proxy.SocketFront] = keeper.ProxySocket{TCP: true, UDP: true, Loopback: true}
+		sockets[proxy.SocketDNS] = sockets[proxy.SocketFront]
+	}
+	for _, route := range table.Routes {
+		if route.Slot != 0 {
+			sockets[proxy.SlotSocket(route.Slot)] = sockets[proxy.SocketFront]
+		}
+	}
+	if len(table.Peers) > 0 && s.Version >= state.NetworkVersion {
+		linkHost, digits, _ := net.SplitHostPort(bind) // the mesh listens there
+		servedHere := func(r routing.Route) bool { return r.Node == table.Node || r.LeadsTo(table.Node) }
+		if port, _ := strconv.Atoi(digits); port != 0 && slices.ContainsFunc(table.Routes, servedHere) {
+			sockets[proxy.SocketLink] = keeper.ProxySocket{Host: linkHost, Port: port, TCP: true}
+		}
+		for _, target := range forward.SharedTargets(s) {
+			sockets[proxy.SharedSocket(target)] = keeper.ProxySocket{Host: host, TCP: true}
+		}
+	}
+	if !hostaddr.IsLoopback(host) {
+		host = ""
+	}
+	for _, site := range routes.Sites {
+		sockets[proxy.SocketHTTP] = keeper.ProxySocket{Host: host, Port: ports().HTTP, TCP: true}
+		if site.TLS != state.TLSOff {
+			sockets[proxy.SocketHTTPS] = keeper.ProxySocket{Host: host, Port: ports().HTTPS, TCP: true}
+			sockets[proxy.SocketHTTP3] = keeper.ProxySocket{Host: host, Port: ports().HTTPS, UDP: true}
+		}
+	}
+	return sockets
+}
+
+// serviceAt names a service that has or gets a port of the node; "" if none does. The proxy leaves such a port alone, even while
+// it is free: a service must not lose its port in a restart.
+func serviceAt(s *state.State, node string, port int) string {
+	for r := range s.PortHolders(node, port) {
+		if !r.Obsolete || r.Phase.Alive() {
+			return r.Service
+		}
+	}
+	for _, r := range s.NumberHolders("ports", port, node) {
+		if r.Scope == state.PortShared {
+			return r.Service
+		}
+	}
+	return ""
+}

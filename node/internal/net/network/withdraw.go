@@ -1,0 +1,29 @@
+package network
+
+import (
+	"context"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
+)
+
+// Withdraw makes this node's instances the last resort of their routes, so that the proxy leads clients to other nodes.
+// Call it after Run, when the machine shuts down: State shows that only after the instances have stopped.
+func (n *Network) Withdraw(ctx context.Context) {
+	routes := newApplier(n.cfg, n.files, n.ports).stored
+	if len(routes.Table.Routes) == 0 {
+		return
+	}
+	for _, route := range routes.Table.Routes {
+		if i := slices.IndexFunc(route.Upstreams, func(u routing.Upstream) bool { return u.Node == n.cfg.Node }); i >= 0 {
+			route.Upstreams[i].LastResort = true
+			for ; i+1 < len(route.Upstreams) && !route.Upstreams[i+1].LastResort; i++ {
+				route.Upstreams[i], route.Upstreams[i+1] = route.Upstreams[i+1], route.Upstreams[i]
+			}
+		}
+	}
+	if err := n.files.publish(ctx, proxy.FileRoutes, routes); err != nil {
+		n.cfg.Log.Warn("leading clients to other nodes", "err", err)
+	}
+}

@@ -1,0 +1,65 @@
+package resolver
+
+import (
+	"net/netip"
+	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+)
+
+// ttl is in seconds. An address stays with its name, but an alias may go to another service.
+const ttl = 30
+
+// zone is the names of all systems, in the canonical form of DNS.
+type zone struct {
+	addresses map[scopedName]netip.Addr
+	pointers  map[string]string
+}
+
+// scopedName is a name in one system, or with "" in all.
+type scopedName struct{ system, name string }
+
+func newZone(names []routing.Name) *zone {
+	z := &zone{addresses: map[scopedName]netip.Addr{{"", "localhost."}: netip.AddrFrom4([4]byte{127, 0, 0, 1})}, pointers: map[string]string{}}
+	for _, n := range names {
+		for _, system := range []string{"", n.System} {
+			for _, name := range n.In(system) {
+				if key := (scopedName{system, name + "."}); !z.addresses[key].IsValid() {
+					z.addresses[key] = n.Address
+				}
+			}
+		}
+		if reverse, err := dns.ReverseAddr(n.Address.String()); err == nil {
+			z.pointers[reverse] = dns.CanonicalName(n.Full)
+		}
+	}
+	return z
+}
+
+// lookUp returns the records for a question. A known name may have none of the type; musl would take NXDOMAIN for all types.
+// Unknown names below .internal are not ours to deny: clouds and companies use that domain too.
+func (z *zone) lookUp(system string, q dns.Question) (records []dns.RR, known bool) {
+	name := strings.ToLower(q.Name)
+	address, isHost := z.addresses[scopedName{system, name}]
+	if !isHost {
+		address, isHost = z.addresses[scopedName{"", name}]
+	}
+	header := dns.RR_Header{Name: q.Name, Class: dns.ClassINET, Ttl: ttl}
+	var record dns.RR
+	switch {
+	case isHost:
+		header.Rrtype = dns.TypeA
+		record = &dns.A{Hdr: header, A: address.AsSlice()}
+	case z.pointers[name] != "":
+		header.Rrtype = dns.TypePTR
+		record = &dns.PTR{Hdr: header, Ptr: z.pointers[name]}
+	default:
+		return nil, false
+	}
+	if q.Qtype == header.Rrtype || q.Qtype == dns.TypeANY {
+		records = append(records, record)
+	}
+	return records, true
+}
