@@ -23,11 +23,12 @@ type Release string
 const (
 	First  Release = "1ccab31"
 	Second Release = "85000fe"
-	Latest         = Second
+	Third  Release = "a471ed3"
+	Latest         = Third
 )
 
 // All returns the releases, oldest first.
-func All() []Release { return []Release{First, Second} }
+func All() []Release { return []Release{First, Second, Third} }
 
 // Source returns the directory of the release's source tree. Tests share it, and must not change it.
 func (r Release) Source(t testing.TB) string {
@@ -42,6 +43,9 @@ func (r Release) Source(t testing.TB) string {
 		}
 		if _, err := run(filepath.Dir(path), "tar", "-xf", path+".tar"); err != nil {
 			t.Fatalf("unpack release %s: %v", r, err)
+		}
+		if err := r.repin(root, path); err != nil {
+			t.Fatalf("choose the libraries of release %s: %v", r, err)
 		}
 	})
 }
@@ -68,7 +72,7 @@ func (r Release) cached(t testing.TB, name string, create func(path string)) str
 	}
 	cache, err := filepath.Abs(cmp.Or(os.Getenv("ISONOMIA_RELEASES"), filepath.Join(os.TempDir(), "isonomia-releases")))
 	check(err)
-	dir := filepath.Join(cache, string(r))
+	dir := filepath.Join(cache, r.cacheKey())
 	check(os.MkdirAll(dir, 0o755))
 	lock, err := os.Open(dir)
 	check(err)

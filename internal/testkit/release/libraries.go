@@ -1,0 +1,49 @@
+package release
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// The first three releases pin raft v1.8.0, which is not approved. Their code is built unchanged, with the go.mod of the
+// third and these edits. One go.mod for all lets them share compiled libraries with each other and with this tree.
+var (
+	repinned = []Release{First, Second, Third}
+	edits    = []string{
+		"-require=github.com/hashicorp/raft@v1.7.3",
+		"-require=github.com/hashicorp/serf@v0.10.4",
+		"-require=github.com/hashicorp/memberlist@v0.6.0",
+		"-require=github.com/hashicorp/go-metrics@v0.6.1",
+		// Only the first release uses these.
+		"-require=github.com/hashicorp/go-immutable-radix/v2@v2.1.0",
+		"-require=github.com/hashicorp/golang-lru/v2@v2.0.7",
+	}
+)
+
+// cacheKey changes with the edits, so that nothing is used that was cached with other libraries.
+func (r Release) cacheKey() string {
+	return fmt.Sprintf("%s-%.4x", r, sha256.Sum256(fmt.Append(nil, edits)))
+}
+
+// repin rewrites go.mod and go.sum in the release's source tree, without the network. root is this checkout.
+func (r Release) repin(root, source string) error {
+	if !slices.Contains(repinned, r) {
+		return nil
+	}
+	mod, errMod := run(root, "git", "show", string(Third)+":go.mod")
+	sums, errSums := run(root, "git", "show", string(r)+":go.sum", string(Third)+":go.sum", "HEAD:go.sum")
+	if err := errors.Join(errMod, errSums); err != nil {
+		return err
+	}
+	for name, text := range map[string]string{"go.mod": mod, "go.sum": sums} {
+		if err := os.WriteFile(filepath.Join(source, name), []byte(text+"\n"), 0o644); err != nil {
+			return err
+		}
+	}
+	_, err := run(source, append([]string{"go", "mod", "edit"}, edits...)...)
+	return err
+}
