@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
 // The optional abilities of a Module, beside Stateful. The agent finds them by type assertion, so a changed signature
@@ -15,10 +16,32 @@ type Adopter interface {
 	Adopts(ctx context.Context, in Instance) (string, error)
 }
 
+// Archiver is a module whose running servers are saved as chains: a base backup and all WAL since. See types.Type.Archives.
+type Archiver interface {
+	// Spool returns that of the server in a state directory.
+	Spool(stateDir string) engine.Spool
+	// ChainSource returns the running primary of an instance. It changes nothing.
+	ChainSource(ctx context.Context, in Instance) (engine.ChainSource, error)
+}
+
 // Armer is a module whose instances can start without the agent.
 type Armer interface {
 	// Arm has the keeper start the instance as soon as a client connects.
 	Arm(ctx context.Context, in Instance) error
+}
+
+// CarriedLister is a module whose states can lie in a Carrier, and so reach a node that has no mark of them.
+type CarriedLister interface {
+	// CarriedBy returns the states in a running carrier. Each has what Delete needs, except its StateDir.
+	CarriedBy(ctx context.Context, carrier Instance, sockets string) ([]Instance, error)
+}
+
+// Carrier is a module whose servers contain the states of other services. See types.Type.Carries.
+type Carrier interface {
+	// Sockets returns Instance.CarrierSockets for the server in a state directory. It is a child of that directory.
+	Sockets(stateDir string) string
+	// ServePayload recovers a payload in the directory dir, and calls use while a server without a network runs on it.
+	ServePayload(ctx context.Context, in Instance, p Payload, dir string, use func(ctx context.Context, sockets string) error) error
 }
 
 // DataLocator is a module whose states lie in a server's directory.
@@ -69,6 +92,18 @@ type LoginSetter interface {
 type OutputReader interface {
 	// Output returns the last lines.
 	Output(ctx context.Context, in Instance) ([]string, error)
+}
+
+// Replicator is a module whose servers can have replicas. Its instances are the primaries. See types.Type.Replicates.
+type Replicator interface {
+	// Member returns the server in a state directory.
+	Member(stateDir string) engine.Member
+	// Server returns that of an instance, which is described as if it were on this node. It changes nothing.
+	Server(ctx context.Context, in Instance) (engine.Server, error)
+	// Standbys returns the custody keys of the standbys, clones and rewinds that run here.
+	Standbys(ctx context.Context) ([]string, error)
+	// StopStandby ends those on an instance's state.
+	StopStandby(ctx context.Context, in Instance) error
 }
 
 // Salvager is a module that keeps a state which cannot be dumped on its server, when a restore replaces it.

@@ -141,3 +141,10 @@ func CarriedBy(ctx context.Context, carrier activate.Instance, sockets string) (
 	}
 	return all, err
 }
+
+var _ activate.CarriedLister = (*Module)(nil)
+
+// CarriedBy implements activate.CarriedLister.
+func (m *Module) CarriedBy(ctx context.Context, carrier activate.Instance, sockets string) ([]activate.Instance, error) {
+	return CarriedBy(ctx, carrier, sockets)
+}

@@ -9,35 +9,33 @@ import (
 	"io"
 	"os"
 	"path"
-	"path/filepath"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
-	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// A chain is a base backup with all WAL since in its pg_wal. Segments lack the zeros at their ends. It has two more files.
-const (
-	endFile    = "isonomia_end"    // the name of its last segment
-	targetFile = "isonomia_target" // optional: the time to recover to
-)
+// A chain is a base backup with all WAL since in its pg_wal. Segments lack the zeros at their ends. endFile names the last one.
+const endFile = "isonomia_end"
+
+var _ activate.Archiver = (*Module)(nil)
+
+// Spool implements activate.Archiver.
+func (m *Module) Spool(stateDir string) engine.Spool { return Layout(stateDir) }
+
+// ChainSource implements activate.Archiver.
+func (m *Module) ChainSource(ctx context.Context, in activate.Instance) (engine.ChainSource, error) {
+	return Open(ctx, in)
+}
+
+// Facts returns those of the server's chains.
+func (s Server) Facts() map[string]string { return Facts(s.Major) }
 
 // archiverTimeout is how long PostgreSQL's archiver may make no progress.
 const archiverTimeout = 30 * time.Second
-
-// Cut is a point up to which a primary's WAL is in its spool.
-type Cut struct {
-	Lineage  string
-	At       time.Time // every commit until then is included
-	Activity string    // what Activity returns until there are further writes
-	end      segment
-}
-
-// Segment returns the name of the last segment.
-func (c Cut) Segment() string { return c.end.String() }
 
 const askActivity = "SELECT txid_current_snapshot()::text"
 
@@ -53,47 +51,48 @@ func (l Layout) Activity(ctx context.Context) (string, error) {
 }
 
 // Cut ends the primary's present segment, and waits until it is in the spool.
-func (l Layout) Cut(ctx context.Context) (Cut, error) {
-	c, err := l.switchWAL(ctx)
+func (l Layout) Cut(ctx context.Context) (engine.Cut, error) {
+	c, end, err := l.switchWAL(ctx)
 	if err != nil {
 		return c, fmt.Errorf("switch the WAL: %w", err)
 	}
-	for began := time.Now(); !l.hasSpooled(c.Lineage, c.end); wait.For(ctx, pollPause(began)) {
+	for began := time.Now(); !l.hasSpooled(c.Lineage, end); wait.For(ctx, pollPause(began)) {
 		switch spool, err := os.Stat(l.Spool()); {
 		case ctx.Err() != nil || err != nil:
 			return c, cmp.Or(ctx.Err(), err)
 		case !l.Runs() || min(time.Since(began), time.Since(spool.ModTime()).Abs()) > archiverTimeout:
-			return c, fmt.Errorf("the server has not copied segment %s to %s; its log says why", c.end, l.Spool())
+			return c, fmt.Errorf("the server has not copied segment %s to %s; its log says why", end, l.Spool())
 		}
 	}
 	return c, nil
 }
 
 // switchWAL first commits an empty transaction. A recovery knows that it has reached a time only by a later commit.
-func (l Layout) switchWAL(ctx context.Context) (c Cut, err error) {
+func (l Layout) switchWAL(ctx context.Context) (c engine.Cut, end segment, err error) {
 	ctx, cancel := context.WithTimeout(ctx, archiverTimeout)
 	defer cancel()
 	conn, err := l.Connect(ctx)
 	if err != nil {
-		return c, err
+		return c, end, err
 	}
 	defer conn.Close()
 	if c.Lineage, err = l.Lineage(); err != nil {
-		return c, err
+		return c, end, err
 	}
 	c.At = time.Now().UTC().Truncate(time.Microsecond)
 	if err := conn.Exec(ctx, "SELECT txid_current()"); err != nil {
-		return c, err
+		return c, end, err
 	}
 	if c.Activity, err = conn.Value(ctx, askActivity); err != nil {
-		return c, err
+		return c, end, err
 	}
 	// Versions differ on the file of a position between two segments, so only the timeline is taken from its name.
-	end, err := conn.Value(ctx, "SELECT left(pg_walfile_name(l), 8) || ' ' || div(l - '0/1', $1) FROM pg_switch_wal() l", segmentSize)
+	text, err := conn.Value(ctx, "SELECT left(pg_walfile_name(l), 8) || ' ' || div(l - '0/1', $1) FROM pg_switch_wal() l", segmentSize)
 	if err == nil {
-		_, err = fmt.Sscanf(end, "%X %d", &c.end.timeline, &c.end.number)
+		_, err = fmt.Sscanf(text, "%X %d", &end.timeline, &end.number)
 	}
-	return c, err
+	c.Segment = end.String()
+	return c, end, err
 }
 
 // BaseBackup writes a tar archive of the running primary. It needs the WAL from a Cut before it to one after it.
@@ -104,11 +103,15 @@ func (s Server) BaseBackup(ctx context.Context, w io.Writer) error {
 }
 
 // WAL returns the writer of a tar archive that extends a chain to a cut. first and last are as in state.Archive. The
-// error may be ErrGap.
-func (l Layout) WAL(first, last string, to Cut) (func(io.Writer) error, error) {
-	notes := map[string]string{endFile: to.Segment()}
-	historyFile := path.Join(walDir, to.end.historyFile())
-	if to.end.timeline > 1 {
+// error may be engine.ErrGap.
+func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, error) {
+	end, ok := parseSegment(to.Segment)
+	if !ok {
+		return nil, fmt.Errorf("%q names no segment", to.Segment)
+	}
+	notes := map[string]string{endFile: to.Segment}
+	historyFile := path.Join(walDir, end.historyFile())
+	if end.timeline > 1 {
 		text, err := l.readData(historyFile, segmentSize)
 		if err != nil {
 			return nil, err
@@ -121,7 +124,7 @@ func (l Layout) WAL(first, last string, to Cut) (func(io.Writer) error, error) {
 	}
 	base, _ := parseSegment(first)
 	head, _ := parseSegment(last) // no timeline descends from that of a wrong name
-	needed, err := continuation(base, head, to.end, history, func(g segment) bool { return l.hasSpooled(to.Lineage, g) })
+	needed, err := continuation(base, head, end, history, func(g segment) bool { return l.hasSpooled(to.Lineage, g) })
 	return func(w io.Writer) error {
 		out := tar.NewWriter(w)
 		for _, g := range needed {
@@ -139,7 +142,7 @@ func (l Layout) addSegment(out *tar.Writer, lineage string, g segment) error {
 		return err
 	}
 	if len(b) != segmentSize {
-		return fmt.Errorf("%w: segment %s in the spool has only %d bytes", ErrGap, g, len(b))
+		return fmt.Errorf("%w: segment %s in the spool has only %d bytes", engine.ErrGap, g, len(b))
 	}
 	return addFile(out, path.Join(walDir, g.String()), bytes.TrimRight(b, "\x00"))
 }
@@ -159,16 +162,4 @@ func endTar(out *tar.Writer, notes map[string]string) error {
 		}
 	}
 	return out.Close()
-}
-
-// Target returns the writer of a tar archive that makes a chain recover to a time.
-func Target(at time.Time) func(io.Writer) error {
-	return func(w io.Writer) error {
-		return endTar(tar.NewWriter(w), map[string]string{targetFile: at.UTC().Format(time.RFC3339Nano)})
-	}
-}
-
-// SetTarget is Target for a chain that is unpacked.
-func SetTarget(p activate.Payload, at time.Time) error {
-	return durable.WriteFile(filepath.Join(p.Dir, targetFile), []byte(at.UTC().Format(time.RFC3339Nano)), 0o600)
 }

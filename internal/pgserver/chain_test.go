@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
 func TestContinuation(t *testing.T) {
@@ -40,7 +41,7 @@ func TestContinuation(t *testing.T) {
 		for _, g := range needed {
 			got += fmt.Sprintf("%d/%d ", g.timeline, g.number)
 		}
-		if got != c.want || errors.Is(err, ErrGap) != (c.want == "") {
+		if got != c.want || errors.Is(err, engine.ErrGap) != (c.want == "") {
 			t.Errorf("%s: %q, %v; want %q", name, got, err, c.want)
 		}
 	}
@@ -80,7 +81,7 @@ func TestChainRecovers_Long(t *testing.T) {
 		return size
 	}
 	var between time.Time
-	var end Cut
+	var end engine.Cut
 	var table string
 	ok(s.RunPrivately(ctx, Settings{"archive_mode": "always"}, func(ctx context.Context) error {
 		ask("CREATE ROLE boss SUPERUSER PASSWORD 'x' IN ROLE pg_execute_server_program; CREATE TABLE public.t AS SELECT 1 n; CREATE TABLE public.cold AS SELECT 1")
@@ -93,7 +94,7 @@ func TestChainRecovers_Long(t *testing.T) {
 		ask("INSERT INTO public.t VALUES (3)")
 		end, err = s.Cut(ctx)
 		ok(err)
-		wal, err := s.WAL(begin.Segment(), begin.Segment(), end)
+		wal, err := s.WAL(begin.Segment, begin.Segment, end)
 		ok(err)
 		if size := untar(chain, wal); size > 1<<20 {
 			t.Errorf("nearly empty segments take %d bytes", size)
@@ -113,6 +114,11 @@ func TestChainRecovers_Long(t *testing.T) {
 		}
 		return activate.Payload{Dir: dir, Facts: Facts(s.Major)}
 	}
+	until := func(at time.Time) func(string) {
+		return func(dir string) {
+			ok(os.WriteFile(filepath.Join(dir, engine.TargetFile), at.AppendFormat(nil, time.RFC3339Nano), 0o600))
+		}
+	}
 	loads := func(what string, p activate.Payload, want string) {
 		was, _ := s.Lineage()
 		ok(m.Load(ctx, in, p))
@@ -126,14 +132,14 @@ func TestChainRecovers_Long(t *testing.T) {
 	}
 	loads("a crash", payload(crashed, nil), "4 true")
 	loads("a standby", payload(crashed, func(dir string) { ok(os.WriteFile(dir+"/standby.signal", nil, 0o600)) }), "4 true")
-	loads("a time", payload(chain, func(dir string) { untar(dir, Target(between)) }), "2 true")
-	loads("after the last commit", payload(chain, func(dir string) { untar(dir, Target(end.At)) }), "3 true")
+	loads("a time", payload(chain, until(between)), "2 true")
+	loads("after the last commit", payload(chain, until(end.At)), "3 true")
 	loads("from elsewhere", activate.Payload{Dir: payload(chain, nil).Dir}, "3 false")
 
 	lineage, _ := s.Lineage()
 	for want, change := range map[string]func(string){
-		"before the end of the chain": func(dir string) { ok(os.Truncate(filepath.Join(dir, walDir, end.Segment()), 100)) },
-		"recovery target":             func(dir string) { untar(dir, Target(time.Now())) },
+		"before the end of the chain": func(dir string) { ok(os.Truncate(filepath.Join(dir, walDir, end.Segment), 100)) },
+		"recovery target":             until(time.Now()),
 		"not a regular file":          func(dir string) { ok(os.Symlink(crashed, dir+"/pg_tblspc/1")) },
 	} {
 		err := m.Load(ctx, in, payload(chain, change))

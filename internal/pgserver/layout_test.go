@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
 func TestDataLeadNowhereElse(t *testing.T) {
@@ -14,6 +16,6 @@ func TestDataLeadNowhereElse(t *testing.T) {
 		os.WriteFile(filepath.Join(outside, end.historyFile()), []byte("1 0/2000000\n"), 0o600), os.Symlink(outside, filepath.Join(s.Data(), walDir)))
 	_, err := s.Lineage()
 	r.refused(err, "is damaged")
-	_, err = s.WAL("", "", Cut{end: end})
+	_, err = s.WAL("", "", engine.Cut{Segment: end.String()})
 	r.refused(err, "escapes")
 }

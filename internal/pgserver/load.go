@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
 // scratchSettings are for a server that nobody else reaches, and whose files are synced afterwards or deleted.
@@ -62,15 +63,20 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 	return runner.Run(ctx, s.Command("pg_checksums", "--check", "--pgdata="+s.Data()))
 }
 
-// ServeScratch recovers a payload in the directory dir, and calls use while a server without a network runs on it.
-func ServeScratch(ctx context.Context, in activate.Instance, p activate.Payload, dir string, use func(context.Context, Server) error) error {
+var _ activate.Carrier = (*Module)(nil)
+
+// Sockets implements activate.Carrier.
+func (m *Module) Sockets(stateDir string) string { return Layout(stateDir).Sockets() }
+
+// ServePayload implements activate.Carrier.
+func (m *Module) ServePayload(ctx context.Context, in activate.Instance, p activate.Payload, dir string, use func(ctx context.Context, sockets string) error) error {
 	s, err := restoreScratch(ctx, in, p, dir)
 	if err != nil {
 		return err
 	}
 	c := s.Command("postgres", s.arguments()...)
 	c.Isolated = true
-	return dbserver.Serve(ctx, c, s.Ping, func(ctx context.Context) error { return use(ctx, s) })
+	return dbserver.Serve(ctx, c, s.Ping, func(ctx context.Context) error { return use(ctx, s.Sockets()) })
 }
 
 func restoreScratch(ctx context.Context, in activate.Instance, p activate.Payload, dir string) (Server, error) {
@@ -166,7 +172,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 		return r, errors.Join(fmt.Errorf("the chain lacks its backup_label, or %s names no segment", endFile), err)
 	}
 	r.settings["recovery_target_timeline"] = fmt.Sprint(end.timeline)
-	text, err := s.note(targetFile)
+	text, err := s.note(engine.TargetFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", fellShort, (end.number+1)*segmentSize)
 		return r, nil
@@ -178,7 +184,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 
 // replay recovers the data in single-user mode, which has no socket and ends with a clean shutdown.
 func (s Server) replay(ctx context.Context, r recovery) error {
-	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, targetFile)
+	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, engine.TargetFile)
 	if r.archive && err == nil {
 		err = s.WriteData("recovery.signal", "")
 	}

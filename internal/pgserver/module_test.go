@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/postgresql"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -146,7 +147,7 @@ func TestUpgrade_Long(t *testing.T) {
 		return err
 	}))
 	steps := ""
-	r.must(s.convert(WithProgress(ctx, func(step string) { steps += step }), old.Major))
+	r.must(s.convert(engine.WithSteps(ctx, func(step string) { steps += step }), old.Major))
 	if now, err := s.Lineage(); err != nil || now == lineage || !strings.Contains(steps, "4 of 4") {
 		t.Errorf("lineage %q after %q: %v", now, steps, err)
 	}

@@ -1,9 +1,10 @@
 package pgserver
 
 import (
-	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
 const (
@@ -11,9 +12,6 @@ const (
 	segmentsPerLog = 1 << 32 / segmentSize
 	walDir         = "pg_wal"
 )
-
-// ErrGap says that a chain cannot be continued, because WAL is missing.
-var ErrGap = errors.New("WAL is missing")
 
 // segment is one file of WAL.
 type segment struct {
@@ -59,7 +57,7 @@ func continuation(first, last, end segment, history []segment, has func(segment)
 		}
 	}
 	if !related || next <= first.number || next > end.number {
-		return nil, fmt.Errorf("%w: segment %s does not descend from %s", ErrGap, end, last)
+		return nil, fmt.Errorf("%w: segment %s does not descend from %s", engine.ErrGap, end, last)
 	}
 	for ; next <= end.number; next++ {
 		for len(history) > 0 && history[0].number <= next {
@@ -70,7 +68,7 @@ func continuation(first, last, end segment, history []segment, has func(segment)
 			g.timeline = history[0].timeline
 		}
 		if !has(g) {
-			return nil, fmt.Errorf("%w: segment %s is not in this node's spool", ErrGap, g)
+			return nil, fmt.Errorf("%w: segment %s is not in this node's spool", engine.ErrGap, g)
 		}
 		needed = append(needed, g)
 	}

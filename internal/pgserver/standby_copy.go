@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -90,7 +91,7 @@ func (s Server) checkRewound(ctx context.Context) error {
 			}
 		}
 		if _, err := os.Lstat(filepath.Join(s.Data(), walDir, g.String())); err != nil {
-			return fmt.Errorf("%w: the primary has dropped segment %s", ErrGap, g)
+			return fmt.Errorf("%w: the primary has dropped segment %s", engine.ErrGap, g)
 		}
 	}
 	return nil

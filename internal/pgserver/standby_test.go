@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -109,7 +110,7 @@ func TestPromotionsAndRewinds_Long(t *testing.T) {
 	c.exec("SELECT pg_switch_wal(); CHECKPOINT")
 	c.must(c.Stop(ctx, c.in), c.start(), b.Stop(ctx, b.in)) // its archiver has finished
 	c.exec("CHECKPOINT")
-	if err := b.copyFrom(c, Standby.Rewind); !errors.Is(err, ErrGap) {
+	if err := b.copyFrom(c, Standby.Rewind); !errors.Is(err, engine.ErrGap) {
 		t.Errorf("a rewind without the WAL since the fork: %v", err)
 	}
 	if role, err := b.layout().Role(); role != NoData {

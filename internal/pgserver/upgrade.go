@@ -14,21 +14,9 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
-
-type progressKey struct{}
-
-// WithProgress returns a context in which Start tells the steps of a major upgrade.
-func WithProgress(ctx context.Context, tell func(step string)) context.Context {
-	return context.WithValue(ctx, progressKey{}, tell)
-}
-
-func tellProgress(ctx context.Context, format string, args ...any) {
-	if tell, ok := ctx.Value(progressKey{}).(func(string)); ok {
-		tell(fmt.Sprintf(format, args...))
-	}
-}
 
 // readingSettings decide whether a server can start on its data and dump them. An older version may not know a model's other settings.
 var readingSettings = []string{"shared_preload_libraries", "max_connections", "max_locks_per_transaction", "max_prepared_transactions",
@@ -96,7 +84,7 @@ func (c conversion) run(ctx context.Context) error {
 	databases, err := c.from.Ask(ctx, `SELECT datname, datallowconn, pg_size_pretty(pg_database_size(oid)) FROM pg_database
 		WHERE datname <> 'template0' AND datconnlimit <> -2 ORDER BY oid`)
 	for i, d := range databases {
-		tellProgress(ctx, "to PostgreSQL %d: database %q (%s), %d of %d", c.to.Major, d[0], d[2], i+1, len(databases))
+		engine.TellStep(ctx, "to PostgreSQL %d: database %q (%s), %d of %d", c.to.Major, d[0], d[2], i+1, len(databases))
 		if err := c.copyDatabase(ctx, d[0], d[1] == "true"); err != nil {
 			return fmt.Errorf("copy database %q: %w", d[0], err)
 		}

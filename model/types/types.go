@@ -57,7 +57,17 @@ type Type struct {
 	Password Setting // the setting with the service's password, which the cluster generates if it is not given
 	Owner    bool    // its files belong to a user of the service's own, where the agent is root
 	login    server  // for the output LoginURL
+
+	// The abilities of a server. Its module has the contracts for the first three: see activate.Replicator, Archiver and Carrier.
+	Replicates bool    // it can have replicas, and moves by a switchover
+	Archives   bool    // while it runs, its snapshots are chains of WAL, which can be restored to any time
+	Carries    string  // the type of the services whose states lie in its own
+	ReadPort   bool    // its replicas answer queries, at a port of their own
+	Major      Setting // if set, its data belong to the major version that the planner puts there
 }
+
+// HasMajor reports whether the data of the type belong to a major version.
+func (t Type) HasMajor() bool { return t.Major != Setting{} }
 
 // Setting is a setting of a type, with its default.
 type Setting struct{ name, fallback string }
@@ -115,7 +125,8 @@ var table = map[string]Type{
 			{Name: "socket", Local: true, Setting: PostgreSQLRuntimeDir}, {Name: "user", Setting: PostgreSQLUsername}, {Name: LoginURL, login: true},
 			{Name: LoginPassword, Optional: true}, {Name: ReadURL, Optional: true}},
 		login: server{"postgres", PostgreSQLDatabase, PostgreSQLPort}},
-	PostgreSQLServer: {Any: true, Stateful: true, StateDir: true, Live: true, Owner: true, Ports: 1, Settings: []Setting{PostgreSQLPrograms}},
+	PostgreSQLServer: {Any: true, Stateful: true, StateDir: true, Live: true, Owner: true, Ports: 1, Settings: []Setting{PostgreSQLPrograms},
+		Replicates: true, Archives: true, Carries: PostgreSQL, ReadPort: true, Major: PostgreSQLVersion},
 	MySQL: {Stateful: true, Migrates: true, Live: true,
 		Settings: []Setting{Adopt, MySQLDatabase, MySQLPassword, MySQLPort, MySQLPrograms, MySQLSocket, MySQLUsername, SQLRights},
 		Outputs: []Output{{Name: "database", Setting: MySQLDatabase}, {Name: "socket", Local: true, Setting: MySQLSocket}, {Name: LoginURL, login: true},

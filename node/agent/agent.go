@@ -144,7 +144,7 @@ func New(cfg Config) *Agent {
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
 	a.promises.held, a.promises.given = map[promise]time.Duration{}, map[string]time.Time{}
 	a.lease.needs, a.lease.began = make(chan struct{}, 1), time.Now()
-	a.Replication = a.newReplication()
+	a.Replication, a.schedule.archives = a.newReplication(), a.newArchives()
 	all.replication = a.Replication
 	all.wake, a.Crowded = a.wake, all.own.crowded
 	return a

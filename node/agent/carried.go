@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/postgresql"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -70,7 +71,7 @@ func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Ins
 
 // tellingUpgrade returns a context in which the steps of a server's major upgrade become events.
 func (i *instances) tellingUpgrade(ctx context.Context, r state.InstanceSpec) context.Context {
-	return pgserver.WithProgress(ctx, func(step string) { i.cfg.emit("converting", r, "%s", step) })
+	return engine.WithSteps(ctx, func(step string) { i.cfg.emit("converting", r, "%s", step) })
 }
 
 // withCarried replaces the carried databases among marked with those in this node's primaries. Marks do not follow a server.

@@ -123,6 +123,17 @@ func (all modules) of(typ string) *module {
 	return nil
 }
 
+// modulesWith returns the modules that have an ability, by type.
+func modulesWith[Ability any](all modules) map[string]Ability {
+	able := map[string]Ability{}
+	for _, m := range all {
+		if a, ok := m.Module.(Ability); ok {
+			able[m.typ] = a
+		}
+	}
+	return able
+}
+
 // get is of with an error to show.
 func (all modules) get(typ string) (*module, error) {
 	if m := all.of(typ); m != nil {

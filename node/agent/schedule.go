@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/data/wal"
 )
 
 const (
@@ -29,7 +30,7 @@ type schedule struct {
 	running map[string]bool
 	failed  map[string]missedSnapshot
 
-	archivers sync.Map // *archiver by custody key
+	archives *wal.Manager
 }
 
 // missedSnapshot counts as long as the same snapshot is due, so any later one ends it.
@@ -42,7 +43,7 @@ type missedSnapshot struct {
 func (a *Agent) takeScheduled(ctx context.Context) {
 	var taking sync.WaitGroup
 	defer taking.Wait()
-	taking.Go(func() { a.keepArchives(ctx) })
+	taking.Go(func() { a.schedule.archives.Run(ctx) })
 	a.eachManaged(ctx, func(s *state.State, r state.Instance) {
 		due, scheduled := plan.NextSnapshot(s, r)
 		every := plan.SnapshotInterval(s, r.System, r.Service)

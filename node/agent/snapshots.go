@@ -84,7 +84,7 @@ func (a *Agent) takeSnapshot(ctx context.Context, r state.Instance, why string) 
 		return a.snapshotVolumes(ctx, r, group, why, 0)
 	}
 	if r.Replicates && r.Phase == state.Active {
-		snap, err := a.archive(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
+		snap, err := a.schedule.archives.Snapshot(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
 		return Taken{Snapshot: snap, New: true}, err
 	}
 	s, done, err := a.hold(ctx, r)

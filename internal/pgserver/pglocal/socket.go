@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 )
 
 // ErrNotRunning says that no server listens in a socket directory.
-var ErrNotRunning = errors.New("the PostgreSQL server does not run on this node")
+var ErrNotRunning = fmt.Errorf("the PostgreSQL %w", engine.ErrNotRunning)
 
 // Socket is the Unix socket of a server, as PGHOST and PGPORT name it.
 type Socket struct{ Dir, Port string }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/disk"
@@ -32,7 +31,7 @@ func (d *Store) Load(ctx context.Context, t Target, snap state.Snapshot) (Loaded
 	defer d.stages.Lock(string(t.Stage))()
 	p, written, err := d.unpack(ctx, t, snap)
 	if err == nil && !t.At.IsZero() {
-		err = pgserver.SetTarget(p, t.At)
+		err = setTarget(p, t.At)
 	}
 	if err != nil {
 		return Loaded{}, err

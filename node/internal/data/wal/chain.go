@@ -1,0 +1,115 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// chainWork is one turn of an archiver.
+type chainWork struct {
+	*Manager
+	state  *state.State
+	target data.Target
+	server engine.ChainSource
+	cut    engine.Cut
+	head   state.Snapshot // of the open chain; no ID: there is none
+	gap    time.Time      // where a chain ends that cannot be continued
+}
+
+// addToChain adds the newest WAL to the server's chain. It then begins a new one, if it must or base is set.
+func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance, base bool, label func(*state.Snapshot)) (state.Snapshot, error) {
+	w := &chainWork{Manager: m}
+	err := w.open(ctx, r)
+	if err == nil && base {
+		err = w.extend(ctx, nil)
+	} else if err == nil {
+		err = w.extend(ctx, label)
+	}
+	if err == nil && (base || w.head.ID == "") {
+		err = w.begin(ctx, label)
+		if ar.base.note(err, baseRetry); w.head.ID != "" && err != nil { // the old chain goes on
+			ar.wal.note(nil, 0)
+			return w.head, err
+		}
+	}
+	if ar.wal.note(err, plan.ArchiveEvery); err == nil {
+		ar.cut, ar.looked, ar.members = w.cut, time.Now(), lastJoined(w.state, r.CustodyKey())
+	}
+	return w.head, err
+}
+
+func (w *chainWork) open(ctx context.Context, r state.Instance) (err error) {
+	if w.state, err = w.cfg.Cluster.Read(ctx); err != nil { // without a quorum nothing could be recorded
+		return err
+	}
+	if w.target, err = w.cfg.Target(w.state, r); err != nil {
+		return err
+	}
+	module, archives := w.cfg.Modules[r.Spec.Type]
+	if !archives {
+		return fmt.Errorf("type %q: its services have no WAL", r.Spec.Type)
+	}
+	if w.server, err = module.ChainSource(ctx, w.target.Instance); err != nil {
+		return err
+	}
+	w.cut, err = w.server.Cut(ctx)
+	w.head, _ = plan.OpenChain(w.state, r.CustodyKey(), w.cut.Lineage)
+	return err
+}
+
+// extend brings the open chain up to the cut, or closes it with a gap.
+func (w *chainWork) extend(ctx context.Context, label func(*state.Snapshot)) error {
+	if w.head.ID == "" {
+		return nil
+	}
+	next, err := w.cfg.Store.Extend(ctx, w.cfg.Cluster.State(), w.server, w.head, w.cut)
+	if errors.Is(err, engine.ErrGap) {
+		w.cfg.Emit(api.EventArchiveGap, w.target.Spec, "its archive cannot be continued after %s, so a base backup is taken: %v", w.head.Archive.Until.UTC().Format(time.RFC3339), err)
+		w.head, w.gap = state.Snapshot{}, w.head.Archive.Until
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("add WAL to snapshot %d: %w", w.head.Generation, err)
+	}
+	return w.record(ctx, next, label)
+}
+
+// begin takes a base backup. The chain before it gets the WAL of the meantime, so that no time is left out.
+func (w *chainWork) begin(ctx context.Context, label func(*state.Snapshot)) error {
+	snap, end, err := w.cfg.Store.BaseBackup(ctx, w.state, w.target, w.server, w.cut)
+	if err != nil {
+		return fmt.Errorf("base backup: %w", err)
+	}
+	w.cut = end
+	if err := w.extend(ctx, nil); err != nil {
+		return err
+	}
+	snap.Archive.GapSince = w.gap
+	return w.record(ctx, snap, label)
+}
+
+func (w *chainWork) record(ctx context.Context, snap state.Snapshot, label func(*state.Snapshot)) error {
+	if snap.Why, snap.Archive.Routine = WhyRoutine, label == nil; label != nil {
+		label(&snap)
+	}
+	// A database that is being loaded is not in the chain yet, so its dump must count as newer: see plan.ComesInCarrier.
+	for r := range w.state.SystemRefs(snap.System) {
+		dump, loading := w.state.SnapshotByID(r.CustodyKey(), w.state.Custody.At(r.CustodyKey()).Snapshot)
+		if loading && r.Carrier == snap.CustodyKey() && !dump.At.After(snap.At) {
+			snap.At = dump.At.Add(-time.Millisecond)
+		}
+	}
+	snap, err := w.cfg.Record(ctx, w.target.Spec, snap)
+	if err == nil {
+		w.head = snap
+	}
+	return err
+}
