@@ -61,6 +61,7 @@ type gossip struct {
 	m      *Mesh
 	serf   *serf.Serf
 	ring   *memberlist.Keyring
+	guard  guard
 	events chan serf.Event
 	dials  pacer // to suspects
 
@@ -86,6 +87,9 @@ func (g *gossip) start(t *transport, tags map[string]string, addr string) error 
 	keys := append([][]byte{g.m.cfg.GossipKey}, g.m.cfg.OldGossipKeys...)
 	var err error
 	if g.ring, err = newKeyring(keys); err != nil {
+		return err
+	}
+	if err := g.guard.setKeys(keys); err != nil {
 		return err
 	}
 	g.tags, g.addr = tags, addr
@@ -114,7 +118,9 @@ func (g *gossip) serfConfig(t *transport) *serf.Config {
 	conf.TombstoneTimeout = 24 * time.Hour
 	conf.QueryResponseSizeLimit = 1 // no query responses: serf would reveal all its keys to a node that has one
 	conf.BroadcastTimeout = leaveBroadcast
-	conf.LeavePropagateDelay = leaveLinger
+	// Before serf v0.10 prunes a live member, it sleeps for the sum of these two, with all members locked. So the sum
+	// is zero, and leave does the lingering.
+	conf.LeavePropagateDelay = -leaveBroadcast
 	conf.MemberlistConfig = g.memberlistConfig(t, conf.Logger)
 	return conf
 }
@@ -126,7 +132,7 @@ func (g *gossip) memberlistConfig(t *transport, l *log.Logger) *memberlist.Confi
 	conf.Keyring = g.ring
 	conf.RequireNodeNames = false // memberlist passes names wherever our transport needs them
 	conf.UDPBufferSize = gossipPacket
-	conf.EnableCompression = false // allocates 64 KB per packet and saves few bytes
+	conf.EnableCompression = false // allocates 64 KB per packet and saves few bytes; the guard refuses it
 	conf.BindPort, conf.AdvertisePort = fakePort, fakePort
 	conf.ProbeInterval, conf.ProbeTimeout = probeInterval, gossipProbe
 	conf.SuspicionMult, conf.SuspicionMaxTimeoutMult = suspicionMult, suspicionMax
@@ -362,7 +368,11 @@ func (g *gossip) leave() error {
 	g.meeting.Lock()
 	g.leaving = true
 	g.meeting.Unlock()
-	return g.serf.Leave()
+	if err := g.serf.Leave(); err != nil {
+		return err
+	}
+	time.Sleep(leaveLinger)
+	return nil
 }
 
 // Forget drops all memory of a node that was removed: its addresses, its

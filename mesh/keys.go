@@ -43,6 +43,9 @@ func (m *Mesh) SetGossipKeys(keys [][]byte) error {
 	if _, err := newKeyring(keys); err != nil {
 		return err
 	}
+	if err := m.gossip.guard.setKeys(keys); err != nil {
+		return err
+	}
 	ring := m.gossip.ring
 	for _, k := range keys {
 		if err := ring.AddKey(k); err != nil {

@@ -202,6 +202,7 @@ func (m *Mesh) start() error {
 	m.spawn(m.paths.serve)
 	m.spawn(m.paths.watch)
 	m.spawn(t.readPackets)
+	m.spawn(t.guardPackets)
 	m.spawn(func(context.Context) { t.acceptStreams(streams) })
 	m.spawn(m.gossip.run)
 	m.spawn(m.acceptLoop)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"net"
 	"net/netip"
 	"sync"
@@ -26,7 +27,8 @@ const (
 // address, which travels in a gossip tag (addrTag).
 type transport struct {
 	m       *Mesh
-	packets chan *memberlist.Packet
+	arrived chan *memberlist.Packet
+	packets chan *memberlist.Packet // have passed the guard
 	streams chan net.Conn
 	once    sync.Once
 	done    chan struct{}
@@ -35,7 +37,8 @@ type transport struct {
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(m *Mesh) *transport {
-	return &transport{m: m, packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), done: make(chan struct{})}
+	return &transport{m: m, arrived: make(chan *memberlist.Packet, packetQueue), packets: make(chan *memberlist.Packet),
+		streams: make(chan net.Conn), done: make(chan struct{})}
 }
 
 // fakeIP returns the constant address by which memberlist knows the node.
@@ -73,9 +76,33 @@ func (t *transport) readPackets(ctx context.Context) {
 func (t *transport) offer(data []byte, from net.Addr) {
 	p := &memberlist.Packet{Buf: append([]byte(nil), data...), From: from, Timestamp: time.Now()}
 	select {
-	case t.packets <- p:
+	case t.arrived <- p:
 	default: // queue full: drop it, as the network might
 	}
+}
+
+// guardPackets hands memberlist the datagrams that pass the guard.
+func (t *transport) guardPackets(ctx context.Context) {
+	refusals := log.New(&logBridge{log: t.m.log}, "[ERR] ", 0)
+	for {
+		select {
+		case p := <-t.arrived:
+			if err := t.m.gossip.guard.inspectDatagram(p.Buf); err != nil {
+				refusals.Printf("datagram from %v: %v", p.From, err)
+				continue
+			}
+			select {
+			case t.packets <- p:
+			case <-ctx.Done():
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (t *transport) guarded(c net.Conn) net.Conn {
+	return &guardedStream{Conn: c, guard: &t.m.gossip.guard}
 }
 
 // acceptStreams hands gossip streams to memberlist.
@@ -87,7 +114,7 @@ func (t *transport) acceptStreams(l net.Listener) {
 			return
 		}
 		select {
-		case t.streams <- c:
+		case t.streams <- t.guarded(c):
 		case <-t.done:
 			_ = c.Close()
 			return
@@ -130,7 +157,11 @@ func writeError(err error) error { return &net.OpError{Op: "write", Net: "udp", 
 func (t *transport) DialAddressTimeout(to memberlist.Address, d time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.m.ctx, d)
 	defer cancel()
-	return t.m.Dial(ctx, to.Name, ProtoGossip)
+	c, err := t.m.Dial(ctx, to.Name, ProtoGossip)
+	if err != nil {
+		return nil, err
+	}
+	return t.guarded(c), nil
 }
 
 var errNoName = errors.New("gossip needs the node's id")
