@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 	"github.com/isonomia-mesh/isonomia/raftfsm/voting"
@@ -678,11 +679,10 @@ func TestCloseEndsFeeds(t *testing.T) {
 }
 
 // TestManyFollowers has them all in this process, and prints what they cost while nothing happens.
+//
+//soak:raft
 func TestManyFollowers(t *testing.T) {
-	n := 60
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		n = 200
-	}
+	n := soak.Pick(60, 100, 200)
 	c := grown(t, 9, nil)
 	alone := idleCPU()
 	for i := 10; i < 10+n; i++ {

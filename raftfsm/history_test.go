@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +14,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -280,20 +280,17 @@ func grant(ctx context.Context, m *member, id string, epoch uint64) (answered, e
 
 // TestHistories: with leaders that change, are cut off and come back, deployments, reservations and leases are as if one after
 // the other. Each run has its seed; with ISONOMIA_SOAK there are 300 of them, on slow disks.
+//
+//soak:raft
 func TestHistories(t *testing.T) {
 	t.Parallel()
-	runs, disk := 3, (func(*Config))(nil)
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		runs, disk = 300, slowDisk
-	}
-	seed := uint64(time.Now().UnixNano())
-	if v, err := strconv.ParseUint(os.Getenv("ISONOMIA_TEST_SEED"), 10, 64); err == nil {
-		seed = v
-	}
+	runs, disk := 0, soak.Pick(nil, slowDisk, slowDisk)
+	seed := testkit.Seed(t)
 	var c *cluster
 	var late []porcupine.Operation // of the cluster
 	ops, changes, granted, deployed := 0, 0, 0, 0
-	for run := range runs {
+	for run := range soak.Rounds(t, 3, 5, 300) {
+		runs++
 		if run%10 == 0 {
 			if c != nil {
 				for _, m := range c.live() {

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -317,15 +317,14 @@ func simulateReplicas(t *testing.T, seed uint64) *sim {
 
 // TestSimulatedPromotions takes a replicated server through failovers, second failures, switchovers and storms. No lease stops
 // a former primary, so only the gates keep it from acknowledging.
+//
+//soak:promotions
 func TestSimulatedPromotions(t *testing.T) {
 	t.Parallel()
-	seeds, promotions, switchovers := uint64(12), 0, 0
-	if os.Getenv("ISONOMIA_SOAK") == "1" {
-		seeds = 1000
-	}
-	for seed := range seeds {
+	promotions, switchovers := 0, 0
+	for seed := range soak.Rounds(t, 12, 40, 1000) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			s := simulateReplicas(t, seed)
+			s := simulateReplicas(t, uint64(seed))
 			promotions, switchovers = promotions+s.wal.promotions, switchovers+s.wal.switchovers
 		})
 	}

@@ -3,13 +3,13 @@ package raftfsm
 import (
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -17,11 +17,9 @@ import (
 // rewiringSeeds is the first seed whose nodes redirect connections, so that dependents follow.
 const rewiringSeeds = 2 * siblingSeeds
 
+//soak:rewiring
 func TestSimulatedRewiring_Long(t *testing.T) {
-	seeds := uint64(6)
-	if os.Getenv("ISONOMIA_SOAK") == "1" {
-		seeds = 200
-	}
+	seeds := uint64(soak.Count(t, 6, 12, 200))
 	var followed atomic.Int64
 	t.Cleanup(func() {
 		if !t.Failed() && followed.Load() == 0 {
@@ -31,6 +29,7 @@ func TestSimulatedRewiring_Long(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
+			soak.SkipIfLate(t)
 			s := simulate(t, rewiringSeeds+seed)
 			s.pinned = false
 			s.deploy("unpinned", s.simModel(9, "", ""))

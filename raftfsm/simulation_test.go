@@ -3,13 +3,13 @@ package raftfsm
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -1002,6 +1002,8 @@ func (s *sim) parse(src state.Source) (m *config.Model, diags config.Diagnostics
 }
 
 // TestSimulation runs random systems through deploys, crashes, cuts and returns, and waits for each to settle.
+//
+//soak:simulation
 func TestSimulation(t *testing.T) {
 	simulateSeeds(t, 0, quickSeeds, 184, 338, 978, 1680, 1805, 1875) // these found circles, a state stored under a running instance, and a late SwitchOff
 }
@@ -1011,24 +1013,21 @@ const quickSeeds = 16
 // siblingSeeds is the first seed with per_node. Those below keep the histories in which they once found faults.
 const siblingSeeds = 1 << 20
 
+//soak:rewiring
 func TestSimulatedSiblings_Long(t *testing.T) {
-	seeds := uint64(8)
-	if os.Getenv("ISONOMIA_SOAK") == "1" {
-		seeds = 200
-	}
+	seeds := uint64(soak.Count(t, 8, 16, 200))
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
+			soak.SkipIfLate(t)
 			simulate(t, siblingSeeds+seed)
 		})
 	}
 }
 
+//soak:simulation
 func TestSimulation_Long(t *testing.T) {
-	end := uint64(60)
-	if os.Getenv("ISONOMIA_SOAK") == "1" {
-		end = 2000
-	}
+	end := uint64(soak.Count(t, 60, 80, 2000))
 	simulateSeeds(t, quickSeeds, end)
 }
 
@@ -1051,6 +1050,7 @@ func simulateSeeds(t *testing.T, first, end uint64, seeds ...uint64) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
+			soak.SkipIfLate(t)
 			s := simulate(t, seed)
 			moves.Add(int64(s.moves))
 			returns.Add(int64(s.returns))

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -29,13 +30,12 @@ func manyFiles(tb testing.TB, n int) string {
 	return dir
 }
 
-// TestManyFiles runs with 100,000 files when SNAPSHOTSTORE_LARGE is set.
+// TestManyFiles runs with 100,000 files in the soak.
+//
+//soak:store
 func TestManyFiles(t *testing.T) {
 	t.Parallel()
-	n := 1500
-	if os.Getenv("SNAPSHOTSTORE_LARGE") != "" {
-		n = 100_000
-	}
+	n := soak.Pick(1500, 10_000, 100_000)
 	dir := manyFiles(t, n)
 	from, to := newStore(t, Options{}), newStore(t, Options{})
 	timed := func(what string, f func() error) {

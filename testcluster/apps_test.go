@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -67,10 +67,10 @@ type runningApp struct {
 }
 
 // TestComposeApps runs the same files under Docker and on three nodes, and then takes the nodes away.
+//
+//soak:docker
 func TestComposeApps(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("make compose-apps runs it")
-	}
+	soak.Only(t)
 	Require(t)
 	images, underDocker := appImages(t), map[string]string{}
 	t.Run("docker", func(t *testing.T) {

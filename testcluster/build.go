@@ -25,7 +25,8 @@ const RaceEnv = "ISONOMIA_TEST_RACE"
 // Once per test process: the go command takes a good part of a second even
 // when there is nothing to build.
 var (
-	agentOnce = sync.OnceValues(func() (string, error) { return build("isonomia", ".", os.Getenv(RaceEnv) == "1") })
+	agentOnce = sync.OnceValues(func() (string, error) { return build("isonomia", ".", false) })
+	raceOnce  = sync.OnceValues(func() (string, error) { return build("isonomia", ".", true) })
 	laterOnce = sync.OnceValues(func() (string, error) {
 		return build("isonomia-later", ".", false, "-ldflags=-X github.com/isonomia-mesh/isonomia/model/plan.keyRule=later")
 	})
@@ -37,7 +38,13 @@ var (
 
 // Build compiles the isonomia binary, once per test run, and returns its path.
 // The file is never changed afterwards: another source makes another path.
-func Build(t testing.TB) string { t.Helper(); return must(t, agentOnce) }
+func Build(t testing.TB) string {
+	t.Helper()
+	if os.Getenv(RaceEnv) == "1" {
+		return must(t, raceOnce)
+	}
+	return must(t, agentOnce)
+}
 
 // LaterBuild compiles the binary like a later release, with another rule for the keys of instances, and returns its
 // path.

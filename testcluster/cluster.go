@@ -212,6 +212,11 @@ func (c *Cluster) finish() {
 	if c.config.invariants && c.anyAgent() {
 		Invariants(c.t, c)
 	}
+	for _, n := range c.nodes {
+		for _, report := range n.dataRaces() {
+			c.t.Errorf("%s: %s", n.Name, report)
+		}
+	}
 	if c.t.Failed() {
 		c.report()
 	}

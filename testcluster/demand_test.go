@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -192,15 +193,11 @@ func TestOnDemand(t *testing.T) {
 }
 
 // TestSleepCycles_Long: services fall asleep and are woken over and over, while agents die, the leader changes and a keeper is upgraded. Every call is answered, and nothing is
-// left over. With ISONOMIA_SOAK there are 10,000 cycles, or as many as fit into ISONOMIA_SOAK_FOR.
+// left over. The soak has 10,000 cycles.
+//
+//soak:sleep
 func TestSleepCycles_Long(t *testing.T) {
-	cycles, services, until := 200, 24, time.Time{}
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		cycles, services = 10_000, 40
-		if d, err := time.ParseDuration(os.Getenv("ISONOMIA_SOAK_FOR")); err == nil {
-			until = time.Now().Add(d)
-		}
-	}
+	cycles, services := soak.Count(t, 200, 200, 10_000), soak.Pick(24, 24, 40)
 	c := real(t, 3)
 	m, later := Independent(services), c.AddProgram(LaterBuild(t), "isonomia-later")
 	for i := range m.Services {
@@ -234,7 +231,7 @@ func TestSleepCycles_Long(t *testing.T) {
 	}
 	await := func(n int) {
 		Await(t, "cycles", time.Duration(1+n/200)*smokeTimeout, func() error {
-			if have := startsOf(c, "") - first; have < n && (until.IsZero() || time.Now().Before(until)) {
+			if have := startsOf(c, "") - first; have < n && !soak.Late(t) {
 				return fmt.Errorf("%d of %d, with %d calls", have, n, asked.Load())
 			}
 			return nil

@@ -5,10 +5,10 @@ package testcluster
 import (
 	"context"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -28,12 +28,12 @@ exec $real "$@"
 
 // TestBadDumpIsNoGeneration_Long: a database that did not change is no new generation of it (pg_dump's own output differs each
 // time), and what a dump that failed said is none, nor what a service would be moved with.
+//
+//soak:large
 func TestBadDumpIsNoGeneration_Long(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb")
-	rows, timeout := bulkRows, smokeTimeout
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		rows, timeout = 1_000_000, 10*time.Minute // 100 MB
-	}
+	rows := soak.Pick(bulkRows, bulkRows, 1_000_000) // 100 MB
+	timeout := soak.Pick(smokeTimeout, smokeTimeout, 10*time.Minute)
 	c := real(t, 3)
 	m := &mover{c: c, leader: c.Node(0), from: c.Node(1), to: c.Node(2)}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*timeout) // for a dozen dumps and loads, not for one step

@@ -3,7 +3,6 @@
 package testcluster
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -61,8 +61,9 @@ func (l *failoverLab) wantOneServer() {
 }
 
 // Without a quorum, a primary runs for as long as it reaches its replica.
-func TestFailoverWithoutAQuorum(t *testing.T) {
-	soakOnly(t)
+//
+//soak:failovers
+func TestFailoverWithoutAQuorum_Long(t *testing.T) {
 	t.Parallel()
 	l := startFailoverLab(t, failoverSetup{nodes: 5, replicas: 1})
 	pair := []*Node{l.primary, l.replicas[0]}
@@ -84,8 +85,8 @@ func TestFailoverWithoutAQuorum(t *testing.T) {
 	l.verify()
 }
 
-func TestFailoverWithoutAgents(t *testing.T) {
-	soakOnly(t)
+//soak:failovers
+func TestFailoverWithoutAgents_Long(t *testing.T) {
 	t.Parallel()
 	l := startFailoverLab(t, failoverSetup{nodes: 3, replicas: 1})
 	for _, n := range l.c.Nodes() {
@@ -98,10 +99,10 @@ func TestFailoverWithoutAgents(t *testing.T) {
 }
 
 // The replica's disk fills up, and the only other node has another version. The primary goes on, and the problems say why it is alone.
-func TestFailoverWithoutAFitNode(t *testing.T) {
-	soakOnly(t)
-	other := cmp.Or(os.Getenv("SERVERS_DIR"), "/opt/isonomia-test-servers") + "/postgresql-17" // of make servers
-	needs(t, other)
+//
+//soak:failovers
+func TestFailoverWithoutAFitNode_Long(t *testing.T) {
+	other := testkit.PostgreSQL17(t)
 	t.Parallel()
 	c := New(t, 3, WithDisk(600<<20))
 	primary, full, odd := c.Node(0), c.Node(1), c.Node(2)

@@ -3,19 +3,19 @@
 package testcluster
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -28,38 +28,42 @@ var failoverSetups = []failoverSetup{
 }
 
 // TestFailoverRounds_Long strikes a replicated PostgreSQL server under writes from all nodes, and calls verify after each round.
-// With ISONOMIA_SOAK, 100 rounds are spread over all setups.
+// CI has each fault once; the soak spreads 100 rounds over all setups.
+//
+//soak:failovers
 func TestFailoverRounds_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	setups, usual, faults := failoverSetups[:1], "3", "^(alone|switchover|during-promotion)$"
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		setups, usual, faults = failoverSetups, "100", ""
-	}
-	rounds, roundsErr := strconv.Atoi(cmp.Or(os.Getenv("ISONOMIA_SOAK_ROUNDS"), usual))
-	seed, seedErr := strconv.ParseUint(cmp.Or(os.Getenv("ISONOMIA_TEST_SEED"), fmt.Sprint(rand.Uint32())), 10, 64)
-	chosen, err := regexp.Compile(cmp.Or(os.Getenv("ISONOMIA_FAILOVER_FAULTS"), faults))
-	succeeded(t, roundsErr, seedErr, err)
+	setups := soak.Pick(failoverSetups[:2], failoverSetups, failoverSetups)
+	rounds, seed := soak.Count(t, len(failoverFaults), len(failoverFaults), 100), testkit.Seed(t)
+	chosen, err := regexp.Compile(os.Getenv("ISONOMIA_FAILOVER_FAULTS"))
+	succeeded(t, err)
 	names := slices.DeleteFunc(sorted(failoverFaults), func(name string) bool { return !chosen.MatchString(name) })
 	if len(names) == 0 {
 		t.Fatalf("ISONOMIA_FAILOVER_FAULTS matches none of %q", sorted(failoverFaults))
 	}
-	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
+	order := rand.New(rand.NewPCG(seed+1, 0)).Perm(len(names))
 	var clusters sync.WaitGroup // they mostly wait, so -parallel shall not limit them
 	for i, setup := range setups {
 		clusters.Go(func() {
 			t.Run(setup.String(), func(t *testing.T) {
 				l := startFailoverLab(t, setup)
-				order := rand.New(rand.NewPCG(seed+1, uint64(i))).Perm(len(names))
-				for round := i; round < rounds; round += len(setups) {
+				for round := i; round < rounds && !soak.Late(t); round += len(setups) {
 					r := failoverRound{failoverLab: l, random: rand.New(rand.NewPCG(seed, uint64(round)))}
-					r.run(round, names[order[round/len(setups)%len(names)]])
+					r.run(round, names[order[faultOfRound(round, len(setups), len(names))]])
 				}
 				t.Logf("%d commits were acknowledged, by %d servers in turn", len(l.history().acknowledged()), len(l.history().servers()))
 			})
 		})
 	}
 	clusters.Wait()
+}
+
+// faultOfRound lets the setups take turns. Each goes through all faults, and begins where the first share of the one before ends.
+func faultOfRound(round, setups, faults int) int {
+	setup, turn := round%setups, round/setups
+	first := setup*(faults/setups) + min(setup, faults%setups)
+	return (first + turn) % faults
 }
 
 // failoverFaults return while their faults last.

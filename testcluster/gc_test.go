@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -93,16 +94,15 @@ func TestGarbage(t *testing.T) {
 
 // TestGarbageOfANodeThatDies_Long: the node that deletes dies in the middle; either it was deleted or it can be again, and a
 // service that is deployed meanwhile has its state or begins without.
+//
+//soak:large
 func TestGarbageOfANodeThatDies_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	c := Start(t, 3, WithSyncCounters())
 	leader := c.WaitLeader()
 	holder := c.Node((leader.index + 1) % 3)
-	syncs := []int{1, 3, 6}
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		syncs = []int{1, 2, 3, 4, 5, 6, 7, 8}
-	}
+	syncs := soak.Pick([]int{1, 3, 6}, []int{2, 4, 8}, []int{1, 2, 3, 4, 5, 6, 7, 8})
 	for round, nth := range syncs {
 		deployed(t, leader.Deploy(stateful(holder.Name)))
 		s := c.AwaitSettled(smokeTimeout, uint64(2*round+1))

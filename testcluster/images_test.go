@@ -26,6 +26,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 const registryPort = 5000
@@ -143,10 +144,10 @@ printf 'FROM scratch\nADD files.tar /\nCOPY index.html /var/www/html/\nSTOPSIGNA
 
 // TestImagesOfDocker runs an nginx that Docker has built and saved: from that file, and from Docker's registry program. The last node joins when the
 // registry is off. The test needs much software, and runs in make soak.
+//
+//soak:docker
 func TestImagesOfDocker(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("make soak runs it")
-	}
+	soak.Only(t)
 	needs(t, "/usr/sbin/nginx", "/usr/sbin/dockerd", "/usr/bin/docker-registry")
 	Require(t)
 	c := New(t, 4, WithoutInvariants()) // they ask test services

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/acmetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 const (
@@ -239,8 +240,10 @@ func TestIngressLosesNoRequest_Long(t *testing.T) {
 }
 
 // TestNobodyNoticesAShutdown shuts down a machine that has one of two instances.
+//
+//soak:visitors
 func TestNobodyNoticesAShutdown(t *testing.T) {
-	soakOnly(t)
+	soak.Only(t)
 	c := real(t, 3)
 	ca := useACME(t, c, loadHost)
 	deployed(t, c.Node(0).Deploy(Model{Services: []Service{{Name: "web", Instances: "2", Pin: []string{"n2", "n3"}}},
@@ -256,8 +259,10 @@ func TestNobodyNoticesAShutdown(t *testing.T) {
 }
 
 // TestNobodyNoticesInTheShop is TestIngressLosesNoRequest_Long for examples/shop, with a full minute without agents.
+//
+//soak:visitors
 func TestNobodyNoticesInTheShop(t *testing.T) {
-	soakOnly(t)
+	soak.Only(t)
 	needs(t, "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask")
 	c := real(t, 3, WithoutInvariants()) // they know only test services
 	ca, n, dir := useACME(t, c, loadHost), c.Node(0), t.TempDir()

@@ -18,6 +18,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // deaths are what can kill a node at once.
@@ -35,21 +38,12 @@ var deaths = []struct {
 // acknowledged is in the history of every node and never older again, no acknowledged write is lost but those that a
 // take-over states, all settles, and the invariants hold. It prints how long that took. With ISONOMIA_SOAK it does so 200
 // times.
+//
+//soak:kills
 func TestKillRounds_Long(t *testing.T) {
-	rounds := 2
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		rounds = 200
-	}
-	if n, err := strconv.Atoi(os.Getenv("ISONOMIA_SOAK_ROUNDS")); err == nil {
-		rounds = n
-	}
-	seed := uint64(time.Now().UnixNano())
-	if v, err := strconv.ParseUint(os.Getenv("ISONOMIA_TEST_SEED"), 10, 64); err == nil {
-		seed = v
-	}
-	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
+	seed := testkit.Seed(t)
 	k := startKills(t, real(t, 5, WithOvertaking()), seed)
-	for round := range rounds {
+	for round := range soak.Rounds(t, 2, 4, 200) {
 		k.round(round)
 		if t.Failed() {
 			break

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -194,8 +195,10 @@ func pidOn(t *testing.T, n *Node, service string) int {
 
 // TestPausedHost: two nodes are paused together, like the virtual machines of one host, and the leader resumes first.
 // It marks nobody down for that. The test is part of the soak, because an overloaded machine would stretch the second's delay.
+//
+//soak:partitions
 func TestPausedHost(t *testing.T) {
-	soakOnly(t)
+	soak.Only(t)
 	c := real(t, 2)
 	leader := c.WaitLeader()
 	other := c.Node(1 - leader.index)

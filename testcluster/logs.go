@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -30,6 +31,17 @@ func (n *Node) LogTail(lines int) string {
 		return err.Error()
 	}
 	return tail(content, lines)
+}
+
+var raceReport = regexp.MustCompile(`(?s)WARNING: DATA RACE\n.*?(\n={18}|$)`)
+
+// dataRaces returns what the race detector has reported in the node's agent, keeper and proxy.
+func (n *Node) dataRaces() (reports []string) {
+	for _, path := range []string{n.LogFile(), filepath.Join(n.DataDir(), "keeper.log"), filepath.Join(n.DataDir(), "proxy.log")} {
+		said, _ := os.ReadFile(path) // not every node has run all three
+		reports = append(reports, raceReport.FindAllString(string(said), 3)...)
+	}
+	return reports
 }
 
 func tail(content []byte, lines int) string {

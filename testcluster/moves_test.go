@@ -10,12 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // movable is a kind of state that goes from one node to another.
@@ -303,32 +303,29 @@ func (m *mover) arrived(t *testing.T) {
 }
 
 // TestStateMovesThroughDeaths_Long kills the leader, the old or the new node at a sync of a move or a moment later, with either
-// death: of a process's state one point each and of the other kinds one, or with ISONOMIA_SOAK every one of each. Nothing
+// death: of a process's state one point each and of the other kinds one, or in the soak twenty of each. Nothing
 // that was acknowledged may be lost.
+//
+//soak:moves
 func TestStateMovesThroughDeaths_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
-	seed := uint64(time.Now().UnixNano())
-	if v, err := strconv.ParseUint(os.Getenv("ISONOMIA_TEST_SEED"), 10, 64); err == nil {
-		seed = v
-	}
-	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
+	seed := testkit.Seed(t)
 	for i, kind := range movables {
 		random := rand.New(rand.NewPCG(seed, uint64(i)))
 		t.Run(kind.name, func(t *testing.T) {
 			t.Parallel()
 			needs(t, kind.needs...)
-			soak := os.Getenv("ISONOMIA_SOAK") != ""
 			totals := kind.syncs
-			if soak || totals == nil {
+			if soak.On() || totals == nil {
 				t.Run("clean run", func(t *testing.T) { totals = syncsOfMove(t, kind) })
 			}
 			t.Logf("syncs during a move: %v", totals)
 			points := deathsOf(totals, random)
-			if !soak && kind.syncs != nil {
-				points = points[:1]
-			} else if !soak {
+			if kind.syncs == nil && !soak.On() {
 				points = slices.Collect(onePerRole(points))
+			} else {
+				points = points[:min(len(points), soak.Count(t, 1, 1, 20))]
 			}
 			for _, p := range points {
 				t.Run(p.String(), func(t *testing.T) { moveThrough(t, kind, p) })
@@ -418,6 +415,7 @@ func syncsOfMove(t *testing.T, kind movable) map[moveRole]int {
 
 func moveThrough(t *testing.T, kind movable, p deathPoint) {
 	t.Parallel()
+	soak.SkipIfLate(t)
 	m := readyToMove(t, kind)
 	victim, other := m.node(p.role), m.leader
 	if p.role == leaderDies {

@@ -5,12 +5,12 @@ package testcluster
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -59,20 +59,13 @@ var cuts = []cut{
 
 // TestPartitions_Long cuts the network in random ways, for longer than leases last, and heals it: nothing exclusive has two
 // holders at any time, which the invariants ask the lock server, and all see the same again within convergence. With
-// ISONOMIA_SOAK it does so 50 times, for 30 s to 5 min.
+// ISONOMIA_SOAK it does so up to 50 times, for 30 s to 5 min.
+//
+//soak:partitions
 func TestPartitions_Long(t *testing.T) {
-	rounds, shortest, longest := 2, 9*time.Second, 14*time.Second
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		rounds, shortest, longest = 50, 30*time.Second, 5*time.Minute
-	}
-	if n, err := strconv.Atoi(os.Getenv("ISONOMIA_SOAK_ROUNDS")); err == nil {
-		rounds = n
-	}
-	seed := uint64(time.Now().UnixNano())
-	if v, err := strconv.ParseUint(os.Getenv("ISONOMIA_TEST_SEED"), 10, 64); err == nil {
-		seed = v
-	}
-	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
+	rounds, shortest := 0, soak.Pick(9*time.Second, 30*time.Second, 30*time.Second)
+	longest := soak.Pick(14*time.Second, 40*time.Second, 5*time.Minute)
+	seed := testkit.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	c := real(t, 5)
 	m := Model{Services: []Service{{Name: "web", DependsOn: []string{"x1"}}, {Name: "free", Instances: "2"}}}
@@ -83,7 +76,8 @@ func TestPartitions_Long(t *testing.T) {
 	c.AwaitSettled(smokeTimeout, 1)
 	machine, disk := startWitness(t), startDiskWitness(t)
 	var worst time.Duration
-	for round := range rounds {
+	for round := range soak.Rounds(t, 2, 2, 50) {
+		rounds++
 		copiesEverywhere(t, c.Node(round%5))
 		kind := cuts[random.IntN(len(cuts))]
 		length := shortest + time.Duration(random.Int64N(int64(longest-shortest)))

@@ -2,21 +2,22 @@ package testcluster
 
 import (
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // The agent streams dumps, so its memory does not grow with a database.
+//
+//soak:large
 func TestAgentMemoryUnderPgbench(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("make soak runs it")
-	}
+	soak.Only(t)
 	needs(t, "/usr/lib/postgresql/*/bin/pgbench")
 	const mostMB = 150
-	c := real(t, 1)
+	c := real(t, 1, WithAgent(must(t, agentOnce))) // the race detector would multiply its memory
 	n := c.Node(0)
 	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": fmt.Sprintf(adoptModel, postgresServer) + fmt.Sprintf(verifiedDatabase, "24h")}, nil)))
 	pgbench := fmt.Sprintf("pgbench -h /tmp/server -p %d -U postgres books ", where(t, c, "server").Ports["sql"])
@@ -26,7 +27,7 @@ func TestAgentMemoryUnderPgbench(t *testing.T) {
 		deployed(t, r)
 		return strings.TrimSpace(r.Stdout)
 	}
-	for _, scale := range []string{"5", "50"} {
+	for _, scale := range []string{"5", soak.Pick("", "20", "50")} {
 		shell(pgbench + "-iq -s " + scale + "; " + pgbench + "-T 3600 -R 50 >/dev/null 2>&1 &") // it writes until the restore
 		for _, command := range [][]string{{"snapshot", "books"}, {"check", "--restore"}, {"restore", "books", "--yes"}} {
 			began := time.Now()

@@ -98,9 +98,8 @@ func TestServerGoesBackAndForth_Long(t *testing.T) {
 	cliSays(t, n, true, " covers 2", "snapshots")
 }
 
-// TestArchiveTrouble follows a chain through a stuck archiver and lost WAL, and into another system.
-func TestArchiveTrouble(t *testing.T) {
-	soakOnly(t)
+// TestArchiveTrouble_Long follows a chain through a stuck archiver and lost WAL, and into another system.
+func TestArchiveTrouble_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	n := Start(t, 1, WithoutInvariants()).Node(0)
 	model := carriedModel(t, carrierService("")+carriedClient)
@@ -134,9 +133,8 @@ func TestArchiveTrouble(t *testing.T) {
 	}
 }
 
-// TestChainOutlivesPrimary goes back to before a switchover and a failover, with WAL that only a replica had.
-func TestChainOutlivesPrimary(t *testing.T) {
-	soakOnly(t)
+// TestChainOutlivesPrimary_Long goes back to before a switchover and a failover, with WAL that only a replica had.
+func TestChainOutlivesPrimary_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	c := real(t, 3)
 	n := c.Node(0)
@@ -169,9 +167,8 @@ func TestChainOutlivesPrimary(t *testing.T) {
 	addItem(t, n, 1002)
 }
 
-// TestChainsExpire restores from a remote a time whose chain the cluster has dropped, after a take-over from a copy.
-func TestChainsExpire(t *testing.T) {
-	soakOnly(t)
+// TestChainsExpire_Long restores from a remote a time whose chain the cluster has dropped, after a take-over from a copy.
+func TestChainsExpire_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	c := Start(t, 3, WithoutInvariants())
 	n := c.Node(0)
@@ -228,9 +225,10 @@ func TestArchiveOnAWorker_Long(t *testing.T) {
 	cliSays(t, n, true, "DELETE 1002", "exec", "client", "--system", "staging", "--", "sh", "-c", `psql "$URL" -Xc "DELETE FROM item"`)
 }
 
-// TestFailoverKeepsAFormerPrimary takes a server over onto a node whose old data have commits that no snapshot has.
-func TestFailoverKeepsAFormerPrimary(t *testing.T) {
-	soakOnly(t)
+// TestFailoverKeepsAFormerPrimary_Long takes a server over onto a node whose old data have commits that no snapshot has.
+//
+//soak:failovers
+func TestFailoverKeepsAFormerPrimary_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	c := real(t, 3, WithoutInvariants())
 	n := c.Node(0)

@@ -56,10 +56,11 @@ func TestPostgreSQLReplica_Long(t *testing.T) {
 	}
 }
 
-// TestFailoverAfterARestore takes a server with a replica back in time, and through a power cut of all machines. The replica
+// TestFailoverAfterARestore_Long takes a server with a replica back in time, and through a power cut of all machines. The replica
 // must then have the restored data, and not those that it had streamed before.
-func TestFailoverAfterARestore(t *testing.T) {
-	soakOnly(t)
+//
+//soak:failovers
+func TestFailoverAfterARestore_Long(t *testing.T) {
 	needs(t, postgresPrograms)
 	c := real(t, 3)
 	primary, replica := c.Node(1), c.Node(2)

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -189,12 +190,12 @@ func TestPostgreSQLLeavesMachine_Long(t *testing.T) {
 	addItem(t, n, 1002)
 }
 
-// TestPostgreSQLMajorUpgrade_Long goes from the distribution's version to that of make servers. The first attempt is rolled back.
+// TestPostgreSQLMajorUpgrade_Long goes from the distribution's version to 17, or to that of make servers. The first attempt is rolled back.
+//
+//soak:versions
 func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 	needs(t, postgresPrograms)
-	if testkit.Programs() == "" {
-		t.Skip("make servers runs it, with a newer version")
-	}
+	programs := cmp.Or(testkit.Programs(), testkit.PostgreSQL17(t)+"/bin")
 	const rest = carriedClient + `distribution { pin = { postgres = ["n1"] } }`
 	c := real(t, 2)
 	n := c.Node(0)
@@ -209,8 +210,8 @@ func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 	awaitReplica(t, c, c.Node(1))
 	addItem(t, n, 1000)
 	older := major()
-	newer, _, _ := strings.Cut(strings.TrimPrefix(n.Exec(t.Context(), filepath.Join(testkit.Programs(), "postgres"), "-V").Stdout, "postgres (PostgreSQL) "), ".")
-	upgraded := carrierService(fmt.Sprintf("replicas = 1\nversion = %s\nsettings = { postgresqlPrograms = %q }", newer, testkit.Programs())) + rest
+	newer, _, _ := strings.Cut(strings.TrimPrefix(n.Exec(t.Context(), filepath.Join(programs, "postgres"), "-V").Stdout, "postgres (PostgreSQL) "), ".")
+	upgraded := carrierService(fmt.Sprintf("replicas = 1\nversion = %s\nsettings = { postgresqlPrograms = %q }", newer, programs)) + rest
 	r := n.DeployDir(carriedModel(t, strings.Replace(upgraded, `"sleep"`, `"false"`, 1)))
 	if addItem(t, n, 1001); r.Code == 0 || major() != older || !strings.Contains(cli(t, n, "events").Stdout, `database "db"`) {
 		t.Fatalf("a failed upgrade has left version %s: %+v", major(), r)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -47,11 +48,10 @@ func awaitJournals(t *testing.T, c *Cluster) {
 
 // TestReconstruct: the raft directories of all nodes are deleted. The cluster goes on from a journal, with the same manifest
 // and without a restart. With ISONOMIA_SOAK it does so with 200 services on five nodes.
+//
+//soak:large
 func TestReconstruct(t *testing.T) {
-	nodes, services := 3, 12
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		nodes, services = 5, 200
-	}
+	nodes, services := soak.Pick(3, 5, 5), soak.Pick(12, 30, 200)
 	c := real(t, nodes)
 	m := Random(services, 2, 1)
 	deployed(t, c.Node(0).Deploy(m))

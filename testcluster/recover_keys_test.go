@@ -10,12 +10,16 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // TestReturnToNewKeys: a voter is off during a recovery and the removal of another voter. It comes back to a new epoch, CA
 // and gossip key. Of four nodes two are left, so neither is alone and asks the returning one for its gossip key.
+//
+//soak:partitions
 func TestReturnToNewKeys(t *testing.T) {
-	soakOnly(t)
+	soak.Only(t)
 	for _, nodes := range []int{3, 4} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			c := real(t, nodes)

@@ -13,6 +13,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // real is a running cluster of the product.
@@ -230,23 +233,19 @@ func TestAddressMayChange(t *testing.T) {
 
 // The leader dies at a sync of a deployment: one of them with either death, or
 // with ISONOMIA_SOAK every one.
+//
+//soak:crashes
 func TestCrashPoints_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	m := Random(20, 2, 3)
 	total := countSyncs(t, m)
-	seed := uint64(time.Now().UnixNano())
-	if v, err := strconv.ParseUint(os.Getenv("ISONOMIA_TEST_SEED"), 10, 64); err == nil {
-		seed = v
-	}
-	t.Logf("the leader syncs %d times; ISONOMIA_TEST_SEED=%d", total, seed)
-	points := rand.New(rand.NewPCG(seed, 0)).Perm(total)
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		points = points[:min(1, total)]
-	}
+	seed := testkit.Seed(t)
+	t.Logf("the leader syncs %d times", total)
+	points := rand.New(rand.NewPCG(seed, 0)).Perm(total)[:min(total, soak.Count(t, 1, 1, total))]
 	for _, p := range points {
-		t.Run(fmt.Sprintf("agent killed at %d", p+1), func(t *testing.T) { crash(t, m, p+1, AgentKilled) })
-		t.Run(fmt.Sprintf("power off at %d", p+1), func(t *testing.T) { crash(t, m, p+1, PowerCut) })
+		t.Run(fmt.Sprintf("agent killed at %d", p+1), func(t *testing.T) { crashAtSync(t, m, p+1, AgentKilled) })
+		t.Run(fmt.Sprintf("power off at %d", p+1), func(t *testing.T) { crashAtSync(t, m, p+1, PowerCut) })
 	}
 }
 
@@ -264,8 +263,10 @@ func countSyncs(t *testing.T, m Model) (total int) {
 }
 
 // crash deploys through another node while the leader dies at its nth sync.
-func crash(t *testing.T, m Model, nth int, fate Fate) {
-	c := real(t, 3, WithSyncCounters())
+func crashAtSync(t *testing.T, m Model, nth int, fate Fate) {
+	t.Parallel()
+	soak.SkipIfLate(t)
+	c := Start(t, 3, WithSyncCounters())
 	leader := c.WaitLeader()
 	other := c.Node((leader.index + 1) % 3)
 	leader.Syncs().Arm(nth, fate)

@@ -12,20 +12,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// TestSoakLoad deploys for an hour (ISONOMIA_SOAK_FOR changes that), one version after the other, with nothing broken on
+// TestSoakLoad deploys for 25 minutes (ISONOMIA_SOAK_FOR changes that), one version after the other, with nothing broken on
 // purpose: nobody may be marked down and leadership may not move, except in rounds in which the machine itself or its disk
 // stood still, which are counted apart. It runs with ISONOMIA_SOAK only.
+//
+//soak:load
 func TestSoakLoad(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("an hour of load: set ISONOMIA_SOAK=1 (make soak)")
-	}
-	length := time.Hour
-	if d, err := time.ParseDuration(os.Getenv("ISONOMIA_SOAK_FOR")); err == nil {
-		length = d
-	}
+	soak.Only(t)
+	length := soak.Length(t, 0, 30*time.Second, 25*time.Minute)
 	c := Start(t, 3)
 	w, disk := startWitness(t), startDiskWitness(t)
 	w.worst()

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -88,10 +89,10 @@ func (l *sshLab) members(version string) []api.Member {
 }
 
 // TestMachines follows three machines from nothing to examples/shop, through an upgrade of the deb and a reboot.
+//
+//soak:machines
 func TestMachines(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("make machines runs it")
-	}
+	soak.Only(t)
 	t.Run("refusals", func(t *testing.T) { newSSHLab(t, 3).refusals() })
 	t.Run("mixed", func(t *testing.T) { newSSHLab(t, 3).mixedInstallations() })
 	t.Run("shop", func(t *testing.T) {

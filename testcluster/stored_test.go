@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // storedModel has data of every type that the first release knew. app writes a word to all of them. free can fail over.
@@ -212,19 +213,21 @@ func stillRecorded(t *testing.T, n *Node, before []string) {
 
 // TestDataOfARelease_Long: data, snapshots, archives and history of each release are whole after each kind of upgrade.
 // Without ISONOMIA_SOAK, each release gets one kind.
+//
+//soak:releases
 func TestDataOfARelease_Long(t *testing.T) {
 	needs(t, "/usr/lib/postgresql/*/bin/initdb", "/usr/sbin/mariadbd", "/usr/bin/mariadb-dump", "/usr/bin/redis-server", "/usr/bin/svn", "/usr/bin/git", "/usr/bin/sqlite3")
 	t.Parallel()
 	for _, r := range release.All() {
 		t.Run(string(r)+"/cold", func(t *testing.T) {
 			if r == release.Latest {
-				soakOnly(t)
+				soak.Only(t)
 			}
 			dataOfARelease(t, r, upgradeCold)
 		})
 		t.Run(string(r)+"/rolling", func(t *testing.T) {
 			if r != release.Latest {
-				soakOnly(t)
+				soak.Only(t)
 			}
 			dataOfARelease(t, r, func(t *testing.T, c *Cluster) {
 				before := pids(c.AwaitSettled(smokeTimeout, 1))

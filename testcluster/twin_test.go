@@ -19,21 +19,25 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // TestTwins_Long runs services under Isonomia, and their twins on the same hosts under a restart loop. Whatever fault
 // hits the hosts, no service may do worse than its twin.
+//
+//soak:twins
 func TestTwins_Long(t *testing.T) {
 	Require(t)
 	needs(t, "/usr/lib/postgresql/*/bin/initdb", "/usr/bin/redis-server", "/usr/bin/setpriv", tunDevice)
 	t.Parallel()
-	seed, seedErr := strconv.ParseUint(cmp.Or(os.Getenv("ISONOMIA_TEST_SEED"), fmt.Sprint(rand.Uint32())), 10, 64)
-	length, lengthErr := time.ParseDuration(cmp.Or(os.Getenv("ISONOMIA_TWINS_FOR"), "1m"))
+	seed, usual := testkit.Seed(t), soak.Length(t, time.Minute, time.Minute, 22*time.Minute)
+	length, lengthErr := time.ParseDuration(cmp.Or(os.Getenv("ISONOMIA_TWINS_FOR"), usual.String()))
 	wanted, wantedErr := regexp.Compile(os.Getenv("ISONOMIA_TWINS_FAULTS"))
-	if err := errors.Join(seedErr, lengthErr, wantedErr); err != nil {
-		t.Fatalf("ISONOMIA_TEST_SEED, ISONOMIA_TWINS_FOR or ISONOMIA_TWINS_FAULTS: %v", err)
+	if err := errors.Join(lengthErr, wantedErr); err != nil {
+		t.Fatalf("ISONOMIA_TWINS_FOR or ISONOMIA_TWINS_FAULTS: %v", err)
 	}
-	t.Logf("ISONOMIA_TEST_SEED=%d", seed)
 	// The clusters mostly wait, so they run at once and share one place among the parallel tests.
 	var clusters sync.WaitGroup
 	for _, hosts := range []int{1, 2, 3, 5} {

@@ -6,12 +6,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // visited is a system of its own in a cluster, with visitors.
@@ -134,16 +137,10 @@ func (v *visited) event(kind, version string) {
 	})
 }
 
-// soakOnly skips a test that takes minutes on two processors.
-func soakOnly(t *testing.T) {
-	t.Helper()
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("with ISONOMIA_SOAK=1 only, as in make soak")
-	}
-}
-
 // TestNobodyNoticesADeploy: who uses a service sees no request fail, whatever is deployed. Each change is one of a system of its own.
 // It tries a good version, a bad one and a service with state; with ISONOMIA_SOAK every change.
+//
+//soak:visitors
 func TestNobodyNoticesADeploy(t *testing.T) {
 	on := func(s Service, nodes ...string) Model {
 		s.Pin, s.Extra, s.Run = nodes, s.Extra+quick, "    start_deadline = \"3s\"\n"
@@ -192,7 +189,7 @@ func TestNobodyNoticesADeploy(t *testing.T) {
 		for i, ch := range changes {
 			t.Run(names[i], func(t *testing.T) {
 				if !slices.Contains([]string{"good", "ends", "keeps"}, names[i]) {
-					soakOnly(t)
+					soak.Only(t)
 					t.Parallel()
 				}
 				v := visit(t, c.Node(0), ch.first)
@@ -204,8 +201,10 @@ func TestNobodyNoticesADeploy(t *testing.T) {
 }
 
 // TestNobodyNoticesAFault: the same while agents and machines fail, and while a node is emptied.
+//
+//soak:visitors
 func TestNobodyNoticesAFault(t *testing.T) {
-	soakOnly(t)
+	soak.Only(t)
 	c := real(t, 3, WithSystems("web", "front"))
 	leader := c.WaitLeader()
 	node, other := c.Node((leader.index+1)%3), c.Node((leader.index+2)%3)
@@ -235,8 +234,10 @@ func TestNobodyNoticesAFault(t *testing.T) {
 
 // TestCrashPointsOfAnUpdate: at each stage of an update the service's node, or the leader, dies in each way. The new version serves in the end. Visitors
 // notice nothing, unless the service's own processes die.
+//
+//soak:visitors
 func TestCrashPointsOfAnUpdate(t *testing.T) {
-	soakOnly(t)
+	soak.Only(t)
 	t.Parallel()
 	stages := map[string]func(*visited){
 		"accepted": func(*visited) {},
@@ -245,9 +246,11 @@ func TestCrashPointsOfAnUpdate(t *testing.T) {
 		"draining": func(v *visited) { v.event(EventReady, "2"); v.more(500) },
 		"ending":   func(v *visited) { v.event(EventStop, "1") },
 	}
-	for stage, reach := range stages {
-		for _, death := range deaths {
-			for _, whose := range []string{"own", "leader's"} {
+	random, victims := rand.New(rand.NewPCG(testkit.Seed(t), 0)), []string{"own", "leader's"}
+	for _, stage := range sorted(stages) {
+		reach := stages[stage]
+		for _, death := range soak.Pick(nil, deaths[random.IntN(len(deaths)):][:1], deaths) {
+			for _, whose := range soak.Pick(nil, victims[random.IntN(len(victims)):][:1], victims) {
 				t.Run(stage+", "+whose+" "+death.name, func(t *testing.T) {
 					c := real(t, 3, WithSystems("web"))
 					c.AwaitVoters(3)

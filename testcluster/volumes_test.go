@@ -213,9 +213,6 @@ func sharedVolumesTravel(p volumeProject, c *Cluster) {
 	key := addSiteRemote(t, p.node)
 	deployed(t, cli(t, p.node, "backup", "run"))
 	deployed(t, p.cli("drill", "tables"))
-	if os.Getenv("ISONOMIA_SOAK") == "" { // fencing takes long, and TestVolumesAreTakenOverTogether has the decision
-		return
-	}
 	c.AwaitVoters(3)
 	second.PowerOff()
 	awaitElsewhere(t, p.node, "web", second)

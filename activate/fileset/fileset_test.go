@@ -34,6 +34,7 @@ func instance(t *testing.T) activate.Instance {
 		Settings: map[string]string{"targetDir": filepath.Join(dir, "www", "site"), "stateDirs": "app/data uploads"}}
 }
 
+//soak:states
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	in := instance(t)

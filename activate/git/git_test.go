@@ -66,6 +66,7 @@ func instance(t *testing.T) activate.Instance {
 	return activate.Instance{ID: "n1/code/1", Attempt: 1, Service: "code", Container: Type, Type: Type, Package: pkg, StateDir: filepath.Join(dir, "state"), Spec: activate.Spec{Grace: 10 * time.Second}}
 }
 
+//soak:states
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	in := instance(t)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // guest is the first program of the virtual machine. It does what systemd does before the agent runs: controllers are given to slices, and the
@@ -37,10 +38,10 @@ sleep 100
 
 // TestVersion2 runs tests where control groups are of version 2 only, as on most machines: in a virtual one. The kernel is that of ISONOMIA_KERNEL, or
 // one of /boot, or else Debian's.
+//
+//soak:machines
 func TestVersion2(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("set ISONOMIA_SOAK=1")
-	}
+	soak.Only(t)
 	qemu, err := exec.LookPath("qemu-system-x86_64")
 	kernel := os.Getenv("ISONOMIA_KERNEL")
 	if found, _ := filepath.Glob("/boot/vmlinuz-*"); kernel == "" && len(found) > 0 {

@@ -41,6 +41,8 @@ func (d *daemon) application(t *testing.T, database string) *session {
 }
 
 // TestSnapshots_Long dumps databases that are busy or odd.
+//
+//soak:mysql
 func TestSnapshots_Long(t *testing.T) {
 	t.Parallel()
 	d := start(t)

@@ -24,6 +24,8 @@ import (
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
 
 // TestServer tries the life of a database on one server.
+//
+//soak:mysql
 func TestServer(t *testing.T) {
 	t.Parallel()
 	d := start(t)
@@ -47,6 +49,8 @@ func TestServer(t *testing.T) {
 }
 
 // TestServer_Long runs the matrices of faults, rights and bad data on one server.
+//
+//soak:mysql
 func TestServer_Long(t *testing.T) {
 	t.Parallel()
 	d := start(t)

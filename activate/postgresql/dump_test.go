@@ -17,6 +17,8 @@ import (
 )
 
 // TestDump_Long dumps beside working applications, on one server.
+//
+//soak:postgresql
 func TestDump_Long(t *testing.T) {
 	t.Parallel()
 	c := start(t)

@@ -18,11 +18,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 func init() { statetest.Loads(func(marks string) activate.Stateful { return New(marks) }) }
 
 // TestServer tries the life of a database on one server.
+//
+//soak:postgresql
 func TestServer(t *testing.T) {
 	t.Parallel()
 	c := start(t)
@@ -45,6 +48,8 @@ func TestServer(t *testing.T) {
 }
 
 // TestServer_Long runs the matrices of faults, rights and bad data on one server.
+//
+//soak:postgresql
 func TestServer_Long(t *testing.T) {
 	t.Parallel()
 	c := start(t)
@@ -569,10 +574,10 @@ func FuzzCount(f *testing.F) {
 }
 
 // TestLarge prints what a dump and a load of a larger database cost, and that nothing changed is nothing new.
+//
+//soak:large
 func TestLarge(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("long: 100 MB (ISONOMIA_SOAK=1)")
-	}
+	soak.Only(t)
 	c := start(t)
 	in, m := c.instance(t, "large"), New(t.TempDir())
 	if err := m.Start(t.Context(), in); err != nil {

@@ -146,6 +146,7 @@ func init() {
 	})
 }
 
+//soak:states
 func TestInterruptedLoads(t *testing.T) {
 	r := newRig(t)
 	t.Setenv(keeperEnv, r.dir)

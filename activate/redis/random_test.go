@@ -33,6 +33,7 @@ FUNCTION LIST WITHCODE
 EVAL "local all = redis.call('keys', '*') table.sort(all) for i, k in ipairs(all) do all[i] = {k, redis.call('pexpiretime', k), redis.pcall('xinfo', 'groups', k)[1]} end return all" 0
 `
 
+//soak:random
 func TestAtRandom(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

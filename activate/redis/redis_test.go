@@ -99,6 +99,7 @@ func (r *rig) cli(ctx context.Context, stdin string, args ...string) (string, er
 	return string(out), err
 }
 
+//soak:states
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -47,6 +47,8 @@ func statement(m *statetest.Maker) string {
 }
 
 // TestAtRandom has SQLite's own shell make databases, and say what is in them. It has collations, functions and modules that Isonomia lacks, as applications do.
+//
+//soak:random
 func TestAtRandom(t *testing.T) {
 	t.Parallel()
 	r, _ := randomDatabases(t)
@@ -54,6 +56,8 @@ func TestAtRandom(t *testing.T) {
 }
 
 // TestUnderWrites changes rows and schema during dumps, with and without a write-ahead log.
+//
+//soak:random
 func TestUnderWrites(t *testing.T) {
 	t.Parallel()
 	r, shell := randomDatabases(t)

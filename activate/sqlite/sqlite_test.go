@@ -123,6 +123,7 @@ func instance(t *testing.T, pragma string) activate.Instance {
 
 func quoted(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
 
+//soak:states
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	for name, pragma := range map[string]string{"journal": "", "wal": "PRAGMA journal_mode=WAL;"} {

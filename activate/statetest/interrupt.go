@@ -27,6 +27,8 @@ const changing = "?rename,?renameat,?renameat2,?unlink,?unlinkat,?rmdir,?mkdir,?
 	"?write,?pwrite64,?writev,?pwritev,?sendto,?sendmsg,?copy_file_range,?fsync,?fdatasync,?syncfs,?chmod,?fchmod,?fchmodat,?chown,?lchown,?fchown,?fchownat," +
 	"?setxattr,?lsetxattr,?fsetxattr,?utimensat"
 
+const fewestFaults = 3
+
 const loadEnv = "ISONOMIA_TEST_LOAD" // names the file of an order
 
 // order is a load for a process of its own.
@@ -96,7 +98,7 @@ type interrupted struct {
 
 // Interrupt tests loads that are interrupted. Afterwards the old or the new state must be complete, and possible to
 // start, replace and delete. first is one of the two states. It tries three faults. With ISONOMIA_SOAK it tries all,
-// for at most ten minutes or ISONOMIA_SOAK_FOR.
+// for at most three minutes or ISONOMIA_SOAK_FOR.
 func Interrupt(t *testing.T, s Subject, first activate.Payload) {
 	t.Helper()
 	ctx := t.Context()
@@ -120,14 +122,11 @@ func Interrupt(t *testing.T, s Subject, first activate.Payload) {
 	random := rand.New(rand.NewPCG(seed, 2))
 	all := i.faults(ctx, random)
 	random.Shuffle(len(all), func(a, b int) { all[a], all[b] = all[b], all[a] })
-	end := soakUntil()
+	end := soakUntil(t)
 	soak := !end.IsZero()
-	if !soak {
-		all = all[:min(len(all), 3)]
-	}
 	done := 0
 	for _, f := range all {
-		if soak && time.Now().After(end) {
+		if done >= fewestFaults && time.Now().After(end) {
 			break
 		}
 		if f.how == "" || soak || random.IntN(2) == 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // Random is a kind of database that is made at random, dumped and restored.
@@ -31,11 +32,11 @@ type Random struct {
 // AtRandom dumps and restores random databases, and compares the result of Said before and after. It prints the seed of each.
 func AtRandom(t *testing.T, r Random) { Seeds(t, func(seed uint64) { r.one(t, seed) }) }
 
-// Seeds calls try with one seed. With ISONOMIA_SOAK it tries successive seeds for ten minutes or ISONOMIA_SOAK_FOR. The
+// Seeds calls try with one seed. With ISONOMIA_SOAK it tries successive seeds for three minutes or ISONOMIA_SOAK_FOR. The
 // first seed is $ISONOMIA_SEED if that is set.
 func Seeds(t *testing.T, try func(seed uint64)) {
 	t.Helper()
-	for seed, end := firstSeed(t), soakUntil(); ; seed++ {
+	for seed, end := firstSeed(t), soakUntil(t); ; seed++ {
 		try(seed)
 		if t.Failed() || !time.Now().Before(end) {
 			return
@@ -149,13 +150,10 @@ func firstSeed(t *testing.T) uint64 {
 	return n
 }
 
-func soakUntil() time.Time {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
+// soakUntil returns when a loop of the soak ends; zero outside the soak.
+func soakUntil(t *testing.T) time.Time {
+	if !soak.On() {
 		return time.Time{}
 	}
-	d, err := time.ParseDuration(os.Getenv("ISONOMIA_SOAK_FOR"))
-	if err != nil {
-		d = 10 * time.Minute
-	}
-	return time.Now().Add(d)
+	return time.Now().Add(soak.Length(t, 0, 5*time.Second, 3*time.Minute))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 const (
@@ -39,6 +40,9 @@ func UnderWrites(t *testing.T, r Random, w Writer) {
 	want := snapshotsWanted(t)
 	var attempts, equal, busy, changes int
 	for seed := firstSeed(t); equal < want; seed++ {
+		if equal >= quickSnapshots && soak.Late(t) {
+			break
+		}
 		t.Logf("ISONOMIA_SEED=%d", seed)
 		m, in := r.Begin()
 		mk := r.maker(seed)
@@ -109,8 +113,5 @@ func snapshotsWanted(t *testing.T) int {
 		}
 		return n
 	}
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		return soakSnapshots
-	}
-	return quickSnapshots
+	return soak.Pick(quickSnapshots, snapshotsPerDatabase, soakSnapshots)
 }

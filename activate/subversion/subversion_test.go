@@ -59,6 +59,7 @@ func commit(ctx context.Context, t *testing.T, in activate.Instance, name string
 	return err
 }
 
+//soak:states
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	in := instance(t)

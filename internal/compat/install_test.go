@@ -11,6 +11,7 @@ import (
 	"golang.org/x/mod/zip"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // TestModuleCanBeInstalled checks what go install demands beyond go build.
@@ -44,10 +45,10 @@ func TestModuleCanBeInstalled(t *testing.T) {
 }
 
 // TestGoInstall installs the last commit from this repository, and deploys with it. The libraries come from the module cache.
+//
+//soak:releases
 func TestGoInstall(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("compiles the whole program anew: set ISONOMIA_SOAK=1")
-	}
+	soak.Only(t)
 	t.Parallel()
 	dir, commit := testkit.OpenDir(t), run(t, present, nil, "git", "rev-parse", "--short=12", "HEAD")
 	run(t, present, nil, "go", "mod", "download")

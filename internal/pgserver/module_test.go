@@ -124,6 +124,8 @@ func TestCarriedDatabase_Long(t *testing.T) {
 }
 
 // TestUpgrade_Long converts to the version of make servers, or else to the same one.
+//
+//soak:versions
 func TestUpgrade_Long(t *testing.T) {
 	r, ctx := newRig(t), t.Context()
 	r.in.Settings["max_prepared_transactions"] = "1"

@@ -1,7 +1,22 @@
 package testkit
 
-import "os"
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"testing"
+)
 
 // Programs returns the bin directory of the database server that a module's tests should use; "": the distribution's.
 // `make servers` sets it to each supported version in turn.
 func Programs() string { return os.Getenv("ISONOMIA_TEST_PROGRAMS") }
+
+// PostgreSQL17 returns the directory of a version that is newer than Debian's.
+func PostgreSQL17(t testing.TB) string {
+	t.Helper()
+	dir := filepath.Join(cmp.Or(os.Getenv("SERVERS_DIR"), "/opt/isonomia-test-servers"), "postgresql-17")
+	if _, err := os.Stat(dir); err != nil {
+		Missing(t, "%v: make test-long installs it", err)
+	}
+	return dir
+}

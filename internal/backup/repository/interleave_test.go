@@ -3,12 +3,12 @@ package repository
 import (
 	"context"
 	mathrand "math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 // scattered lists one directory at a time, in any order.
@@ -70,13 +70,11 @@ func (a *actor) crash() {
 
 // TestWritersCrashAndInterleave lets three processes back up, prune and read. Each may stall for days or die at any
 // request. The seed fixes the schedule, but not the order within a process's parallel requests.
+//
+//soak:store
 func TestWritersCrashAndInterleave(t *testing.T) {
 	t.Parallel()
-	seeds := 5
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		seeds = 200
-	}
-	for seed := range seeds {
+	for seed := range soak.Rounds(t, 5, 10, 200) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			sim := &simulation{site: newSite(t), random: mathrand.New(mathrand.NewPCG(uint64(seed), 0))}
 			sim.run()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
@@ -146,12 +146,10 @@ func TestValues(t *testing.T) {
 	}
 }
 
+//soak:store
 func TestFrequentBackupsStayCheap(t *testing.T) {
 	t.Parallel()
-	days, perDay := 4, 25
-	if os.Getenv("ISONOMIA_SOAK") != "" {
-		days, perDay = 2, 288
-	}
+	days, perDay := soak.Pick(4, 4, 2), soak.Pick(25, 40, 288)
 	for _, lock := range []time.Duration{0, 3 * day} {
 		s := newLockedSite(t, lock)
 		var last BackupRef

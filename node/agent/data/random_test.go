@@ -187,6 +187,8 @@ func (a anything) saidOfRevisions(repository string) string {
 }
 
 // TestAtRandom has states made at random saved, and restored elsewhere and in their place. Other people's programs then say the same of them.
+//
+//soak:random
 func TestAtRandom(t *testing.T) {
 	if os.Geteuid() != 0 {
 		testkit.Missing(t, "only root can make files of others")

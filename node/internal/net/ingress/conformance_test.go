@@ -2,7 +2,6 @@ package ingress
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -10,12 +9,12 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
+//soak:h2spec
 func TestH2spec(t *testing.T) {
-	if os.Getenv("ISONOMIA_SOAK") == "" {
-		t.Skip("h2spec judges by timeouts, so it needs a quiet machine: make h2spec")
-	}
+	soak.Only(t) // h2spec judges by timeouts, so it needs a quiet machine
 	program, err := exec.LookPath("h2spec")
 	if err != nil {
 		testkit.Missing(t, "%v: make h2spec installs it", err)

@@ -1,0 +1,98 @@
+// Package soak tells a test how much to do. A test that asks names its part of the soak on the line above its
+// declaration, as in "//soak:kills". The script run, beside this file, finds it by that.
+package soak
+
+import (
+	"iter"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+)
+
+const (
+	depthEnv  = "ISONOMIA_SOAK" // empty, "quick", or anything else for the full soak
+	roundsEnv = "ISONOMIA_SOAK_ROUNDS"
+	lengthEnv = "ISONOMIA_SOAK_FOR"
+
+	// lastRound is what the longest round and the checks after it may take.
+	lastRound = 7 * time.Minute
+)
+
+// Pick returns the value for CI, for make soak-quick or for make soak.
+func Pick[T any](usual, quick, full T) T {
+	switch os.Getenv(depthEnv) {
+	case "":
+		return usual
+	case "quick":
+		return quick
+	}
+	return full
+}
+
+// On reports whether this is a soak, quick or full.
+func On() bool { return Pick(false, true, true) }
+
+// Only skips a test outside the soak. It is not for tests that guard against a loss of data.
+func Only(t testing.TB) {
+	t.Helper()
+	if !On() {
+		t.Skip("runs in the soak")
+	}
+}
+
+// Count is Pick for a number of rounds, seeds or crash points. ISONOMIA_SOAK_ROUNDS overrides it.
+func Count(t testing.TB, usual, quick, full int) int {
+	t.Helper()
+	return overridden(t, roundsEnv, strconv.Atoi, Pick(usual, quick, full))
+}
+
+// Length is Pick for a time. ISONOMIA_SOAK_FOR overrides it.
+func Length(t testing.TB, usual, quick, full time.Duration) time.Duration {
+	t.Helper()
+	return overridden(t, lengthEnv, time.ParseDuration, Pick(usual, quick, full))
+}
+
+func overridden[T int | time.Duration](t testing.TB, name string, parse func(string) (T, error), otherwise T) T {
+	t.Helper()
+	text := os.Getenv(name)
+	if text == "" {
+		return otherwise
+	}
+	value, err := parse(text)
+	if err != nil || value <= 0 {
+		t.Fatalf("%s=%s: want a positive value such as %v", name, text, otherwise)
+	}
+	return value
+}
+
+// Late reports whether the full soak is too near its timeout to begin another round. So a slow machine does fewer.
+func Late(t *testing.T) bool {
+	deadline, limited := t.Deadline()
+	return Pick(false, false, limited) && time.Until(deadline) < lastRound
+}
+
+// SkipIfLate is Late for a round that is a parallel subtest. Call it after t.Parallel.
+func SkipIfLate(t *testing.T) {
+	t.Helper()
+	if Late(t) {
+		t.Skip("the time of this part of the soak is up")
+	}
+}
+
+// Rounds counts from 0 to Count, or until it is Late. It always yields the usual rounds.
+func Rounds(t *testing.T, usual, quick, full int) iter.Seq[int] {
+	t.Helper()
+	rounds := Count(t, usual, quick, full)
+	return func(yield func(int) bool) {
+		for round := range rounds {
+			if round >= usual && Late(t) {
+				t.Logf("the time is up after %d of %d rounds", round, rounds)
+				return
+			}
+			if !yield(round) {
+				return
+			}
+		}
+	}
+}
