@@ -133,8 +133,10 @@ func (s Server) WriteConfig(role Settings) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.WriteConf(accessFile, access), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool(),
-		s.WriteConf(configFile, all.String()+Settings{"include": commitsFile}.String()))
+	if err := errors.Join(s.WriteConf(accessFile, access), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool()); err != nil {
+		return err
+	}
+	return s.WriteConf(configFile, all.String()+Settings{"include": commitsFile}.String())
 }
 
 // forbidAlterSystem makes ALTER SYSTEM fail: it would override the commit rule, and on one node only. Before version 17 there is

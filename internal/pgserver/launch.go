@@ -57,16 +57,29 @@ func (s Server) Launch(ctx context.Context, run *process.Module, role Settings) 
 }
 
 func (s Server) prepareLaunch(role Settings) error {
-	if err := cmp.Or(s.WriteConfig(role), statedir.Adopt(s.Data(), s.Owner)); err != nil {
+	if err := s.WriteConfig(role); err != nil {
 		return err
 	}
-	return cmp.Or(s.WriteConf(programsFile, s.Bin), s.forbidAlterSystem(), s.ClearStale())
+	if err := statedir.Adopt(s.Data(), s.Owner); err != nil {
+		return err
+	}
+	if err := s.WriteConf(programsFile, s.Bin); err != nil {
+		return err
+	}
+	if err := s.forbidAlterSystem(); err != nil {
+		return err
+	}
+	return s.ClearStale()
 }
 
 // postmaster returns the pid and the status in postmaster.pid; 0 if that process is gone, or is another one by now.
 func (l Layout) postmaster() (pid int, status string) {
-	const statusLine = 7
 	text, _ := l.note(pidFile) // a power cut may leave it empty
+	return l.postmasterIn(text)
+}
+
+func (l Layout) postmasterIn(text string) (pid int, status string) {
+	const statusLine = 7
 	lines := strings.Split(text, "\n")
 	if pid, _ = strconv.Atoi(strings.TrimPrefix(lines[0], "-")); pid <= 0 { // negative in single-user mode
 		return 0, ""
@@ -92,10 +105,16 @@ func runsAsOwner(pid int, data fs.FileInfo) bool {
 	return ok && owner.Uid == proc.Uid
 }
 
-// Runs reports whether a server has the data open.
+// Runs reports whether a server may have the data open. It guards deletions, so it says yes if the agent cannot look at present.
 func (l Layout) Runs() bool {
-	pid, _ := l.postmaster()
-	return pid != 0
+	text, err := l.note(pidFile)
+	pid, _ := l.postmasterIn(text)
+	return pid != 0 || isShortage(err)
+}
+
+// isShortage reports whether a read has failed for lack of resources, and so says nothing about the file.
+func isShortage(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
 // ClearStale removes the lock files and the socket of a server that was killed. After a reboot, its pid may be another process's.

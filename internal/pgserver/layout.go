@@ -18,9 +18,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// DirSuffix follows the service's name in that of its state directory. So a process that had the name before keeps its files for a rollback.
-const DirSuffix = "@" + Type
-
 const (
 	socketsName = "run"
 	versionFile = "PG_VERSION"

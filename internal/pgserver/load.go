@@ -116,12 +116,21 @@ func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error)
 	if err := s.replay(ctx, r); err != nil {
 		return s, err
 	}
-	return s, cmp.Or(s.finishRecovery(ctx), s.WriteConfig(scratchSettings), s.NewLineage())
+	if err := s.finishRecovery(ctx); err != nil {
+		return s, err
+	}
+	if err := s.WriteConfig(scratchSettings); err != nil {
+		return s, err
+	}
+	return s, s.NewLineage()
 }
 
 // takeFiles moves a payload to PGDATA, for the server's user alone. Links could lead to this machine's files.
 func (s Server) takeFiles(dir string) error {
-	if err := cmp.Or(os.RemoveAll(s.Data()), statedir.Take(dir, s.Data())); err != nil {
+	if err := os.RemoveAll(s.Data()); err != nil {
+		return err
+	}
+	if err := statedir.Take(dir, s.Data()); err != nil {
 		return err
 	}
 	return filepath.WalkDir(s.Data(), func(path string, e fs.DirEntry, err error) error {
@@ -188,7 +197,10 @@ func (s Server) replay(ctx context.Context, r recovery) error {
 	if r.archive && err == nil {
 		err = s.WriteData("recovery.signal", "")
 	}
-	if err := cmp.Or(err, s.WriteConfig(r.settings)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := s.WriteConfig(r.settings); err != nil {
 		return err
 	}
 	c := s.Command("postgres", append(append([]string{"--single"}, s.arguments()...), "postgres")...)
@@ -212,12 +224,15 @@ func (s Server) finishRecovery(ctx context.Context) error {
 	}
 	spent := []string{walDir + "/archive_status/*", "backup_label.old"}
 	files, err := os.ReadDir(filepath.Join(s.Data(), walDir))
+	if err != nil {
+		return err
+	}
 	for _, f := range files {
 		if _, isWAL := parseSegment(f.Name()); isWAL && f.Name() < redo {
 			spent = append(spent, walDir+"/"+f.Name())
 		}
 	}
-	if err = cmp.Or(err, s.removeData(spent...)); err != nil || control["Data page checksum version"] != "0" {
+	if err := s.removeData(spent...); err != nil || control["Data page checksum version"] != "0" {
 		return err
 	}
 	return runner.Run(ctx, s.Command("pg_checksums", "--enable", "--no-sync", "--pgdata="+s.Data()))

@@ -2,7 +2,6 @@
 package pgserver
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -104,7 +103,10 @@ func (l Layout) Remove() error {
 	if err := statedir.Remove(gone); err != nil {
 		return err
 	}
-	if err := cmp.Or(os.Rename(l.Data(), gone), durable.SyncDir(string(l))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Rename(l.Data(), gone); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := durable.SyncDir(string(l)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return statedir.Remove(string(l))

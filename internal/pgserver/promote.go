@@ -1,13 +1,14 @@
 package pgserver
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -18,28 +19,38 @@ const replayAgain = 32 << 20
 // promotion ends the recovery at the end of the WAL in PGDATA, on a new timeline. No session gets in before that.
 var promotion = Settings{"restore_command": "exit 1", "recovery_target_timeline": "latest", "recovery_min_apply_delay": "0", "hot_standby": "off"}
 
+// CheckPromotion implements engine.Follower.
+func (s Server) CheckPromotion(ctx context.Context) error {
+	if _, err := s.LastCheckpoint(ctx); err != nil {
+		return err
+	}
+	_, err := s.Lineage()
+	return err
+}
+
 // beginPromotion ends the standby, if the data are a replica's. PostgreSQL removes its signal file before the new timeline is durable, so a crash
 // could let it go on with the old one. A file of our own has the recovery repeated until the primary has answered.
 func (m *Module) beginPromotion(ctx context.Context, s Server) error {
-	if role, err := s.Role(); err != nil || role != Replica && role != Promoting {
+	if role, err := s.Role(); err != nil || role != engine.Replica && role != engine.Promoting {
 		return err
 	}
-	var demoted state.CommitRule
-	text, _ := os.ReadFile(s.Conf(demotedFile)) // absent from data that a snapshot has brought
-	if _, err := fmt.Sscanf(string(text), ruleHeader, &demoted.Epoch, &demoted.Index); err == nil && s.In.Commits.OlderThan(demoted) {
-		return errors.New("this node has become a replica since, and waits to hear from the cluster")
+	if err := s.checkDemotion(); err != nil {
+		return err
 	}
 	if err := s.WriteData(promotingFile, ""); err != nil {
 		return err
 	}
 	s.promoteInPlace(ctx)
-	if err := cmp.Or(ctx.Err(), m.StopStandby(ctx, s.In)); err != nil {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := m.StopStandby(ctx, s.In); err != nil {
 		return err
 	}
 	if s.Runs() {
 		return nil
 	}
-	if err := cmp.Or(s.WriteData("recovery.signal", ""), s.removeDurably(standbySignal)); err != nil {
+	if err := s.signalRecovery(); err != nil {
 		return err
 	}
 	if major, err := s.DataMajor(); err != nil || major == s.Major {
@@ -48,6 +59,31 @@ func (m *Module) beginPromotion(ctx context.Context, s Server) error {
 		return err
 	}
 	return s.RunPrivately(ctx, promotion, func(context.Context) error { return s.removeDurably(promotingFile) }) // ahead of a major upgrade
+}
+
+// checkDemotion fails unless the start was decided after the data last became a replica's.
+func (s Server) checkDemotion() error {
+	var demoted state.CommitRule
+	text, err := os.ReadFile(s.Conf(demotedFile))
+	if err == nil {
+		_, err = fmt.Sscanf(string(text), ruleHeader, &demoted.Epoch, &demoted.Index)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // a snapshot has brought the data
+	case err != nil:
+		return fmt.Errorf("read %s: %w; remove it if isonomia status names this node as the primary", s.Conf(demotedFile), err)
+	case s.In.Commits.OlderThan(demoted):
+		return errors.New("this node has become a replica since, and waits to hear from the cluster")
+	}
+	return nil
+}
+
+// signalRecovery replaces the standby's signal file. With neither file, the server would go on writing the old timeline.
+func (s Server) signalRecovery() error {
+	if err := s.WriteData("recovery.signal", ""); err != nil {
+		return err
+	}
+	return s.removeDurably(standbySignal)
 }
 
 // finishPromotion starts the primary on data that are Promoting.

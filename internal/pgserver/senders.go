@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -45,7 +46,15 @@ type Senders struct {
 }
 
 // Senders opens that session, if the data have the given role.
-func (l Layout) Senders(ctx context.Context, want Role) (*Senders, error) {
+func (l Layout) Senders(ctx context.Context, want engine.Role) (engine.Senders, error) {
+	c, err := l.senders(ctx, want)
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (l Layout) senders(ctx context.Context, want engine.Role) (*Senders, error) {
 	role, err := l.Role()
 	if _, status := l.postmaster(); err != nil || role != want || status != "ready" {
 		return nil, cmp.Or(err, pglocal.ErrNotRunning)
@@ -62,18 +71,8 @@ func (l Layout) Senders(ctx context.Context, want Role) (*Senders, error) {
 	return &Senders{c, l, lineage}, nil
 }
 
-// Offer is what a primary tells a replica.
-type Offer struct {
-	Lineage  string              `json:"lineage"`
-	Major    int                 `json:"major"`
-	Password string              `json:"password"`
-	Timeline uint32              `json:"timeline"`
-	Forks    map[uint32]Position `json:"forks"`  // where each earlier timeline was left
-	Oldest   Position            `json:"oldest"` // of the WAL that it can send
-}
-
 // Admit gives a replica its role and its slot.
-func (c *Senders) Admit(ctx context.Context, node string) (o Offer, err error) {
+func (c *Senders) Admit(ctx context.Context, node string) (o engine.Offer, err error) {
 	defer admitting.Lock(string(c.layout))()
 	o.Lineage = c.lineage
 	if o.Password, err = c.makeRole(ctx, ReplicaName(c.lineage, node)); err != nil {
@@ -157,35 +156,23 @@ func (c *Senders) Dismiss(ctx context.Context, named func() []string) error {
 	return err
 }
 
-// Sender is the stream to one replica.
-type Sender struct {
-	Flushed, Replayed Position
-	ReplayLag         time.Duration
-}
-
-// Sample is a primary's streams at one moment.
-type Sample struct {
-	Flushed Position          // by the primary
-	Senders map[string]Sender // by node; of those that stream
-}
-
 // Sample observes the streams. Only the one that holds a replica's slot counts.
-func (c *Senders) Sample(ctx context.Context) (Sample, error) {
+func (c *Senders) Sample(ctx context.Context) (engine.Sample, error) {
 	rows, err := c.Query(ctx, `SELECT pg_current_wal_flush_lsn(), application_name, slot_name, flush_lsn, replay_lsn, extract(epoch FROM replay_lag)::text
 		FROM (SELECT) AS one LEFT JOIN (pg_stat_replication JOIN pg_replication_slots ON active_pid = pid)
 		ON state IN ('catchup', 'streaming') AND flush_lsn IS NOT NULL AND usename = slot_name`)
-	sample := Sample{Senders: map[string]Sender{}}
+	sample := engine.Sample{Senders: map[string]engine.Sender{}}
 	for _, row := range rows {
 		if sample.Flushed = parsePosition(row[0]); row[2] == ReplicaName(c.lineage, row[1]) {
 			lag, _ := time.ParseDuration(row[5] + "s") // an idle stream has none
-			sample.Senders[row[1]] = Sender{parsePosition(row[3]), parsePosition(row[4]), lag}
+			sample.Senders[row[1]] = engine.Sender{Flushed: parsePosition(row[3]), Replayed: parsePosition(row[4]), ReplayLag: lag}
 		}
 	}
 	return sample, err
 }
 
 // Checkpoint writes one, and returns a position behind its record.
-func (c *Senders) Checkpoint(ctx context.Context) (Position, error) {
+func (c *Senders) Checkpoint(ctx context.Context) (engine.Position, error) {
 	if err := c.Exec(ctx, "CHECKPOINT"); err != nil {
 		return 0, err
 	}
@@ -207,11 +194,11 @@ func (c *Senders) Size(ctx context.Context) (int64, error) {
 // A new session has the postmaster's settings, so it shows that all processes were told to reload. A walsender does that before it
 // reads the reply to any later WAL. Whether sessions wait at all is up to a flag that the checkpointer sets when it reloads. It may
 // begin one checkpoint before that, but not two.
-func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (Position, error) {
+func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (engine.Position, error) {
 	if err := l.Reread(); err != nil {
 		return 0, err
 	}
-	c, err := l.Senders(ctx, Primary)
+	c, err := l.senders(ctx, engine.Primary)
 	if err != nil {
 		return 0, err
 	}
@@ -225,11 +212,20 @@ func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (Position, e
 	return c.Checkpoint(ctx)
 }
 
-// Altered reports whether somebody has got around the ban on ALTER SYSTEM, and so may have weakened the commit rule.
-func (l Layout) Altered() bool {
-	text, _ := l.note(alteredFile) // a missing file overrides nothing
-	return text != ""
+// Altered names the file of ALTER SYSTEM if somebody may have got around the ban on that, and weakened the commit rule.
+func (l Layout) Altered() string {
+	text, err := l.note(alteredFile)
+	empty := err == nil && text == ""
+	if empty || errors.Is(err, fs.ErrNotExist) || isShortage(err) { // each sample looks again
+		return ""
+	}
+	return alteredFile
 }
 
 // ResetAltered undoes that.
-func (s Server) ResetAltered() error { return cmp.Or(s.forbidAlterSystem(), s.Reread()) }
+func (s Server) ResetAltered() error {
+	if err := s.forbidAlterSystem(); err != nil {
+		return err
+	}
+	return s.Reread()
+}

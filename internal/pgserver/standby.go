@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -36,13 +37,6 @@ type Standby struct {
 	m *Module
 }
 
-// Upstream is the way to a primary. The zero value leads nowhere.
-type Upstream struct {
-	Host string
-	Port int
-	Node string // id of the replica's own
-}
-
 // standbyInstance returns what the keeper knows of the standby of an instance's state. It needs no lease.
 func standbyInstance(in activate.Instance) activate.Instance {
 	in.ID, in.RunDir = state.CustodyKey(in.System, in.Service, in.Container), in.StateDir+"/standby"
@@ -55,6 +49,16 @@ func standbyInstance(in activate.Instance) activate.Instance {
 func (m *Module) Standby(ctx context.Context, in activate.Instance) (Standby, error) {
 	s, err := Open(ctx, standbyInstance(in))
 	return Standby{s, m}, err
+}
+
+var _ activate.Replicator = (*Module)(nil)
+
+// Member implements activate.Replicator.
+func (m *Module) Member(stateDir string) engine.Member { return Layout(stateDir) }
+
+// Server implements activate.Replicator.
+func (m *Module) Server(ctx context.Context, in activate.Instance) (engine.Server, error) {
+	return m.Standby(ctx, in)
 }
 
 // Standbys returns the custody keys of the standbys and copies that the keeper has.
@@ -77,14 +81,31 @@ func (m *Module) StopStandby(ctx context.Context, in activate.Instance) error {
 func (s Standby) Stop(ctx context.Context) error { return s.m.StopStandby(ctx, s.In) }
 
 // conninfo returns the connection string for a primary with data of the given lineage. No other primary has that role.
-func (s Standby) conninfo(up Upstream, lineage string) string {
+func (s Standby) conninfo(up engine.Upstream, lineage string) string {
 	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace
 	return fmt.Sprintf("host='%s' port=%d user=%s passfile='%s' dbname=postgres gssencmode=disable connect_timeout=10",
 		quote(up.Host), up.Port, ReplicaName(lineage, up.Node), quote(s.Conf(passwordFile)))
 }
 
-// SetPassword stores the password for the next connection to the primary.
-func (s Standby) SetPassword(password string) error {
+// CanFollow reports whether the data are of the programs' major version.
+func (s Standby) CanFollow() bool {
+	major, err := s.DataMajor()
+	return err == nil && major == s.Major
+}
+
+// Accept implements engine.Follower.
+func (s Standby) Accept(o engine.Offer) error {
+	if o.Major != s.Major {
+		return fmt.Errorf("the primary runs PostgreSQL %d, but this node has %d in %s: install the same version", o.Major, s.Major, s.Bin)
+	}
+	if err := s.setPassword(o.Password); err != nil {
+		return fmt.Errorf("cannot store the replica's password: %w", err)
+	}
+	return nil
+}
+
+// setPassword stores the password for the next connection to the primary.
+func (s Standby) setPassword(password string) error {
 	line := "*:*:*:*:" + password + "\n"
 	err := s.MakeDirs()
 	if was, _ := os.ReadFile(s.Conf(passwordFile)); err == nil && string(was) != line {
@@ -96,7 +117,7 @@ func (s Standby) SetPassword(password string) error {
 	return os.Chown(s.Conf(passwordFile), s.Owner.UID, s.Owner.GID)
 }
 
-func (s Standby) role(up Upstream) (Settings, error) {
+func (s Standby) role(up engine.Upstream) (Settings, error) {
 	lineage, err := s.Lineage()
 	role := Settings{"primary_conninfo": "", "primary_slot_name": ReplicaName(lineage, up.Node), "recovery_target_timeline": "latest",
 		"recovery_min_apply_delay": "0", "wal_receiver_timeout": streamTimeout, "wal_receiver_status_interval": "1s", "wal_retrieve_retry_interval": "1s",
@@ -109,7 +130,7 @@ func (s Standby) role(up Upstream) (Settings, error) {
 
 // Follow has the standby run with the instance's settings, and stream from up. It returns the port for queries, without waiting for
 // the server. If the standby has died, Follow returns an *activate.ExitedError once, and the next call starts it.
-func (s Standby) Follow(ctx context.Context, up Upstream) (port int, err error) {
+func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err error) {
 	role, err := s.role(up)
 	if err != nil {
 		return 0, err
@@ -192,19 +213,10 @@ func (s Standby) limits(ctx context.Context) (args []string, err error) {
 	return args, cmp.Or(err, settingsErr)
 }
 
-// Replay is what a standby says of itself.
-type Replay struct {
-	Streaming bool
-	Starved   bool     // it has replayed all WAL that it has
-	Paused    bool     // as for a limit that is too low
-	Position  Position // the end of the last replayed record
-	Redo      Position // where a restart would begin
-}
-
 // Replay asks the standby. It fails until the data are consistent.
-func (l Layout) Replay(ctx context.Context) (Replay, error) {
+func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
 	if _, status := l.postmaster(); status != "ready" {
-		return Replay{}, errors.New("the standby does not take queries")
+		return engine.Replay{}, errors.New("the standby does not take queries")
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
@@ -212,27 +224,21 @@ func (l Layout) Replay(ctx context.Context) (Replay, error) {
 		EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream')),
 		pg_is_wal_replay_paused(), pg_last_wal_replay_lsn(), (pg_control_checkpoint()).redo_lsn`)
 	if err != nil {
-		return Replay{}, err
+		return engine.Replay{}, err
 	}
 	row := rows[0]
-	return Replay{row[0] == "true", row[1] == "true", row[2] == "true", parsePosition(row[3]), parsePosition(row[4])}, nil
+	return engine.Replay{Streaming: row[0] == "true", Starved: row[1] == "true", Paused: row[2] == "true", Position: parsePosition(row[3]), Redo: parsePosition(row[4])}, nil
 }
 
 // Recovering returns the beginning of the segment that the standby reads or waits for; 0 if that is unknown. It needs no session.
-func (l Layout) Recovering() Position {
+func (l Layout) Recovering() engine.Position {
 	pid, _ := l.postmaster()
 	for word := range strings.FieldsSeq(strings.ReplaceAll(recoveryProgress(pid), "\x00", " ")) {
 		if g, ok := parseSegment(word); ok {
-			return Position(g.number * segmentSize)
+			return engine.Position(g.number * segmentSize)
 		}
 	}
 	return 0
-}
-
-// EndQueries ends the sessions of a standby's clients.
-func (l Layout) EndQueries(ctx context.Context) error {
-	_, err := l.Ask(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'client backend' AND usename <> current_user")
-	return err
 }
 
 // Timeline returns the newest timeline of which the data have WAL.

@@ -21,13 +21,6 @@ import (
 // copyTimeout is how long a clone or a rewind may make no progress. Each begins with a checkpoint or a scan of the WAL.
 const copyTimeout = 5 * time.Minute
 
-// Source is a primary whose data are copied.
-type Source struct {
-	Upstream
-	Lineage  string
-	Progress func(done, total int64) // in bytes
-}
-
 // Release makes sure that no server runs on the data, and marks them as garbage for when the replica is not wanted any more.
 // rule is from a State in which another node is the primary.
 func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
@@ -37,14 +30,20 @@ func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
 	if s.Runs() {
 		return fmt.Errorf("a server that Isonomia did not start runs in %s: stop it", s.Data())
 	}
-	return s.explainFull(cmp.Or(s.m.Deactivate(s.In), s.m.Made(s.In), s.noteDemotion(rule)))
+	if err := s.m.Deactivate(s.In); err != nil {
+		return s.explainFull(err)
+	}
+	if err := s.m.Made(s.In); err != nil {
+		return s.explainFull(err)
+	}
+	return s.explainFull(s.noteDemotion(rule))
 }
 
 // DropCopy deletes what an interrupted clone or rewind has left. No other work on the data may be under way.
 func (l Layout) DropCopy() error { return statedir.Remove(string(l.beside())) }
 
 // Clone replaces the released data with a base backup.
-func (s Standby) Clone(ctx context.Context, from Source) error {
+func (s Standby) Clone(ctx context.Context, from engine.Source) error {
 	return s.explainFull(s.Replace(func(fresh Server) error {
 		return s.copyInto(ctx, fresh, from, "pg_basebackup", "--pgdata="+fresh.Data(), "--dbname="+s.conninfo(from.Upstream, from.Lineage),
 			"--slot="+ReplicaName(from.Lineage, from.Node), "--wal-method=stream", "--checkpoint=fast", "--no-manifest", "--no-password")
@@ -53,9 +52,9 @@ func (s Standby) Clone(ctx context.Context, from Source) error {
 
 // Rewind takes the released data back to where the primary's timeline has left theirs. It moves them aside first, so
 // a failure or a crash leaves no data, rather than damaged ones.
-func (s Standby) Rewind(ctx context.Context, from Source) error {
+func (s Standby) Rewind(ctx context.Context, from engine.Source) error {
 	return s.explainFull(s.Replace(func(fresh Server) error {
-		if err := cmp.Or(os.Remove(fresh.Data()), os.Rename(s.Data(), fresh.Data()), durable.SyncDir(string(s.Layout))); err != nil {
+		if err := s.moveData(fresh.Layout); err != nil {
 			return err
 		}
 		if err := fresh.shutDownCleanly(ctx); err != nil {
@@ -67,6 +66,17 @@ func (s Standby) Rewind(ctx context.Context, from Source) error {
 		}
 		return fresh.checkRewound(ctx)
 	}))
+}
+
+// moveData durably puts PGDATA in the place of an empty one.
+func (l Layout) moveData(to Layout) error {
+	if err := os.Remove(to.Data()); err != nil {
+		return err
+	}
+	if err := os.Rename(l.Data(), to.Data()); err != nil {
+		return err
+	}
+	return durable.SyncDir(string(l))
 }
 
 // checkRewound fails if the data lack WAL that they need to become consistent. pg_rewind copies what the primary has left, and says nothing.
@@ -101,14 +111,14 @@ func (s Server) checkRewound(ctx context.Context) error {
 func (s Server) shutDownCleanly(ctx context.Context) error {
 	role, err := s.Role()
 	last, lastErr := s.LastCheckpoint(ctx)
-	if err = cmp.Or(err, lastErr); err != nil || role == Replica || last.Shutdown {
+	if err = cmp.Or(err, lastErr); err != nil || role == engine.Replica || last.Shutdown {
 		return err
 	}
 	return s.RunPrivately(ctx, Settings{"archive_mode": "off", "wal_keep_size": "1TB"}, func(context.Context) error { return nil })
 }
 
 // copyInto runs a program that fills fresh from the primary. It runs under the keeper, whose services reach other nodes through the proxy.
-func (s Standby) copyInto(ctx context.Context, fresh Server, from Source, program string, args ...string) error {
+func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source, program string, args ...string) error {
 	fresh.In.Spec.Grace = time.Second
 	in := fresh.Process()
 	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, program)}, append(args, "--progress", "--no-sync")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -25,28 +26,17 @@ const (
 // demotedFile names the State from which on the data were a replica's.
 const demotedFile = "demoted"
 
-// Role is what the data on a node were used for last.
-type Role int
-
-// The roles. Data are Promoting from the start of a promotion until the primary has answered.
-const (
-	NoData Role = iota
-	Primary
-	Replica
-	Promoting
-)
-
 // Role returns that of the data.
-func (l Layout) Role() (Role, error) {
+func (l Layout) Role() (engine.Role, error) {
 	for _, sign := range []struct {
 		file string
-		role Role
-	}{{promotingFile, Promoting}, {standbySignal, Replica}, {versionFile, Primary}} {
+		role engine.Role
+	}{{promotingFile, engine.Promoting}, {standbySignal, engine.Replica}, {versionFile, engine.Primary}} {
 		if _, err := os.Lstat(filepath.Join(l.Data(), sign.file)); !errors.Is(err, fs.ErrNotExist) {
 			return sign.role, err
 		}
 	}
-	return NoData, nil
+	return engine.NoData, nil
 }
 
 // Demote makes the stopped data a replica's. rule is from a State in which another node is the primary.
@@ -58,7 +48,10 @@ func (s Server) Demote(rule state.CommitRule) error {
 }
 
 func (s Server) noteDemotion(rule state.CommitRule) error {
-	return cmp.Or(s.MakeDirs(), s.WriteConf(demotedFile, fmt.Sprintf(ruleHeader, rule.Epoch, rule.Index)))
+	if err := s.MakeDirs(); err != nil {
+		return err
+	}
+	return s.WriteConf(demotedFile, fmt.Sprintf(ruleHeader, rule.Epoch, rule.Index))
 }
 
 // makeReplica also drops the replication slots, which would keep WAL for clients that never come.
@@ -81,26 +74,26 @@ func (s Server) makeReplica() error {
 }
 
 func (l Layout) removeDurably(name string) error {
-	return cmp.Or(l.removeData(name), durable.SyncDir(l.Data()))
+	if err := l.removeData(name); err != nil {
+		return err
+	}
+	return durable.SyncDir(l.Data())
 }
 
-// Position is a place in the WAL, in bytes: a log sequence number. 0 = none.
-type Position uint64
-
 // parsePosition reads the form 16/B374D848.
-func parsePosition(text string) Position {
+func parsePosition(text string) engine.Position {
 	high, low, _ := strings.Cut(text, "/")
 	h, errHigh := strconv.ParseUint(high, 16, 32)
 	l, errLow := strconv.ParseUint(low, 16, 32)
 	if errHigh != nil || errLow != nil {
 		return 0
 	}
-	return Position(h<<32 | l)
+	return engine.Position(h<<32 | l)
 }
 
 // parseForks reads a timeline's history file. It returns where each earlier timeline was left.
-func parseForks(history string) map[uint32]Position {
-	forks := map[uint32]Position{}
+func parseForks(history string) map[uint32]engine.Position {
+	forks := map[uint32]engine.Position{}
 	for line := range strings.Lines(history) {
 		if f := strings.Fields(line); len(f) >= 2 && parsePosition(f[1]) != 0 {
 			if timeline, err := strconv.ParseUint(f[0], 10, 32); err == nil {
@@ -112,11 +105,11 @@ func parseForks(history string) map[uint32]Position {
 }
 
 // walExtent returns the newest timeline of the WAL segments in PGDATA, and where the oldest segment begins.
-func (l Layout) walExtent() (timeline uint32, oldest Position, err error) {
+func (l Layout) walExtent() (timeline uint32, oldest engine.Position, err error) {
 	entries, err := os.ReadDir(filepath.Join(l.Data(), walDir))
 	for _, e := range entries {
 		if g, ok := parseSegment(e.Name()); ok {
-			begins := Position(g.number * segmentSize)
+			begins := engine.Position(g.number * segmentSize)
 			timeline, oldest = max(timeline, g.timeline), min(cmp.Or(oldest, begins), begins)
 		}
 	}
@@ -125,7 +118,7 @@ func (l Layout) walExtent() (timeline uint32, oldest Position, err error) {
 
 // Checkpoint is the last checkpoint of the data, or the last restartpoint of a standby.
 type Checkpoint struct {
-	Position Position // at which its record begins
+	Position engine.Position // at which its record begins
 	Timeline uint32
 	Shutdown bool // it is the last record of a primary that was shut down
 }

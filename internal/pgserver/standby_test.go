@@ -16,7 +16,7 @@ func FuzzParseForks(f *testing.F) {
 	f.Add("1\t0/3000158\tno recovery target specified\n\n# note\n", uint32(2), uint64(0x16B374D848))
 	f.Fuzz(func(t *testing.T, before string, timeline uint32, at uint64) {
 		got := parseForks(fmt.Sprintf("%s\n%d\t%X/%X\twhy\n", before, timeline, at>>32, uint32(at)))
-		if at != 0 && got[timeline] != Position(at) {
+		if at != 0 && got[timeline] != engine.Position(at) {
 			t.Errorf("timeline %d ends at %X, want %X", timeline, got[timeline], at)
 		}
 	})
@@ -42,18 +42,22 @@ func (r *rig) exec(statements string) {
 	r.must(c.Exec(r.t.Context(), statements))
 }
 
+func (r *rig) wayTo(primary *rig) engine.Upstream {
+	return engine.Upstream{Host: primary.in.Spec.Host, Port: primary.in.Spec.Ports["main"], Node: r.in.Service}
+}
+
 // copyFrom makes a replica's data with Standby.Clone or Standby.Rewind.
-func (r *rig) copyFrom(primary *rig, by func(Standby, context.Context, Source) error) error {
+func (r *rig) copyFrom(primary *rig, by func(Standby, context.Context, engine.Source) error) error {
 	r.t.Helper()
 	ctx := r.t.Context()
-	c, err := primary.layout().Senders(ctx, Primary)
+	c, err := primary.layout().Senders(ctx, engine.Primary)
 	r.must(err)
 	defer c.Close()
 	offer, err := c.Admit(ctx, r.in.Service)
 	s, openErr := r.Standby(ctx, r.in)
 	r.must(err, openErr)
-	r.must(s.SetPassword(offer.Password), s.Stop(ctx), s.Release(ctx, demotion))
-	return by(s, ctx, Source{Upstream{primary.in.Spec.Host, primary.in.Spec.Ports["main"], r.in.Service}, offer.Lineage, func(_, _ int64) {}})
+	r.must(s.Accept(offer), s.Stop(ctx), s.Release(ctx, demotion))
+	return by(s, ctx, engine.Source{Upstream: r.wayTo(primary), Lineage: offer.Lineage, Progress: func(_, _ int64) {}})
 }
 
 // awaitRows streams until the standby has these rows.
@@ -64,7 +68,7 @@ func (r *rig) awaitRows(primary *rig, want string) {
 	r.must(err)
 	var rows [][]string
 	if !wait.Retry(ctx, 2*time.Minute, 100*time.Millisecond, func() bool {
-		_, err = s.Follow(ctx, Upstream{primary.in.Spec.Host, primary.in.Spec.Ports["main"], r.in.Service})
+		_, err = s.Follow(ctx, r.wayTo(primary))
 		r.must(err)
 		rows, err = s.Ask(ctx, listRows)
 		return err == nil && rows[0][0] == want
@@ -113,7 +117,7 @@ func TestPromotionsAndRewinds_Long(t *testing.T) {
 	if err := b.copyFrom(c, Standby.Rewind); !errors.Is(err, engine.ErrGap) {
 		t.Errorf("a rewind without the WAL since the fork: %v", err)
 	}
-	if role, err := b.layout().Role(); role != NoData {
+	if role, err := b.layout().Role(); role != engine.NoData {
 		t.Errorf("a failed rewind leaves role %d: %v", role, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
 // Start runs the server as the primary, and waits until it answers. It needs no commit to be acknowledged.
@@ -38,7 +39,11 @@ func (m *Module) startPrimary(ctx context.Context, s Server) error {
 	if _, err := s.WriteCommitRule(s.In.Commits); err != nil {
 		return err
 	}
-	if role, _ := s.Role(); role == Promoting { // beginPromotion has read it
+	role, err := s.Role()
+	if err != nil {
+		return err
+	}
+	if role == engine.Promoting {
 		return m.finishPromotion(ctx, s)
 	}
 	if err := s.Launch(ctx, m.run, nil); err != nil {

@@ -3,51 +3,32 @@ package agent
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/postgresql"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
-
-// stateOf returns the state directory of an instance.
-func (p paths) stateOf(r state.InstanceSpec) string {
-	if r.Spec.Type == pgserver.Type {
-		return p.state(r.System, r.Service+pgserver.DirSuffix)
-	}
-	return p.state(r.System, r.Service)
-}
-
-// server returns the state directory of a PostgreSQL server, by the key of its custody.
-func (p paths) server(component string) pgserver.Layout {
-	system, service, _ := state.SplitCustodyKey(component)
-	return pgserver.Layout(p.state(system, service+pgserver.DirSuffix))
-}
-
-// ownedIn returns the parts of a state directory that a service's user may own, named like the directory. That of a server is the agent's.
-func (p paths) ownedIn(system, name string) (parts []string) {
-	if !strings.HasSuffix(name, pgserver.DirSuffix) {
-		return []string{name}
-	}
-	entries, _ := os.ReadDir(p.state(system, name)) // it may have been deleted since
-	for _, e := range entries {
-		parts = append(parts, filepath.Join(name, e.Name()))
-	}
-	return parts
-}
 
 // carrierOf returns the key of the custody of an instance's carrier; "" if it has none.
 func carrierOf(in activate.Instance) string {
 	if !in.Carried {
 		return ""
 	}
-	return state.CustodyKey(in.System, strings.TrimSuffix(filepath.Base(filepath.Dir(in.CarrierSockets)), pgserver.DirSuffix), pgserver.Type)
+	service, typ := splitStateName(filepath.Base(filepath.Dir(in.CarrierSockets)))
+	return state.CustodyKey(in.System, service, typ)
+}
+
+// carrierSockets returns Instance.CarrierSockets for the key of a carrier's custody.
+func (i *instances) carrierSockets(carrier string) string {
+	_, _, typ := state.SplitCustodyKey(carrier)
+	if module, ok := modulesWith[activate.Carrier](i.modules)[typ]; ok {
+		return module.Sockets(i.dir.server(carrier))
+	}
+	return i.dir.server(carrier) // nothing listens there, whereas "" would lead to the machine's server
 }
 
 // restoreEpoch returns the epoch for the marker of a restore in place. A carried database returns to a node without the load that
@@ -77,11 +58,13 @@ func (i *instances) tellingUpgrade(ctx context.Context, r state.InstanceSpec) co
 // withCarried replaces the carried databases among marked with those in this node's primaries. Marks do not follow a server.
 func (g *Garbage) withCarried(ctx context.Context, s *state.State, system string, marked []activate.Instance) ([]activate.Instance, error) {
 	marked = slices.DeleteFunc(marked, func(in activate.Instance) bool { return in.Carried })
+	listers := modulesWith[activate.CarriedLister](g.instances.modules)
 	for r := range g.instances.active(s) {
-		if !r.Replicates || r.System != system {
+		module, carries := listers[types.Of(r.Spec.Type).Carries]
+		if !carries || r.System != system {
 			continue
 		}
-		found, err := postgresql.CarriedBy(ctx, g.instances.of(s, r.InstanceSpec, r.Claim), g.instances.dir.server(r.CustodyKey()).Sockets())
+		found, err := module.CarriedBy(ctx, g.instances.of(s, r.InstanceSpec, r.Claim), g.instances.carrierSockets(r.CustodyKey()))
 		if err != nil {
 			return nil, fmt.Errorf("list the databases in %s: %w", r.Service, err)
 		}
@@ -100,7 +83,7 @@ func (g *Garbage) withCarried(ctx context.Context, s *state.State, system string
 // to an earlier time. Otherwise each later deployment of one would fail for lack of its data. found is from withCarried.
 func (g *Garbage) forgetVanished(ctx context.Context, s *state.State, req api.GCRequest, found []activate.Instance) (out []api.CollectedState) {
 	for server := range g.instances.active(s) {
-		if !server.Replicates || server.System != req.System {
+		if types.Of(server.Spec.Type).Carries == "" || server.System != req.System {
 			continue
 		}
 		for _, component := range s.Carried(server.CustodyKey()) {

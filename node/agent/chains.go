@@ -20,8 +20,7 @@ const archivePatience = 10 * time.Second
 func (a *Agent) newArchives() *wal.Manager {
 	return wal.New(wal.Config{
 		Node: a.cfg.Node, Cluster: a.cfg.Replica, Modules: modulesWith[activate.Archiver](a.modules), Store: a.cfg.States, Log: a.cfg.Log,
-		Emit: a.cfg.emit, Record: a.recordChain,
-		StateDir: func(component string) string { return string(a.instances.dir.server(component)) },
+		Emit: a.cfg.emit, Record: a.recordChain, StateDir: a.instances.dir.server,
 		Target: func(s *state.State, r state.Instance) (data.Target, error) {
 			return a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
 		},

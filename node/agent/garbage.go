@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -172,7 +171,8 @@ func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 // ownerOf returns the service that owns the state of an instance from a module's records.
 func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) {
 	below, err := filepath.Rel(g.instances.dir.state("", ""), in.StateDir)
-	system, service, two := strings.Cut(strings.TrimSuffix(below, pgserver.DirSuffix), "/")
+	system, name, two := strings.Cut(below, "/")
+	service, _ := splitStateName(name)
 	r = state.InstanceSpec{System: system, Service: service, Node: g.cfg.Node, Container: in.Container, Managed: true}
 	r.Spec.Type, r.Carrier = in.Type, carrierOf(in)
 	return r, err == nil && two && service == in.Service && system != ".."

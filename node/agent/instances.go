@@ -101,7 +101,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)
 	}
 	if in.Carried {
-		in.CarrierSockets, in.KeepsOpen = i.dir.server(r.Carrier).Sockets(), reconcile.KeepsOpen(s, r)
+		in.CarrierSockets, in.KeepsOpen = i.carrierSockets(r.Carrier), reconcile.KeepsOpen(s, r)
 	}
 	if after, ever := plan.RestartAfter(r); ever {
 		in.Spec.Watchdog = after

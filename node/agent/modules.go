@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/systemd"
 	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Modules whose instances live in external servers poll those servers. The agent loop does not wait for a slow poll.
@@ -113,6 +116,11 @@ func AvailableTypes() []string {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// Installations returns the attributes of a node that describe this machine's programs for the servers that Isonomia runs.
+func Installations(ctx context.Context) map[string]string {
+	return map[string]string{types.AttrPostgreSQL: cmp.Or(types.FormatInstallations(pgserver.Installations(ctx)), state.None)}
 }
 
 // of returns the module of a type, or nil.

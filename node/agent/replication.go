@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -17,12 +17,11 @@ import (
 )
 
 func (a *Agent) newReplication() *replication.Manager {
-	module, _ := a.modules.of(pgserver.Type).Module.(*pgserver.Module)
 	return replication.New(replication.Config{
-		Node: a.cfg.Node, Cluster: a.cfg.Replica, Module: module, Peers: a.cfg.Peers, Log: a.cfg.Log, Emit: a.cfg.Emit,
+		Node: a.cfg.Node, Cluster: a.cfg.Replica, Modules: modulesWith[activate.Replicator](a.modules), Peers: a.cfg.Peers, Log: a.cfg.Log, Emit: a.cfg.Emit,
 		SoleVoter: a.isSoleVoter,
 		Booting:   func() bool { return a.quorum.get() == booting }, Offline: a.isOffline,
-		Layout: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepDiverged,
+		StateDir: a.instances.dir.server, Instance: a.instances.asReplica, KeepStray: a.keepDiverged,
 		AwaitRoutes: func(ctx context.Context, s *state.State) {
 			if a.cfg.Routes != nil {
 				a.cfg.Routes.Await(ctx, s)
@@ -32,12 +31,19 @@ func (a *Agent) newReplication() *replication.Manager {
 	})
 }
 
+// member returns this node's data of a server whose type Replicates.
+func (i *instances) member(r state.InstanceSpec) engine.Member {
+	return modulesWith[activate.Replicator](i.modules)[r.Spec.Type].Member(i.dir.stateOf(r))
+}
+
 // sweepServers removes the sockets that a power cut has left, also of servers that will not run here again. No loop may run yet.
 func (a *Agent) sweepServers() {
-	dirs, _ := filepath.Glob(a.instances.dir.state("*", "*"+pgserver.DirSuffix)) // only a malformed pattern fails
-	for _, dir := range dirs {
-		if err := pgserver.Layout(dir).ClearStale(); err != nil {
-			a.cfg.Log.Info("removing what a server has left", "dir", dir, "err", err)
+	for typ, module := range modulesWith[activate.Replicator](a.modules) {
+		dirs, _ := filepath.Glob(a.instances.dir.state("*", "*"+serverMark+typ)) // only a malformed pattern fails
+		for _, dir := range dirs {
+			if err := module.Member(dir).ClearStale(); err != nil {
+				a.cfg.Log.Info("removing what a server has left", "dir", dir, "err", err)
+			}
 		}
 	}
 }
@@ -49,18 +55,19 @@ func (i *instances) asReplica(ctx context.Context, s *state.State, r state.Insta
 		return activate.Instance{}, replication.Refusal{Reason: err}
 	}
 	err := i.readSecrets(ctx, s, r)
-	if err == nil && !i.dir.server(r.CustodyKey()).Runs() {
+	if err == nil && !i.member(r.InstanceSpec).Runs() {
 		err = i.parkFormer(ctx, s, r)
 	}
 	return i.of(s, r.InstanceSpec, 0), err
 }
 
 // keepDiverged saves the data that a replica replaces as a stray. A full catalogue must not cost the server its replica, if they are dispensable.
-func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, in activate.Instance, dispensable bool) error {
+func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, dispensable bool) error {
 	r.Node = a.cfg.Node
-	t, err := a.instances.target(r, in)
+	s := a.cfg.Replica.State()
+	t, err := a.instances.target(r, a.instances.of(s, r, 0))
 	if err == nil {
-		err = a.Garbage.keepStray(ctx, a.cfg.Replica.State(), t)
+		err = a.Garbage.keepStray(ctx, s, t)
 	}
 	if refused := new(state.ResultError); dispensable && errors.As(err, &refused) && refused.Result.Code == state.ErrLimit {
 		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", refused)
@@ -111,23 +118,34 @@ func (a *Agent) switchOver(ctx context.Context, s *state.State, r state.Instance
 	return true
 }
 
-// replicaIn reports whether a target's data are a replica's, and whether they may have commits of their own.
+// replicaIn reports whether a target's data are known to be a replica's, and whether they may have commits of their own.
 func replicaIn(s *state.State, t data.Target) (is, newest bool) {
-	l := pgserver.Layout(t.Instance.StateDir)
-	if role, err := l.Role(); t.Instance.Type != pgserver.Type || err != nil || role != pgserver.Replica {
+	module, replicates := t.Module.(activate.Replicator)
+	if !replicates {
 		return false, false
 	}
-	lineage, err := l.Lineage()
+	member := module.Member(t.Instance.StateDir)
+	if role, err := member.Role(); err != nil || role != engine.Replica {
+		return false, false
+	}
+	lineage, err := member.Lineage()
 	return true, err != nil || reconcile.ReplicaMayBeNewest(s, t.Spec.CustodyKey(), lineage)
 }
 
-// keepReplica saves a replica or a former primary that a take-over is about to replace with an older snapshot. A failure must not prevent the take-over.
-func (a *Agent) keepReplica(ctx context.Context, s *state.State, r state.Instance) {
+// keepReplica saves a replica or a former primary that a take-over is about to replace with an older snapshot. They may be the
+// last copy of acknowledged commits, so only a disk that cannot read them lets the take-over go on without that.
+func (a *Agent) keepReplica(ctx context.Context, s *state.State, r state.Instance) error {
 	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
-	if there, _ := a.instances.dir.server(r.CustodyKey()).HasData(); err == nil && there {
+	if err != nil {
+		return err
+	}
+	there, err := a.instances.member(r.InstanceSpec).HasData()
+	if err == nil && there {
 		err = a.Garbage.keepStray(ctx, s, t)
 	}
-	if err != nil {
+	if data.IsUnreadable(err) {
 		a.cfg.emit(api.EventReplica, r.InstanceSpec, "the replica's data on %s are not kept: %v", a.cfg.Name, err)
+		return nil
 	}
+	return err
 }

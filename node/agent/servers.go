@@ -142,7 +142,7 @@ func (i *instances) versioner(typ string) (v activate.ServerVersioner, ok bool) 
 // serverVersion asks an instance's server, if this node allows its settings. It returns "" for a type without a server.
 func (i *instances) serverVersion(ctx context.Context, in activate.Instance) (string, error) {
 	if in.Carried { // its settings name the programs of its server, which may not run yet
-		in.Type = types.PostgreSQLServer
+		_, _, in.Type = state.SplitCustodyKey(carrierOf(in))
 	}
 	m, ok := i.versioner(in.Type)
 	if !ok {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math/bits"
 	"os"
 	"path/filepath"
@@ -19,7 +20,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/dysnomia"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -41,7 +41,7 @@ func Of(dir string, own, announced map[string]string, allowed rights.Allowed) ma
 	out[state.AttrDysnomia] = cmp.Or(strings.Join(dysnomia.Installed(), ","), state.None)
 	out[state.AttrServers] = cmp.Or(strings.Join(servers(), ","), state.None)
 	out[state.AttrServerVersions] = cmp.Or(announced[state.AttrServerVersions], state.None) // until the agent has asked them
-	out[types.AttrPostgreSQL] = cmp.Or(types.FormatInstallations(pgserver.Installations(context.Background())), state.None)
+	maps.Copy(out, agent.Installations(context.Background()))
 	out[state.AttrImages] = map[bool]string{true: "yes", false: "no"}[runsImages()]
 	if total, err := memory(); err == nil {
 		out[state.AttrMemory] = strconv.FormatUint(roundSize(total, sizeDigits), 10)

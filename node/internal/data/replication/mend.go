@@ -7,67 +7,69 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// A standby is broken after so long without progress, although its primary runs. One that takes no queries shows only its segment.
-const (
-	segmentTimeout  = 20 * time.Second // after that, it is taken to wait for WAL
-	starvedTimeout  = time.Minute
-	recoveryTimeout = 15 * time.Minute
-)
+// stopPatience is how long a former primary is left to its own instance's stop.
+const stopPatience = time.Minute
 
 // mend asks the primary about data that are not in sync, and does what they need.
-func (r *replica) mend(ctx context.Context, s *state.State, standby pgserver.Standby, d local) error {
-	offer, err := r.askOffer(ctx, s, d)
+func (r *replica) mend(ctx context.Context, s *state.State, standby engine.Server, seen engine.Symptoms) error {
+	offer, err := r.askOffer(ctx, s, seen)
+	if err != nil || r.cfg.Offline() { // a standstill is not the standby's fault then
+		r.trouble.progress.Since = time.Now()
+	}
 	if err != nil {
-		r.trouble.advanced = time.Now()
 		return transient{err}
 	}
-	if offer.Major != standby.Major {
-		return fmt.Errorf("the primary runs PostgreSQL %d, but this node has %d in %s: install the same version", offer.Major, standby.Major, standby.Bin)
+	if err := standby.Accept(offer); err != nil {
+		return err
 	}
-	if err := standby.SetPassword(offer.Password); err != nil {
-		return fmt.Errorf("cannot store the replica's password: %w", err)
-	}
-	if d.role != pgserver.Replica && standby.Runs() && time.Since(r.trouble.since) < starvedTimeout {
+	if seen.Role != engine.Replica && standby.Runs() && time.Since(r.trouble.since) < stopPatience {
 		return transient{errors.New("the former primary still runs")}
 	}
-	d = r.describe(ctx, standby, d)
-	switch how, why := remedyFor(d, offer); {
-	case how == follow && d.replay.Streaming:
+	d := standby.Diagnose(ctx, offer, seen, &r.trouble.progress)
+	if r.trouble.misreads++; d.Unreadable == nil {
+		r.trouble.misreads = 0
+	}
+	switch {
+	case d.Remedy == engine.Follow && seen.Replay.Streaming:
 		r.problem = ""
 		return nil
-	case how == follow:
+	case d.Remedy == engine.Follow:
 		return nil
-	case how == rewind && !r.trouble.checkpointed:
-		// pg_rewind reads the primary's timeline from its last checkpoint. That may drop WAL, so the next offer decides.
+	case d.Unreadable != nil && r.trouble.misreads < maxFailures: // one failed read is no proof of damage
+		return transient{d.Unreadable}
+	case d.Remedy == engine.Rewind && !r.trouble.checkpointed:
+		// A rewind reads the primary's timeline from its last checkpoint. That may drop WAL, so the next offer decides.
 		if _, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askCheckpoint, Component: r.component}); err != nil {
 			return transient{err}
 		}
 		r.trouble.checkpointed = true
 		return nil
-	case d.broken && r.trouble.cloned && d.lineage == offer.Lineage:
+	case d.Broken && r.trouble.cloned && d.Related:
 		if r.trouble.deaths >= maxFailures {
 			return nil // its last words say more
 		}
-		return fmt.Errorf("a new clone does not stream from %s: see isonomia logs %s", s.NodeName(r.task.primary), standby.In.Service)
+		_, service, _ := state.SplitCustodyKey(r.component)
+		return fmt.Errorf("a new clone does not stream from %s: see isonomia logs %s", s.NodeName(r.task.primary), service)
 	case time.Now().Before(r.trouble.copyAfter):
 		return nil
 	default:
-		return r.counted(r.rebuild(ctx, s, standby, d, offer, how, why))
+		return r.counted(r.rebuild(ctx, s, standby, seen.Role, offer.Lineage, d))
 	}
 }
 
-func (r *replica) askOffer(ctx context.Context, s *state.State, d local) (pgserver.Offer, error) {
+func (r *replica) askOffer(ctx context.Context, s *state.State, seen engine.Symptoms) (engine.Offer, error) {
 	var a Answer
 	err := errors.New("the primary does not run")
 	if server, _ := reconcile.ReplicatedServer(s, r.component); server.Node == r.task.primary && server.Phase == state.Active {
-		detached := d.role != pgserver.Replica || d.replay.Position != 0 && !d.replay.Streaming
+		idle := seen.Replay.Position != 0 && !seen.Replay.Streaming
+		detached := seen.Role != engine.Replica || idle
 		a, err = r.ask(ctx, r.task.primary, requestTimeout, Question{Kind: askOffer, Component: r.component, Detached: detached})
 	}
 	r.locked(func() {
@@ -76,28 +78,6 @@ func (r *replica) askOffer(ctx context.Context, s *state.State, d local) (pgserv
 		}
 	})
 	return a.Offer, err
-}
-
-// describe completes d. What cannot be read stays zero, and so leads to a clone.
-func (r *replica) describe(ctx context.Context, standby pgserver.Standby, d local) local {
-	d.lineage, _ = standby.Lineage()
-	d.timeline, _ = standby.Timeline()
-	if d.role != pgserver.NoData {
-		d.checkpoint, _ = standby.LastCheckpoint(ctx)
-	}
-	t, timeout := &r.trouble, recoveryTimeout
-	segment := standby.Recovering()
-	if position := cmp.Or(d.replay.Position, segment, d.checkpoint.Position); position != t.position || t.advanced.IsZero() || r.cfg.Offline() {
-		t.position, t.advanced = position, time.Now()
-	}
-	if d.replay.Starved {
-		timeout = starvedTimeout
-	}
-	if d.replay.Position == 0 && segment != 0 && time.Since(t.advanced) > segmentTimeout {
-		d.replay = pgserver.Replay{Starved: true, Position: segment}
-	}
-	d.broken, d.rewound = d.broken || !d.replay.Streaming && time.Since(t.advanced) > timeout, t.rewound
-	return d
 }
 
 // counted delays the next copy after a failure. Only a full disk is a problem at once.
@@ -115,8 +95,8 @@ func (r *replica) counted(err error) error {
 }
 
 // rebuild applies a remedy. The data change only after the log has accepted that this node is a replica, and not in sync.
-func (r *replica) rebuild(ctx context.Context, s *state.State, standby pgserver.Standby, d local, offer pgserver.Offer, how remedy, why string) error {
-	if how == clone {
+func (r *replica) rebuild(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, lineage string, d engine.Diagnosis) error {
+	if d.Remedy == engine.Clone {
 		if err := r.checkRoom(ctx, standby); err != nil {
 			return err
 		}
@@ -130,43 +110,50 @@ func (r *replica) rebuild(ctx context.Context, s *state.State, standby pgserver.
 		return err
 	}
 	defer signal(r.wake)
-	if how == demote {
+	if d.Remedy == engine.Demote {
 		return standby.Demote(rule)
 	}
-	if mereCopy := d.role == pgserver.Replica && d.lineage == offer.Lineage; d.role != pgserver.NoData && !mereCopy && !r.trouble.saved {
+	if mereCopy := role == engine.Replica && d.Related; role != engine.NoData && !mereCopy && !r.trouble.saved {
 		server, _ := reconcile.ReplicatedServer(s, r.component)
-		if err := r.cfg.KeepStray(ctx, server.InstanceSpec, standby.In, d.lineage == offer.Lineage); err != nil {
+		if err := r.cfg.KeepStray(ctx, server.InstanceSpec, d.Related); err != nil {
 			return err
 		}
 		r.trouble.saved = true
 	}
-	return r.copy(ctx, s, standby, offer.Lineage, how, why)
+	return r.copy(ctx, s, standby, lineage, d)
 }
 
-func (r *replica) checkRoom(ctx context.Context, standby pgserver.Standby) error {
+func (r *replica) checkRoom(ctx context.Context, standby engine.Server) error {
 	a, err := r.ask(ctx, r.task.primary, checkpointTimeout, Question{Kind: askSize, Component: r.component})
 	if err != nil {
 		return transient{err}
 	}
-	if err := cmp.Or(r.stop(ctx), standby.DropCopy(), disk.RoomFor(string(standby.Layout), a.Size)); err != nil {
-		return fmt.Errorf("there is no room for a replica in %s: %w", standby.Layout, err)
+	if err := r.stop(ctx); err != nil { // an earlier agent's copy may still be written
+		return err
+	}
+	if err := standby.DropCopy(); err != nil {
+		return fmt.Errorf("an interrupted copy cannot be removed: %w", err)
+	}
+	dir := r.cfg.StateDir(r.component)
+	if err := disk.RoomFor(dir, a.Size); err != nil {
+		return fmt.Errorf("there is no room for a replica in %s: %w", dir, err)
 	}
 	return nil
 }
 
-func (r *replica) copy(ctx context.Context, s *state.State, standby pgserver.Standby, lineage string, how remedy, why string) error {
+func (r *replica) copy(ctx context.Context, s *state.State, standby engine.Server, lineage string, d engine.Diagnosis) error {
 	progress := func(done, total int64) { r.locked(func() { r.clone = Clone{r.component, done, total} }) }
 	defer progress(0, 0)
 	kind, did, work := api.EventClone, "cloned", standby.Clone
-	if how == rewind {
+	if d.Remedy == engine.Rewind {
 		kind, did, work = api.EventRewind, "rewound", standby.Rewind
 	}
 	r.cfg.AwaitRoutes(ctx, s)
 	began := time.Now()
-	if err := work(ctx, pgserver.Source{Upstream: r.upstream(s), Lineage: lineage, Progress: progress}); err != nil {
+	if err := work(ctx, engine.Source{Upstream: r.upstream(s), Lineage: lineage, Progress: progress}); err != nil {
 		return fmt.Errorf("the replica cannot be %s: %w", did, err)
 	}
-	r.trouble, r.problem = trouble{since: time.Now(), rewound: true, cloned: how == clone}, ""
-	r.emit(kind, r.component, "the replica on %s was %s from %s in %v: %s", s.NodeName(r.cfg.Node), did, s.NodeName(r.task.primary), time.Since(began).Round(time.Millisecond), why)
+	r.trouble, r.problem = trouble{since: time.Now(), rewound: true, cloned: d.Remedy == engine.Clone}, ""
+	r.emit(kind, r.component, "the replica on %s was %s from %s in %v: %s", s.NodeName(r.cfg.Node), did, s.NodeName(r.task.primary), time.Since(began).Round(time.Millisecond), d.Why)
 	return nil
 }

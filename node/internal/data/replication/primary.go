@@ -8,8 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -29,7 +28,7 @@ type primary struct {
 
 // session is what is known of one run of the server.
 type session struct {
-	*pgserver.Senders
+	engine.Senders
 	streams   streams
 	dismissed uint64       // the revision for which the slots were checked
 	barrier   barrier      // the last one
@@ -53,7 +52,7 @@ func (p *primary) run(ctx context.Context) {
 		}
 		next := time.Now().Add(p.pause(all))
 		if _, runs := reconcile.ReplicatedServer(s, p.component); err != nil {
-			if err.Error() != complaint && !errors.Is(err, pglocal.ErrNotRunning) && ctx.Err() == nil {
+			if err.Error() != complaint && !errors.Is(err, engine.ErrNotRunning) && ctx.Err() == nil {
 				p.cfg.Log.Info("watching replicas", "server", p.component, "err", err)
 			}
 			if complaint = err.Error(); !runs {
@@ -91,8 +90,8 @@ func (p *primary) disconnect() {
 // applyRule stores the rule at each revision, even an equal one. Else a State from in between could replace it after a reboot.
 func (p *primary) applyRule(s *state.State) error {
 	all, exists := s.Replication.Get(p.component)
-	rule, l := state.CommitRuleOf(s, p.component, p.cfg.Node), p.cfg.Layout(p.component)
-	now := fmt.Sprint(pgserver.StandbyNames(rule), rule.Epoch, all.Revision)
+	rule, l := state.CommitRuleOf(s, p.component, p.cfg.Node), p.member(p.component)
+	now := fmt.Sprint(rule.Blocked, rule.Nodes, rule.Epoch, all.Revision)
 	if !exists || now == p.ruled {
 		return nil
 	}
@@ -110,9 +109,9 @@ func (p *primary) applyRule(s *state.State) error {
 func (p *primary) observe(ctx context.Context, s *state.State) error {
 	brief, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	all, l := s.Replication.At(p.component), p.cfg.Layout(p.component)
+	all, l := s.Replication.At(p.component), p.member(p.component)
 	if p.session == nil {
-		c, err := l.Senders(brief, pgserver.Primary)
+		c, err := l.Senders(brief, engine.Primary)
 		if err != nil {
 			return err
 		}
@@ -121,8 +120,8 @@ func (p *primary) observe(ctx context.Context, s *state.State) error {
 			return err
 		}
 	}
-	if l.Altered() {
-		return p.repair(ctx, s)
+	if file := l.Altered(); file != "" {
+		return p.repair(ctx, s, file)
 	}
 	c := p.session
 	if c.dismissed != all.Revision && c.Dismiss(brief, func() []string { return p.cfg.Cluster.State().Replication.At(p.component).Nodes() }) == nil {
@@ -162,7 +161,7 @@ func (p *primary) renewBarrier(ctx context.Context, s *state.State) {
 	c.pending = result
 	p.tasks.Go(func() {
 		defer close(result)
-		position, err := p.cfg.Layout(p.component).Barrier(ctx, state.CommitRuleOf(s, p.component, p.cfg.Node))
+		position, err := p.member(p.component).Barrier(ctx, state.CommitRuleOf(s, p.component, p.cfg.Node))
 		if err != nil {
 			p.cfg.Log.Info("the commit rule is not in effect yet", "server", p.component, "err", err)
 			wait.For(ctx, idlePoll)
@@ -173,8 +172,8 @@ func (p *primary) renewBarrier(ctx context.Context, s *state.State) {
 	})
 }
 
-// repair undoes ALTER SYSTEM. The replicas leave the record first, because the altered file is the only evidence.
-func (p *primary) repair(ctx context.Context, s *state.State) error {
+// repair undoes a client's settings. The replicas leave the record first, because the altered file is the only evidence.
+func (p *primary) repair(ctx context.Context, s *state.State, file string) error {
 	if err := p.Distrust(ctx, p.component); err != nil {
 		return err
 	}
@@ -183,7 +182,7 @@ func (p *primary) repair(ctx context.Context, s *state.State) error {
 		err = server.ResetAltered()
 	}
 	if err == nil {
-		p.emit(api.EventReplica, p.component, "postgresql.auto.conf was emptied: put settings into the model")
+		p.emit(api.EventReplica, p.component, "%s was emptied: put settings into the model", file)
 	}
 	return err
 }
@@ -201,14 +200,14 @@ func (m *Manager) Distrust(ctx context.Context, component string) error {
 }
 
 // open returns a component's server, as it would run here.
-func (m *Manager) open(ctx context.Context, s *state.State, component string) (pgserver.Standby, error) {
+func (m *Manager) open(ctx context.Context, s *state.State, component string) (engine.Server, error) {
 	server, _ := reconcile.ReplicatedServer(s, component)
 	if server.Key == "" {
-		return pgserver.Standby{}, errors.New("the server is not deployed")
+		return nil, errors.New("the server is not deployed")
 	}
 	in, err := m.cfg.Instance(ctx, s, server)
 	if err != nil {
-		return pgserver.Standby{}, err
+		return nil, err
 	}
-	return m.cfg.Module.Standby(ctx, in)
+	return m.module(component).Server(ctx, in)
 }

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -31,21 +31,21 @@ const (
 
 // Question is the body of POST /replication, between the nodes of a server.
 type Question struct {
-	Kind      questionKind      `json:"kind"`
-	Component string            `json:"component"`
-	Detached  bool              `json:"detached,omitempty"` // the replica has no connection
-	Lineage   string            `json:"lineage,omitempty"`
-	Shutdown  pgserver.Position `json:"shutdown,omitempty"`
+	Kind      questionKind    `json:"kind"`
+	Component string          `json:"component"`
+	Detached  bool            `json:"detached,omitempty"` // the replica has no connection
+	Lineage   string          `json:"lineage,omitempty"`
+	Shutdown  engine.Position `json:"shutdown,omitempty"`
 }
 
 // Answer has the field that a Question asks for.
 type Answer struct {
-	Offer      pgserver.Offer    `json:"offer,omitzero"`
-	Size       int64             `json:"size,omitempty"`
-	Checkpoint pgserver.Position `json:"checkpoint,omitempty"`
+	Offer      engine.Offer    `json:"offer,omitzero"`
+	Size       int64           `json:"size,omitempty"`
+	Checkpoint engine.Position `json:"checkpoint,omitempty"`
 }
 
-func (m *Manager) ask(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error) {
+func (m *Manager) askPeer(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return peer.Ask[Answer](ctx, m.cfg.Peers, node, http.MethodPost, "/replication", q)
@@ -58,13 +58,13 @@ func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer
 		primary, replica = replica, primary
 	}
 	all := s.Replication.At(q.Component)
-	if _, named := all.Replica(replica); !named || all.Primary != primary {
+	if _, named := all.Replica(replica); !named || all.Primary != primary || m.module(q.Component) == nil {
 		return a, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s has no replica of %.200q on %s", s.NodeName(replica), q.Component, s.NodeName(primary))}
 	}
 	if q.Kind == askConfirm {
 		return a, m.confirm(ctx, s, q)
 	}
-	c, err := m.cfg.Layout(q.Component).Senders(ctx, pgserver.Primary)
+	c, err := m.member(q.Component).Senders(ctx, engine.Primary)
 	if err != nil {
 		return a, err
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -49,8 +49,8 @@ type trouble struct {
 	saved            bool // as a stray
 	rewound, cloned  bool
 	checkpointed     bool // the primary, for a rewind
-	position         pgserver.Position
-	advanced         time.Time // when that last changed, or the primary did not answer
+	misreads         int  // passes in a row that could not read the data
+	progress         engine.Progress
 }
 
 // task is what State asks of a replica's node. A pass ends when it changes.
@@ -73,7 +73,7 @@ func (r *replica) run(ctx context.Context) {
 	for ctx.Err() == nil && r.cfg.Booting() {
 		wait.For(ctx, busyPoll)
 	}
-	_ = r.cfg.Layout(r.component).Reread() // an earlier agent may have died between a configuration and its signal
+	_ = r.member(r.component).Reread() // an earlier agent may have died between a configuration and its signal
 	for ctx.Err() == nil && !r.pass(ctx) {
 		pause := streamingPoll
 		if since := cmp.Or(r.due, r.trouble.since); !since.IsZero() {
@@ -161,30 +161,30 @@ func (r *replica) keep(ctx context.Context, s *state.State) error {
 		return err
 	}
 	r.trouble.since = cmp.Or(r.trouble.since, time.Now())
-	d := local{role: role}
+	d := engine.Symptoms{Role: role, Rewound: r.trouble.rewound}
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
-	switch major, _ := standby.DataMajor(); { // data without a version are cloned
-	case role != pgserver.Replica && me.Status != state.Async:
+	switch {
+	case role != engine.Replica && me.Status != state.Async:
 		return r.withdraw(ctx, s)
 	case due && time.Since(r.due) >= delay:
 		return r.promote(ctx, s, standby, promote)
 	case !r.task.runs, s.Replication.At(r.component).Promoting: // there is nothing to stream from yet
 		return nil
-	case role == pgserver.Replica && major == standby.Major:
-		if d.replay, err = r.follow(ctx, s, standby); d.replay.Streaming && r.streams(ctx, s, standby) {
+	case role == engine.Replica && standby.CanFollow():
+		if d.Replay, err = r.follow(ctx, s, standby); d.Replay.Streaming && r.streams(ctx, s, standby) {
 			return nil
 		}
 	}
-	d.broken = err != nil && r.trouble.deaths >= maxFailures
+	d.Dying = err != nil && r.trouble.deaths >= maxFailures
 	mendErr := r.mend(ctx, s, standby, d)
-	if d.broken && (mendErr == nil || errors.As(mendErr, &transient{})) {
+	if d.Dying && (mendErr == nil || errors.As(mendErr, &transient{})) {
 		return err
 	}
 	return mendErr
 }
 
-func (r *replica) upstream(s *state.State) pgserver.Upstream {
-	up := pgserver.Upstream{Node: r.cfg.Node}
+func (r *replica) upstream(s *state.State) engine.Upstream {
+	up := engine.Upstream{Node: r.cfg.Node}
 	if server, _ := reconcile.ReplicatedServer(s, r.component); server.Node == r.task.primary {
 		for _, port := range server.Spec.Ports {
 			up.Host, up.Port = s.AnnouncedHost(server.InstanceSpec), port
@@ -194,7 +194,7 @@ func (r *replica) upstream(s *state.State) pgserver.Upstream {
 }
 
 // follow runs the standby, and returns what it says, if it answers.
-func (r *replica) follow(ctx context.Context, s *state.State, standby pgserver.Standby) (pgserver.Replay, error) {
+func (r *replica) follow(ctx context.Context, s *state.State, standby engine.Server) (engine.Replay, error) {
 	r.cfg.AwaitRoutes(ctx, s)
 	port, err := standby.Follow(ctx, r.upstream(s))
 	if exited := new(activate.ExitedError); errors.As(err, &exited) {
@@ -203,23 +203,23 @@ func (r *replica) follow(ctx context.Context, s *state.State, standby pgserver.S
 	if err != nil {
 		r.port = 0
 		r.trouble.deaths++
-		return pgserver.Replay{}, fmt.Errorf("the standby does not run: %w", err)
+		return engine.Replay{}, fmt.Errorf("the standby does not run: %w", err)
 	}
 	replay, err := standby.Replay(ctx)
 	if r.port = port; err != nil {
 		r.port = 0
 	}
 	if replay.Paused { // the next start takes the primary's limits
-		return pgserver.Replay{}, r.stop(ctx)
+		return engine.Replay{}, r.stop(ctx)
 	}
 	return replay, nil
 }
 
 // streams notes that the standby has a connection. It reports whether the primary agrees that all is well.
-func (r *replica) streams(ctx context.Context, s *state.State, standby pgserver.Standby) bool {
+func (r *replica) streams(ctx context.Context, s *state.State, standby engine.Server) bool {
 	var slotless bool
 	if r.locked(func() { slotless, r.unanswered = r.slotless, time.Time{} }); !slotless && r.due.IsZero() {
-		slotless = withSenders(ctx, standby.Layout, pgserver.Replica, func(ctx context.Context, c *pgserver.Senders) error { return c.Unreserve(ctx) }) == nil
+		slotless = withSenders(ctx, standby, engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Unreserve(ctx) }) == nil
 		r.locked(func() { r.slotless = slotless })
 	}
 	if me, _ := s.Replication.At(r.component).Replica(r.cfg.Node); me.Status == state.Async {
@@ -242,14 +242,13 @@ func (r *replica) withdraw(ctx context.Context, s *state.State) error {
 }
 
 // promote ends the stream, and asks for the custody. If that is refused, a later pass streams again.
-func (r *replica) promote(ctx context.Context, s *state.State, standby pgserver.Standby, c state.Promote) error {
-	_, err := standby.LastCheckpoint(ctx)
-	if _, lineageErr := standby.Lineage(); cmp.Or(err, lineageErr) != nil { // it stays in the record: the cause may pass, and no other copy may be left
-		return fmt.Errorf("its data cannot be promoted: %w", cmp.Or(err, lineageErr))
+func (r *replica) promote(ctx context.Context, s *state.State, standby engine.Server, c state.Promote) error {
+	if err := standby.CheckPromotion(ctx); err != nil { // it stays in the record: the cause may pass, and no other copy may be left
+		return fmt.Errorf("its data cannot be promoted: %w", err)
 	}
 	if standby.Runs() {
 		r.reserve(ctx, s, r.component)
-		_, err := standby.Follow(ctx, pgserver.Upstream{Node: r.cfg.Node})
+		_, err := standby.Follow(ctx, engine.Upstream{Node: r.cfg.Node})
 		detached := func() bool {
 			replay, err := standby.Replay(ctx)
 			return err == nil && !replay.Streaming
@@ -278,14 +277,14 @@ func (m *Manager) reserve(ctx context.Context, s *state.State, component string)
 	})
 	all := s.Replication.At(component)
 	others := slices.DeleteFunc(append(all.Nodes(), all.Primary), func(node string) bool { return node == m.cfg.Node })
-	err := withSenders(ctx, m.cfg.Layout(component), pgserver.Replica, func(ctx context.Context, c *pgserver.Senders) error { return c.Reserve(ctx, others...) })
+	err := withSenders(ctx, m.member(component), engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Reserve(ctx, others...) })
 	if err != nil {
 		m.cfg.Log.Info("keeping WAL for the other replicas", "server", component, "err", err)
 	}
 }
 
 // withSenders does brief work in a session of its own.
-func withSenders(ctx context.Context, l pgserver.Layout, role pgserver.Role, work func(context.Context, *pgserver.Senders) error) error {
+func withSenders(ctx context.Context, l engine.Member, role engine.Role, work func(context.Context, engine.Senders) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	c, err := l.Senders(ctx, role)

@@ -1,4 +1,4 @@
-// Package replication keeps a node's part in the replication of PostgreSQL servers: the commit rule and the slots where it has
+// Package replication keeps a node's part in the replication of database servers: the commit rule and the slots where it has
 // the primary, and a standby where State names it as a replica.
 package replication
 
@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -39,7 +39,7 @@ type Cluster interface {
 type Config struct {
 	Node    string // this node's id
 	Cluster Cluster
-	Module  *pgserver.Module
+	Modules map[string]activate.Replicator // by type, which is the container in a server's custody key
 	Peers   *peer.Client
 	Log     *slog.Logger
 
@@ -47,13 +47,13 @@ type Config struct {
 	SoleVoter func() bool
 	// Booting reports whether the agent still waits for a newer State than its journal's. Offline says that none came.
 	Booting, Offline func() bool
-	Layout           func(component string) pgserver.Layout
+	StateDir         func(component string) string
 	// Instance describes a server as if it were on this node. It returns a Refusal if the node may not run it.
 	Instance func(context.Context, *state.State, state.Instance) (activate.Instance, error)
 	// AwaitRoutes returns when connections of services follow a State.
 	AwaitRoutes func(context.Context, *state.State)
 	// KeepStray saves stopped data that have no custody as a stray snapshot. dispensable says that they have no acknowledged commit of their own.
-	KeepStray func(_ context.Context, _ state.InstanceSpec, _ activate.Instance, dispensable bool) error
+	KeepStray func(_ context.Context, _ state.InstanceSpec, dispensable bool) error
 	// BeforeSwitchover is called on the primary's node while it still serves.
 	BeforeSwitchover func(context.Context, state.Instance)
 }
@@ -66,6 +66,7 @@ func (r Refusal) Error() string { return r.Reason.Error() }
 // Manager runs one loop for each primary on this node, and one for each replica.
 type Manager struct {
 	cfg   Config
+	ask   func(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error)
 	data  locks.ByName  // by component: held for a pass of its replica, and by Exclude
 	ended chan struct{} // capacity 1: a loop has ended
 
@@ -76,7 +77,28 @@ type Manager struct {
 
 // New returns a Manager that does nothing before Run.
 func New(cfg Config) *Manager {
-	return &Manager{cfg: cfg, ended: make(chan struct{}, 1), primaries: map[string]*primary{}, replicas: map[string]*replica{}}
+	m := &Manager{cfg: cfg, ended: make(chan struct{}, 1), primaries: map[string]*primary{}, replicas: map[string]*replica{}}
+	m.ask = m.askPeer
+	return m
+}
+
+// module returns that of a component; nil if its type is from a later release. Such a component gets no loop.
+func (m *Manager) module(component string) activate.Replicator {
+	_, _, typ := state.SplitCustodyKey(component)
+	return m.cfg.Modules[typ]
+}
+
+func (m *Manager) member(component string) engine.Member {
+	return m.module(component).Member(m.cfg.StateDir(component))
+}
+
+// standbys returns the components that have one running.
+func (m *Manager) standbys(ctx context.Context) (all []string) {
+	for _, module := range m.cfg.Modules {
+		components, _ := module.Standbys(ctx) // a keeper that does not answer is replaced, and its standbys end with it
+		all = append(all, components...)
+	}
+	return all
 }
 
 // loop is the common part of primary and replica.
@@ -115,8 +137,7 @@ func (m *Manager) Run(ctx context.Context) {
 	defer stop()
 	var loops sync.WaitGroup
 	defer loops.Wait()
-	left, _ := m.cfg.Module.Standbys(ctx) // a keeper that does not answer is replaced, and its standbys end with it
-	for ; ctx.Err() == nil; left = nil {
+	for left := m.standbys(ctx); ctx.Err() == nil; left = nil {
 		m.arrange(ctx, &loops, left)
 		wait.Until(ctx, time.Time{}, changed, m.ended)
 	}
@@ -135,6 +156,9 @@ func (m *Manager) arrange(ctx context.Context, loops *sync.WaitGroup, standbys [
 	}
 	s := m.cfg.Cluster.State()
 	for component, all := range s.Replication.All() {
+		if m.module(component) == nil {
+			continue
+		}
 		if _, named := all.Replica(m.cfg.Node); named {
 			standbys = append(standbys, component)
 		}
@@ -171,14 +195,13 @@ func (m *Manager) Exclude(component string) (release func()) { return m.data.Loc
 
 // StopStandby shuts down the standby of a component, if there is one. The caller holds Exclude.
 func (m *Manager) StopStandby(ctx context.Context, component string) error {
-	return m.cfg.Module.StopStandby(ctx, m.bare(component))
+	return m.module(component).StopStandby(ctx, m.bare(component))
 }
 
 // StopAll shuts down all standbys, after Run. One that fails to do so ends with the keeper.
 func (m *Manager) StopAll(ctx context.Context) {
-	components, _ := m.cfg.Module.Standbys(ctx)
 	var stops sync.WaitGroup
-	for _, component := range components {
+	for _, component := range m.standbys(ctx) {
 		stops.Go(func() { _ = m.StopStandby(ctx, component) })
 	}
 	stops.Wait()
@@ -188,7 +211,7 @@ func (m *Manager) StopAll(ctx context.Context) {
 func (m *Manager) bare(component string) activate.Instance {
 	system, service, container := state.SplitCustodyKey(component)
 	server, _ := reconcile.ReplicatedServer(m.cfg.Cluster.State(), component)
-	return activate.Instance{System: system, Service: service, Container: container, StateDir: string(m.cfg.Layout(component)), Spec: activate.Spec{Grace: server.Spec.Grace}}
+	return activate.Instance{System: system, Service: service, Container: container, StateDir: m.cfg.StateDir(component), Spec: activate.Spec{Grace: server.Spec.Grace}}
 }
 
 func (m *Manager) emit(kind, component, format string, args ...any) {

@@ -3,7 +3,7 @@ package replication
 import (
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -15,23 +15,23 @@ const (
 	longestStep = 2 * idlePoll
 )
 
-// barrier is the result of pgserver's Barrier for the rule of one revision of a Replication.
+// barrier is the result of Member.Barrier for the rule of one revision of a Replication.
 type barrier struct {
 	revision uint64
-	position pgserver.Position
+	position engine.Position
 }
 
 // streams follows the samples of one session.
 type streams struct {
-	last     pgserver.Sample
+	last     engine.Sample
 	at       time.Time
 	observed map[string]reconcile.Stream
-	replayed map[string]pgserver.Position // as last heard
+	replayed map[string]engine.Position // as last heard
 }
 
 // add returns the streams after one more sample.
-func (t streams) add(all state.Replication, sample pgserver.Sample, b barrier, now time.Time) streams {
-	next := streams{sample, now, map[string]reconcile.Stream{}, map[string]pgserver.Position{}}
+func (t streams) add(all state.Replication, sample engine.Sample, b barrier, now time.Time) streams {
+	next := streams{sample, now, map[string]reconcile.Stream{}, map[string]engine.Position{}}
 	for _, r := range all.Replicas {
 		sender, streaming := sample.Senders[r.Node]
 		before, streamed := t.last.Senders[r.Node]

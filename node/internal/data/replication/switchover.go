@@ -4,11 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/internal/pgserver"
+	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -20,7 +19,6 @@ const (
 	primaryPatience = 30 * time.Second
 	// confirmPatience is the time for the leader to notice a dead target, and to call the move off.
 	confirmPatience = 10 * time.Second
-	replayPoll      = 2 * time.Millisecond
 )
 
 // AwaitSync returns when this node can take a server over by a switchover, or when that is impossible. It fails if the replica has a problem.
@@ -59,10 +57,7 @@ func (m *Manager) checkpointBoth(ctx context.Context, primary, component string)
 	for _, kind := range []questionKind{askSwitchover, askCheckpoint} {
 		a, err := m.ask(ctx, primary, checkpointTimeout, Question{Kind: kind, Component: component})
 		if err == nil {
-			err = awaitReplay(ctx, m.cfg.Layout(component), a.Checkpoint, false)
-		}
-		if err == nil {
-			_, err = m.cfg.Layout(component).Ask(ctx, "CHECKPOINT")
+			err = m.member(component).CheckpointAt(ctx, a.Checkpoint)
 		}
 		if err != nil {
 			return err
@@ -71,34 +66,19 @@ func (m *Manager) checkpointBoth(ctx context.Context, primary, component string)
 	return nil
 }
 
-// awaitReplay waits for a standby to reach a position. It replays only whole records, and only those that it has flushed.
-// If it is urgent, queries may not delay that.
-func awaitReplay(ctx context.Context, l pgserver.Layout, position pgserver.Position, urgent bool) error {
-	for began := time.Now(); ; wait.For(ctx, min(replayPoll+time.Since(began)/10, idlePoll)) {
-		switch replay, err := l.Replay(ctx); {
-		case err != nil || replay.Position >= position:
-			return err
-		case replay.Starved && !replay.Streaming && time.Since(began) > idlePoll:
-			return errors.New("the standby lacks WAL")
-		case urgent:
-			_ = l.EndQueries(ctx) // the next round tells whether the standby answers
-		}
-	}
-}
-
 // confirm returns nil if this node's replica has all WAL of a primary that was shut down.
 func (m *Manager) confirm(ctx context.Context, s *state.State, q Question) error {
-	l := m.cfg.Layout(q.Component)
+	l := m.member(q.Component)
 	if lineage, err := l.Lineage(); err != nil || lineage != q.Lineage {
 		return errors.Join(errors.New("the replica has other data"), err)
 	}
 	m.reserve(ctx, s, q.Component)
-	return awaitReplay(ctx, l, q.Shutdown+1, true)
+	return l.AwaitShutdown(ctx, q.Shutdown)
 }
 
 // Successor returns the node that can have the data of a stopped primary without a snapshot; "" = none.
 func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.Instance) string {
-	q, unclean := shutdownOf(ctx, r.CustodyKey(), in)
+	q, unclean := m.shutdownOf(ctx, r.CustodyKey(), in)
 	var err error
 	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, busyPoll) {
 		s := m.cfg.Cluster.State()
@@ -123,17 +103,17 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 }
 
 // shutdownOf returns the question for the last record of a stopped primary.
-func shutdownOf(ctx context.Context, component string, in activate.Instance) (Question, error) {
-	server, err := pgserver.Open(ctx, in)
+func (m *Manager) shutdownOf(ctx context.Context, component string, in activate.Instance) (Question, error) {
+	server, err := m.module(component).Server(ctx, in)
 	if err != nil {
 		return Question{}, err
 	}
-	last, err := server.LastCheckpoint(ctx)
-	if err != nil || !last.Shutdown {
-		return Question{}, cmp.Or(err, fmt.Errorf("the primary did not shut down within %v", in.Spec.StopGrace()))
+	last, err := server.Shutdown(ctx)
+	if err != nil {
+		return Question{}, err
 	}
 	lineage, err := server.Lineage()
-	return Question{Kind: askConfirm, Component: component, Lineage: lineage, Shutdown: last.Position}, err
+	return Question{Kind: askConfirm, Component: component, Lineage: lineage, Shutdown: last}, err
 }
 
 // HandedOver follows the report of a switchover. If the log has accepted it, the data here become a replica's: they have nothing of their own.
@@ -141,13 +121,23 @@ func (m *Manager) HandedOver(ctx context.Context, component string, in activate.
 	if to == m.cfg.Node {
 		return
 	}
-	defer m.Exclude(component)()
-	s := m.cfg.Cluster.State()
-	server, err := pgserver.Open(ctx, in)
-	if role, _ := server.Role(); err == nil && role == pgserver.Primary && s.Replication.At(component).Primary == to {
-		err = server.Demote(state.CommitRuleOf(s, component, m.cfg.Node))
-	}
-	if err != nil { // a replica's pass does it, or gc saves a stray
+	if err := m.demote(ctx, component, in, to); err != nil { // a replica's pass does it, or gc saves a stray
 		m.cfg.Log.Info("demoting a former primary", "server", component, "err", err)
 	}
+}
+
+func (m *Manager) demote(ctx context.Context, component string, in activate.Instance, successor string) error {
+	defer m.Exclude(component)()
+	s := m.cfg.Cluster.State()
+	if s.Replication.At(component).Primary != successor {
+		return nil
+	}
+	server, err := m.module(component).Server(ctx, in)
+	if err != nil {
+		return err
+	}
+	if role, err := server.Role(); err != nil || role != engine.Primary {
+		return err
+	}
+	return server.Demote(state.CommitRuleOf(s, component, m.cfg.Node))
 }

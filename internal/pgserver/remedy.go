@@ -1,0 +1,85 @@
+package pgserver
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/engine"
+)
+
+// A standby is broken after so long without progress, although its primary runs. One that takes no queries shows only its segment.
+const (
+	segmentTimeout  = 20 * time.Second // after that, it is taken to wait for WAL
+	starvedTimeout  = time.Minute
+	recoveryTimeout = 15 * time.Minute
+)
+
+// local describes the data on a replica's node.
+type local struct {
+	role       engine.Role
+	lineage    string
+	timeline   uint32 // of their newest WAL
+	checkpoint Checkpoint
+	replay     engine.Replay // zero unless a standby answers
+	broken     bool          // the standby keeps dying, or has long made no progress
+	rewound    bool          // since they last streamed
+}
+
+// Diagnose implements engine.Mender. What cannot be read stays zero, and so leads to a clone or a rewind.
+func (s Standby) Diagnose(ctx context.Context, o engine.Offer, seen engine.Symptoms, p *engine.Progress) engine.Diagnosis {
+	d := local{role: seen.Role, replay: seen.Replay, broken: seen.Dying, rewound: seen.Rewound}
+	var lineageErr, timelineErr, checkpointErr error
+	if d.role != engine.NoData {
+		d.lineage, lineageErr = s.Lineage()
+		d.timeline, timelineErr = s.Timeline()
+		d.checkpoint, checkpointErr = s.LastCheckpoint(ctx)
+	}
+	d = d.withProgress(p, s.Recovering(), time.Now())
+	how, why := remedyFor(d, o)
+	return engine.Diagnosis{Remedy: how, Why: why, Related: d.lineage == o.Lineage, Broken: d.broken, Unreadable: cmp.Or(lineageErr, timelineErr, checkpointErr)}
+}
+
+// withProgress updates p, and adds to d what follows from a standstill. segment is from Recovering.
+func (d local) withProgress(p *engine.Progress, segment engine.Position, now time.Time) local {
+	if position := cmp.Or(d.replay.Position, segment, d.checkpoint.Position); position != p.Position || p.Since.IsZero() {
+		*p = engine.Progress{Position: position, Since: now}
+	}
+	still, timeout := now.Sub(p.Since), recoveryTimeout
+	if d.replay.Starved {
+		timeout = starvedTimeout
+	}
+	if d.replay.Position == 0 && segment != 0 && still > segmentTimeout {
+		d.replay = engine.Replay{Starved: true, Position: segment}
+	}
+	if !d.replay.Streaming && still > timeout {
+		d.broken = true
+	}
+	return d
+}
+
+// remedyFor decides what the data need, and says why.
+func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
+	fork, forked := o.Forks[d.timeline]
+	switch {
+	case d.role == engine.NoData:
+		return engine.Clone, "the node had no copy"
+	case d.lineage != o.Lineage:
+		return engine.Clone, "the primary's data had been replaced"
+	case d.role == engine.Promoting, !forked && (d.role == engine.Primary || d.timeline != o.Timeline):
+		return engine.Clone, "its timeline was not in the primary's history"
+	case d.role == engine.Primary && d.checkpoint.Shutdown && d.checkpoint.Position < fork:
+		return engine.Demote, "it has handed over all its WAL"
+	case d.role == engine.Primary && fork < o.Oldest, d.replay.Starved && d.replay.Position < o.Oldest:
+		return engine.Clone, "the primary no longer had the WAL that it needed"
+	case d.role == engine.Primary:
+		return engine.Rewind, "it had been the primary"
+	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind goes by the checkpoint
+		return engine.Clone, "it was ahead of the new primary"
+	case forked && d.replay.Position > fork:
+		return engine.Rewind, "it was ahead of the new primary"
+	case d.broken:
+		return engine.Clone, "its standby did not work"
+	}
+	return engine.Follow, ""
+}
