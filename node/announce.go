@@ -3,15 +3,13 @@ package node
 import (
 	"context"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
-
-	"github.com/fxamacker/cbor/v2"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -102,17 +100,13 @@ func (n *Node) proposeFacts(ctx context.Context, what state.UpdateNode) error {
 // announceThrough announces through another node. While raft here waits for the disk, this node may believe that it
 // leads, or know no leader.
 func (n *Node) announceThrough(ctx context.Context, what state.UpdateNode) error {
-	body, err := cbor.Marshal(what)
-	if err != nil {
-		return err
-	}
-	err = peer.ErrNoLeader
+	var err error = peer.ErrNoLeader
 	for _, id := range n.aliveMembers() {
 		if id == n.id.ID {
 			continue
 		}
 		try, cancel := context.WithTimeout(ctx, announceTry+n.fsm.Slack(id)+time.Second)
-		_, err = n.peers.Call(try, id, http.MethodPost, "/announce", body)
+		_, err = rpc.Announce.Ask(try, n.peers, id, what)
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			return err

@@ -194,76 +194,9 @@ func (h *hostile) replays() {
 	}
 }
 
-// routes asks for all that nodes answer each other. Each route has to say here what a worker gets.
+// routes asks for all that nodes answer each other.
 func (h *hostile) routes() {
-	const refused, answered = false, true
-	want := map[string]bool{
-		"GET /raft/index": answered, "GET /survey": answered, "GET /gossip": answered, "GET /observed": answered, "GET /unanswered": answered, "GET /addresses": answered,
-		"POST /with-files": answered, "POST /orphans": refused, "GET /transfers": answered, "GET /journal": answered, "GET /tail": refused,
-		"POST /usage": answered, "POST /usage/history": answered, "POST /service-metrics": refused, "POST /metrics": answered, "POST /profile": refused,
-		"POST /challenges": refused, "POST /certificate-keys": answered, // for the hosts that it serves
-		"POST /access-log": refused, "POST /proxy": answered, // ports and faults, which status shows on a worker, too
-		"GET /outage": answered, "POST /https": answered, "POST /shares-remote": refused, "POST /restore-remarks": refused, "POST /drill": refused, "POST /drill-objects": refused,
-		"POST /raft/forward": refused, "POST /announce": refused, "POST /lease": refused, // without a command, for another one, in no epoch
-		"POST /plan": refused, "POST /handover": refused, "POST /shun": refused, "POST /reach": refused, "POST /hold": refused, "POST /warm": refused, "POST /replication": refused, "POST /ahead": refused, "POST /lock": refused, "POST /logins": refused, "POST /state-key": refused,
-		"POST /state":      refused,                           // of which it is not the custodian
-		"POST /promise":    refused,                           // it is no primary
-		"POST /sign-https": answered,                          // by the CA of workers
-		"POST /sign":       answered,                          // see below
-		"POST /objects":    answered, "POST /deltas": refused, // without any; see objects
-	}
-	routes := regexp.MustCompile(`HandleFunc\("([A-Z]+ /[^"]+)"`)
-	for _, file := range []string{"server/peers.go", "content/transfer.go"} {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			h.t.Fatal(err)
-		}
-		for _, m := range routes.FindAllStringSubmatch(string(source), -1) {
-			may, known := want[m[1]]
-			if !known {
-				h.t.Errorf("what does a worker get from %s? Say so here", m[1])
-				continue
-			}
-			method, path, _ := strings.Cut(m[1], " ")
-			body := []byte(nil)
-			switch path {
-			case "/sign":
-				body = h.to.id.Public()
-			case "/state-key":
-				body = []byte(`"default/theirs/process"`)
-			case "/state":
-				path += "?of=default/theirs/process"
-			case "/usage", "/orphans", "/usage/history", "/drill", "/drill-objects", "/sign-https", "/https", "/proxy", "/access-log":
-				body = []byte(`{}`)
-			case "/with-files": // workers make plans, too
-				body = []byte(`[]`)
-			case "/certificate-keys":
-				body = []byte(`["shop.test"]`)
-			case "/challenges":
-				body = []byte(`1`)
-			case "/profile":
-				body = []byte(`{"kind":"heap"}`)
-			case "/replication":
-				body = []byte(`{"kind":"offer","component":"default/theirs/process"}`)
-			case "/warm":
-				body = []byte(`["default","theirs","process"]`)
-			case "/ahead", "/lock":
-				body = []byte(`{"system":"default","service":"theirs"}`)
-			}
-			ask := h.w.peers.Stream
-			if file != "server/peers.go" || path == "/journal" || path == "/tail" || path == "/drill-objects" || strings.HasPrefix(path, "/state?") {
-				ask = h.w.peers.Blob
-			}
-			resp, err := ask(h.ctx, h.to.id.ID, method, path, body)
-			if (err == nil) != may {
-				h.t.Errorf("%s: %v", m[1], err)
-			}
-			if err == nil {
-				_, _ = io.Copy(&h.read, resp.Body)
-				resp.Body.Close()
-			}
-		}
-	}
+	tryCallsAsWorker(h.ctx, h.t, h.w, h.to, &h.read)
 	leaf, err := h.w.peers.Sign(h.ctx, h.to.id.ID, h.w.id.Public())
 	if err != nil {
 		h.t.Fatal(err)

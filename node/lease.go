@@ -2,11 +2,10 @@ package node
 
 import (
 	"context"
-	"encoding/json"
-	"net/http"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/server"
 )
 
@@ -19,8 +18,7 @@ func (n *Node) askLease(ctx context.Context, epoch uint64) error {
 		if leader == n.id.ID {
 			return n.leader.GrantLease(ctx, n.id.ID, epoch)
 		}
-		body, _ := json.Marshal(epoch) // a number always encodes
-		_, err := n.peers.Call(ctx, leader, http.MethodPost, "/lease", body)
+		_, err := rpc.Lease.Ask(ctx, n.peers, leader, epoch)
 		return err
 	})
 }

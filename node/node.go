@@ -31,6 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/leader"
@@ -259,7 +260,7 @@ func (n *Node) openRaft(context.Context) error {
 	}
 	n.fsm, err = raftfsm.Open(raftfsm.Config{ID: n.id.ID, Dir: n.dir.raft(), Listener: n.trust.Managers(n.mesh.Listener(mesh.ProtoRaft)),
 		Dial:    func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoRaft) },
-		Forward: n.peers.Forward, LeaderIndex: n.peers.ReadIndex, Feed: n.mesh.Listener(mesh.ProtoFeed),
+		Forward: n.forward, LeaderIndex: n.leaderIndex, Feed: n.mesh.Listener(mesh.ProtoFeed),
 		DialFeed: n.dialFeed, Vet: access.Vet,
 		Members: n.aliveMembers, RoundTrip: n.mesh.Latency, Log: n.log})
 	if err != nil {
@@ -291,7 +292,7 @@ func (n *Node) openRaft(context.Context) error {
 	n.rebuild = rebuild.New(rebuild.Config{Dir: rebuild.Dir(n.cfg.Dir), Node: n.id.ID, Name: n.cfg.Name, Replica: n.fsm, Journal: n.journal, Peers: n.peers,
 		Members: n.knownMembers, Authority: n.upkeep.OwnCA, Restart: func() { n.restart() }, Emit: n.emit, Log: n.log})
 	n.leader = leader.New(leader.Config{Node: n.id.ID, Replica: n.fsm, Members: n.mesh, Parse: server.ParseModel, SealCA: n.upkeep.SealCA, ReplaceKeys: n.upkeep.ReplaceKeys, SealSecrets: n.vault.Seals, ReadIndex: n.fsm.HandleReadIndex, Emit: n.emit, Log: n.log,
-		Slack: n.fsm.Slack, Reach: n.peers.Reach, Uploading: func() map[string]bool { return n.api.Uploading() }})
+		Slack: n.fsm.Slack, Reach: n.reach, Uploading: func() map[string]bool { return n.api.Uploading() }})
 	n.builds = build.New(build.Config{Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.pins.Follow(n.fsm.State)
@@ -475,5 +476,18 @@ func (n *Node) record(e api.Event) {
 
 // sendObjects brings the objects of a component's state to another node.
 func (n *Node) sendObjects(ctx context.Context, node, component string, frames io.Reader) error {
-	return n.peers.Send(ctx, node, "/state?of="+url.QueryEscape(component), frames)
+	return rpc.PushState.WithQuery(url.Values{"of": {component}}).Send(ctx, n.peers, node, frames)
+}
+
+func (n *Node) forward(ctx context.Context, leader string, entry []byte) ([]byte, error) {
+	return rpc.Forward.Ask(ctx, n.peers, leader, entry)
+}
+
+func (n *Node) leaderIndex(ctx context.Context, leader string) (uint64, error) {
+	return rpc.ReadIndex.Ask(ctx, n.peers, leader, rpc.None{})
+}
+
+func (n *Node) reach(ctx context.Context, witness, node string) error {
+	_, err := rpc.Reach.Ask(ctx, n.peers, witness, rpc.Text(node))
+	return err
 }

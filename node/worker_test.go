@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 	"os"
 	"testing"
@@ -84,15 +85,14 @@ func TestWorkerDecidesNothing(t *testing.T) {
 		{"POST", "/v1/tokens", api.TokenRequest{}}, {"POST", "/v1/deploy", deploy}, {"POST", "/v1/compose", deploy},
 		{"POST", "/v1/compose", replacement{deploy, "nobody's"}}, {"POST", "/v1/exec", api.ExecRequest{Service: "echo", Command: []string{"id"}}},
 		{"POST", "/v1/snapshots", api.SnapshotRequest{Service: "echo"}}, {"GET", "/v1/logs?service=echo", nil}, {"GET", "/v1/snapshots/archive?service=echo", nil},
-		{"POST", "/v1/recover", api.RecoverRequest{}}, {"POST", "/hold", nil}, {"POST", "/handover", nil}, {"POST", "/shun", nil},
-		{"POST", "/access-log", struct{}{}}, {"GET", "/v1/ingress/log", nil},
-		{"POST", "/warm", [3]string{"default", "database", "process"}},
+		{"POST", "/v1/recover", api.RecoverRequest{}}, {"GET", "/v1/ingress/log", nil},
 	} {
 		body, _ := json.Marshal(ask.body)
 		if _, err := w.peers.Call(ctx, n1.id.ID, ask.method, ask.path, body); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s %s: %v", ask.method, ask.path, err)
 		}
 	}
+	tryCallsAsWorker(ctx, t, w, n1, io.Discard)
 	if _, err := w.Deploy(ctx, deploy); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("at its own console: %v", err)
 	}

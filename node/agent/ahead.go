@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state and the
@@ -78,7 +77,7 @@ func (a *Agent) fetchWanted(ctx context.Context, s *state.State, r state.Instanc
 // saveOneAhead saves the state of r, which is on the node at. own says that r is the instance being prepared. If that instance moves,
 // nothing is saved here, because the move takes a final snapshot.
 func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.InstanceSpec, own bool, at string, generation uint64) error {
-	of, prepared := ahead{r.System, r.Service, r.Container, generation}, ""
+	of, prepared := rpc.AheadRequest{System: r.System, Service: r.Service, Container: r.Container, Generation: generation}, ""
 	if own {
 		prepared = r.Key
 	}
@@ -90,10 +89,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 	case r.CopiesLive():
 		ctx, cancel := context.WithTimeout(ctx, warmPatience)
 		defer cancel()
-		body, err := json.Marshal(of)
-		if err == nil {
-			err = a.cfg.postPatiently(ctx, at, "/ahead", body)
-		}
+		_, err := rpc.Ahead.AskPatiently(ctx, a.cfg.Peers, at, of, restartPatience, a.cfg.isDown)
 		return err
 	case !own:
 		return nil // it cannot be copied while it runs, and is not stopped
@@ -111,33 +107,18 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 // it, the three attempts of a preparation would be over in three seconds, and the deployment would be rolled back.
 const restartPatience = 20 * time.Second
 
-// postPatiently sends an idempotent request to a node. It retries while the node neither answers nor is marked down.
-func (c Config) postPatiently(ctx context.Context, node, path string, body []byte) (err error) {
-	wait.Retry(ctx, restartPatience, 200*time.Millisecond, func() bool {
-		_, err = c.Peers.Call(ctx, node, http.MethodPost, path, body)
-		return !errors.As(err, new(*url.Error)) || c.Replica.State().Nodes.At(node).Down
-	})
-	return err
-}
-
-// ahead asks the custodian of a component for a snapshot ahead of a generation.
-type ahead struct {
-	System     string `json:"system"`
-	Service    string `json:"service"`
-	Container  string `json:"container"`
-	Generation uint64 `json:"generation"`
-}
+func (c Config) isDown(node string) bool { return c.Replica.State().Nodes.At(node).Down }
 
 // ServiceOf returns the system and the service of a request for HandleAhead or UpgradeLocks.Handle.
 func ServiceOf(body []byte) (system, service string, err error) {
-	var of ahead
+	var of rpc.AheadRequest
 	err = json.Unmarshal(body, &of)
 	return of.System, of.Service, err
 }
 
 // HandleAhead answers another node's request for a snapshot ahead of an upgrade.
 func (a *Agent) HandleAhead(ctx context.Context, body []byte) ([]byte, error) {
-	var of ahead
+	var of rpc.AheadRequest
 	if err := json.Unmarshal(body, &of); err != nil {
 		return nil, fmt.Errorf("decode the request: %w", err)
 	}
@@ -145,7 +126,7 @@ func (a *Agent) HandleAhead(ctx context.Context, body []byte) ([]byte, error) {
 }
 
 // takeAhead takes the snapshot, unless another instance has asked for it already. prepared is as for reconcile.Unsaved.
-func (a *Agent) takeAhead(ctx context.Context, of ahead, prepared string) error {
+func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared string) error {
 	key := state.CustodyKey(of.System, of.Service, of.Container)
 	defer a.ahead.Lock(key)()
 	s, err := a.cfg.Replica.Read(ctx)
@@ -191,7 +172,7 @@ func (i *instances) dumpActive(ctx context.Context, s *state.State, r state.Inst
 }
 
 // dumpUnsaved puts the state of a stopped or failed service into the store, if reconcile.Unsaved says so. It first waits for a stop to end.
-func (i *instances) dumpUnsaved(ctx context.Context, s *state.State, of ahead, prepared string) (d data.Dumped, err error) {
+func (i *instances) dumpUnsaved(ctx context.Context, s *state.State, of rpc.AheadRequest, prepared string) (d data.Dumped, err error) {
 	for ; err == nil; s, err = i.cfg.Replica.Wait(ctx, s.Index+1) {
 		switch r, ok := reconcile.Unsaved(s, i.cfg.Node, of.System, of.Service, of.Container, prepared); {
 		case !ok:

@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // A service can veto its replacement. Before anything stops, the old instance is locked: its lock command may take time, or refuse, which
@@ -83,26 +84,17 @@ func isLocker(r, old state.Instance, all []state.Instance) bool {
 	return r.Index == old.Index || r.Index == 0 && !slices.ContainsFunc(all, follows)
 }
 
-// lockRequest asks a node to lock one of its instances.
-type lockRequest struct {
-	System   string `json:"system"`
-	Service  string `json:"service"`
-	Instance string `json:"instance"`
-}
-
 // lockThere locks an instance on another node. It needs no timeout: that node applies the lock's timeout, and a dead connection ends by
 // itself.
 func (l *UpgradeLocks) lockThere(ctx context.Context, old state.Instance) error {
-	body, err := json.Marshal(lockRequest{old.System, old.Service, old.Key})
-	if err == nil {
-		err = l.instances.cfg.postPatiently(ctx, old.Node, "/lock", body)
-	}
+	cfg, req := l.instances.cfg, rpc.LockRequest{System: old.System, Service: old.Service, Instance: old.Key}
+	_, err := rpc.Lock.AskPatiently(ctx, cfg.Peers, old.Node, req, restartPatience, cfg.isDown)
 	return err
 }
 
-// Handle answers the lockRequest of a node to which a service moves.
+// Handle answers the rpc.LockRequest of a node to which a service moves.
 func (l *UpgradeLocks) Handle(ctx context.Context, body []byte) ([]byte, error) {
-	var req lockRequest
+	var req rpc.LockRequest
 	if err := json.Unmarshal(body, &req); err != nil {
 		return nil, fmt.Errorf("decode the request: %w", err)
 	}

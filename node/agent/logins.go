@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"sync"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // Each service that uses a database by its URL has its own login there. State lists these services: they are the ones that get the
@@ -129,38 +129,33 @@ func (l *Logins) await(ctx context.Context, s *state.State, r state.Instance) er
 	return nil
 }
 
-// loginsOf asks the node of a database for its logins.
-type loginsOf struct {
-	Instance string `json:"instance"`
-}
-
 func (l *Logins) ask(ctx context.Context, d state.Instance) error {
-	body, err := json.Marshal(loginsOf{d.Key})
-	if err != nil {
-		return err
-	}
 	if d.Node == l.cfg.Node {
-		_, err = l.Handle(ctx, body)
-	} else {
-		_, err = l.cfg.Peers.Call(ctx, d.Node, http.MethodPost, "/logins", body)
+		return l.refresh(ctx, d.Key)
 	}
+	_, err := rpc.Logins.Ask(ctx, l.cfg.Peers, d.Node, rpc.LoginsRequest{Instance: d.Key})
 	return err
 }
 
 // Handle answers another node that is about to start a user of a database here. It makes only what State asks for, so every member may ask.
 func (l *Logins) Handle(ctx context.Context, body []byte) ([]byte, error) {
-	var of loginsOf
+	var of rpc.LoginsRequest
 	if err := json.Unmarshal(body, &of); err != nil {
 		return nil, fmt.Errorf("decode the request: %w", err)
 	}
+	return nil, l.refresh(ctx, of.Instance)
+}
+
+// refresh updates the logins of a database by the newest State.
+func (l *Logins) refresh(ctx context.Context, instance string) error {
 	reading, cancel := context.WithTimeout(ctx, readPatience)
 	defer cancel()
 	s, err := l.cfg.Replica.Read(reading)
 	if err != nil { // without a quorum services start, too
 		s = l.cfg.Replica.State()
 	}
-	if err := l.set(ctx, s, s.Instances.At(of.Instance)); err != nil {
-		return nil, &api.Error{Code: api.CodeFailed, Message: err.Error()}
+	if err := l.set(ctx, s, s.Instances.At(instance)); err != nil {
+		return &api.Error{Code: api.CodeFailed, Message: err.Error()}
 	}
-	return nil, nil
+	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/disk"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 const (
@@ -69,7 +68,7 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSpec, from string) (fresh uint64, err error) {
 	taking, cancel := context.WithTimeout(ctx, warmPatience)
 	defer cancel()
-	c, err := peer.Ask[warmCopy](taking, a.cfg.Peers, from, http.MethodPost, "/warm", [3]string{r.System, r.Service, r.Container})
+	c, err := rpc.Warm.Ask(taking, a.cfg.Peers, from, rpc.WarmRequest{r.System, r.Service, r.Container})
 	if err != nil {
 		return 0, err
 	}
@@ -80,25 +79,16 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 	return c.Fresh, a.cfg.States.Warm(ctx, s, snap, a.instances.stage(r))
 }
 
-// warmCopy is a snapshot of a state that may be changing.
-type warmCopy struct {
-	ID    string `json:"id"`
-	Fresh uint64 `json:"fresh"` // bytes that the store of its node did not have
-	Size  int64  `json:"size"`  // bytes that it takes on a disk
-
-	Encrypted bool `json:"encrypted,omitempty"`
-}
-
 // WarmOf returns the system and the service of a request for HandleWarm.
 func WarmOf(body []byte) (system, service string, err error) {
-	var of [3]string // system, service, container
+	var of rpc.WarmRequest
 	err = json.Unmarshal(body, &of)
 	return of[0], of[1], err
 }
 
 // HandleWarm answers another node's request for a warm copy of a state that is here.
 func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
-	var of [3]string // as in WarmOf
+	var of rpc.WarmRequest
 	if err := json.Unmarshal(body, &of); err != nil {
 		return nil, err
 	}
@@ -111,7 +101,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(warmCopy{d.Snapshot.ID, d.Fresh, a.cfg.States.Room(ctx, d.Snapshot), d.Snapshot.Encrypted})
+	return json.Marshal(rpc.WarmCopy{ID: d.Snapshot.ID, Fresh: d.Fresh, Size: a.cfg.States.Room(ctx, d.Snapshot), Encrypted: d.Snapshot.Encrypted})
 }
 
 // save stops an instance whose state moves and saves it.

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"net/http"
 	"sync"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // promiseEvery is how often a primary asks its replicas while the renewal of its lease is overdue.
@@ -62,7 +62,7 @@ func (a *Agent) askPromise(ctx context.Context, of promise) {
 	ctx, cancel := context.WithTimeout(ctx, leaseTry)
 	defer cancel()
 	until := keeper.Boottime() + reconcile.LeaseTTL
-	if _, err := a.cfg.Peers.Call(ctx, of.node, http.MethodPost, "/promise", []byte(of.component)); err != nil {
+	if _, err := rpc.Promise.Ask(ctx, a.cfg.Peers, of.node, rpc.Text(of.component)); err != nil {
 		a.cfg.Log.Debug("asking a replica for its promise", "component", of.component, "err", err)
 		return
 	}

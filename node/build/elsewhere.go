@@ -8,13 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // systemOf returns the kind of machine that a node is, as in "linux/arm64"; "" if it does not say.
@@ -73,7 +73,7 @@ func (b *Builder) at(ctx context.Context, node string, req api.BuildRequest, log
 	if err := b.cfg.Hold(ctx, node, trees); err != nil { // a worker gets nothing unasked
 		return api.BuildEvent{}, err
 	}
-	answer, err := b.cfg.Peers.Stream(ctx, node, http.MethodPost, "/v1/builds", encode(req))
+	answer, err := rpc.Build.Open(ctx, b.cfg.Peers, node, req)
 	if err != nil {
 		return api.BuildEvent{}, err
 	}

@@ -5,14 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -58,7 +57,7 @@ func (c *Store) TransfersTo(ctx context.Context, node string) ([]api.Transfer, e
 	if node != c.cfg.Node {
 		ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 		defer cancel()
-		return peer.Ask[[]api.Transfer](ctx, c.cfg.Peers, node, http.MethodGet, "/transfers", nil)
+		return rpc.Transfers.Ask(ctx, c.cfg.Peers, node, rpc.None{})
 	}
 	var all []api.Transfer
 	for _, t := range c.fetching.Range {

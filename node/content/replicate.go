@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -72,7 +72,7 @@ func (c *Store) AskToHold(ctx context.Context, node string, trees []string) erro
 	defer cancel(nil)
 	attending.Go(func() { cancel(c.attend(ctx, node, trees)) })
 	c.permits.ask(node, trees)
-	_, err := c.cfg.Peers.Call(ctx, node, http.MethodPost, "/hold", []byte(strings.Join(trees, "\n")))
+	_, err := rpc.Hold.Ask(ctx, c.cfg.Peers, node, rpc.Text(strings.Join(trees, "\n")))
 	return err
 }
 

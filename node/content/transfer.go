@@ -11,16 +11,10 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
-
-// Requests between Stores:
-//
-//	POST /hold      trees, one id per line: fetch these and keep them
-//	GET  /transfers -> what the node is fetching, as JSON
-//	POST /objects   objects, one id per line -> frames of those that the node has           (blob stream)
-//	POST /deltas    objects, and what resembles them at the asking node -> frames of differences  (blob stream)
 
 // source is another node as a source of objects.
 type source struct {
@@ -37,7 +31,7 @@ func (s source) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadClo
 	for _, id := range ids {
 		fmt.Fprintln(&b, id)
 	}
-	resp, err := s.peers.Blob(ctx, s.id, http.MethodPost, "/objects", []byte(b.String()))
+	resp, err := rpc.Objects.Open(ctx, s.peers, s.id, rpc.Text(b.String()))
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +40,7 @@ func (s source) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadClo
 
 // Deltas returns objects as differences from those that are here. A node of an older version has no such route.
 func (s source) Deltas(ctx context.Context, wants []snapshotstore.Want) (io.ReadCloser, error) {
-	resp, err := s.peers.Blob(ctx, s.id, http.MethodPost, "/deltas", snapshotstore.AppendWants(nil, wants))
+	resp, err := rpc.Deltas.Open(ctx, s.peers, s.id, snapshotstore.AppendWants(nil, wants))
 	if errors.Is(err, peer.ErrNoRoute) {
 		return nil, snapshotstore.ErrNoDeltas
 	}
@@ -92,7 +86,7 @@ func (c *Store) holdOne(ctx context.Context, tree, asker string) error {
 
 // HandleBlobs adds the routes on which other nodes fetch objects from this one.
 func (c *Store) HandleBlobs(mux *http.ServeMux) {
-	mux.HandleFunc("POST /objects", c.answer(func(w http.ResponseWriter, r *http.Request, body []byte) error {
+	mux.HandleFunc(rpc.Objects.Pattern, c.answer(func(w http.ResponseWriter, r *http.Request, body []byte) error {
 		var ids []snapshotstore.ID
 		for _, line := range strings.Fields(string(body)) {
 			id, err := snapshotstore.ParseID(line)
@@ -106,7 +100,7 @@ func (c *Store) HandleBlobs(mux *http.ServeMux) {
 		}
 		return c.cfg.Objects.SendObjects(r.Context(), w, ids)
 	}))
-	mux.HandleFunc("POST /deltas", c.answer(func(w http.ResponseWriter, r *http.Request, body []byte) error {
+	mux.HandleFunc(rpc.Deltas.Pattern, c.answer(func(w http.ResponseWriter, r *http.Request, body []byte) error {
 		wants, err := snapshotstore.ParseWants(body)
 		if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
@@ -82,15 +83,15 @@ func (r *Rebuilder) knownBy(ctx context.Context, node string) (*state.State, err
 	if node == r.cfg.Node {
 		return r.Known()
 	}
-	s, _, err := r.fetchState(ctx, node, "/journal")
+	s, _, err := r.fetchState(ctx, node, rpc.Journal)
 	return s, err
 }
 
 // fetchState fetches a State from a node, with the header of the answer.
-func (r *Rebuilder) fetchState(ctx context.Context, node, path string) (*state.State, http.Header, error) {
+func (r *Rebuilder) fetchState(ctx context.Context, node string, call rpc.Call[rpc.None, rpc.Stream]) (*state.State, http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	resp, err := r.cfg.Peers.Blob(ctx, node, http.MethodGet, path, nil)
+	resp, err := call.Open(ctx, r.cfg.Peers, node, rpc.None{})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // A cluster is recovered from the log that reaches furthest, with all its entries. An entry that only a minority has
@@ -133,7 +134,7 @@ func (r *Rebuilder) tailOf(ctx context.Context, node string, at uint64, sum stri
 	if node == r.cfg.Node {
 		return r.tail(at, sum)
 	}
-	s, h, err := r.fetchState(ctx, node, "/tail?"+url.Values{"at": {strconv.FormatUint(at, 10)}, "digest": {sum}}.Encode())
+	s, h, err := r.fetchState(ctx, node, rpc.Tail.WithQuery(url.Values{"at": {strconv.FormatUint(at, 10)}, "digest": {sum}}))
 	return s, h.Get(throughHeader) == "true", err
 }
 

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
@@ -146,10 +146,13 @@ func (r *Rebuilder) surveyThese(ctx context.Context, nodes []string) surveys {
 	return found
 }
 
+// CallSurvey asks what a node has to rebuild the cluster from.
+var CallSurvey = rpc.Call[rpc.None, Survey]{Pattern: "GET /survey", From: rpc.Members, Idempotent: true}
+
 // surveyOf asks a node until it answers, ctx ends, or it says that this node is no member.
 func (r *Rebuilder) surveyOf(ctx context.Context, node string) (v Survey, err error) {
 	for {
-		v, failed := peer.Ask[Survey](ctx, r.cfg.Peers, node, http.MethodGet, "/survey", nil)
+		v, failed := CallSurvey.Ask(ctx, r.cfg.Peers, node, rpc.None{})
 		switch {
 		case failed == nil, errors.Is(failed, mesh.ErrUnauthorized):
 			return v, failed

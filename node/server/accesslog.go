@@ -78,7 +78,7 @@ func (n *Server) getAccessLog(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	pages, missing := gatherWithin(r.Context(), n, accessLogPatience, nodes, "/access-log", q, n.ownAccessLog)
+	pages, missing := callAccessLog.OnEach(r.Context(), n.present, nodes, q, n.ownAccessLog).Split()
 	if !q.Cursors.Has(cursorBegan) {
 		q.Cursors.Set(cursorBegan, strconv.FormatInt(began.UnixMilli(), 10))
 	}
@@ -113,13 +113,6 @@ func accessEntry(s *state.State, node string, e accesslog.Entry) api.AccessEntry
 		Protocol: e.Protocol, TLS: e.TLS, Method: e.Method, Host: e.Host, Path: e.Path, Status: e.Status, RequestBytes: e.RequestBytes,
 		ResponseBytes: e.ResponseBytes, UserAgent: e.UserAgent, System: e.System, Site: e.Site, Service: e.Service, Upstream: s.NodeName(e.Upstream),
 		Retries: e.Retries, Failure: string(e.Failure)}
-}
-
-func (n *Server) handleAccessLog(ctx context.Context, q accessQuery) (accessPage, error) {
-	if err := access.OfManager(ctx, n.known.State()); err != nil {
-		return accessPage{}, err
-	}
-	return n.ownAccessLog(ctx, q)
 }
 
 func (n *Server) ownAccessLog(_ context.Context, q accessQuery) (accessPage, error) {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"path/filepath"
 	"time"
@@ -11,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/alerts"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 func (n *Server) newAlerter() *alerts.Alerter {
@@ -27,12 +26,8 @@ func (n *Server) newAlerter() *alerts.Alerter {
 			return seen
 		},
 		AskOutage: func(ctx context.Context, node string) (alerts.Outage, error) {
-			return peer.Ask[alerts.Outage](ctx, n.cfg.Peers, node, http.MethodGet, "/outage", nil)
+			return callOutage.Ask(ctx, n.cfg.Peers, node, rpc.None{})
 		}})
-}
-
-func (n *Server) handleOutage(context.Context, []byte) ([]byte, error) {
-	return json.Marshal(n.alerts.Outage())
 }
 
 func (n *Server) getAlerts(r *http.Request) (any, error) {
@@ -41,7 +36,7 @@ func (n *Server) getAlerts(r *http.Request) (any, error) {
 
 func (n *Server) addReceiver(ctx context.Context, req api.ReceiverRequest) (api.ReceiverAdded, error) {
 	req.By = access.Asker(ctx, req.By)
-	added, err := fromLeader(ctx, n.door, "/v1/alerts/receivers", req, n.alerts.AddReceiver)
+	added, err := callAddReceiver.OnLeader(ctx, n.nodes, req, n.alerts.AddReceiver)
 	if err == nil {
 		awaitIndex(ctx, n.fsm, added.Index)
 	}
@@ -62,10 +57,13 @@ func (n *Server) unmuteReceiver(r *http.Request) (any, error) {
 
 // testAlerts sends from this node if it can, because every raft server may have to.
 func (n *Server) testAlerts(ctx context.Context, req api.AlertTestRequest) ([]api.AlertTest, error) {
-	if n.alerts.HasKeys(n.known.State()) || n.fsm.IsLeader() {
+	send := func(ctx context.Context, req api.AlertTestRequest) ([]api.AlertTest, error) {
 		return n.alerts.Test(ctx, req.Name)
 	}
-	return peer.Ask[[]api.AlertTest](ctx, n.cfg.Peers, n.fsm.Leader(), http.MethodPost, "/v1/alerts/test", req)
+	if n.alerts.HasKeys(n.known.State()) {
+		return send(ctx, req)
+	}
+	return callTestAlerts.OnLeader(ctx, n.nodes, req, send)
 }
 
 func (n *Server) addSilence(ctx context.Context, req api.SilenceRequest) (api.Silence, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -55,8 +56,8 @@ func (n *Server) notSharing(ctx context.Context, remote string) (names []string)
 			managers = append(managers, id)
 		}
 	}
-	for _, a := range peer.Each(managers, func(id string) ([]byte, error) {
-		return n.cfg.Peers.Call(ctx, id, http.MethodPost, "/shares-remote", []byte(remote))
+	for _, a := range peer.Each(managers, func(id string) (rpc.None, error) {
+		return callSharesRemote.Ask(ctx, n.cfg.Peers, id, rpc.Text(remote))
 	}) {
 		if a.Err != nil {
 			names = append(names, s.NodeName(a.Node))
@@ -66,30 +67,12 @@ func (n *Server) notSharing(ctx context.Context, remote string) (names []string)
 	return names
 }
 
-func (n *Server) handleSharesRemote(ctx context.Context, name []byte) ([]byte, error) {
+func (n *Server) handleSharesRemote(ctx context.Context, name rpc.Text) (rpc.None, error) {
 	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
-		return nil, err
+		return rpc.None{}, err
 	}
-	return nil, backup.SharesDirectory(ctx, s, string(name))
-}
-
-// leaderAnswers has the leader answer a request, once and for as long as it takes: a remote may be slow.
-func leaderAnswers[A any](n *Server, r *http.Request, body any, here func() (A, error)) (answer A, err error) {
-	if _, err := n.cfg.Replica.Read(r.Context()); err != nil { // waits for an election
-		return answer, err
-	}
-	if n.fsm.IsLeader() {
-		return here()
-	}
-	if access.Node(r.Context()) != "" {
-		return answer, peer.ErrNoLeader
-	}
-	err = n.fsm.WithLeader(r.Context(), func(ctx context.Context, leader string) (err error) {
-		answer, err = peer.Ask[A](ctx, n.cfg.Peers, leader, r.Method, r.URL.RequestURI(), body)
-		return err
-	})
-	return answer, err
+	return rpc.None{}, backup.SharesDirectory(ctx, s, string(name))
 }
 
 func (n *Server) getRemotes(*http.Request) (any, error) {
@@ -100,18 +83,14 @@ func (n *Server) getRemotes(*http.Request) (any, error) {
 	return out, nil
 }
 
-func (n *Server) changeRemote(change func(*backup.Manager, context.Context, api.RemoteRequest) (api.RemoteChanged, error)) http.HandlerFunc {
-	return handle(func(r *http.Request) (any, error) {
-		req, err := decode[api.RemoteRequest](r)
-		if err != nil {
-			return nil, err
-		}
-		out, err := leaderAnswers(n, r, req, func() (api.RemoteChanged, error) { return change(n.backups, r.Context(), req) })
+func (n *Server) changeRemote(call rpc.Call[api.RemoteRequest, api.RemoteChanged], change rpc.Func[api.RemoteRequest, api.RemoteChanged]) http.HandlerFunc {
+	return handle(asked(func(ctx context.Context, req api.RemoteRequest) (api.RemoteChanged, error) {
+		out, err := call.OnLeader(ctx, n.nodes, req, change)
 		if err == nil {
-			awaitIndex(r.Context(), n.fsm, out.Index)
+			awaitIndex(ctx, n.fsm, out.Index)
 		}
 		return out, err
-	})
+	}))
 }
 
 func (n *Server) deleteRemote(r *http.Request) (any, error) {
@@ -131,7 +110,10 @@ func (n *Server) deleteRemote(r *http.Request) (any, error) {
 }
 
 func (n *Server) getBackups(r *http.Request) (any, error) {
-	all, err := leaderAnswers(n, r, nil, func() ([]api.Backup, error) { return n.backups.List(r.Context(), r.URL.Query().Get("remote")) })
+	query := r.URL.Query()
+	all, err := callBackups.WithQuery(query).OnLeader(r.Context(), n.nodes, rpc.None{}, func(ctx context.Context, _ rpc.None) ([]api.Backup, error) {
+		return n.backups.List(ctx, query.Get("remote"))
+	})
 	s := n.fsm.State()
 	for i, b := range all {
 		all[i].Snapshots = slices.DeleteFunc(b.Snapshots, func(snap api.BackupSnapshot) bool { return !access.MaySee(r.Context(), s, snap.System) })
@@ -140,7 +122,7 @@ func (n *Server) getBackups(r *http.Request) (any, error) {
 }
 
 func (n *Server) getBackupProgress(r *http.Request) (any, error) {
-	return leaderAnswers(n, r, nil, func() ([]api.BackupProgress, error) { return n.backups.Progress(), nil })
+	return callBackupProgress.OnLeader(r.Context(), n.nodes, rpc.None{}, tell(n.backups.Progress))
 }
 
 func (n *Server) getBackupStatus(r *http.Request) (any, error) {

@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 func (n *Server) newCertificates() *certificates.Manager {
@@ -27,18 +26,15 @@ func (n *Server) newCertificates() *certificates.Manager {
 		},
 		Listens: func(ctx context.Context) bool { return n.cfg.Network != nil && n.cfg.Network.Status(ctx).HTTP != 0 },
 		AskInstall: func(ctx context.Context, node string, index uint64) error {
-			_, err := peer.Ask[struct{}](ctx, n.cfg.Peers, node, http.MethodPost, "/challenges", index)
+			_, err := callChallenges.Ask(ctx, n.cfg.Peers, node, index)
 			return err
 		},
 		AskKeys: func(ctx context.Context, node string, hosts []string) (map[string]routing.Certificate, error) {
-			return peer.Ask[map[string]routing.Certificate](ctx, n.cfg.Peers, node, http.MethodPost, "/certificate-keys", hosts)
+			return callCertificateKeys.Ask(ctx, n.cfg.Peers, node, hosts)
 		}})
 }
 
 func (n *Server) installChallenges(ctx context.Context, index uint64) (struct{}, error) {
-	if err := access.OfManager(ctx, n.known.State()); err != nil {
-		return struct{}{}, err
-	}
 	return struct{}{}, n.certificates.Install(ctx, index)
 }
 
@@ -62,7 +58,7 @@ func (n *Server) renewCertificate(ctx context.Context, req api.RenewRequest) (ap
 }
 
 func (n *Server) setCertificateSettings(ctx context.Context, req api.CertificateSettingsRequest) (api.CertificateSettings, error) {
-	out, err := fromLeader(ctx, n.door, "/v1/certificates/settings", req, n.certificates.Configure)
+	out, err := callCertificateSettings.OnLeader(ctx, n.nodes, req, n.certificates.Configure)
 	if err == nil {
 		_, _ = n.cfg.Replica.Read(ctx) // so that the next plan on this node knows them
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -46,11 +47,11 @@ func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, e
 }
 
 // handleReach probes a node on behalf of the leader, which does not hear it.
-func (n *Server) handleReach(ctx context.Context, id []byte) ([]byte, error) {
+func (n *Server) handleReach(ctx context.Context, id rpc.Text) (rpc.None, error) {
 	const longest = 15 * time.Second // the leader hangs up sooner
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
-	return nil, n.cfg.Mesh.Probe(ctx, string(id))
+	return rpc.None{}, n.cfg.Mesh.Probe(ctx, string(id))
 }
 
 // maxQuerySlack keeps a query of several rounds within the 15 s for which a client waits.

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
-	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -22,7 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/content"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
@@ -234,7 +233,7 @@ type deploys struct {
 	id      *mesh.Identity
 	fsm     *raftfsm.Node
 	mesh    *mesh.Mesh
-	peers   *peer.Client
+	nodes   rpc.Cluster
 	content *content.Store
 	emit    func(api.Event)
 }
@@ -397,50 +396,27 @@ func (n *deploys) change(s *state.State, o origin) (change, error) {
 	return planChange(s, o.PlanRequest, o.Schemas)
 }
 
-// askLeader sends the request to the leader, and again if leadership moves. The proposal's id makes that safe.
+// askLeader has the leader compose and store a generation.
 func (n *deploys) askLeader(ctx context.Context, req origin) (api.DeployReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, n.fsm.CommitTimeout(20*time.Second+timeToCompose(req)))
-	defer cancel()
-	var last error = peer.ErrNoLeader
-	for patience := n.fsm.CommitTimeout(5*time.Second + timeToCompose(req)); ctx.Err() == nil; {
-		rep, err := n.askLeaderOnce(ctx, req, patience)
-		if errors.Is(err, context.DeadlineExceeded) {
-			patience *= 3 // a busy leader would begin anew, and be too late again
+	call := callCompose
+	call.Timeout += timeToCompose(req)
+	call.FirstTry += timeToCompose(req)
+	return call.OnLeader(ctx, n.nodes, req, func(ctx context.Context, req origin) (api.DeployReply, error) {
+		rep, err := n.composeHere(ctx, req)
+		if errors.As(err, new(*state.ResultError)) { // State changed meanwhile: the next try succeeds, or says what came between
+			rep, err = n.composeHere(ctx, req)
 		}
-		if e := (*api.Error)(nil); err == nil || errors.As(err, &e) && e.Code != api.CodeNoQuorum {
-			return rep, err
+		if err != nil {
+			return rep, asError(err)
 		}
-		last = err
-		wait.For(ctx, 50*time.Millisecond)
-	}
-	return api.DeployReply{}, last
+		return rep, nil
+	})
 }
 
 // timeToCompose returns how much longer a leader may take because the model is large.
 func timeToCompose(req origin) time.Duration {
 	const perByte, most = 20 * time.Microsecond, 35 * time.Second // a client waits for a minute
 	return min(time.Duration(modelSize(req.Files))*perByte, most)
-}
-
-func (n *deploys) askLeaderOnce(ctx context.Context, req origin, patience time.Duration) (api.DeployReply, error) {
-	if n.fsm.IsLeader() {
-		return n.composeHere(ctx, req)
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	var b []byte
-	err := n.fsm.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		b, err = n.peers.Call(ctx, leader, http.MethodPost, "/v1/compose", mustJSON(req))
-		return err
-	})
-	var rep api.DeployReply
-	if err != nil {
-		return rep, err
-	}
-	if err := json.Unmarshal(b, &rep); err != nil {
-		return rep, fmt.Errorf("decode the leader's answer: %w", err)
-	}
-	return rep, nil
 }
 
 func (n *deploys) postCompose(r *http.Request) (any, error) {

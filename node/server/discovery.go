@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/metrics"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
@@ -50,10 +51,8 @@ func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, insta
 	case err != nil:
 	case !access.MaySee(ctx, n.known.State(), system):
 		err = noTarget(instance)
-	case id == n.id.ID:
-		text, err = n.ownServiceMetrics(ctx, []byte(instance))
 	default:
-		text, err = n.callPresent(ctx, id, "/service-metrics", []byte(instance))
+		text, err = callServiceMetrics.On(ctx, n.present, id, rpc.Text(instance), n.ownServiceMetrics)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -64,7 +63,7 @@ func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, insta
 	_, _ = w.Write(text) // Prometheus notices a broken answer
 }
 
-func (n *Server) ownServiceMetrics(ctx context.Context, instance []byte) ([]byte, error) {
+func (n *Server) ownServiceMetrics(ctx context.Context, instance rpc.Text) ([]byte, error) {
 	s, name := n.known.State(), string(instance)
 	system, _, _ := strings.Cut(name, "/")
 	for _, t := range metrics.Targets(s, system, n.endpoints.of(s, system)) {

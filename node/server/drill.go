@@ -1,9 +1,7 @@
 package server
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 
@@ -37,9 +35,9 @@ func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 	case leader == "" || access.Node(r.Context()) != "":
 		writeError(w, peer.ErrNoLeader)
 	default:
-		body, _ := json.Marshal(req) // it has only strings and a flag
-		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-		n.passTo(leader, w, r)
+		if err := callDrill.Proxy(w, r, n.nodes, leader, req, nil); err != nil {
+			writeError(w, err)
+		}
 	}
 }
 
@@ -58,35 +56,23 @@ func (n *Server) postAcceptShrink(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fromLeader(r.Context(), n.door, "/v1/drills/accept", req, n.drills.Accept)
+	return callAcceptShrink.OnLeader(r.Context(), n.nodes, req, n.drills.Accept)
 }
 
 // obeyDrill runs the leader's order, for as long as the leader listens.
-func (n *Server) obeyDrill(w http.ResponseWriter, r *http.Request) {
-	var order drill.Order
-	err := access.OfManager(r.Context(), n.fsm.State())
-	if err == nil {
-		order, err = decode[drill.Order](r)
-	}
-	if err != nil {
-		writeError(w, err)
-		return
-	}
+func (n *Server) obeyDrill(ctx context.Context, w http.ResponseWriter, order drill.Order) error {
 	out := newLines(w)
-	report := n.drills.Obey(r.Context(), access.Node(r.Context()), order, func(m drill.Message) { _ = out.send(m) })
+	report := n.drills.Obey(ctx, access.Node(ctx), order, func(m drill.Message) { _ = out.send(m) })
 	_ = out.send(drill.Message{Report: &report})
+	return nil
 }
 
-func (n *Server) lendObjects(w http.ResponseWriter, r *http.Request) {
-	var frames io.ReadCloser
-	req, err := decode[drill.ObjectsRequest](r)
-	if err == nil {
-		frames, err = n.drills.Lend(r.Context(), access.Node(r.Context()), req)
-	}
+func (n *Server) lendObjects(ctx context.Context, w http.ResponseWriter, req drill.ObjectsRequest) error {
+	frames, err := n.drills.Lend(ctx, access.Node(ctx), req)
 	if err != nil {
-		writeError(w, err)
-		return
+		return err
 	}
 	defer frames.Close()
 	_, _ = io.Copy(w, frames) // a stream that broke off lacks its end frame
+	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/events"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -39,11 +40,11 @@ type streams struct {
 
 // merge returns a handler that sends the events of all live nodes, oldest first, and keeps streaming with follow=1.
 // Requests from other nodes get only this node's events.
-func (n *streams) merge(path string, log *events.Log) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { n.getEvents(w, r, path, log) }
+func (n *streams) merge(call linesCall, log *events.Log) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { n.getEvents(w, r, call, log) }
 }
 
-func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, path string, log *events.Log) {
+func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, call linesCall, log *events.Log) {
 	tail, err := intParam(r, "tail", 100)
 	if err != nil {
 		writeError(w, err)
@@ -53,7 +54,7 @@ func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, path string,
 	q := api.EventQuery{Tail: tail, Follow: v.Get("follow") != "", System: v.Get("system"), Service: v.Get("service")}
 	own, newest := log.Tail(allLines)
 	if access.Node(r.Context()) == "" {
-		n.mergeEvents(w, r, path, log, own, newest, q)
+		n.mergeEvents(w, r, call, log, own, newest, q)
 		return
 	}
 	out := newLines(w)
@@ -68,12 +69,12 @@ func sendEvents(out *lines, events []api.Event, tail int) {
 	_ = sendAll(out, slices.Values(events[max(0, len(events)-tail):])) // the client has gone
 }
 
-func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path string, log *events.Log, all []api.Event, newest time.Time, q api.EventQuery) {
+func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call linesCall, log *events.Log, all []api.Event, newest time.Time, q api.EventQuery) {
 	ask := url.Values{"tail": {strconv.Itoa(q.Tail)}, "system": {q.System}, "service": {q.Service}}
 	if q.System+q.Service != "" && n.known.State().Version < searchVersion {
 		ask.Set("tail", strconv.Itoa(allLines))
 	}
-	for node, events := range n.gather(w, r, path+"?"+ask.Encode()) {
+	for node, events := range n.peerEvents(w, r, call.WithQuery(ask)) {
 		for _, line := range events {
 			var e api.Event
 			if json.Unmarshal([]byte(line), &e) == nil {
@@ -91,7 +92,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, path strin
 		return
 	}
 	merged := make(chan api.Event, 64)
-	go n.followPeers(r.Context(), path+"?tail=0&follow=1", func(node string, line []byte) {
+	go n.followPeers(r.Context(), call.WithQuery(url.Values{"tail": {"0"}, "follow": {"1"}}), func(node string, line []byte) {
 		var e api.Event
 		if json.Unmarshal(line, &e) == nil {
 			e.Node = node
@@ -134,10 +135,10 @@ func (n *streams) patience(node string) time.Duration {
 // maxGathered bounds what one node adds to the lines of several, in bytes.
 const maxGathered = 64 << 20
 
-// gather asks every other live node for lines, for at most two seconds. A
+// peerEvents asks every other live node for lines, for at most two seconds. A
 // header of the answer names the nodes that did not respond. The result is keyed by node name, because the name within
 // a line could be forged.
-func (n *streams) gather(w http.ResponseWriter, r *http.Request, path string) map[string][]string {
+func (n *streams) peerEvents(w http.ResponseWriter, r *http.Request, call linesCall) map[string][]string {
 	s, slack := n.known.State(), queryTimeout(n.known.fsm, 0)
 	out := map[string][]string{}
 	var silent []string
@@ -147,14 +148,14 @@ func (n *streams) gather(w http.ResponseWriter, r *http.Request, path string) ma
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), n.patience(id)+slack)
 		defer cancel()
-		resp, err := n.peers.Stream(ctx, id, http.MethodGet, path, nil) //nolint:bodyclose // peer.Read closes it
+		resp, err := call.Open(ctx, n.peers, id, rpc.None{}) //nolint:bodyclose // peer.Read closes it
 		if err != nil {
 			return nil, err
 		}
 		return peer.Read(resp, id, maxGathered)
 	}) {
 		if a.Err != nil {
-			n.log.Debug("gathering", "path", path, "node", s.NodeName(a.Node), "err", a.Err)
+			n.log.Debug("gathering", "call", call.Pattern, "node", s.NodeName(a.Node), "err", a.Err)
 			silent = append(silent, s.NodeName(a.Node))
 			continue
 		}
@@ -177,7 +178,7 @@ func (n *streams) others(s *state.State, only string) (ids []string) {
 }
 
 // followPeers passes on the lines of every other node until ctx ends. It asks again after a broken connection.
-func (n *streams) followPeers(ctx context.Context, path string, line func(node string, text []byte)) {
+func (n *streams) followPeers(ctx context.Context, call linesCall, line func(node string, text []byte)) {
 	var wg sync.WaitGroup
 	for id := range n.known.State().Nodes.All() {
 		if id == n.id.ID {
@@ -185,7 +186,7 @@ func (n *streams) followPeers(ctx context.Context, path string, line func(node s
 		}
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				n.followPeer(ctx, id, path, line)
+				n.followPeer(ctx, id, call, line)
 				wait.For(ctx, 2*time.Second)
 			}
 		})
@@ -193,8 +194,8 @@ func (n *streams) followPeers(ctx context.Context, path string, line func(node s
 	wg.Wait()
 }
 
-func (n *streams) followPeer(ctx context.Context, id, path string, line func(node string, text []byte)) {
-	resp, err := n.peers.Stream(ctx, id, http.MethodGet, path, nil)
+func (n *streams) followPeer(ctx context.Context, id string, call linesCall, line func(node string, text []byte)) {
+	resp, err := call.Open(ctx, n.peers, id, rpc.None{})
 	if err != nil {
 		return
 	}

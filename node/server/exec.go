@@ -1,13 +1,11 @@
 package server
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httputil"
 	"path/filepath"
 	"slices"
 	"time"
@@ -44,8 +42,10 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if inst.Node != n.id.ID && access.Node(r.Context()) == "" {
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		n.passTo(inst.Node, w, r)
+		asker := http.Header{askerHeader: {access.Asker(r.Context(), "")}}
+		if err := callExec.Proxy(w, r, n.nodes, inst.Node, body, asker); err != nil {
+			writeError(w, err)
+		}
 		return
 	}
 	pid := 0
@@ -73,20 +73,6 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request) {
 
 // askerHeader names the original caller of a forwarded connection.
 const askerHeader = "Isonomia-Asker"
-
-// passTo hands a request, and the connection that comes of it, to another node.
-func (n *Server) passTo(node string, w http.ResponseWriter, r *http.Request) {
-	by := access.Asker(r.Context(), "")
-	proxy := &httputil.ReverseProxy{Transport: n.cfg.Peers.Transport(), FlushInterval: -1, ErrorLog: quietLog(n.cfg.Log),
-		Rewrite: func(pr *httputil.ProxyRequest) {
-			pr.Out.URL.Scheme, pr.Out.URL.Host = "http", node
-			pr.Out.Header.Set(askerHeader, by)
-		},
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			writeError(w, &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", n.known.State().NodeName(node), err), Hint: "See isonomia members."})
-		}}
-	proxy.ServeHTTP(w, r)
-}
 
 // runningInstance finds an instance of a service to run something in: on the node named, or here, or anywhere.
 func runningInstance(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {

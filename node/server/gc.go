@@ -63,9 +63,7 @@ func unknownService(s *state.State, req api.GCRequest, found []api.CollectedStat
 
 func (n *Server) askAllForGarbage(r *http.Request, req api.GCRequest) api.GC {
 	out := api.GC{States: []api.CollectedState{}, Unreached: []string{}, Packages: []api.CollectedPackages{}}
-	for _, a := range everyNode(n, r, "/v1/gc", req, func() (api.GC, error) {
-		return n.collectHere(r.Context(), req)
-	}) {
+	for _, a := range callGC.OnEach(r.Context(), n.nodes.Skipping(n.whyDown), nodesByName(n.known.State()), req, n.collectHere) {
 		out.Packages = append(out.Packages, a.Value.Packages...)
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {
 			out.Unreached = append(out.Unreached, fmt.Sprintf("%s: %v", n.known.State().NodeName(a.Node), a.Err))

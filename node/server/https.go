@@ -41,7 +41,7 @@ func (n *Server) askListeners(ctx context.Context, s *state.State) (listeners ma
 	if len(nodes) == 0 {
 		return nil, nil
 	}
-	return gather(ctx, n, nodes, "/https", struct{}{}, n.ownListener)
+	return callListener.OnEach(ctx, n.present, nodes, struct{}{}, n.ownListener).Split()
 }
 
 func (n *Server) issuer() https.Issuer {

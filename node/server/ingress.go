@@ -24,7 +24,7 @@ func (n *Server) getIngresses(r *http.Request) (any, error) {
 func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(system string) bool) []api.Ingress {
 	all, nodes := []api.Ingress{}, presentNodes(s)
 	slices.SortFunc(nodes, func(a, b string) int { return cmp.Compare(s.NodeName(a), s.NodeName(b)) })
-	proxies, missing := gather(ctx, n, nodes, "/proxy", struct{}{}, n.ownProxy)
+	proxies, missing := callProxy.OnEach(ctx, n.present, nodes, struct{}{}, n.ownProxy).Split()
 	byHost := map[string]api.Certificate{}
 	for _, c := range certificates.List(s, time.Now(), shown) {
 		byHost[c.Host] = c

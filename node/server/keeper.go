@@ -2,14 +2,12 @@ package server
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 // oldKeepers returns the sorted names of the nodes that are up and have state.OldKeeper.
@@ -35,7 +33,7 @@ func (n *Server) upgradeKeeper(ctx context.Context, req api.UpgradeKeeperRequest
 	case node.Down || node.Left:
 		return out, &api.Error{Code: api.CodeConflict, Message: "node " + node.Name + " is not up", Hint: "See isonomia members."}
 	case node.ID != n.id.ID:
-		out, err = peer.Ask[api.KeeperUpgrade](ctx, n.cfg.Peers, node.ID, http.MethodPost, "/v1/upgrade-keeper", req)
+		out, err = callUpgradeKeeper.Ask(ctx, n.cfg.Peers, node.ID, req)
 		if api.CodeOf(err) == api.CodeNotFound {
 			err = &api.Error{Code: api.CodeConflict, Message: "the agent of " + node.Name + " runs an earlier release", Hint: "Upgrade its program first."}
 		}

@@ -8,12 +8,12 @@ import (
 	"io"
 	"iter"
 	"math"
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -63,7 +63,7 @@ func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, miss
 	ctx, cancel := context.WithCancel(ctx)
 	silence := time.AfterFunc(n.patience(id)+n.known.fsm.Slack(id), cancel)
 	defer silence.Stop()
-	resp, err := n.peers.Stream(ctx, id, http.MethodGet, q.encode(), nil) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
+	resp, err := q.call().Open(ctx, n.peers, id, rpc.None{}) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
 	if err != nil {
 		return nil, err
 	}

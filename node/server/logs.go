@@ -75,7 +75,7 @@ func (q logQuery) matches(at time.Time, text string) bool {
 	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(text))
 }
 
-func (q logQuery) encode() string {
+func (q logQuery) call() linesCall {
 	v := url.Values{"system": {q.system}, "service": {q.service}, "tail": {fmt.Sprint(q.tail)}}
 	if q.follow {
 		v.Set("follow", "1")
@@ -89,7 +89,7 @@ func (q logQuery) encode() string {
 	if q.grep != "" {
 		v.Set("grep", q.grep)
 	}
-	return "/v1/logs?" + v.Encode()
+	return callLogs.WithQuery(v)
 }
 
 // getLogs answers with a service's lines, from every node that has or had it, oldest first.
@@ -249,7 +249,7 @@ func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery) {
 	merged := make(chan api.LogLine, 64)
 	q.tail = 0
 	go n.followOwn(ctx, q, func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
-	go n.followPeers(ctx, q.encode(), func(node string, b []byte) {
+	go n.followPeers(ctx, q.call(), func(node string, b []byte) {
 		var l api.LogLine
 		if json.Unmarshal(b, &l) == nil && q.matches(l.At, l.Text) {
 			l.Node = node

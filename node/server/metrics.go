@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -48,7 +47,7 @@ func (n *Server) scrape(r *http.Request) (families metrics.Families, err error) 
 func (n *Server) askMetrics(ctx context.Context, id string, cluster bool) (metrics.Families, error) {
 	ctx, cancel := context.WithTimeout(ctx, scrapePatience)
 	defer cancel()
-	b, err := n.callPresent(ctx, id, "/metrics", strconv.AppendBool(nil, cluster))
+	b, err := callMetrics.On(ctx, n.present, id, cluster, n.handleMetrics)
 	if err != nil {
 		return nil, err
 	}
@@ -56,8 +55,8 @@ func (n *Server) askMetrics(ctx context.Context, id string, cluster bool) (metri
 }
 
 // handleMetrics is the other side of askMetrics.
-func (n *Server) handleMetrics(ctx context.Context, cluster []byte) ([]byte, error) {
-	families, err := n.ownMetrics(ctx, string(cluster) == "true")
+func (n *Server) handleMetrics(ctx context.Context, cluster bool) ([]byte, error) {
+	families, err := n.ownMetrics(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}

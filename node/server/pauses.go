@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"time"
 
@@ -28,10 +27,7 @@ func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Pla
 	}
 	hasFiles := map[string]bool{}
 	for _, a := range peer.Each(state.SortedKeys(byNode), func(id string) ([]string, error) {
-		if id == n.id.ID {
-			return n.withFiles(ctx, byNode[id])
-		}
-		return peer.Ask[[]string](ctx, n.peers, id, http.MethodPost, "/with-files", byNode[id])
+		return callWithFiles.On(ctx, n.nodes, id, byNode[id], n.withFiles)
 	}) {
 		for _, key := range byNode[a.Node] { // without an answer, the instance's own start is the best evidence
 			hasFiles[key] = slices.Contains(a.Value, key) || a.Err != nil && s.Instances.At(key).Alone

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"runtime"
@@ -19,7 +18,7 @@ import (
 
 const (
 	cpuProfile      = "cpu"
-	profilePatience = 30 * time.Second // for another node, beyond the time that it samples
+	profilePatience = 30 * time.Second // for a node, beyond the time that it samples
 )
 
 type profileRequest struct {
@@ -47,28 +46,12 @@ func (n *Server) profile(r *http.Request) ([]byte, error) {
 		return nil, err
 	}
 	req := profileRequest{Kind: cmp.Or(r.URL.Query().Get("kind"), cpuProfile), Seconds: seconds}
-	if id == n.id.ID {
-		return req.take(r.Context())
-	}
-	body, err := json.Marshal(req)
-	if err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(seconds, api.MaxProfileSeconds))*time.Second+profilePatience)
 	defer cancel()
-	return n.callPresent(ctx, id, "/profile", body)
+	return callProfile.On(ctx, n.present, id, req, takeProfile)
 }
 
-// handleProfile is the other side of profile.
-func handleProfile(ctx context.Context, body []byte) ([]byte, error) {
-	var req profileRequest
-	if err := json.Unmarshal(body, &req); err != nil {
-		return nil, fmt.Errorf("decode the request for a profile: %w", err)
-	}
-	return req.take(ctx)
-}
-
-func (req profileRequest) take(ctx context.Context) ([]byte, error) {
+func takeProfile(ctx context.Context, req profileRequest) ([]byte, error) {
 	var b bytes.Buffer
 	switch {
 	case !slices.Contains(api.ProfileKinds(), req.Kind):

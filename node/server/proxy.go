@@ -31,5 +31,5 @@ func (n *Server) askProxies(ctx context.Context, s *state.State) (proxies map[st
 		return slices.ContainsFunc(ingresses, func(in state.Ingress) bool { return in.ServedBy(s.Nodes.At(id)) })
 	}
 	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool { return !concerned(id) || n.whyGone(id) != "" })
-	return gather(ctx, n, nodes, "/proxy", struct{}{}, n.ownProxy)
+	return callProxy.OnEach(ctx, n.present, nodes, struct{}{}, n.ownProxy).Split()
 }

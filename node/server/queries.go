@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
@@ -53,8 +53,6 @@ func (n *Server) observeAll(ctx context.Context, s *state.State, instances []sta
 
 // askObserved also returns the nodes that did not answer.
 func (n *Server) askObserved(ctx context.Context, s *state.State, instances []state.Instance, patience time.Duration) (map[string]agent.Observation, map[string]bool) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, patience))
-	defer cancel()
 	nodes := map[string]bool{}
 	for _, r := range instances {
 		nodes[r.Node] = true
@@ -64,12 +62,7 @@ func (n *Server) askObserved(ctx context.Context, s *state.State, instances []st
 		return !s.Nodes.Has(id) || absent && n.fsm.Leader() != "" // without a leader, State does not learn of returns
 	})
 	all, unheard := map[string]agent.Observation{}, map[string]bool{}
-	for _, a := range peer.Each(slices.Collect(maps.Keys(nodes)), func(id string) (map[string]agent.Observation, error) {
-		if id == n.id.ID {
-			return n.cfg.Agent.Observed(), nil
-		}
-		return peer.Ask[map[string]agent.Observation](ctx, n.cfg.Peers, id, http.MethodGet, "/observed", nil)
-	}) {
+	for _, a := range callObserved.Within(patience).OnEach(ctx, n.nodes, slices.Collect(maps.Keys(nodes)), rpc.None{}, tell(n.cfg.Agent.Observed)) {
 		if a.Err != nil {
 			unheard[a.Node] = true
 			n.cfg.Log.Debug("observing", "node", a.Node, "err", a.Err)

@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -80,15 +81,15 @@ func (n *Server) depose(ctx context.Context, node state.Node) error {
 	}
 	ask, cancel := context.WithTimeout(ctx, askToHandOver+n.fsm.Slack())
 	defer cancel()
-	if _, err := n.cfg.Peers.Call(ask, node.ID, http.MethodPost, "/handover", nil); err == nil && n.otherLeads(ask, node.ID) {
+	if _, err := callHandover.Ask(ask, n.cfg.Peers, node.ID, rpc.None{}); err == nil && n.otherLeads(ask, node.ID) {
 		return nil
 	}
 	elect, cancel := context.WithTimeout(ctx, electWithin+n.fsm.Slack())
 	defer cancel()
 	n.cfg.Upkeep.Shun(node.ID, shunFor)
 	others := slices.DeleteFunc(Voters(n.fsm), func(id string) bool { return id == node.ID || id == n.id.ID })
-	for _, a := range peer.Each(others, func(id string) ([]byte, error) {
-		return n.cfg.Peers.Call(elect, id, http.MethodPost, "/shun", []byte(node.ID))
+	for _, a := range peer.Each(others, func(id string) (rpc.None, error) {
+		return callShun.Ask(elect, n.cfg.Peers, id, rpc.Text(node.ID))
 	}) {
 		if a.Err != nil {
 			n.cfg.Log.Warn("asking a voter to shun the leader", "voter", a.Node, "err", a.Err)
@@ -111,14 +112,14 @@ func (n *Server) otherLeads(ctx context.Context, id string) bool {
 	return false
 }
 
-func (n *Server) handleHandover(ctx context.Context, _ []byte) ([]byte, error) {
-	return nil, n.fsm.TransferLeadership(ctx)
+func (n *Server) handleHandover(ctx context.Context, _ rpc.None) (rpc.None, error) {
+	return rpc.None{}, n.fsm.TransferLeadership(ctx)
 }
 
-func (n *Server) handleShun(ctx context.Context, id []byte) ([]byte, error) {
+func (n *Server) handleShun(ctx context.Context, id rpc.Text) (rpc.None, error) {
 	n.cfg.Log.Warn("a node that leads is about to be removed: this one ends its connections with it", "node", string(id), "by", access.Node(ctx))
 	n.cfg.Upkeep.Shun(string(id), shunFor)
-	return nil, nil
+	return rpc.None{}, nil
 }
 
 // statesOf returns what would happen to the states on a node if it were removed.

@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/route"
-	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 )
 
 //go:generate go test -run TestRoutesAreDocumented . -update
@@ -108,7 +107,7 @@ func (n *Server) statusRoutes() []route.Route {
 			route.Query[string]("grep", "Only the lines that match this regular expression (RE2). It ignores case unless it has a capital letter."), followParam, unansweredHeader},
 		Answer: route.Stream[api.LogLine]().OrError(),
 	}, {
-		Pattern: "GET /v1/events", Right: access.See, Handler: n.streams.merge("/v1/events", n.streams.events),
+		Pattern: "GET /v1/events", Right: access.See, Handler: n.streams.merge(callEvents, n.streams.events),
 		ID: "streamEvents", Summary: "Read the events of all nodes",
 		Params: route.Params{onlySystemParam, onlyServiceParam, tailParam, followParam, unansweredHeader},
 		Answer: route.Stream[api.Event](),
@@ -300,11 +299,11 @@ func (n *Server) backupRoutes() []route.Route {
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Remote](),
 	}, {
-		Pattern: "POST /v1/backup/remotes", Right: access.Operate, Handler: n.changeRemote((*backup.Manager).Add),
+		Pattern: "POST /v1/backup/remotes", Right: access.Operate, Handler: n.changeRemote(callAddRemote, n.backups.Add),
 		ID: "addRemote", Summary: "Add a remote",
 		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
 	}, {
-		Pattern: "POST /v1/backup/remotes/set", Right: access.Operate, Handler: n.changeRemote((*backup.Manager).Set),
+		Pattern: "POST /v1/backup/remotes/set", Right: access.Operate, Handler: n.changeRemote(callSetRemote, n.backups.Set),
 		ID: "changeRemote", Summary: "Change a remote",
 		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
 	}, {
@@ -613,7 +612,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Params: route.Params{route.Path("id", "The token.")},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "GET /v1/audit", Right: access.Operate, Handler: n.streams.merge("/v1/audit", n.streams.audit),
+		Pattern: "GET /v1/audit", Right: access.Operate, Handler: n.streams.merge(callAudit, n.streams.audit),
 		ID: "streamAudit", Summary: "Read who asked for what",
 		Params: route.Params{onlySystemParam, onlyServiceParam, tailParam, followParam, unansweredHeader},
 		Answer: route.Stream[api.Event](),

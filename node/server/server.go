@@ -1,6 +1,6 @@
 // Package server serves the API: to people on the node's socket or on their own machines, and to other nodes.
 //
-// routes.go has the routes of the public API, with the right that each needs. peers.go has the routes between nodes.
+// routes.go has the routes of the public API, with the right that each needs. peers.go has the handlers of the calls between nodes.
 package server
 
 import (
@@ -23,6 +23,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/content"
 	"github.com/isonomia-mesh/isonomia/node/events"
 	"github.com/isonomia-mesh/isonomia/node/fresh"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
@@ -95,6 +96,9 @@ type Server struct {
 	fsm     *raftfsm.Node
 	id      *mesh.Identity
 
+	nodes   rpc.Cluster
+	present rpc.Cluster // skips the nodes that are gone
+
 	meter     *usage.Meter
 	endpoints endpointCache
 	recoverer *recovery.Recoverer
@@ -111,14 +115,16 @@ type Server struct {
 func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
 	known := &knowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
-	n := &Server{cfg: cfg, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
+	nodes := newCluster(cfg, known)
+	n := &Server{cfg: cfg, nodes: nodes, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, known: known, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
-		deploys: &deploys{dir: cfg.Dir, id: id, fsm: fsm, mesh: cfg.Mesh, peers: cfg.Peers, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
+		deploys: &deploys{dir: cfg.Dir, id: id, fsm: fsm, mesh: cfg.Mesh, nodes: nodes, content: cfg.Content, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, mesh: cfg.Mesh, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
+	n.present = nodes.Skipping(n.whyGone)
 	n.recoverer = newRecoverer(cfg)
 	n.meter, n.endpoints.bySystem = n.newMeter(), map[string]endpointsOf{}
 	n.alerts = n.newAlerter()
-	n.door = vaultDoor{id.ID, fsm, cfg.Peers, cfg.Vault, n.Propose}
+	n.door = vaultDoor{fsm, nodes, cfg.Vault, n.Propose}
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
 		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
 	n.backups = n.newBackups()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -46,8 +47,8 @@ func (n *deploys) proposedPackages(system string) (trees []string) {
 }
 
 // handleTransfers is the other side of getTransfers.
-func (n *Server) handleTransfers(r *http.Request) (any, error) {
-	return n.transfersTo(r.Context(), n.id.ID)
+func (n *Server) handleTransfers(ctx context.Context, _ rpc.None) ([]api.Transfer, error) {
+	return n.transfersTo(ctx, n.id.ID)
 }
 
 func (n *Server) transfersTo(ctx context.Context, node string) ([]api.Transfer, error) {

@@ -2,15 +2,12 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/node/relay"
 )
 
@@ -31,20 +28,13 @@ func (n *Server) askUnanswered(ctx context.Context, s *state.State, system strin
 	if !relay.AnySharedPort(s, system) {
 		return out, unheard
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, patience))
-	defer cancel()
 	var up []string
 	for id, node := range s.Nodes.All() {
 		if !node.Down && !node.Left {
 			up = append(up, id)
 		}
 	}
-	for _, a := range peer.Each(up, func(id string) (map[string]string, error) {
-		if id == n.id.ID {
-			return n.cfg.Relay.Unanswered(ctx, index), nil
-		}
-		return peer.Ask[map[string]string](ctx, n.cfg.Peers, id, http.MethodGet, "/unanswered", index)
-	}) {
+	for _, a := range callUnanswered.Within(patience).OnEach(ctx, n.nodes, up, index, n.handleUnanswered) {
 		if a.Err != nil {
 			unheard[a.Node] = true
 			n.cfg.Log.Debug("asking for shared ports", "node", a.Node, "err", a.Err)
@@ -59,17 +49,11 @@ func (n *Server) askUnanswered(ctx context.Context, s *state.State, system strin
 	return out, unheard
 }
 
-// handleUnanswered is the other side of notAnswering. The body is a log index; a node of an earlier release sends none.
-func (n *Server) handleUnanswered(ctx context.Context, body []byte) ([]byte, error) {
-	var index uint64
-	if len(body) > 0 {
-		if err := json.Unmarshal(body, &index); err != nil {
-			return nil, fmt.Errorf("decode the log index: %w", err)
-		}
-	}
+// handleUnanswered is the other side of notAnswering. A node of an earlier release sends no log index.
+func (n *Server) handleUnanswered(ctx context.Context, index uint64) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, unansweredPatience)
 	defer cancel()
-	return json.Marshal(n.cfg.Relay.Unanswered(ctx, index))
+	return n.cfg.Relay.Unanswered(ctx, index), nil
 }
 
 // describeUnanswered returns a line for each shared port that a node does not answer, with the reason.

@@ -3,18 +3,15 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 func (n *Server) newMeter() *usage.Meter {
@@ -22,74 +19,6 @@ func (n *Server) newMeter() *usage.Meter {
 		space := n.cfg.Replica.Disk.Space()
 		return space.Size, space.Free
 	}})
-}
-
-// gather puts a question to nodes at once; local answers it for this one. It returns the answers, and the reasons why
-// others are missing, by node id. A node that is known to be gone is not waited for.
-func gather[Q, A any](ctx context.Context, n *Server, nodes []string, path string, question Q, local func(context.Context, Q) (A, error)) (map[string]A, map[string]string) {
-	return gatherWithin(ctx, n, observePatience, nodes, path, question, local)
-}
-
-func gatherWithin[Q, A any](ctx context.Context, n *Server, patience time.Duration, nodes []string, path string, question Q, local func(context.Context, Q) (A, error)) (map[string]A, map[string]string) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, patience))
-	defer cancel()
-	answers, missing := map[string]A{}, map[string]string{}
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(id string) bool {
-		if why := n.whyGone(id); why != "" {
-			missing[id] = why
-		}
-		return missing[id] != ""
-	})
-	for _, a := range peer.Each(nodes, func(id string) (A, error) {
-		if id == n.id.ID {
-			return local(ctx, question)
-		}
-		return peer.Ask[A](ctx, n.cfg.Peers, id, http.MethodPost, path, question)
-	}) {
-		if a.Err != nil {
-			missing[a.Node] = whyUnanswered(a.Err)
-		} else {
-			answers[a.Node] = a.Value
-		}
-	}
-	return answers, missing
-}
-
-// callPresent posts to one other node. If that gives no answer, the error names it and says why.
-func (n *Server) callPresent(ctx context.Context, id, path string, body []byte) ([]byte, error) {
-	why := n.whyGone(id)
-	if why == "" {
-		b, err := n.cfg.Peers.Call(ctx, id, http.MethodPost, path, body)
-		if err == nil || errors.As(err, new(*api.Error)) {
-			return b, err
-		}
-		why = whyUnanswered(err)
-	}
-	return nil, &api.Error{Code: api.CodeUnreachable, Message: "ask " + n.known.State().NodeName(id) + ": " + why, Hint: "See isonomia members."}
-}
-
-// whyGone returns why it is no use to ask a node, or "".
-func (n *Server) whyGone(id string) string {
-	node := n.known.State().Nodes.At(id)
-	switch {
-	case id == n.id.ID:
-	case n.fsm.Leader() == "": // State learns of neither deaths nor returns
-		if n.cfg.Mesh.Status(id) != mesh.StatusAlive {
-			return whyUnanswered(nil)
-		}
-	case node.Down:
-		return "it is down"
-	case node.Away > 0:
-		return "its agent is away"
-	}
-	return ""
-}
-
-func whyUnanswered(err error) string {
-	if errors.Is(err, peer.ErrNoRoute) {
-		return "its release is too old"
-	}
-	return "it does not answer"
 }
 
 // presentNodes returns the sorted ids of the members that have not left.
@@ -125,7 +54,7 @@ func shownSystems(r *http.Request, s *state.State) func(system string) bool {
 
 func (n *Server) getUsage(r *http.Request) (any, error) {
 	s := n.known.State()
-	readings, missing := gather(r.Context(), n, presentNodes(s), "/usage", struct{}{}, n.ownUsage)
+	readings, missing := callUsage.OnEach(r.Context(), n.present, presentNodes(s), struct{}{}, n.ownUsage).Split()
 	out := usage.Join(s, readings, missing, shownSystems(r, s))
 	out.At = time.Now().UTC()
 	return out, nil
@@ -146,7 +75,7 @@ func (n *Server) getUsageHistory(r *http.Request) (any, error) {
 	}
 	out := api.UsageHistory{Times: usage.Times(time.Now()), Series: []api.UsageSeries{}, Missing: map[string]string{}}
 	query := usage.Query{Of: of, Ago: time.Since(time.Unix(out.Times[usage.Points-1], 0))}
-	answers, missing := gather(r.Context(), n, nodes, "/usage/history", query, n.ownUsageHistory)
+	answers, missing := callUsageHistory.OnEach(r.Context(), n.present, nodes, query, n.ownUsageHistory).Split()
 	for id, series := range answers {
 		if series.Node = s.NodeName(id); usage.Fits(series) {
 			out.Series = append(out.Series, series)

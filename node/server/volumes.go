@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"time"
@@ -15,9 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 // checkVolumes refuses a plan that would leave data in a volume behind, or with AbandonVolumes warns of it. Automatic
@@ -103,7 +100,7 @@ func (n *deploys) askOrphans(ctx context.Context, s *state.State, node string, c
 	if holder, ok := s.Nodes.Get(node); ok && !holder.Down {
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPatience))
 		defer cancel()
-		if found, err := peer.Ask[[]volumes.Orphan](ctx, n.peers, node, http.MethodPost, "/orphans", c); err == nil {
+		if found, err := callOrphans.Ask(ctx, n.nodes.Peers, node, c); err == nil {
 			return found
 		}
 	}
@@ -114,10 +111,6 @@ func (n *deploys) orphansHere(c volumes.Change) []volumes.Orphan {
 	return c.Orphans(volumes.StateDir(filepath.Join(n.dir, types.StatePath(c.System, c.Service))))
 }
 
-// answerOrphans is for managers only, because it tells which files exist.
-func (n *deploys) answerOrphans(ctx context.Context, c volumes.Change) ([]volumes.Orphan, error) {
-	if err := access.OfManager(ctx, n.fsm.State()); err != nil {
-		return nil, err
-	}
+func (n *deploys) answerOrphans(_ context.Context, c volumes.Change) ([]volumes.Orphan, error) {
 	return n.orphansHere(c), nil
 }

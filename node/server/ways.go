@@ -3,11 +3,10 @@ package server
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
@@ -17,8 +16,6 @@ const maxWays = 100
 // ways asks nodes how their addresses route connections, and returns the answers by node id and port. A node that does
 // not answer in time is left out.
 func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]keeper.AddressStatus {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, 500*time.Millisecond))
-	defer cancel()
 	var have []string
 	for id, node := range s.Nodes.All() {
 		if !node.Down && len(have) < maxWays && hasAddress(s, id) {
@@ -26,12 +23,7 @@ func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]ke
 		}
 	}
 	out := map[string]map[int]keeper.AddressStatus{}
-	for _, a := range peer.Each(have, func(id string) ([]keeper.AddressStatus, error) {
-		if id == n.id.ID {
-			return n.cfg.Agent.Addresses(ctx)
-		}
-		return peer.Ask[[]keeper.AddressStatus](ctx, n.cfg.Peers, id, http.MethodGet, "/addresses", nil)
-	}) {
+	for _, a := range callAddresses.OnEach(ctx, n.nodes, have, rpc.None{}, n.ownAddresses) {
 		if a.Err != nil {
 			n.cfg.Log.Debug("asking for addresses", "node", a.Node, "err", a.Err)
 		}
@@ -41,6 +33,10 @@ func (n *Server) ways(ctx context.Context, s *state.State) map[string]map[int]ke
 		}
 	}
 	return out
+}
+
+func (n *Server) ownAddresses(ctx context.Context, _ rpc.None) ([]keeper.AddressStatus, error) {
+	return n.cfg.Agent.Addresses(ctx)
 }
 
 func hasAddress(s *state.State, node string) bool {

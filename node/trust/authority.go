@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 // sealInfo says what is sealed with a node's sealing key.
@@ -44,7 +45,7 @@ func (u *Upkeep) Sign(ctx context.Context, key ed25519.PublicKey) ([]byte, error
 	if u.cfg.Replica.IsLeader() {
 		return u.SignHere(key)
 	}
-	return u.cfg.Peers.Sign(ctx, u.cfg.Replica.Leader(), key)
+	return rpc.Sign.Ask(ctx, u.cfg.Peers, u.cfg.Replica.Leader(), key)
 }
 
 // SignHere signs if the key is a member's. Only raft servers hold the CA's key, and only the leader is asked.

@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -130,12 +130,8 @@ func (u *Upkeep) keysOf(ctx context.Context, nodes []string) (all [][][]byte) {
 	ctx, cancel := context.WithTimeout(ctx, keysWithin)
 	defer cancel()
 	nodes = slices.DeleteFunc(nodes, func(id string) bool { return id == u.cfg.Identity.ID })
-	for _, a := range peer.Each(nodes, func(id string) (keys [][]byte, err error) {
-		b, err := u.cfg.Peers.Call(ctx, id, http.MethodGet, "/gossip", nil)
-		if err == nil {
-			err = cbor.Unmarshal(b, &keys)
-		}
-		return keys, err
+	for _, a := range peer.Each(nodes, func(id string) ([][]byte, error) {
+		return rpc.GossipKeys.Ask(ctx, u.cfg.Peers, id, rpc.None{})
 	}) {
 		if a.Err == nil && len(a.Value) > 0 && !slices.ContainsFunc(a.Value, func(k []byte) bool { return len(k) != gossipKeySize }) {
 			all = append(all, a.Value)

@@ -13,12 +13,12 @@ import (
 	"fmt"
 	"math/big"
 	"net"
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -45,6 +45,9 @@ type Answer struct {
 	Leaf string `json:"leaf"`
 }
 
+// CallSign asks a raft server for a certificate for the caller's listener.
+var CallSign = rpc.Call[Request, Answer]{Pattern: "POST /sign-https", From: rpc.Members, Idempotent: true}
+
 // Issuer gets certificates from the cluster.
 type Issuer struct {
 	Node   string
@@ -60,7 +63,7 @@ func (i Issuer) Sign(ctx context.Context, req Request) (Answer, error) {
 	for _, node := range append([]string{i.Leader()}, state.SortedKeys(i.State().Cluster.Sealed)...) {
 		if err != nil && node != "" && node != i.Node {
 			try, cancel := context.WithTimeout(ctx, signTimeout)
-			answer, err = peer.Ask[Answer](try, i.Peers, node, http.MethodPost, "/sign-https", req)
+			answer, err = CallSign.Ask(try, i.Peers, node, req)
 			cancel()
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -23,6 +23,13 @@ import (
 const (
 	maxAnswer = 64 << 20    // bytes of all messages of one drill
 	lateness  = time.Minute // beyond an order's timeout, for the node to say so itself
+)
+
+var (
+	// CallRun has a node carry out an order. The answer is lines of Message.
+	CallRun = rpc.Call[Order, rpc.Stream]{Pattern: "POST /drill", From: rpc.Managers}
+	// CallObjects asks the leader for frames from the remote, as far as its loan covers them.
+	CallObjects = rpc.Call[ObjectsRequest, rpc.Stream]{Pattern: "POST /drill-objects", From: rpc.Concerned, Idempotent: true, Bulk: true}
 )
 
 // loan is the part of a remote that one node may read for one order.
@@ -34,7 +41,7 @@ type loan struct {
 	failure  atomic.Pointer[error]         // the remote's last, which a broken stream does not tell the node
 }
 
-// ObjectsRequest is the body of POST /drill-objects.
+// ObjectsRequest is the request of CallObjects.
 type ObjectsRequest struct {
 	Order     string
 	Component string
@@ -88,11 +95,7 @@ func (a *attempt) lend(ctx context.Context, node string) (*loan, error) {
 }
 
 func (a *attempt) send(ctx context.Context, node string, tell func(Message)) (Report, error) {
-	body, err := json.Marshal(a.order)
-	if err != nil {
-		return Report{}, err
-	}
-	resp, err := a.cfg.Peers.Stream(ctx, node, http.MethodPost, "/drill", body)
+	resp, err := CallRun.Open(ctx, a.cfg.Peers, node, a.order)
 	if err != nil {
 		return Report{}, err
 	}
@@ -140,11 +143,7 @@ func (b borrowed) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadC
 	if b.leader == b.cfg.Node {
 		return b.Lend(ctx, b.leader, req)
 	}
-	body, err := json.Marshal(req)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := b.cfg.Peers.Blob(ctx, b.leader, http.MethodPost, "/drill-objects", body)
+	resp, err := CallObjects.Open(ctx, b.cfg.Peers, b.leader, req)
 	if err != nil {
 		return nil, err
 	}

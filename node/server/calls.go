@@ -1,0 +1,133 @@
+package server
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/mesh"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/agent"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/alerts"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
+)
+
+// leaderPatience covers an election and a commit.
+const leaderPatience = 10 * time.Second
+
+// What only a node itself knows. Workers show status and make plans, too.
+var (
+	callObserved     = rpc.Call[rpc.None, map[string]agent.Observation]{Pattern: "GET /observed", From: rpc.Members, Idempotent: true}
+	callUnanswered   = rpc.Call[uint64, map[string]string]{Pattern: "GET /unanswered", From: rpc.Members, Idempotent: true}
+	callOutage       = rpc.Call[rpc.None, alerts.Outage]{Pattern: "GET /outage", From: rpc.Members, Idempotent: true}
+	callAddresses    = rpc.Call[rpc.None, []keeper.AddressStatus]{Pattern: "GET /addresses", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callUsage        = rpc.Call[struct{}, usage.Reading]{Pattern: "POST /usage", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callUsageHistory = rpc.Call[usage.Query, api.UsageSeries]{Pattern: "POST /usage/history", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callListener     = rpc.Call[struct{}, health.Listener]{Pattern: "POST /https", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callProxy        = rpc.Call[struct{}, health.Proxy]{Pattern: "POST /proxy", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callMetrics      = rpc.Call[bool, []byte]{Pattern: "POST /metrics", From: rpc.Members, Idempotent: true}
+	callWithFiles    = rpc.Call[[]string, []string]{Pattern: "POST /with-files", From: rpc.Members, Idempotent: true}
+)
+
+// What tells of a node's files, clients or memory.
+var (
+	callOrphans        = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
+	callRemarks        = rpc.Call[remarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
+	callSharesRemote   = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shares-remote", From: rpc.Managers, Idempotent: true}
+	callAccessLog      = rpc.Call[accessQuery, accessPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogPatience}
+	callServiceMetrics = rpc.Call[rpc.Text, []byte]{Pattern: "POST /service-metrics", From: rpc.Managers, Idempotent: true}
+	callProfile        = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
+)
+
+// Leadership, keys and certificates.
+var (
+	callHandover        = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /handover", From: rpc.Managers}
+	callShun            = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shun", From: rpc.Managers, Idempotent: true}
+	callStateKey        = rpc.Call[string, uint64]{Pattern: "POST /state-key", From: rpc.Concerned, Idempotent: true, Timeout: leaderPatience}
+	callChallenges      = rpc.Call[uint64, struct{}]{Pattern: "POST /challenges", From: rpc.Managers, Idempotent: true}
+	callCertificateKeys = rpc.Call[[]string, map[string]routing.Certificate]{Pattern: "POST /certificate-keys", From: rpc.Concerned, Idempotent: true}
+)
+
+// Routes that are forwarded to the leader. Those that wait for a remote or a receiver have no Timeout.
+var (
+	// The proposal's id makes it idempotent.
+	callCompose = rpc.Call[origin, api.DeployReply]{Pattern: "POST /v1/compose", From: rpc.AsRoute, Idempotent: true, Timeout: 20 * time.Second, FirstTry: 5 * time.Second}
+	// The same value makes no new version.
+	callSetSecret = rpc.Call[api.SecretRequest, api.SecretSet]{Pattern: "POST /v1/secrets", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
+
+	callReveal              = rpc.Call[api.SecretRequest, api.SecretValue]{Pattern: "POST /v1/secrets/reveal", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
+	callNewRecovery         = rpc.Call[struct{}, api.RecoveryKey]{Pattern: "POST /v1/recovery-key", From: rpc.AsRoute, Timeout: leaderPatience}
+	callConfirmRecovery     = rpc.Call[api.ConfirmRecoveryRequest, api.RecoveryConfirmation]{Pattern: "POST /v1/recovery-key/confirm", From: rpc.AsRoute, Timeout: leaderPatience}
+	callCertificateSettings = rpc.Call[api.CertificateSettingsRequest, api.CertificateSettings]{Pattern: "POST /v1/certificates/settings", From: rpc.AsRoute, Timeout: leaderPatience}
+	callAddReceiver         = rpc.Call[api.ReceiverRequest, api.ReceiverAdded]{Pattern: "POST /v1/alerts/receivers", From: rpc.AsRoute, Timeout: leaderPatience}
+	callAcceptShrink        = rpc.Call[api.DrillRequest, api.AcceptedShrink]{Pattern: "POST /v1/drills/accept", From: rpc.AsRoute, Timeout: leaderPatience}
+	callTestAlerts          = rpc.Call[api.AlertTestRequest, []api.AlertTest]{Pattern: "POST /v1/alerts/test", From: rpc.AsRoute}
+	callDrill               = rpc.Call[api.DrillRequest, rpc.Stream]{Pattern: "POST /v1/drills", From: rpc.AsRoute}
+	callAddRemote           = rpc.Call[api.RemoteRequest, api.RemoteChanged]{Pattern: "POST /v1/backup/remotes", From: rpc.AsRoute}
+	callSetRemote           = rpc.Call[api.RemoteRequest, api.RemoteChanged]{Pattern: "POST /v1/backup/remotes/set", From: rpc.AsRoute}
+	callBackups             = rpc.Call[rpc.None, []api.Backup]{Pattern: "GET /v1/backups", From: rpc.AsRoute, Idempotent: true}
+	callBackupProgress      = rpc.Call[rpc.None, []api.BackupProgress]{Pattern: "GET /v1/backup/progress", From: rpc.AsRoute, Idempotent: true}
+)
+
+// Routes that are forwarded to the nodes that they concern.
+var (
+	callSnapshot      = rpc.Call[api.SnapshotRequest, api.SnapshotTaken]{Pattern: "POST /v1/snapshots", From: rpc.AsRoute}
+	callCopySnapshot  = rpc.Call[api.CopySnapshotRequest, api.Snapshot]{Pattern: "POST /v1/snapshots/copy", From: rpc.AsRoute}
+	callRestore       = rpc.Call[api.RestoreRequest, api.Restored]{Pattern: "POST /v1/restore", From: rpc.AsRoute}
+	callGC            = rpc.Call[api.GCRequest, api.GC]{Pattern: "POST /v1/gc", From: rpc.AsRoute}
+	callCheck         = rpc.Call[api.CheckRequest, []api.NodeCheck]{Pattern: "POST /v1/check", From: rpc.AsRoute}
+	callExec          = rpc.Call[[]byte, rpc.Stream]{Pattern: "POST /v1/exec", From: rpc.AsRoute} // an api.ExecRequest, as the client sent it
+	callUpgradeKeeper = rpc.Call[api.UpgradeKeeperRequest, api.KeeperUpgrade]{Pattern: "POST /v1/upgrade-keeper", From: rpc.AsRoute}
+	callLogs          = linesCall{Pattern: "GET /v1/logs", From: rpc.AsRoute, Idempotent: true}
+	callEvents        = linesCall{Pattern: "GET /v1/events", From: rpc.AsRoute, Idempotent: true}
+	callAudit         = linesCall{Pattern: "GET /v1/audit", From: rpc.AsRoute, Idempotent: true}
+)
+
+// linesCall is answered with one JSON value per line.
+type linesCall = rpc.Call[rpc.None, rpc.Stream]
+
+func newCluster(cfg Config, known *knowledge) rpc.Cluster {
+	return rpc.Cluster{Self: cfg.Identity.ID, Peers: cfg.Peers, Raft: cfg.Replica, AsError: asError,
+		Name:         func(id string) string { return known.State().NodeName(id) },
+		QueryTimeout: func(lan time.Duration) time.Duration { return queryTimeout(known.fsm, lan) }}
+}
+
+// whyDown is the reason to skip a node in work that is worth a wait.
+func (n *Server) whyDown(id string) string {
+	if n.known.State().Nodes.At(id).Down {
+		return errIsDown.Error()
+	}
+	return ""
+}
+
+// whyGone returns why it is no use to ask a node for a prompt answer, or "".
+func (n *Server) whyGone(id string) string {
+	node := n.known.State().Nodes.At(id)
+	switch {
+	case id == n.id.ID:
+	case n.fsm.Leader() == "": // State learns of neither deaths nor returns
+		if n.cfg.Mesh.Status(id) != mesh.StatusAlive {
+			return rpc.Silent
+		}
+	case node.Down:
+		return errIsDown.Error()
+	case node.Away > 0:
+		return "its agent is away"
+	}
+	return ""
+}
+
+// nodesByName returns the ids of all nodes, sorted by name.
+func nodesByName(s *state.State) (ids []string) {
+	for id := range s.Nodes.All() {
+		ids = append(ids, id)
+	}
+	slices.SortFunc(ids, func(a, b string) int { return strings.Compare(s.NodeName(a), s.NodeName(b)) })
+	return ids
+}
