@@ -275,6 +275,21 @@ func (s *sim) recordRemote() {
 	s.accept(state.RemoveRemote{Name: "far"})
 }
 
+// recordContents dumps a carried database, and adds chains without contents, from before its arrival and from after it.
+func (s *sim) recordContents() {
+	node, database := s.state.Nodes.At(s.state.Custody.At(simCarrier).Node), s.state.Carried(simCarrier)[0]
+	add := func(component string, x state.Snapshot) {
+		x.System, x.Service, x.Container = state.SplitCustodyKey(component)
+		x.Node, x.At = node.ID, s.now
+		s.accept(state.TakeSnapshot{Snapshot: x, Epoch: node.Epoch})
+	}
+	add(database, state.Snapshot{ID: "dump"})
+	for _, index := range []uint64{0, 1, s.state.Index} {
+		add(simCarrier, state.Snapshot{ID: "chain", Archive: state.Archive{Chain: "a"}, Contents: state.Contents{AsOf: index}})
+	}
+	add(simCarrier, state.Snapshot{ID: "stopped"})
+}
+
 // recordStopRule gives a running service a lock.
 func (s *sim) recordStopRule() {
 	for i, update := range []string{"", `lock = ["ask"]`} {

@@ -285,6 +285,7 @@ func (s *sim) failOver(twice bool) {
 func (s *sim) recordReplicas() {
 	s.deployServer(1, false, "n1")
 	s.failOver(false)
+	s.recordContents()
 	replica := s.state.Replication.At(simCarrier).Replicas[0]
 	s.accept(state.ReportReplica{Component: simCarrier, Node: replica.Node, Port: 20000})
 	s.apply(state.Promote{Component: simCarrier, Node: replica.Node, Base: replica.Revision})

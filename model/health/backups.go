@@ -106,7 +106,7 @@ func (e *examination) checkOffsite(r *state.Instance) {
 func (e *examination) offsiteLimit(r *state.Instance, remote state.Remote, have state.OffsiteCopy) (limit time.Time, ok bool) {
 	changed, waiting := r.At, false // since when there have surely been data to copy; whether a snapshot has some
 	for _, snap := range e.s.ComponentSnapshots(r.CustodyKey()) {
-		if !snap.Stray && snap.At.After(have.Taken) {
+		if snap.Kind().GoesOffsite() && snap.At.After(have.Taken) {
 			if waiting = true; snap.At.Before(changed) {
 				changed = snap.At
 			}

@@ -22,13 +22,11 @@ const (
 	shownRanges  = 8
 )
 
-func isChain(x state.Snapshot) bool { return x.Archive.Chain != "" && !x.Stray }
-
 // Chains returns the newest snapshot of each chain. Both lists are of one component, the oldest first.
 func Chains(snaps []state.Snapshot) (heads []state.Snapshot) {
 	seen := map[string]bool{}
 	for _, x := range slices.Backward(snaps) {
-		if isChain(x) && !seen[x.Archive.Chain] {
+		if x.IsChain() && !seen[x.Archive.Chain] {
 			seen[x.Archive.Chain], heads = true, append(heads, x)
 		}
 	}
@@ -38,15 +36,15 @@ func Chains(snaps []state.Snapshot) (heads []state.Snapshot) {
 
 // Superseded reports whether a snapshot was only a step of its chain, which a later one has too.
 func Superseded(s *state.State, snap state.Snapshot) bool {
-	return snap.Archive.Routine && LastOfChain(s, snap, func(state.Snapshot) bool { return true }).Generation > snap.Generation
+	return snap.Kind().Expiry() == state.ExpiresSuperseded && LastOfChain(s, snap, func(state.Snapshot) bool { return true }).Generation > snap.Generation
 }
 
 // LastOfChain returns the newest snapshot that is in one chain with snap and satisfies such; the zero value if none does.
 func LastOfChain(s *state.State, snap state.Snapshot, such func(state.Snapshot) bool) state.Snapshot {
-	if !isChain(snap) {
+	if !snap.IsChain() {
 		return state.Snapshot{}
 	}
-	last, _ := s.NewestSnapshot(snap.CustodyKey(), func(x state.Snapshot) bool { return isChain(x) && x.Archive.Chain == snap.Archive.Chain && such(x) })
+	last, _ := s.NewestSnapshot(snap.CustodyKey(), func(x state.Snapshot) bool { return x.IsChain() && x.Archive.Chain == snap.Archive.Chain && such(x) })
 	return last
 }
 
@@ -58,7 +56,7 @@ func ChainVerdict(s *state.State, snap state.Snapshot) state.Snapshot {
 // OpenChain returns the snapshot to which a server with data of a lineage adds its WAL: the newest one that a live node
 // has. If the chain is out of reach, it returns the newest one all the same. ok is false if the lineage has none.
 func OpenChain(s *state.State, component, lineage string) (head state.Snapshot, ok bool) {
-	own := func(x state.Snapshot) bool { return isChain(x) && x.Archive.Lineage == lineage }
+	own := func(x state.Snapshot) bool { return x.IsChain() && x.Archive.Lineage == lineage }
 	if head, ok = s.NewestSnapshot(component, func(x state.Snapshot) bool { return own(x) && state.HeldByOther(s, x, "") }); ok {
 		return head, true
 	}
@@ -88,7 +86,7 @@ func StartedSince(s *state.State, server state.Instance, since, now time.Time) b
 // lost with the primary's node.
 func ArchivedWAL(s *state.State, component, lineage, node string) string {
 	last, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool {
-		return isChain(x) && x.Archive.Lineage == lineage && (slices.Contains(x.Holders, node) || len(x.Holders) >= min(s.PolicyOf(component).Copies, 2))
+		return x.IsChain() && x.Archive.Lineage == lineage && (slices.Contains(x.Holders, node) || len(x.Holders) >= min(s.PolicyOf(component).Copies, 2))
 	})
 	return last.Archive.LastWAL
 }
@@ -129,7 +127,7 @@ func EarliestDrillTarget(s *state.State, subject state.InstanceSpec, chain state
 
 // DescribeCoverage names the last ranges of time that chains cover; "" if there are none.
 func DescribeCoverage(snaps []state.Snapshot) string {
-	chains := slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !isChain(x) })
+	chains := slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !x.IsChain() })
 	slices.SortFunc(chains, func(a, b state.Snapshot) int { return a.Archive.From.Compare(b.Archive.From) })
 	var ranges []string
 	for len(chains) > 0 {
@@ -157,7 +155,31 @@ func BackedUpIn(s *state.State, component string) string {
 // instead: the database may have only just moved in.
 func ComesInCarrier(s *state.State, snaps []state.Snapshot, component string) bool {
 	servers, dumps := UsableSnapshots(snaps, s.Custody.At(component).Carrier), UsableSnapshots(snaps, component)
-	return len(servers) > 0 && (len(dumps) == 0 || !dumps[len(dumps)-1].At.After(servers[len(servers)-1].At))
+	return len(servers) > 0 && (len(dumps) == 0 || servers[len(servers)-1].Supersedes(dumps[len(dumps)-1]))
+}
+
+// WithContents prepares a chain for the catalogue. s was read before the WAL was cut: a database that is being loaded in s is
+// not in the chain. While a member knows only clocks, the chain is dated before that database's dump.
+func WithContents(s *state.State, chain state.Snapshot) state.Snapshot {
+	if s.Version >= state.ContentsVersion {
+		chain.Contents = state.Contents{AsOf: s.Index}
+		return chain
+	}
+	for r := range s.SystemRefs(chain.System) {
+		dump, loading := s.SnapshotByID(r.CustodyKey(), s.Custody.At(r.CustodyKey()).Snapshot)
+		if loading && r.Carrier == chain.CustodyKey() && chain.Supersedes(dump) {
+			chain.At = dump.At.Add(-time.Millisecond)
+		}
+	}
+	return chain
+}
+
+// LacksDatabase reports whether a database has arrived in a server that its chain is not known to have.
+func LacksDatabase(s *state.State, head state.Snapshot) bool {
+	return head.Contents.AsOf != 0 && slices.ContainsFunc(s.Carried(head.CustodyKey()), func(component string) bool {
+		_, has := head.Contents.Carried[component]
+		return !has && s.Custody.At(component).Node != ""
+	})
 }
 
 // ClosedChains returns the ends of chains that a backup needs beside the chosen snapshots, because the remote has only
@@ -171,11 +193,11 @@ func ClosedChains(snaps, chosen []state.Snapshot, uploaded uint64) []state.Snaps
 // retainedChains returns the generations that a policy keeps of a component with chains. Chains, snapshots that were
 // asked for within them, and copies of the stopped server are each counted apart.
 func retainedChains(s *state.State, component string, p state.StatePolicy) map[uint64]bool {
-	all := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Stray })
+	all := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Kind().IsStray() })
 	heads := Chains(all)
 	kept := p.Keeps(slices.DeleteFunc(slices.Clone(heads), func(x state.Snapshot) bool { return ChainVerdict(s, x).Bad() }))
-	maps.Copy(kept, p.Keeps(slices.DeleteFunc(slices.Clone(all), isChain)))
-	verified, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return isChain(x) && isVerified(x) })
+	maps.Copy(kept, p.Keeps(slices.DeleteFunc(slices.Clone(all), state.Snapshot.IsChain)))
+	verified, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.IsChain() && isVerified(x) })
 	stays := map[string]bool{}
 	for i, head := range heads {
 		if kept[head.Generation] || head.Archive.Chain == verified.Archive.Chain || i == len(heads)-1 {
@@ -185,9 +207,9 @@ func retainedChains(s *state.State, component string, p state.StatePolicy) map[u
 			stays[head.Archive.Chain], kept[head.Generation], kept[safer.Generation], kept[ChainVerdict(s, head).Generation] = true, true, true, true
 		}
 	}
-	for _, incidental := range []bool{false, true} {
+	for _, expiry := range []state.SnapshotExpiry{state.ExpiresByPolicy, state.ExpiresApart} {
 		maps.Copy(kept, p.Keeps(slices.DeleteFunc(slices.Clone(all), func(x state.Snapshot) bool {
-			return x.Archive.Routine || !stays[x.Archive.Chain] || x.Incidental != incidental
+			return !stays[x.Archive.Chain] || x.Kind().Expiry() != expiry
 		})))
 	}
 	return kept
@@ -197,7 +219,8 @@ func retainedChains(s *state.State, component string, p state.StatePolicy) map[u
 func spentTargets(s *state.State, component string) (keys []string) {
 	all, held, newer := s.ComponentSnapshots(component), s.Custody.At(component), 0
 	for _, x := range slices.Backward(all) {
-		if !x.Stray || x.Archive.Target.IsZero() || x.ID == held.Wanted || x.ID == held.Snapshot {
+		inUse := x.ID == held.Wanted || x.ID == held.Snapshot || x.ID == held.Pinned
+		if x.Kind().Expiry() != state.ExpiresAfterUse || inUse {
 			continue
 		}
 		if newer++; newer > maxTargeted || all[len(all)-1].At.Sub(x.At) > keepTargeted {

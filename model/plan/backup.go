@@ -33,9 +33,9 @@ func BackedUp(s *state.State, remote string) []string {
 // BackupSnapshots returns those of a component's snapshots that a backup holds, the newest first: the newest, the
 // newest that is neither bad nor imported, and the newest verified one. Mostly these are one or two.
 func BackupSnapshots(snaps []state.Snapshot) (chosen []state.Snapshot) {
-	snaps = slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return x.Stray })
+	snaps = slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !x.Kind().GoesOffsite() })
 	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return cmp.Compare(b.Generation, a.Generation) })
-	own := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return !x.Bad() && x.Of > 0 })
+	own := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return !x.Bad() && x.Kind().ServesTakeOver() })
 	verified := slices.IndexFunc(snaps, isVerified)
 	for i, snap := range snaps {
 		if i == 0 || i == own || i == verified {
@@ -70,7 +70,7 @@ func UsableCopy(s *state.State, remote, component string) (usable state.OffsiteC
 	// A complete backup that was made after the verdict has the next best snapshot: see BackupSnapshots.
 	replaced := r.Last.At.After(newest.Verification.At) && r.Tasks[state.TaskBackup].Failure.Cause != state.CauseSource
 	older, _ := s.NewestSnapshot(component, func(x state.Snapshot) bool {
-		return !x.Bad() && x.Generation < have.Generation && (x.Generation == have.Verified || replaced && x.Of > 0)
+		return !x.Bad() && x.Generation < have.Generation && (x.Generation == have.Verified || replaced && x.Kind().ServesTakeOver())
 	})
 	return CopyOf([]state.Snapshot{older}), have.Generation
 }

@@ -112,7 +112,7 @@ func lacksSnapshots(s *state.State, remote string, wal bool) bool {
 	return slices.ContainsFunc(BackedUp(s, remote), func(component string) bool {
 		want, have := CopyOf(BackupSnapshots(s.ComponentSnapshots(component))), s.Offsite.At(state.OffsiteKey(remote, component))
 		newest, _ := s.NewestSnapshot(component, nil)
-		onlyWAL := newest.Archive.Routine && !have.Taken.Before(newest.Archive.From)
+		onlyWAL := newest.Kind() == state.SnapshotRoutine && !have.Taken.Before(newest.Archive.From)
 		return want.ID != "" && (!SameSnapshot(want, have) && (wal || !onlyWAL) || want.Verified > have.Verified)
 	})
 }

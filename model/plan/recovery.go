@@ -113,7 +113,7 @@ func RecoveredIntent(old *state.State, system string, snaps []state.Snapshot) st
 // only if all are bad. Strays, and imports that nobody has restored, never do.
 func UsableSnapshots(snaps []state.Snapshot, component string) (usable []state.Snapshot) {
 	for _, x := range snaps {
-		if x.CustodyKey() == component && !x.Stray && x.Of > 0 {
+		if x.CustodyKey() == component && x.Kind().ServesTakeOver() {
 			usable = append(usable, x)
 		}
 	}
@@ -145,6 +145,7 @@ func (c *recoverer) states() (states []state.RecoveredState) {
 			for i := range r.Snapshots {
 				x := &r.Snapshots[i]
 				x.Node, x.Holders, x.Of, x.Before, x.Timeline, x.Incidental, x.Why = c.Holder, []string{c.Holder}, 1, 0, "", false, "from backup "+c.Backup
+				x.Contents = state.Contents{} // they are of another log, and a member here may not know the field
 			}
 			if ComesInCarrier(c.Old, c.Snapshots, key) {
 				r.Carrier = c.Old.Custody.At(key).Carrier

@@ -19,7 +19,7 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 		_, service, container := state.SplitCustodyKey(component)
 		p := policyOf(service)
 		kept := retained(s, component, p)
-		if slices.ContainsFunc(s.ComponentSnapshots(component), isChain) {
+		if slices.ContainsFunc(s.ComponentSnapshots(component), state.Snapshot.IsChain) {
 			kept, p = retainedChains(s, component, p), state.StatePolicy{}
 		}
 		keepJudged(s, component, kept)
@@ -37,10 +37,12 @@ func Surplus(s *state.State, system string, policyOf func(service string) state.
 	return slices.DeleteFunc(keys, func(key string) bool { return needed[key] })
 }
 
+func isIncidental(x state.Snapshot) bool { return x.Kind().Expiry() == state.ExpiresApart }
+
 // retained returns the generations of a component that newer snapshots of another kind must not push out.
 func retained(s *state.State, component string, p state.StatePolicy) map[uint64]bool {
-	good := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Stray || x.Bad() })
-	kept := p.Keeps(slices.DeleteFunc(slices.Clone(good), func(x state.Snapshot) bool { return x.Incidental }))
+	good := slices.DeleteFunc(s.ComponentSnapshots(component), func(x state.Snapshot) bool { return x.Kind().IsStray() || x.Bad() })
+	kept := p.Keeps(slices.DeleteFunc(slices.Clone(good), isIncidental))
 	maps.Copy(kept, newestIncidental(good, kept, max(p.Keep, 1)))
 	return kept
 }
@@ -50,7 +52,9 @@ func keepJudged(s *state.State, component string, kept map[uint64]bool) {
 	system, service, _ := state.SplitCustodyKey(component)
 	copies := s.Policy(system, service).Copies
 	for _, such := range []func(state.Snapshot) bool{
-		func(x state.Snapshot) bool { return !x.Proven.IsZero() && !x.Incidental && x.Of > 0 }, // a restore or an import may be of older data
+		func(x state.Snapshot) bool {
+			return !x.Proven.IsZero() && !isIncidental(x) && x.Kind().ServesTakeOver()
+		}, // a restore or an import may be of older data
 		func(x state.Snapshot) bool { return !x.Proven.IsZero() && len(x.Holders) >= copies },
 		func(x state.Snapshot) bool { return x.Verification.Verdict == state.VerdictRunning },
 		func(x state.Snapshot) bool {
@@ -71,7 +75,7 @@ func newestIncidental(snaps []state.Snapshot, kept map[uint64]bool, n int) map[u
 	}
 	out := map[uint64]bool{}
 	for _, snap := range slices.Backward(snaps) {
-		if snap.Incidental && !contents[snap.ID] && len(out) < n {
+		if isIncidental(snap) && !contents[snap.ID] && len(out) < n {
 			contents[snap.ID], out[snap.Generation] = true, true
 		}
 	}

@@ -35,7 +35,7 @@ func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []st
 		if !touched[r.Service] || !r.Managed {
 			continue
 		}
-		snap, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Of > 0 && x.Of <= target.Last })
+		snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return x.Of <= target.Last })
 		if !ok {
 			lack = append(lack, r.Service)
 			continue
@@ -137,7 +137,7 @@ func UndoReturns(s *state.State, instances []state.InstanceSpec) (returns []stat
 func afterTakeOvers(s *state.State, r state.InstanceSpec) string {
 	line, onLine := r.Spec.Timeline, false
 	for _, snap := range s.ComponentSnapshots(r.CustodyKey()) {
-		if snap.Stray || snap.Of == 0 {
+		if !snap.Kind().ServesTakeOver() {
 			continue
 		}
 		if snap.Timeline == r.Spec.Timeline || onLine && state.WasTakenOver(snap.Timeline) {

@@ -34,7 +34,7 @@ func DueVerification(s *state.State, r state.Instance, now time.Time) (state.Sna
 	if s.Version < state.VerificationVersion || !r.Managed || r.Obsolete || !settled {
 		return state.Snapshot{}, false
 	}
-	snaps := slices.DeleteFunc(s.ComponentSnapshots(r.CustodyKey()), func(snap state.Snapshot) bool { return snap.Stray })
+	snaps := slices.DeleteFunc(s.ComponentSnapshots(r.CustodyKey()), func(snap state.Snapshot) bool { return snap.Kind().IsStray() })
 	if len(snaps) == 0 || slices.ContainsFunc(snaps, func(snap state.Snapshot) bool {
 		return !passed(min(verifyRest*snap.Verification.Took, verifyEvery), snap.Verification.At, now)
 	}) {
@@ -56,7 +56,7 @@ func DueVerification(s *state.State, r state.Instance, now time.Time) (state.Sna
 
 // verdictLasts returns for how long the verdict on one snapshot stands for the newest one too.
 func verdictLasts(judged, newest state.Snapshot) time.Duration {
-	imported := judged.Of == 0 || newest.Of == 0
+	imported := judged.Kind() == state.SnapshotImported || newest.Kind() == state.SnapshotImported
 	switch {
 	case !Verifiable(newest.Type):
 		return verifyEvery

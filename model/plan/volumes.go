@@ -68,7 +68,7 @@ func SnapshotGroup(s *state.State, r state.Instance) []state.Instance {
 // are incidental, so that they do not displace its history.
 func CountsAsScheduled(s *state.State, r state.Instance, now time.Time) bool {
 	every := SnapshotInterval(s, r.System, r.Service)
-	last, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Incidental })
+	last, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !isIncidental(x) })
 	return every > 0 && (!ok || now.Sub(last.At) >= every*9/10)
 }
 

@@ -33,7 +33,7 @@ func WhyAhead(s *state.State, component string, generation uint64) string {
 // NewestToRestore returns the snapshot that a restore without a number means. It skips those that the restores of other
 // services took: otherwise only the first of several restores would change anything.
 func NewestToRestore(s *state.State, component string) (state.Snapshot, bool) {
-	return s.NewestSnapshot(component, func(x state.Snapshot) bool { return !x.Bystander })
+	return s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.Kind().RestoredByDefault() })
 }
 
 // MayOmit says what a load of a snapshot on a node may go without, if it cannot be built from the rows. A move omits

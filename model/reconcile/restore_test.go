@@ -38,7 +38,7 @@ func TestNewestToRestoreSkipsBystanders(t *testing.T) {
 	t.Parallel()
 	var s state.State
 	for i, bystander := range []bool{false, false, true} {
-		snap := state.Snapshot{System: "s", Service: "db", Container: "c", Generation: uint64(i + 1), Incidental: true, Bystander: bystander}
+		snap := state.Snapshot{System: "s", Service: "db", Container: "c", Generation: uint64(i + 1), Of: 1, Incidental: true, Bystander: bystander}
 		s.Snapshots = s.Snapshots.Set(snap.Key(), snap)
 	}
 	if snap, _ := reconcile.NewestToRestore(&s, "s/db/c"); snap.Generation != 2 {

@@ -26,6 +26,7 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	snap.Incidental = s.Version >= FallBackVersion && (snap.Incidental || snap.Before > 0)
 	snap.Bystander = snap.Bystander && snap.Incidental
 	snap.Archive = keptArchive(s, snap.Archive)
+	snap.Contents = contentsOf(s, snap)
 	counter := snapshotCounter(snap.CustodyKey())
 	n := s.Counters.At(counter)
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
@@ -35,6 +36,9 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 			last.Of = cmp.Or(last.Of, snap.Of) // an import has become the service's data
 		}
 		last.Incidental, last.Bystander = last.Incidental && snap.Incidental, last.Bystander && snap.Bystander
+		if snap.Kind().ServesTakeOver() {
+			last.Contents = snap.Contents
+		}
 		last.Holders = withHolder(last.Holders, snap.Node)
 		s.Snapshots = s.Snapshots.Set(last.Key(), last)
 		return last
@@ -111,7 +115,7 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 		return refuse(ErrInvalid, "a snapshot needs an id, a system, a service and a container")
 	case !c.Foreign && t.s.Custody.At(snap.CustodyKey()).Node != snap.Node:
 		return refuse(ErrStale, "the state of %s is not on %s any more", snap.Service, n.Name)
-	case snap.Stray && strays(t.s, snap) >= MaxStrays:
+	case snap.Kind().IsStray() && strays(t.s, snap) >= MaxStrays:
 		return refuse(ErrLimit, "%s has %d snapshots of stale copies: look at them, and drop them with isonomia gc --strays", snap.Service, MaxStrays)
 	}
 	snap.Holders, snap.Of, snap.Timeline = []string{snap.Node}, 0, ""
@@ -125,8 +129,9 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 
 // strays counts those of the same kind: the stale copies of many failovers must not block a restore to a time.
 func strays(s *State, of Snapshot) (n int) {
+	of.Archive = keptArchive(s, of.Archive)
 	for _, snap := range s.ComponentSnapshots(CustodyKey(of.System, of.Service, of.Container)) {
-		if snap.Stray && snap.Archive.Target.IsZero() == keptArchive(s, of.Archive).Target.IsZero() {
+		if snap.Kind() == of.Kind() {
 			n++
 		}
 	}
@@ -191,7 +196,7 @@ func (t *tx) dropSnapshots(c DropSnapshots) Result {
 			}
 			continue
 		}
-		if ok && snap.Stray || ok && slices.Contains(Expired(t.s, snap.System, snap.Service, StatePolicy{}), key) {
+		if ok && snap.Kind().IsStray() || ok && slices.Contains(Expired(t.s, snap.System, snap.Service, StatePolicy{}), key) {
 			t.s.Snapshots = t.s.Snapshots.Delete(key)
 		}
 	}

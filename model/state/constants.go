@@ -148,6 +148,9 @@ const SupervisionVersion = 9
 // ReplicationVersion is the first version with replicas and carriers.
 const ReplicationVersion = 10
 
+// ContentsVersion is the first version with Snapshot.Contents.
+const ContentsVersion = 11
+
 // maxArchiveNames bounds the bytes of the names in an Archive.
 const maxArchiveNames = 256
 

@@ -86,8 +86,7 @@ type Snapshot struct {
 	Of       uint64 `cbor:"18,keyasint,omitempty"`
 	Before   uint64 `cbor:"19,keyasint,omitempty"` // the generation that it was taken ahead of; 0 = none
 	Timeline string `cbor:"20,keyasint,omitempty"`
-	// Stray marks the snapshot of a stale copy without custody, taken before the copy was deleted. It may hold writes
-	// from a node that was given up. It never counts as the newest, and only an operator drops it.
+	// Stray marks a snapshot that is salvaged or derived. Like Incidental and Bystander, it is read through Kind.
 	Stray bool `cbor:"21,keyasint,omitempty"`
 	// Encrypted says that the snapshot can be read only with the component's key.
 	Encrypted bool `cbor:"22,keyasint,omitempty"`
@@ -102,6 +101,8 @@ type Snapshot struct {
 	Bystander bool `cbor:"39,keyasint,omitempty"`
 	// Archive is set for the snapshots of a server that archives its WAL.
 	Archive Archive `cbor:"40,keyasint,omitzero" json:",omitzero"`
+	// Contents is set for the snapshots of a carrier.
+	Contents Contents `cbor:"41,keyasint,omitzero" json:",omitzero"`
 }
 
 // Key orders snapshots by component and generation.
@@ -135,7 +136,7 @@ func (s *State) snapshotsBelow(prefix string) []Snapshot {
 
 // NewestSnapshot returns a component's newest snapshot that is not a stray and satisfies such. A nil such accepts all.
 func (s *State) NewestSnapshot(custodyKey string, such func(Snapshot) bool) (Snapshot, bool) {
-	return s.lastSnapshot(custodyKey, func(snap Snapshot) bool { return !snap.Stray && (such == nil || such(snap)) })
+	return s.lastSnapshot(custodyKey, func(snap Snapshot) bool { return snap.Kind().CanBeNewest() && (such == nil || such(snap)) })
 }
 
 // SnapshotByID returns the newest kept generation of a component with that content, stray or not.
@@ -154,7 +155,7 @@ func (s *State) lastSnapshot(custodyKey string, such func(Snapshot) bool) (Snaps
 
 // NewestOwn is like NewestSnapshot, but skips imported snapshots that were never restored. Only an operator may choose those.
 func (s *State) NewestOwn(custodyKey string, such func(Snapshot) bool) (Snapshot, bool) {
-	return s.NewestSnapshot(custodyKey, func(snap Snapshot) bool { return snap.Of > 0 && such(snap) })
+	return s.NewestSnapshot(custodyKey, func(snap Snapshot) bool { return snap.Kind().ServesTakeOver() && such(snap) })
 }
 
 // Policy returns the state policy of a service as deployed, with defaults in place.
@@ -398,7 +399,7 @@ func Expired(s *State, system, service string, p StatePolicy) []string {
 	}
 	var out []string
 	for _, container := range SortedKeys(byContainer) {
-		snaps := slices.DeleteFunc(slices.Clone(byContainer[container]), func(x Snapshot) bool { return x.Stray })
+		snaps := slices.DeleteFunc(slices.Clone(byContainer[container]), func(x Snapshot) bool { return x.Kind().IsStray() })
 		stays := p.Keeps(snaps)
 		proven := lastSnapshot(snaps, func(x Snapshot) bool { return !x.Proven.IsZero() })
 		if proven == 0 {

@@ -78,7 +78,7 @@ func speaksOf(c Command, node string) bool {
 	case GiveUpState:
 		return c.Node == node
 	case TakeSnapshot:
-		return c.Snapshot.Node == node && (!c.Foreign || c.Snapshot.Stray) // only an operator may import a snapshot
+		return c.Snapshot.Node == node && (!c.Foreign || c.Snapshot.Kind().IsStray()) // only an operator may import a snapshot
 	}
 	return false
 }

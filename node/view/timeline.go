@@ -67,7 +67,7 @@ func badNote(snap *state.Snapshot) string {
 
 func snapshotEntry(s *state.State, snap *state.Snapshot) api.TimelineEntry {
 	name := fmt.Sprintf("snapshot %d", snap.Generation)
-	if snap.Stray {
+	if snap.Kind().IsStray() {
 		name = "stray " + name
 	}
 	return api.TimelineEntry{At: snap.At, Kind: api.TimelineSnapshot, Result: okUnless(snap.Bad()), Generation: snap.Generation, Node: s.NodeName(snap.Node),

@@ -88,7 +88,7 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 // snapshotFor chooses among a state's snapshots, the newest first. Like a recovery, it passes over imports that nobody
 // has restored. Only the subject gets a bad one, so that its drill fails.
 func snapshotFor(snaps []state.Snapshot, isSubject bool) state.Snapshot {
-	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Of > 0 && (isSubject || !x.Bad()) })
+	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Kind().ServesTakeOver() && (isSubject || !x.Bad()) })
 	return snaps[max(i, 0)]
 }
 

@@ -100,14 +100,7 @@ func (w *chainWork) record(ctx context.Context, snap state.Snapshot, label func(
 	if snap.Why, snap.Archive.Routine = WhyRoutine, label == nil; label != nil {
 		label(&snap)
 	}
-	// A database that is being loaded is not in the chain yet, so its dump must count as newer: see plan.ComesInCarrier.
-	for r := range w.state.SystemRefs(snap.System) {
-		dump, loading := w.state.SnapshotByID(r.CustodyKey(), w.state.Custody.At(r.CustodyKey()).Snapshot)
-		if loading && r.Carrier == snap.CustodyKey() && !dump.At.After(snap.At) {
-			snap.At = dump.At.Add(-time.Millisecond)
-		}
-	}
-	snap, err := w.cfg.Record(ctx, w.target.Spec, snap)
+	snap, err := w.cfg.Record(ctx, w.target.Spec, plan.WithContents(w.state, snap))
 	if err == nil {
 		w.head = snap
 	}

@@ -151,7 +151,7 @@ func (m *Manager) archiveDue(ctx context.Context, ar *archiver, component string
 	base := (!open || plan.BaseBackupDue(s, head, now) && !r.Obsolete) && now.After(ar.base.retry)
 	joined := ar.members < lastJoined(s, component) // a new replica lacks the WAL from before its clone
 	// A drill needs a time at which the databases ran.
-	due := spooled >= spoolBatch || !ar.wal.since.IsZero() || plan.StartedSince(s, r, head.Archive.Until, now)
+	due := spooled >= spoolBatch || !ar.wal.since.IsZero() || plan.StartedSince(s, r, head.Archive.Until, now) || plan.LacksDatabase(s, head)
 	if !due && now.Sub(ar.looked) >= plan.ArchiveEvery {
 		activity, _ := l.Activity(ctx) // likewise
 		ar.looked, due = now, spooled > 0 || activity != ar.cut.Activity

@@ -123,7 +123,7 @@ func components(s *state.State) map[usage.Service]string {
 
 func lastProven(snapshots []state.Snapshot) (last time.Time) {
 	for _, x := range snapshots {
-		if !x.Stray && x.Proven.After(last) {
+		if x.Kind().CanBeNewest() && x.Proven.After(last) {
 			last = x.Proven
 		}
 	}
