@@ -9,6 +9,9 @@ type Contents struct {
 	Carried map[string]uint64 `cbor:"2,keyasint,omitempty"`
 }
 
+// IsZero lets an empty map be encoded like none.
+func (c Contents) IsZero() bool { return c.AsOf == 0 && len(c.Carried) == 0 }
+
 // Supersedes reports whether a carrier's snapshot has the data of a carried state's snapshot, or newer ones.
 func (s Snapshot) Supersedes(dump Snapshot) bool {
 	if s.Contents.AsOf == 0 { // older records have only their clocks
