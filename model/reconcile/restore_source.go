@@ -1,0 +1,112 @@
+package reconcile
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// This file finds the instance and the snapshot that a person's request means. Its errors are of type *Refusal.
+
+// StateInstance returns the instance of the newest generation that has a service's state, whatever its phase.
+func StateInstance(s *state.State, system, service string) (state.Instance, error) {
+	for _, r := range s.ServiceInstances(system, service) {
+		if !r.Obsolete && r.Managed {
+			return r, nil
+		}
+	}
+	_, err := Custodian(s, system, service)
+	return state.Instance{}, err
+}
+
+// Custodian returns the instance that has a service's state, and is active or sleeps.
+func Custodian(s *state.State, system, service string) (state.Instance, error) {
+	refusal := &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("%s is not deployed in system %s", service, system), Hint: "See isonomia status."}
+	for _, r := range s.ServiceInstances(system, service) {
+		switch {
+		case !r.Managed:
+			return r, &Refusal{Message: service + " has no managed state", Hint: "Add a state block to it."}
+		case r.Obsolete:
+		case r.Phase == state.Active || r.Phase == state.Sleeping:
+			return r, nil
+		default:
+			refusal = &Refusal{Cause: RefusedChanging, Message: fmt.Sprintf("%s on %s is %s", service, s.NodeName(r.Node), r.Phase), Hint: "Wait until it is active; see isonomia status."}
+		}
+	}
+	return state.Instance{}, refusal
+}
+
+// KeptSnapshot returns a generation of a component; 0 is the newest.
+func KeptSnapshot(s *state.State, component string, generation uint64) (state.Snapshot, error) {
+	system, service, container := state.SplitCustodyKey(component)
+	snap, ok := s.NewestSnapshot(component, nil)
+	if generation != 0 {
+		snap, ok = s.Snapshots.Get(state.SnapshotKey(system, service, container, generation))
+	}
+	if ok {
+		return snap, nil
+	}
+	var have []string
+	for _, snap := range s.ComponentSnapshots(component) {
+		have = append(have, strconv.FormatUint(snap.Generation, 10))
+	}
+	if len(have) == 0 {
+		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + service, Hint: "Take one: isonomia snapshot " + service}
+	}
+	return snap, &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("generation %d of %s is not kept", generation, service),
+		Hint: "Kept are " + strings.Join(have, ", ") + "."}
+}
+
+// sourceOfRestore is KeptSnapshot for a restore. A snapshot that failed its verification must be named by its number.
+func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
+	snap, err := KeptSnapshot(s, r.CustodyKey(), generation)
+	if err != nil || generation != 0 {
+		return snap, err
+	}
+	if meant, ok := NewestToRestore(s, r.CustodyKey()); ok {
+		snap = meant
+	}
+	if !snap.Bad() {
+		return snap, nil
+	}
+	hint := "No snapshot of it is verified. To try this one all the same: " + restoreCommand(snap)
+	if good, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Proven.IsZero() }); ok {
+		hint = fmt.Sprintf("The newest verified one is %d, of %s: %s", good.Generation, takenAt(good), restoreCommand(good))
+	}
+	return snap, &Refusal{Hint: hint,
+		Message: fmt.Sprintf("snapshot %d, the newest of %s, failed its verification: %s", snap.Generation, r.Service, snap.Verification.Reason)}
+}
+
+// sourceOfTakeOver returns the named snapshot, or else the service's newest own one that a live node has and that is not bad.
+func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
+	if generation != 0 {
+		return KeptSnapshot(s, r.CustodyKey(), generation)
+	}
+	if snap, ok := s.NewestOwn(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Bad() && state.HeldByOther(s, x, "") }); ok {
+		return snap, nil
+	}
+	snap, err := sourceOfRestore(s, r, 0) // to say what is wrong with the newest
+	if err == nil && !snap.Kind().ServesTakeOver() {
+		err = &Refusal{Message: fmt.Sprintf("no node that is up has a usable snapshot of the data of %s: snapshot %d is %s", r.Service, snap.Generation, snap.Kind()),
+			Hint: "To go on from that one: " + restoreCommand(snap) + " --take-over"}
+	}
+	return snap, err
+}
+
+// needsTarget refuses to restore a running server to the end of its archive, which has the mistake that is to be undone.
+func needsTarget(s *state.State, r state.Instance) error {
+	hint := fmt.Sprintf("Name a time: isonomia restore %s --at TIME --system %s.", r.Service, r.System)
+	if asked, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Kind() == state.SnapshotRegular }); ok {
+		hint += fmt.Sprintf(" The last snapshot that was asked for is %s@%d, of %s.", r.Service, asked.Generation, takenAt(asked))
+	}
+	return &Refusal{Message: fmt.Sprintf("the newest snapshot of %s is its archive, which follows the present data", r.Service), Hint: hint}
+}
+
+func restoreCommand(x state.Snapshot) string {
+	return fmt.Sprintf("isonomia restore %s@%d --system %s", x.Service, x.Generation, x.System)
+}
+
+func takenAt(x state.Snapshot) string { return x.At.UTC().Format(time.RFC3339) }

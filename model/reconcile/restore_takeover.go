@@ -1,0 +1,135 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// The restore of a state whose node is down is a manual take-over. It promotes a replica if it can.
+
+// longestOutwait is the longest term of a lease that a request waits for.
+const longestOutwait = 5 * time.Minute
+
+// strandedOn returns the node that is down with the newest data of r: it has custody, or the only copies of the
+// snapshot that has.
+func strandedOn(s *state.State, r state.Instance) (holder state.Node, stranded bool) {
+	c := s.Custody.At(r.CustodyKey())
+	holder = s.Nodes.At(cmp.Or(c.Node, c.From))
+	onItsWay := c.Node == "" && state.HolderUp(s, r, c)
+	return holder, holder.Down && !onItsWay
+}
+
+func planTakeOver(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
+	if carrier := s.Custody.At(r.CustodyKey()).Carrier; carrier != "" {
+		return planForCarrier(s, carrier, holder, req)
+	}
+	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder, Heir: state.Heir(s, r.CustodyKey())}
+	if p.Heir.Node != "" && req.Generation == 0 {
+		p.Method, p.Node = RestoreByPromotion, p.Heir.Node
+		return p, p.checkPromotion(s, req)
+	}
+	if p.Source, err = sourceOfTakeOver(s, r, req.Generation); err != nil {
+		return p, err
+	}
+	return p, p.checkTakeOver(s, req)
+}
+
+// planForCarrier turns the take-over of a carried database into that of its server.
+func planForCarrier(s *state.State, carrier string, holder state.Node, req RestoreRequest) (RestorePlan, error) {
+	_, server, _ := state.SplitCustodyKey(carrier)
+	if req.Generation != 0 || !req.TakeOver {
+		return RestorePlan{}, &Refusal{Message: fmt.Sprintf("%s is in %s on %s, which is down", req.Service, server, holder.Name),
+			Hint: fmt.Sprintf("The server must run first. See isonomia restore %s --take-over --dry-run --system %s.", server, req.System)}
+	}
+	req.Service = server
+	return PlanRestore(s, req)
+}
+
+func (p RestorePlan) checkTakeOver(s *state.State, req RestoreRequest) error {
+	switch snap := p.Source; {
+	case !req.TakeOver:
+		return &Refusal{Message: fmt.Sprintf("the state of %s is on %s, which is down", req.Service, p.Holder.Name),
+			Hint: fmt.Sprintf("To go on elsewhere from generation %d, of %s, without what %s wrote since, add --take-over.", snap.Generation, takenAt(snap), p.Holder.Name)}
+	case !p.Holder.Fenced:
+		return p.notFenced()
+	case !state.HeldByOther(s, snap, p.Holder.ID):
+		return &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("no node that is up has snapshot %d of %s", snap.Generation, req.Service),
+			Hint: "See isonomia snapshots " + req.Service + "."}
+	}
+	return nil
+}
+
+func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
+	switch node := s.Nodes.At(p.Heir.Node); {
+	case node.Down: // a snapshot would give up commits that two machines may still have
+		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
+			Hint: fmt.Sprintf("Start one of them. To go on without the newest commits, name a snapshot: isonomia restore %s@NUMBER --take-over --system %s.", req.Service, req.System)}
+	case !req.TakeOver:
+		loss := "no acknowledged commit is lost"
+		if p.Heir.Unproven {
+			loss = "it may lack commits"
+		}
+		return &Refusal{Message: fmt.Sprintf("the primary of %s is on %s, which is down", req.Service, p.Holder.Name),
+			Hint: fmt.Sprintf("To promote the replica on %s, add --take-over: %s.", node.Name, loss)}
+	case !p.Holder.Fenced:
+		return p.notFenced()
+	}
+	return nil
+}
+
+func (p RestorePlan) notFenced() error {
+	return &Refusal{Message: fmt.Sprintf("%s may still be running on %s: it is not fenced yet", p.Instance.Service, p.Holder.Name),
+		Hint: fmt.Sprintf("Try again %v after it was marked down.", FenceAfter)}
+}
+
+// LeaseWait says what the lease of a fenced node means for a take-over or a promotion.
+type LeaseWait struct {
+	Term   time.Duration // of the lease that must be waited out; 0 = none
+	MayRun bool          // the lease has no end, or is not waited for
+}
+
+// Lease returns what a take-over or a promotion still waits for in s, which may be newer than the plan.
+func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
+	r, now := p.Instance, s.Nodes.At(p.Holder.ID)
+	switch term := state.BindingTerm(s, r.LeaseKey(), p.Holder.ID); {
+	case !now.Down || now.Epoch != p.Holder.Epoch:
+		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s came back or was removed meanwhile, so nothing was done", p.Holder.Name),
+			Hint: "See isonomia status --system " + r.System + "."}
+	case term == 0 || term == state.Unlimited || force:
+		return LeaseWait{MayRun: term > 0}, nil
+	case term > longestOutwait:
+		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s may still be running on %s: its lease lasts for %v after that node was fenced", r.Service, p.Holder.Name, term),
+			Hint: "Wait for that. Or make sure that the machine is off, and add --force."}
+	default:
+		return LeaseWait{Term: term}, nil
+	}
+}
+
+// TakeOver returns the command of a restore by take-over. exact forbids a fall-back to another snapshot.
+func (p RestorePlan) TakeOver(s *state.State, lease LeaseWait, exact bool, now time.Time) state.TakeOver {
+	r := p.Instance
+	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: p.Holder.ID, Epoch: p.Holder.Epoch,
+		Snapshot: p.Source.Generation, At: now, Forced: lease.MayRun}
+	if s.Version >= state.FallBackVersion {
+		cmd.Manual, cmd.Exact = true, exact
+	}
+	return cmd
+}
+
+// Promote returns the command of a restore by promotion.
+func (p RestorePlan) Promote(lease LeaseWait) state.Promote {
+	return state.Promote{Component: p.Instance.CustodyKey(), Node: p.Heir.Node, Base: p.Heir.Revision, Unproven: p.Heir.Unproven, Forced: lease.MayRun}
+}
+
+// After returns a copy of s with the custody that a take-over or a promotion brings about, for forecasts.
+func (p RestorePlan) After(s *state.State) *state.State {
+	if p.Method == RestoreByPromotion {
+		return s.WithPrimary(p.Instance.CustodyKey(), p.Heir.Node)
+	}
+	then := *s
+	then.Custody = s.Custody.Set(p.Instance.CustodyKey(), state.Custody{Snapshot: p.Source.ID, Timeline: state.TakenOver(s.Index, p.Source)})
+	return &then
+}
