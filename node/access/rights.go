@@ -109,17 +109,6 @@ func about(r *http.Request) (a subject, err error) {
 	return a, nil
 }
 
-// ofNoSystem are the paths that concern the whole cluster. Their handlers filter data about systems with MaySee.
-var ofNoSystem = []string{"/v1/version", "/v1/members", "/v1/infrastructure", "/v1/entrance", "/v1/tokens", "/v1/people", "/v1/objects", "/v1/objects/missing",
-	"/v1/backups", "/v1/backup/status", "/v1/backup/remotes", "/v1/backup/progress", "/v1/usage", "/v1/usage/history", "/v1/openapi.json",
-	"/v1/changes", "/v1/timeline", "/v1/drain/plan", "/v1/ingress",
-	"/v1/certificates", "/v1/certificates/renew", "/v1/certificates/root", "/v1/certificates/settings",
-	"/v1/ca", "/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/alerts", "/v1/sequence"}
-
-func isOfNoSystem(path string) bool {
-	return slices.Contains(ofNoSystem, path) || slices.Contains(forScrapers, path) || strings.HasPrefix(path, tokensPath)
-}
-
 func isAudited(req *http.Request, needs Right) bool {
 	if strings.HasPrefix(req.URL.Path, tokensPath) { // readers make tokens too
 		return req.Method != http.MethodGet
@@ -140,8 +129,9 @@ func MaySeeAll(ctx context.Context, s *state.State) bool {
 	return MaySee(ctx, s, "") && len(p.Systems) == 0
 }
 
-// Answer wraps a handler so that it serves only callers with the right needs.
-func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
+// Protect wraps a handler so that it serves only callers with the right needs. They must have it for the system that the
+// request names, unless the route is of no system.
+func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		by, s := callerOf(req.Context()), g.State()
 		a, err := subject{}, error(nil)
@@ -156,7 +146,7 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs && !scrapes {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs), Hint: g.remedy(by, needs, req.URL.Path)}
 		}
-		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !isOfNoSystem(req.URL.Path) {
+		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !ofNoSystem {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only", p.Name, p.Role, strings.Join(p.Systems, ", ")),
 				Hint: "Name the system: --system " + p.Systems[0]}
 		}

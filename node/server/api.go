@@ -31,9 +31,9 @@ import (
 func (n *Server) handler() http.Handler {
 	mux := http.NewServeMux()
 	guard := n.guard()
-	for needs, routes := range n.Routes() {
-		for pattern, answer := range routes {
-			mux.HandleFunc(pattern, guard.Answer(needs, answer))
+	for _, group := range n.routeGroups() {
+		for _, rt := range group.Routes {
+			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, rt.ServeHTTP))
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {

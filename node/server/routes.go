@@ -80,7 +80,7 @@ func snapshotParam(name string) route.Param {
 
 func (n *Server) statusRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/systems", Right: access.Look, Handler: handle(n.getSystems),
+		Pattern: "GET /v1/systems", Right: access.Look, OfNoSystem: true, Handler: handle(n.getSystems),
 		ID: "getOverview", Summary: "Show all systems and their problems",
 		Params: route.Params{consistentParam},
 		Answer: route.JSON[api.Overview](),
@@ -90,12 +90,12 @@ func (n *Server) statusRoutes() []route.Route {
 		Params: route.Params{systemParam, consistentParam, route.Query[bool]("traffic", "Add the traffic of each instance.")},
 		Answer: route.JSON[api.Status](),
 	}, {
-		Pattern: "GET /v1/changes", Right: access.See, Handler: n.getChanges,
+		Pattern: "GET /v1/changes", Right: access.See, OfNoSystem: true, Handler: n.getChanges,
 		ID: "streamChanges", Summary: "Learn when to ask again",
 		Details: "A line with `changed` follows each change of State, members, health or problems. A heartbeat follows 5 seconds of silence.",
 		Answer:  route.Stream[api.ChangeEvent](),
 	}, {
-		Pattern: "GET /v1/ports", Right: access.Look, Handler: n.known.query(n.getPorts),
+		Pattern: "GET /v1/ports", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getPorts),
 		ID: "listPorts", Summary: "List the reserved ports",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Reservation](),
@@ -107,7 +107,7 @@ func (n *Server) statusRoutes() []route.Route {
 			route.Query[string]("grep", "Only the lines that match this regular expression (RE2). It ignores case unless it has a capital letter."), followParam, unansweredHeader},
 		Answer: route.Stream[api.LogLine]().OrError(),
 	}, {
-		Pattern: "GET /v1/events", Right: access.See, Handler: n.streams.merge(callEvents, n.streams.events),
+		Pattern: "GET /v1/events", Right: access.See, OfNoSystem: true, Handler: n.streams.merge(callEvents, n.streams.events),
 		ID: "streamEvents", Summary: "Read the events of all nodes",
 		Params: route.Params{onlySystemParam, onlyServiceParam, tailParam, followParam, unansweredHeader},
 		Answer: route.Stream[api.Event](),
@@ -146,7 +146,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 			route.Query[uint64]("generation", "Only this generation, with none of its changes omitted."), staleHeader},
 		Answer: route.JSON[[]api.HistoryEntry](),
 	}, {
-		Pattern: "POST /v1/sequence", Right: access.Look, Handler: n.postSequence,
+		Pattern: "POST /v1/sequence", Right: access.Look, OfNoSystem: true, Handler: n.postSequence,
 		ID: "runSequence", Summary: "Perform several requests, even if the client goes away",
 		Details: "The steps run in order until one fails. Each needs the role of its own route.",
 		Body:    route.JSON[api.SequenceRequest]("steps"), Answer: route.Stream[api.StepResult](),
@@ -164,7 +164,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 
 func (n *Server) ingressRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/ingress", Right: access.Look, Handler: n.known.query(n.getIngresses),
+		Pattern: "GET /v1/ingress", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getIngresses),
 		ID: "listIngresses", Summary: "List the ingresses that are in force",
 		Params: route.Params{onlySystemParam, staleHeader},
 		Answer: route.JSON[[]api.Ingress](),
@@ -186,7 +186,7 @@ func (n *Server) ingressRoutes() []route.Route {
 
 func (n *Server) packageRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "POST /v1/objects/missing", Right: access.Deploy, Handler: handle(n.postMissing),
+		Pattern: "POST /v1/objects/missing", Right: access.Deploy, OfNoSystem: true, Handler: handle(n.postMissing),
 		ID: "findMissingObjects", Summary: "Ask which objects the node lacks",
 		Params: route.Params{uploadHeader},
 		Body:   route.JSON[api.MissingRequest]("ids"), Answer: route.JSON[api.MissingReply](),
@@ -196,13 +196,13 @@ func (n *Server) packageRoutes() []route.Route {
 		Params: route.Params{uploadHeader},
 		Body:   route.JSON[api.ImageRequest]("service", "platform"), Answer: route.JSON[api.ImageReply](),
 	}, {
-		Pattern: "PUT /v1/objects", Right: access.Deploy, Handler: handle(n.putObjects),
+		Pattern: "PUT /v1/objects", Right: access.Deploy, OfNoSystem: true, Handler: handle(n.putObjects),
 		ID: "uploadObjects", Summary: "Upload objects",
 		Details: "The format is in snapshotstore/doc.go.",
 		Params:  route.Params{uploadHeader},
 		Body:    route.Raw("frames of the store", "application/octet-stream"), Answer: route.Empty(),
 	}, {
-		Pattern: "POST /v1/objects/done", Right: access.Deploy, Handler: handle(n.postUploadDone),
+		Pattern: "POST /v1/objects/done", Right: access.Deploy, OfNoSystem: true, Handler: handle(n.postUploadDone),
 		ID: "endUpload", Summary: "Let `gc` take what was uploaded and not deployed",
 		Params: route.Params{uploadHeader},
 		Answer: route.Empty(),
@@ -274,32 +274,32 @@ func (n *Server) snapshotRoutes() []route.Route {
 
 func (n *Server) backupRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/backups", Right: access.See, Handler: handle(n.getBackups),
+		Pattern: "GET /v1/backups", Right: access.See, OfNoSystem: true, Handler: handle(n.getBackups),
 		ID: "listBackups", Summary: "List backups",
 		Params: route.Params{route.Query[string]("remote", "Only those on this remote.")},
 		Answer: route.JSON[[]api.Backup](),
 	}, {
-		Pattern: "GET /v1/timeline", Right: access.See, Handler: n.known.query(n.getTimeline),
+		Pattern: "GET /v1/timeline", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getTimeline),
 		ID: "listTimeline", Summary: "List snapshots, backups and drills, the newest first",
 		Details: "No remote is asked. Backups are of the whole cluster, so every filter keeps them.",
 		Params:  route.Params{onlySystemParam, onlyServiceParam, route.Query[uint]("tail", "So many of the newest entries. Default: 1000."), staleHeader},
 		Answer:  route.JSON[[]api.TimelineEntry](),
 	}, {
-		Pattern: "GET /v1/backup/status", Right: access.Look, Handler: n.known.query(n.getBackupStatus),
+		Pattern: "GET /v1/backup/status", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getBackupStatus),
 		ID: "listBackupStatus", Summary: "Show the age of each service's copies",
 		Params: route.Params{route.Query[string]("system", "Only this system. Default: all."), staleHeader},
 		Answer: route.JSON[[]api.BackupStatus](),
 	}, {
-		Pattern: "GET /v1/backup/progress", Right: access.Look, Handler: handle(n.getBackupProgress),
+		Pattern: "GET /v1/backup/progress", Right: access.Look, OfNoSystem: true, Handler: handle(n.getBackupProgress),
 		ID: "listBackupProgress", Summary: "Show the running backups",
 		Answer: route.JSON[[]api.BackupProgress](),
 	}, {
-		Pattern: "GET /v1/backup/remotes", Right: access.Look, Handler: n.known.query(n.getRemotes),
+		Pattern: "GET /v1/backup/remotes", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getRemotes),
 		ID: "listRemotes", Summary: "List remotes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Remote](),
 	}, {
-		Pattern: "POST /v1/backup/remotes", Right: access.Operate, Handler: n.changeRemote(callAddRemote, n.backups.Add),
+		Pattern: "POST /v1/backup/remotes", Right: access.Operate, OfNoSystem: true, Handler: n.changeRemote(callAddRemote, n.backups.Add),
 		ID: "addRemote", Summary: "Add a remote",
 		Body: route.JSON[api.RemoteRequest]("name"), Answer: route.JSON[api.RemoteChanged](),
 	}, {
@@ -384,27 +384,27 @@ func (n *Server) secretRoutes() []route.Route {
 
 func (n *Server) certificateRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/certificates", Right: access.Look, Handler: n.known.query(n.getCertificates),
+		Pattern: "GET /v1/certificates", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getCertificates),
 		ID: "listCertificates", Summary: "List the certificates",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Certificate](),
 	}, {
-		Pattern: "POST /v1/certificates/renew", Right: access.Deploy, Handler: handle(asked(n.renewCertificate)),
+		Pattern: "POST /v1/certificates/renew", Right: access.Deploy, OfNoSystem: true, Handler: handle(asked(n.renewCertificate)),
 		ID: "renewCertificate", Summary: "Try for a new certificate now",
 		Details: "The attempt has ended when the list no longer shows the host as `renewing`.",
 		Body:    route.JSON[api.RenewRequest]("name"), Answer: route.JSON[api.Certificate](),
 	}, {
-		Pattern: "GET /v1/certificates/root", Right: access.Look, Handler: n.known.query(n.getLocalRoot),
+		Pattern: "GET /v1/certificates/root", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getLocalRoot),
 		ID: "getLocalRoot", Summary: "Get the root of the local CA",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.LocalRoot](),
 	}, {
-		Pattern: "GET /v1/certificates/settings", Right: access.Look, Handler: n.known.query(n.getCertificateSettings),
+		Pattern: "GET /v1/certificates/settings", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getCertificateSettings),
 		ID: "getCertificateSettings", Summary: "Show the CA and the DNS hooks",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.CertificateSettings](),
 	}, {
-		Pattern: "POST /v1/certificates/settings", Right: access.Operate, Handler: handle(asked(n.setCertificateSettings)),
+		Pattern: "POST /v1/certificates/settings", Right: access.Operate, OfNoSystem: true, Handler: handle(asked(n.setCertificateSettings)),
 		ID: "setCertificateSettings", Summary: "Change where certificates are ordered",
 		Body: route.JSON[api.CertificateSettingsRequest](), Answer: route.JSON[api.CertificateSettings](),
 	}, {
@@ -421,7 +421,7 @@ func (n *Server) certificateRoutes() []route.Route {
 
 func (n *Server) alertRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/alerts", Right: access.Look, Handler: n.known.query(n.getAlerts),
+		Pattern: "GET /v1/alerts", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getAlerts),
 		ID: "getAlerts", Summary: "Show alerts, receivers, silences and timing",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.Alerts](),
@@ -470,29 +470,29 @@ func (n *Server) metricsRoutes() []route.Route {
 	onlySystem := route.Query[string]("system", "Only this system. Default: all that the caller may see.")
 	ofNode := route.Query[string]("node", "The node. Default: the one that answers.")
 	return []route.Route{{
-		Pattern: "GET /v1/usage", Right: access.Look, Handler: n.known.query(n.getUsage),
+		Pattern: "GET /v1/usage", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsage),
 		ID: "getUsage", Summary: "Show what nodes and instances use now",
 		Params: route.Params{onlySystem, staleHeader},
 		Answer: route.JSON[api.Usage](),
 	}, {
-		Pattern: "GET /v1/usage/history", Right: access.Look, Handler: n.known.query(n.getUsageHistory),
+		Pattern: "GET /v1/usage/history", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getUsageHistory),
 		ID: "getUsageHistory", Summary: "Show the last hour of a service or a node",
 		Params: route.Params{systemParam, route.Query[string]("service", "The service. Without one, the machine that `node` names."),
 			route.Query[string]("node", "Only this node."), staleHeader},
 		Answer: route.JSON[api.UsageHistory](),
 	}, {
-		Pattern: "GET /metrics", Right: access.Look, Handler: n.getMetrics,
+		Pattern: "GET /metrics", Right: access.Look, OfNoSystem: true, Handler: n.getMetrics,
 		ID: "getMetrics", Summary: "Scrape a node", Details: alsoForScrapers,
 		Params: route.Params{ofNode, route.Query[bool]("cluster", "Add the metrics of the cluster, which otherwise only the leader reports."),
 			route.Query[string]("instance", "Scrape the service on that node which has this label in the discovery.")},
 		Answer: route.Raw("Prometheus metrics", "text/plain"),
 	}, {
-		Pattern: "GET /v1/discovery/nodes", Right: access.Look, Handler: n.known.query(n.getNodeTargets),
+		Pattern: "GET /v1/discovery/nodes", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getNodeTargets),
 		ID: "discoverNodes", Summary: "List the nodes as targets for Prometheus", Details: alsoForScrapers,
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
 	}, {
-		Pattern: "GET /v1/discovery/services", Right: access.Look, Handler: n.known.query(n.getServiceTargets),
+		Pattern: "GET /v1/discovery/services", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getServiceTargets),
 		ID: "discoverServices", Summary: "List the instances that serve metrics of their own", Details: alsoForScrapers,
 		Params: route.Params{onlySystem, route.Query[bool]("agents", "List all at the agents' HTTPS listeners, not only those with a public address of their own."), staleHeader},
 		Answer: route.JSON[[]api.TargetGroup](),
@@ -507,37 +507,37 @@ func (n *Server) metricsRoutes() []route.Route {
 
 func (n *Server) clusterRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/version", Right: access.Look, Handler: handle(n.getVersion),
+		Pattern: "GET /v1/version", Right: access.Look, OfNoSystem: true, Handler: handle(n.getVersion),
 		ID: "getVersion", Summary: "Show the version of this node",
 		Answer: route.JSON[api.Version](),
 	}, {
-		Pattern: "GET /v1/openapi.json", Right: access.Look, Handler: getOpenAPI,
+		Pattern: "GET /v1/openapi.json", Right: access.Look, OfNoSystem: true, Handler: getOpenAPI,
 		ID: "getOpenAPI", Summary: "Describe this API",
 		Answer: route.JSON[map[string]any](),
 	}, {
-		Pattern: "GET /v1/cluster", Right: access.Look, Handler: handle(n.getCluster),
+		Pattern: "GET /v1/cluster", Right: access.Look, OfNoSystem: true, Handler: handle(n.getCluster),
 		ID: "getCluster", Summary: "Show the settings, and the timeouts of this node",
 		Answer: route.JSON[api.Cluster](),
 	}, {
-		Pattern: "POST /v1/cluster", Right: access.Operate, Handler: handle(asked(n.configure)),
+		Pattern: "POST /v1/cluster", Right: access.Operate, OfNoSystem: true, Handler: handle(asked(n.configure)),
 		ID: "configureCluster", Summary: "Change the settings",
 		Body: route.JSON[api.Settings](), Answer: route.JSON[api.Cluster](),
 	}, {
-		Pattern: "GET /v1/members", Right: access.Look, Handler: n.known.query(n.getMembers),
+		Pattern: "GET /v1/members", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getMembers),
 		ID: "getMembers", Summary: "Show the nodes",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[api.Members](),
 	}, {
-		Pattern: "GET /v1/infrastructure", Right: access.Look, Handler: n.known.query(n.members.getInfrastructure),
+		Pattern: "GET /v1/infrastructure", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.members.getInfrastructure),
 		ID: "listInventory", Summary: "List the nodes as a system's model sees them",
 		Params: route.Params{systemParam, staleHeader},
 		Answer: route.JSON[[]api.InventoryNode](),
 	}, {
-		Pattern: "POST /v1/whatif", Right: access.Look, Handler: handle(n.postWhatIf),
+		Pattern: "POST /v1/whatif", Right: access.Look, OfNoSystem: true, Handler: handle(n.postWhatIf),
 		ID: "whatIf", Summary: "Plan for nodes that fail or are drained",
 		Body: route.JSON[api.WhatIfRequest]("nodes"), Answer: route.JSON[[]api.Plan](),
 	}, {
-		Pattern: "POST /v1/drain/plan", Right: access.See, Handler: handle(asked(n.previewDrain)),
+		Pattern: "POST /v1/drain/plan", Right: access.See, OfNoSystem: true, Handler: handle(asked(n.previewDrain)),
 		ID: "planDrain", Summary: "Show what a drain would do",
 		Body: route.JSON[api.DrainRequest]("node"), Answer: route.JSON[api.ActionPlan](),
 	}, {
@@ -562,34 +562,34 @@ func (n *Server) clusterRoutes() []route.Route {
 
 func (n *Server) accessRoutes() []route.Route {
 	return []route.Route{{
-		Pattern: "GET /v1/entrance", Right: access.Look, Handler: handle(n.getEntrance),
+		Pattern: "GET /v1/entrance", Right: access.Look, OfNoSystem: true, Handler: handle(n.getEntrance),
 		ID: "getEntrance", Summary: "Show the managers' addresses, and the caller's role",
 		Answer: route.JSON[api.Entrance](),
 	}, {
-		Pattern: "GET /v1/api-tokens", Right: access.See, Handler: n.known.query(n.getAPITokens),
+		Pattern: "GET /v1/api-tokens", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getAPITokens),
 		ID: "listAPITokens", Summary: "List the API tokens that the caller may revoke",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.AccessToken](),
 	}, {
-		Pattern: "POST /v1/api-tokens", Right: access.See, Handler: handle(n.postAPIToken),
+		Pattern: "POST /v1/api-tokens", Right: access.See, OfNoSystem: true, Handler: handle(n.postAPIToken),
 		ID: "createAPIToken", Summary: "Create an API token with at most the caller's rights",
 		Body: route.JSON[api.AccessTokenRequest]("name"), Answer: route.JSON[api.AccessToken](),
 	}, {
-		Pattern: "DELETE /v1/api-tokens/{name}", Right: access.See, Handler: handle(n.deleteAPIToken),
+		Pattern: "DELETE /v1/api-tokens/{name}", Right: access.See, OfNoSystem: true, Handler: handle(n.deleteAPIToken),
 		ID: "revokeAPIToken", Summary: "Revoke an API token, and all that were made with it",
 		Params: route.Params{route.Path("name", "The token's name.")},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "GET /v1/ca", Right: access.See, Handler: handle(n.getAuthorities),
+		Pattern: "GET /v1/ca", Right: access.See, OfNoSystem: true, Handler: handle(n.getAuthorities),
 		ID: "getAuthorities", Summary: "Get the CAs of the HTTPS listeners",
 		Answer: route.JSON[api.Authorities](),
 	}, {
-		Pattern: "GET /v1/people", Right: access.See, Handler: n.known.query(n.getPeople),
+		Pattern: "GET /v1/people", Right: access.See, OfNoSystem: true, Handler: n.known.query(n.getPeople),
 		ID: "listPeople", Summary: "List people and invitations",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Person](),
 	}, {
-		Pattern: "POST /v1/people", Right: access.Operate, Handler: handle(n.postInvite),
+		Pattern: "POST /v1/people", Right: access.Operate, OfNoSystem: true, Handler: handle(n.postInvite),
 		ID: "invitePerson", Summary: "Invite a person",
 		Body: route.JSON[api.Invitation]("name"), Answer: route.JSON[api.TokenCreated](),
 	}, {
@@ -598,12 +598,12 @@ func (n *Server) accessRoutes() []route.Route {
 		Params: route.Params{route.Path("name", "The person.")},
 		Answer: route.Empty(),
 	}, {
-		Pattern: "GET /v1/tokens", Right: access.Look, Handler: n.known.query(n.getTokens),
+		Pattern: "GET /v1/tokens", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getTokens),
 		ID: "listJoinTokens", Summary: "List the tokens with which nodes join",
 		Params: route.Params{staleHeader},
 		Answer: route.JSON[[]api.Token](),
 	}, {
-		Pattern: "POST /v1/tokens", Right: access.Operate, Handler: handle(n.postToken),
+		Pattern: "POST /v1/tokens", Right: access.Operate, OfNoSystem: true, Handler: handle(n.postToken),
 		ID: "createJoinToken", Summary: "Make a token with which nodes join",
 		Body: route.JSON[api.TokenRequest](), Answer: route.JSON[api.TokenCreated](),
 	}, {

@@ -23,6 +23,9 @@ type Route struct {
 	Right   access.Right
 	Handler http.HandlerFunc
 
+	// OfNoSystem admits people whose role is for some systems only. The handler filters by access.MaySee.
+	OfNoSystem bool
+
 	ID      string // names the method of a generated client, so it never changes
 	Summary string
 	Details string // Markdown
