@@ -388,8 +388,11 @@ func (n *Node) serve(told context.Context) error {
 	run := func(f func(context.Context) error) { g.Go(func() error { return f(ctx) }) }
 	start := fresh.Begin()
 	run(func(ctx context.Context) error { start.FollowUntil(ctx, n.fsm, n.id.ID, n.votersComplete); return nil })
-	run(func(ctx context.Context) error { return n.api.Run(ctx, n.socket, start) })
+	run(func(ctx context.Context) error { return n.api.Serve(ctx, n.socket, start) })
 	run(func(ctx context.Context) error { n.api.ServeHTTPS(ctx, n.cfg.HTTPS, start); return nil })
+	for _, loop := range n.api.Loops() {
+		run(loop)
+	}
 	run(n.agent.Run)
 	run(n.network.Run)
 	run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })

@@ -107,11 +107,11 @@ type Server struct {
 
 	certificates *certificates.Manager
 
-	stopping <-chan struct{} // closed when Run is to end
+	stopping <-chan struct{} // closed when Serve is to end
 	leaving  sync.Mutex      // held while a node is taken out: a sequence and its client may both ask for that
 }
 
-// New returns a Server that answers nothing before Run.
+// New returns a Server that answers nothing before Serve.
 func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
 	known := &knowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
@@ -132,19 +132,32 @@ func New(cfg Config) *Server {
 	return n
 }
 
-// Run answers on the socket and on the mesh until ctx ends or a listener fails. People's requests wait for start.
-func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start) error {
+// Serve answers on the socket and on the mesh until ctx ends or a listener fails. People's requests wait for start.
+func (n *Server) Serve(ctx context.Context, socket net.Listener, start fresh.Start) error {
 	g, ctx := errgroup.WithContext(ctx)
 	n.stopping = ctx.Done()
 	g.Go(func() error { return n.servePeers(ctx) })
-	g.Go(func() error { return n.meter.Run(ctx) })
-	g.Go(func() error { return n.alerts.Run(ctx) })
 	g.Go(func() error { return n.servePeople(ctx, start) })
 	g.Go(func() error { return n.serveSocket(ctx, socket, start) })
-	g.Go(func() error { n.fsm.Lead(ctx, n.drills.Lead); return nil })
-	g.Go(func() error { n.fsm.Lead(ctx, n.backups.Lead); return nil })
-	g.Go(func() error { n.fsm.Lead(ctx, n.certificates.Lead); return nil })
-	g.Go(func() error { return n.certificates.Run(ctx) })
+	return g.Wait()
+}
+
+// Loops returns the work behind the API: usage, alerts, certificates, drills and backups. The node runs each beside Serve.
+func (n *Server) Loops() []func(context.Context) error {
+	asLeader := func(lead func(ctx context.Context, term uint64)) func(context.Context) error {
+		return func(ctx context.Context) error { n.fsm.Lead(ctx, lead); return nil }
+	}
+	return []func(context.Context) error{n.meter.Run, n.alerts.Run, n.certificates.Run,
+		asLeader(n.certificates.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
+}
+
+// Run runs Serve and the Loops, for a program that does not start them itself.
+func (n *Server) Run(ctx context.Context, socket net.Listener, start fresh.Start) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return n.Serve(ctx, socket, start) })
+	for _, loop := range n.Loops() {
+		g.Go(func() error { return loop(ctx) })
+	}
 	return g.Wait()
 }
 
