@@ -3,13 +3,12 @@ package replication
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
+	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
 const (
@@ -29,7 +28,10 @@ const (
 	askConfirm    questionKind = "confirm"    // has the replica got the record of the shutdown?
 )
 
-// Question is the body of POST /replication, between the nodes of a server.
+// Call passes between the node of a primary and those of its replicas.
+var Call = rpc.Call[Question, Answer]{Pattern: "POST /replication", From: rpc.Concerned}
+
+// Question is the request of Call.
 type Question struct {
 	Kind      questionKind    `json:"kind"`
 	Component string          `json:"component"`
@@ -48,7 +50,7 @@ type Answer struct {
 func (m *Manager) askPeer(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return peer.Ask[Answer](ctx, m.cfg.Peers, node, http.MethodPost, "/replication", q)
+	return Call.Ask(ctx, m.cfg.Peers, node, q)
 }
 
 // Answer answers the question of a node.
