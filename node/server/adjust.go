@@ -198,7 +198,7 @@ func (n *deploys) replace(ctx context.Context, r state.Instance, why string) err
 	req := origin{Origin: n.id.ID, Useless: r.Key}
 	req.System, req.Proposal = r.System, fmt.Sprintf("unwell/%s/%d", r.Key, r.Claim)
 	req.Why = fmt.Sprintf("%s on %s: %s", r.Label(), n.fsm.State().NodeName(r.Node), why)
-	rep, err := n.askLeader(ctx, req)
+	rep, err := n.submit(ctx, req)
 	if err == nil {
 		awaitIndex(ctx, n.fsm, rep.Index)
 	}

@@ -172,13 +172,14 @@ func (n *Server) postCheck(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	here := func(ctx context.Context, req api.CheckRequest) ([]api.NodeCheck, error) {
+		return []api.NodeCheck{n.checkStore(ctx, req)}, nil
+	}
 	if access.Node(r.Context()) != "" {
-		return []api.NodeCheck{n.checkStore(r.Context(), req)}, nil
+		return here(r.Context(), req)
 	}
 	var all []api.NodeCheck
-	for _, a := range everyNode(n, r, "/v1/check", req, func() ([]api.NodeCheck, error) {
-		return []api.NodeCheck{n.checkStore(r.Context(), req)}, nil
-	}) {
+	for _, a := range callCheck.OnEach(r.Context(), n.nodes.Skipping(n.whyDown), nodesByName(n.known.State()), req, here) {
 		why := ""
 		switch {
 		case a.Err == nil && len(a.Value) == 1:

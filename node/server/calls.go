@@ -98,6 +98,8 @@ func newCluster(cfg Config, known *knowledge) rpc.Cluster {
 		QueryTimeout: func(lan time.Duration) time.Duration { return queryTimeout(known.fsm, lan) }}
 }
 
+const errIsDown = rpc.AbsentError("it is down")
+
 // whyDown is the reason to skip a node in work that is worth a wait.
 func (n *Server) whyDown(id string) string {
 	if n.known.State().Nodes.At(id).Down {

@@ -363,7 +363,7 @@ func (n *deploys) postDeploy(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	rep, err := n.askLeader(r.Context(), origin{DeployRequest: req, Schemas: schemas, Origin: n.id.ID})
+	rep, err := n.submit(r.Context(), origin{DeployRequest: req, Schemas: schemas, Origin: n.id.ID})
 	if err == nil {
 		awaitIndex(r.Context(), n.fsm, rep.Index)
 	}
@@ -396,8 +396,8 @@ func (n *deploys) change(s *state.State, o origin) (change, error) {
 	return planChange(s, o.PlanRequest, o.Schemas)
 }
 
-// askLeader has the leader compose and store a generation.
-func (n *deploys) askLeader(ctx context.Context, req origin) (api.DeployReply, error) {
+// submit has the leader compose and store a generation.
+func (n *deploys) submit(ctx context.Context, req origin) (api.DeployReply, error) {
 	call := callCompose
 	call.Timeout += timeToCompose(req)
 	call.FirstTry += timeToCompose(req)

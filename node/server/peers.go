@@ -61,7 +61,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		replication.Call.Serve(withCaller(n.cfg.Agent.Replication.Answer)),
 		callWithFiles.Serve(n.deploys.withFiles),
 		callOrphans.Serve(n.deploys.answerOrphans),
-		callRemarks.ServeEncoded(n.handleRemarks),
+		callRemarks.Serve(n.handleRemarks),
 
 		callObserved.Serve(tell(n.cfg.Agent.Observed)),
 		callOutage.Serve(tell(n.alerts.Outage)),

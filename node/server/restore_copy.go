@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"time"
@@ -15,8 +16,6 @@ import (
 )
 
 // Data from another system, a backup or a point in time first become a snapshot of the service, and that is restored.
-
-const copyPath = "/v1/snapshots/copy"
 
 func (n *Server) postCopySnapshot(r *http.Request) (any, error) {
 	req, err := decode[api.CopySnapshotRequest](r)
@@ -55,10 +54,9 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	}
 	stuck := n.archiveNewest(r, s, to, req)
 	// The leader surely has the keys of remotes, and may know those of both systems.
-	out, passed, err := passOn[api.Snapshot](n, r, cmp.Or(n.fsm.Leader(), n.id.ID), copyPath, req)
-	if !passed {
-		out, err = n.copyHere(r, to, req)
-	}
+	out, err = callCopySnapshot.On(r.Context(), n.nodes, cmp.Or(n.fsm.Leader(), n.id.ID), req, func(context.Context, api.CopySnapshotRequest) (api.Snapshot, error) {
+		return n.copyHere(r, to, req)
+	})
 	if err != nil && stuck != nil {
 		e := *asError(err)
 		e.Message += fmt.Sprintf("; the newest WAL could not be archived: %v", stuck)
@@ -116,14 +114,13 @@ func (n *Server) extract(r *http.Request, s *state.State, database state.Instanc
 	if err != nil {
 		return out, err
 	}
-	if out, passed, err := passOn[api.Snapshot](n, r, server.Node, copyPath, req); passed {
-		return out, err
-	}
-	snap, err := generationOf(s, database.Carrier, service, req.FromCarrier)
-	if err == nil {
-		snap, err = n.cfg.Agent.Extract(r.Context(), s, server, database, snap)
-	}
-	return n.describe(snap), err
+	return callCopySnapshot.On(r.Context(), n.nodes, server.Node, req, func(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
+		snap, err := generationOf(s, database.Carrier, service, req.FromCarrier)
+		if err == nil {
+			snap, err = n.cfg.Agent.Extract(ctx, s, server, database, snap)
+		}
+		return n.describe(snap), err
+	})
 }
 
 // listed returns a snapshot as lists show it. The newest one of a chain stands for the chain.

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -66,7 +64,7 @@ func (n *Server) beginRestore(ctx context.Context, r state.Instance, snap state.
 		if err != nil {
 			return rep, err
 		}
-		rep, err = n.deploys.askLeader(ctx, origin{Origin: n.id.ID, DeployRequest: api.DeployRequest{PlanRequest: req, Proposal: rand.Text(),
+		rep, err = n.deploys.submit(ctx, origin{Origin: n.id.ID, DeployRequest: api.DeployRequest{PlanRequest: req, Proposal: rand.Text(),
 			Base: c.plan.Base, Digest: c.plan.Digest, By: by}})
 		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == 3 {
 			return rep, err
@@ -113,11 +111,8 @@ func (n *Server) remarksOn(ctx context.Context, r state.Instance, began time.Tim
 	if r.Node == n.id.ID {
 		return n.ownRemarks(ctx, r, began)
 	}
-	body, err := json.Marshal(remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
-	if err == nil {
-		body, err = n.cfg.Peers.Call(ctx, r.Node, http.MethodPost, "/restore-remarks", body)
-	}
-	if err = cmp.Or(err, json.Unmarshal(body, &out)); err != nil {
+	out, err := callRemarks.Ask(ctx, n.cfg.Peers, r.Node, remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
+	if err != nil {
 		n.cfg.Log.Warn("asking what a restore has left out", "service", r.Service, "err", err)
 	}
 	return out
@@ -127,14 +122,10 @@ func (n *Server) ownRemarks(ctx context.Context, r state.Instance, began time.Ti
 	return api.Restored{SetAside: n.cfg.Agent.SetAside(ctx, r), Omitted: n.cfg.Agent.Omitted(r, began)}
 }
 
-func (n *Server) handleRemarks(ctx context.Context, body []byte) ([]byte, error) {
-	var req remarksRequest
-	if err := json.Unmarshal(body, &req); err != nil {
-		return nil, err
-	}
+func (n *Server) handleRemarks(ctx context.Context, req remarksRequest) (api.Restored, error) {
 	r, err := stateInstance(n.fsm.State(), req.System, req.Service)
 	if err != nil {
-		return nil, err
+		return api.Restored{}, err
 	}
-	return json.Marshal(n.ownRemarks(ctx, r, time.Now().Add(-req.Age)))
+	return n.ownRemarks(ctx, r, time.Now().Add(-req.Age)), nil
 }

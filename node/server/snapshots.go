@@ -3,11 +3,9 @@ package server
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,7 +17,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
 // Snapshots and restores by request are made on the node that has custody of the state; any other passes the request on.
@@ -108,51 +105,6 @@ func betweenCycles[T any](ctx context.Context, now func() *state.State, system, 
 	return out, err
 }
 
-var errIsDown = errors.New("it is down")
-
-// everyNode asks all live nodes concurrently, and calls here for this node. The answers are sorted by node name.
-func everyNode[T any](n *Server, r *http.Request, path string, body any, here func() (T, error)) []peer.Answer[T] {
-	s := n.known.State()
-	var ids []string
-	for id := range s.Nodes.All() {
-		ids = append(ids, id)
-	}
-	slices.SortFunc(ids, func(a, b string) int { return strings.Compare(s.NodeName(a), s.NodeName(b)) })
-	return peer.Each(ids, func(id string) (out T, err error) {
-		switch {
-		case id == n.id.ID:
-			return here()
-		case s.Nodes.At(id).Down:
-			return out, errIsDown
-		}
-		out, _, err = passOn[T](n, r, id, path, body)
-		return out, err
-	})
-}
-
-// passOn forwards a request to a node and returns its answer. passed is false if that node is this one.
-func passOn[T any](n *Server, r *http.Request, node, path string, body any) (out T, passed bool, err error) {
-	if node == n.id.ID {
-		return out, false, nil
-	}
-	if access.Node(r.Context()) != "" {
-		return out, true, &api.Error{Code: api.CodeConflict, Message: "the service has just moved to another node", Hint: "Try again."}
-	}
-	b, err := json.Marshal(body)
-	if err == nil {
-		b, err = n.cfg.Peers.Call(r.Context(), node, http.MethodPost, path, b)
-		var unsent *url.Error
-		if errors.As(err, &unsent) {
-			err = &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", n.known.State().NodeName(node), unsent.Err),
-				Hint: "See isonomia members."}
-		}
-	}
-	if err == nil {
-		err = json.Unmarshal(b, &out)
-	}
-	return out, true, err
-}
-
 func (n *Server) postSnapshot(r *http.Request) (any, error) {
 	req, err := decode[api.SnapshotRequest](r)
 	if err != nil {
@@ -182,14 +134,13 @@ func (n *Server) snapshot(r *http.Request, req api.SnapshotRequest) (any, error)
 	if snap, _, ok := state.InStore(s, inst); ok {
 		return api.SnapshotTaken{Snapshot: n.describe(snap), LeftOut: []string{}}, nil
 	}
-	if out, passed, err := passOn[api.SnapshotTaken](n, r, inst.Node, "/v1/snapshots", req); passed {
-		return out, err
-	}
-	t, err := n.cfg.Agent.TakeSnapshot(r.Context(), inst, cmp.Or(req.Why, "asked for"))
-	if err != nil {
-		return nil, err
-	}
-	return api.SnapshotTaken{Snapshot: n.describe(t.Snapshot), New: t.New, Pause: t.Pause, LeftOut: append([]string{}, t.Left...)}, nil
+	return callSnapshot.On(r.Context(), n.nodes, inst.Node, req, func(ctx context.Context, req api.SnapshotRequest) (api.SnapshotTaken, error) {
+		t, err := n.cfg.Agent.TakeSnapshot(ctx, inst, cmp.Or(req.Why, "asked for"))
+		if err != nil {
+			return api.SnapshotTaken{}, err
+		}
+		return api.SnapshotTaken{Snapshot: n.describe(t.Snapshot), New: t.New, Pause: t.Pause, LeftOut: append([]string{}, t.Left...)}, nil
+	})
 }
 
 func (n *Server) postRestore(r *http.Request) (any, error) {
@@ -238,13 +189,12 @@ func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
 	if d.method == restoreByDeployment && !s.Nodes.At(d.instance.Node).Server { // a worker may not deploy
 		return n.restoreInOrder(r.Context(), d.instance, d.snapshot, req.By)
 	}
-	if out, passed, err := passOn[api.Restored](n, r, d.instance.Node, "/v1/restore", req); passed {
-		return out, err
-	}
-	if d.method == restoreByDeployment {
-		return n.restoreInOrder(r.Context(), d.instance, d.snapshot, req.By)
-	}
-	return n.cfg.Agent.Restore(r.Context(), d.instance, d.snapshot)
+	return callRestore.On(r.Context(), n.nodes, d.instance.Node, req, func(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
+		if d.method == restoreByDeployment {
+			return n.restoreInOrder(ctx, d.instance, d.snapshot, req.By)
+		}
+		return n.cfg.Agent.Restore(ctx, d.instance, d.snapshot)
+	})
 }
 
 // generationOf finds a kept generation of a component; 0 is the newest.
