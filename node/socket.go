@@ -25,7 +25,10 @@ func listenUnix(path string) (net.Listener, error) {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
 	l.SetUnlinkOnClose(false)
-	if err := errors.Join(os.Chmod(made, 0o660), os.Rename(made, path)); err != nil {
+	if err := os.Chmod(made, 0o660); err != nil {
+		return nil, fmt.Errorf("listen on %s: %w", path, errors.Join(err, l.Close()))
+	}
+	if err := os.Rename(made, path); err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, errors.Join(err, l.Close()))
 	}
 	return namedListener{l, path}, nil

@@ -403,7 +403,10 @@ func (n *Node) Bootstrap(ctx context.Context, init state.Init) error {
 	if n.State().Cluster.ID != "" {
 		return state.Result{Code: state.ErrInitialised, Message: "the cluster is initialised already"}.Err()
 	}
-	if err := cmp.Or(n.epoch.adopt(max(init.Cluster.Epoch, 1)), n.votes.begin()); err != nil {
+	if err := n.epoch.adopt(max(init.Cluster.Epoch, 1)); err != nil {
+		return fmt.Errorf("bootstrap raft: %w", err)
+	}
+	if err := n.votes.begin(); err != nil {
 		return fmt.Errorf("bootstrap raft: %w", err)
 	}
 	servers := []raft.Server{{ID: raft.ServerID(n.cfg.ID), Address: raft.ServerAddress(n.cfg.ID)}}

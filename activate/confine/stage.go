@@ -42,7 +42,10 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 		return s, err
 	}
 	unix.Umask(0o022) // this thread's own
-	if err := cmp.Or(unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=711"), os.Mkdir(s.Root, 0o755)); err != nil {
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=711"); err != nil {
+		return s, fmt.Errorf("make mount points: %w", err)
+	}
+	if err := os.Mkdir(s.Root, 0o755); err != nil {
 		return s, fmt.Errorf("make mount points: %w", err)
 	}
 	if err := r.stageImage(s.Root, o); err != nil {

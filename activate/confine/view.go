@@ -33,7 +33,10 @@ func CanView() bool {
 		if err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS); err != nil {
 			return err
 		}
-		return errors.Join(unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""), unix.Mount(shared[0], shared[0], "", unix.MS_BIND, ""))
+		if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+			return err
+		}
+		return unix.Mount(shared[0], shared[0], "", unix.MS_BIND, "")
 	}) == nil
 }
 

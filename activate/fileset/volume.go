@@ -50,7 +50,10 @@ func (m *Volume) Create(_ context.Context, in activate.Instance) error {
 	}
 	owner, err := statedir.OwnerOf(in.Spec)
 	note := firststart.Note{Package: in.Package, Owner: owner}
-	if err := cmp.Or(err, volumeOf(in).Write(note)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := volumeOf(in).Write(note); err != nil {
 		return err
 	}
 	return m.Make(in, false, func(dir string) error { return cmp.Or(os.Mkdir(dir, 0o700), note.Fill(dir)) })
@@ -110,7 +113,10 @@ func (m *Volume) Load(_ context.Context, in activate.Instance, p activate.Payloa
 		if err != nil {
 			return err
 		}
-		return cmp.Or(statedir.SetMarks(dir, p.Facts), v.Forget())
+		if err := statedir.SetMarks(dir, p.Facts); err != nil {
+			return err
+		}
+		return v.Forget()
 	}, count)
 	if err != nil {
 		return err

@@ -145,7 +145,10 @@ func (m *Module) Stop(_ context.Context, in activate.Instance) error {
 	if err != nil && !errors.Is(err, statedir.ErrNotAllowed) {
 		return err
 	}
-	return errors.Join(m.marks.Deactivate(marked(in)), m.marks.Deleted(marked(in)))
+	if err := m.marks.Deactivate(marked(in)); err != nil {
+		return err
+	}
+	return m.marks.Deleted(marked(in))
 }
 
 // Observe returns the active instances whose links exist. An instance whose link was removed is omitted, so that it is started again.

@@ -85,7 +85,10 @@ func keep(h *home, children *children, left *will, withCgroups bool, log *slog.L
 	groups := &confine.Tree{}
 	if left == nil {
 		clearLeftovers(h, log)
-		if err := errors.Join(clearNotify(h.dir), os.RemoveAll(filepath.Join(h.dir, types.SocketDir))); err != nil {
+		if err := clearNotify(h.dir); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(filepath.Join(h.dir, types.SocketDir)); err != nil {
 			return err
 		}
 	}

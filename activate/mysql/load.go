@@ -62,7 +62,10 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 			_, dropping := c.ask(context.WithoutCancel(ctx), remains)
 			return errors.Join(err, dropping)
 		}
-		if err := errors.Join(c.endSessions(ctx, c.name+old, endWithin), c.tidy(ctx)); err != nil {
+		if err := c.endSessions(ctx, c.name+old, endWithin); err != nil {
+			return err
+		}
+		if err := c.tidy(ctx); err != nil {
 			return err
 		}
 		j.Next, j.Phase = "", toOld

@@ -215,7 +215,13 @@ func furnish(in activate.Instance, user *keeper.User) error {
 	if err := furnishVolumes(in, c, files, user); err != nil {
 		return err
 	}
-	return errors.Join(furnishContainer(in, files), furnishMounts(in), convertVolumes(in, c, files, user, rootOf(in, c).Binds))
+	if err := furnishContainer(in, files); err != nil {
+		return err
+	}
+	if err := furnishMounts(in); err != nil {
+		return err
+	}
+	return convertVolumes(in, c, files, user, rootOf(in, c).Binds)
 }
 
 // machineFiles returns the files that replace the image's in /etc: those for looking up names, and passwd and group with the instance's user.

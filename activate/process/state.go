@@ -143,7 +143,9 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 		return err
 	}
 	fresh := in.StateDir + ".new"
-	err = errors.Join(os.MkdirAll(filepath.Dir(in.StateDir), 0o755), statedir.Discard(fresh))
+	if err = os.MkdirAll(filepath.Dir(in.StateDir), 0o755); err == nil {
+		err = statedir.Discard(fresh)
+	}
 	if err == nil {
 		err = statedir.Take(p.Dir, fresh)
 	}

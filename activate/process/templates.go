@@ -58,7 +58,13 @@ func copyPackage(in activate.Instance, user *keeper.User) error {
 	}
 	defer root.Close()
 	for _, name := range templates(in) {
-		if err := errors.Join(root.MkdirAll(filepath.Dir(name), 0o755), root.RemoveAll(name), root.Symlink(filepath.Join(in.FilesDir(), name), name)); err != nil {
+		if err := root.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+			return err
+		}
+		if err := root.RemoveAll(name); err != nil {
+			return err
+		}
+		if err := root.Symlink(filepath.Join(in.FilesDir(), name), name); err != nil {
 			return err
 		}
 	}

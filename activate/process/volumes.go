@@ -93,7 +93,13 @@ func seedShared(files *rootfs.FS, v volume) error {
 	}
 	fresh := filepath.Join(string(v.stored.In), "seed")
 	defer os.RemoveAll(fresh)
-	if err := cmp.Or(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755), files.CopyTo(fresh, v.At, oci.DiskBase)); err != nil {
+	if err := os.RemoveAll(fresh); err != nil {
+		return err
+	}
+	if err := os.Mkdir(fresh, 0o755); err != nil {
+		return err
+	}
+	if err := files.CopyTo(fresh, v.At, oci.DiskBase); err != nil {
 		return err
 	}
 	entries, listErr := os.ReadDir(fresh)
@@ -105,7 +111,13 @@ func seedShared(files *rootfs.FS, v volume) error {
 	if len(entries) == 0 && owner.UID%oci.IDs == 0 && owner.GID%oci.IDs == 0 && info.Mode().Perm() == 0o755 {
 		return nil // a bare mount point says nothing about owners
 	}
-	if err := cmp.Or(statedir.SyncTree(fresh), os.Chown(v.dir(), owner.UID, owner.GID), os.Chmod(v.dir(), info.Mode())); err != nil {
+	if err := statedir.SyncTree(fresh); err != nil {
+		return err
+	}
+	if err := os.Chown(v.dir(), owner.UID, owner.GID); err != nil {
+		return err
+	}
+	if err := os.Chmod(v.dir(), info.Mode()); err != nil {
 		return err
 	}
 	for _, e := range entries {

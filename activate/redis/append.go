@@ -119,8 +119,11 @@ func currentLog(dir string, w wishes) (current *appendLog, err error) {
 // leaves nothing that looks complete.
 func dropLogs(dir string) error {
 	logs, err := logsIn(dir)
-	if len(logs) == 0 || err != nil {
-		return errors.Join(err, os.RemoveAll(filepath.Join(dir, appendDir)))
+	if err != nil {
+		return err
+	}
+	if len(logs) == 0 {
+		return os.RemoveAll(filepath.Join(dir, appendDir))
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -239,7 +239,10 @@ func startIn(cmd *exec.Cmd, v *View, enter func() error) error {
 		if need != nil && len(v.Write) > 0 { // /tmp is everybody's there
 			cmd.Env = append(cmd.Env, "TMPDIR="+v.Write[0])
 		}
-		if err := errors.Join(unix.Unshare(unix.CLONE_FS), unix.Chdir(cmd.Dir)); err != nil {
+		if err := unix.Unshare(unix.CLONE_FS); err != nil {
+			return fmt.Errorf("enter %q: %w", cmd.Dir, err)
+		}
+		if err := unix.Chdir(cmd.Dir); err != nil {
 			return fmt.Errorf("enter %q: %w", cmd.Dir, err)
 		}
 		cmd.Dir = ""

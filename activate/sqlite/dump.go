@@ -92,8 +92,14 @@ func assemble(from, stage string, owner *statedir.Owner, names []string, damaged
 		if damaged[i] {
 			left = append(left, "the damaged pages of "+name+" (the file is copied as it is)")
 		}
-		if copied[name] {
-			err = errors.Join(err, root.MkdirAll(filepath.Dir(name), 0o770), root.Rename(filepath.Join(filepath.Base(stage), strconv.Itoa(i)), name))
+		if !copied[name] {
+			continue
+		}
+		if err := root.MkdirAll(filepath.Dir(name), 0o770); err != nil {
+			return left, err
+		}
+		if err := root.Rename(filepath.Join(filepath.Base(stage), strconv.Itoa(i)), name); err != nil {
+			return left, err
 		}
 	}
 	return left, err

@@ -181,7 +181,10 @@ func (p Place) Delete() error {
 		return err
 	}
 	if err := os.Rename(p.kept(), p.fresh()); err == nil {
-		if err := errors.Join(durable.SyncDir(p.keep()), Remove(p.fresh())); err != nil {
+		if err := durable.SyncDir(p.keep()); err != nil {
+			return err
+		}
+		if err := Remove(p.fresh()); err != nil {
 			return err
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {

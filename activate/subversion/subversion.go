@@ -5,7 +5,6 @@ package subversion
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -257,7 +256,10 @@ func fromStream(ctx context.Context, in activate.Instance, from, dir string) err
 		if _, err := os.Lstat(filepath.Join(from, name)); err != nil {
 			continue
 		}
-		if err := errors.Join(os.RemoveAll(filepath.Join(dir, name)), statedir.Take(filepath.Join(from, name), filepath.Join(dir, name))); err != nil {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+		if err := statedir.Take(filepath.Join(from, name), filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}

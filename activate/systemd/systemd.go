@@ -293,7 +293,10 @@ func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 			return err
 		}
 	}
-	return errors.Join(m.Deactivate(in), m.Deleted(in))
+	if err := m.Deactivate(in); err != nil {
+		return err
+	}
+	return m.Deleted(in)
 }
 
 // Observe asks systemd. After a reboot there are no units any more, and their instances are to be started.

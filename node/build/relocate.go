@@ -140,5 +140,8 @@ func rewrite(root *os.Root, name, out string) error {
 		return err
 	}
 	_, err = fresh.WriteString(first + "\n" + text)
-	return errors.Join(err, fresh.Close(), root.Rename(name+".relocated", name))
+	if err := errors.Join(err, fresh.Close()); err != nil {
+		return err
+	}
+	return root.Rename(name+".relocated", name)
 }

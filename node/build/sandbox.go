@@ -194,7 +194,10 @@ func (b *Builder) fill(ctx context.Context, box *sandbox, req api.BuildRequest) 
 		if err != nil {
 			return fmt.Errorf("lay out package %s: %w", name, err)
 		}
-		if err := errors.Join(os.MkdirAll(box.host("uses"), 0o755), os.Rename(dir, filepath.Join(box.host("uses"), name))); err != nil {
+		if err := os.MkdirAll(box.host("uses"), 0o755); err != nil {
+			return err
+		}
+		if err := os.Rename(dir, filepath.Join(box.host("uses"), name)); err != nil {
 			return err
 		}
 		box.uses = append(box.uses, name)

@@ -102,7 +102,10 @@ func (b Bundle) makeDirectory() error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(b.Remove(), os.MkdirAll(b.path(stageDir), 0o711), // the runtime passes through as the container's root
+	if err := b.Remove(); err != nil {
+		return err
+	}
+	return cmp.Or(os.MkdirAll(b.path(stageDir), 0o711), // the runtime passes through as the container's root
 		os.Symlink(runtime, b.path(runtimeLink)), os.Symlink(b.Cgroup, b.path(cgroupLink)))
 }
 

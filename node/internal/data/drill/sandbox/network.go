@@ -83,5 +83,8 @@ func addNames(lines []byte) error {
 		return nil
 	}
 	known, _ := os.ReadFile("/etc/hosts") // the mount fails if there is none
-	return cmp.Or(os.WriteFile(Own+"/hosts", append(lines, known...), 0o644), mount(Own+"/hosts", "/etc/hosts", "", unix.MS_BIND, ""))
+	if err := os.WriteFile(Own+"/hosts", append(lines, known...), 0o644); err != nil {
+		return err
+	}
+	return mount(Own+"/hosts", "/etc/hosts", "", unix.MS_BIND, "")
 }
