@@ -104,7 +104,7 @@ func TestFullDisk(t *testing.T) {
 	members := cli(t, now, "members").Stdout
 	t.Logf("\n%s\n%s", members, cli(t, now, "status").Stdout)
 	// The free space is of the moment at which the agent looked, which may be during fill.
-	said := regexp.MustCompile(`disk full: [\d.]+ MB free of 101 MB at /run/node/data`).FindString(members)
+	said := regexp.MustCompile(`disk full: [\d.]+ MB free of 100\.7 MB at /run/node/data`).FindString(members)
 	if said == "" {
 		t.Fatal("members does not say how full the disk is")
 	}

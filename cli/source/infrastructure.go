@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/cli/words"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -20,13 +20,13 @@ func Infrastructure(nodes []api.InventoryNode, dim func(string) string) string {
 		if i > 0 {
 			b.WriteByte('\n')
 		}
-		fmt.Fprintf(&b, "%s\nnode %s {\n  properties = {\n", dim("# "+words.OneLine(n.Address)+", "+words.OneLine(n.Status)), quoteHCL(n.Name))
+		fmt.Fprintf(&b, "%s\nnode %s {\n  properties = {\n", dim("# "+words.OneLine(n.Address)+", "+words.OneLine(n.Status)), hcltext.Quote(n.Name))
 		attributes := maps.Clone(n.Attributes)
 		delete(attributes, state.DataAttribute)
 		writeValues(&b, "    ", attributes, n.Provenance, "", dim)
 		b.WriteString("  }\n")
 		for _, name := range slices.Sorted(maps.Keys(n.Containers)) {
-			fmt.Fprintf(&b, "  container %s {\n    settings = {\n", quoteHCL(name))
+			fmt.Fprintf(&b, "  container %s {\n    settings = {\n", hcltext.Quote(name))
 			writeValues(&b, "      ", n.Containers[name], n.Provenance, name+".", dim)
 			b.WriteString("    }\n  }\n")
 		}
@@ -40,38 +40,10 @@ func writeValues(b *strings.Builder, indent string, values, provenance map[strin
 	names := slices.Sorted(maps.Keys(values))
 	nameWidth, valueWidth := 0, 0
 	for _, k := range names {
-		nameWidth, valueWidth = max(nameWidth, len(k)), max(valueWidth, len(quoteHCL(values[k])))
+		nameWidth, valueWidth = max(nameWidth, len(k)), max(valueWidth, len(hcltext.Quote(values[k])))
 	}
 	valueWidth = min(valueWidth, 24)
 	for _, k := range names {
-		fmt.Fprintf(b, "%s%-*s = %-*s %s\n", indent, nameWidth, k, valueWidth, quoteHCL(values[k]), dim("# "+words.OneLine(provenance[prefix+k])))
+		fmt.Fprintf(b, "%s%-*s = %-*s %s\n", indent, nameWidth, k, valueWidth, hcltext.Quote(values[k]), dim("# "+words.OneLine(provenance[prefix+k])))
 	}
-}
-
-// quoteHCL returns s as an HCL string literal, with ${ and %{ escaped.
-func quoteHCL(s string) string {
-	var b strings.Builder
-	b.WriteByte('"')
-	for i, r := range s {
-		switch {
-		case r == '"' || r == '\\':
-			b.WriteByte('\\')
-			b.WriteRune(r)
-		case (r == '$' || r == '%') && strings.HasPrefix(s[i+1:], "{"):
-			b.WriteRune(r)
-			b.WriteRune(r)
-		case r == '\n':
-			b.WriteString(`\n`)
-		case r == '\t':
-			b.WriteString(`\t`)
-		case r == '\r':
-			b.WriteString(`\r`)
-		case !strconv.IsPrint(r):
-			fmt.Fprintf(&b, `\U%08x`, r)
-		default:
-			b.WriteRune(r)
-		}
-	}
-	b.WriteByte('"')
-	return b.String()
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 )
 
 // controlSequence matches a terminal escape sequence with its parameters, as in ECMA-48.
@@ -62,27 +64,7 @@ func Indent(text, prefix string) string {
 }
 
 // Duration formats d in its largest unit. Below ten minutes or ten hours it adds the next smaller unit, as in 3m05s.
-func Duration(d time.Duration) string {
-	seconds, minutes, hours := int(d.Seconds()), int(d.Minutes()), int(d.Hours())
-	switch {
-	case d < 0:
-		return "0s"
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", seconds)
-	case d < time.Hour:
-		return twoUnits(minutes, "m", seconds%60, "s")
-	case d < 48*time.Hour:
-		return twoUnits(hours, "h", minutes%60, "m")
-	}
-	return fmt.Sprintf("%dd", hours/24)
-}
-
-func twoUnits(large int, unit string, small int, smallUnit string) string {
-	if large >= 10 || small == 0 {
-		return fmt.Sprintf("%d%s", large, unit)
-	}
-	return fmt.Sprintf("%d%s%02d%s", large, unit, small, smallUnit)
-}
+func Duration(d time.Duration) string { return units.Duration(d) }
 
 // Ago formats the time from t to now. It returns "" for the zero time.
 func Ago(now, t time.Time) string {
@@ -93,19 +75,7 @@ func Ago(now, t time.Time) string {
 }
 
 // ByteSize returns a size in the unit that leaves one to three digits.
-func ByteSize(n int64) string {
-	if n < 1000 {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, units := float64(n), "kMGTPE"
-	for {
-		value /= 1000
-		if value < 999.95 || len(units) == 1 {
-			return fmt.Sprintf("%.1f %cB", value, units[0])
-		}
-		units = units[1:]
-	}
-}
+func ByteSize(n int64) string { return units.Bytes(n) }
 
 // Count returns "1 service", "2 services".
 func Count(n int, noun string) string {

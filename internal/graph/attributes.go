@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
@@ -126,9 +125,9 @@ func demandText(d *config.OnDemand) string {
 	case d.Schedule != "":
 		return "on the schedule " + d.Schedule
 	case d.Every > 0:
-		return "every " + durationText(d.Every)
+		return "every " + quantity.Duration(d.Every)
 	}
-	return "on demand, until idle for " + durationText(d.Idle)
+	return "on demand, until idle for " + quantity.Duration(d.Idle)
 }
 
 func healthText(m *config.Model, h *config.Health) string {
@@ -155,18 +154,13 @@ func stateTexts(p *state.StatePolicy) []string {
 		texts = append(texts, fmt.Sprintf("%d copies", p.Copies))
 	}
 	if p.Every > 0 {
-		texts = append(texts, "a snapshot every "+durationText(p.Every))
+		texts = append(texts, "a snapshot every "+quantity.Duration(p.Every))
 	}
 	if p.Drill > 0 {
-		texts = append(texts, "a drill every "+durationText(p.Drill))
+		texts = append(texts, "a drill every "+quantity.Duration(p.Drill))
 	}
 	if p.NotOffsite {
 		texts = append(texts, "not in backups")
 	}
 	return texts
-}
-
-// durationText writes a duration as a model would: 1h, not 1h0m0s.
-func durationText(d time.Duration) string {
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }

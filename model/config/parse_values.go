@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/kind"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -122,7 +123,7 @@ func (r *reader) durationOf(a *attribute, lowest, highest, otherwise time.Durati
 	}
 	example := max(otherwise, lowest)
 	if v.IsNull() || v.Type() != cty.String {
-		r.wrong(a, v, "a string with a unit", strconv.Quote(shortDuration(example)))
+		r.wrong(a, v, "a string with a unit", strconv.Quote(quantity.Duration(example)))
 		return otherwise
 	}
 	d, err := time.ParseDuration(v.AsString())
@@ -131,22 +132,10 @@ func (r *reader) durationOf(a *attribute, lowest, highest, otherwise time.Durati
 		return otherwise
 	}
 	if d < lowest || d > highest {
-		r.rep.fail(a.expr.Range(), fmt.Sprintf("Use %s to %s.", shortDuration(lowest), shortDuration(highest)), "%s cannot be %s", a.name, shortDuration(d))
+		r.rep.fail(a.expr.Range(), fmt.Sprintf("Use %s to %s.", quantity.Duration(lowest), quantity.Duration(highest)), "%s cannot be %s", a.name, quantity.Duration(d))
 		return otherwise
 	}
 	return d
-}
-
-// shortDuration returns "5m" where String returns "5m0s".
-func shortDuration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
 }
 
 // stringsOf returns a list of constant strings, each with its place. Variables as for constant.

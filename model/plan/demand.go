@@ -3,10 +3,9 @@ package plan
 import (
 	"cmp"
 	"fmt"
-	"strings"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -75,25 +74,13 @@ func describeDemand(d *state.OnDemand) string {
 	case d.Schedule != "":
 		return fmt.Sprintf("it runs at %q, %s", d.Schedule, cmp.Or(d.TimeZone, "UTC"))
 	case d.TimeZone != "":
-		return fmt.Sprintf("it runs every %s, %s", shortTime(d.Every), d.TimeZone)
+		return fmt.Sprintf("it runs every %s, %s", quantity.Duration(d.Every), d.TimeZone)
 	case d.Every > 0:
-		return fmt.Sprintf("it runs every %s", shortTime(d.Every))
+		return fmt.Sprintf("it runs every %s", quantity.Duration(d.Every))
 	}
-	text := fmt.Sprintf("it runs while it is called, and sleeps after %s", shortTime(d.Idle))
+	text := fmt.Sprintf("it runs while it is called, and sleeps after %s", quantity.Duration(d.Idle))
 	if d.Stored {
 		text += ", with its state as a snapshot"
-	}
-	return text
-}
-
-// shortTime is "5m", not "5m0s".
-func shortTime(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
 	}
 	return text
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -56,4 +57,9 @@ func Format(dimension string, amount int64) string {
 		}
 	}
 	return strconv.FormatFloat(float64(amount)/Milli, 'f', -1, 64)
+}
+
+// Duration formats a time as a model has it: "1h30m", not "1h30m0s".
+func Duration(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
@@ -89,7 +90,7 @@ func (c check) diagnose(dir string, wasFull bool) health {
 	case c.stall > stallLimit:
 		return health{problem: stalling, text: fmt.Sprintf("disk stalls: a write at %s has taken more than %v", dir, stallLimit), noWrites: true}
 	case IsFull(c.err) || c.Size > 0 && c.Free < bytes:
-		return health{problem: full, text: fmt.Sprintf("disk full: %s free of %s at %s", inBytes(c.Free), inBytes(c.Size), dir), noWrites: IsFull(c.err)}
+		return health{problem: full, text: fmt.Sprintf("disk full: %s free of %s at %s", units.Bytes(c.Free), units.Bytes(c.Size), dir), noWrites: IsFull(c.err)}
 	case c.Inodes > 0 && c.InodesFree < inodes:
 		return health{problem: full, text: fmt.Sprintf("disk full: %d inodes free of %d at %s", c.InodesFree, c.Inodes, dir)}
 	case c.err != nil:

@@ -200,11 +200,3 @@ func count(n int, noun string) string {
 	}
 	return fmt.Sprintf("%d %s", n, noun)
 }
-
-func size(bytes int64) string {
-	amount, units := float64(bytes)/1000, "kMGT"
-	for ; amount >= 1000 && len(units) > 1; units = units[1:] {
-		amount /= 1000
-	}
-	return fmt.Sprintf("%.1f %cB", amount, units[0])
-}

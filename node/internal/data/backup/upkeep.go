@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -130,7 +131,7 @@ func (w *worker) prune(ctx context.Context, r *Reader, damaged bool) (outcome, e
 	if err != nil {
 		return outcome{}, err
 	}
-	out := outcome{summary: fmt.Sprintf("%s dropped, %d kept; %s freed, %s stored", count(pruned.Dropped, "backup"), len(refs)-pruned.Dropped, size(pruned.Freed), size(pruned.Stored))}
+	out := outcome{summary: fmt.Sprintf("%s dropped, %d kept; %s freed, %s stored", count(pruned.Dropped, "backup"), len(refs)-pruned.Dropped, units.Bytes(pruned.Freed), units.Bytes(pruned.Stored))}
 	if locked := len(drop) - pruned.Dropped; locked > 0 {
 		out.summary += fmt.Sprintf("; %s still locked", count(locked, "expired backup"))
 	}
@@ -174,7 +175,7 @@ func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, e
 			return outcome{}, err
 		}
 	}
-	out := outcome{damage: &damage, summary: fmt.Sprintf("%s in %s checked, %s read", count(found.Backups, "backup"), count(found.Packs, "pack"), size(found.Read))}
+	out := outcome{damage: &damage, summary: fmt.Sprintf("%s in %s checked, %s read", count(found.Backups, "backup"), count(found.Packs, "pack"), units.Bytes(found.Read))}
 	if damage.Cause != "" && before.Writable() && (news || damage.Cause != before.Damage.Cause && damage.Cause != state.CauseLost) {
 		out.next = state.TaskBackup // which repairs what it can
 	}

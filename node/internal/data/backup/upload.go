@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -101,7 +102,7 @@ func (u *upload) run(ctx context.Context) (outcome, error) {
 		return outcome{}, err
 	}
 	return outcome{backup: state.BackupRecord{ID: made.ID, At: made.Time.UTC(), Setup: plan.SetupDigest(u.from)}, copies: u.changes(copies, made.Time.UTC()),
-		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, count(len(copies), "state"), count(len(u.next.Packages), "package"), size(u.to.Progress().Uploaded))}, nil
+		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, count(len(copies), "state"), count(len(u.next.Packages), "package"), units.Bytes(u.to.Progress().Uploaded))}, nil
 }
 
 // addComponent returns the snapshots that the backup has of a component. If one cannot be read, the next best takes its
