@@ -1,9 +1,7 @@
 package mesh
 
 import (
-	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
@@ -38,9 +36,8 @@ const (
 )
 
 const (
-	checksumHead = 5    // msgChecksum and a CRC-32
-	versionBytes = 6    // lowest, highest and current protocol, of memberlist and of serf
-	tagsMark     = 0xff // precedes the msgpack of a node's tags
+	checksumHead = 5 // msgChecksum and a CRC-32
+	versionBytes = 6 // lowest, highest and current protocol, of memberlist and of serf
 )
 
 // These have all fields of memberlist's types, in their order, so that both decode any input alike.
@@ -67,10 +64,11 @@ type (
 	}
 )
 
-var (
-	errCutShort = errors.New("a message is cut short")
-	msgpack     codec.MsgpackHandle
-)
+// wireSerfState has the fields of serf's state up to its only map.
+type wireSerfState struct {
+	LTime        uint64
+	StatusLTimes onlyMap
+}
 
 // checkDatagram checks the plaintext of a datagram.
 func checkDatagram(b []byte) error {
@@ -88,6 +86,9 @@ func checkPart(b []byte) error {
 	case msgPing, msgIndirectPing, msgAck, msgNack, msgSuspect, msgDead:
 		return checkMsgpack(body)
 	case msgAlive:
+		if err := checkMsgpack(body); err != nil {
+			return err
+		}
 		var alive wireAlive
 		if err := codec.NewDecoderBytes(body, &msgpack).Decode(&alive); err != nil {
 			return err
@@ -141,6 +142,9 @@ func checkStreamMessage(b []byte) error {
 
 // checkPushPull takes a header, the nodes, and serf's state. memberlist allocates whatever the header announces.
 func checkPushPull(b []byte) error {
+	if err := checkMsgpack(b); err != nil {
+		return err
+	}
 	decoder := codec.NewDecoderBytes(b, &msgpack)
 	var head wirePushPull
 	if err := decoder.Decode(&head); err != nil {
@@ -159,7 +163,7 @@ func checkPushPull(b []byte) error {
 	if len(ofSerf) < 2 || len(ofSerf) != head.UserStateLen {
 		return fmt.Errorf("serf's state has %d bytes, and %d are announced", len(ofSerf), head.UserStateLen)
 	}
-	return checkMsgpack(ofSerf[1:])
+	return codec.NewDecoderBytes(ofSerf[1:], &msgpack).Decode(new(wireSerfState))
 }
 
 func checkNode(versions, meta []byte) error {
@@ -169,14 +173,5 @@ func checkNode(versions, meta []byte) error {
 	if len(meta) > memberlist.MetaMaxSize {
 		return fmt.Errorf("a node has %d bytes of tags, the limit is %d", len(meta), memberlist.MetaMaxSize)
 	}
-	if tags, ok := bytes.CutPrefix(meta, []byte{tagsMark}); ok {
-		return checkMsgpack(tags)
-	}
 	return nil
-}
-
-// checkMsgpack checks that every length in a struct or map lies within b. memberlist and serf decode from a reader, which
-// allocates up to 4 GiB for a value before it finds that the bytes are missing.
-func checkMsgpack(b []byte) error {
-	return codec.NewDecoderBytes(b, &msgpack).Decode(&struct{}{})
 }

@@ -42,7 +42,7 @@ func aliveMessage(name string, versions []byte) []byte {
 
 func pushPullMessage(name string, versions []byte) []byte {
 	const serfPushPull serfMsg = 2
-	ofSerf := message(serfPushPull, fields{"LTime": 1})
+	ofSerf := message(serfPushPull, fields{"LTime": 1, "StatusLTimes": fields{name: 1}})
 	return append(message(msgPushPull, wirePushPull{Nodes: 1, UserStateLen: len(ofSerf)},
 		wireNodeState{Incarnation: 1, Name: name, Addr: fakeIP(name), Vsn: versions}), ofSerf...)
 }
@@ -80,8 +80,23 @@ func framedBy(m *Mesh, plain []byte) []byte {
 	return append(head, sealedBy(m, plain, head)...)
 }
 
-// hugeValue is a ping whose field x announces an extension of 1 GiB.
-var hugeValue = []byte{byte(msgPing), 0x81, 0xa1, 'x', 0xc9, 0x40, 0, 0, 0, 1}
+// hugeValue is a ping whose field x announces a time of 1 GiB.
+var hugeValue = []byte{byte(msgPing), 0x81, 0xa1, 'x', 0xc9, 0x40, 0, 0, 0, 0xff}
+
+// hiddenVersions has short versions after an empty extension. Decoded from bytes, their name counts as part of it.
+func hiddenVersions() []byte {
+	b := aliveMessage("bad", allVersions)
+	b[1] += 2 // fields
+	return append(b, "\xa1x\xc7\x00\x01\xa3Vsn\xa1\x01\x00"...)
+}
+
+// hiddenValue has a huge value inside bytes whose head serf reads as that of a map of 68 members.
+func hiddenValue() []byte {
+	content := make([]byte, 0xa0) // this length is read as the first name, which is empty
+	copy(content[1:], append(bytes.Repeat([]byte{0xa0, 0}, 67), hugeValue[2:]...))
+	ofSerf := slices.Concat([]byte("\x02\x82\xacStatusLTimes\xc4\xa0"), content, []byte("\xa1x\x00"))
+	return append(message(msgPushPull, wirePushPull{UserStateLen: len(ofSerf)}), ofSerf...)
+}
 
 // Without the guard, each of these causes a panic or a large allocation, or makes "bad" a member.
 func badDatagrams() map[string][]byte {
@@ -93,6 +108,7 @@ func badDatagrams() map[string][]byte {
 		"compressed":        compound(compressed(compound(short))),
 		"expands":           compressed(compressed(append(aliveMessage("bad", allVersions), make([]byte, 200_000)...))),
 		"fields by place":   message(msgAlive, []any{1, "bad", []byte(fakeIP("bad")), 0, nil, allVersions[:5]}),
+		"hidden versions":   hiddenVersions(),
 		"empty filter":      userMessage(serfQuery, fields{"LTime": 5, "Filters": [][]byte{{}}}),
 		"empty key request": userMessage(serfQuery, fields{"LTime": 6, "Name": "_serf_install-key"}),
 		"huge value":        hugeValue,
@@ -107,6 +123,7 @@ func badStreamMessages() map[string][]byte {
 		"compressed":         compressed(pushPullMessage("bad", allVersions[:1])),
 		"expands to nothing": compressed(nil),
 		"expands":            compressed(append(pushPullMessage("bad", allVersions), make([]byte, maxFrame)...)),
+		"hidden value":       hiddenValue(),
 		"missing nodes":      message(msgPushPull, wirePushPull{Nodes: 1 << 20}),
 		"huge value":         hugeValue,
 	}
@@ -180,6 +197,7 @@ func TestMalformedGossipIsRefused(t *testing.T) {
 	padded := sealedBy(worker, message(msgAck, fields{"Payload": bytes.Repeat([]byte{0xff}, 16)}), nil)
 	padded[0] = 0
 	datagram("padded", padded)
+	// memberlist refuses a label too, as long as the mesh has none.
 	datagram("labelled", labelled(sealedBy(worker, aliveMessage("bad", allVersions[:5]), []byte("x"))))
 	stream("labelled", labelled(framedBy(worker, nil)))
 	stream("too long", framedBy(worker, append(pushPullMessage("bad", allVersions), make([]byte, maxFrame)...)))

@@ -1,0 +1,62 @@
+package mesh
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+)
+
+var (
+	errCutShort = errors.New("a message is cut short")
+	msgpack     codec.MsgpackHandle
+)
+
+// checkMsgpack checks that b is a sequence of values without floats and extensions, and that no string reaches beyond it.
+// The decoder allocates up to 4 GiB for an extension, and reads an empty one differently from bytes and from a stream.
+func checkMsgpack(b []byte) error {
+	for len(b) > 0 {
+		var lengthBytes int
+		var skip uint64
+		switch c := b[0]; {
+		case c < 0xa0, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3: // small number, head of a short map or array, nil, bool
+		case c < 0xc0: // short string
+			skip = uint64(c - 0xa0)
+		case c >= 0xc4 && c <= 0xc6: // bytes
+			lengthBytes = 1 << (c - 0xc4)
+		case c >= 0xcc && c <= 0xd3: // integer
+			skip = 1 << (c % 4)
+		case c >= 0xd9 && c <= 0xdb: // string
+			lengthBytes = 1 << (c - 0xd9)
+		case c >= 0xdc: // head of an array or map
+			skip = 2 << (c % 2)
+		default:
+			return fmt.Errorf("a value of msgpack's type %#x", c)
+		}
+		if b = b[1:]; lengthBytes > len(b) {
+			return errCutShort
+		}
+		for _, digit := range b[:lengthBytes] {
+			skip = skip<<8 | uint64(digit)
+		}
+		if b = b[lengthBytes:]; skip > uint64(len(b)) {
+			return errCutShort
+		}
+		b = b[skip:]
+	}
+	return nil
+}
+
+// onlyMap decodes nothing but a map. For a Go map, the decoder takes the head of a string too, and then reads the string's
+// bytes as values, which checkMsgpack has not seen.
+type onlyMap struct{}
+
+func (*onlyMap) CodecEncodeSelf(e *codec.Encoder) { e.MustEncode(struct{}{}) }
+
+func (*onlyMap) CodecDecodeSelf(d *codec.Decoder) {
+	var raw codec.Raw
+	d.MustDecode(&raw)
+	if isMap := raw[0]&0xf0 == 0x80 || raw[0] == 0xde || raw[0] == 0xdf; !isMap {
+		panic(errors.New("not a map")) // Decode returns it
+	}
+}
