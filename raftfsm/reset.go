@@ -123,7 +123,7 @@ func newestCheckpoint(dir string) (newest uint64) {
 
 // copyPromises copies raft's term and vote, and the epoch of the cluster.
 func copyPromises(to, from *raftboltdb.BoltStore) error {
-	for _, key := range []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand", string(epochKey)} {
+	for _, key := range []string{"CurrentTerm", voteTermKey, voteCandidateKey, string(epochKey)} {
 		v, err := from.Get([]byte(key))
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 			continue

@@ -1,0 +1,32 @@
+package raftfsm
+
+import "github.com/hashicorp/raft"
+
+// The keys under which raft stores its last vote.
+const (
+	voteTermKey      = "LastVoteTerm"
+	voteCandidateKey = "LastVoteCand"
+)
+
+// voteStore writes the candidate of a vote before its term. raft writes the term first (hashicorp/raft issue 661). A crash
+// between the two leaves a vote in the new term for an earlier candidate, which raft then grants without comparing logs.
+// In our order, a crash changes only the vote of a term that is over.
+type voteStore struct {
+	raft.StableStore
+	term uint64 // of the vote that raft's main goroutine is writing
+}
+
+func (s *voteStore) SetUint64(key []byte, value uint64) error {
+	if string(key) != voteTermKey {
+		return s.StableStore.SetUint64(key, value)
+	}
+	s.term = value
+	return nil
+}
+
+func (s *voteStore) Set(key, value []byte) error {
+	if err := s.StableStore.Set(key, value); err != nil || string(key) != voteCandidateKey {
+		return err
+	}
+	return s.StableStore.SetUint64([]byte(voteTermKey), s.term)
+}
