@@ -20,12 +20,12 @@ const (
 // serverAttributes belong to the type postgresql alone.
 var serverAttributes = []string{"replicas", "strict", "version"}
 
-// Replicates reports whether the service is a server that can have replicas, and carries its databases.
-func (s *Service) Replicates() bool { return s.Type == types.PostgreSQLServer }
+// Replicates reports whether the service is a server that can have replicas.
+func (s *Service) Replicates() bool { return types.Of(s.Type).Replicates }
 
 // postgreSQLServer reads the attributes of such a server, and gives it its port and its container.
 func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
-	if !d.Replicates() {
+	if d.Type != types.PostgreSQLServer {
 		refuseServerAttributes(p.rep, d, c)
 		return
 	}

@@ -49,7 +49,7 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 }
 
 func endsWithoutQuorum(s *state.State, r state.Instance) string {
-	server := cmp.Or(r.Carrier, r.CustodyKey())
+	server := r.DataKey()
 	switch awaited := s.Replication.At(server).Nodes(state.CatchingUp, state.Sync); {
 	case s.Nodes.At(r.Node).Down && !state.Leased(s, r):
 		return "nothing replaces it; if its node is only cut off, it runs on there"

@@ -143,7 +143,7 @@ func ownSpec(r state.InstanceSpec) state.Spec {
 // its database, not the whole server. A database that only restarts with its server endangers nothing.
 func Endangers(s *state.State, r, used state.InstanceSpec) bool {
 	if used.Key != r.Key {
-		return !used.Replicates
+		return types.Of(used.Spec.Type).Carries == ""
 	}
 	return r.Carrier == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
 		return old.Obsolete && program(ownSpec(old.InstanceSpec)) == program(ownSpec(r))

@@ -6,7 +6,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // exclusiveTerm is the term for a service without state whose model says exclusive = true. It outlasts an election on
@@ -79,7 +78,7 @@ func allHealthy(s *state.State) *state.State {
 func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term time.Duration) {
 	replicated := false
 	for _, m := range group {
-		if server := c.named[m.Container]; m.State == nil || !m.State.Managed || server != nil && server.Type == types.PostgreSQLServer {
+		if server := c.named[m.Container]; m.State == nil || !m.State.Managed || server != nil && server.Replicates() {
 			continue
 		}
 		policy := c.in.State.Policy(c.in.System, m.Name)

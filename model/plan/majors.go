@@ -16,7 +16,11 @@ import (
 type majors struct{ data, wanted int }
 
 func majorOf(r state.InstanceSpec) int {
-	v, _ := strconv.Atoi(types.PostgreSQLVersion.In(r.Spec.Settings))
+	typ := types.Of(r.Spec.Type)
+	if !typ.HasMajor() {
+		return 0
+	}
+	v, _ := strconv.Atoi(typ.Major.In(r.Spec.Settings))
 	return v
 }
 
@@ -24,7 +28,7 @@ func majorOf(r state.InstanceSpec) int {
 func (c *composer) chooseVersions() {
 	c.versions = map[string]majors{}
 	for _, s := range c.services {
-		if !s.Replicates() {
+		if !types.Of(s.Type).HasMajor() {
 			continue
 		}
 		v := majors{data: c.in.dataVersion(s)}
@@ -79,7 +83,7 @@ func (in Compose) dataVersion(s *config.Service) int {
 		return 0
 	}
 	tells := func(r state.InstanceSpec) bool {
-		return r.Replicates && r.Service == s.Name && r.Spec.Timeline == timeline && majorOf(r) != 0
+		return r.Service == s.Name && r.Spec.Timeline == timeline && majorOf(r) != 0
 	}
 	now := newestOf(in.State, key)
 	if tells(now) {
@@ -195,7 +199,7 @@ func missingExtensions(s *state.State, major int, source, id string) []string {
 func upgradedSince(s *state.State, keys []string) map[string]bool {
 	upgraded := map[string]bool{}
 	for _, k := range keys {
-		if r := s.Specs.At(k); r.Replicates && majorOf(r) != 0 && majorOf(newestOf(s, r.CustodyKey())) > majorOf(r) {
+		if r := s.Specs.At(k); majorOf(r) != 0 && majorOf(newestOf(s, r.CustodyKey())) > majorOf(r) {
 			upgraded[r.CustodyKey()] = true
 		}
 	}

@@ -232,7 +232,7 @@ func (p *Plan) explain(s *state.State, now, wanted specs) {
 		if t := types.Of(r.Spec.Type); !paired && t.HasLogin() {
 			c.Reasons = append(c.Reasons, fmt.Sprintf("its database is called %q", t.Database(r.Service, r.Spec.Settings)))
 		}
-		if !paired && r.Replicates && majorOf(r) != 0 {
+		if !paired && majorOf(r) != 0 {
 			c.Reasons = append(c.Reasons, fmt.Sprintf("PostgreSQL %d", majorOf(r)))
 		}
 		p.Changes = append(p.Changes, c)
@@ -342,7 +342,7 @@ func (p *Plan) namedDifferences(s *state.State, a, b state.InstanceSpec, now, wa
 		add("file %s changed", k)
 	}
 	for _, k := range changedKeys(x.Settings, y.Settings) {
-		if b.Replicates && k == types.PostgreSQLVersion.String() {
+		if typ := types.Of(b.Spec.Type); typ.HasMajor() && k == typ.Major.String() {
 			add("its version changed to %s", y.Settings[k])
 			continue
 		}

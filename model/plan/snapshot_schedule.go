@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // The first snapshot for a backup is taken so long after the service or the remote is there. Where it interrupts a
@@ -44,7 +45,7 @@ func backedUpSince(s *state.State, system, service string) (since time.Time, ok 
 // NextSnapshot returns when the schedule asks for a snapshot of an instance's state. It asks for none while the instance
 // cannot have written since the last one.
 func NextSnapshot(s *state.State, r state.Instance) (due time.Time, scheduled bool) {
-	if !r.Managed || r.Obsolete || r.Replicates && r.Phase == state.Active { // see BaseBackupDue
+	if !r.Managed || r.Obsolete || types.Of(r.Spec.Type).Archives && r.Phase == state.Active { // see BaseBackupDue
 		return time.Time{}, false
 	}
 	every := SnapshotInterval(s, r.System, r.Service)

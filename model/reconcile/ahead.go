@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // ActiveOn finds the active instance of a component on a node.
@@ -54,7 +55,7 @@ func WhySaved(s *state.State, r state.Instance) SaveReason {
 	switch custody := s.Custody.At(r.CustodyKey()); {
 	case custody.Wanted != "":
 		return SaveReason{"its data return to a snapshot", "before it returns to an earlier snapshot"}
-	case custody.Next != "" && r.Replicates:
+	case custody.Next != "" && types.Of(r.Spec.Type).HasMajor():
 		return SaveReason{"its major version changes", "before its major upgrade"}
 	case custody.Next != "":
 		return SaveReason{"its schema changes", "before its schema changes"}

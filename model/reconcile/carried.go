@@ -12,7 +12,7 @@ import (
 // only its server or its node makes it stop.
 func KeepsOpen(s *state.State, r state.InstanceSpec) bool {
 	self, exists := s.Instances.Get(r.Key)
-	if !exists || s.Custody.At(r.Carrier).Node != r.Node || !self.Obsolete && self.Halted == "" {
+	if !exists || !s.CarrierIsWith(r) || !self.Obsolete && self.Halted == "" {
 		return true
 	}
 	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o state.Instance) bool {
@@ -33,7 +33,7 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	switch {
 	case held.Node == r.Node && slices.ContainsFunc(s.Carried(r.CustodyKey()), isDeployed): // a database has yet to leave this server
 		return "", false
-	case r.Carrier != "" && s.Custody.At(r.Carrier).Node != r.Node, slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):
+	case r.Carrier != "" && !s.CarrierIsWith(r), slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):
 		return "", false
 	case !known || held.Carrier == r.Carrier:
 		return plan.Garbage(s, r.Node, r.System, r.Service, r.Container)

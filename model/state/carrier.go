@@ -21,6 +21,15 @@ func (c Custody) IsWith(r InstanceSpec) bool { return c.Node == r.Node && c.Carr
 // CameFrom reports whether the state is moving, and r would find the same data without a restore.
 func (c Custody) CameFrom(r InstanceSpec) bool { return c.From == r.Node && c.Carrier == r.Carrier }
 
+// DataKey returns the key of the custody whose data hold r's state: its carrier's, or else its own.
+func (r InstanceSpec) DataKey() string { return cmp.Or(r.Carrier, r.CustodyKey()) }
+
+// IsReplicable reports whether those data are a server's that can have replicas.
+func (r InstanceSpec) IsReplicable() bool { return r.Replicates || r.Carrier != "" }
+
+// CarrierIsWith reports whether r has a carrier whose custody is on r's node. A failover takes it away.
+func (s *State) CarrierIsWith(r InstanceSpec) bool { return s.Custody.At(r.Carrier).Node == r.Node }
+
 // Carried returns the keys of the custodies whose data are in a carrier.
 func (s *State) Carried(carrier string) (components []string) {
 	system, _, _ := SplitCustodyKey(carrier)

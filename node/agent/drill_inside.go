@@ -239,7 +239,7 @@ func (c *scratchSite) restore(ctx context.Context, m drill.Member) error {
 	t.Omit = func(what string) { c.report.Omitted = append(c.report.Omitted, what) }
 	t.At = m.Target
 	// The size of a chain says nothing about its rows.
-	if _, err := c.agent.cfg.States.Load(ctx, t, m.Snapshot); err != nil || m.Spec.Key != c.Subject().Spec.Key || r.Replicates {
+	if _, err := c.agent.cfg.States.Load(ctx, t, m.Snapshot); err != nil || m.Spec.Key != c.Subject().Spec.Key || types.Of(r.Spec.Type).Archives {
 		return err
 	}
 	facts, err := c.agent.cfg.States.Facts(ctx, t.Stage, m.Snapshot)

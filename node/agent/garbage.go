@@ -95,7 +95,7 @@ func (g *Garbage) replaced(ctx context.Context, req api.GCRequest) (out []api.Co
 			if !ok || r.System != req.System || len(req.Services) > 0 && !slices.Contains(req.Services, r.Service) {
 				continue
 			}
-			if in.Carried && g.cfg.Replica.State().Custody.At(r.Carrier).Node != g.cfg.Node {
+			if in.Carried && !g.cfg.Replica.State().CarrierIsWith(r) {
 				continue // a failover has left the mark behind
 			}
 			if req.Strays {

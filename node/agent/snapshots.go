@@ -83,7 +83,7 @@ func (a *Agent) takeSnapshot(ctx context.Context, r state.Instance, why string) 
 		defer unlock()
 		return a.snapshotVolumes(ctx, r, group, why, 0)
 	}
-	if r.Replicates && r.Phase == state.Active {
+	if types.Of(r.Spec.Type).Archives && r.Phase == state.Active {
 		snap, err := a.schedule.archives.Snapshot(ctx, r, func(x *state.Snapshot) { x.Why, x.Archive.Routine = why, why == WhyArchive })
 		return Taken{Snapshot: snap, New: true}, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
@@ -140,7 +141,7 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		return out
 	}
 	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: "backup"}
-	if inst.Replicates {
+	if types.Of(inst.Spec.Type).Archives {
 		req.Why = agent.WhyArchive
 	}
 	var answer any

@@ -26,7 +26,7 @@ func Reach(s *state.State, res state.Reservation) *api.Reach {
 		if r.Closes(res.Name) {
 			reach.Expose = config.ExposeCluster
 		}
-		if r.Replicates {
+		if types.Of(r.Spec.Type).ReadPort {
 			reach.ReadPort = types.ReadPort(reach.VirtualPort)
 		}
 		return reach

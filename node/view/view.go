@@ -49,7 +49,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
 	}
-	i.Replicated = r.Managed && len(s.Replication.At(cmp.Or(r.Carrier, r.CustodyKey())).Nodes(state.Sync)) > 0
+	i.Replicated = r.Managed && len(s.Replication.At(r.DataKey()).Nodes(state.Sync)) > 0
 	_, i.Carrier, _ = state.SplitCustodyKey(r.Carrier)
 	if isPrimary(s, r) {
 		i.Role = api.RolePrimary

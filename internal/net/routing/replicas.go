@@ -13,15 +13,15 @@ import (
 // readSuffix ends the Port of a Target that leads to replicas. No port of a model has such a name.
 const readSuffix = ":read"
 
-// serverOf returns the custody key of the replicating server that an instance is, or has its data in; "" = none.
-func serverOf(r *state.Instance) string {
-	if r.Replicates {
-		return r.CustodyKey()
-	}
-	return r.Carrier
-}
+func isReplicated(r *state.Instance) bool { return r.IsReplicable() }
 
-func isReplicated(r *state.Instance) bool { return serverOf(r) != "" }
+func hasReadPort(r *state.Instance) bool {
+	if !isReplicated(r) {
+		return false
+	}
+	_, _, server := state.SplitCustodyKey(r.DataKey())
+	return types.Of(server).ReadPort
+}
 
 // servers returns the instances of a server on a node.
 func (b *builder) servers(component, node string) (here []*state.Instance) {
@@ -62,14 +62,14 @@ func (b *builder) primaryOf(instances []*state.Instance) string {
 // addReadPort leads a second port of a replicated service to the replicas that are in sync. The primary is its last resort.
 // It always goes through the proxy, which tries the next upstream if a standby has ended.
 func (b *builder) addReadPort(name Name, write Route, instances []*state.Instance) {
-	if instances = those(instances, isReplicated); name.Node != "" || len(instances) == 0 {
+	if instances = those(instances, hasReadPort); name.Node != "" || len(instances) == 0 {
 		return
 	}
 	read := Route{Target: write.Target, Expected: write.Expected, Systems: write.Systems}
 	read.Port += readSuffix
 	read.ID = b.number(read.Target)
 	best := slices.MinFunc(instances, func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
-	all := b.s.Replication.At(serverOf(best))
+	all := b.s.Replication.At(best.DataKey())
 	for _, replica := range all.Replicas {
 		// Replicas show a restore half done, so they serve only while the primary would.
 		if b.fitness(best) != absent && replica.Status == state.Sync && replica.Port != 0 {

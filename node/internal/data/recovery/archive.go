@@ -15,7 +15,7 @@ import (
 
 // SourceServer returns the component that has the data of a server or a carried database in a system.
 func SourceServer(s *state.State, system string, of state.InstanceSpec) string {
-	_, service, container := state.SplitCustodyKey(cmp.Or(of.Carrier, of.CustodyKey()))
+	_, service, container := state.SplitCustodyKey(of.DataKey())
 	return cmp.Or(s.Custody.At(state.CustodyKey(system, of.Service, of.Container)).Carrier, state.CustodyKey(system, service, container))
 }
 

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // gapShown is how long a gap is a problem. Nothing can close it.
 const gapShown = 24 * time.Hour
 
 func (e *examination) archiveProblem(r state.Instance) Problem {
-	if !r.Replicates || r.Phase != state.Active {
+	if !types.Of(r.Spec.Type).Archives || r.Phase != state.Active {
 		return Problem{}
 	}
 	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {

@@ -1,7 +1,6 @@
 package drill
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -13,7 +12,7 @@ import (
 
 // chooseTarget gives the subject's server a random time of its chain.
 func (a *attempt) chooseTarget(subject state.InstanceSpec) error {
-	i := slices.IndexFunc(a.order.Members, func(m Member) bool { return m.Spec.CustodyKey() == cmp.Or(subject.Carrier, subject.CustodyKey()) })
+	i := slices.IndexFunc(a.order.Members, func(m Member) bool { return m.Spec.CustodyKey() == subject.DataKey() })
 	if i < 0 || subject.Carrier != "" && !a.order.Subject().Carried {
 		return nil
 	}
