@@ -191,7 +191,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 		a.Catalogue.hold(ctx, snap) // so that the copy does not count as gone if its holders die now
 	}
 	if err == nil && c.TakingOver() && r.Replicates {
-		a.keepReplica(ctx, s, r)
+		err = a.keepReplica(ctx, s, r)
 	}
 	var l data.Loaded
 	if err == nil {
