@@ -27,7 +27,7 @@ func snapshotsAt(s *state.State, system string, target state.Intent) (snaps []st
 	touched, upgraded := touchedSince(s, system, target.Last), upgradedSince(s, keys)
 	for _, k := range keys {
 		r := s.Specs.At(k)
-		if r.Replicates { // it would take all its databases back
+		if types.Of(r.Spec.Type).Carries != "" { // it would take all its databases back
 			touched[r.Service] = upgraded[r.CustodyKey()]
 		} else if upgraded[r.Carrier] && sameJSON(r.Spec.Schema, newestOf(s, r.CustodyKey()).Spec.Schema) {
 			continue // the server's snapshot has its data

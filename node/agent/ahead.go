@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
@@ -139,7 +140,7 @@ func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared str
 	var d data.Dumped
 	if r, ok := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); !ok {
 		d, err = a.instances.dumpUnsaved(ctx, s, of, prepared)
-	} else if r.Replicates {
+	} else if types.Of(r.Spec.Type).Archives {
 		return a.archiveAhead(ctx, s, r, of.Generation)
 	} else if r.CopiesLive() {
 		d, err = a.instances.dumpActive(ctx, s, r)
