@@ -49,11 +49,12 @@ var groups = []struct{ members, imports set }{
 	{"raftfsm/...", "model/state"},
 	{"snapshotstore/...", "internal/upload"},
 	{"internal/backup/...", "snapshotstore/... internal/net/hostaddr"},
-	{"activate/... internal/pgserver/...", nouns + networking + packing},
+	{"internal/engine", "model/state"},
+	{"activate/... internal/pgserver/...", nouns + networking + packing + "internal/engine"},
 	{reports, decisions + apiTypes + networking + "mesh"},
 	{proxy, networking + "model/state mesh"}, // it works without agent and log
 	{"node/client", decisions + apiTypes + packing + "cli/login cli/pack cli/source"},
-	{"node/...", decisions + networking + packing + reports + "activate/... internal/pgserver internal/backup/... mesh raftfsm/... snapshotstore/..."},
+	{"node/...", decisions + networking + packing + reports + "activate/... internal/engine internal/pgserver internal/backup/... mesh raftfsm/... snapshotstore/..."},
 	{"cli/...", decisions + packing + reports + "internal/backup/remote internal/net/hostaddr mesh node node/api node/build node/client node/trust"},
 	{".", "cli"},
 }
