@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 // NewestValue opens a secret with the managers' keys of the cluster that it belongs to.
 func NewestValue(secret state.Secret, managers [][]byte) (value []byte, ok bool) {
 	version := secret.Newest()
 	what := purpose(secret.System, secret.Name, version.Number)
-	value, err := trust.Decrypt(trust.DecryptWithAny(managers, version.Key, what), version.Box, what)
+	value, err := keyring.Decrypt(keyring.Keys(managers).Open(version.Key, what), version.Box, what)
 	return value, err == nil
 }
 
@@ -34,7 +34,7 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 			continue
 		}
 		number++
-		sealed, err := trust.Encrypt(managers[0], key[:], statePurpose(component, number))
+		sealed, err := v.keyring().Seal(key[:], statePurpose(component, number))
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 	if len(cmds) == 0 {
 		return nil
 	}
-	next, err := newStateKey(managers[0], s.Nodes.At(self).SealKey, self, component, number+1)
+	next, err := v.newStateKey(s.Nodes.At(self).SealKey, self, component, number+1)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 // ValuesOf opens the secrets of an instance with the managers' keys. s may be the State of a backup.
@@ -13,7 +13,7 @@ func ValuesOf(s *state.State, managers [][]byte, r state.InstanceSpec) (map[stri
 	for name, number := range r.Spec.Secrets {
 		version, _ := s.Secrets.At(state.SecretKey(r.System, name)).Version(number)
 		what := purpose(r.System, name, version.Number)
-		value, err := trust.Decrypt(trust.DecryptWithAny(managers, version.Key, what), version.Box, what)
+		value, err := keyring.Decrypt(keyring.Keys(managers).Open(version.Key, what), version.Box, what)
 		if err != nil {
 			return nil, fmt.Errorf("secret %s of %s is missing, or no key of the managers opens it", name, r.Service)
 		}

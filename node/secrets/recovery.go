@@ -69,6 +69,10 @@ func (v *Vault) setRecovery(ctx context.Context, next func(*state.State) (state.
 	v.recovering.Lock()
 	defer v.recovering.Unlock()
 	s := v.cfg.Replica.State()
+	// Package trust seals the signer of backups with the CA of s. Apply refuses the record if that was replaced meanwhile.
+	if _, err := v.keyring().Ready(); err != nil {
+		return 0, err
+	}
 	r, err := next(s)
 	if err != nil {
 		return 0, err

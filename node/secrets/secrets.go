@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
@@ -62,6 +63,8 @@ type Vault struct {
 // New returns a Vault.
 func New(cfg Config) *Vault { return &Vault{cfg: cfg} }
 
+func (v *Vault) keyring() keyring.Keyring { return keyring.New(v.cfg.Replica.State, v.cfg.Keys) }
+
 // setTries bounds the retries of Set when others set the same secret concurrently.
 const setTries = 5
 
@@ -81,7 +84,7 @@ func (v *Vault) Set(ctx context.Context, req api.SecretRequest) (out api.SecretS
 		out.Ingresses = s.Systems.At(req.System).IngressesUsing(req.Name)
 		newest := s.Secrets.At(state.SecretKey(req.System, req.Name)).Newest()
 		if out.Version = newest.Number; newest.Box != nil {
-			if have, err := v.reveal(s, req.System, req.Name, newest); err == nil && bytes.Equal(have, req.Value) {
+			if have, err := v.reveal(req.System, req.Name, newest); err == nil && bytes.Equal(have, req.Value) {
 				out.Unchanged, out.Index = true, s.Index
 				return out, nil
 			}
@@ -137,17 +140,13 @@ func check(s *state.State, req api.SecretRequest) error {
 
 // seal encrypts a value for managers, and for the nodes whose services already use the secret.
 func (v *Vault) seal(s *state.State, req api.SecretRequest, number uint64) (out state.SecretVersion, err error) {
-	managers, err := v.cfg.Keys(s.Cluster)
-	if err != nil {
-		return out, err
-	}
 	what, key := purpose(req.System, req.Name, number), make([]byte, 32)
 	_, _ = rand.Read(key) // never fails (crypto/rand)
 	out = state.SecretVersion{Number: number, At: time.Now().UTC(), By: req.By, Readers: map[string][]byte{}}
-	if out.Box, err = trust.Encrypt(key, req.Value, what); err != nil {
+	if out.Box, err = keyring.Encrypt(key, req.Value, what); err != nil {
 		return out, err
 	}
-	if out.Key, err = trust.Encrypt(managers[0], key, what); err != nil {
+	if out.Key, err = v.keyring().Seal(key, what); err != nil {
 		return out, err
 	}
 	for _, r := range s.SystemInstances(req.System) {
@@ -162,24 +161,20 @@ func (v *Vault) seal(s *state.State, req api.SecretRequest, number uint64) (out 
 }
 
 // keyOf opens the key of a version as a manager.
-func (v *Vault) keyOf(s *state.State, what string, version state.SecretVersion) (key []byte, err error) {
-	managers, err := v.cfg.Keys(s.Cluster)
-	if err != nil {
-		return nil, err
-	}
-	if key = trust.DecryptWithAny(managers, version.Key, what); key != nil {
-		return key, nil
+func (v *Vault) keyOf(what string, version state.SecretVersion) (key []byte, err error) {
+	if key, err = v.keyring().Open(version.Key, what); key != nil || err != nil {
+		return key, err
 	}
 	return nil, errors.New("managers cannot read it any more: set it again")
 }
 
-func (v *Vault) reveal(s *state.State, system, name string, version state.SecretVersion) ([]byte, error) {
+func (v *Vault) reveal(system, name string, version state.SecretVersion) ([]byte, error) {
 	what := purpose(system, name, version.Number)
-	key, err := v.keyOf(s, what, version)
+	key, err := v.keyOf(what, version)
 	if err != nil {
 		return nil, fmt.Errorf("secret %s: %w", name, err)
 	}
-	return trust.Decrypt(key, version.Box, what)
+	return keyring.Decrypt(key, version.Box, what)
 }
 
 // Reveal returns a value. Only the leader can.
@@ -197,7 +192,7 @@ func (v *Vault) Reveal(_ context.Context, req api.SecretRequest) (out api.Secret
 		return out, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("version %d of secret %s is not kept", req.Version, req.Name), Hint: "See isonomia secret history " + req.Name + "."}
 	}
 	out = api.SecretValue{System: req.System, Name: req.Name, Version: version.Number}
-	out.Value, err = v.reveal(s, req.System, req.Name, version)
+	out.Value, err = v.reveal(req.System, req.Name, version)
 	return out, err
 }
 
@@ -234,7 +229,7 @@ func (v *Vault) Seals(s *state.State) (cmds []state.Command, err error) {
 		}
 		what := purpose(seal.System, seal.Name, seal.Number)
 		version, _ := s.Secrets.At(state.SecretKey(seal.System, seal.Name)).Version(seal.Number)
-		key, keyErr := v.keyOf(s, what, version)
+		key, keyErr := v.keyOf(what, version)
 		if keyErr == nil {
 			seal.Key, keyErr = mesh.Seal(s.Nodes.At(seal.Node).SealKey, what, key)
 		}
@@ -273,7 +268,7 @@ func (v *Vault) own(system, name string, version state.SecretVersion) ([]byte, e
 	if err != nil {
 		return nil, fmt.Errorf("secret %s cannot be read here yet: %w", name, err)
 	}
-	return trust.Decrypt(key, version.Box, what)
+	return keyring.Decrypt(key, version.Box, what)
 }
 
 // Fill puts the newest values that this node can read into settings that were written down with placeholders.

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 // Snapshots are encrypted with a key for each component. Managers can read it, and each node that has the state or a copy of it.
@@ -116,7 +116,7 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 	keys := s.Keys.At(component).Keys
 	for _, k := range keys {
 		what := statePurpose(component, k.Number)
-		key := trust.DecryptWithAny(managers, k.Managers, what)
+		key := keyring.Keys(managers).Open(k.Managers, what)
 		readable = key != nil
 		if key == nil || k.Readers[node] != nil {
 			continue
@@ -128,10 +128,7 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 		cmds = append(cmds, state.KeepStateKey{Component: component, Key: state.StateKey{Number: k.Number, Readers: map[string][]byte{node: sealed}}})
 	}
 	if !readable || s.Keys.At(component).Exposed {
-		if s.Cluster.Exposed == state.ExposedAuthority { // the caller asks again after this code
-			return 0, &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are not replaced yet"}
-		}
-		next, err := newStateKey(managers[0], sealTo, node, component, uint64(len(keys))+1)
+		next, err := v.newStateKey(sealTo, node, component, uint64(len(keys))+1)
 		if err != nil {
 			return 0, err
 		}
@@ -150,11 +147,11 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 	return res[0].Index, err
 }
 
-func newStateKey(managers, sealTo []byte, node, component string, number uint64) (c state.KeepStateKey, err error) {
+func (v *Vault) newStateKey(sealTo []byte, node, component string, number uint64) (c state.KeepStateKey, err error) {
 	what, key := statePurpose(component, number), make([]byte, 32)
 	_, _ = rand.Read(key) // never fails (crypto/rand)
 	c = state.KeepStateKey{Component: component, Key: state.StateKey{Number: number, Readers: map[string][]byte{}}}
-	if c.Key.Managers, err = trust.Encrypt(managers, key, what); err == nil {
+	if c.Key.Managers, err = v.keyring().Seal(key, what); err == nil {
 		c.Key.Readers[node], err = mesh.Seal(sealTo, what, key)
 	}
 	return c, err

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -22,6 +23,8 @@ const (
 	askToHandOver = 3 * time.Second  // time for the leader to transfer leadership
 	electWithin   = 10 * time.Second // after it was shunned
 	shunFor       = 30 * time.Second // the removal is in the log by then, or has failed
+
+	replaceKeysWithin = 3 * time.Second
 )
 
 // postRemove takes a node out of the cluster for ever, and bars its key.
@@ -55,6 +58,11 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.cfg.Emit(api.Event{Kind: "removed", Message: fmt.Sprintf("node %s is removed, and its key barred, by %s", node.Name, access.Asker(r.Context(), ""))})
+	// The operator changes secrets and logins next, which takes the new keys.
+	wait.Retry(r.Context(), replaceKeysWithin, 20*time.Millisecond, func() bool {
+		s := n.known.State()
+		return !s.IsMember(node.ID) && !keyring.Exposed(s.Cluster)
+	})
 	return out, nil
 }
 

@@ -1,8 +1,6 @@
 package trust
 
 import (
-	"crypto/aes"
-	"crypto/cipher"
 	"crypto/hkdf"
 	"crypto/sha256"
 	"fmt"
@@ -10,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 // Data for managers are encrypted with a key derived from the CA's key. A removed manager knows that key, so it changes
@@ -55,12 +54,7 @@ func (u *Upkeep) ManagersKeys(c state.Cluster) ([][]byte, error) {
 
 // DecryptWithAny is Decrypt with the first of the managers' keys that fits. It returns nil if none does.
 func DecryptWithAny(managers [][]byte, sealed []byte, purpose string) []byte {
-	for _, key := range managers {
-		if plain, err := Decrypt(key, sealed, purpose); err == nil {
-			return plain
-		}
-	}
-	return nil
+	return keyring.Keys(managers).Open(sealed, purpose)
 }
 
 // keepFormer encrypts the former managers' keys with the key derived from the next CA, for storing in State.
@@ -74,26 +68,10 @@ func keepFormer(former [][]byte, next *mesh.CA) ([]byte, error) {
 
 // Encrypt encrypts with a key of 32 bytes (AES-256-GCM). purpose says what it is, and must be the same in Decrypt.
 func Encrypt(key, plaintext []byte, purpose string) ([]byte, error) {
-	gcm, err := newGCM(key)
-	if err != nil {
-		return nil, err
-	}
-	return gcm.Seal(nil, nil, plaintext, []byte(purpose)), nil
+	return keyring.Encrypt(key, plaintext, purpose)
 }
 
 // Decrypt is the inverse of Encrypt.
 func Decrypt(key, sealed []byte, purpose string) ([]byte, error) {
-	gcm, err := newGCM(key)
-	if err != nil {
-		return nil, err
-	}
-	return gcm.Open(nil, nil, sealed, []byte(purpose))
-}
-
-func newGCM(key []byte) (cipher.AEAD, error) {
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCMWithRandomNonce(block)
+	return keyring.Decrypt(key, sealed, purpose)
 }

@@ -225,3 +225,14 @@ func TestBadRemotesAreRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestNoRemoteIsSealedForARemovedManager(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.change(func(c *modeltest.Cluster) { c.S.Cluster.Exposed = state.ExposedAuthority })
+		_, added := s.Add(t.Context(), api.RemoteRequest{Name: "near", URL: t.TempDir()})
+		_, set := s.Set(t.Context(), api.RemoteRequest{Name: "far", Login: []byte("{}")})
+		if api.CodeOf(added) != api.CodeNoQuorum || api.CodeOf(set) != api.CodeNoQuorum {
+			t.Errorf("add: %v; set: %v", added, set)
+		}
+	})
+}

@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 const managersKeySize = 32
@@ -26,16 +26,16 @@ type credentials struct {
 
 func credentialsPurpose(name string) string { return "isonomia remote " + name }
 
-func (c credentials) seal(name string, managers [][]byte) ([]byte, error) {
+func (c credentials) seal(name string, managers keyring.Keyring) ([]byte, error) {
 	plain, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
 	}
-	return trust.Encrypt(managers[0], plain, credentialsPurpose(name))
+	return managers.Seal(plain, credentialsPurpose(name))
 }
 
-func openCredentials(cfg state.RemoteConfig, managers [][]byte) (c credentials, err error) {
-	plain := trust.DecryptWithAny(managers, cfg.Secret, credentialsPurpose(cfg.Name))
+func openCredentials(cfg state.RemoteConfig, managers keyring.Keys) (c credentials, err error) {
+	plain := managers.Open(cfg.Secret, credentialsPurpose(cfg.Name))
 	if plain == nil {
 		return c, errSealed
 	}

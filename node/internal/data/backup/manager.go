@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -58,6 +59,10 @@ type Manager struct {
 // New returns a Manager that does nothing before Lead.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg} }
 
+func (m *Manager) keyring() keyring.Keyring {
+	return keyring.New(m.cfg.Replica.State, m.cfg.Keys.ManagersKeys)
+}
+
 // Lead works on each remote apart from the others, until ctx ends with the term.
 func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	changed, stop := m.cfg.Replica.Watch()
@@ -69,7 +74,7 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	for ctx.Err() == nil {
 		s := m.cfg.Replica.State()
 		for name := range s.Remotes.Refs("") {
-			if s.Cluster.Exposed == state.ExposedAuthority { // a removed manager would know a new key
+			if keyring.Exposed(s.Cluster) { // a removed manager would know a new key
 				break
 			}
 			if _, has := running.LoadOrStore(name, true); has {

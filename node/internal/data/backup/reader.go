@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
@@ -24,7 +25,7 @@ const retryFor = 15 * time.Second
 // Reader reads the backups on a remote. Close it.
 type Reader struct {
 	// ManagersKeys open the secrets and the keys of snapshots in a backup's State.
-	ManagersKeys [][]byte
+	ManagersKeys keyring.Keys
 	// Unsigned says that nothing proves who wrote the backups.
 	Unsigned bool
 
@@ -35,7 +36,7 @@ type Reader struct {
 }
 
 // Open opens one of the cluster's remotes. managers are the result of trust.Upkeep.ManagersKeys.
-func Open(ctx context.Context, cfg state.RemoteConfig, managers [][]byte) (*Reader, error) {
+func Open(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys) (*Reader, error) {
 	r, err := dial(ctx, cfg, managers, remote.Options{})
 	if err != nil {
 		return nil, err
@@ -51,7 +52,7 @@ func repositoryOptions(cfg state.RemoteConfig) repository.Options {
 }
 
 // dial returns a Reader without its repository.
-func dial(ctx context.Context, cfg state.RemoteConfig, managers [][]byte, opts remote.Options) (r *Reader, err error) {
+func dial(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys, opts remote.Options) (r *Reader, err error) {
 	r = &Reader{}
 	if r.creds, err = openCredentials(cfg, managers); err != nil {
 		return nil, err
@@ -157,7 +158,7 @@ func (r *Reader) Fetch(ctx context.Context, into *snapshotstore.Store, scope rep
 
 // Recovered returns the remotes of a backup's State for a cluster that is made from it, and has the given managers'
 // keys. All are read-only. The one that r reads gets r's address, login and keys, which may be newer.
-func (r *Reader) Recovered(s *state.State, managers [][]byte, now time.Time) (all []state.RemoteConfig, err error) {
+func (r *Reader) Recovered(s *state.State, managers keyring.Keyring, now time.Time) (all []state.RemoteConfig, err error) {
 	for name, old := range s.Remotes.All() {
 		cfg := old.RemoteConfig
 		creds, err := openCredentials(cfg, r.ManagersKeys)

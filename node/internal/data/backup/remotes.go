@@ -91,7 +91,7 @@ func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, 
 	if err := cmp.Or(c.readPlace(), c.readLogin(), c.readSettings()); err != nil {
 		return out, &api.Error{Code: api.CodeUsage, Message: err.Error()}
 	}
-	managers, err := m.cfg.Keys.ManagersKeys(c.s.Cluster)
+	_, err = m.keyring().Ready() // before anything is written to the remote
 	if err == nil && c.takesOver() {
 		_, err = m.cfg.Keys.RecoveryRecipients(c.s.Cluster)
 	}
@@ -101,7 +101,7 @@ func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, 
 	if err := c.contact(ctx); err != nil {
 		return out, c.explain(err)
 	}
-	if c.Secret, err = c.creds.seal(c.Name, managers); err != nil {
+	if c.Secret, err = c.creds.seal(c.Name, m.keyring()); err != nil {
 		return out, err
 	}
 	if out.Index, err = m.propose(ctx, state.SetRemote{Config: c.RemoteConfig, Revision: c.Revision}); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 const (
@@ -81,7 +82,7 @@ func (w *worker) run(ctx context.Context) (err error) {
 
 // superseded reports whether the remote's settings or the holders of its keys have changed.
 func (w *worker) superseded(s *state.State) bool {
-	return s.Remotes.At(w.remote.Name).Revision != w.remote.Revision || s.Cluster.Exposed == state.ExposedAuthority ||
+	return s.Remotes.At(w.remote.Name).Revision != w.remote.Revision || keyring.Exposed(s.Cluster) ||
 		plan.KeyHolders(s.Cluster) != plan.KeyHolders(w.cluster)
 }
 
@@ -96,7 +97,7 @@ func (w *worker) rotateKey(ctx context.Context) error {
 		return err
 	}
 	creds.Ring, cfg.KeyHolders = creds.Ring.Rotated(), plan.KeyHolders(w.cluster)
-	if cfg.Secret, err = creds.seal(cfg.Name, managers); err != nil {
+	if cfg.Secret, err = creds.seal(cfg.Name, w.keyring()); err != nil {
 		return err
 	}
 	w.emit(api.EventBackup, "further backups get a new key")

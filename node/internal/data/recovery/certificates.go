@@ -7,7 +7,7 @@ import (
 )
 
 // certificates returns the commands that bring back the certificates. They come before the systems, which would else order new ones.
-func (t *site) certificates(s *state.State, managers [][]byte) ([]state.Command, error) {
+func (t *site) certificates(s *state.State) ([]state.Command, error) {
 	var systems []string
 	for _, sys := range t.out.Systems {
 		if sys.Action == api.RecoveryCreate {
@@ -18,5 +18,5 @@ func (t *site) certificates(s *state.State, managers [][]byte) ([]state.Command,
 	if own := certificates.Settings(s).Directory; s.Cluster.Issuers.Settings.Revision != 0 && old.Certificates.Len() > 0 {
 		t.warn("this cluster keeps its own DNS hooks and its settings for certificates, with the directory %s", own)
 	}
-	return certificates.Recovered(old, s, t.src.reader.ManagersKeys, managers, systems)
+	return certificates.Recovered(old, s, t.src.reader.ManagersKeys, t.keyring(), systems)
 }

@@ -2,23 +2,26 @@ package recovery
 
 import (
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/alerts"
 )
 
 // receivers returns the commands that add the backup's receivers, muted: a fire drill must page nobody, and must not
 // feed the heartbeat of the original.
-func (t *site) receivers(s *state.State, managers [][]byte) (cmds []state.Command) {
+func (t *site) receivers(s *state.State) (cmds []state.Command, _ error) {
 	if timing := t.src.state.Cluster.AlertTiming; s.Cluster.AlertTiming == (state.AlertTiming{}) && timing != s.Cluster.AlertTiming {
 		cmds = append(cmds, state.ConfigureAlerts{Timing: timing})
 	}
 	for name, old := range t.src.state.Receivers.All() {
-		switch r, err := alerts.Recovered(old, t.src.reader.ManagersKeys, managers); {
+		switch r, err := alerts.Recovered(old, t.src.reader.ManagersKeys, t.keyring()); {
 		case s.Receivers.Has(name):
+		case api.CodeOf(err) == api.CodeNoQuorum: // it can be sealed in a moment
+			return nil, err
 		case err != nil:
 			t.warn("receiver %s of alerts is left out: %v", name, err)
 		default:
 			cmds, t.out.Receivers = append(cmds, state.ConfigureAlerts{SetReceiver: &r}), append(t.out.Receivers, name)
 		}
 	}
-	return cmds
+	return cmds, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
@@ -82,10 +83,9 @@ func (t *site) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var managers [][]byte
 	wait.Retry(ctx, keysPatience, 100*time.Millisecond, func() bool {
 		s = t.cfg.Replica.State()
-		managers, err = t.managersKeys(s)
+		err = t.canSeal(s)
 		return err == nil
 	})
 	if err != nil {
@@ -98,7 +98,7 @@ func (t *site) run(ctx context.Context) error {
 	if err := t.preview(s); err != nil {
 		return err
 	}
-	setup, err := t.setup(s, managers)
+	setup, err := t.setup(s)
 	if err != nil || t.req.DryRun {
 		return err
 	}
@@ -119,18 +119,16 @@ func (t *site) run(ctx context.Context) error {
 	return nil
 }
 
-func (t *site) managersKeys(s *state.State) ([][]byte, error) {
-	switch {
-	case s.Version < state.RecoverVersion:
-		return nil, &api.Error{Code: api.CodeConflict, Message: "a node has a release that cannot recover from a backup", Hint: "Upgrade every node first."}
-	case s.Cluster.Exposed == state.ExposedAuthority:
-		return nil, &api.Error{Code: api.CodeConflict, Message: "the keys that a removed manager knows are not replaced yet", Hint: "Try again in a moment."}
+func (t *site) keyring() keyring.Keyring { return keyring.New(t.cfg.Replica.State, t.cfg.ManagersKeys) }
+
+func (t *site) canSeal(s *state.State) error {
+	if s.Version < state.RecoverVersion {
+		return &api.Error{Code: api.CodeConflict, Message: "a node has a release that cannot recover from a backup", Hint: "Upgrade every node first."}
 	}
-	keys, err := t.cfg.ManagersKeys(s.Cluster)
-	if err != nil {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "this node cannot encrypt secrets: " + err.Error(), Hint: "Run this on the leader; see isonomia members."}
+	if _, err := t.keyring().Ready(); err != nil {
+		return &api.Error{Code: api.CodeConflict, Message: "this node cannot encrypt secrets: " + err.Error(), Hint: "Try again on the leader; see isonomia members."}
 	}
-	return keys, nil
+	return nil
 }
 
 // recoveredFrom returns the id of the backup that a system's model came from; "" = none.
@@ -202,7 +200,7 @@ func chosenSystems(old *state.State, named []string) ([]string, error) {
 
 // setup returns the commands that bring back what belongs to no system. It comes before the first system, so a repeated
 // recovery that creates none leaves it as the operator has changed it since.
-func (t *site) setup(s *state.State, managers [][]byte) ([]state.Command, error) {
+func (t *site) setup(s *state.State) ([]state.Command, error) {
 	if len(t.out.Systems) > 0 && !slices.ContainsFunc(t.out.Systems, func(sys api.RecoveredSystem) bool { return sys.Action == api.RecoveryCreate }) {
 		return nil, nil
 	}
@@ -219,15 +217,19 @@ func (t *site) setup(s *state.State, managers [][]byte) ([]state.Command, error)
 	if n := old.APITokens.Len(); n > 0 {
 		t.warn("the API tokens (%d) are left out: create new ones", n)
 	}
-	remotes, err := t.src.reader.Recovered(old, managers, time.Now().UTC())
+	remotes, err := t.src.reader.Recovered(old, t.keyring(), time.Now().UTC())
 	if err != nil {
 		return nil, err
 	}
-	cmds, err := t.certificates(s, managers)
+	cmds, err := t.certificates(s)
 	if err != nil {
 		return nil, err
 	}
-	cmds = append(cmds, t.receivers(s, managers)...)
+	receivers, err := t.receivers(s)
+	if err != nil {
+		return nil, err
+	}
+	cmds = append(cmds, receivers...)
 	for _, cfg := range remotes {
 		if have, ok := s.Remotes.Get(cfg.Name); !ok {
 			cmds, t.out.Remotes = append(cmds, state.SetRemote{Config: cfg}), append(t.out.Remotes, cfg.Name)

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 // site is two raft servers, a and b, on a clock that the test moves, with one webhook.
@@ -146,7 +147,7 @@ func TestRecoveredReceiversAreMuted(t *testing.T) {
 	t.Parallel()
 	w := newSite(t)
 	a, keys := w.servers["a"], [][]byte{bytes.Repeat([]byte{1}, 32)}
-	r, err := Recovered(w.s.Receivers.At("ops"), a.keys, keys)
+	r, err := Recovered(w.s.Receivers.At("ops"), a.keys, keyring.New(a.cfg.Known, func(state.Cluster) ([][]byte, error) { return keys, nil }))
 	if err != nil {
 		t.Fatal(err)
 	}

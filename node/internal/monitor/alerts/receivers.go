@@ -15,8 +15,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
-	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
 func purpose(receiver string) string { return "isonomia receiver " + receiver }
@@ -38,7 +38,7 @@ func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api
 			return c, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("there is a receiver %s of the kind %s already", r.Name, old.Kind),
 				Hint: "Remove it first, or give --replace and the same kind."}
 		}
-		r.Box, err = a.encrypt(s, r.Name, req.Endpoint)
+		r.Box, err = a.encrypt(r.Name, req.Endpoint)
 		return state.ConfigureAlerts{SetReceiver: &r}, err
 	})
 	added.Index = a.cfg.Known().Index
@@ -58,23 +58,16 @@ func checkReceiver(r state.Receiver) error {
 	return nil
 }
 
-func (a *Alerter) encrypt(s *state.State, name string, e api.Endpoint) ([]byte, error) {
-	if s.Cluster.Exposed == state.ExposedAuthority {
-		return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are being replaced", Hint: "Try again in a moment."}
-	}
-	keys, err := a.cfg.Keys(s.Cluster)
-	if err != nil {
-		return nil, err
-	}
+func (a *Alerter) encrypt(name string, e api.Endpoint) ([]byte, error) {
 	plain, err := json.Marshal(e)
 	if err != nil {
 		return nil, err
 	}
-	return trust.Encrypt(keys[0], plain, purpose(name))
+	return keyring.New(a.cfg.Known, a.cfg.Keys).Seal(plain, purpose(name))
 }
 
-func decrypt(r state.Receiver, keys [][]byte) ([]byte, error) {
-	if plain := trust.DecryptWithAny(keys, r.Box, purpose(r.Name)); plain != nil {
+func decrypt(r state.Receiver, keys keyring.Keys) ([]byte, error) {
+	if plain := keys.Open(r.Box, purpose(r.Name)); plain != nil {
 		return plain, nil
 	}
 	return nil, fmt.Errorf("the receiver %s was encrypted with a key that is lost: add it again with --replace", r.Name)
@@ -82,10 +75,10 @@ func decrypt(r state.Receiver, keys [][]byte) ([]byte, error) {
 
 // Recovered returns a receiver from a backup as a new cluster stores it. It is muted, so a fire drill pages nobody and
 // does not call the heartbeat of the original. The keys are those of each cluster's managers.
-func Recovered(r state.Receiver, oldKeys, newKeys [][]byte) (state.Receiver, error) {
+func Recovered(r state.Receiver, oldKeys keyring.Keys, ring keyring.Keyring) (state.Receiver, error) {
 	plain, err := decrypt(r, oldKeys)
 	if err == nil {
-		r.Box, err = trust.Encrypt(newKeys[0], plain, purpose(r.Name))
+		r.Box, err = ring.Seal(plain, purpose(r.Name))
 	}
 	r.Muted, r.Failure = true, state.ReceiverFailure{}
 	return r, err

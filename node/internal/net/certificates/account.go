@@ -18,12 +18,12 @@ func (m *Manager) logIn(ctx context.Context, c *client) error {
 	m.registering.Lock()
 	defer m.registering.Unlock()
 	s := m.cfg.Known()
-	keys, err := m.keyring(s)
+	keys, err := m.keyring().Ready()
 	if err != nil {
 		return err
 	}
 	have, settings := s.Cluster.Issuers.Account, s.Cluster.Issuers.Settings
-	key := keys.openKey(have.Key, forAccount)
+	key := openKey(keys, have.Key, forAccount)
 	if key == nil {
 		have = state.ACMEAccount{Revision: have.Revision}
 		if key, have.Key, err = m.newKey(forAccount); err != nil {
@@ -40,7 +40,7 @@ func (m *Manager) logIn(ctx context.Context, c *client) error {
 	}
 	switch {
 	case have.URL == "" || have.Directory != c.Directory:
-		err = m.register(ctx, c, acme.EAB{KeyID: settings.EABKeyID, MACKey: string(keys.open(settings.EABKey, forEAB))})
+		err = m.register(ctx, c, acme.EAB{KeyID: settings.EABKeyID, MACKey: string(keys.Open(settings.EABKey, forEAB))})
 	case have.Email != settings.Email:
 		_, err = c.UpdateAccount(ctx, c.account)
 	default:

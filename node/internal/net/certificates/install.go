@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -195,7 +196,7 @@ func (m *Manager) KeysFor(node string, hosts []string) (map[string]routing.Certi
 	served, found := servedBy(s, node), map[string]routing.Certificate{}
 	for _, host := range hosts[:min(len(hosts), hostsPerRequest)] {
 		issued := s.Certificates.At(host).Issued
-		if key := keyring(keys).open(issued.Key, forHost(host)); key != nil && served[host].Host != "" {
+		if key := keyring.Keys(keys).Open(issued.Key, forHost(host)); key != nil && served[host].Host != "" {
 			found[host] = routing.Certificate{Hosts: []string{host}, Chain: issued.Chain, Key: string(key)}
 		}
 	}

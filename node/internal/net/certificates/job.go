@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
 
@@ -25,7 +26,7 @@ type job struct {
 	host   string
 	step   plan.CertificateStep
 	s      *state.State // on which the step was decided
-	keys   keyring
+	keys   keyring.Keys
 	cancel func()
 }
 

@@ -11,60 +11,43 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
-// purpose binds a ciphertext to its place in State.
-type purpose string
-
+// A purpose binds a ciphertext to its place in State.
 const (
-	forAccount purpose = "isonomia ACME account"
-	forEAB     purpose = "isonomia ACME external account"
-	forLocalCA purpose = "isonomia local CA"
+	forAccount = "isonomia ACME account"
+	forEAB     = "isonomia ACME external account"
+	forLocalCA = "isonomia local CA"
 )
 
-func forHost(host string) purpose { return purpose("isonomia certificate of " + host) }
+func forHost(host string) string { return "isonomia certificate of " + host }
 
-// keyring has the managers' keys, the present one first.
-type keyring [][]byte
+func (m *Manager) keyring() keyring.Keyring { return keyring.New(m.cfg.Known, m.cfg.Keys) }
 
-// keyring returns keys that are fit to encrypt with.
-func (m *Manager) keyring(s *state.State) (keyring, error) {
-	if s.Cluster.Exposed == state.ExposedAuthority {
-		return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are being replaced", Hint: "Try again in a moment."}
-	}
-	return m.cfg.Keys(s.Cluster)
-}
-
-// seal looks up the present key each time, because a manager may have been removed during a long step.
-func (m *Manager) seal(plain []byte, p purpose) ([]byte, error) {
-	keys, err := m.keyring(m.cfg.Known())
+func (m *Manager) seal(plain []byte, purpose string) ([]byte, error) {
+	box, err := m.keyring().Seal(plain, purpose)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errInterrupted, err)
 	}
-	return trust.Encrypt(keys[0], plain, string(p))
+	return box, nil
 }
 
-// open returns nil if the box is empty, or its key is lost.
-func (k keyring) open(box []byte, p purpose) []byte { return trust.DecryptWithAny(k, box, string(p)) }
-
 // newKey makes a private key, and encrypts its PEM.
-func (m *Manager) newKey(p purpose) (key *ecdsa.PrivateKey, box []byte, err error) {
+func (m *Manager) newKey(purpose string) (key *ecdsa.PrivateKey, box []byte, err error) {
 	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		return nil, nil, err
 	}
 	text, err := keyPEM(key)
 	if err == nil {
-		box, err = m.seal(text, p)
+		box, err = m.seal(text, purpose)
 	}
 	return key, box, err
 }
 
-// openKey opens a box of newKey. It returns nil where open does.
-func (k keyring) openKey(box []byte, p purpose) *ecdsa.PrivateKey {
-	block, _ := pem.Decode(k.open(box, p))
+// openKey opens a box of newKey. It returns nil where Open does.
+func openKey(keys keyring.Keys, box []byte, purpose string) *ecdsa.PrivateKey {
+	block, _ := pem.Decode(keys.Open(box, purpose))
 	if block == nil {
 		return nil
 	}

@@ -69,7 +69,7 @@ func (t *term) startSteps(ctx context.Context, s *state.State) (wake time.Time) 
 	if len(needs) == 0 {
 		return time.Time{}
 	}
-	keys, err := t.keyring(s)
+	keys, err := t.keyring().Ready()
 	if err != nil {
 		t.cfg.Log.Debug("certificates wait for the managers' keys", "err", err)
 		return now.Add(stepPause)
@@ -83,7 +83,7 @@ func (t *term) startSteps(ctx context.Context, s *state.State) (wake time.Time) 
 	for host, need := range needs {
 		have := s.Certificates.At(host)
 		j := &job{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: plan.CertificateCase{Need: need, Have: have, Now: now,
-			KeyLost: keys.open(have.Issued.Key, forHost(host)) == nil, DNSChecked: t.dnsChecked[host]}}
+			KeyLost: keys.Open(have.Issued.Key, forHost(host)) == nil, DNSChecked: t.dnsChecked[host]}}
 		var at time.Time
 		if j.step, at = j.Next(); !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
 			wake = at

@@ -37,7 +37,7 @@ func (j *job) signLocally(ctx context.Context) (issued state.IssuedCertificate, 
 	if err != nil {
 		return issued, err
 	}
-	issued, err = j.accept([]byte(chainPEM(der)), j.keys.open(box, forHost(j.host)))
+	issued, err = j.accept([]byte(chainPEM(der)), j.keys.Open(box, forHost(j.host)))
 	issued.Origin = plan.LocalOrigin(ca)
 	return issued, err
 }
@@ -48,8 +48,8 @@ func (m *Manager) localCA(ctx context.Context) (state.LocalCA, *ecdsa.PrivateKey
 	defer m.signing.Unlock()
 	s, now := m.cfg.Known(), time.Now()
 	ca := s.Cluster.Issuers.Local
-	keys, err := m.keyring(s)
-	if key := keys.openKey(ca.Key, forLocalCA); key != nil || err != nil {
+	keys, err := m.keyring().Ready()
+	if key := openKey(keys, ca.Key, forLocalCA); key != nil || err != nil {
 		return ca, key, err
 	}
 	key, box, err := m.newKey(forLocalCA)

@@ -39,7 +39,7 @@ func (j *job) order(ctx context.Context) (issued state.IssuedCertificate, err er
 	if err != nil {
 		return issued, c.explain(err)
 	}
-	issued, err = j.accept(chain, j.keys.open(j.Have.Order.Key, forHost(j.host)))
+	issued, err = j.accept(chain, j.keys.Open(j.Have.Order.Key, forHost(j.host)))
 	return issued, as(plan.SetbackRejected, err)
 }
 
@@ -86,7 +86,7 @@ func (j *job) advance(ctx context.Context, c *client, o acme.Order) error {
 
 func (j *job) openOrder(ctx context.Context, c *client) (o acme.Order, err error) {
 	switch next := j.Have; {
-	case next.Order.Account != c.account.Location || j.keys.open(next.Order.Key, forHost(j.host)) == nil:
+	case next.Order.Account != c.account.Location || j.keys.Open(next.Order.Key, forHost(j.host)) == nil:
 		next.Order = state.CertificateOrder{Account: c.account.Location}
 		if _, next.Order.Key, err = j.newKey(forHost(j.host)); err == nil {
 			err = j.record(ctx, next)
@@ -132,7 +132,7 @@ func (j *job) newOrder(ctx context.Context, c *client) (acme.Order, error) {
 }
 
 func (j *job) finalize(ctx context.Context, c *client, o acme.Order) error {
-	key := j.keys.openKey(j.Have.Order.Key, forHost(j.host))
+	key := openKey(j.keys, j.Have.Order.Key, forHost(j.host))
 	if key == nil {
 		return errInterrupted // the managers' key has changed since the step began
 	}

@@ -4,16 +4,16 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/trust"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
 // Recovered returns the commands that bring the issuers of a backup, and the certificates of some of its systems, into another
 // cluster. What that has already stays. The keys are those of each cluster's managers.
-func Recovered(old, s *state.State, oldKeys, keys [][]byte, systems []string) (cmds []state.Command, err error) {
-	reseal := func(box *[]byte, p purpose) bool {
-		plain := keyring(oldKeys).open(*box, p)
+func Recovered(old, s *state.State, oldKeys keyring.Keys, ring keyring.Keyring, systems []string) (cmds []state.Command, err error) {
+	reseal := func(box *[]byte, purpose string) bool {
+		plain := oldKeys.Open(*box, purpose)
 		if *box = nil; plain != nil && err == nil {
-			*box, err = trust.Encrypt(keys[0], plain, string(p))
+			*box, err = ring.Seal(plain, purpose)
 		}
 		return *box != nil
 	}
