@@ -144,21 +144,29 @@ func lastDeployed(s *state.State, system, service string) (all []state.InstanceS
 // MountedVolumes returns the shared volumes that some service mounts once the plan is carried out.
 func (p *Plan) MountedVolumes(s *state.State) []string {
 	mounted := map[string]bool{}
-	add := func(l state.Launch) {
-		for _, b := range l.Binds.List() {
+	for _, binds := range p.SharedMounts(s) {
+		for _, b := range binds {
 			mounted[b.Shared] = true
 		}
 	}
+	return state.SortedKeys(mounted)
+}
+
+// SharedMounts returns the mounts of shared volumes once the plan is carried out, by service.
+func (p *Plan) SharedMounts(s *state.State) map[string][]state.Bind {
+	mounts := map[string][]state.Bind{}
+	add := func(r state.InstanceSpec) {
+		mounts[r.Service] = slices.DeleteFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Shared == "" })
+	}
 	for r := range s.SystemRefs(p.System) {
 		if r.Spec.Launch.Binds != "" && !r.Obsolete && !slices.Contains(p.Gone, r.Key) {
-			add(r.Spec.Launch)
+			add(r.InstanceSpec)
 		}
 	}
 	for _, r := range p.Added {
-		add(r.Spec.Launch)
+		add(r)
 	}
-	delete(mounted, "")
-	return state.SortedKeys(mounted)
+	return mounts
 }
 
 // drillWriter returns the program that a drill starts on a shared volume: of those that write to it, the one that needs

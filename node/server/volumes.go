@@ -24,7 +24,7 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 	if len(changes) == 0 {
 		return nil
 	}
-	mounted := p.MountedVolumes(s)
+	mounted, shared := p.MountedVolumes(s), p.SharedMounts(s)
 	for _, c := range changes {
 		was, oldErr := n.volumesOf(ctx, c.Old.Spec)
 		now, err := n.volumesOf(ctx, c.New.Spec)
@@ -32,10 +32,17 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 			p.Warnings = append(p.Warnings, fmt.Sprintf("it is not known whether %s keeps its volumes: %v", c.New.Service, err))
 			continue
 		}
-		if len(was) == 0 || slices.Equal(was, now) {
+		change := volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Mounted: mounted, Others: []state.Bind{},
+			OldCovers: volumes.Covers(c.Old.Spec.Launch), NewCovers: volumes.Covers(c.New.Spec.Launch)}
+		if same := slices.Equal(was, now) && slices.Equal(change.OldCovers, change.NewCovers); same || len(was) == 0 {
 			continue
 		}
-		for _, o := range n.askOrphans(ctx, s, c.Node, volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Mounted: mounted}) {
+		for service, binds := range shared {
+			if service != change.Service {
+				change.Others = append(change.Others, binds...)
+			}
+		}
+		for _, o := range n.askOrphans(ctx, s, c.Node, change) {
 			problem, wayOut := o.Describe(c.New.Service)
 			if req.Kind == state.KindRollback {
 				wayOut = "deploy the earlier model instead, and " + wayOut

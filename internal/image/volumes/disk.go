@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -45,23 +46,35 @@ func (d StateDir) isNew(own string) bool {
 }
 
 // HasData implements Disk. What an unfinished first start has left does not count.
-func (d StateDir) HasData(v state.Bind, below string) bool {
+func (d StateDir) HasData(v state.Bind, below string, except []string) bool {
 	if d = d.Holder(v); d.isNew(v.Own) {
 		return false
 	}
-	has := func(dir string) bool { return HasFiles(string(d), path.Join(dir, v.Subpath, below)) }
+	has := func(dir string) bool {
+		var skipped []string
+		for _, name := range except {
+			skipped = append(skipped, path.Join(dir, v.Subpath, name))
+		}
+		return HasFiles(string(d), path.Join(dir, v.Subpath, below), skipped...)
+	}
 	if v.Shared != "" {
 		return has("live") || has("kept/state") // see package statedir
 	}
 	return has(v.Own)
 }
 
-// HasFiles reports whether anything but directories is at a path below dir. In doubt it is.
-func HasFiles(dir, below string) bool {
+// HasFiles reports whether anything but directories is at a path below dir, outside the skipped paths. In doubt it is.
+func HasFiles(dir, below string, skipped ...string) bool {
 	root, err := os.OpenRoot(dir)
 	if err == nil {
 		defer root.Close()
 		err = fs.WalkDir(root.FS(), below, func(name string, e fs.DirEntry, err error) error {
+			if err == nil && slices.Contains(skipped, name) {
+				if e.IsDir() {
+					return fs.SkipDir
+				}
+				return nil
+			}
 			if err == nil && !e.IsDir() || err != nil && name != below {
 				return fs.ErrExist
 			}

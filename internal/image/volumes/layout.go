@@ -15,8 +15,30 @@ import (
 
 // Of returns the volumes of a model, and those that its image declares and the model does not replace.
 func Of(l state.Launch, declared []string) []state.Bind {
-	binds := l.Binds.List()
+	binds := mounts(l)
 	all := slices.DeleteFunc(slices.Clone(binds), func(b state.Bind) bool { return !b.IsVolume() })
+	for _, at := range declared {
+		if !slices.ContainsFunc(binds, func(b state.Bind) bool { return replaces(b, at) }) {
+			all = append(all, state.Bind{At: at, Own: image.VolumeDir(at)})
+		}
+	}
+	return all
+}
+
+// Covers returns the mounts that are no volumes, and may hide a part of one. A file whose content is in the model is
+// meant to replace what is there.
+func Covers(l state.Launch) (all []state.Bind) {
+	for _, b := range mounts(l) {
+		if !b.IsVolume() && b.File == "" {
+			all = append(all, state.Bind{At: path.Clean(b.At)})
+		}
+	}
+	return all
+}
+
+// mounts returns all that a model mounts.
+func mounts(l state.Launch) []state.Bind {
+	binds := l.Binds.List()
 	for _, m := range rights.Mounts(l) {
 		binds = append(binds, state.Bind{At: m.At})
 	}
@@ -24,12 +46,7 @@ func Of(l state.Launch, declared []string) []state.Bind {
 		at, _, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
 		binds = append(binds, state.Bind{At: path.Clean(at)})
 	}
-	for _, at := range declared {
-		if !slices.ContainsFunc(binds, func(b state.Bind) bool { return replaces(b, at) }) {
-			all = append(all, state.Bind{At: at, Own: image.VolumeDir(at)})
-		}
-	}
-	return all
+	return binds
 }
 
 // replaces reports whether b takes the place of an image's volume. A volume further up does so too: who names it expects

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -15,7 +14,12 @@ type Change struct {
 	Service string       `json:"service"`
 	Old     []state.Bind `json:"old"`
 	New     []state.Bind `json:"new"`
-	// Mounted are the shared volumes that any service has afterwards.
+	// OldCovers and NewCovers are the results of Covers.
+	OldCovers []state.Bind `json:"old_covers,omitempty"`
+	NewCovers []state.Bind `json:"new_covers,omitempty"`
+	// Others are the shared volumes that other services have afterwards.
+	Others []state.Bind `json:"others"`
+	// Mounted names the shared volumes of all services. Release a471ed3 has it in place of Others, which is then nil.
 	Mounted []string `json:"mounted,omitempty"`
 }
 
@@ -23,44 +27,90 @@ type Change struct {
 type Disk interface {
 	// Exists reports whether the service's own state has this directory.
 	Exists(dir string) bool
-	// HasData reports whether a volume has files below a relative path.
-	HasData(v state.Bind, below string) bool
+	// HasData reports whether a volume has files below a relative path, apart from those below the excepted ones.
+	HasData(v state.Bind, below string, except []string) bool
 }
 
 // Orphan is data that a program would no longer see.
 type Orphan struct {
 	Volume state.Bind `json:"volume"`
-	// Cover is the path of a new volume that would hide a part of Volume; "" = nothing mounts Volume any more.
+	// Cover is the path of a new mount that would hide a part of Volume; "" = nothing mounts Volume any more.
 	Cover string `json:"cover,omitempty"`
 }
 
-// Orphans returns the data that the change would leave behind.
+// Orphans returns the data that the program sees before the change, and would miss afterwards.
 func (c Change) Orphans(d Disk) (found []Orphan) {
-	before, after := Locate(c.Old, d.Exists), Locate(c.New, d.Exists)
-	for _, old := range before {
-		if old.ReadOnly {
+	x := comparison{before: append(Locate(c.Old, d.Exists), c.OldCovers...), after: append(Locate(c.New, d.Exists), c.NewCovers...), others: c.others()}
+	all := slices.Concat(x.before, x.after, x.others)
+	for _, old := range x.before {
+		if readsOthersData := old.Shared != "" && old.ReadOnly; readsOthersData || !old.IsVolume() {
 			continue
 		}
-		mounted := false
-		for _, kept := range after {
-			if !sameVolume(kept, old) || kept.At == old.At && kept.Subpath != old.Subpath {
+		borders := all.borders(old)
+		for i, below := range borders {
+			p := sourceOf(old, below)
+			if top, _ := x.before.resolve(path.Join(old.At, below)); top != old || x.keeps(old, p) {
 				continue
 			}
-			mounted = true
-			for _, cover := range after {
-				below, inside := strings.CutPrefix(cover.At, kept.At+"/")
-				wasCovered := slices.ContainsFunc(before, func(b state.Bind) bool { return b.At == path.Join(old.At, below) })
-				if inside && !wasCovered && d.HasData(kept, below) {
-					found = append(found, Orphan{kept, cover.At})
-				}
+			o := Orphan{Volume: old}
+			if next, ok := x.successor(old); ok {
+				cover, _ := x.after.resolve(path.Join(next.At, below))
+				o = Orphan{next, cover.At}
 			}
-		}
-		succeeded := slices.ContainsFunc(after, func(b state.Bind) bool { return b.At == old.At })
-		if !mounted && (succeeded || !slices.Contains(c.Mounted, old.Shared)) && d.HasData(old, ".") {
-			found = append(found, Orphan{Volume: old})
+			if !slices.Contains(found, o) && d.HasData(old, below, slices.Concat(borders[:i], borders[i+1:])) {
+				found = append(found, o)
+			}
 		}
 	}
 	return found
+}
+
+func (c Change) others() (all view) {
+	if c.Others != nil {
+		return c.Others
+	}
+	for _, name := range c.Mounted {
+		all = append(all, state.Bind{Shared: name, At: "/"})
+	}
+	return all
+}
+
+type comparison struct{ before, after, others view }
+
+// keeps reports whether the change is harmless for the files at p, which the program saw through the mount old.
+func (x comparison) keeps(old state.Bind, p place) bool {
+	if x.after.shows(old, p) {
+		return true
+	}
+	if next, ok := x.successor(old); ok {
+		return x.after.shows(next, p)
+	}
+	replaces := func(m state.Bind) bool { return m.At == old.At }
+	shows := func(m state.Bind) bool { return x.after.shows(m, p) }
+	isNewPart := func(m state.Bind) bool { return sameVolume(m, old) && !x.before.has(m) }
+	contains := func(m state.Bind) bool { _, ok := p.within(m); return ok }
+	switch {
+	case slices.ContainsFunc(x.after, replaces): // the program still looks there, whatever it could find elsewhere
+		return false
+	case slices.ContainsFunc(x.after, shows):
+		return true
+	}
+	return !slices.ContainsFunc(x.after, isNewPart) && slices.ContainsFunc(x.others, contains) // it leaves them to another service
+}
+
+// successor returns the mount that has the directory of old afterwards: at the same path, or at a new one. If the old path
+// gets another part of the volume, that is no move.
+func (x comparison) successor(old state.Bind) (next state.Bind, ok bool) {
+	for _, m := range x.after {
+		same := sourceOf(m, ".") == sourceOf(old, ".")
+		if m.At == old.At && sameVolume(m, old) {
+			return m, same
+		}
+		if same && !x.before.has(m) {
+			next, ok = m, true
+		}
+	}
+	return next, ok
 }
 
 func sameVolume(a, b state.Bind) bool { return a.Own == b.Own && a.Shared == b.Shared }
@@ -74,7 +124,7 @@ func (a assumed) Exists(dir string) bool {
 	return slices.ContainsFunc(a, func(v state.Bind) bool { return v.Own == dir })
 }
 
-func (assumed) HasData(state.Bind, string) bool { return true }
+func (assumed) HasData(state.Bind, string, []string) bool { return true }
 
 // Describe says what would happen to a service, and how its model can avoid that.
 func (o Orphan) Describe(service string) (problem, wayOut string) {
@@ -88,7 +138,7 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 		wayOut += " with the subpath " + v.Subpath
 	}
 	if o.Cover != "" {
-		return fmt.Sprintf("%s has data at %s, which a new volume there would hide", service, o.Cover), wayOut + ", and none at " + o.Cover
+		return fmt.Sprintf("%s has data at %s, which a new volume or mount there would hide", service, o.Cover), wayOut + ", and none at " + o.Cover
 	}
 	return problem, wayOut + " (at another path, if the program now looks elsewhere)"
 }

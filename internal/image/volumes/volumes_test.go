@@ -18,6 +18,13 @@ func TestOrphans(t *testing.T) {
 	t.Parallel()
 	own := func(name, at string) state.Bind { return state.Bind{Own: name, At: at} }
 	shared := func(name, at string) state.Bind { return state.Bind{Shared: name, At: at} }
+	parts := func(pairs string) (all []state.Bind) {
+		for pair := range strings.FieldsSeq(pairs) {
+			subpath, at, _ := strings.Cut(pair, ":")
+			all = append(all, state.Bind{Shared: "v", Subpath: subpath, At: at})
+		}
+		return all
+	}
 	for name, c := range map[string]struct {
 		old, next   []state.Bind
 		files, want string
@@ -38,6 +45,17 @@ func TestOrphans(t *testing.T) {
 		"shared, last user":       {layout("", shared("v", "/a")), nil, "v/kept/state/x", "/a"},
 		"shared, others stay":     {layout("", shared("used", "/a")), nil, "used/live/x", ""},
 		"shared, replaced":        {layout("/a", shared("used", "/a")), layout("/a"), "used/live/x", "/a"},
+		"one of two subpaths":     {parts("p:/a q:/b"), parts("r:/a q:/b"), "v/live/p/x v/live/q/x", "/a"},
+		"a subpath is dropped":    {parts("p:/a q:/b"), parts("q:/b"), "v/live/p/x", "/a"},
+		"subpaths are swapped":    {parts("p:/a q:/b"), parts("q:/a p:/b"), "v/live/p/x", "/a"},
+		"path and subpath":        {parts("p:/a"), parts("q:/b"), "v/live/p/x", "/a"},
+		"a subpath moves":         {parts("p:/a q:/b"), parts("p:/c q:/b"), "v/live/p/x", ""},
+		"widened in place":        {parts("p:/a"), parts(":/a"), "v/live/p/x", "/a"},
+		"also seen in the whole":  {parts("p:/a :/b"), parts("q:/a :/b"), "v/live/p/x", "/a"},
+		"only seen in the whole":  {parts("p:/a :/b"), parts(":/b"), "v/live/p/x", ""},
+		"split, nothing left":     {parts(":/a"), parts("p:/a/p q:/a/q"), "v/live/p/x v/live/q/x", ""},
+		"split, something left":   {parts(":/a"), parts("p:/a/p"), "v/live/p/x v/live/x", "/a"},
+		"covered by itself":       {parts(":/a"), parts(":/a p:/a/p"), "v/live/p/x", ""},
 	} {
 		dir := t.TempDir()
 		for file := range strings.FieldsSeq(c.files) {
@@ -95,5 +113,30 @@ func TestAnotherSubpathOrphansTheOld(t *testing.T) {
 	c := Change{Old: []state.Bind{{Shared: "v", At: "/a", Subpath: "pg"}}, New: []state.Bind{{Shared: "v", At: "/a", Subpath: "postgres"}}, Mounted: []string{"v"}}
 	if got := c.Orphans(c.Assumed()); len(got) != 1 || got[0].Volume.Subpath != "pg" {
 		t.Errorf("%+v", got)
+	}
+}
+
+func TestOtherMountsHideFiles(t *testing.T) {
+	t.Parallel()
+	for l, want := range map[state.Launch]int{
+		{Mounts: "/srv:/a/b"}:                                               1,
+		{Container: state.Container{Tmpfs: "/a/b"}}:                         1,
+		{Binds: state.BindsOf([]state.Bind{{At: "/a/b", Package: "conf"}})}: 1,
+		{Binds: state.BindsOf([]state.Bind{{At: "/a/b", File: "conf"}})}:    0,
+	} {
+		c := Change{Old: layout("/a"), New: Of(l, []string{"/a"}), NewCovers: Covers(l)}
+		if got := c.Orphans(c.Assumed()); len(got) != want {
+			t.Errorf("%+v: %+v", c.NewCovers, got)
+		}
+	}
+}
+
+func TestOthersKeepOnlyWhatTheyMount(t *testing.T) {
+	t.Parallel()
+	for subpath, want := range map[string]int{"": 0, "p": 0, "p/deep": 1, "q": 1} {
+		c := Change{Old: []state.Bind{{Shared: "v", At: "/a", Subpath: "p"}}, Others: []state.Bind{{Shared: "v", At: "/b", Subpath: subpath}}, Mounted: []string{"v"}}
+		if got := c.Orphans(c.Assumed()); len(got) != want {
+			t.Errorf("another service mounts %q: %+v", subpath, got)
+		}
 	}
 }
