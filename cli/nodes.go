@@ -354,6 +354,12 @@ func exposures(r api.Removal) (lines []string) {
 	if len(r.Secrets) > 0 {
 		lines = append(lines, exposedSecrets(r))
 	}
+	if len(r.Data) > 0 {
+		lines = append(lines, fmt.Sprintf("%s could read the data of %s", r.Node, strings.Join(r.Data, ", ")))
+	}
+	if len(r.Certificates) > 0 {
+		lines = append(lines, fmt.Sprintf("%s could read the keys of the certificates of %s. Replace them: isonomia certificates renew HOST", r.Node, strings.Join(r.Certificates, ", ")))
+	}
 	for _, name := range r.Remotes {
 		lines = append(lines, fmt.Sprintf("%s could read the login of remote %s. Replace it at the provider, and here: isonomia backup remote set %[2]s --login", r.Node, name))
 	}

@@ -97,6 +97,14 @@ service "web" {
 distribution { pin = { db = ["n2", "n3"] } }
 `
 
+// otherSubpaths makes two mounts of web's one, and neither has its files.
+const otherSubpaths = `subpath = "web/cache"
+    path    = "/cache"
+  }
+  volume "uploads" {
+    from    = "files"
+    subpath = "web/photos"`
+
 const ownVolume = `
 system = "own"
 service "db" {
@@ -190,6 +198,9 @@ func sharedVolumesTravel(p volumeProject, c *Cluster) {
 	deployed(t, p.deploy(sharedVolumes))
 	p.prints("db", "cat /data/* /files/seed /conf/web.conf /run/secrets/key; echo mine > /data/first", "first whole seed v1 sesame")
 	p.prints("web", "echo photo > /uploads/photo; (: > /data/first) || cat /data/first", "mine")
+
+	says(t, p.deploy(strings.Replace(sharedVolumes, `subpath = "web/uploads"`, otherSubpaths, 1)), ExitFailed, "volume at /uploads")
+	says(t, p.deploy(strings.Replace(sharedVolumes, `mount "/conf"`, `mount "/files/web"`, 1)), ExitFailed, "data at /files/web")
 
 	p.write("first/first", "second\n")
 	p.write("conf/web.conf", "v2\n")

@@ -34,11 +34,12 @@ const (
 	InstanceFailed     Code = "instance_failed"
 	PortUnanswered     Code = "port_unanswered"
 
-	Unprotected     Code = "unprotected"
-	WritesBlocked   Code = "writes_blocked"
-	ReplicasMissing Code = "replicas_missing"
-	ReplicaFailing  Code = "replica_failing"
-	FailoverBlocked Code = "failover_blocked"
+	Unprotected      Code = "unprotected"
+	WritesBlocked    Code = "writes_blocked"
+	ReplicasMissing  Code = "replicas_missing"
+	ReplicaFailing   Code = "replica_failing"
+	ReplicaMisplaced Code = "replica_misplaced"
+	FailoverBlocked  Code = "failover_blocked"
 
 	ArchiveStuck         Code = "archive_stuck"
 	ArchiveGap           Code = "archive_gap"
@@ -94,7 +95,7 @@ var severities = map[Code]Severity{
 	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning,
-	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, FailoverBlocked: Critical,
+	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
 	ArchiveStuck: Warning, ArchiveGap: Warning,
 	SnapshotFailing: Warning, SnapshotOverdue: Warning, SnapshotBad: Warning, SnapshotUntried: Warning, SnapshotUnverifiable: Info,
 	BackupFailing: Warning, BackupTooOld: Warning, RemoteDamaged: Warning, RemoteReadOnly: Warning, RemoteLoginExposed: Warning,
@@ -142,6 +143,8 @@ type Observations struct {
 	// Lags and ReplicaObstacles are by the custody key of a server. An obstacle says why one node cannot have a replica.
 	Lags             map[string]Lags
 	ReplicaObstacles map[string][]string
+	// MisplacedReplicas has the results of plan.Trust.MisplacedReplicas, by the same key.
+	MisplacedReplicas map[string][]string
 }
 
 // Node is what was observed of a member.

@@ -60,6 +60,11 @@ func (e *examination) checkReplicas(r *state.Instance) {
 				Message: withReason("the replica of "+r.Service+" on "+node.Name+" fails", replica.Problem)})
 		}
 	}
+	for _, id := range e.seen.MisplacedReplicas[r.CustodyKey()] {
+		name := e.s.NodeName(id)
+		e.add(Problem{Code: ReplicaMisplaced, System: r.System, Service: r.Service, Node: name, Hint: "isonomia plan",
+			Message: fmt.Sprintf("the model keeps %s off the worker %s, which has a replica until another node has one in sync", r.Service, name)})
+	}
 	if primary := e.s.Nodes.At(all.Primary); primary.Down {
 		if why, automatic := Failover(e.s, r.CustodyKey()); !automatic && wanted > 0 {
 			e.add(Problem{Code: FailoverBlocked, System: r.System, Service: r.Service, Since: e.seen.Nodes[primary.ID].GoneSince,

@@ -35,7 +35,7 @@ type Cluster struct {
 func NewCluster(t Tester, nodes int) *Cluster {
 	c := &Cluster{t: t, S: &state.State{}}
 	for i := range nodes {
-		n := state.Node{ID: fmt.Sprintf("id-n%d", i+1), Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Epoch: 1,
+		n := state.Node{ID: fmt.Sprintf("id-n%d", i+1), Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Epoch: 1, Server: true,
 			Attributes: map[string]string{state.DataAttribute: fmt.Sprintf("/data/n%d", i+1)}}
 		if i == 0 {
 			c.Must(state.Init{Cluster: state.Cluster{ID: "test"}, Node: n})

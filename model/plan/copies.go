@@ -7,13 +7,20 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// WantedHolders returns the nodes that should hold a snapshot. It keeps the present holders that are up and not drained.
-// If the policy wants more, it adds managers before workers, other zones first, and then by rendezvous hash. Managers
-// come first because a holder can read its copy, which managers can anyway, and a worker could lie about its zone.
+// WantedHolders is Trust.WantedHolders for a single snapshot.
 func WantedHolders(s *state.State, snap state.Snapshot) []string {
+	return TrustIn(config.ParseKnown, s).WantedHolders(snap)
+}
+
+// WantedHolders returns the nodes that should hold a snapshot. It keeps the present holders that are up and not drained.
+// If the policy wants more, it adds managers, then workers that the model admits, then others if it must. Only within each of
+// these do other zones come first, for a worker could lie about its zone. The rendezvous hash breaks ties.
+func (t *Trust) WantedHolders(snap state.Snapshot) []string {
+	s, component := t.s, snap.CustodyKey()
 	copies := s.Policy(snap.System, snap.Service).Copies
 	var wanted []string
 	zones := map[string]bool{}
@@ -42,11 +49,15 @@ func WantedHolders(s *state.State, snap state.Snapshot) []string {
 	}
 	name := cmp.Or(snap.Archive.Lineage, snap.ID) // a chain grows where its base backup is
 	slices.SortFunc(rest, func(a, b string) int { return strings.Compare(rendezvous(name, a), rendezvous(name, b)) })
-	for _, role := range []string{state.RoleManager, state.RoleWorker} {
+	for _, trusted := range []func(id string) bool{
+		func(id string) bool { return s.Nodes.At(id).Server },
+		func(id string) bool { return t.admitted(component)[id] },
+		func(id string) bool { return t.Allows(id, component, HoldCopy) },
+	} {
 		for _, otherZone := range []bool{true, false} {
 			for _, id := range rest {
-				n := s.Nodes.At(id)
-				if len(wanted) < copies && n.Role() == role && !slices.Contains(wanted, id) && (!otherZone || !zones[n.Zone()]) {
+				fits := !otherZone || !zones[s.Nodes.At(id).Zone()]
+				if len(wanted) < copies && fits && !slices.Contains(wanted, id) && trusted(id) {
 					take(id)
 				}
 			}
@@ -64,9 +75,14 @@ func Hosts(s *state.State, node, component string) bool {
 }
 
 // MayHold reports whether a node is entitled to hold a snapshot. The node's own report that it holds it does not count.
-func MayHold(s *state.State, node string, snap state.Snapshot) bool {
+func (t *Trust) MayHold(node string, snap state.Snapshot) bool {
 	snap.Holders = slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return id == node })
-	return Hosts(s, node, snap.CustodyKey()) || slices.Contains(WantedHolders(s, snap), node)
+	return Hosts(t.s, node, snap.CustodyKey()) || slices.Contains(t.WantedHolders(snap), node)
+}
+
+// MayHold is Trust.MayHold for a single snapshot.
+func MayHold(s *state.State, node string, snap state.Snapshot) bool {
+	return TrustIn(config.ParseKnown, s).MayHold(node, snap)
 }
 
 // Garbage returns why a component's state on a node is no longer needed; "" if it must stay. last reports whether it is

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -59,9 +60,9 @@ func WhyNoDrill(s, then *state.State, members []state.InstanceSpec, n state.Node
 	if n.Down || n.Left || n.Removed {
 		return "it is down"
 	}
-	here := func(r state.Instance) bool { return r.Node == n.ID && !r.Obsolete }
+	trust := TrustIn(config.ParseKnown, s)
 	for _, r := range members {
-		if !n.Server && (r.Node != n.ID || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), here)) {
+		if couldReadThen := n.Server || r.Node == n.ID; !couldReadThen || !trust.Allows(n.ID, r.CustodyKey(), HoldTestRestore) {
 			return fmt.Sprintf("it is a worker, and may not have the data and secrets of %s", r.Service)
 		}
 		if arch := then.Nodes.At(r.Node).Attributes[state.AttrArch]; types.Runs(r.Spec.Type) && arch != "" && arch != n.Attributes[state.AttrArch] {

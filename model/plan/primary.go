@@ -46,12 +46,24 @@ func (c *composer) followPrimaries() {
 		}
 		m := *c.in.Model
 		m.Distribution.Pin = maps.Clone(m.Distribution.Pin)
+		substitutes := c.substitutes(s)
 		for _, member := range c.withDatabases(s) {
-			delete(m.Distribution.Pin, member.Name)
+			m.Distribution.Pin[member.Name] = substitutes
 		}
 		c.in.Model = &m
 		c.warn("%s does without its pin until a node of the pin is up and has a replica in sync", s.Name)
 	}
+}
+
+// substitutes returns the names of the nodes that may run a server while no node of its pin can.
+func (c *composer) substitutes(server *config.Service) (names []string) {
+	trust, component := c.trust(), c.in.component(server)
+	for _, id := range c.nodes {
+		if Hosts(c.in.State, id, component) || trust.Allows(id, component, HoldReplica) {
+			names = append(names, c.info[id].Name)
+		}
+	}
+	return names
 }
 
 // takesPrimary reports whether a pin to a node applies now. An adaptation switches back only when the data are there, so that

@@ -14,6 +14,7 @@ import (
 type replicaChoice struct {
 	*composer
 	server   *config.Service
+	trusted  *Trust
 	now      state.Replication
 	major    int
 	taken    nodeNeeds         // by everything but this server's replicas
@@ -31,7 +32,7 @@ func deployedChoice(parse config.Parser, s *state.State, component string) *repl
 		return nil
 	}
 	c := composeParsed(s, in, m).composer()
-	x := &replicaChoice{composer: c, server: c.in.Model.Service(service), now: s.Replication.At(component), major: majorOf(r), taken: nodeNeeds{}}
+	x := &replicaChoice{composer: c, trusted: c.trust(), server: c.in.Model.Service(service), now: s.Replication.At(component), major: majorOf(r), taken: nodeNeeds{}}
 	x.now.Primary, x.excluded = cmp.Or(x.now.Primary, r.Node), c.exclusions(x.server)
 	if len(r.Needs) > 0 {
 		x.taken.addInstances(s, func(o *state.Instance) bool { return o.Key != r.Key })
@@ -45,7 +46,8 @@ func deployedChoice(parse config.Parser, s *state.State, component string) *repl
 	return x
 }
 
-// exclusions returns why the model keeps a server or its databases off nodes. Pins, stickiness and custody bind only the primary.
+// exclusions returns why the model keeps a server or its databases off nodes. Stickiness and custody bind only the primary,
+// and pins are left to Trust.
 func (c *composer) exclusions(server *config.Service) map[string]string {
 	free, m := *c, *c.in.Model
 	m.Distribution.Pin, m.Distribution.Sticky = nil, config.StickyNone
@@ -73,6 +75,8 @@ func (x *replicaChoice) obstacle(id string) string {
 		return "it is down"
 	case n.Draining:
 		return "it is drained"
+	case x.excluded[id] == "" && !x.trusted.Allows(id, x.in.component(x.server), HoldReplica):
+		return "it is a worker that the pin does not name"
 	case slices.Contains(x.failing, id):
 		return replica.Problem
 	case !has && n.TakesNothingNew() != "", n.Sick != "" && replica.Status != state.Sync:
@@ -117,8 +121,8 @@ func (x *replicaChoice) filled(ids []string) []string {
 	ids = x.usable(ids)
 	rank := func(id string) []int {
 		near := slices.DeleteFunc(append([]string{x.now.Primary}, ids...), func(other string) bool { return x.zone(other) != x.zone(id) })
-		return []int{len(missingExtensions(s, x.major, x.now.Primary, id)), len(near), lastUnless(slices.Contains(pins, id)),
-			lastUnless(s.Nodes.At(id).Role() == state.RoleManager), load[id]}
+		return []int{lastUnless(slices.Contains(pins, id)), len(missingExtensions(s, x.major, x.now.Primary, id)),
+			lastUnless(s.Nodes.At(id).Role() == state.RoleManager), len(near), load[id]}
 	}
 	for rest := x.usable(x.nodes); len(ids) < x.server.State.Replicas; {
 		if rest = slices.DeleteFunc(rest, func(id string) bool { return slices.Contains(ids, id) }); len(rest) == 0 {
@@ -235,13 +239,18 @@ func (c *composer) checkReplicas() {
 		if !s.Replicates() || len(c.where[s.Name]) == 0 {
 			continue
 		}
-		x := &replicaChoice{composer: c, server: s, now: c.in.State.Replication.At(c.in.component(s)), major: c.versions[s.Name].wanted, taken: taken, excluded: c.exclusions(s)}
+		x := &replicaChoice{composer: c, trusted: c.trust(), server: s, now: c.in.State.Replication.At(c.in.component(s)), major: c.versions[s.Name].wanted, taken: taken, excluded: c.exclusions(s)}
 		x.warnOfExtensions(c.where[s.Name][0])
 		x.now.Primary = c.where[s.Name][0]
 		ids := x.filled(x.now.Nodes())
 		for _, id := range ids[:min(len(ids), s.State.Replicas)] {
 			taken.add(id, s.Needs)
 			x.warnOfExtensions(id)
+		}
+		for _, id := range x.trusted.MisplacedReplicas(c.in.component(s)) {
+			if x.excluded[id] == "" && s.State.Replicas > 0 {
+				c.warn("%s has a replica on the worker %s, which its pin does not name: that goes once another one is in sync", s.Name, c.info[id].Name)
+			}
 		}
 		if len(ids) < s.State.Replicas {
 			x.tellShortage(len(ids))
@@ -259,8 +268,12 @@ func (x *replicaChoice) warnOfExtensions(id string) {
 func (x *replicaChoice) tellShortage(possible int) {
 	s, key := x.server, x.in.component(x.server)
 	was := x.in.State.PolicyOf(key)
-	absent := slices.DeleteFunc(x.now.Nodes(), func(id string) bool { return x.in.State.Nodes.At(id).Takes() })
-	if !s.State.Strict || x.in.Adapt || was.Strict && possible+len(absent) >= s.State.Replicas {
+	misplaced := x.trusted.MisplacedReplicas(key)
+	kept := slices.DeleteFunc(x.now.Nodes(), func(id string) bool {
+		tolerated := slices.Contains(misplaced, id) && x.excluded[id] == ""
+		return x.in.State.Nodes.At(id).Takes() && !tolerated
+	})
+	if !s.State.Strict || x.in.Adapt || was.Strict && possible+len(kept) >= s.State.Replicas {
 		x.warn("%s has replicas = %d, and nodes for %d (%s)", s.Name, s.State.Replicas, possible, x.describeObstacles())
 		return
 	}

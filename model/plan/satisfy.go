@@ -19,6 +19,9 @@ func violated(k *config.Constraint, n NodeInfo, budget *config.Budget) string {
 		return exprViolated(k, n, budget)
 	}
 	v, has := n.Attributes[k.Attribute]
+	if k.Attribute == "name" { // not what a node announces under that name
+		v, has = Value{Text: n.Name}, true
+	}
 	if k.Operator == config.OpNotSet || !has && k.Operator == config.OpNotEqual {
 		if !has {
 			return ""

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -79,7 +80,9 @@ func Verifier(s *state.State, snap state.Snapshot) (node string, r state.Instanc
 			r = o
 		}
 	}
-	for _, id := range append([]string{r.Node}, snap.Holders...) {
+	trust := TrustIn(config.ParseKnown, s)
+	trusted := slices.DeleteFunc(slices.Clone(snap.Holders), func(id string) bool { return !trust.Allows(id, snap.CustodyKey(), HoldTestRestore) })
+	for _, id := range slices.Concat([]string{r.Node}, trusted, snap.Holders) { // the others have their copy, and get no more
 		if n, ok := s.Nodes.Get(id); ok && !n.Down {
 			return id, r
 		}

@@ -129,6 +129,7 @@ func TestShorterWaitCountsOnceAcknowledged(t *testing.T) {
 func TestSoleVoterNeedsNoLease(t *testing.T) {
 	t.Parallel()
 	c, own := leasing(t, stateful(scheduled), eitherNode)
+	c.S = plan.WithNodes(c.S, func(n state.Node) state.Node { n.Server = false; return n }, "id-n1")
 	if cmd, _ := reconcile.LeaseChanges(c.S, "id-n1", own, true); c.Apply(cmd)[0].Code != state.ErrDenied {
 		t.Error("a worker can keep its services from being taken over")
 	}

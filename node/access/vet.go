@@ -11,6 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
@@ -40,8 +41,9 @@ func Vet(s *state.State, from string, c state.Command) error {
 	case state.TakeSnapshot:
 		return vetStray(s, from, c)
 	case state.HoldSnapshots:
+		trusted := plan.TrustIn(parsed.Model, s)
 		for _, h := range c.Items {
-			if snap, ok := s.Snapshots.Get(h.Key); ok && !h.Lost && !plan.MayHold(s, from, snap) {
+			if snap, ok := s.Snapshots.Get(h.Key); ok && !h.Lost && !trusted.MayHold(from, snap) {
 				return fmt.Errorf("%s was not asked to keep a copy of %s", s.NodeName(from), snap.Service)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 // Catalogue updates the list of snapshots in State: it adds snapshots, and records which ones this node holds.
@@ -110,10 +111,11 @@ const pinTimeout = 30 * time.Second
 // holdCopies fetches the missing snapshots that this node should hold, and records them in State. It returns how many it fetched.
 func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) {
 	held := state.HoldSnapshots{Node: c.cfg.Node}
+	trust := plan.TrustIn(parsed.Model, s)
 	var failed error
 	for key, snap := range s.Snapshots.All() {
 		has := slices.Contains(snap.Holders, c.cfg.Node)
-		if has || !slices.Contains(plan.WantedHolders(s, snap), c.cfg.Node) {
+		if has || !slices.Contains(trust.WantedHolders(snap), c.cfg.Node) {
 			continue
 		}
 		if err := c.cfg.States.Fetch(ctx, s, snap); err != nil {

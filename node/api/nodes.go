@@ -46,6 +46,10 @@ type Removal struct {
 	States []RemovedState `json:"states"` // that it has
 	// Secrets lists the secrets that the node could read, as SYSTEM/NAME. They should be changed.
 	Secrets []string `json:"secrets"`
+	// Data lists the services whose data the node could read, as SYSTEM/SERVICE: its own, and those of replicas and copies.
+	Data []string `json:"data,omitempty"`
+	// Certificates lists the hosts whose keys the node could read. They should be renewed.
+	Certificates []string `json:"certificates,omitempty"`
 	// RecoveryKey says that the recovery key has been on the node, and so is replaced.
 	RecoveryKey bool `json:"recovery_key,omitempty"`
 	// Remotes names the remotes whose logins the node could read. They should be replaced.

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 // tellReplication emits an event for each change of a primary or a replica. It compares States, because many commands, of any
@@ -51,8 +53,16 @@ func replicationEvents(before, s *state.State, component string) (events []api.E
 	}
 	for _, node := range was.Nodes() {
 		if _, kept := now.Replica(node); !kept && node != now.Primary {
-			tell(api.EventReplica, node, "is dropped")
+			tell(api.EventReplica, node, "is dropped"+whyDropped(s, component, node))
 		}
 	}
 	return events
+}
+
+func whyDropped(s *state.State, component, node string) string {
+	wanted := s.IsMember(node) && s.PolicyOf(component).Replicas > 0
+	if !wanted || plan.TrustIn(parsed.Model, s).Allows(node, component, plan.HoldReplica) {
+		return ""
+	}
+	return ": the model keeps the server off that worker, which has had its data and passwords"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
+	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
 // Snapshots are encrypted with a key for each component. Managers can read it, and each node that has the state or a copy of it.
@@ -103,7 +104,7 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 	v.granting.Lock()
 	defer v.granting.Unlock()
 	s := v.cfg.Replica.State()
-	if !mayHave(s, node, component) {
+	if !plan.TrustIn(parsed.Model, s).Allows(node, component, plan.HoldKey) {
 		return 0, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s has nothing to do with the data of %s", s.NodeName(node), component)}
 	}
 	managers, err := v.cfg.Keys(s.Cluster)
@@ -155,16 +156,4 @@ func (v *Vault) newStateKey(sealTo []byte, node, component string, number uint64
 		c.Key.Readers[node], err = mesh.Seal(sealTo, what, key)
 	}
 	return c, err
-}
-
-// mayHave reports whether a node may read the snapshots of a component. Managers may, and nodes that had access before.
-// So may a node that has the state, is to get it, or is to hold a copy. A worker's own claim to have a copy does not
-// count.
-func mayHave(s *state.State, node, component string) bool {
-	n, member := s.Nodes.Get(node)
-	if !member || n.Removed {
-		return false
-	}
-	return n.Server || s.Keys.At(component).ReadBy(node) || plan.Hosts(s, node, component) ||
-		slices.ContainsFunc(s.ComponentSnapshots(component), func(snap state.Snapshot) bool { return !snap.Stray && plan.MayHold(s, node, snap) })
 }

@@ -66,6 +66,7 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 			SnapshotFailure: o.SnapshotFailure, Done: o.Done}
 	}
 	seen.Lags, seen.ReplicaObstacles = view.Lags(s, observed), replicaObstacles(s)
+	seen.MisplacedReplicas = misplacedReplicas(s)
 	return seen, observed
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -41,7 +42,9 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, state.SecretsKnownTo(s, node.ID)...),
+	had := plan.TrustIn(ParseModel, s).ReadableBy(node.ID)
+	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, had.Secrets...),
+		Data: had.Data, Certificates: had.Certificates,
 		RecoveryKey: s.Cluster.Recovery.Node == node.ID, APITokens: exposedAPITokens(s, node)}
 	for name, remote := range s.Remotes.All() {
 		if node.Server && remote.LoginCA != "" {

@@ -20,3 +20,11 @@ func replicaObstacles(s *state.State) map[string][]string {
 	}
 	return found
 }
+
+func misplacedReplicas(s *state.State) map[string][]string {
+	found, trust := map[string][]string{}, plan.TrustIn(ParseModel, s)
+	for component := range s.Replication.All() {
+		found[component] = trust.MisplacedReplicas(component)
+	}
+	return found
+}

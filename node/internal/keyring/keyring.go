@@ -52,7 +52,7 @@ func (r Keyring) Open(box []byte, purpose string) ([]byte, error) {
 // Ready returns the keys if Seal would work now. It spares a caller work that would be in vain.
 func (r Keyring) Ready() (Keys, error) {
 	c := r.state().Cluster
-	if Exposed(c) { // calls to the leader are repeated after this code
+	if Exposed(c) { // idempotent calls to the leader are repeated after this code
 		return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are being replaced", Hint: "Try again in a moment."}
 	}
 	return r.keys(c)

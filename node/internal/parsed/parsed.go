@@ -1,0 +1,71 @@
+// Package parsed caches parsed models.
+package parsed
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"sync"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// The model of a deploy is parsed by the node that plans, by the leader that composes, and again when nodes change.
+// Most deploys change little or nothing. So the models that were parsed last are kept.
+
+const (
+	maxParsed      = 4       // models
+	maxParsedBytes = 1 << 19 // of their sources; a parsed one takes ten times as much
+)
+
+var cache struct {
+	sync.Mutex
+	last []parsing // oldest first
+}
+
+type parsing struct {
+	source [sha256.Size]byte
+	size   int
+	model  *config.Model
+	diags  config.Diagnostics
+}
+
+// Model is config.ParseKnown, called once for each content. Callers must not change the model.
+func Model(src state.Source) (*config.Model, config.Diagnostics) {
+	sum, size := sourceSum(src)
+	cache.Lock()
+	defer cache.Unlock() // held while parsing: a second caller with the same source waits
+	i := slices.IndexFunc(cache.last, func(p parsing) bool { return p.source == sum })
+	p := parsing{source: sum, size: size}
+	if i >= 0 {
+		p = cache.last[i]
+		cache.last = slices.Delete(cache.last, i, i+1)
+	} else {
+		p.model, p.diags = config.ParseKnown(src)
+	}
+	cache.last = append(cache.last, p)
+	total := 0
+	for i, p := range slices.Backward(cache.last) {
+		if total += p.size; total > maxParsedBytes || len(cache.last)-i > maxParsed {
+			cache.last = slices.Delete(cache.last, 0, i+1)
+			break
+		}
+	}
+	return p.model, p.diags
+}
+
+// sourceSum returns a digest of the names and contents of a source's files, and their size.
+func sourceSum(src state.Source) (sum [sha256.Size]byte, size int) {
+	h := sha256.New()
+	for _, name := range state.SortedKeys(src.Files) {
+		text := src.Files[name]
+		h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(name))))
+		h.Write([]byte(name))
+		h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(text))))
+		h.Write(text)
+		size += len(text)
+	}
+	return [sha256.Size]byte(h.Sum(nil)), cmp.Or(size, 1)
+}
