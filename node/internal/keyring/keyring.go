@@ -7,6 +7,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
+// ErrExposed refuses to seal. A call to the leader is repeated after it, so its handler seals before it changes anything.
+var ErrExposed = &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are being replaced", Hint: "Try again in a moment."}
+
 // Keys are the managers' keys of some cluster at some time. They may be outdated, so they only open.
 type Keys [][]byte
 
@@ -52,8 +55,8 @@ func (r Keyring) Open(box []byte, purpose string) ([]byte, error) {
 // Ready returns the keys if Seal would work now. It spares a caller work that would be in vain.
 func (r Keyring) Ready() (Keys, error) {
 	c := r.state().Cluster
-	if Exposed(c) { // idempotent calls to the leader are repeated after this code
-		return nil, &api.Error{Code: api.CodeNoQuorum, Message: "the keys that a removed manager knows are being replaced", Hint: "Try again in a moment."}
+	if Exposed(c) {
+		return nil, ErrExposed
 	}
 	return r.keys(c)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -53,7 +54,8 @@ func (c Call[Q, A]) tryLeader(ctx context.Context, cl Cluster, q Q, here Func[Q,
 	}
 	if cl.Raft.IsLeader() {
 		answer, err = here(ctx, q)
-		return answer, err != nil && c.Idempotent && cl.AsError(err).Code == api.CodeNoQuorum, err
+		repeatable := c.Idempotent || errors.Is(err, keyring.ErrExposed)
+		return answer, err != nil && repeatable && cl.AsError(err).Code == api.CodeNoQuorum, err
 	}
 	if Spec(c).wasForwarded(ctx) { // its sender looks for the leader
 		return answer, false, peer.ErrNoLeader

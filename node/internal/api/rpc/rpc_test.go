@@ -19,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -105,7 +106,7 @@ func TestLeaderRepeatsItsOwnWorkOnlyIfSafe(t *testing.T) {
 		idempotent bool
 		first      error
 		runs       int
-	}{{false, peer.ErrNoLeader, 1}, {true, peer.ErrNoLeader, 2}, {true, io.EOF, 1}} {
+	}{{false, peer.ErrNoLeader, 1}, {true, peer.ErrNoLeader, 2}, {true, io.EOF, 1}, {false, keyring.ErrExposed, 2}} {
 		runs := 0
 		call := Call[None, None]{Idempotent: tc.idempotent, Timeout: time.Minute}
 		_, err := call.OnLeader(t.Context(), cl, None{}, func(context.Context, None) (None, error) {
