@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +88,10 @@ func (i *instances) removeScratch() error {
 }
 
 func (i *instances) newScratch() error {
-	return cmp.Or(i.removeScratch(), os.Mkdir(i.dir.scratch(), 0o700))
+	if err := i.removeScratch(); err != nil {
+		return err
+	}
+	return os.Mkdir(i.dir.scratch(), 0o700)
 }
 
 // verify restores a snapshot into a scratch instance of r, and records the result.
@@ -153,6 +155,11 @@ func (i *instances) scratchTarget(ctx context.Context, s *state.State, r state.I
 	in := i.of(s, r.InstanceSpec, 0)
 	in.ID, in.StateDir, in.RunDir, in.Known = in.ID+".scratch", filepath.Join(dir, "restored"), filepath.Join(dir, "run"), false
 	m, err := openModules(paths(dir), i.cfg.Keeper, i.cfg.Secrets, i.cfg.Log).stateful(r.Spec.Type)
-	err = cmp.Or(err, i.checkRights(ctx, s, r), i.newScratch())
-	return data.Target{Spec: r.InstanceSpec, Instance: in, Module: m, Stage: data.Stage(dir)}, err
+	if err != nil {
+		return data.Target{}, err
+	}
+	if err := i.checkRights(ctx, s, r); err != nil {
+		return data.Target{}, err
+	}
+	return data.Target{Spec: r.InstanceSpec, Instance: in, Module: m, Stage: data.Stage(dir)}, i.newScratch()
 }
