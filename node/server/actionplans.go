@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -126,10 +127,10 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	if d.method == restoreByPromotion {
+	if d.Method == reconcile.RestoreByPromotion {
 		return promotionPlan(s, d, req.Force)
 	}
-	r, snap := d.instance, d.snapshot
+	r, snap := d.Instance, d.Source
 	p := newActionPlan("Restore %s from snapshot %d, of %s", r.Service, snap.Generation, snap.At.UTC().Format("2006-01-02 15:04:05 UTC"))
 	p.Generation = snap.Generation
 	if snap.Bad() {
@@ -138,59 +139,60 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 	if !state.HeldByOther(s, snap, "") {
 		p.warnf("no node that is up is known to have snapshot %d", snap.Generation)
 	}
-	switch d.method {
-	case restoreByTakeOver:
+	switch d.Method {
+	case reconcile.RestoreByTakeOver:
 		err = p.addTakeOver(s, d, req.Force)
-	case restoreByDeployment:
+	case reconcile.RestoreByDeployment:
 		var c change
 		c, err = planChange(s, restoreDeployment(s, r, snap), nil)
 		p.Plans = append(p.Plans, apiPlan(s, c))
 		p.addReplacement(s, d)
-	case restoreInPlace:
+	case reconcile.RestoreInPlace:
 		err = checkLoads(s, []state.InstanceSpec{r.InstanceSpec}, []state.Return{plan.ReturnTo(s, snap)})
 		p.addReplacement(s, d)
 	}
 	return p.ActionPlan, err
 }
 
-func (p *actionPlan) addReplacement(s *state.State, d restoreDecision) {
-	r := d.instance
-	if users := s.UsersOf(r.InstanceSpec); len(users) > 0 {
-		p.stepf("What uses %s stops first: %s.", r.Service, servicesOf(s, users))
+func (p *actionPlan) addReplacement(s *state.State, d reconcile.RestorePlan) {
+	r := d.Instance
+	if len(d.Stops) > 0 {
+		p.stepf("What uses %s stops first: %s.", r.Service, servicesOf(s, d.Stops))
 	}
 	if r.Phase == state.Active {
 		p.stepf("%s on %s stops.", r.Service, s.NodeName(r.Node))
 	}
-	if present, _, stored := state.InStore(s, r); stored {
+	if d.Present == reconcile.SavedAlready {
+		present, _, _ := state.InStore(s, r)
 		p.stepf("Its present data stay in snapshot %d.", present.Generation)
 	} else {
 		p.stepf("Its present data are saved as a snapshot, as far as they can be read.")
 	}
-	p.stepf("They are replaced with those of snapshot %d. If that fails, they stay as they were.", d.snapshot.Generation)
+	p.stepf("They are replaced with those of snapshot %d. If that fails, they stay as they were.", d.Source.Generation)
 	if r.Phase != state.Sleeping {
 		p.stepf("What has stopped starts again.")
 	}
 }
 
-func (p *actionPlan) addTakeOver(s *state.State, d restoreDecision, force bool) error {
-	r, holder := d.instance, d.holder
-	term, mayRun, err := leaseToOutwait(s, r, holder, force)
+func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force bool) error {
+	r, holder := d.Instance, d.Holder
+	lease, err := refusalAsAPI(d.Lease(s, force))
 	if err != nil {
 		return err
 	}
-	if term > 0 {
-		p.stepf("The lease of %s on %s is waited out, which takes at most %v.", r.Service, holder.Name, term)
+	if lease.Term > 0 {
+		p.stepf("The lease of %s on %s is waited out, which takes at most %v.", r.Service, holder.Name, lease.Term)
 	}
-	p.stepf("%s continues on another node from snapshot %d.", r.Service, d.snapshot.Generation)
+	p.stepf("%s continues on another node from snapshot %d.", r.Service, d.Source.Generation)
 	p.warnf("nothing is saved first: what %s wrote after that snapshot stays on that node", holder.Name)
-	if heir := state.Heir(s, r.CustodyKey()); heir.Node != "" {
-		p.warnf("the replica on %s has newer data, which are given up too; a take-over that names no snapshot promotes it", s.NodeName(heir.Node))
+	if d.Heir.Node != "" {
+		p.warnf("the replica on %s has newer data, which are given up too; a take-over that names no snapshot promotes it", s.NodeName(d.Heir.Node))
 	}
-	if mayRun {
+	if lease.MayRun {
 		p.warnf("%s may still be running on %s: switch that machine off if you can", r.Service, holder.Name)
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	moves, err := forecast(afterTakeOver(s, r, d.snapshot), in, false)
+	moves, err := forecast(d.After(s), in, false)
 	p.Plans = append(p.Plans, moves)
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -37,7 +38,7 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 	system := systemOf(q.Get("system"))
 	service, container, _ := strings.Cut(q.Get("service"), "/")
 	container = cmp.Or(container, presentContainer(s, system, service))
-	snap, err := generationOf(s, state.CustodyKey(system, service, container), service, number)
+	snap, err := refusalAsAPI(reconcile.KeptSnapshot(s, state.CustodyKey(system, service, container), number))
 	if err == nil {
 		err = n.cfg.States.Fetch(r.Context(), s, snap)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -115,7 +116,7 @@ func (n *Server) extract(r *http.Request, s *state.State, database state.Instanc
 		return out, err
 	}
 	return callCopySnapshot.On(r.Context(), n.nodes, server.Node, req, func(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
-		snap, err := generationOf(s, database.Carrier, service, req.FromCarrier)
+		snap, err := refusalAsAPI(reconcile.KeptSnapshot(s, database.Carrier, req.FromCarrier))
 		if err == nil {
 			snap, err = n.cfg.Agent.Extract(ctx, s, server, database, snap)
 		}

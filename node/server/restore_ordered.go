@@ -9,14 +9,46 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
+// kindRestore is a request only: in State it is a deploy.
+const kindRestore = "restore"
+
+// planRestore composes the newest intent again, with a service on the given node and with the data of a snapshot.
+func planRestore(s *state.State, system string, req api.PlanRequest) (change, error) {
+	if len(req.Services) != 1 {
+		return change{}, &api.Error{Code: api.CodeUsage, Message: "restore onto a node is for one service"}
+	}
+	name := req.Services[0]
+	to, err := memberNamed(s, req.Node)
+	if err != nil {
+		return change{}, err
+	}
+	p, err := refusalAsAPI(reconcile.PlanRestore(s, reconcile.RestoreRequest{System: system, Service: name, Generation: req.Snapshot, Onto: to.ID}))
+	if err != nil {
+		return change{}, err
+	}
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	m, diags := p.Compose(ParseModel, s, in)
+	if diags.HasErrors() {
+		return change{}, invalid(diags, in.Source)
+	}
+	if slices.ContainsFunc(m.Instances, func(r state.InstanceSpec) bool { return r.Service == name && r.Node != to.ID }) {
+		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may not run on %s", name, to.Name),
+			Hint: "Check the model's distribution, the services that must be on the same node, and isonomia members."}
+	}
+	return newChange(s, system, m, plan.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
+		Origin: in.Origin, Why: fmt.Sprintf("restore %s@%d onto %s", name, p.Source.Generation, to.Name)}), checkLoads(s, m.Instances, m.Returns)
+}
+
 // restoreInOrder restores a state in place as a deployment, because other services use it. They stop first and their
 // clients wait. If the restore fails, it is rolled back.
-func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap state.Snapshot, by string) (api.Restored, error) {
-	began := time.Now().UTC()
+func (n *Server) restoreInOrder(ctx context.Context, s *state.State, p reconcile.RestorePlan, by string) (api.Restored, error) {
+	r, snap, began := p.Instance, p.Source, time.Now().UTC()
 	out := api.Restored{Service: r.Service, Node: n.fsm.State().NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
 	if r.Node == n.id.ID || !slices.Contains(snap.Holders, r.Node) {
 		if err := n.cfg.States.Fetch(ctx, n.fsm.State(), snap); err != nil { // fail before the deployment begins
@@ -35,14 +67,7 @@ func (n *Server) restoreInOrder(ctx context.Context, r state.Instance, snap stat
 		return out, &api.Error{Code: api.CodeRolledBack, Message: fmt.Sprintf("the data of %s are unchanged: restoring snapshot %d failed: %s", r.Service, snap.Generation, cmp.Or(in.Reason, string(in.Outcome))),
 			Hint: fmt.Sprintf("See isonomia history --system %s.", r.System)}
 	}
-	for _, x := range n.fsm.State().ComponentSnapshots(r.CustodyKey()) {
-		if x.At.Before(began) || x.Archive.Chain != "" {
-			continue
-		}
-		if out.Now = x.Generation; x.ID != snap.ID { // the replaced data come first, unless they were missing or identical
-			out.Safety = x.Generation
-		}
-	}
+	out.Safety, out.Now = p.Recorded(s, n.fsm.State())
 	remarks := n.remarksOn(ctx, r, began)
 	out.Pause, out.SetAside, out.Omitted = pause, remarks.SetAside, remarks.Omitted
 	return out, nil

@@ -4,29 +4,26 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Snapshots and restores by request are made on the node that has custody of the state; any other passes the request on.
+// Snapshots by request are made on the node that has custody of the state; any other passes the request on.
 
 // describe is a snapshot as the API shows it.
 func (n *Server) describe(snap state.Snapshot) api.Snapshot {
 	s := n.known.State()
 	out := api.Snapshot{System: snap.System, Service: snap.Service, Container: snap.Container, Component: snap.Service, ID: snap.ID,
 		Generation: snap.Generation, Size: snap.Size, Stored: snap.Stored, Files: snap.Files, At: snap.At, Node: s.NodeName(snap.Node), Why: snap.Why,
-		Holders: []string{}, Stray: snap.Stray, Encrypted: snap.Encrypted, Checked: known(snap.Checked), Proven: known(snap.Proven), Server: snap.Server}
+		Holders: []string{}, Stray: snap.Kind().IsStray(), Encrypted: snap.Encrypted, Checked: known(snap.Checked), Proven: known(snap.Proven), Server: snap.Server}
 	if snap.Verification.Verdict != "" {
 		out.Verification = agent.DescribeVerification(s, snap.Verification)
 	}
@@ -70,23 +67,28 @@ func (n *Server) getSnapshots(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// custodian finds the instance that has a service's state, and is active or sleeps.
+// refusalAsAPI passes on the results of a decision, with a reconcile.Refusal as the API's error.
+func refusalAsAPI[T any](v T, err error) (T, error) {
+	var refusal *reconcile.Refusal
+	if !errors.As(err, &refusal) {
+		return v, err
+	}
+	e := &api.Error{Code: api.CodeConflict, Message: refusal.Message, Hint: refusal.Hint}
+	switch refusal.Cause {
+	case reconcile.RefusedNotFound:
+		e.Code = api.CodeNotFound
+	case reconcile.RefusedChanging:
+		return v, agent.ChangingError{Refusal: e}
+	}
+	return v, e
+}
+
+func stateInstance(s *state.State, system, service string) (state.Instance, error) {
+	return refusalAsAPI(reconcile.StateInstance(s, system, service))
+}
+
 func custodian(s *state.State, system, service string) (state.Instance, error) {
-	var why string
-	for _, r := range s.ServiceInstances(system, service) {
-		switch {
-		case !r.Managed:
-			return r, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has no managed state", service), Hint: "Add a state block to it."}
-		case !r.Obsolete && (r.Phase == state.Active || r.Phase == state.Sleeping):
-			return r, nil
-		case !r.Obsolete:
-			why = fmt.Sprintf("%s on %s is %s", service, s.NodeName(r.Node), r.Phase)
-		}
-	}
-	if why == "" {
-		return state.Instance{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not deployed in system %s", service, system), Hint: "See isonomia status."}
-	}
-	return state.Instance{}, agent.ChangingError{Refusal: &api.Error{Code: api.CodeConflict, Message: why, Hint: "Wait until it is active; see isonomia status."}}
+	return refusalAsAPI(reconcile.Custodian(s, system, service))
 }
 
 // cyclePatience is how long a request waits for a service on demand that is falling asleep or waking.
@@ -141,79 +143,4 @@ func (n *Server) snapshot(r *http.Request, req api.SnapshotRequest) (any, error)
 		}
 		return api.SnapshotTaken{Snapshot: n.describe(t.Snapshot), New: t.New, Pause: t.Pause, LeftOut: append([]string{}, t.Left...)}, nil
 	})
-}
-
-func (n *Server) postRestore(r *http.Request) (any, error) {
-	req, err := decode[api.RestoreRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	req.System, req.By = systemOf(req.System), access.Asker(r.Context(), req.By)
-	n.awaitStart(r.Context(), req)
-	if !req.At.IsZero() {
-		snap, err := n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, At: req.At})
-		if err != nil {
-			return nil, err
-		}
-		req.At, req.Generation = time.Time{}, snap.Generation
-	}
-	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r, req) })
-}
-
-func (n *Server) awaitStart(ctx context.Context, req api.RestoreRequest) {
-	wait.Retry(ctx, startPatience, 50*time.Millisecond, func() bool {
-		inst, err := stateInstance(n.fsm.State(), req.System, req.Service)
-		return err != nil || inst.Halted != "" || n.fsm.State().Nodes.At(inst.Node).Down ||
-			!slices.Contains([]state.Phase{state.Planned, state.Prepared, state.Starting}, inst.Phase)
-	})
-}
-
-// startPatience is how long a restore waits for a start to succeed or fail. A service with damaged data starts again and again.
-const startPatience = 10 * time.Second
-
-func (n *Server) restore(r *http.Request, req api.RestoreRequest) (any, error) {
-	s, err := n.cfg.Replica.Read(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	d, err := decideRestore(s, req)
-	if err != nil {
-		return nil, err
-	}
-	if d.method == restoreByPromotion {
-		return n.promote(r.Context(), s, d, req.Force)
-	}
-	if d.method == restoreByTakeOver {
-		return n.takeOver(r.Context(), s, d, req)
-	}
-	if d.method == restoreByDeployment && !s.Nodes.At(d.instance.Node).Server { // a worker may not deploy
-		return n.restoreInOrder(r.Context(), d.instance, d.snapshot, req.By)
-	}
-	return callRestore.On(r.Context(), n.nodes, d.instance.Node, req, func(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
-		if d.method == restoreByDeployment {
-			return n.restoreInOrder(ctx, d.instance, d.snapshot, req.By)
-		}
-		return n.cfg.Agent.Restore(ctx, d.instance, d.snapshot)
-	})
-}
-
-// generationOf finds a kept generation of a component; 0 is the newest.
-func generationOf(s *state.State, custodyKey, service string, generation uint64) (state.Snapshot, error) {
-	snap, ok := s.NewestSnapshot(custodyKey, nil)
-	if generation != 0 {
-		system, service, container := state.SplitCustodyKey(custodyKey)
-		snap, ok = s.Snapshots.Get(state.SnapshotKey(system, service, container, generation))
-	}
-	if ok {
-		return snap, nil
-	}
-	var have []string
-	for _, snap := range s.ComponentSnapshots(custodyKey) {
-		have = append(have, strconv.FormatUint(snap.Generation, 10))
-	}
-	if len(have) == 0 {
-		return snap, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no snapshot of %s", service), Hint: "Take one: isonomia snapshot " + service}
-	}
-	return snap, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("generation %d of %s is not kept", generation, service),
-		Hint: "Kept are " + strings.Join(have, ", ") + "."}
 }

@@ -1,0 +1,51 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/leader"
+)
+
+// takeOver moves the state of a node that is down to another node, on an operator's request.
+func (n *Server) takeOver(ctx context.Context, s *state.State, p reconcile.RestorePlan, req api.RestoreRequest) (out api.Restored, err error) {
+	lease, err := n.outwaitLease(ctx, p, req.Force)
+	if err != nil {
+		return out, err
+	}
+	cmd := p.TakeOver(s, lease, req.Generation != 0, time.Now().UTC())
+	if err := n.Propose(ctx, cmd); err == nil {
+		n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
+	} else if !n.goesOnFrom(ctx, p.Instance, p.Source) { // the leader waits for the same lease, and may have been first
+		return out, err
+	}
+	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size}
+	if lease.MayRun {
+		out.MayRunOn = p.Holder.Name
+	}
+	return out, nil
+}
+
+// goesOnFrom reports whether the state of r has been taken over from a snapshot since r was composed.
+func (n *Server) goesOnFrom(ctx context.Context, r state.Instance, snap state.Snapshot) bool {
+	s, err := n.cfg.Replica.Read(ctx)
+	if err != nil {
+		return false
+	}
+	line := s.Custody.At(r.CustodyKey()).Timeline
+	again, _ := s.SnapshotByID(r.CustodyKey(), snap.ID) // a timeline begins with a new entry for its snapshot
+	return line != r.Spec.Timeline && again.Timeline == line
+}
+
+// outwaitLease waits until the fenced node's lease is over, as far as the plan waits for it.
+func (n *Server) outwaitLease(ctx context.Context, p reconcile.RestorePlan, force bool) (lease reconcile.LeaseWait, err error) {
+	for s := n.fsm.State(); err == nil; s, err = n.fsm.Wait(ctx, s.Index+1) {
+		if lease, err = refusalAsAPI(p.Lease(s, force)); err != nil || lease.Term == 0 {
+			break
+		}
+	}
+	return lease, err
+}
