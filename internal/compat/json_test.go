@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"go/ast"
 	"go/types"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -11,8 +12,6 @@ import (
 	"testing"
 
 	"golang.org/x/tools/go/packages"
-
-	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 )
 
 // fieldsOf lists the paths in the JSON of a type, with their kinds and whether they are always there. outer are the types around it.
@@ -71,8 +70,10 @@ func TestJSONOfTheAPI_Long(t *testing.T) {
 	if !slices.Contains(offered, "Status.instances[].service: string") {
 		t.Fatalf("the fields were not found: %q", offered)
 	}
-	for _, gone := range missing(fields(release.Latest.Source(t)), offered) {
-		t.Errorf("no longer as in %s: %s", release.Latest, gone)
+	for _, r := range keptWhole {
+		for _, gone := range missing(fields(r.Source(t)), offered) {
+			t.Errorf("no longer as in %s: %s", r, gone)
+		}
 	}
 }
 
@@ -123,9 +124,13 @@ func fieldsOfValue(info *types.Info, value ast.Expr) (fields []string) {
 // TestScriptOfARelease_Long sees which command prints which.
 func TestJSONOfTheCommandLine_Long(t *testing.T) {
 	t.Parallel()
-	promised, offered := documents(t, release.Latest.Source(t)), documents(t, present)
-	if len(promised) == 0 {
-		t.Fatal("no documents were found")
+	promised, offered := map[string][]string{}, documents(t, present)
+	for _, r := range keptWhole {
+		found := documents(t, r.Source(t))
+		if len(found) == 0 {
+			t.Fatalf("no documents were found in %s", r)
+		}
+		maps.Copy(promised, found)
 	}
 	for at, fields := range promised {
 		fewest := fields

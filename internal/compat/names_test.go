@@ -1,6 +1,8 @@
 package compat
 
 import (
+	"go/types"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -34,19 +36,88 @@ func importable(t *testing.T, tree, pattern string) *apidiff.Module {
 	return m
 }
 
+var (
+	internalFolders = regexp.MustCompile(`/internal/(\w+/)+`)
+	movedAlias      = regexp.MustCompile(`\b(OfflineBackup|HTTPS)\b`) // exported names of internal types that moved
+	changedType     = regexp.MustCompile(`: changed from (.+) to (.+)$`)
+)
+
+// onlyMoved reports whether two types in a message of apidiff differ only in the folders between internal/ and a package.
+// No other module can spell those. The names of the package and the type, and the rest of a signature, must stay.
+func onlyMoved(message string) bool {
+	before := changedType.FindStringSubmatch(message)
+	after := changedType.FindStringSubmatch(internalFolders.ReplaceAllString(message, "/internal/"))
+	if before == nil || after[1] != after[2] {
+		return false
+	}
+	return before[1] != before[2] || movedAlias.MatchString(before[1])
+}
+
+// behindAliases lists the exported fields and methods of the types that movedAlias names.
+func behindAliases(m *apidiff.Module) (members []string) {
+	for _, p := range m.Packages {
+		for _, name := range p.Scope().Names() {
+			alias, ok := p.Scope().Lookup(name).Type().(*types.Alias)
+			if !ok || !movedAlias.MatchString(name) {
+				continue
+			}
+			add := func(o types.Object) {
+				if o.Exported() {
+					members = append(members, name+"."+o.Name()+" "+types.TypeString(o.Type(), (*types.Package).Name))
+				}
+			}
+			for method := range types.NewMethodSet(types.NewPointer(alias)).Methods() {
+				add(method.Obj())
+			}
+			if s, ok := alias.Underlying().(*types.Struct); ok {
+				for field := range s.Fields() {
+					add(field)
+				}
+			}
+		}
+	}
+	return members
+}
+
+func TestOnlyMoved(t *testing.T) {
+	for message, want := range map[string]bool{
+		"F: changed from func(m/internal/a.T) to func(m/internal/net/a.T)":      true,
+		"F: changed from func(m/internal/a.T) to func(m/internal/net/a.T, int)": false,
+		"V: changed from m/internal/a.T to m/internal/net/a.U":                  false,
+		"V: changed from m/internal/a.T to m/internal/net/b.T":                  false,
+		"V: changed from m/a.T to m/internal/a.T":                               false,
+		"V: changed from T to T":                                                false,
+		"V: removed":                                                            false,
+	} {
+		if onlyMoved(message) != want {
+			t.Errorf("%s: want %v", message, want)
+		}
+	}
+}
+
 func TestGoNames_Long(t *testing.T) {
 	t.Parallel()
-	for _, promise := range []struct {
+	type promise struct {
 		of      release.Release
 		pattern string
 		except  []string
-	}{
-		{release.Latest, "./...", []string{"./model/state.StateVersion"}},     // it counts up
-		{release.First, "./node/api", []string{"./node/api.(*Client).Check"}}, // the releases contradict each other there
-	} {
-		report := apidiff.ModuleChanges(importable(t, promise.of.Source(t), promise.pattern), importable(t, present, promise.pattern))
+	}
+	promises := []promise{{release.First, "./node/api", []string{"./node/api.(*Client).Check"}}} // the releases contradict each other there
+	for _, r := range keptWhole {
+		promises = append(promises, promise{r, "./...", []string{
+			"./model/state.StateVersion", "./model.StateVersion", // it counts up
+			"./node/agent/data.(*Store).BaseBackup", "./node/agent/data.(*Store).Extend", // their arguments always had internal types
+		}})
+	}
+	for _, promise := range promises {
+		old, now := importable(t, promise.of.Source(t), promise.pattern), importable(t, present, promise.pattern)
+		for _, gone := range missing(behindAliases(old), behindAliases(now)) {
+			t.Errorf("gone since %s: %s", promise.of, gone)
+		}
+		report := apidiff.ModuleChanges(old, now)
 		for _, change := range report.Changes {
-			if name, _, _ := strings.Cut(change.Message, ":"); !change.Compatible && !slices.Contains(promise.except, name) {
+			name, _, _ := strings.Cut(change.Message, ":")
+			if excused := onlyMoved(change.Message) || slices.Contains(promise.except, name); !change.Compatible && !excused {
 				t.Errorf("since %s: %s", promise.of, change.Message)
 			}
 		}

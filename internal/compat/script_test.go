@@ -53,11 +53,19 @@ func script(t *testing.T, r release.Release) (steps []step) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(text)) {
-		if words := strings.Fields(line); len(words) > 2 && (words[0] == "all" || words[0] == string(r)) {
+		if words := strings.Fields(line); len(words) > 2 && isFor(r, words[0]) {
 			steps = append(steps, step{words[1], words[2:]})
 		}
 	}
 	return steps
+}
+
+// isFor reads the first column of the script.
+func isFor(r release.Release, column string) bool {
+	if since, andLater := strings.CutSuffix(column, "+"); andLater {
+		return slices.Index(release.All(), r) >= slices.Index(release.All(), release.Release(since))
+	}
+	return column == "all" || column == string(r)
 }
 
 // play runs the steps against a new cluster of one node, and returns the fields that each has printed.

@@ -18,6 +18,9 @@ const (
 	present = "../.." // the root of this source tree
 )
 
+// keptWhole are the releases whose whole interface is kept. The second contradicts the first in places.
+var keptWhole = release.All()[1:]
+
 // run returns the output of a command that must succeed.
 func run(t *testing.T, dir string, env []string, command ...string) string {
 	t.Helper()
@@ -51,11 +54,14 @@ func surface(t *testing.T, tree string) []string {
 
 func TestCommandsFlagsAndRoutes_Long(t *testing.T) {
 	t.Parallel()
-	promised := surface(t, release.Latest.Source(t))
-	if unseen := missing([]string{"isonomia deploy -y for --yes", "POST /v1/deploy for those who may deploy"}, promised); len(unseen) > 0 {
-		t.Fatalf("the list of the release lacks %q", unseen)
-	}
-	for _, gone := range missing(promised, surface(t, present)) {
-		t.Errorf("gone or changed since %s: %s", release.Latest, gone)
+	offered := surface(t, present)
+	for _, r := range keptWhole {
+		promised := surface(t, r.Source(t))
+		if unseen := missing([]string{"isonomia deploy -y for --yes", "POST /v1/deploy for those who may deploy"}, promised); len(unseen) > 0 {
+			t.Fatalf("the list of %s lacks %q", r, unseen)
+		}
+		for _, gone := range missing(promised, offered) {
+			t.Errorf("gone or changed since %s: %s", r, gone)
+		}
 	}
 }
