@@ -37,6 +37,8 @@ type siteLoad struct {
 	stop     func()
 	began    time.Time
 	answered atomic.Int64
+	// obeysGoAway sends a POST again that a retiring proxy has declared unprocessed, as HTTP/2 provides.
+	obeysGoAway atomic.Bool
 
 	mu      sync.Mutex
 	failed  []string
@@ -91,6 +93,9 @@ func (l *siteLoad) send(client *http.Transport, request string) {
 	r, _ := http.NewRequestWithContext(ctx, method, "https://"+loadHost+path, nil)
 	if method == http.MethodPost {
 		r.Body, r.ContentLength = io.NopCloser(strings.NewReader("order")), 5
+		if client.ForceAttemptHTTP2 && l.obeysGoAway.Load() {
+			r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("order")), nil }
+		}
 	}
 	began := time.Now()
 	response, err := client.RoundTrip(r)
