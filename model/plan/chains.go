@@ -219,8 +219,7 @@ func retainedChains(s *state.State, component string, p state.StatePolicy) map[u
 func spentTargets(s *state.State, component string) (keys []string) {
 	all, held, newer := s.ComponentSnapshots(component), s.Custody.At(component), 0
 	for _, x := range slices.Backward(all) {
-		inUse := x.ID == held.Wanted || x.ID == held.Snapshot || x.ID == held.Pinned
-		if x.Kind().Expiry() != state.ExpiresAfterUse || inUse {
+		if x.Kind().Expiry() != state.ExpiresAfterUse || held.Restores(x) {
 			continue
 		}
 		if newer++; newer > maxTargeted || all[len(all)-1].At.Sub(x.At) > keepTargeted {

@@ -196,6 +196,9 @@ func (t *tx) dropSnapshots(c DropSnapshots) Result {
 			}
 			continue
 		}
+		if t.s.Version >= RestoredStrayVersion && t.s.Custody.At(component).Restores(snap) {
+			continue
+		}
 		if ok && snap.Kind().IsStray() || ok && slices.Contains(Expired(t.s, snap.System, snap.Service, StatePolicy{}), key) {
 			t.s.Snapshots = t.s.Snapshots.Delete(key)
 		}

@@ -151,6 +151,9 @@ const ReplicationVersion = 10
 // ContentsVersion is the first version with Snapshot.Contents.
 const ContentsVersion = 11
 
+// RestoredStrayVersion is the first version in which DropSnapshots keeps a stray that is being restored.
+const RestoredStrayVersion = 11
+
 // maxArchiveNames bounds the bytes of the names in an Archive.
 const maxArchiveNames = 256
 

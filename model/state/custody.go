@@ -418,7 +418,12 @@ func Expired(s *State, system, service string, p StatePolicy) []string {
 
 // needs reports whether a snapshot is being restored, or a take-over may fall back to it.
 func (c Custody) needs(snap Snapshot) bool {
-	return snap.ID == c.Snapshot || snap.ID == c.Wanted || snap.ID == c.Pinned || snap.Generation <= c.Attempt.First
+	return c.Restores(snap) || snap.Generation <= c.Attempt.First
+}
+
+// Restores reports whether a snapshot is being restored, or is about to be.
+func (c Custody) Restores(snap Snapshot) bool {
+	return snap.ID == c.Snapshot || snap.ID == c.Wanted || snap.ID == c.Pinned
 }
 
 // Keeps returns the generations, of one component and oldest first, that the policy keeps. These are the newest ones, and the

@@ -85,7 +85,10 @@ func (d *drillRun) tell(m drill.Message) {
 
 func (d *drillRun) run(ctx context.Context, from drill.Sources) error {
 	d.began = time.Now()
-	if err := cmp.Or(sandbox.Available(), d.checkMembers(ctx), d.newScratch(), os.Mkdir(d.dir.drilled(), 0o700), os.Chmod(d.dir.drilled(), 0o755)); err != nil {
+	if err := cmp.Or(sandbox.Available(), d.checkMembers(ctx)); err != nil {
+		return activate.Untried(err)
+	}
+	if err := cmp.Or(d.newScratch(), os.Mkdir(d.dir.drilled(), 0o700), os.Chmod(d.dir.drilled(), 0o755)); err != nil {
 		return activate.Untried(err)
 	}
 	var need int64

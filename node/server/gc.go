@@ -94,7 +94,7 @@ func (n *Server) dropBeyond(ctx context.Context, req api.GCRequest) ([]api.Dropp
 			continue
 		}
 		for _, snap := range s.ServiceSnapshots(req.System, service) {
-			if snap.Kind().IsStray() && req.Strays {
+			if snap.Kind().IsStray() && req.Strays && !s.Custody.At(snap.CustodyKey()).Restores(snap) {
 				drop.Keys = append(drop.Keys, snap.Key())
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -45,7 +46,7 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	switch {
 	case err != nil:
 		return out, err
-	case to.Carrier == "" && (timed && !to.Replicates || req.FromCarrier != 0):
+	case to.Carrier == "" && (timed && !types.Of(to.Spec.Type).Archives || req.FromCarrier != 0):
 		return out, &api.Error{Code: api.CodeConflict, Hint: "Restore a snapshot: see isonomia snapshots " + req.Service + ".",
 			Message: req.Service + " has no archive of WAL: only a service of type postgresql and its databases have one"}
 	case req.FromCarrier != 0:
