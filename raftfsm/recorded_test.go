@@ -55,7 +55,12 @@ What to do: undo the change, or have it count only in a State of a higher Versio
   and record a log for the new version with RECORD_LOG=1 go test -run TestRecordedLogs ./raftfsm. Recordings that exist are never made anew.`
 
 // TestRecordedLogs replays the log that was recorded for each version of State. RECORD_LOG=1 records one for a version that has none.
-func TestRecordedLogs(t *testing.T) {
+func TestRecordedLogs(t *testing.T) { replayAll(t, 64) }
+
+// TestReplayEntryByEntry_Long also finds a difference that a later entry covers. Digests take nearly all its time.
+func TestReplayEntryByEntry_Long(t *testing.T) { replayAll(t, 1) }
+
+func replayAll(t *testing.T, compareEvery int) {
 	t.Parallel()
 	for version := 1; version <= state.StateVersion; version++ {
 		path := filepath.Join("testdata", fmt.Sprintf("log-of-state-%d.gz", version))
@@ -67,12 +72,12 @@ func TestRecordedLogs(t *testing.T) {
 		if err != nil {
 			t.Fatalf("no recorded log for version %d of State: %v\nRecord one with RECORD_LOG=1 go test -run TestRecordedLogs ./raftfsm", version, err)
 		}
-		replay(t, path, in, version == state.StateVersion)
+		replay(t, path, in, version == state.StateVersion, compareEvery)
 	}
 }
 
-// replay compares each State with the recording. The newest recording has every command, accepted at least once.
-func replay(t *testing.T, path string, in recordedLog, newest bool) {
+// replay compares States with the recording. The newest recording has every command, accepted at least once.
+func replay(t *testing.T, path string, in recordedLog, newest bool, compareEvery int) {
 	t.Helper()
 	s := &state.State{}
 	accepted := map[reflect.Type]bool{}
@@ -83,7 +88,10 @@ func replay(t *testing.T, path string, in recordedLog, newest bool) {
 		}
 		var res []state.Result
 		s, res = state.Apply(s, uint64(i+1), cmds)
-		if recordedDigest(s) != in.Digests[i] {
+		if due := (len(in.Entries)-1-i)%compareEvery == 0; due && recordedDigest(s) != in.Digests[i] {
+			if compareEvery > 1 {
+				replay(t, path, in, newest, 1) // names the first entry that differs
+			}
 			t.Fatalf(otherState, path, i+1, typesOf(cmds))
 		}
 		for j, r := range res {
