@@ -127,6 +127,7 @@ func TestAllCertificatesExpired_Long(t *testing.T) {
 // cluster re-forms if the name by which nodes joined resolves anew, or if all but one are told of one address; nodes that
 // listen on all addresses and keep running need no more than one node that the others find.
 func TestAllAddressesChange_Long(t *testing.T) {
+	t.Parallel()
 	const seed = "seed.example"
 	named := net.JoinHostPort(seed, strconv.Itoa(meshPort))
 	for name, tc := range map[string]struct {

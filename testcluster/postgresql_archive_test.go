@@ -46,6 +46,7 @@ func cliSays(t *testing.T, n *Node, succeeds bool, want string, args ...string) 
 
 // TestDroppedTableFromRemote_Long brings a table back from the moment before its loss, on a cluster that has only the remote.
 func TestDroppedTableFromRemote_Long(t *testing.T) {
+	t.Parallel()
 	needs(t, postgresPrograms)
 	c := Start(t, 1, WithoutInvariants())
 	n := c.Node(0)
@@ -100,6 +101,7 @@ func TestServerGoesBackAndForth_Long(t *testing.T) {
 
 // TestArchiveTrouble_Long follows a chain through a stuck archiver and lost WAL, and into another system.
 func TestArchiveTrouble_Long(t *testing.T) {
+	t.Parallel()
 	needs(t, postgresPrograms)
 	n := Start(t, 1, WithoutInvariants()).Node(0)
 	model := carriedModel(t, carrierService("")+carriedClient)
@@ -169,6 +171,7 @@ func TestChainOutlivesPrimary_Long(t *testing.T) {
 
 // TestChainsExpire_Long restores from a remote a time whose chain the cluster has dropped, after a take-over from a copy.
 func TestChainsExpire_Long(t *testing.T) {
+	t.Parallel()
 	needs(t, postgresPrograms)
 	c := Start(t, 3, WithoutInvariants())
 	n := c.Node(0)

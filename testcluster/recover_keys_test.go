@@ -19,6 +19,7 @@ import (
 //
 //soak:partitions
 func TestReturnToNewKeys(t *testing.T) {
+	t.Parallel()
 	soak.Only(t)
 	for _, nodes := range []int{3, 4} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {

@@ -195,6 +195,7 @@ func TestUpgradeOfStoppedProgram_Long(t *testing.T) {
 
 // TestUpgradeOfStoppedServers_Long is the last part of TestAheadOfAnUpgrade_Long for the kinds of state that need a server.
 func TestUpgradeOfStoppedServers_Long(t *testing.T) {
+	t.Parallel()
 	for _, kind := range movables[2:] {
 		t.Run(kind.name, func(t *testing.T) {
 			needs(t, kind.needs...)
