@@ -410,6 +410,22 @@ func TestDependencyReplacedDuringAStart(t *testing.T) {
 	}
 }
 
+func TestSlowAnswerIsNoWrongOrder(t *testing.T) {
+	events := []Event{
+		{Seq: 1, Kind: EventReady, Service: "a", Version: "1", Node: "n1", Boot: "a1"},
+		{Seq: 2, Kind: EventStart, Service: "b", Version: "1", Node: "n2", Boot: "b1", Deps: []Dep{{Service: "a", Version: "1", Pending: true}}},
+		{Seq: 3, Kind: EventUnanswered, Service: "b", Version: "1", Node: "n2", Boot: "b1"},
+	}
+	for name, c := range map[string]struct {
+		events     []Event
+		violations int
+	}{"slow": {events[:2], 0}, "never answers": {events, 1}, "not ready": {events[1:2], 1}} {
+		if bad := startOrder(Observation{Events: c.events}); len(bad) != c.violations {
+			t.Errorf("%s: %q", name, bad)
+		}
+	}
+}
+
 // An instance that served when its node was given up is restarted there until its successor is ready.
 func TestRestartOfAReplacedInstance(t *testing.T) {
 	second := func(n int64) time.Time { return time.Unix(n, 0) }

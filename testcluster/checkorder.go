@@ -121,10 +121,18 @@ func (h *history) missing(start Event, d Dep) string {
 		return "was not ready before"
 	case ready == stopped && !h.servesOn(start):
 		return "had been stopped again"
-	case healthy && !d.Answered && !h.fault("", 0, start.Seq, func(what string) bool { return what != agentStarted }):
+	case healthy && h.unansweredWithoutAFault(start, d):
 		return "did not answer, though nothing happened to it"
 	}
 	return ""
+}
+
+func (h *history) unansweredWithoutAFault(start Event, d Dep) bool {
+	failed := start.Seq
+	if d.Pending {
+		failed = h.ends[end{start.Boot, EventUnanswered}]
+	}
+	return !d.Answered && failed > 0 && !h.fault("", 0, failed, func(what string) bool { return what != agentStarted })
 }
 
 // servesOn reports whether a start is the restart of a replaced instance whose node was given up and came back. State counts

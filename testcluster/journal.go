@@ -25,6 +25,8 @@ const (
 	EventFault = "fault"
 	// EventIgnored is a service that was told to end and refuses. Nobody reports when it does end.
 	EventIgnored = "ignored"
+	// EventUnanswered says that a question which was pending at the start has failed.
+	EventUnanswered = "unanswered"
 )
 
 // Event is a report to the outside observer, numbered in the order of arrival.
@@ -50,6 +52,7 @@ type Dep struct {
 	Version  string `json:"version"` // empty: any
 	Address  string `json:"address"`
 	Answered bool   `json:"answered"`
+	Pending  bool   `json:"pending,omitempty"` // the service started without waiting for the answer any longer
 }
 
 func (e Event) String() string {

@@ -47,6 +47,7 @@ func (s *service) run() int {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	s.report("start", "")
+	go s.awaitPending()
 	for i := range s.modes.print {
 		fmt.Printf("line %d of %d\n", i+1, s.modes.print)
 	}

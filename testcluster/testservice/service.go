@@ -22,7 +22,7 @@ import (
 // Deadlines of what the service does itself.
 const (
 	dialTimeout       = time.Second
-	dependencyTimeout = 3 * time.Second // the first connection to another node starts two proxies
+	dependencyTimeout = 3 * time.Second // how long a start waits
 	askTimeout        = 20 * time.Second
 	reportTimeout     = 3 * time.Second
 	holdPause         = 20 * time.Millisecond
@@ -60,6 +60,8 @@ type dep struct {
 	Version  string `json:"version"`
 	Address  string `json:"address"`
 	Answered bool   `json:"answered"`
+	Pending  bool   `json:"pending,omitempty"`
+	answer   chan bool
 }
 
 func newService(env func(string) string) (*service, error) {
@@ -102,17 +104,36 @@ func parseDeps(list string) (deps []dep, err error) {
 	return deps, nil
 }
 
-// tryAll asks each dependency once whether it is healthy.
+// tryAll asks each dependency once whether it is healthy. A question that outlasts the timeout stays pending: the first
+// connection to another node starts two proxies, which takes seconds on a busy machine.
 func tryAll(deps []dep, timeout time.Duration) []dep {
 	var wg sync.WaitGroup
 	for i := range deps {
 		wg.Go(func() {
-			code, err := request(deps[i].Address, "GET", "/healthz", nil, timeout)
-			deps[i].Answered = err == nil && code == 200
+			d := &deps[i]
+			d.Answered, d.answer = false, make(chan bool, 1)
+			go func() {
+				code, err := request(d.Address, "GET", "/healthz", nil, askTimeout)
+				d.answer <- err == nil && code == 200
+			}()
+			select {
+			case d.Answered = <-d.answer:
+			case <-time.After(timeout):
+				d.Pending = true
+			}
 		})
 	}
 	wg.Wait()
 	return deps
+}
+
+// awaitPending reports the questions of the start that fail after all.
+func (s *service) awaitPending() {
+	for _, d := range s.Deps {
+		if d.Pending && !<-d.answer {
+			s.report("unanswered", d.Service)
+		}
+	}
 }
 
 // report tells the observer. It waits for a missing observer for at most reportTimeout, because the service matters
