@@ -109,9 +109,9 @@ race: ## all tests, and their agents, under the race detector
 	CGO_ENABLED=1 ISONOMIA_TEST_RACE=1 $(GOTEST) -race -timeout 3h -- ./...
 
 CONCURRENT := ./raftfsm ./node/... ./mesh ./activate/address ./activate/keeper ./activate/process ./internal/locks ./internal/wait ./internal/web ./internal/net/...
-race-quick: ## the race detector on the concurrent packages; simulations have one thread
+race-quick: ## the race detector on the concurrent packages
 	@$(INSTALL) test race
-	CGO_ENABLED=1 $(GOTEST) -race -skip $(LONG)'|^TestSimulat' -- $(CONCURRENT)
+	CGO_ENABLED=1 $(GOTEST) -race -skip $(LONG) -- $(CONCURRENT)
 
 PARTS ?= $(shell $(SOAK) parts)
 soak: ## every part of the soak, one after the other, and make servers

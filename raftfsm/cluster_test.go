@@ -316,3 +316,13 @@ func (c *cluster) same() {
 		return ""
 	})
 }
+
+var underRaceDetector bool
+
+// hasOneThread skips a test in which the race detector would spend minutes, and could find nothing.
+func hasOneThread(t testing.TB) {
+	t.Helper()
+	if underRaceDetector {
+		t.Skip("has one thread")
+	}
+}

@@ -46,6 +46,7 @@ func (s *sim) beginTakeOver(takeOver string, strike func(*sim, *simNode)) {
 // TestSimulatedFallBacks has the old node return at any moment of a take-over whose copies do not load. Each turn checks
 // for two writers and for lost writes.
 func TestSimulatedFallBacks(t *testing.T) {
+	hasOneThread(t)
 	t.Parallel()
 	strikes := []func(*sim, *simNode){(*sim).crash, (*sim).cutOff, (*sim).pause, (*sim).rebootAlone}
 	outcomes := map[string]int{}

@@ -16,6 +16,7 @@ import (
 // TestHostileEntries: a worker has the leader write all that was ever in the log, and what it makes of that with names that it knows. Apply does
 // not panic, which would stop every node, and State loses or gains nothing that is others'.
 func TestHostileEntries(t *testing.T) {
+	hasOneThread(t)
 	t.Parallel()
 	in, err := readRecorded(fmt.Sprintf("testdata/log-of-state-%d.gz", state.StateVersion))
 	if err != nil {

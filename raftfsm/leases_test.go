@@ -274,6 +274,7 @@ func (s *sim) runFor(d time.Duration) {
 
 // TestSimulatedLeases strikes the holder of a state at the moments that random storms seldom hit. Each turn checks for two writers.
 func TestSimulatedLeases(t *testing.T) {
+	hasOneThread(t)
 	const either = `"n1", "n2"`
 	const custody = simSystem + "/db/process"
 	shorten := func(s *sim) { s.deploy("shorter", leaseModel("1s", either)) }

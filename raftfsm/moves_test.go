@@ -63,6 +63,7 @@ func (s *sim) onNode(id string) string {
 // TestMovesAreBounded: what a node had goes elsewhere a few at a time, never more than the model says, nor than four to one
 // node, and all of it arrives, also when another node dies meanwhile.
 func TestMovesAreBounded(t *testing.T) {
+	hasOneThread(t)
 	t.Parallel()
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

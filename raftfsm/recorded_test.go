@@ -61,6 +61,7 @@ func TestRecordedLogs(t *testing.T) { replayAll(t, 64) }
 func TestReplayEntryByEntry_Long(t *testing.T) { replayAll(t, 1) }
 
 func replayAll(t *testing.T, compareEvery int) {
+	hasOneThread(t)
 	t.Parallel()
 	for version := 1; version <= state.StateVersion; version++ {
 		path := filepath.Join("testdata", fmt.Sprintf("log-of-state-%d.gz", version))

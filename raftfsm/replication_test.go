@@ -321,6 +321,7 @@ func simulateReplicas(t *testing.T, seed uint64) *sim {
 //
 //soak:promotions
 func TestSimulatedPromotions(t *testing.T) {
+	hasOneThread(t)
 	t.Parallel()
 	promotions, switchovers := 0, 0
 	for seed := range soak.Rounds(t, 12, 40, 1000) {
@@ -336,6 +337,7 @@ func TestSimulatedPromotions(t *testing.T) {
 
 // TestSimulatedLaggingReplica shows that the gate refuses a replica that lags, and that the simulation notices if it is deceived.
 func TestSimulatedLaggingReplica(t *testing.T) {
+	hasOneThread(t)
 	t.Parallel()
 	for _, deceived := range []bool{false, true} {
 		s := newSim(t, rewiringSeeds, 2)

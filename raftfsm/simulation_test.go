@@ -1005,6 +1005,7 @@ func (s *sim) parse(src state.Source) (m *config.Model, diags config.Diagnostics
 //
 //soak:simulation
 func TestSimulation(t *testing.T) {
+	hasOneThread(t)
 	simulateSeeds(t, 0, quickSeeds, 184, 338, 978, 1680, 1805, 1875) // these found circles, a state stored under a running instance, and a late SwitchOff
 }
 
@@ -1067,6 +1068,7 @@ func simulateSeeds(t *testing.T, first, end uint64, seeds ...uint64) {
 // TestSimulationRepeats runs seeds twice. A difference means that something besides State and the question had an
 // influence, such as the order of a map: two leaders would decide differently.
 func TestSimulationRepeats(t *testing.T) {
+	hasOneThread(t)
 	t.Parallel()
 	for seed := range uint64(4) {
 		if a, b := simulate(t, seed), simulate(t, seed); !slices.Equal(a.trace, b.trace) {

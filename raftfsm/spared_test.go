@@ -16,6 +16,7 @@ func TestSimulatedOutages(t *testing.T) { simulateOutages(t, 0, 4) }
 func TestSimulatedOutages_Long(t *testing.T) { simulateOutages(t, 4, 24) }
 
 func simulateOutages(t *testing.T, first, end uint64) {
+	hasOneThread(t)
 	t.Helper()
 	for seed := first; seed < end; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -1,0 +1,5 @@
+//go:build race
+
+package raftfsm
+
+func init() { underRaceDetector = true }
