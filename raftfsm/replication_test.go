@@ -307,6 +307,8 @@ func simulateReplicas(t *testing.T, seed uint64) *sim {
 		s.runFor(time.Duration(s.rng.IntN(4000)) * time.Millisecond)
 		if s.rng.IntN(2) == 0 {
 			s.storm(150)
+			s.await(10 * time.Minute)
+			s.wakeAll() // an abort may have gone back to a stopped server
 		} else {
 			s.absence()
 		}
