@@ -269,8 +269,8 @@ func TestNobodyNoticesAShutdown(t *testing.T) {
 func TestNobodyNoticesInTheShop(t *testing.T) {
 	soak.Only(t)
 	needs(t, "/usr/bin/gunicorn", "/usr/lib/postgresql/*/bin/initdb", "/usr/lib/python3/dist-packages/flask")
-	// Not parallel: beside other clusters, two cores do not reach the rate of requests.
-	c := Start(t, 3, WithoutInvariants()) // they know only test services
+	// Beside other clusters, or under the race detector, two cores do not reach the rate of requests.
+	c := Start(t, 3, WithAgent(must(t, agentOnce)), WithoutInvariants()) // the invariants know only test services
 	ca, n, dir := useACME(t, c, loadHost), c.Node(0), t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("../examples/shop")); err != nil {
 		t.Fatal(err)
