@@ -18,7 +18,7 @@ import (
 
 // access returns the console functions that package people needs.
 func (c *console) access() people.Console {
-	return people.Console{Client: c.client, Getenv: c.getenv, Now: c.now, Duration: duration, Nothing: c.nothing,
+	return people.Console{Client: c.client, Getenv: c.getenv, Now: c.now, Duration: duration, Nothing: c.nothing, Context: c.namedContext, Note: c.note,
 		Exact: func(n int) cobra.PositionalArgs { return []cobra.PositionalArgs{noArguments, exactlyOne}[n] }, None: subcommandOnly, TokenIDs: completeTokens(c),
 		Token: func(file string) (string, error) { return readToken("", file, c.getenv) },
 		Answer: func(v any, say func() string) error {
@@ -33,15 +33,24 @@ func (c *console) access() people.Console {
 
 // forSecrets returns the console functions that package secrets needs.
 func (c *console) forSecrets() secrets.Console {
-	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Warn: c.warn, Hinted: c.hinted, Value: func(_ context.Context, question string) (io.Reader, error) {
+	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Warn: c.warn, Hinted: c.hinted, Consent: c.askOrWarn, Value: func(_ context.Context, question string) (io.Reader, error) {
 		if !c.canAsk || !term.IsTerminal(int(os.Stdin.Fd())) {
 			return c.in, nil
 		}
-		fmt.Fprint(c.err, question)
+		fmt.Fprint(c.err, c.targeted(question))
 		typed, err := term.ReadPassword(int(os.Stdin.Fd()))
 		fmt.Fprintln(c.err)
 		return bytes.NewReader(typed), err
 	}}
+}
+
+// askOrWarn is for a command that scripts run without --yes: a person is asked, and a script is warned.
+func (c *console) askOrWarn(ctx context.Context, yes bool, warning, question string) error {
+	fmt.Fprint(c.err, renderWarnings([]string{warning}, painter{c.colorErr}, c.wrapWidth()))
+	if yes || !c.canAsk || c.json {
+		return nil
+	}
+	return c.confirm(ctx, question)
 }
 
 // forModules returns the console functions that package modules needs.

@@ -22,7 +22,7 @@ func newAlertsCommand(c *console) *cobra.Command {
 		Example: "  isonomia alerts\n  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts test\n  isonomia alerts silence --on n3 --for 2h",
 		Args:    subcommandOnly,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
-			return c.printEither(all, renderAlerts(all, c.now(), c.paint(), c.wrapWidth()))
+			return c.printEither(all, c.inContext(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
 		}),
 	}
 	cmd.AddCommand(newReceiverCommand(c), newAlertsTestCommand(c), newSilenceCommand(c), newAlertsTimingCommand(c))

@@ -160,7 +160,7 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 		return system != "" && p.System != "" && p.System != system ||
 			!slices.ContainsFunc(backupProblems, func(prefix string) bool { return strings.HasPrefix(p.Code, prefix) })
 	})
-	fmt.Fprint(c.out, renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth()))
+	fmt.Fprint(c.out, c.inContext(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
 	return err
 }
 

@@ -34,14 +34,21 @@ type console struct {
 	colorErr bool
 	width    int // columns of the terminal
 
-	node   string // --node
-	json   bool   // --json
-	system string // that the command works on, for hints; "" if they need not name one
+	node    string // --node
+	context string // --context
+	json    bool   // --json
+	system  string // that the command works on, for hints; "" if they need not name one
+
+	chosenSystem    fmt.Stringer // the value of --system; nil unless the command works on one system
+	otherSystemHere bool         // the model in the current directory is not that of the default system
+	commands        []string     // the names that hints give their --context
 
 	compose composition
 
-	clients []*api.Client // all that client has returned
+	connected *client.Client // nil until connect
+	clients   []*api.Client  // all that client has returned
 
+	dir        string        // in tests: stands for the current directory
 	impatience time.Duration // in tests: upper limit for every retry timeout; 0 means none
 }
 
@@ -117,6 +124,13 @@ func (c *console) warn(text string) {
 	}
 }
 
+// note tells of something that the answer does not. It writes to stderr, also under --json.
+func (c *console) note(text string) {
+	if text != "" {
+		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("note:"), cleanText(text))
+	}
+}
+
 // printJSON writes v as indented JSON.
 func (c *console) printJSON(v any) error {
 	enc := json.NewEncoder(c.out)
@@ -149,7 +163,7 @@ func (c *console) confirm(ctx context.Context, question string) error {
 	if !c.canAsk || c.json {
 		return usagef("add --yes to go ahead without being asked", "cannot ask for confirmation: %q needs a terminal", question)
 	}
-	fmt.Fprintf(c.err, "%s [y/N] ", question)
+	fmt.Fprintf(c.err, "%s [y/N] ", c.targeted(question))
 	answer := make(chan string, 1)
 	go func() { // a read of a terminal cannot be interrupted; the process ends soon after ctx does
 		line, _ := c.in.ReadString('\n')
@@ -167,13 +181,29 @@ func (c *console) confirm(ctx context.Context, question string) error {
 	}
 }
 
-// client makes the client for the node that --node, $ISONOMIA_NODE or the default names.
+// client returns the client for the node or context that the flags, the environment or the default name.
 func (c *console) client() (*api.Client, error) {
-	connected, err := client.Connect(client.Config{Node: c.node, Getenv: c.getenv})
-	if err != nil {
+	if err := c.connect(); err != nil {
 		return nil, err
 	}
-	return c.track(connected.API), nil
+	return c.connected.API, nil
+}
+
+func (c *console) clientConfig() client.Config {
+	return client.Config{Node: c.node, Context: c.context, Getenv: c.getenv}.Resolved()
+}
+
+// connect gives a command one client, so that all its requests go to one cluster and manager.
+func (c *console) connect() (err error) {
+	if c.connected != nil {
+		return nil
+	}
+	if c.connected, err = client.Connect(c.clientConfig()); err != nil {
+		return err
+	}
+	c.connected.Progress.Note = c.note
+	c.track(c.connected.API)
+	return nil
 }
 
 func (c *console) track(client *api.Client) *api.Client {

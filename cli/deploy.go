@@ -42,6 +42,7 @@ type operation struct {
 	why                  string
 	notes                []string          // warnings about packages, shown with the plan
 	secrets              map[string]string // of a Compose project
+	accepted             bool              // the cluster has the change
 }
 
 func newDeployCommand(c *console) *cobra.Command {
@@ -61,10 +62,12 @@ func newDeployCommand(c *console) *cobra.Command {
 			if err := op.begin(); err != nil {
 				return err
 			}
-			if err := op.readModel(cmd.Context(), directory(args)); err != nil {
-				return err
+			err := op.deploy(cmd.Context(), directory(args))
+			if !op.accepted && op.lostManager(cmd.Context(), err) {
+				op.sayf("The manager that had the packages was lost. Beginning again.")
+				return op.deploy(cmd.Context(), directory(args))
 			}
-			return op.execute(cmd.Context())
+			return err
 		},
 	}
 	op.flags(cmd)
@@ -72,6 +75,13 @@ func newDeployCommand(c *console) *cobra.Command {
 	op.volumesFlag(cmd)
 	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the running system, even if this model seems unrelated to it")
 	return cmd
+}
+
+func (op *operation) deploy(ctx context.Context, dir string) error {
+	if err := op.readModel(ctx, dir); err != nil {
+		return err
+	}
+	return op.execute(ctx)
 }
 
 func (op *operation) volumesFlag(cmd *cobra.Command) { abandonFlag(cmd, &op.req.AbandonVolumes) }
@@ -202,6 +212,7 @@ func (op *operation) execute(ctx context.Context) error {
 		return err
 	}
 	defer d.Close()
+	op.accepted = true
 	switch {
 	case d.Finished:
 		op.sayf("Unchanged: generation %d is the same. Nothing was done.", d.Generation)
@@ -265,7 +276,8 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 // consent shows the plan and asks.
 func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
 	op.compose.relocateAll(plan.Warnings)
-	fmt.Fprint(op.talk(), renderPlan(plan, op.paint(), op.wrapWidth()))
+	op.sayContext()
+	fmt.Fprint(op.talk(), op.inContext(renderPlan(plan, op.paint(), op.wrapWidth())))
 	others := ch.Others(plan)
 	switch {
 	case len(plan.Strangers) > 0 && !ch.Replace && !op.yes:

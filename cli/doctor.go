@@ -20,6 +20,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 type doctorFlags struct {
@@ -116,9 +117,12 @@ func peerAddress(given string) (addr string, ok bool) {
 
 // examine checks the login if there is one, unless a flag or a data directory shows that this machine is a node.
 func (f *doctorFlags) examine(ctx context.Context, c *console) (doctor.Observed, error) {
-	named := cmp.Or(c.node, c.getenv("ISONOMIA_NODE"))
-	if f.data+f.config+f.bind+f.name == "" && (named != "" || !hasOwnNode()) {
-		l, err := login.Open(cmp.Or(named, login.Dir(c.getenv)))
+	cfg := c.clientConfig()
+	if f.data+f.config+f.bind+f.name == "" && (cfg.Node+cfg.Context != "" || !hasOwnNode()) {
+		l, err := cfg.OpenLogin()
+		if api.CodeOf(err) == api.CodeUsage {
+			return doctor.Observed{}, err
+		}
 		if err == nil {
 			return examineLogin(ctx, l, f.peers), nil
 		}

@@ -30,6 +30,7 @@ func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Cont
 	if c.json {
 		return printList(c, plans)
 	}
+	c.sayTarget()
 	for _, plan := range plans {
 		fmt.Fprintln(c.out, renderActionPlan(plan, c.paint(), c.wrapWidth()))
 	}
@@ -48,6 +49,7 @@ func (op *operation) showPlanOnly(ctx context.Context) error {
 	if op.json {
 		return op.printJSON(plan)
 	}
+	op.sayContext()
 	fmt.Fprintln(op.out, renderPlan(plan, op.paint(), op.wrapWidth()))
 	op.sayf(dryRunNote)
 	return nil

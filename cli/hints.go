@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -9,19 +11,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// noteSystem remembers the --system of the command that is about to run, if that names the one system that it works on.
-func (c *console) noteSystem(cmd *cobra.Command, _ []string) {
+// noteTarget remembers what hints need to lead to the target of the command that is about to run.
+func (c *console) noteTarget(cmd *cobra.Command) {
+	if c.context != "" {
+		c.commands = slices.DeleteFunc(commandNames(cmd.Root()), func(name string) bool { return name == "context" || name == "agent" })
+	}
 	if flag := cmd.Flags().Lookup("system"); flag != nil && flag.Value.Type() == "string" {
 		c.system = flag.Value.String()
-		if c.system == api.DefaultSystem && !flag.Changed {
+		if c.system == api.DefaultSystem && !flag.Changed && !c.otherSystemHere {
 			c.system = ""
 		}
 	}
 }
 
-// hinted adds --system to the commands that a text suggests, and makes its positions those of a Compose file.
+// hinted adds --system and --context to the commands that a text suggests, and makes its positions those of a Compose file.
 func (c *console) hinted(text string) string {
-	return hint.ForSystem(c.system, c.compose.relocate(text))
+	return c.inContext(hint.ForSystem(c.system, c.compose.relocate(text)))
+}
+
+// inContext adds the command's --context to those that a text suggests. Pasted without it, they would go to another cluster.
+func (c *console) inContext(text string) string {
+	if len(c.commands) == 0 {
+		return text
+	}
+	suggested := regexp.MustCompile(`\bisonomia (` + strings.Join(c.commands, "|") + `)\b`)
+	return suggested.ReplaceAllString(text, "isonomia --context "+c.context+" $1")
 }
 
 // hintedError returns a copy of e whose commands have their --system.

@@ -30,11 +30,11 @@ func newAccessLogCommand(c *console) *cobra.Command {
 		Example:           "  isonomia ingress log -f --system shop\n  isonomia ingress log --all --status 500 --since 1h\n  isonomia ingress log --json | jq .response_bytes",
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) (err error) {
+		RunE: c.withClient(func(cmd *cobra.Command, _ *api.Client, _ []string) (err error) {
 			if query.Since, err = parseTimeFlag("--since", since, c.now()); err != nil {
 				return err
 			}
-			return endOfStream(cmd.Context(), c.showAccessLog(cmd.Context(), client, query, follow))
+			return endOfStream(cmd.Context(), c.showAccessLog(cmd.Context(), query, follow))
 		}),
 	}
 	flags := cmd.Flags()
@@ -52,11 +52,11 @@ func newAccessLogCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func (c *console) showAccessLog(ctx context.Context, client *api.Client, query api.AccessLogQuery, follow bool) error {
+func (c *console) showAccessLog(ctx context.Context, query api.AccessLogQuery, follow bool) error {
 	warn := func(text string) { fmt.Fprint(c.err, renderWarnings([]string{text}, painter{c.colorErr}, 0)) }
 	var told map[string]string
 	for {
-		log, err := client.AccessLog(ctx, query)
+		log, err := c.connected.AccessLog(ctx, query)
 		if err != nil {
 			return err
 		}

@@ -100,7 +100,7 @@ func showLogs(ctx context.Context, c *console, query api.LogQuery) error {
 		}
 	}
 	query.Unanswered = c.missing
-	for line, err := range client.Logs(ctx, query) {
+	for line, err := range c.connected.Logs(ctx, query) {
 		if err != nil {
 			return endOfStream(ctx, err)
 		}
@@ -159,12 +159,11 @@ func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.client()
-			if err != nil {
+			if err := c.connect(); err != nil {
 				return err
 			}
 			query.Unanswered = c.missing
-			for ev, err := range client.Events(cmd.Context(), query) {
+			for ev, err := range c.connected.Events(cmd.Context(), query) {
 				if err != nil {
 					return endOfStream(cmd.Context(), err)
 				}

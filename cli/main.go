@@ -80,10 +80,18 @@ func newRootCommand(c *console) *cobra.Command {
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.PersistentPreRun = c.noteSystem
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("context") && c.context == "" { // an unset variable of a script must not mean the current one
+			return usagef("see isonomia context list", "--context is empty")
+		}
+		defer c.noteTarget(cmd)
+		return c.chooseSystem(cmd, args)
+	}
 	root.SetFlagErrorFunc(flagError)
 	flags := root.PersistentFlags()
 	flags.StringVar(&c.node, "node", "", "Unix `SOCKET` of the node to talk to (default: $ISONOMIA_NODE, else this machine's node)")
+	flags.StringVar(&c.context, "context", "", "`NAME` of the login to use (default: $ISONOMIA_CONTEXT, else the current one)")
+	_ = root.RegisterFlagCompletionFunc("context", c.completeContexts)
 	flags.BoolVar(&c.json, "json", c.json, "print JSON to stdout, errors included")
 	_ = root.MarkPersistentFlagFilename("node")
 	root.AddGroup(
@@ -93,7 +101,7 @@ func newRootCommand(c *console) *cobra.Command {
 		&cobra.Group{ID: groupLook, Title: "Inspection:"},
 		&cobra.Group{ID: groupOther, Title: "Other:"},
 	)
-	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), people.Token(c.access()), people.Login(c.access()), people.People(c.access()), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newUpgradeKeeperCommand(c), newRecoverCommand(c), newReconstructCommand(c), secrets.RecoveryKey(c.forSecrets()))
+	addGroup(root, groupCluster, newAgentCommand(c), newDevCommand(c), newNodeCommand(c), people.Token(c.access()), people.Login(c.access()), newContextCommand(c), people.People(c.access()), newAPITokenCommand(c), newCACommand(c), newMembersCommand(c), newClusterCommand(c), newInfrastructureCommand(c), newWhatIfCommand(c), newDrainCommand(c), newLeaveCommand(c), newRemoveCommand(c), newUpgradeKeeperCommand(c), newRecoverCommand(c), newReconstructCommand(c), secrets.RecoveryKey(c.forSecrets()))
 	addGroup(root, groupDeploy, newInitCommand(c), newPlanCommand(c), newDeployCommand(c), newUndeployCommand(c), newRollbackCommand(c), newAbortCommand(c), newRestartCommand(c), newStopCommand(c), newStartCommand(c), newScaleCommand(c), newRunCommand(c), newExecCommand(c), modules.Command(c.forModules()), secrets.Command(c.forSecrets()))
 	addGroup(root, groupState, newSnapshotCommand(c), newSnapshotsCommand(c), newRestoreCommand(c), newDrillCommand(c), newBackupCommand(c), newCheckCommand(c), newGCCommand(c))
 	addGroup(root, groupLook, newStatusCommand(c), newTopCommand(c), newUICommand(c), newAlertsCommand(c), newCertificatesCommand(c), newGraphCommand(c), newDocumentCommand(c), newHistoryCommand(c), newPortsCommand(c), newIngressCommand(c), numbers.Command(c.access(), systemFlag, between(1, -1)), newLogsCommand(c), newEventsCommand(c), newAuditCommand(c), newDoctorCommand(c), newProfileCommand(c))

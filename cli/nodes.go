@@ -50,6 +50,7 @@ func newWhatIfCommand(c *console) *cobra.Command {
 
 // showPlans shows the plans that have changes or warnings.
 func (c *console) showPlans(plans []api.Plan) {
+	c.sayContext()
 	said := false
 	for _, p := range plans {
 		if !p.Empty || len(p.Warnings) > 0 {
@@ -155,6 +156,11 @@ func (d *drain) drainOnly(ctx context.Context, client *api.Client, node string, 
 // drainAndLeave gives both steps to the agent. It follows them with requests of its own, which show the progress, and
 // which finish the work if that agent restarts or is of an earlier release.
 func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node string, plans []api.Plan) (done api.Node, err error) {
+	gone, err := d.awayFrom(ctx, node)
+	if err != nil {
+		return done, err
+	}
+	defer gone()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req := api.DrainRequest{Node: node}
@@ -306,6 +312,10 @@ func newRemoveCommand(c *console) *cobra.Command {
 			if err := c.needsYes(yes, "remove"); err != nil {
 				return err
 			}
+			gone, err := c.awayFrom(ctx, args[0])
+			if err != nil {
+				return err
+			}
 			look, err := client.Remove(ctx, api.RemoveRequest{Node: args[0], DryRun: true})
 			if err != nil {
 				return err
@@ -325,7 +335,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if c.json {
+			if gone(); c.json {
 				return c.printJSON(done)
 			}
 			c.sayf("%s is removed.", oneLine(done.Node))

@@ -40,7 +40,8 @@ func newPlanCommand(c *console) *cobra.Command {
 			if c.compose.relocateAll(plan.Warnings); c.json {
 				return c.printJSON(plan)
 			}
-			_, err = c.out.Write([]byte(renderPlan(plan, c.paint(), c.wrapWidth())))
+			c.sayContext()
+			_, err = c.out.Write([]byte(c.inContext(renderPlan(plan, c.paint(), c.wrapWidth()))))
 			if status, failed := op.client.Status(cmd.Context(), op.req.System, false); failed == nil && len(plan.Changes) == 0 {
 				c.warn(strings.Join(phrase.NotRunning(status, c.now()), "; "))
 			}

@@ -92,7 +92,7 @@ func (c *console) showOverview(ctx context.Context, client *api.Client, stale bo
 	case c.json:
 		return c.printJSON(all)
 	}
-	_, err = fmt.Fprint(c.out, renderOverview(all, c.now(), c.paint(), c.wrapWidth()))
+	_, err = fmt.Fprint(c.out, c.inContext(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
 	return err
 }
 

@@ -66,10 +66,14 @@ func (f *sshFlags) options(ctx context.Context, c *console, args []string) (o pr
 	if o.Source, err = provision.OpenSource(f.from); err != nil {
 		return o, err
 	}
-	_, err = login.Open(o.Dir)
-	switch {
-	case err == nil || cmp.Or(c.node, c.getenv("ISONOMIA_NODE")) != "" || locate.HasOwnAgent():
-		o.Client, err = c.client()
+	cfg := c.clientConfig()
+	_, err = cfg.OpenLogin()
+	switch o.Context = cfg.Context; {
+	case err == nil || cfg.Node != "" || cfg.Context == "" && locate.HasOwnAgent():
+		if o.Client, err = c.client(); err == nil {
+			o.Login = c.connected.Login()
+			c.sayContext()
+		}
 	case errors.Is(err, fs.ErrNotExist):
 		err = nil
 	}
@@ -85,7 +89,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 		Long: "Check all machines over ssh, then install the program and start its agent under systemd. USER is root, or may use sudo.\n" +
 			"A node is named after its host, unless you give a NAME.\n\n" +
 			"If you are logged in, the machines join that cluster. Otherwise the first one creates a cluster: you are logged in as\n" +
-			"its admin, and its recovery key moves to this computer. After any failure, repeat the command.",
+			"its admin, and its recovery key moves to this computer. So it does with a new name for --context. After any failure, repeat the command.",
 		Example: "  isonomia node add root@10.0.0.1 root@10.0.0.2 root@10.0.0.3\n" +
 			"  isonomia node add --role worker --from dist edge=ann@10.0.0.4",
 		Args: between(1, -1),
@@ -98,6 +102,9 @@ func newNodeAddCommand(c *console) *cobra.Command {
 			}
 			if o.Options, err = f.options(cmd.Context(), c, args); err != nil {
 				return err
+			}
+			if o.Client == nil && o.Context != "" {
+				c.sayf("Context %s is new, so the machines form a new cluster.", o.Context)
 			}
 			report, err := provision.Add(cmd.Context(), o)
 			return f.conclude(c, report, err, "ready.")
@@ -158,6 +165,7 @@ func newNodeUpgradeCommand(c *console) *cobra.Command {
 func (f *sshFlags) conclude(c *console, r provision.Report, err error, success string) error {
 	if r.Login != "" {
 		c.sayf("You are logged in as %s, an admin of the new cluster.", r.Login)
+		c.note(r.Switched)
 	}
 	if r.RecoveryKey != "" {
 		c.sayf("The recovery key is in %s, and nowhere else. Keep a copy in a safe place.", r.RecoveryKey)

@@ -73,6 +73,7 @@ func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuil
 	if err != nil {
 		return err
 	}
+	c.sayContext()
 	b.render(c.talk(), look, c.paint(), c.wrapWidth())
 	if !b.yes {
 		if err := c.confirm(cmd.Context(), b.question); err != nil {

@@ -59,6 +59,7 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 	if err != nil {
 		return err
 	}
+	r.sayContext()
 	renderSiteRecovery(r.talk(), preview, r.now(), r.paint(), r.wrapWidth())
 	if r.dryRun {
 		return r.conclude(preview, nil)

@@ -54,7 +54,7 @@ func newStatusCommand(c *console) *cobra.Command {
 				}
 				return c.printJSON(status)
 			}
-			_, err = c.out.Write([]byte(renderStatus(status, c.now(), c.paint(), c.wrapWidth())))
+			_, err = c.out.Write([]byte(c.inContext(renderStatus(status, c.now(), c.paint(), c.wrapWidth()))))
 			return err
 		},
 	}
@@ -84,7 +84,7 @@ func (c *console) withClient(run func(cmd *cobra.Command, client *api.Client, ar
 
 // systemFlag adds --system to a command.
 func systemFlag(cmd *cobra.Command, system *string) {
-	cmd.Flags().StringVar(system, "system", api.DefaultSystem, "`NAME` of the system")
+	cmd.Flags().StringVar(system, "system", api.DefaultSystem, "`NAME` of the system, if not that of $ISONOMIA_SYSTEM or of the model here")
 	_ = cmd.RegisterFlagCompletionFunc("system", cobra.NoFileCompletions)
 }
 

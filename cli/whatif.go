@@ -14,6 +14,7 @@ func (c *console) showForecast(plans []api.Plan) {
 		c.showPlans(plans)
 		return
 	}
+	c.sayContext()
 	quorum, p, width := plans[0].Quorum, c.paint(), c.wrapWidth()
 	fmt.Fprintln(c.out, strings.Join(fold(oneLine(quorum.Message), width), "\n"))
 	said := quorum.Lost

@@ -37,6 +37,9 @@ func TestNodeAdd_Long(t *testing.T) {
 
 	l.withPasswords("node add m1 edge=ann@m2 --role worker", "open sesame")
 	l.on("m1", "test ! -e /var/lib/isonomia/recovery.key")
+	if known, err := os.ReadFile(l.dir + "/.config/isonomia/login.json"); !strings.Contains(string(known), "10.20.0.2:7878") {
+		t.Errorf("the login has not learnt of m2: %s, %v", known, err)
+	}
 	keys, _ := filepath.Glob(l.dir + "/.config/isonomia/recovery-*.key")
 	l.isonomia(0, "recovery-key --confirm "+cmp.Or(keys...))
 
@@ -101,6 +104,7 @@ func TestMachines(t *testing.T) {
 		shop, _ := filepath.Abs("../examples/shop")
 		began := time.Now()
 		l.isonomia(0, "node add root@m1 root@m2 root@m3 --from "+first)
+		l.isonomia(0, "context list", "10.20.0.2:7878", "10.20.0.3:7878")
 		l.isonomia(0, "deploy --yes "+shop)
 		front := l.awaitShop("0 sent")
 		t.Logf("examples/shop answers %.1f s after the first command began", time.Since(began).Seconds())

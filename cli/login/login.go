@@ -1,7 +1,9 @@
 // Package login stores a person's credentials for a cluster, and connects to one of the cluster's managers.
 //
-//	DIR/person.key   the person's key, which never leaves the machine
-//	DIR/login.json   the cluster's CA certificate, and the addresses and ids of its managers and some workers
+//	DIR/person.key        the person's key, which never leaves the machine
+//	DIR/login.json        the cluster's CA certificate, and the addresses and ids of its managers and some workers
+//	DIR/contexts/NAME/    the same two files for each context but "default"
+//	DIR/current-context   the name of the current one; "default" if it is missing
 package login
 
 import (
@@ -16,14 +18,13 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -32,48 +33,25 @@ import (
 const (
 	keyFile     = "person.key"
 	loginFile   = "login.json"
-	freshFor    = time.Hour // after this the list of managers is refreshed
 	enterWithin = 20 * time.Second
 )
 
 // Login is a person's access to a cluster.
 type Login struct {
-	dir  string
-	id   *mesh.Identity
+	dir     string
+	context string
+	former  string // the context that was current until Enter, if another
+	id      *mesh.Identity
+
+	connecting sync.Mutex // guards the next three; taken before mu
+	manager    *manager   // nil until the first request
+	stopChecks context.CancelFunc
+	further    []mesh.Endpoint
+
+	connections atomic.Int32
+
+	mu   sync.Mutex
 	file file
-
-	mu    sync.Mutex
-	visit *mesh.Visit // nil until the first request
-}
-
-type file struct {
-	api.Entrance
-	Asked time.Time `json:"asked"`
-	// Given is the address that the person logged in at. It may be the only one that they can reach.
-	Given string `json:"given,omitempty"`
-}
-
-// endpoints returns where to try, in order. The given address comes early, so that a person who needs it does not wait for
-// every manager.
-func (f file) endpoints() (endpoints []mesh.Endpoint) {
-	for _, m := range f.Managers {
-		endpoints = append(endpoints, mesh.Endpoint{Address: m.Address})
-	}
-	isGiven := func(e api.Entry) bool { return e.Address == f.Given }
-	direct, carried := mesh.Endpoint{Address: f.Given}, mesh.Endpoint{Address: f.Given, Carried: true}
-	switch second := min(1, len(endpoints)); {
-	case f.Given == "" || slices.ContainsFunc(f.Managers, isGiven):
-	case slices.ContainsFunc(f.Workers, isGiven):
-		endpoints = slices.Insert(endpoints, second, carried)
-	default: // a name or a public address, of either kind of node
-		endpoints = slices.Insert(endpoints, second, carried, direct)
-	}
-	for _, w := range f.Workers {
-		if !isGiven(w) {
-			endpoints = append(endpoints, mesh.Endpoint{Address: w.Address, Carried: true})
-		}
-	}
-	return endpoints
 }
 
 // Dir returns the default directory of a user's login.
@@ -88,19 +66,8 @@ func Dir(getenv func(string) string) string {
 	return filepath.Join(base, "isonomia")
 }
 
-// Open reads the login that is stored in dir.
-func Open(dir string) (*Login, error) {
-	l := &Login{dir: dir}
-	b, err := os.ReadFile(filepath.Join(dir, loginFile))
-	if err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(b, &l.file); err != nil {
-		return nil, fmt.Errorf("%s is damaged: %w; log in again", filepath.Join(dir, loginFile), err)
-	}
-	l.id, err = mesh.LoadIdentityFile(filepath.Join(dir, keyFile))
-	return l, err
-}
+// Open reads the login of the current context in dir.
+func Open(dir string) (*Login, error) { return Contexts(dir).Open("") }
 
 // request asks a member to admit a person. It is the join request of a node, with other fields set.
 type request struct {
@@ -109,18 +76,31 @@ type request struct {
 	Person string `cbor:"5,keyasint"`
 }
 
-// Enter loads or creates a person's key, and uses the token to register it with the cluster. The new login replaces any earlier one in dir.
+// Enter is Contexts.Enter without a name for the context.
 func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
+	return Contexts(dir).Enter(ctx, "", name, addr, token)
+}
+
+// Enter loads or creates a person's key, and uses the token to register it with the cluster. The login becomes the current
+// context, under the name as if that is given. The logins of other clusters and people stay.
+func (c Contexts) Enter(ctx context.Context, as, name, addr, token string) (*Login, error) {
 	ctx, cancel := context.WithTimeout(ctx, enterWithin)
 	defer cancel()
 	tok, err := mesh.ParseToken(token)
 	if err != nil {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "token: " + err.Error()}
 	}
+	if as, err = c.place(as, name, addr, tok); err != nil {
+		return nil, err
+	}
+	dir := c.dir(as)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	l := &Login{dir: dir}
+	l := &Login{dir: dir, context: as}
+	if current := c.current(); current != as {
+		l.former = current
+	}
 	if l.id, err = mesh.LoadIdentityFile(filepath.Join(dir, keyFile)); err != nil {
 		return nil, err
 	}
@@ -136,15 +116,26 @@ func Enter(ctx context.Context, dir, name, addr, token string) (*Login, error) {
 	if err := json.Unmarshal(answer, &l.file.Entrance); err != nil {
 		return nil, fmt.Errorf("decode the answer of %s: %w", addr, err)
 	}
-	ca, err := x509.ParseCertificate(l.file.CA)
-	if err != nil || (&mesh.CA{Cert: ca}).Fingerprint() != tok.CAFingerprint {
+	if !l.file.hasCAOf(tok) {
 		return nil, errors.New(addr + " cannot be trusted: its CA is not the one that the token names")
 	}
 	l.file.Given = addr
 	for i := range l.file.Managers { // the answer may come from a worker, so its ids are not trusted
 		l.file.Managers[i].ID = ""
 	}
-	return l, l.refresh(ctx)
+	m, err := l.find(ctx, nil)
+	if err != nil {
+		return l, err
+	}
+	m.close()
+	earlier, _ := readFile(dir) // there may be none
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.file = file{Entrance: m.entrance, Asked: time.Now().UTC(), Given: addr, Outside: earlier.Outside}
+	if err := l.file.write(dir); err != nil {
+		return l, err
+	}
+	return l, c.Use(as)
 }
 
 func explain(err error, addr string) error {
@@ -162,43 +153,26 @@ func explain(err error, addr string) error {
 // Client returns an API client that authenticates as this person.
 func (l *Login) Client() *api.Client { return api.NewClientOver(l.String(), l.dial) }
 
-func (l *Login) String() string { return fmt.Sprintf("%s's login in %s", l.file.Name, l.dir) }
+func (l *Login) String() string { return fmt.Sprintf("%s's login in %s", l.Person().Name, l.dir) }
 
 // Person returns the person's name, role and systems, and the cluster's entry points.
-func (l *Login) Person() api.Entrance {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.file.Entrance
+func (l *Login) Person() api.Entrance { return l.known().Entrance }
+
+// Context returns the name of the login.
+func (l *Login) Context() string { return l.context }
+
+// Switched tells a person that Enter has changed the current context; "" if it has not.
+func (l *Login) Switched() string {
+	if l.former == "" {
+		return ""
+	}
+	return fmt.Sprintf("the current context is now %s. Your former login is kept: isonomia context use %s", l.context, l.former)
 }
 
-// dial opens a connection to the manager that answered last, or to another one.
-func (l *Login) dial(ctx context.Context) (net.Conn, error) {
+func (l *Login) known() file {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.file.Asked) > freshFor && !l.file.Asked.IsZero() {
-		l.file.Asked = time.Now()
-		go l.refreshLater(l.file)
-	}
-	if l.visit != nil {
-		if c, err := l.visit.Dial(ctx); err == nil {
-			return l.heard(c), nil
-		}
-		_ = l.visit.Close()
-		l.visit = nil
-	}
-	v, err := mesh.CallVia(ctx, l.file.endpoints(), l.id, l.accept)
-	if errors.Is(err, mesh.ErrUnknownPerson) && !errors.Is(err, mesh.ErrWrongCluster) {
-		return nil, l.explain(mesh.ErrUnauthorized)
-	}
-	if err != nil {
-		return nil, explain(err, "the cluster")
-	}
-	l.visit = v
-	c, err := v.Dial(ctx)
-	if err != nil {
-		return nil, l.explain(err)
-	}
-	return l.heard(c), nil
+	return l.file
 }
 
 // heard wraps c so that a refusal by the manager becomes a readable error. A refusal shows only after the first request.
@@ -223,8 +197,8 @@ func (l *Login) explain(err error) error {
 	if !errors.Is(err, mesh.ErrUnauthorized) {
 		return err
 	}
-	return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the cluster does not let %s in: the access was revoked", l.file.Name),
-		Hint: fmt.Sprintf("Ask an admin for a new token: isonomia people invite %s. If nobody has revoked it, a manager may just be starting: try again.", l.file.Name)}
+	return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the cluster does not let %s in: the access was revoked", l.Person().Name),
+		Hint: fmt.Sprintf("Ask an admin for a new token: isonomia people invite %s. If nobody has revoked it, a manager may just be starting: try again.", l.Person().Name)}
 }
 
 // accept returns nil if the certificate belongs to a manager: a known one, or one that the CA certifies. A worker's
@@ -233,12 +207,11 @@ func (l *Login) accept(chain []*x509.Certificate) error {
 	if len(chain) == 0 {
 		return mesh.ErrUnauthorized
 	}
-	key, _ := chain[0].PublicKey.(ed25519.PublicKey)
-	id := mesh.NodeID(key)
-	if slices.ContainsFunc(l.file.Managers, func(m api.Entry) bool { return m.ID == id }) {
+	known := l.known()
+	if known.hasManager(idOf(chain[0])) {
 		return nil
 	}
-	ca, err := x509.ParseCertificate(l.file.CA)
+	ca, err := x509.ParseCertificate(known.CA)
 	if err != nil {
 		return fmt.Errorf("the CA's certificate in %s: %w", l.dir, err)
 	}
@@ -254,43 +227,9 @@ func (l *Login) accept(chain []*x509.Certificate) error {
 	return nil
 }
 
-// refresh fetches the current list of managers from a manager, and stores it.
-func (l *Login) refresh(ctx context.Context) error {
-	c := l.Client()
-	defer c.Close()
-	e, err := c.Entrance(ctx)
-	if err != nil {
-		return err
-	}
-	l.file = file{e, time.Now().UTC(), l.file.Given}
-	b, err := json.MarshalIndent(l.file, "", "  ")
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(filepath.Join(l.dir, loginFile), b, 0o600)
-}
-
-// refreshLater runs refresh on a separate connection. If it fails, the next command tries again.
-func (l *Login) refreshLater(known file) {
-	ctx, cancel := context.WithTimeout(context.Background(), enterWithin)
-	defer cancel()
-	again := &Login{dir: l.dir, id: l.id, file: known}
-	defer again.Close()
-	if again.refresh(ctx) == nil { // isonomia ui may outlast the managers that it began with
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.file.Managers, l.file.Workers, l.file.CA = again.file.Managers, again.file.Workers, again.file.CA
-	}
-}
-
-// Close ends the connection.
-func (l *Login) Close() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.visit != nil {
-		_ = l.visit.Close()
-		l.visit = nil
-	}
+func idOf(cert *x509.Certificate) string {
+	key, _ := cert.PublicKey.(ed25519.PublicKey)
+	return mesh.NodeID(key)
 }
 
 // Split reads NAME@HOST:PORT; the port may be left out.
@@ -304,8 +243,12 @@ func Split(at string) (name, addr string, err error) {
 	if name == "" || addr == "" {
 		return "", "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not NAME@HOST:PORT", at)}
 	}
+	return name, withPort(addr), nil
+}
+
+func withPort(addr string) string {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
-		addr = net.JoinHostPort(strings.Trim(addr, "[]"), "7878")
+		return net.JoinHostPort(strings.Trim(addr, "[]"), "7878")
 	}
-	return name, addr, nil
+	return addr
 }

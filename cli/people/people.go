@@ -27,6 +27,8 @@ type Console struct {
 	None     cobra.PositionalArgs                // for a command that only has subcommands
 	TokenIDs cobra.CompletionFunc
 	Nothing  func(sentence string) string // optional: see Empty
+	Context  func() string                // optional: the name for a new login
+	Note     func(text string)            // optional: writes to stderr
 }
 
 // Empty returns the sentence for an empty list, or a more careful one if the node cannot be sure.
@@ -45,7 +47,8 @@ func Login(c Console) *cobra.Command {
 		Short: "Log in to a cluster from your own machine, or on a worker",
 		Long: "Create a key on this machine and register it with a cluster, using a token from isonomia people invite. HOST is any node of the\n" +
 			"cluster. Later commands then need no --node: they reach a manager over the UDP port that nodes use, and act with your name\n" +
-			"and role. A worker carries the connection if no manager can be reached. The login is in ~/.config/isonomia; there is one at a time.",
+			"and role. A worker carries the connection if no manager can be reached.\n\n" +
+			"The login is stored in ~/.config/isonomia, and becomes the current context; --context names it. Other logins are kept.",
 		Example: "  isonomia login ann@n1:7878 --token-file token.txt",
 		Args:    c.Exact(1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -57,11 +60,18 @@ func Login(c Console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			l, err := login.Enter(cmd.Context(), login.Dir(c.Getenv), name, addr, token)
+			as := ""
+			if c.Context != nil {
+				as = c.Context()
+			}
+			l, err := login.Contexts(login.Dir(c.Getenv)).Enter(cmd.Context(), as, name, addr, token)
 			if err != nil {
 				return err
 			}
 			defer l.Close()
+			if c.Note != nil {
+				c.Note(l.Switched())
+			}
 			e := l.Person()
 			return c.Answer(e, func() string { return fmt.Sprintf("You are %s, %s of %s.\n", e.Name, e.Role, systems(e.Systems)) })
 		},

@@ -13,9 +13,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
+const replacement = "this replaces the recovery key: the previous one will not open new backups. Keep it until the next backup has been made."
+
 // RecoveryKey returns the command isonomia recovery-key, which replaces or confirms the cluster's recovery key.
 func RecoveryKey(c Console) *cobra.Command {
-	var confirm bool
+	var confirm, yes bool
 	cmd := &cobra.Command{
 		Use:   "recovery-key FILE",
 		Short: "Make or confirm the key that opens secrets and backups",
@@ -33,6 +35,11 @@ func RecoveryKey(c Console) *cobra.Command {
 			if confirm {
 				act, done = confirmRecoveryKey, "%s is the recovery key of this cluster. Keep it outside of the cluster.\n"
 			}
+			if _, err := os.Lstat(args[0]); !confirm && err != nil && c.Consent != nil { // a file that exists is refused below
+				if err := c.Consent(cmd.Context(), yes, replacement, "Replace the recovery key?"); err != nil {
+					return err
+				}
+			}
 			if err := act(cmd.Context(), client, args[0]); err != nil {
 				return err
 			}
@@ -40,6 +47,7 @@ func RecoveryKey(c Console) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&confirm, "confirm", false, "make no key: check that FILE is the present one, and record that you have it")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask at a terminal")
 	return cmd
 }
 

@@ -24,6 +24,8 @@ type Console struct {
 	Flag   func(cmd *cobra.Command, system *string)
 	Names  cobra.CompletionFunc
 	Warn   func(text string) // may be nil
+	// Consent shows a warning, and asks a person unless yes is set. It may be nil.
+	Consent func(ctx context.Context, yes bool, warning, question string) error
 }
 
 // maxInput limits how many bytes of a value are read. The node has a lower limit, and reports it.

@@ -28,6 +28,33 @@ type Config struct {
 	CA []byte
 	// Getenv reads the environment. The default is os.Getenv.
 	Getenv func(name string) string
+	// Context names one of the user's logins, instead of Node. If neither is set, nor $ISONOMIA_NODE, the default is
+	// $ISONOMIA_CONTEXT.
+	Context string
+}
+
+// Resolved returns cfg with the defaults from the environment.
+func (cfg Config) Resolved() Config {
+	if cfg.Getenv == nil {
+		cfg.Getenv = os.Getenv
+	}
+	if cfg.Context == "" {
+		cfg.Node = cmp.Or(cfg.Node, cfg.Getenv("ISONOMIA_NODE"))
+	}
+	if cfg.Node == "" {
+		cfg.Context = cmp.Or(cfg.Context, cfg.Getenv("ISONOMIA_CONTEXT"))
+	}
+	return cfg
+}
+
+// OpenLogin reads the login that a resolved cfg names, or the user's current one.
+func (cfg Config) OpenLogin() (*login.Login, error) {
+	l, err := login.Contexts(cmp.Or(cfg.Node, login.Dir(cfg.Getenv))).Open(cfg.Context)
+	if err != nil {
+		return nil, err
+	}
+	l.AlsoTry(strings.Fields(strings.ReplaceAll(cfg.Getenv("ISONOMIA_MANAGERS"), ",", " "))...)
+	return l, nil
 }
 
 // Client makes changes through one node. Only API is required. It is safe for concurrent use; for callbacks of its own,
@@ -40,16 +67,24 @@ type Client struct {
 	// MaxRetryTime, if positive, shortens how long a failed step is tried again: by default between 5 s and 2 minutes.
 	MaxRetryTime time.Duration
 
-	login *login.Login
+	login        *login.Login
+	besideSocket bool // the login is only for what a worker refuses
+}
+
+// Login returns the login that all requests are sent with; nil if the client talks to one node.
+func (c *Client) Login() *login.Login {
+	if c.besideSocket {
+		return nil
+	}
+	return c.login
 }
 
 // Connect returns a client, which connects with its first request. With a login it moves on to another manager when one
 // fails; otherwise it waits for its node to return.
 func Connect(cfg Config) (*Client, error) {
-	if cfg.Getenv == nil {
-		cfg.Getenv = os.Getenv
+	if cfg = cfg.Resolved(); cfg.Node != "" && cfg.Context != "" {
+		return nil, &api.Error{Code: api.CodeUsage, Message: "both a node and a context are given", Hint: "leave out --node or --context"}
 	}
-	cfg.Node = cmp.Or(cfg.Node, cfg.Getenv("ISONOMIA_NODE"))
 	c := &Client{CacheDir: pack.CacheDir(cfg.Getenv)}
 	if err := c.connect(cfg, runtime.GOOS); err != nil {
 		return nil, err
@@ -62,11 +97,19 @@ func (c *Client) connect(cfg Config, goos string) (err error) {
 		c.API, err = overHTTPS(cfg)
 		return err
 	}
-	if cfg.Node != "" || goos != "linux" || !locate.HasOwnAgent() {
-		l, err := login.Open(cmp.Or(cfg.Node, login.Dir(cfg.Getenv)))
+	if cfg.Node != "" || cfg.Context != "" || goos != "linux" || !locate.HasOwnAgent() {
+		l, err := cfg.OpenLogin()
 		if err == nil {
 			c.API, c.login = l.Client(), l
 			return nil
+		}
+		_, noSocket := os.Stat(locate.Socket(cfg.Node))
+		unusable := len(login.Contexts(cmp.Or(cfg.Node, login.Dir(cfg.Getenv))).Names()) > 0
+		switch {
+		case cfg.Context != "" || api.CodeOf(err) == api.CodeUsage:
+			return err
+		case unusable && noSocket != nil && goos == "linux":
+			return &api.Error{Code: api.CodeUnreachable, Message: err.Error()}
 		}
 		if cfg.Node == "" && goos != "linux" { // there can be no agent
 			return notLoggedIn(err)
@@ -75,7 +118,7 @@ func (c *Client) connect(cfg Config, goos string) (err error) {
 	c.API = api.NewClient(locate.Socket(cfg.Node))
 	if l, err := login.Open(login.Dir(cfg.Getenv)); err == nil {
 		both := &socketAndLogin{socket: c.API, login: l.Client(), cluster: l.Person().Cluster}
-		c.API, c.login = api.NewClientWithTransport(c.API.Socket(), both), l
+		c.API, c.login, c.besideSocket = api.NewClientWithTransport(c.API.Socket(), both), l, true
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -88,12 +87,9 @@ func (c *Client) passOutput(ctx context.Context, d *Deployment) error {
 		if err != nil {
 			return err
 		}
-		place := logPlace{line.At, 1}
-		if last := read[line.Stream]; last.at.Equal(line.At) {
-			place.lines += last.lines
-		}
+		place := read[line.Stream].next(line.At)
 		read[line.Stream] = place
-		if shown, wanted := d.output.streams[line.Stream]; !wanted || cmp.Or(place.at.Compare(shown.at), place.lines-shown.lines) <= 0 {
+		if shown, wanted := d.output.streams[line.Stream]; !wanted || !place.after(shown) {
 			continue
 		}
 		c.Progress.Output(line)

@@ -45,6 +45,7 @@ type Project struct {
 	spec      *types.Project
 	variables *variables
 	envFiles  []string // all that were read
+	givenName string   // by the environment
 }
 
 // FileIn returns the path of the Compose file in a directory, or "".
@@ -76,6 +77,7 @@ func Load(ctx context.Context, opts Options) (p *Project) {
 		opts.EnvFiles = []string{dotEnv}
 	}
 	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.environment(opts, false)}
+	p.givenName = details.Environment[consts.ComposeProjectName]
 	for _, file := range p.files(opts, details.Environment) {
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute(file), Content: p.readDocument(file, opts.Dir, details.Environment)})
 	}
@@ -88,6 +90,15 @@ func Load(ctx context.Context, opts Options) (p *Project) {
 		p.loaderError(err)
 	}
 	return p
+}
+
+// System returns the name of the project's system. That may be known even if the project has mistakes or lacks values.
+func (p *Project) System() (name string, known bool) {
+	if p.spec != nil {
+		return modelName(p.spec.Name), true
+	}
+	name = cmp.Or(p.givenName, p.docs.text(p.docs.written(place{"name"})), filepath.Base(p.Dir))
+	return modelName(cmp.Or(loader.NormalizeProjectName(name), "default")), !strings.Contains(name, "$")
 }
 
 // files returns the files to merge. As in Docker, only a directory brings its override file along.

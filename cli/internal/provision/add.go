@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -60,7 +59,7 @@ func (a *adding) plan(ctx context.Context) (err error) {
 		if err := a.askCluster(ctx); err != nil {
 			e := Explain(err)
 			e.Message = fmt.Sprintf("cannot add nodes through %s: %s", a.Client.Socket(), e.Message)
-			e.Hint = strings.TrimSpace(e.Hint + " For a new cluster, move " + filepath.Join(a.Dir, "login.json") + " away.")
+			e.Hint = strings.TrimSpace(e.Hint + " For a new cluster, give a new name with --context.")
 			return e
 		}
 	}
@@ -141,7 +140,10 @@ func (a *adding) check(ctx context.Context) error {
 			silence(doctor.Warning, text+", so it logs in at "+m.outside(ctx))
 		case m == a.founder:
 			silence(doctor.Failure, text+", and could not log in")
-		case a.opts.Role != state.RoleWorker:
+		case a.opts.Role == state.RoleWorker:
+		case m.outside(ctx) != m.facts.Address && answers(ctx, m.outside(ctx)):
+			silence(doctor.Warning, text+", so its commands use "+m.outside(ctx))
+		default:
 			silence(doctor.Warning, text+", so its commands depend on other managers")
 		}
 		return cmp.Or(err, a.judge(m, findings))
@@ -168,6 +170,7 @@ func (a *adding) apply(ctx context.Context) error {
 			return a.failure(incomplete)
 		}
 	}
+	defer a.learnManagers(ctx)
 	// Members come first: a join needs their quorum.
 	for _, joining := range []bool{false, true} {
 		group := slices.DeleteFunc(slices.Clone(a.machines), func(m *machine) bool { return slices.Contains(m.steps, StepJoin) != joining })
@@ -184,6 +187,22 @@ func (a *adding) apply(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// learnManagers tells the login of the new machines, for the one that it knows may be off at the next command.
+func (a *adding) learnManagers(ctx context.Context) {
+	if a.Login == nil || ctx.Err() != nil {
+		return
+	}
+	outside := map[string]string{}
+	for _, m := range a.machines {
+		if address := m.outside(ctx); m.done && address != m.facts.Address {
+			outside[m.facts.NodeID] = address
+		}
+	}
+	if err := a.Login.Refresh(ctx, outside); err != nil {
+		a.warn(a.machines[0], "your login will know the new managers only after its next command: "+err.Error())
+	}
 }
 
 func (a *adding) setUp(ctx context.Context, m *machine) (err error) {

@@ -36,11 +36,12 @@ func (a *adding) found(ctx context.Context, m *machine) error {
 		if doctor.Survey(ctx, doctor.Stranger, nil, []string{address})[0].PresentedID != m.facts.NodeID {
 			address = m.outside(ctx)
 		}
-		l, err := login.Enter(ctx, a.Dir, a.opts.Person, address, invitation.Secret)
+		l, err := login.Contexts(a.Dir).Enter(ctx, a.Context, a.opts.Person, address, invitation.Secret)
 		if err != nil {
 			return err
 		}
-		a.Client, a.report.Login = l.Client(), a.opts.Person
+		a.Client, a.Login = l.Client(), l
+		a.report.Login, a.report.Switched = a.opts.Person, l.Switched()
 	}
 	if err := a.askCluster(ctx); err != nil {
 		return err

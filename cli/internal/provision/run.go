@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/isonomia-mesh/isonomia/cli/login"
 	"github.com/isonomia-mesh/isonomia/cli/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -19,8 +20,10 @@ import (
 type Options struct {
 	Targets []Target
 	Source  *Source
-	Client  *api.Client // nil if this machine knows no cluster
-	Dir     string      // of the login
+	Client  *api.Client  // nil if this machine knows no cluster
+	Login   *login.Login // that Client uses, if any
+	Dir     string       // of the logins
+	Context string       // for the login to a new cluster; may be ""
 	DryRun  bool
 
 	Password func(destination string, again bool) (string, error) // for sudo; nil without a terminal
@@ -33,6 +36,7 @@ type Report struct {
 	Login       string          `json:"login,omitempty"`        // the person, if the command logged in
 	RecoveryKey string          `json:"recovery_key,omitempty"` // the file, if the command wrote it
 	Machines    []MachineReport `json:"machines"`
+	Switched    string          `json:"-"` // see login.Login.Switched
 }
 
 // MachineReport is the part of a Report on one machine.

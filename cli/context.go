@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/login"
+)
+
+func (c *console) contexts() login.Contexts { return login.Contexts(login.Dir(c.getenv)) }
+
+// namedContext returns the name that a new login is to get; "" if none is given.
+func (c *console) namedContext() string { return cmp.Or(c.context, c.getenv("ISONOMIA_CONTEXT")) }
+
+func (c *console) completeContexts(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return c.contexts().Names(), cobra.ShellCompDirectiveNoFileComp
+}
+
+func newContextCommand(c *console) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "context",
+		Short: "List and choose the clusters that you are logged in to",
+		Long: "A context is a login with a name. Commands use that of --context or $ISONOMIA_CONTEXT, or else the current one.\n" +
+			"isonomia login and isonomia node add make contexts.",
+		Example: "  isonomia context list\n  isonomia context use prod\n  isonomia status --context staging",
+		Args:    subcommandOnly,
+		RunE:    func(*cobra.Command, []string) error { return c.listContexts() },
+	}
+	cmd.AddCommand(&cobra.Command{
+		Use: "list", Short: "List the contexts, with their managers", Example: "  isonomia context list",
+		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: cmd.RunE,
+	}, &cobra.Command{
+		Use: "use NAME", Short: "Make a context the current one", Example: "  isonomia context use prod",
+		Args: exactlyOne, ValidArgsFunction: oneArgument(c.completeContexts),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if err := c.contexts().Use(args[0]); err != nil {
+				return err
+			}
+			if err := c.connect(); err == nil && c.contextInUse() != args[0] {
+				c.note("commands here still go to " + c.cluster() + ", unless you give --context")
+			}
+			return c.contextChanged(args[0], "is the current one")
+		},
+	}, &cobra.Command{
+		Use: "rename NAME NEW", Short: "Give a context another name", Example: "  isonomia context rename default prod",
+		Args: between(2, 2), ValidArgsFunction: oneArgument(c.completeContexts),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if err := c.contexts().Rename(args[0], args[1]); err != nil {
+				return err
+			}
+			return c.contextChanged(args[1], "is the former "+args[0])
+		},
+	}, newContextRemoveCommand(c))
+	return cmd
+}
+
+func newContextRemoveCommand(c *console) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "remove NAME", Short: "Delete a login from this machine", Example: "  isonomia context remove staging",
+		Args: exactlyOne, ValidArgsFunction: oneArgument(c.completeContexts),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.contexts().Check(args[0]); err != nil {
+				return err
+			}
+			if !yes {
+				if err := c.confirm(cmd.Context(), "Delete the login of context "+args[0]+"? A new one needs an invitation."); err != nil {
+					return err
+				}
+			}
+			if err := c.contexts().Remove(args[0]); err != nil {
+				return err
+			}
+			return c.contextChanged(args[0], "is removed")
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	return cmd
+}
+
+func (c *console) contextChanged(name, how string) error {
+	if c.json {
+		return c.printJSON(map[string]string{"name": name})
+	}
+	c.sayf("Context %s %s.", name, how)
+	return nil
+}
+
+func (c *console) listContexts() error {
+	all := c.contexts().List()
+	if c.json {
+		return printList(c, all)
+	}
+	if len(all) == 0 {
+		c.sayf("You are not logged in to a cluster: see isonomia login --help.")
+		return nil
+	}
+	var rows [][]string
+	for _, one := range all {
+		if one.Current {
+			one.Name += " (current)"
+		}
+		rows = append(rows, []string{one.Name, fmt.Sprintf("%.8s", one.Cluster), one.Person, one.Role, cmp.Or(one.Error, strings.Join(one.Managers, ", "))})
+	}
+	_, err := fmt.Fprint(c.out, plainTable(c.paint(), c.wrapWidth(), []string{"CONTEXT", "CLUSTER", "PERSON", "ROLE", "MANAGERS"}, rows))
+	return err
+}

@@ -1,0 +1,189 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/cli/internal/compose"
+	"github.com/isonomia-mesh/isonomia/cli/source"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// effect is what a command does to its system.
+type effect struct {
+	destructive bool // it takes services, data or secrets away
+	asks        bool // by itself, unless --yes is given
+	onSecret    bool
+}
+
+// effectOf takes a command that it does not know for destructive.
+func effectOf(cmd *cobra.Command) effect {
+	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
+	case "status", "history", "logs", "graph", "document", "infrastructure", "ids export", "ingress log",
+		"secret list", "secret show", "secret history", "start", "restart", "run", "exec", "module shell", "drill",
+		"snapshot", "snapshots", "snapshots diff", "snapshots export", "snapshots resolve":
+		return effect{}
+	case "secret set":
+		return effect{onSecret: true}
+	case "secret remove":
+		return effect{onSecret: true, destructive: true}
+	case "undeploy", "rollback", "restore", "gc":
+		return effect{destructive: true, asks: true}
+	}
+	return effect{destructive: true}
+}
+
+// systemChoice is the fate of a command without --system, in a directory whose model names a system.
+type systemChoice int
+
+const (
+	takeDirectory systemChoice = iota
+	askForDirectory
+	keepDefault
+	refuseAsAmbiguous
+)
+
+// choose keeps scripts at their target. answers means that a question would be put; defaultInUse, that the command has
+// something to act on in the default system.
+func (e effect) choose(terminal, answers, defaultInUse bool) systemChoice {
+	switch {
+	case terminal && !e.destructive, answers && e.asks:
+		return takeDirectory
+	case answers:
+		return askForDirectory
+	case e.onSecret && defaultInUse:
+		return refuseAsAmbiguous
+	case e.destructive, defaultInUse:
+		return keepDefault
+	}
+	return takeDirectory
+}
+
+func isSet(cmd *cobra.Command, flag string) bool {
+	on, _ := cmd.Flags().GetBool(flag) // false if the command lacks it
+	return on
+}
+
+// onOneSystem is false also for the commands whose --system only narrows what they do for all.
+func onOneSystem(cmd *cobra.Command) bool {
+	flag := cmd.Flags().Lookup("system")
+	return flag != nil && flag.DefValue == api.DefaultSystem && !isSet(cmd, "all")
+}
+
+// readsModel reports whether the command takes its system from the model that it is given.
+func readsModel(cmd *cobra.Command, args []string) bool {
+	name := cmd.Name()
+	return name == "deploy" || name == "plan" || name == "dev" || len(args) > 0 && (name == "graph" || name == "document")
+}
+
+// chooseSystem fills in a missing --system, from the environment or the current directory.
+func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
+	if !onOneSystem(cmd) {
+		return nil
+	}
+	c.chosenSystem = cmd.Flag("system").Value
+	switch named := c.getenv("ISONOMIA_SYSTEM"); {
+	case cmd.Flags().Changed("system"):
+		return nil
+	case named != "" && !state.ValidSystem(named):
+		return usagef(config.NameHint, "$ISONOMIA_SYSTEM: %q cannot be the name of a system", named)
+	case named != "":
+		return cmd.Flags().Set("system", named)
+	case readsModel(cmd, args) && directory(args) == ".":
+		return nil
+	}
+	here, known := c.systemHere(cmd.Context())
+	c.otherSystemHere = !known || here != api.DefaultSystem
+	switch {
+	case !c.otherSystemHere || readsModel(cmd, args):
+		return nil
+	case known:
+		return c.considerDirectory(cmd, args, here)
+	case effectOf(cmd).onSecret:
+		return usagef("name it with --system", "which system is meant? The model in this directory names one, but cannot be evaluated")
+	}
+	c.note("using system default, because the model in this directory cannot be evaluated; --system names another")
+	return nil
+}
+
+// systemHere returns the system of the model or Compose project in the current directory, or the default one.
+func (c *console) systemHere(ctx context.Context) (name string, known bool) {
+	dir := cmp.Or(c.dir, ".")
+	if opts, ok := new(composition).options(dir); ok {
+		return compose.Load(ctx, opts).System()
+	}
+	name, known = source.System(dir, c.getenv)
+	return cmp.Or(name, api.DefaultSystem), known
+}
+
+func (c *console) considerDirectory(cmd *cobra.Command, args []string, here string) (err error) {
+	if err := c.connect(); err != nil {
+		return err
+	}
+	e, answers := effectOf(cmd), c.canAsk && !c.json && !isSet(cmd, "yes")
+	choice := e.choose(c.canAsk, answers, false)
+	if ifInUse := e.choose(c.canAsk, answers, true); ifInUse != choice {
+		inUse, err := c.defaultInUse(cmd, args, here)
+		if err != nil {
+			return err
+		}
+		if inUse {
+			choice = ifInUse
+		}
+	}
+	switch choice {
+	case refuseAsAmbiguous:
+		return usagef("add --system "+here+" or --system default", "which system is meant? The model in this directory is %s, and default is in use too", here)
+	case keepDefault:
+		c.note(fmt.Sprintf("using system default; for that of this directory, add --system %s", here))
+		return nil
+	}
+	if err := cmd.Flags().Set("system", here); err != nil {
+		return err
+	}
+	if choice == askForDirectory && !isSet(cmd, "dry-run") {
+		return c.confirm(cmd.Context(), "That is the system of this directory. Go on?")
+	}
+	c.note("using system " + here + ", that of this directory")
+	return nil
+}
+
+// defaultInUse reports whether the command has something to act on in the default system.
+func (c *console) defaultInUse(cmd *cobra.Command, args []string, here string) (bool, error) {
+	ctx, client := cmd.Context(), c.connected.API
+	status, err := client.Status(ctx, api.DefaultSystem, false)
+	if api.CodeOf(err) == api.CodeDenied { // the caller has only other systems
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	deployed := len(status.Instances)+len(status.Services) > 0
+	switch onSecret := effectOf(cmd).onSecret; {
+	case onSecret && !deployed:
+		all, err := client.Secrets(ctx, api.DefaultSystem)
+		return slices.ContainsFunc(all, func(s api.Secret) bool { return s.Name == args[0] }), err
+	case !deployed || len(args) == 0 || cmd.Parent().Name() == "secret":
+		return deployed, nil
+	}
+	service, _, _ := strings.Cut(args[0], "@")
+	if slices.Contains(serviceNames(status), service) {
+		return true, nil
+	}
+	status, _ = client.Status(ctx, here, false) // without an answer, the target stays
+	return !slices.Contains(serviceNames(status), service), nil
+}
+
+// completeInSystem has a completion look at the system that the command will get at a terminal.
+func (c *console) completeInSystem(ctx context.Context, cmd *cobra.Command) {
+	if onOneSystem(cmd) && !cmd.Flags().Changed("system") {
+		here, _ := c.systemHere(ctx)
+		_ = cmd.Flags().Set("system", cmp.Or(c.getenv("ISONOMIA_SYSTEM"), here)) // any string is accepted
+	}
+}

@@ -1,0 +1,123 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+func myApp(t *testing.T, files map[string]string) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "My_App")
+	for name, text := range files {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestSystemOfADirectory(t *testing.T) {
+	t.Parallel()
+	const db, web = "\nservice \"db\" { type = \"sqlite-database\" }\n", "services: {web: {image: nginx}}\n"
+	for _, tc := range []struct {
+		want  string // "": not known
+		files map[string]string
+	}{
+		{"default", nil},
+		{"default", map[string]string{"a.hcl": `# system = "blog"` + db, "prod.vars.hcl": `system = "prod"`}},
+		{"blog", map[string]string{"a.hcl": `system = "blog"` + db, "compose.yaml": web}},
+		{"blog", map[string]string{"a.hcl": "system = \"blog\"\nservice {"}},
+		{"blog", map[string]string{"a.hcl.json": `{"system": "blog", "wrong": 1}`}},
+		{"prod", map[string]string{"b.hcl": `system = "blog"` + db, "a.auto.vars.hcl": `system = "prod"`}},
+		{"blog", map[string]string{"a.hcl": "variable \"v\" { default = \"blog\" }\nsystem = var.v" + db}},
+		{"", map[string]string{"a.hcl": "variable \"v\" {}\nsystem = var.v" + db}},
+		{"my-app", map[string]string{"compose.yaml": web}},
+		{"my-app", map[string]string{"compose.yaml": "{"}},
+		{"prod", map[string]string{"compose.yaml": web, ".env": "COMPOSE_PROJECT_NAME=prod"}},
+		{"blog", map[string]string{"compose.yaml": "name: blog\nservices: {web: {image: '${NOT_SET:?}'}}"}},
+	} {
+		c := &console{dir: myApp(t, tc.files), getenv: func(string) string { return "" }}
+		if got, known := c.systemHere(t.Context()); known != (tc.want != "") || known && got != tc.want {
+			t.Errorf("%v: got %q, %v", tc, got, known)
+		}
+	}
+}
+
+func TestChoiceOfSystem(t *testing.T) {
+	t.Parallel()
+	dir := myApp(t, map[string]string{"a.hcl": `system = "blog"`})
+	for _, tc := range []struct {
+		line, typed, env string // without typed, there is no terminal
+		alone            bool   // default is not deployed
+		want, says       string // a system, or the code of the error
+	}{
+		{line: "status", typed: "\n", want: "blog"},
+		{line: "status", want: "default", says: "--system blog"},
+		{line: "status", alone: true, want: "blog", says: "using system blog"},
+		{line: "status --all", env: "lab", want: "default"},
+		{line: "status --system default", typed: "\n", env: "lab", want: "default"},
+		{line: "status", env: "No Name", want: api.CodeUsage},
+		{line: "events", env: "lab", want: ""},
+		{line: "logs of-blog", want: "blog"},
+		{line: "restart of-default@n1", want: "default"},
+		{line: "deploy elsewhere", typed: "\n", want: "default"},
+		{line: "secret set key", typed: "\n", want: "blog"},
+		{line: "secret set key", want: api.CodeUsage},
+		{line: "secret set key", alone: true, want: "blog"},
+		{line: "secret set kept", alone: true, want: api.CodeUsage},
+		{line: "secret remove key", want: api.CodeUsage},
+		{line: "secret remove key", alone: true, want: "default"},
+		{line: "undeploy", typed: "\n", want: "blog"},
+		{line: "undeploy --yes", env: "lab", want: "lab"},
+		{line: "undeploy --yes", typed: "\n", alone: true, want: "default"},
+		{line: "gc --yes", alone: true, want: "default"},
+		{line: "stop of-blog", want: "default"},
+		{line: "stop of-blog", typed: "y\n", want: "blog", says: ", system blog: "},
+		{line: "abort", typed: "n\n", want: api.CodeAborted},
+	} {
+		n := newFakeNode(t)
+		n.answer("GET /v1/secrets", []api.Secret{{Name: "kept"}})
+		n.mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
+			if system := r.URL.Query().Get("system"); system == "blog" || !tc.alone {
+				_ = json.NewEncoder(w).Encode(api.Status{Instances: []api.Instance{instance("of-"+system, "n1", "active")}})
+			}
+		})
+		var said strings.Builder
+		env := map[string]string{"ISONOMIA_NODE": n.socket, "ISONOMIA_SYSTEM": tc.env}
+		c := newConsole(strings.NewReader(tc.typed), nil, &said, func(key string) string { return env[key] })
+		c.dir, c.canAsk = dir, tc.typed != ""
+		root := newRootCommand(c)
+		root.SetArgs(strings.Fields(tc.line))
+		cmd, _, _ := root.Find(strings.Fields(tc.line))
+		cmd.RunE = func(*cobra.Command, []string) error { return nil }
+		err := root.ExecuteContext(t.Context())
+		if got := cmp.Or(api.CodeOf(err), cmd.Flag("system").Value.String()); got != tc.want || !strings.Contains(said.String(), tc.says) {
+			t.Errorf("%+v: got %q, %v, %q", tc, got, err, &said)
+		}
+	}
+}
+
+func TestRecoveryKeyIsNotReplacedInSilence(t *testing.T) {
+	t.Parallel()
+	n, file := newFakeNode(t), filepath.Join(t.TempDir(), "key")
+	n.answer("POST /v1/recovery-key", api.RecoveryKey{Text: "new"})
+	invoke(t, n, []string{"recovery-key", file}, asTerminal("n\n")).want(t, exitFailed)
+	got := invoke(t, n, []string{"recovery-key", "--json", file})
+	got.want(t, 0)
+	wantContains(t, got.err, "replaces the recovery key")
+	if made := n.asked("POST /v1/recovery-key"); made != 1 {
+		t.Errorf("%d keys were made", made)
+	}
+}
