@@ -197,8 +197,12 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	wanted, host, sockets := wantedPorts(s, r.cfg.Node, shared), s.ListenHost(r.cfg.Node), r.proxySockets()
 	r.buildTable(s, len(shared) > 0)
 	for key, have := range r.ports {
-		if want, ok := wanted[key]; !ok || want != have.r || host != have.host || sockets[targetOf(want)] != have.socket {
+		want, ok := wanted[key]
+		if socket := sockets[targetOf(want)]; !ok || want != have.r || host != have.host {
 			r.drop(key)
+		} else if socket != have.socket {
+			r.drop(key)
+			r.ports[key] = &port{r: want, host: host, socket: socket, problem: have.problem} // which has been reported
 		}
 	}
 	for key, want := range wanted {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -491,6 +493,21 @@ func TestUnansweredWaitsForTheIndex(t *testing.T) {
 	loop.Go(func() { r.arrange(t.Context()) })
 	if got := r.Unanswered(t.Context(), 7); len(got) != 1 {
 		t.Fatalf("got %v, want the port that the stranger has", got)
+	}
+}
+
+func TestTakenPortIsOneEventWhenTheProxyArrives(t *testing.T) {
+	t.Parallel()
+	s, host := sharedState(inst("b", state.Active, false)), loopback()
+	s.Nodes = s.Nodes.Set("a", state.Node{ID: "a", Host: host})
+	listen(t, net.JoinHostPort(host, "3000"))
+	var events []string
+	r := New(Config{Node: "a", Replica: replica{s}, Emit: func(e api.Event) { events = append(events, e.Message) }, Log: slog.New(slog.DiscardHandler),
+		RouteToProxy: func(context.Context, string, int, int) bool { return false }})
+	r.arrange(t.Context())
+	r.Follow(routing.Table{}, map[routing.Target]netip.AddrPort{{System: "default", Service: "web", Port: "http"}: netip.MustParseAddrPort(host + ":1")})
+	if r.arrange(t.Context()); len(events) != 1 {
+		t.Errorf("events: %q", events)
 	}
 }
 
