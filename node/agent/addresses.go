@@ -21,7 +21,7 @@ import (
 // by itself.
 type addresses struct {
 	node   string
-	keeper *keeper.Client
+	keeper addressKeeper
 	routes Routes // may be nil
 	own    *own
 	log    *slog.Logger
@@ -32,6 +32,16 @@ type addresses struct {
 	taken map[int]string      // by port: the last logged reason why it could not be bound
 	relay map[int]relayed     // by shared port
 	away  map[string]struct{} // instances that take no new connections, whatever State says: they are being stopped
+}
+
+// addressKeeper is the part of keeper.Client that addresses need.
+type addressKeeper interface {
+	Boot() string
+	PID() int
+	Addresses(context.Context) ([]keeper.AddressStatus, error)
+	SetAddress(context.Context, keeper.Address) error
+	DropAddress(ctx context.Context, host string, port int) error
+	Connections(ctx context.Context, start string) (int, error)
 }
 
 func newAddresses(cfg Config, o *own) *addresses {
@@ -86,7 +96,9 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 		if have, ok := a.set[port]; ok && slices.Equal(have.Targets, w.Targets) {
 			continue
 		}
-		a.closeFirst(ctx, s, port)
+		if a.routes != nil && a.needsRoutes(s, w) {
+			a.routes.Await(ctx, s)
+		}
 		if err := a.keeper.SetAddress(ctx, w); err != nil {
 			again = true
 			if a.taken[port] != err.Error() && ctx.Err() == nil {
@@ -101,17 +113,18 @@ func (a *addresses) arrange(ctx context.Context, s *state.State, ports map[strin
 	return again
 }
 
-// closeFirst waits for the kernel's rules before a closed address opens. It would hold a stranger's connection until its instance runs.
-func (a *addresses) closeFirst(ctx context.Context, s *state.State, port int) {
-	if _, open := a.set[port]; open || a.routes == nil {
-		return
+// needsRoutes reports whether the routes must be in force before an address is set. One that loses its last instance would hold
+// the proxy's connections in vain. A closed one that opens would hold a stranger's connection until its instance runs.
+func (a *addresses) needsRoutes(s *state.State, next keeper.Address) bool {
+	if have, open := a.set[next.Port]; open {
+		return len(have.Targets) > 0 && len(next.Targets) == 0
 	}
 	for _, r := range s.Instances.Refs(a.node + "/") {
-		if r.Network != nil && r.Closes(state.PortName(*r, port)) {
-			a.routes.Await(ctx, s)
-			return
+		if r.Network != nil && r.Closes(state.PortName(*r, next.Port)) {
+			return true
 		}
 	}
+	return false
 }
 
 // arrangeOf is arrange for the addresses of one instance, which may have none.
