@@ -74,9 +74,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 }
 
 func (a *Agent) stopForGood(ctx context.Context, s *state.State, r state.Instance) error {
-	if r.Spec.Floating {
-		a.addresses.drain(ctx, s, r)
-	}
+	a.drain(ctx, r)
 	err := a.instances.stop(ctx, a.instances.of(s, r.InstanceSpec, r.Claim))
 	if err == nil {
 		return nil

@@ -107,10 +107,7 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 // save stops an instance whose state moves and saves it.
 func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 	began := time.Now()
-	if r.Spec.Floating {
-		a.addresses.drain(ctx, a.cfg.Replica.State(), r)
-		defer a.addresses.stopped(r.Key)
-	}
+	defer a.drain(ctx, r)()
 	err := a.instances.stopPatiently(ctx, s, r)
 	if err == nil {
 		err = a.instances.finishRestore(ctx, s, r)

@@ -139,6 +139,7 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 	ctx = context.WithoutCancel(ctx)
 	defer a.paused.Lock(r.Key)() // a frozen program cannot stop in order
 	began := time.Now()
+	defer a.drain(ctx, r)()
 	s := a.cfg.Replica.State()
 	if err := a.instances.stopForData(ctx, s, r); err != nil {
 		return 0, fmt.Errorf("stop %s: %w", r.Service, err)

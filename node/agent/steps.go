@@ -164,10 +164,7 @@ func describe(err error) (reason, output string) {
 const stopRetry = time.Second
 
 func (a *Agent) stop(ctx context.Context, s *state.State, r state.Instance) {
-	if r.Spec.Floating {
-		a.addresses.drain(ctx, a.cfg.Replica.State(), r)
-		defer a.addresses.stopped(r.Key)
-	}
+	defer a.drain(ctx, r)()
 	if err := a.instances.stopInPlace(ctx, a.instances.of(s, r.InstanceSpec, r.Claim)); err != nil {
 		a.cfg.Log.Warn("stopping", "service", r.Service, "err", err)
 		wait.For(ctx, stopRetry)
@@ -185,8 +182,7 @@ func (a *Agent) giveUp(ctx context.Context, s *state.State, r state.Instance, re
 		f.Output = cmp.Or(f.Output, a.instances.lastWords(ctx, in))
 	}
 	if r.Trial {
-		a.addresses.drain(ctx, a.cfg.Replica.State(), r)
-		defer a.addresses.stopped(r.Key)
+		defer a.drain(ctx, r)()
 	}
 	f.Output, reason = a.instances.withoutSecrets(s, r.InstanceSpec, f.Output), a.instances.withoutSecrets(s, r.InstanceSpec, reason)
 	in.Stays = r.Phase == state.Saving // that was waited for

@@ -9,14 +9,22 @@ import (
 
 // IngressDrain returns how long an instance that is about to stop must be able to finish the requests of an ingress; 0 if it gets none.
 func IngressDrain(s *state.State, r state.Instance) time.Duration {
-	published := slices.ContainsFunc(s.Systems.At(r.System).AllIngresses(), func(in state.Ingress) bool {
+	ingresses, siblings := s.Systems.At(r.System).AllIngresses(), s.ServiceInstances(r.System, r.Service)
+	published := slices.ContainsFunc(ingresses, func(in state.Ingress) bool {
 		return slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == r.Service })
 	})
+	// State forgets where an ingress has led before, so any service that leaves the system may have had its requests.
+	removed := !slices.ContainsFunc(siblings, func(other state.Instance) bool { return !other.Obsolete })
 	switch {
-	case !published || r.Update == nil:
+	case len(ingresses) == 0 || r.Update == nil || !published && !removed:
 		return 0
-	case slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(other state.Instance) bool { return other.Node != r.Node && other.Answers() }):
+	case removed || slices.ContainsFunc(siblings, func(other state.Instance) bool { return other.Node != r.Node && other.Answers() }):
 		return r.Update.Drain
+	case !r.Obsolete: // its route may stay as it is, and then pools go on sending
+		return min(r.Update.Drain, PoolAge+loneDrain)
 	}
-	return min(r.Update.Drain, 2*PoolAge) // new requests wait meanwhile
+	return min(r.Update.Drain, loneDrain)
 }
+
+// loneDrain is short, because new requests wait meanwhile.
+const loneDrain = 2 * PoolAge
