@@ -309,11 +309,12 @@ func (c *Client) call(ctx context.Context, req request) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
+	var overtime time.Duration // after the end of ctx
 	if req.Op == opStart || req.Op == opStartIn || req.Op == opStartNix || req.Op == opStartContainer {
-		ctx = context.WithoutCancel(ctx)
+		overtime = callTimeout
 	}
-	_ = n.SetDeadline(deadline(ctx))
-	stop := context.AfterFunc(ctx, func() { _ = n.SetDeadline(time.Unix(1, 0)) })
+	_ = n.SetDeadline(deadline(ctx).Add(overtime))
+	stop := context.AfterFunc(ctx, func() { _ = n.SetDeadline(time.Now().Add(overtime)) })
 	all, err := n.exchange(req)
 	if !stop() || err != nil && !errors.As(err, new(*remoteError)) {
 		_ = n.Close()

@@ -42,7 +42,7 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 	if err != nil {
 		return err
 	}
-	attempts, err := m.attempts(ctx, in)
+	attempts, err := m.launched(ctx, in)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 
 // asArmed sets in.Attempt to the attempt that is armed or was woken, if there is one, so that Start continues with it.
 func (m *Module) asArmed(ctx context.Context, in activate.Instance) (activate.Instance, error) {
-	attempts, err := m.attempts(ctx, in)
+	attempts, err := m.launched(ctx, in)
 	for _, st := range attempts {
 		if st.Woken && (st.State == keeper.Armed || st.State == keeper.Running) {
 			_, in.Attempt, _ = m.parseID(st.ID)
@@ -124,12 +124,36 @@ func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.S
 			return keeper.Status{}, err
 		}
 	}
+	ctx, cancel := withinLaunch(ctx, in)
+	defer cancel()
 	st, err := m.keeper.Start(ctx, spec)
 	if err != nil {
 		return st, explain(err, spec.Root)
 	}
 	m.log.Info("started", "service", in.Service, "instance", in.ID, "attempt", in.Attempt, "pid", st.PID)
 	return st, nil
+}
+
+// withinLaunch gives a launch as much time as its program has to become ready, but at least the default.
+func withinLaunch(ctx context.Context, in activate.Instance) (context.Context, context.CancelFunc) {
+	limit := max(in.Spec.ReadyWithin(), activate.Spec{}.ReadyWithin())
+	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("not launched within %v; if the machine is only slow, increase start_deadline", limit))
+}
+
+// launched is attempts, but first waits for a launch that a client or an earlier call has begun. Until then it has no pid and no ports.
+func (m *Module) launched(ctx context.Context, in activate.Instance) ([]keeper.Status, error) {
+	launching := func(s keeper.Status) bool { return s.State == keeper.Running && s.PID == 0 }
+	attempts, err := m.attempts(ctx, in)
+	i := slices.IndexFunc(attempts, launching)
+	if err != nil || i < 0 {
+		return attempts, err
+	}
+	waiting, cancel := withinLaunch(ctx, in)
+	defer cancel()
+	if err := m.keeper.Watch(waiting, attempts[i].ID, launching); err != nil {
+		return nil, err
+	}
+	return m.attempts(ctx, in)
 }
 
 // Launching reports whether a start is being launched, or waits for that.

@@ -18,7 +18,8 @@ const launcherScript = `while read -r script; do setsid -f /bin/sh "$script" </d
 for kill in "$1"/*/` + cgroupLink + `/cgroup.kill; do echo 1 >"$kill"; done
 exec rm -rf "$1"`
 
-const runtimeTimeout = time.Minute
+// runtimeTimeout only ends a runtime that hangs. On a small, busy machine one may need more than a minute.
+const runtimeTimeout = 5 * time.Minute
 
 // LauncherCommand returns the command of the shell that runs the runtime for the keeper with this root of control groups.
 func LauncherCommand(root string) []string {
