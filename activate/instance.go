@@ -105,10 +105,11 @@ type Spec struct {
 	GID    int
 	Groups []int // supplementary, in both cases
 
-	Host    string            // the address to bind; empty: all
-	Ports   map[string]int    // TCP ports, by name: the program binds them itself, unless it is Floating
-	Sockets map[string]string // for the Ports that are Unix sockets: the path of the address
-	Closed  []int             // the declared numbers of the Ports that only the cluster may reach
+	Host      string            // the address to bind; empty: all
+	Ports     map[string]int    // TCP ports, by name: the program binds them itself, unless it is Floating
+	Sockets   map[string]string // for the Ports that are Unix sockets: the path of the address
+	Closed    []int             // the declared numbers of the Ports that only the cluster may reach
+	Published bool              // an ingress leads to it
 	// Floating makes each start listen on its own instance ports; Ports are then the addresses in front of them. The
 	// instance ports replace state.PortPlaceholder in Command, Env, Files and Health.
 	Floating bool

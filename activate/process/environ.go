@@ -3,6 +3,7 @@ package process
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -25,6 +27,7 @@ func environ(in activate.Instance, id identity, notify string) ([]string, error)
 		"TMPDIR": tempDir(in),
 	}
 	bypassNSCD(env, in, id)
+	trustIngress(env, in)
 	for name, v := range in.Spec.Env {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.ContainsRune(v, 0) || !utf8.ValidString(v) {
 			return nil, fmt.Errorf("environment variable %q: not a name or value that a program can have", name)
@@ -54,6 +57,23 @@ func environ(in activate.Instance, id identity, notify string) ([]string, error)
 		list = append(list, name+"="+env[name])
 	}
 	return list, nil
+}
+
+// trustIngress has gunicorn and uvicorn believe X-Forwarded-Proto. By default they do so only from the loopback address, and the
+// ingress connects from the node's.
+func trustIngress(env map[string]string, in activate.Instance) {
+	host, err := netip.ParseAddr(in.Spec.Host)
+	if err != nil || !in.Spec.Published { // gunicorn refuses a name
+		return
+	}
+	if isContainer(in) && (!host.Is4() || !host.IsGlobalUnicast()) {
+		host = routing.GatewayAddress
+	}
+	sources := []string{"127.0.0.1", "::1", host.String()}
+	if host.Is4() { // as a dual-stack socket shows it
+		sources = append(sources, "::ffff:"+host.String())
+	}
+	env["FORWARDED_ALLOW_IPS"] = strings.Join(sources, ",")
 }
 
 // lookup returns the value of name in an environment.

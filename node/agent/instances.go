@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -96,6 +97,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	if !types.Runs(r.Spec.Type) && !plan.IsFirstEdition(r) { // only databases read it; clients in the first edition were told none
 		in.Credential = s.Credential(r.System, r.Service)
 	}
+	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed
 	if in.Carried = r.Carrier != ""; r.Replicates {
 		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)

@@ -10,13 +10,10 @@ import (
 // IngressDrain returns how long an instance that is about to stop must be able to finish the requests of an ingress; 0 if it gets none.
 func IngressDrain(s *state.State, r state.Instance) time.Duration {
 	ingresses, siblings := s.Systems.At(r.System).AllIngresses(), s.ServiceInstances(r.System, r.Service)
-	published := slices.ContainsFunc(ingresses, func(in state.Ingress) bool {
-		return slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == r.Service })
-	})
 	// State forgets where an ingress has led before, so any service that leaves the system may have had its requests.
 	removed := !slices.ContainsFunc(siblings, func(other state.Instance) bool { return !other.Obsolete })
 	switch {
-	case len(ingresses) == 0 || r.Update == nil || !published && !removed:
+	case len(ingresses) == 0 || r.Update == nil || !removed && !IsPublished(s, r.System, r.Service):
 		return 0
 	case removed || slices.ContainsFunc(siblings, func(other state.Instance) bool { return other.Node != r.Node && other.Answers() }):
 		return r.Update.Drain

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -77,6 +78,13 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 		}
 	}
 	return sites
+}
+
+// IsPublished reports whether an ingress leads to a service, or will.
+func IsPublished(s *state.State, system, service string) bool {
+	return slices.ContainsFunc(s.Systems.At(system).AllIngresses(), func(in state.Ingress) bool {
+		return slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == service })
+	})
 }
 
 func sitePath(system string, p state.IngressPath, secret SecretReader) Path {
