@@ -52,7 +52,7 @@ func TestRedirects(t *testing.T) {
 	far, front, db := l.as(stranger).serve(":8001"), l.as(keeper).serve(frontAddress), l.as("shop").serve(localPort)
 	for to, s := range map[string]server{localName: db, remoteName: front, remotePort: front} {
 		l.as("friend").reaches(s, true, to)
-		l.accepted(s, l.connect6(to), to)
+		l.accepted(s, l.connect6(unix.SOCK_STREAM, to), to)
 		bound, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP("10.9.0.1")}}).Dial("tcp", to)
 		l.must(err)
 		l.accepted(s, bound, to)
@@ -62,10 +62,16 @@ func TestRedirects(t *testing.T) {
 				t.Errorf("the reply of %s comes from %s", to, source)
 			}
 		}
+		java := l.connect6(unix.SOCK_DGRAM, to).(*net.UDPConn)
+		_, err = java.Write([]byte("x"))
+		l.must(err, s.udp.SetReadDeadline(time.Now().Add(patience)))
+		_, back, err := s.udp.ReadFromUDP(make([]byte, 1))
+		l.must(err)
+		l.send(s.udp, back.String(), java, true)
 		l.as("other").fails(to, unix.EPERM)
 		l.reaches(s, false, to)
 	}
-	l.as("shop").accepted(front, l.connect6(remoteIP6), remoteIP6)
+	l.as("shop").accepted(front, l.connect6(unix.SOCK_STREAM, remoteIP6), remoteIP6)
 	l.fails("240.0.0.1:81", unix.ECONNREFUSED)
 
 	// Sockets that cannot reach the front keep their way.
@@ -177,7 +183,7 @@ func TestBesideFixedPorts(t *testing.T) {
 		for _, host := range []string{"127.0.0.1", "0.0.0.0", "[::1]", "[::]"} {
 			_, err := l.dial("tcp", host+port, patience)
 			l.must(err)
-			l.connect6(host + port)
+			l.connect6(unix.SOCK_STREAM, host+port)
 		}
 	}
 	l.reaches(front, true, remoteName)

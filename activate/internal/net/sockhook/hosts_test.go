@@ -81,7 +81,7 @@ func TestClientSeesItsOwnHost(t *testing.T) {
 	for to, want := range map[string]string{remotePort: "10.9.0.1", remoteName: "10.9.0.1", remoteIP6: "fd09::1", "127.0.0.1:9000": "127.0.0.1"} {
 		c, err := l.dial("tcp", to, patience)
 		l.must(err)
-		if got, got6 := hostOf(c.LocalAddr()), hostOf(l.connect6(to).LocalAddr()); got != want || got6 != want {
+		if got, got6 := hostOf(c.LocalAddr()), hostOf(l.connect6(unix.SOCK_STREAM, to).LocalAddr()); got != want || got6 != want {
 			t.Errorf("a client of %s is at %s, with an IPv6 socket at %s; want %s", to, got, got6, want)
 		}
 	}

@@ -216,9 +216,9 @@ func (l *lab) fails(to string, want syscall.Errno) {
 }
 
 // connect6 connects an IPv6 socket, also to an IPv4 address.
-func (l *lab) connect6(to string) net.Conn {
+func (l *lab) connect6(kind int, to string) net.Conn {
 	l.Helper()
-	fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	fd, err := unix.Socket(unix.AF_INET6, kind|unix.SOCK_CLOEXEC, 0)
 	at := netip.MustParseAddrPort(to)
 	l.must(err, unix.Connect(fd, &unix.SockaddrInet6{Addr: at.Addr().As16(), Port: int(at.Port())}))
 	f := os.NewFile(uintptr(fd), to)

@@ -47,6 +47,10 @@ func (f family) send(p *program) {
 	f.identify(p)
 	f.read(p, atPeer)
 	p.completeFlow()
+	// The kernel also sends those of a connected dual-stack socket this way, with the address that connect has chosen.
+	p.unlessConnectedPeer(callerNote, "unconnected")
+	p.add(asm.Ja.Label("unchanged"))
+	p.label("unconnected")
 	p.route("unchanged")
 	if f == ip4 { // the kernel does not let this hook turn IPv6 into IPv4
 		p.jump(targetRule, valuePort, asm.Half, asm.JEq, 0, reject)
@@ -194,10 +198,7 @@ func (f family) restoreOr(p *program, noNote string) {
 	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
 	p.findNote(0, noNote)
 	f.read(p, atPeer)
-	for i := int16(0); i < keySize; i += 8 {
-		p.add(asm.LoadMem(asm.R1, frame, atPeer+i, asm.DWord), asm.LoadMem(asm.R2, asm.R0, notePeer+i, asm.DWord),
-			asm.JNE.Reg(asm.R1, asm.R2, "unconnected"))
-	}
+	p.unlessConnectedPeer(asm.R0, "unconnected")
 	f.write(p, asm.R0, noteAsked)
 	p.add(asm.Ja.Label(pass))
 	p.label("unconnected")
@@ -205,6 +206,13 @@ func (f family) restoreOr(p *program, noNote string) {
 	p.onMap(asm.FnMapLookupElem, p.asked, atFlow)
 	p.add(asm.JEq.Imm(asm.R0, 0, pass))
 	f.write(p, asm.R0, 0)
+}
+
+// unlessConnectedPeer goes to a label unless atPeer is where connect has led the socket with this note.
+func (p *program) unlessConnectedPeer(note asm.Register, label string) {
+	for i := int16(0); i < keySize; i += 8 {
+		p.add(asm.LoadMem(asm.R1, frame, atPeer+i, asm.DWord), asm.LoadMem(asm.R2, note, notePeer+i, asm.DWord), asm.JNE.Reg(asm.R1, asm.R2, label))
+	}
 }
 
 // read copies the call's address to an endpoint on the stack.
