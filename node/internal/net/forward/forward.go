@@ -198,6 +198,13 @@ func (t *table) failedOver(target routing.Target, node string) bool {
 	return !stays && slices.ContainsFunc(r.Upstreams, func(u routing.Upstream) bool { return !u.LastResort })
 }
 
+// dead reports whether requests at a node wait in vain. Without a quorum no node is down; then it takes another that may serve.
+func (t *table) dead(target routing.Target, node string) bool {
+	r, peer := t.byTarget[target], t.Peers[node]
+	reachable := func(u routing.Upstream) bool { return !t.Peers[u.Node].Unreachable }
+	return peer.Unreachable && (peer.Down || r != nil && slices.ContainsFunc(r.Upstreams, reachable))
+}
+
 // Route implements routing.Dialer.
 func (f *Forwarder) Route(target routing.Target) (routing.Route, bool, <-chan struct{}) {
 	t := f.table.Load()

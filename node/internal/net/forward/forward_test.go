@@ -259,19 +259,29 @@ func TestFencingAndRemovalResetConnections(t *testing.T) {
 
 func TestFailoverResetsConnections(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ down, unreachable, elsewhere, reset bool }{
-		{true, true, true, true}, {false, true, true, false}, {true, false, true, false}, {true, true, false, false},
+	for _, c := range []struct{ down, unreachable, elsewhere, reset, requestEnds bool }{
+		{true, true, true, true, true}, {false, true, true, false, true}, {true, false, true, false, false}, {true, true, false, false, true}, {false, true, false, false, false},
 	} {
 		a, b := newNode(t), newNode(t)
 		setAll(to(b.runs(greets("b"))), a, b)
 		client := a.dial()
 		must(ReadLine(client))
+		request := must(a.DialUpstream(t.Context(), web, routing.Upstream{Node: b.id}))
+		defer request.Close()
 		r := routing.Route{ID: webRoute, Target: web}
 		if c.elsewhere {
 			r.Upstreams = []routing.Upstream{a.runs(greets("a"))}
 		}
 		a.SetTable(routing.Table{Node: a.id, Routes: []routing.Route{r},
 			Peers: map[string]routing.Peer{b.id: {Addresses: []string{b.address}, Down: c.down, Unreachable: c.unreachable}}})
+		if _, err := io.WriteString(request, "more"); (err != nil) != c.requestEnds {
+			t.Errorf("%+v: a request of the ingress: %v", c, err)
+		}
+		later := must(a.DialUpstream(t.Context(), web, routing.Upstream{Node: b.id}))
+		defer later.Close()
+		if _, err := ReadLine(later); err != nil {
+			t.Errorf("%+v: a node that answers again: %v", c, err)
+		}
 		if c.reset {
 			isReset(t, client, "")
 			continue

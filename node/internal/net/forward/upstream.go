@@ -189,7 +189,8 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 		}
 		c := o.stream.(Plain).Conn
 		if l, ok := c.(*link); ok {
-			l.onClose.Store(new(f.watch(func(t *table) bool { return t.cutOff(target, u.Node) }, l.Reset)))
+			disproved := f.table.Load().dead(target, u.Node) // the node has just answered; without an agent the table does not learn that
+			l.onClose.Store(new(f.watch(func(t *table) bool { return t.cutOff(target, u.Node) || !disproved && t.dead(target, u.Node) }, l.Reset)))
 		}
 		return c, nil
 	}
