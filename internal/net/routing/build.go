@@ -41,7 +41,7 @@ type builder struct {
 // Build returns the table of a node. Routes keep the numbers that they have in the previous table.
 func Build(s *state.State, local Local, previous Table) Table {
 	b := builder{
-		s: s.Still(), local: local, table: Table{Node: local.Node, Peers: map[string]Peer{}, LastRoute: previous.LastRoute},
+		s: s.Still(), local: local, table: Table{Node: local.Node, Peers: map[string]Peer{}, LastRoute: previous.LastRoute, Draining: !s.IsMember(local.Node) || s.Nodes.At(local.Node).Draining},
 		previous: map[Target]Route{}, used: map[RouteID]bool{}, claims: map[netip.AddrPort]claim{}, named: map[netip.Addr]bool{}, slots: map[Slot]bool{},
 	}
 	for _, route := range previous.Routes {

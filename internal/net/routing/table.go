@@ -16,6 +16,8 @@ type Table struct {
 	Closed    []ClosedPort    `json:"closed,omitempty"`
 	Names     []Name          `json:"names,omitempty"`
 	LastRoute RouteID         `json:"last_route,omitempty"` // the number that was given out last
+	// Draining says that this node is drained or shuts down, so that visitors should come through others.
+	Draining bool `json:"draining,omitempty"`
 	// Agent is where this node's agent takes the connections that must go through the mesh, as HOST:PORT.
 	Agent string `json:"agent,omitempty"`
 	// Hosts has, by node id, the addresses from which the connections of that node's services seem to come.

@@ -294,6 +294,23 @@ func TestFailoverResetsConnections(t *testing.T) {
 	}
 }
 
+func TestEntranceFollowsTheWayAndWakesNobody(t *testing.T) {
+	t.Parallel()
+	a, b := newNode(t), newNode(t)
+	r := to(b.runs(func(*net.TCPConn) { t.Error("the instance was called") }))
+	becomes := func(want routing.Entrance) {
+		a.await(string(want), func(Stats) bool {
+			return a.Entrance(t.Context(), []routing.Site{{Paths: []routing.Path{{Backends: []routing.Backend{{Target: web}}}}}}) == want
+		})
+	}
+	a.set(r, b) // which does not know it yet
+	becomes(routing.EntranceCutOff)
+	b.set(r, a)
+	becomes(routing.EntranceOpen)
+	b.links.Close()
+	becomes(routing.EntranceCutOff)
+}
+
 func TestOnlyMembersGetThrough(t *testing.T) {
 	t.Parallel()
 	a, b, stranger := newNode(t), newNode(t), newNode(t)

@@ -37,6 +37,7 @@ type peer struct {
 	addresses  []string
 	tls        *tls.Config
 	reputation reputation
+	contact    contact
 
 	handshakes chan struct{} // one for each that is under way
 	spares     chan *link    // unbuffered: the goroutine that made a spare offers it

@@ -90,6 +90,8 @@ func (d *table) DialUpstream(ctx context.Context, _ routing.Target, u routing.Up
 	return new(net.Dialer).DialContext(ctx, "tcp", u.Address)
 }
 
+func (*table) Entrance(context.Context, []routing.Site) routing.Entrance { return routing.EntranceOpen }
+
 func (d *table) set(service string, route routing.Route) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

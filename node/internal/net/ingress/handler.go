@@ -9,10 +9,11 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// HealthPath is answered with 200 for every host, so that a balancer can check the node.
+// HealthPath tells a balancer whether to send visitors to this node.
 const HealthPath = "/.well-known/isonomia/health"
 
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
@@ -34,7 +35,7 @@ func (x *exchange) dispatch() *refusal {
 	case !strings.HasPrefix(x.entry.Path, "/") || !fitsHTTP1(r):
 		return errBadTarget
 	case x.entry.Path == HealthPath:
-		x.reply(http.StatusOK, plainText, "ok\n")
+		x.replyHealth()
 	case answer != "":
 		x.reply(http.StatusOK, plainText, answer)
 	case x.site == nil:
@@ -47,6 +48,20 @@ func (x *exchange) dispatch() *refusal {
 		return x.serveSite()
 	}
 	return nil
+}
+
+// replyHealth judges the node for the request's site. With another host, it does so for all sites.
+func (x *exchange) replyHealth() {
+	sites, status := x.server.sites.Load().all, http.StatusOK
+	if x.site != nil {
+		sites = []routing.Site{x.site.Site}
+	}
+	verdict := x.server.balancer.dialer.Entrance(x.ctx, sites)
+	if verdict != routing.EntranceOpen {
+		status = http.StatusServiceUnavailable
+	}
+	x.Header().Set("Cache-Control", "no-store")
+	x.reply(status, plainText, string(verdict)+"\n")
 }
 
 // fitsHTTP1 is false for what HTTP/2 and 3 can carry, but would change the meaning of a request line.

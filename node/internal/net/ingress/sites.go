@@ -12,6 +12,7 @@ import (
 
 // sites is an index of what the node serves.
 type sites struct {
+	all             []routing.Site
 	byHost          map[string]*site
 	behindBalancers []*site
 }
@@ -33,7 +34,7 @@ type rule struct {
 }
 
 func indexSites(all []routing.Site) *sites {
-	index := &sites{byHost: map[string]*site{}}
+	index := &sites{all: all, byHost: map[string]*site{}}
 	for _, given := range all {
 		s := &site{Site: given}
 		for _, p := range given.Paths {

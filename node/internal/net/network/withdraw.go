@@ -15,6 +15,7 @@ func (n *Network) Withdraw(ctx context.Context) {
 	if len(routes.Table.Routes) == 0 {
 		return
 	}
+	routes.Table.Draining = true
 	for _, route := range routes.Table.Routes {
 		if i := slices.IndexFunc(route.Upstreams, func(u routing.Upstream) bool { return u.Node == n.cfg.Node }); i >= 0 {
 			route.Upstreams[i].LastResort = true
