@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -123,20 +125,33 @@ func (j *job) visitAll(ctx context.Context, addresses []netip.Addr, ch routing.C
 	return found
 }
 
-// visit follows no redirect and shuns link-local addresses, because a deployer chooses where the name points.
+// visit stays at one address and shuns link-local ones, because a deployer chooses where the name points. It follows only the
+// redirect of its URL to HTTPS, and like a CA takes any certificate there.
 func (j *job) visit(ctx context.Context, address netip.Addr, ch routing.Challenge) finding {
 	ctx, cancel := context.WithTimeout(ctx, visitTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(address.String(), "80")+routing.ChallengePath+ch.Token, nil)
+	place := j.host + routing.ChallengePath + ch.Token
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+place, nil)
 	if err != nil || !address.IsGlobalUnicast() {
 		return answersNot
 	}
-	req.Host = j.host
-	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(_ context.Context, network, to string) (net.Conn, error) {
-		return j.cfg.Dial(ctx, network, to) // the transport's own context outlives the request
-	}}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
+	client := http.Client{
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+			DialContext: func(_ context.Context, network, to string) (net.Conn, error) {
+				_, port, _ := net.SplitHostPort(to)
+				return j.cfg.Dial(ctx, network, net.JoinHostPort(address.String(), port)) // the transport's own context outlives the request
+			}},
+		CheckRedirect: func(next *http.Request, via []*http.Request) error {
+			if len(via) > 1 || strings.Replace(next.URL.String(), ":443/", "/", 1) != "https://"+place {
+				return http.ErrUseLastResponse
+			}
+			return nil
+		},
+	}
+	resp, err := client.Do(req)
+	if failed, ok := errors.AsType[*url.Error](err); ok && strings.HasPrefix(failed.URL, "https:") {
+		return answersOtherwise // port 80 has answered
+	} else if err != nil {
 		return answersNot
 	}
 	defer resp.Body.Close()

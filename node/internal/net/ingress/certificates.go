@@ -1,13 +1,21 @@
 package ingress
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // SetCertificates replaces the certificates. The hosts of one that does not load keep their present one.
@@ -71,14 +79,31 @@ func (s *Server) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, e
 	if wildcard, c := sites.byHost["*."+parent], certificates["*."+parent]; found != nil && wildcard != nil && c != nil && wildcard.System == found.System {
 		return c, nil
 	}
+	peer := addrPort(hello.Conn.RemoteAddr()).Addr()
 	if hello.ServerName == "" { // nor do many balancers
-		peer := addrPort(hello.Conn.RemoteAddr()).Addr()
 		for _, site := range sites.behindBalancers {
 			if c := certificates[site.Hosts[0]]; c != nil && contains(site.TrustedProxies, peer) {
 				return c, nil
 			}
 		}
 	}
+	for _, site := range sites.behindBalancers {
+		if asked := site == found || hello.ServerName == ""; asked && site.TLS == state.TLSAuto && contains(site.TrustedProxies, peer) {
+			return selfSigned()
+		}
+	}
 	s.counters.refused(accesslog.NoCertificate)
 	return nil, nil
 }
+
+// selfSigned stands in for a first certificate. A CDN may pass on the CA's challenge only by HTTPS.
+var selfSigned = sync.OnceValues(func() (*tls.Certificate, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "no certificate yet"}, NotBefore: now.AddDate(0, 0, -1), NotAfter: now.AddDate(10, 0, 0)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
+})

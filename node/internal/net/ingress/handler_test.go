@@ -212,3 +212,16 @@ func TestClientAddress(t *testing.T) {
 	f.publish(func(*routing.Site) {})
 	equal(t, "PROXY from a stranger", f.open(version1+head("GET /")).answer().status, 400)
 }
+
+func TestOnlyBalancersConnectBeforeTheFirstCertificate(t *testing.T) {
+	t.Parallel()
+	f := start(t, says("web"))
+	equal(t, "no certificates", f.SetCertificates(nil), nil)
+	for balancers, want := range map[string]bool{"127.0.0.0/8": true, "10.0.0.0/8": false} {
+		f.publish(func(s *routing.Site) { s.TLS, s.TrustedProxies = state.TLSAuto, networks(balancers) })
+		client := f.transport(h1).(*http.Transport)
+		client.TLSClientConfig.InsecureSkipVerify = true
+		equal(t, balancers, send(client, get(shop)).body == "web", want)
+		client.CloseIdleConnections()
+	}
+}
