@@ -45,5 +45,12 @@ func ReplicaMayBeNewest(s *state.State, component, lineage string) bool {
 	_, continued := s.NewestSnapshot(component, func(x state.Snapshot) bool {
 		return x.Archive.Lineage == lineage && (x.Timeline == timeline || !state.WasTakenOver(timeline))
 	})
-	return !continued
+	return !continued || RestoresUnsaved(s, component)
+}
+
+// RestoresUnsaved reports whether a server is returning to a snapshot although its primary has left no final one.
+func RestoresUnsaved(s *state.State, component string) bool {
+	held := s.Custody.At(component)
+	last, saved := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.Timeline != held.Timeline && x.Kind().ServesTakeOver() })
+	return held.Snapshot != "" && held.From == "" && (!saved || last.IsChain())
 }

@@ -29,3 +29,16 @@ func TestReplicaMayBeNewest(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaIsNewestIfThePrimaryDiesDuringARestore(t *testing.T) {
+	chain := state.Snapshot{ID: "wanted", System: "shop", Service: "pg", Of: 1, Generation: 1, Archive: state.Archive{Chain: "a", Lineage: "l"}}
+	s, server := &state.State{}, chain.CustodyKey()
+	s.Snapshots, s.Custody = s.Snapshots.Set(chain.Key(), chain), s.Custody.Set(server, state.Custody{Snapshot: chain.ID, Timeline: "restored"})
+	if !reconcile.ReplicaMayBeNewest(s, server, "l") {
+		t.Error("the replica is given up without a final snapshot")
+	}
+	final := state.Snapshot{ID: "final", System: "shop", Service: "pg", Of: 1, Generation: 2}
+	if s.Snapshots = s.Snapshots.Set(final.Key(), final); reconcile.ReplicaMayBeNewest(s, server, "l") {
+		t.Error("the replica is kept beside a final snapshot")
+	}
+}

@@ -204,7 +204,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, evenDamaged bo
 	}
 	if last {
 		err = g.giveUpState(ctx, s, t)
-	} else if err = g.keepStray(ctx, s, t); evenDamaged && isDamage(err) {
+	} else if err = g.keepStray(ctx, s, t, g.cfg.States.Dump); evenDamaged && isDamage(err) {
 		err = nil
 	}
 	if err != nil {
@@ -264,12 +264,15 @@ func (g *Garbage) endCustody(ctx context.Context, s *state.State, r state.Instan
 	return res[0].Err()
 }
 
+// dumper puts a state into the store.
+type dumper func(context.Context, *state.State, data.Target, data.Users) (data.Dumped, error)
+
 // keepStray saves an old copy as a stray snapshot, unless a snapshot has the same data. The node may have written after it lost custody.
-func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target) error {
+func (g *Garbage) keepStray(ctx context.Context, s *state.State, t data.Target, dump dumper) error {
 	if is, newest := replicaIn(s, t); is && !newest {
 		return nil
 	}
-	d, err := g.cfg.States.Dump(ctx, s, t, data.Ended)
+	d, err := dump(ctx, s, t, data.Ended)
 	if err != nil {
 		return fmt.Errorf("take a snapshot of what only this copy may have: %w", err)
 	}

@@ -187,7 +187,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	if err == nil && c.TakingOver() && !slices.Contains(snap.Holders, a.cfg.Node) {
 		a.Catalogue.hold(ctx, snap) // so that the copy does not count as gone if its holders die now
 	}
-	if err == nil && c.TakingOver() && r.Replicates {
+	if err == nil && r.Replicates {
 		err = a.keepReplica(ctx, s, r)
 	}
 	var l data.Loaded

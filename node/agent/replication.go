@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
@@ -67,7 +68,7 @@ func (a *Agent) keepDiverged(ctx context.Context, r state.InstanceSpec, dispensa
 	s := a.cfg.Replica.State()
 	t, err := a.instances.target(r, a.instances.of(s, r, 0))
 	if err == nil {
-		err = a.Garbage.keepStray(ctx, s, t)
+		err = a.Garbage.keepStray(ctx, s, t, a.cfg.States.Dump)
 	}
 	if refused := new(state.ResultError); dispensable && errors.As(err, &refused) && refused.Result.Code == state.ErrLimit {
 		a.cfg.emit(api.EventReplica, r, "the former primary's data are not kept: %v", refused)
@@ -133,19 +134,31 @@ func replicaIn(s *state.State, t data.Target) (is, newest bool) {
 }
 
 // keepReplica saves a replica or a former primary that a take-over is about to replace with an older snapshot. They may be the
-// last copy of acknowledged commits, so only a disk that cannot read them lets the take-over go on without that.
+// last copy of acknowledged commits, so the take-over does not go on without that.
 func (a *Agent) keepReplica(ctx context.Context, s *state.State, r state.Instance) error {
 	t, err := a.instances.target(r.InstanceSpec, a.instances.of(s, r.InstanceSpec, r.Claim))
 	if err != nil {
 		return err
 	}
-	there, err := a.instances.member(r.InstanceSpec).HasData()
-	if err == nil && there {
-		err = a.Garbage.keepStray(ctx, s, t)
-	}
-	if data.IsUnreadable(err) {
-		a.cfg.emit(api.EventReplica, r.InstanceSpec, "the replica's data on %s are not kept: %v", a.cfg.Name, err)
+	isReplica, _ := replicaIn(s, t)
+	if atRisk := s.Custody.At(r.CustodyKey()).TakingOver() || isReplica && reconcile.RestoresUnsaved(s, r.CustodyKey()); !atRisk {
 		return nil
 	}
-	return err
+	if there, err := a.instances.member(r.InstanceSpec).HasData(); err != nil || !there {
+		return err
+	}
+	return a.Garbage.keepStray(ctx, s, t, a.dumpReadable)
+}
+
+// dumpReadable saves the files of a stopped server, as far as its disk can read them.
+func (a *Agent) dumpReadable(ctx context.Context, s *state.State, t data.Target, users data.Users) (data.Dumped, error) {
+	d, err := a.cfg.States.Dump(ctx, s, t, users)
+	if !data.IsUnreadable(err) {
+		return d, err
+	}
+	d, err = a.cfg.States.DumpRaw(ctx, s, t, func(in activate.Instance) (activate.Payload, error) { return t.Module.Dump(ctx, in, "", true) })
+	if err == nil && len(d.Left) > 0 {
+		a.cfg.emit(api.EventLeftOut, t.Spec, "the damaged replica on %s is saved without %.500s", a.cfg.Name, strings.Join(d.Left, ", "))
+	}
+	return d, err
 }

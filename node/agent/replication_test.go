@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
@@ -18,6 +19,7 @@ func TestTakeOverWaitsForAReplicaThatIsNotSaved(t *testing.T) {
 	t.Parallel()
 	c := modeltest.NewReplicated(t, "replicas = 1")
 	server := c.Instance("pg")
+	c.S.Custody = c.S.Custody.Set(server.CustodyKey(), state.Custody{Timeline: "new", Attempt: state.Attempt{Timeline: "new"}})
 	const dir = "state/default/pg@postgresql"
 	for name, x := range map[string]struct {
 		files []string
