@@ -66,7 +66,8 @@ const upgradeHint = "Upgrade isonomia on the remaining nodes: isonomia members s
 // composer holds one composition while it is made.
 type composer struct {
 	in        Compose
-	services  []*config.Service // without the excluded, in name order
+	services  []*config.Service   // without the excluded, in name order
+	suspended map[string][]string // service -> the pin of its model, while followPrimaries has replaced that
 	decls     map[string]*config.NodeDecl
 	info      map[string]NodeInfo          // by node id
 	attrs     map[string]map[string]string // by node id: attributes without their provenance

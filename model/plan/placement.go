@@ -524,7 +524,10 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	case !c.declares(n.Name):
 		return "the model has node blocks, and none for it"
 	case !c.in.pinAllows(s.Name, n.Name):
-		return "pinned to " + shortList(c.in.Model.Distribution.Pin[s.Name])
+		if pins, applies := c.writtenPin(s); applies {
+			return "pinned to " + shortList(pins)
+		}
+		return "it may not hold the data of a pinned server"
 	}
 	if asked, some := asks(s); some {
 		if why := c.in.deniedRights(s, asked, id); why != "" {
@@ -810,7 +813,7 @@ func (c *composer) short(s *config.Service, missing, fitting int, obstacles stri
 		return
 	}
 	hint := "Members that are up: " + strings.Join(c.in.upNames(), ", ") + "."
-	if pins := c.in.Model.Distribution.Pin[s.Name]; len(pins) > 0 {
+	if pins, _ := c.writtenPin(s); len(pins) > 0 {
 		hint = fmt.Sprintf("It is pinned to %s. %s", strings.Join(pins, ", "), hint)
 	}
 	d := config.Problem(s.Range, why, hint)

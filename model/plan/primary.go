@@ -31,6 +31,7 @@ func (c *composer) pinnedNodes(server *config.Service) (ids []string) {
 
 // followPrimaries keeps servers where a failover has brought them: in a rollback, and until a pinned node can have them back.
 func (c *composer) followPrimaries() {
+	c.suspended = map[string][]string{}
 	for _, s := range c.services {
 		if !s.Replicates() || !c.in.State.Replication.Has(c.in.component(s)) {
 			continue
@@ -48,11 +49,19 @@ func (c *composer) followPrimaries() {
 		m.Distribution.Pin = maps.Clone(m.Distribution.Pin)
 		substitutes := c.substitutes(s)
 		for _, member := range c.withDatabases(s) {
-			m.Distribution.Pin[member.Name] = substitutes
+			c.suspended[member.Name], m.Distribution.Pin[member.Name] = m.Distribution.Pin[member.Name], substitutes
 		}
 		c.in.Model = &m
 		c.warn("%s does without its pin until a node of the pin is up and has a replica in sync", s.Name)
 	}
+}
+
+// writtenPin returns the pin of a service as its model has it, and whether that is in force.
+func (c *composer) writtenPin(s *config.Service) (names []string, applies bool) {
+	if names, suspended := c.suspended[s.Name]; suspended {
+		return names, false
+	}
+	return c.in.Model.Distribution.Pin[s.Name], true
 }
 
 // substitutes returns the names of the nodes that may run a server while no node of its pin can.

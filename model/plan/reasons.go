@@ -46,7 +46,7 @@ func (c *composer) commonNodes() map[*group][]string {
 
 // ties returns the rules and facts that narrow the choice of an instance's node.
 func (c *composer) ties(s *config.Service, r state.InstanceSpec) (ties []string) {
-	if pins := c.in.Model.Distribution.Pin[s.Name]; len(pins) > 0 {
+	if pins, applies := c.writtenPin(s); applies && len(pins) > 0 {
 		ties = append(ties, "it is pinned to "+shortList(pins))
 	}
 	if r.Home != "" && r.Home != r.Node {

@@ -83,6 +83,11 @@ func TestPinnedServerFailsOverAndSwitchesBack(t *testing.T) {
 	c.Promote("n2")
 	c.adapts("n2")
 	c.has("n2: n1 n3")
+	in := c.Intent(c.S.Systems.At("default").Intent)
+	reasons := plan.PlacementReasons(c.S, in, modeltest.Parse(t, pgOn("n1", "replicas = 1")))
+	if why := strings.Join(reasons[c.Instance("pg").Key], "; "); why == "" || strings.Contains(why, "pinned") {
+		t.Errorf("it runs on n2 because %s", why)
+	}
 	c.Sync("n3")
 	c.has("n2: n3")
 	c.Unchanged(pgOn("n1", "replicas = 1"))
