@@ -66,7 +66,11 @@ func (c Call[Q, A]) OnEach(ctx context.Context, cl Cluster, nodes []string, q Q,
 		if node == cl.Self {
 			return here(ctx, q)
 		}
-		return c.askPresent(ctx, cl, node, q)
+		answer, err := c.askPresent(ctx, cl, node, q)
+		if transport, silent := errors.AsType[*url.Error](err); silent { // its URL means nothing to people
+			err = fmt.Errorf("%s: %w", Silent, transport.Err)
+		}
+		return answer, err
 	})
 }
 

@@ -14,6 +14,9 @@ import (
 
 const leaderPause = 50 * time.Millisecond
 
+// errNotLeader says that a call was not begun. Its text is part of the protocol.
+var errNotLeader = &api.Error{Code: api.CodeNoQuorum, Message: "the leader has just changed"}
+
 // Raft finds the leader: see raftfsm.Node.
 type Raft interface {
 	IsLeader() bool
@@ -58,7 +61,7 @@ func (c Call[Q, A]) tryLeader(ctx context.Context, cl Cluster, q Q, here Func[Q,
 		return answer, err != nil && repeatable && cl.AsError(err).Code == api.CodeNoQuorum, err
 	}
 	if Spec(c).wasForwarded(ctx) { // its sender looks for the leader
-		return answer, false, peer.ErrNoLeader
+		return answer, false, errNotLeader
 	}
 	if c.FirstTry > 0 {
 		var cancel context.CancelFunc
@@ -75,6 +78,7 @@ func (c Call[Q, A]) tryLeader(ctx context.Context, cl Cluster, q Q, here Func[Q,
 	case err == nil, errors.Is(err, peer.ErrNoRoute):
 		return answer, false, err
 	case errors.As(err, &refusal):
+		repeatable = repeatable || refusal.Message == errNotLeader.Message
 		return answer, repeatable && refusal.Code == api.CodeNoQuorum, err
 	case !repeatable:
 		return answer, false, &api.Error{Code: api.CodeNoQuorum, Message: "the leader's answer was lost: " + err.Error(),

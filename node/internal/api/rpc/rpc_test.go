@@ -71,6 +71,7 @@ func TestOnlyIdempotentCallsArriveTwice(t *testing.T) {
 		succeeds              bool
 	}{
 		"unsent":                  {failedDials: 2, first: answers, arrivals: 1, succeeds: true},
+		"not begun":               {first: func(w http.ResponseWriter) { refuse(w, errNotLeader) }, arrivals: 2, succeeds: true},
 		"lost answer":             {first: hangsUp, arrivals: 1},
 		"deposed":                 {first: deposed, arrivals: 1},
 		"idempotent, lost answer": {idempotent: true, first: hangsUp, arrivals: 2, succeeds: true},
@@ -152,6 +153,9 @@ func TestMissingAnswersHaveReasons(t *testing.T) {
 	want := map[string]string{"old": "its release is too old", "down": "it is down", "mute": Silent}
 	if !maps.Equal(values, map[string]int{"self": 7}) || !maps.Equal(missing, want) {
 		t.Errorf("%v, missing %v", values, missing)
+	}
+	if err := call.OnEach(t.Context(), cl, []string{"mute"}, 7, echo)[0].Err; strings.Contains(err.Error(), "http://") {
+		t.Errorf("people are shown: %v", err)
 	}
 	for node := range want {
 		if _, err := call.On(t.Context(), cl, node, 7, echo); api.CodeOf(err) != api.CodeUnreachable || !strings.Contains(err.Error(), cl.Name(node)) {
