@@ -178,6 +178,7 @@ func (l *siteLoad) awaitCertificate(former string) string {
 
 func (l *siteLoad) drain(node string) {
 	deployed(l.t, cli(l.t, l.c.Node(0), "drain", node, "--yes"))
+	awaitEntrance(l.t, l.c.NodeNamed(node), http.StatusServiceUnavailable)
 	l.more(time.Second / 2)
 	deployed(l.t, cli(l.t, l.c.Node(0), "drain", node, "--undo"))
 }

@@ -177,3 +177,29 @@ func awaitHostname(t *testing.T, n *Node, service, want string) {
 		return nil
 	})
 }
+
+// TestSlowRuntime_Long has an agent find a launch that its predecessor began.
+func TestSlowRuntime_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	n, dir := real(t, 1).Node(0), t.TempDir()
+	if out, err := exec.Command("sh", "-ec", isolationImage, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	deployed(t, n.Exec(t.Context(), "/bin/sh", "-ec", `mount -t tmpfs slow /usr/local/sbin; cd /usr/local/sbin
+printf '#!/bin/sh\ncase " $* " in *" create "*) echo >>$0.log; sleep 17 ;; esac\nexec %s "$@"\n' $(ls /usr/*bin/runc | head -1) >runc; chmod +x runc`))
+	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": `service "web" {
+  type      = "image"
+  image     = "./image.tar"
+  isolation = "container"
+  port "http" { to = 80 }
+  run { command = ["trap exit TERM; httpd -f -h /etc & wait"] }
+}`}, map[string]string{"image.tar": filepath.Join(dir, "image.tar")}), "--no-wait"))
+	launches := func() Result { return n.Exec(t.Context(), "/bin/cat", "/usr/local/sbin/runc.log") }
+	Await(t, "the launch", smokeTimeout, func() error { return launches().Failure() })
+	n.KillAgent()
+	n.Start()
+	n.c.AwaitSettled(2*smokeTimeout, 1)
+	if count := len(launches().Stdout); count != 1 {
+		t.Errorf("%d launches", count)
+	}
+}

@@ -15,8 +15,8 @@
 // /call?HOST:PORT answers 200 if the service there is healthy.
 //
 // Served: /healthz (200 or 503), /state (GET reads, POST appends a line to $STATE_DIRECTORY/state), /deps (200 if each
-// dependency answers now). /stay is a connection that echoes lines until one side ends. Any other path returns one line
-// with this process's name.
+// dependency answers now). /stay is a connection that echoes lines until one side ends. /slow?DURATION fails if the service
+// is told to stop meanwhile. Any other path returns one line with this process's name.
 package main
 
 import (

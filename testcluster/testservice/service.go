@@ -246,6 +246,11 @@ func (s *service) answer(method, path string, body []byte) (code int, text strin
 		if code, err := request(address, "GET", "/"+cmp.Or(rest, "healthz"), nil, time.Minute); err != nil || code != 200 {
 			return 502, fmt.Sprintln(code, err)
 		}
+	case "/slow":
+		delay, _ := time.ParseDuration(query)
+		if time.Sleep(delay); s.visits.ending() {
+			return 500, "told to stop during a request\n"
+		}
 	case "/healthz":
 		if s.modes.lame > 0 && time.Since(s.born) > lameAfter {
 			time.Sleep(s.modes.lame)
