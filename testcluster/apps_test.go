@@ -83,6 +83,7 @@ func TestComposeApps(t *testing.T) {
 		}
 	})
 	t.Run("isonomia", func(t *testing.T) {
+		t.Setenv(RaceEnv, "0")                                // under the detector, packing these images takes more than ten minutes
 		e := isonomiaEngine{Start(t, 3, WithoutInvariants())} // they ask test services
 		serveImages(t, e.c.Node(0), images)
 		apps := eachApp(t, "up", appsOn(e), (*runningApp).start)
