@@ -58,8 +58,13 @@ func setCustody(s *State, key string, c Custody, at time.Time) {
 	was := s.Custody.At(key)
 	putCustody(s, key, c)
 	snap, ok := s.SnapshotByID(key, c.Snapshot)
-	if !ok || c.Timeline == was.Timeline || snap.Timeline == c.Timeline {
+	if !ok || c.Timeline == was.Timeline {
 		return
+	}
+	if resumed := snap.Timeline == c.Timeline; resumed { // by an automatic rollback
+		if newest, _ := s.NewestOwn(key, func(Snapshot) bool { return true }); s.Version < ResumeVersion || newest.Generation == snap.Generation {
+			return
+		}
 	}
 	snap.Why, snap.At, snap.Stored = fmt.Sprintf("generation %d again", snap.Generation), at, 0
 	snap.Stray, snap.Incidental, snap.Bystander = false, true, false

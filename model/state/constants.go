@@ -151,6 +151,9 @@ const ReplicationVersion = 10
 // ContentsVersion is the first version with Snapshot.Contents.
 const ContentsVersion = 11
 
+// ResumeVersion is the first version in which the snapshot that an automatic rollback returns to becomes the newest again.
+const ResumeVersion = 11
+
 // RestoredStrayVersion is the first version in which DropSnapshots keeps a stray that is being restored.
 const RestoredStrayVersion = 11
 
