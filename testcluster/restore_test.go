@@ -87,3 +87,23 @@ func TestTakeOverByHand_Long(t *testing.T) {
 		t.Errorf("it goes on from %d bytes, not from the %d that were copied", len(got), len(state))
 	}
 }
+
+func TestRestoreOnWhichTheProgramDoesNotStart(t *testing.T) {
+	n := real(t, 1).Node(0)
+	deployed(t, n.DeployDir(writeModel(t, map[string]string{"services.hcl": `service "notes" {
+  type = "process"
+  run { command = ["/bin/sh", "-c", "! grep -qs outdated $STATE_DIRECTORY/note && touch $TMPDIR/up && exec sleep 9999"] }
+  health { command = ["/bin/sh", "-c", "test -e $TMPDIR/up"] }
+  state { freeze = true }
+  update { steady = "100ms" }
+}`}, nil)))
+	note := func(command string) Result {
+		return cli(t, n, "exec", "notes", "--", "sh", "-c", command+" $STATE_DIRECTORY/note")
+	}
+	deployed(t, note("echo outdated >"))
+	deployed(t, cli(t, n, "snapshot", "notes"))
+	deployed(t, note("echo precious >"))
+	says(t, cli(t, n, "restore", "notes@1", "--yes"), ExitFailed, "has its previous data again")
+	deployed(t, cli(t, n, "restore", "notes", "--yes")) // the newest snapshot has them, too
+	Await(t, "the previous data", smokeTimeout, func() error { return note("grep precious").Failure() })
+}

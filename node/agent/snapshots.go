@@ -133,6 +133,11 @@ func (a *Agent) FrozenForSnapshot(s *state.State, r state.Instance) (writers []s
 	return []string{r.Key}, s.Policy(r.System, r.Service).Freeze || r.IsJob() // a run cannot be begun again
 }
 
+// restartError says that an instance does not start after the work on its data.
+type restartError struct{ error }
+
+func (e restartError) Unwrap() error { return e.error }
+
 // whileStopped stops an instance, runs f, and starts the instance again even if f fails, unless it sleeps. If a restore can be neither
 // finished nor undone, the agent loop retries it. The caller's cancellation is ignored, because the instance must be started again.
 func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
@@ -156,7 +161,7 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 		return time.Since(began), err // it is started when there is a lease again
 	}
 	if failed := a.instances.start(ctx, s, r); failed != nil && !isOver(r, failed) {
-		err = errors.Join(err, fmt.Errorf("start %s again: %w", r.Service, failed)) // the agent loop repairs it
+		err = errors.Join(err, restartError{fmt.Errorf("start %s again: %w", r.Service, failed)}) // the agent loop repairs it
 	}
 	return time.Since(began), err
 }
@@ -201,77 +206,4 @@ func (a *Agent) whileFrozen(ctx context.Context, r state.Instance, writers []str
 		err = fmt.Errorf("the latest changes of %s could not be copied within %v, the longest time for which its programs may be paused", r.Service, stillFor)
 	}
 	return time.Since(began), err
-}
-
-// Restore replaces the state of an active or sleeping instance with a snapshot. It first saves the current state, and goes back to that if
-// loading fails.
-func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
-	s, done, err := a.hold(ctx, r)
-	if err != nil {
-		return api.Restored{}, err
-	}
-	defer done()
-	out := api.Restored{Service: r.Service, Node: s.NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
-	if e := a.instances.checkLoad(ctx, s, r, snap.Server); e != nil {
-		return out, &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
-	}
-	unpin, err := a.Catalogue.pin(ctx, r, snap)
-	if err != nil {
-		return out, err
-	}
-	defer unpin()
-	if err := a.cfg.States.Fetch(ctx, s, snap); err != nil {
-		return out, err
-	}
-	if err := errors.Join(a.cfg.States.RoomFor(ctx, a.instances.stage(r.InstanceSpec), snap), a.instances.roomOnServer(ctx, s, r.InstanceSpec, snap.Size)); err != nil {
-		return out, fmt.Errorf("there is no room for generation %d of %s beside its present data: %w", snap.Generation, r.Service, err)
-	}
-	a.cfg.States.LayOut(ctx, a.instances.stage(r.InstanceSpec), snap)
-	began := time.Now()
-	out.Pause, err = a.whileStopped(ctx, r, func(ctx context.Context) (err error) {
-		out.Safety, out.Now, err = a.replaceState(ctx, s, r, snap)
-		return err
-	})
-	if err == nil {
-		a.own.forgetFailure(r.Key) // of what was wrong with the data of before
-		out.Omitted = a.Omitted(r, began)
-		was := "there was none"
-		if out.SetAside = a.SetAside(ctx, r); out.SetAside != "" {
-			was = "damaged data are kept as " + out.SetAside
-		}
-		if out.Safety > 0 {
-			was = fmt.Sprintf("what it was is generation %d", out.Safety)
-		}
-		a.cfg.emit("restored", r.InstanceSpec, "generation %d of its state, by request; %s", out.Generation, was)
-	}
-	return out, err
-}
-
-// replaceState loads snap, and returns the snapshot generations of the previous and the new state.
-func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (safety, now uint64, err error) {
-	d, _, err := a.instances.dumpReplaced(ctx, s, r, snap, true)
-	var before state.Snapshot
-	if err == nil && d.Snapshot.ID != "" {
-		d.Snapshot.Why, d.Snapshot.Incidental = "before a restore"+d.Damage, true
-		before, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
-	}
-	if err != nil {
-		return 0, 0, fmt.Errorf("snapshot before the restore: %w", err)
-	}
-	stage := a.instances.stage(r.InstanceSpec)
-	if err := stage.BeginRestoreIn(restoreEpoch(s, r), snap); err != nil {
-		return before.Generation, 0, err
-	}
-	if l, err := a.instances.load(ctx, s, r, snap); err != nil {
-		err = fmt.Errorf("restore generation %d of %s: %w", snap.Generation, r.Service, err)
-		if l.Replaced {
-			return before.Generation, 0, errors.Join(err, stage.BeginRestoreIn(restoreEpoch(s, r), before)) // which is finished before the instance starts
-		}
-		return before.Generation, 0, errors.Join(err, stage.EndRestore()) // the previous state is intact
-	}
-	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
-	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
-	snap.Incidental, snap.Bystander, snap.Archive = true, false, state.Archive{}
-	after, _, err := a.Catalogue.Add(ctx, snap, false)
-	return before.Generation, after.Generation, errors.Join(err, stage.EndRestore())
 }

@@ -1,0 +1,103 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// Restore replaces the state of an active or sleeping instance with a snapshot. It first saves the current state, and goes back to that if
+// loading fails, or if the instance does not start.
+func (a *Agent) Restore(ctx context.Context, r state.Instance, snap state.Snapshot) (api.Restored, error) {
+	s, done, err := a.hold(ctx, r)
+	if err != nil {
+		return api.Restored{}, err
+	}
+	defer done()
+	out := api.Restored{Service: r.Service, Node: s.NodeName(r.Node), Generation: snap.Generation, Size: snap.Size}
+	if e := a.instances.checkLoad(ctx, s, r, snap.Server); e != nil {
+		return out, &api.Error{Code: api.CodeConflict, Message: e.Error(), Hint: e.Hint()}
+	}
+	unpin, err := a.Catalogue.pin(ctx, r, snap)
+	if err != nil {
+		return out, err
+	}
+	defer unpin()
+	if err := a.cfg.States.Fetch(ctx, s, snap); err != nil {
+		return out, err
+	}
+	if err := errors.Join(a.cfg.States.RoomFor(ctx, a.instances.stage(r.InstanceSpec), snap), a.instances.roomOnServer(ctx, s, r.InstanceSpec, snap.Size)); err != nil {
+		return out, fmt.Errorf("there is no room for generation %d of %s beside its present data: %w", snap.Generation, r.Service, err)
+	}
+	a.cfg.States.LayOut(ctx, a.instances.stage(r.InstanceSpec), snap)
+	began := time.Now()
+	var safety state.Snapshot
+	out.Pause, err = a.whileStopped(ctx, r, func(ctx context.Context) (err error) {
+		safety, out.Now, err = a.replaceState(ctx, s, r, snap)
+		return err
+	})
+	out.Safety = safety.Generation
+	replaced, wereSound := out.Now > 0, safety.ID != "" && !safety.Stray
+	if errors.As(err, new(restartError)) && replaced && wereSound {
+		return out, a.undoRestore(ctx, s, r, safety, err)
+	}
+	if err == nil {
+		a.own.forgetFailure(r.Key) // of what was wrong with the data of before
+		out.Omitted = a.Omitted(r, began)
+		was := "there was none"
+		if out.SetAside = a.SetAside(ctx, r); out.SetAside != "" {
+			was = "damaged data are kept as " + out.SetAside
+		}
+		if out.Safety > 0 {
+			was = fmt.Sprintf("what it was is generation %d", out.Safety)
+		}
+		a.cfg.emit("restored", r.InstanceSpec, "generation %d of its state, by request; %s", out.Generation, was)
+	}
+	return out, err
+}
+
+// undoRestore brings back the data of before a restore, and adds the outcome to its cause. No client has reached the restored ones.
+func (a *Agent) undoRestore(ctx context.Context, s *state.State, r state.Instance, safety state.Snapshot, cause error) error {
+	var now uint64
+	_, err := a.whileStopped(ctx, r, func(ctx context.Context) (err error) {
+		_, now, err = a.replaceState(ctx, s, r, safety)
+		return err
+	})
+	if now == 0 {
+		return fmt.Errorf("%w\nNor could its previous data be put back: %w\nThey are kept: isonomia restore %s@%d", cause, err, r.Service, safety.Generation)
+	}
+	a.cfg.emit("restore-failed", r.InstanceSpec, "it does not start on the restored data, and has its previous data again")
+	return errors.Join(fmt.Errorf("%s does not start on the restored data, and has its previous data again: %w", r.Service, cause), err)
+}
+
+// replaceState loads snap. It returns the snapshot of the previous state, and the generation of the new one.
+func (a *Agent) replaceState(ctx context.Context, s *state.State, r state.Instance, snap state.Snapshot) (before state.Snapshot, now uint64, err error) {
+	d, _, err := a.instances.dumpReplaced(ctx, s, r, snap, true)
+	if err == nil && d.Snapshot.ID != "" {
+		d.Snapshot.Why, d.Snapshot.Incidental = "before a restore"+d.Damage, true
+		before, _, err = a.Catalogue.Add(ctx, d.Snapshot, d.Snapshot.Stray)
+	}
+	if err != nil {
+		return state.Snapshot{}, 0, fmt.Errorf("snapshot before the restore: %w", err)
+	}
+	stage := a.instances.stage(r.InstanceSpec)
+	if err := stage.BeginRestoreIn(restoreEpoch(s, r), snap); err != nil {
+		return before, 0, err
+	}
+	if l, err := a.instances.load(ctx, s, r, snap); err != nil {
+		err = fmt.Errorf("restore generation %d of %s: %w", snap.Generation, r.Service, err)
+		if l.Replaced {
+			return before, 0, errors.Join(err, stage.BeginRestoreIn(restoreEpoch(s, r), before)) // which is finished before the instance starts
+		}
+		return before, 0, errors.Join(err, stage.EndRestore()) // the previous state is intact
+	}
+	snap.Checked = time.Now().UTC() // loaded and verified: also what came from outside
+	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
+	snap.Incidental, snap.Bystander, snap.Archive = true, false, state.Archive{}
+	after, _, err := a.Catalogue.Add(ctx, snap, false)
+	return before, after.Generation, errors.Join(err, stage.EndRestore())
+}
