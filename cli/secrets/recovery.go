@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,10 +63,20 @@ func makeRecoveryKey(ctx context.Context, client *api.Client, path string) error
 		err = errors.Join(err, f.Sync())
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return errors.Join(err, os.Remove(path))
+		return errors.Join(warnOfLostKey(err), os.Remove(path))
 	}
 	_ = confirmRecoveryKey(ctx, client, path) // the key is valid anyway: an older release cannot record this, and otherwise status asks for it
 	return nil
+}
+
+// warnOfLostKey completes an error after which the cluster may have a key that was never saved.
+func warnOfLostKey(err error) error {
+	code := cmp.Or(api.CodeOf(err), api.CodeFailed)
+	if refused := code == api.CodeDenied || code == api.CodeConflict || code == api.CodeUsage; refused {
+		return err
+	}
+	return &api.Error{Code: code, Message: err.Error(),
+		Hint: "The cluster may now have a recovery key that nobody has. Repeat this command until it succeeds, and then run isonomia backup run."}
 }
 
 func confirmRecoveryKey(ctx context.Context, client *api.Client, path string) error {
