@@ -63,7 +63,8 @@ func makeRecoveryKey(ctx context.Context, client *api.Client, path string) error
 		err = errors.Join(err, f.Sync())
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return errors.Join(warnOfLostKey(err), os.Remove(path))
+		err = warnOfLostKey(err)
+		return errors.Join(err, os.Remove(path))
 	}
 	_ = confirmRecoveryKey(ctx, client, path) // the key is valid anyway: an older release cannot record this, and otherwise status asks for it
 	return nil
