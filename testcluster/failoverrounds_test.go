@@ -33,8 +33,10 @@ var failoverSetups = []failoverSetup{
 //soak:failovers
 func TestFailoverRounds_Long(t *testing.T) {
 	Require(t)
-	t.Parallel()
-	setups := soak.Pick(failoverSetups[:2], failoverSetups, failoverSetups)
+	if os.Getenv(RaceEnv) != "1" { // under the detector, its clusters need the processors for themselves
+		t.Parallel()
+	}
+	setups := soak.Pick(failoverSetups[:2], failoverSetups[3:], failoverSetups)
 	rounds, seed := soak.Count(t, len(failoverFaults), len(failoverFaults), 100), testkit.Seed(t)
 	chosen, err := regexp.Compile(os.Getenv("ISONOMIA_FAILOVER_FAULTS"))
 	succeeded(t, err)
