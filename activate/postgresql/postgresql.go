@@ -155,6 +155,11 @@ func (m *Module) start(ctx context.Context, in activate.Instance) error {
 	if err == nil {
 		c, err = m.claim(ctx, in)
 	}
+	if halfClosed := c.has("") && !c.there[""].open; err == nil && halfClosed { // a stop or a start was cut off
+		if err = c.close(ctx, in.Spec.StopGrace()); err == nil {
+			c, err = m.claim(ctx, in)
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -61,6 +61,7 @@ func TestServer_Long(t *testing.T) {
 	t.Run("load", func(t *testing.T) { t.Parallel(); hostileDump(t, c) })
 	t.Run("imperfect", func(t *testing.T) { t.Parallel(); imperfect(t, c) })
 	t.Run("deletion", func(t *testing.T) { t.Parallel(); deletionCutOff(t, c) })
+	t.Run("stop", func(t *testing.T) { t.Parallel(); stopCutOff(t, c) })
 	t.Run("planted", func(t *testing.T) { t.Parallel(); planted(t, c) })
 	t.Run("planted by an archive", func(t *testing.T) { t.Parallel(); plantedByArchive(t, c) })
 	t.Run("planted migrations", func(t *testing.T) { t.Parallel(); plantedMigrations(t, c) })
@@ -624,4 +625,13 @@ func login(t *testing.T, c *cluster) {
 	statetest.Logins(t, m, in, ask, statetest.Uses{Make: "CREATE TABLE own (a int)",
 		Use:    `INSERT INTO "my schema"."re cords" (name) VALUES (gen_random_uuid()); ALTER TABLE own ADD COLUMN b int; ALTER TABLE own DROP COLUMN b; SELECT nothing()`,
 		Barred: []string{"CREATE ROLE x", "CREATE DATABASE x", "COPY (SELECT 1) TO PROGRAM 'true'", "SET ROLE postgres"}})
+}
+
+// stopCutOff starts a database that refuses connections, and was not renamed.
+func stopCutOff(t *testing.T, c *cluster) {
+	m, in, service, _ := c.used(t, "halfway")
+	addMigration(t, in)
+	c.query(t, "postgres", admits(databaseOf(in), false))
+	succeed(t, m.Start(t.Context(), in))
+	succeed(t, service("SELECT FROM migrated"))
 }
