@@ -46,7 +46,7 @@ type moment struct {
 // release has stored.
 func TestSiteOfARelease_Long(t *testing.T) {
 	needs(t, postgresPrograms)
-	Build(t)                                             // before the load begins
+	must(t, agentOnce)                                   // before the load begins
 	c := released(t, release.Third, WithoutInvariants()) // they ask test services
 	s := &storedSite{t: t, c: c, n: c.Node(0), primary: c.Node(1), replica: c.Node(2)}
 	for _, step := range []struct {

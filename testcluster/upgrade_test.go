@@ -109,7 +109,7 @@ func released(t *testing.T, r release.Release, options ...Option) *Cluster {
 // release may lead the other.
 func upgradeRolling(t *testing.T, c *Cluster, after func(*Node)) {
 	t.Helper()
-	c.AddProgram(Build(t), "isonomia")
+	c.AddProgram(must(t, agentOnce), "isonomia") // under the race detector it would not start within the leases of old releases
 	leader := c.WaitLeader()
 	for i := range 3 {
 		n := c.Node((leader.index + 2 + i) % 3)
