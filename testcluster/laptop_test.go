@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -42,6 +43,7 @@ func TestLaptop_Long(t *testing.T) {
 	deployed(t, sh(job))
 	says(t, sh("cat >services.hcl <<'END'\n"+numberedLinesModel+"END\nisonomia deploy --yes"), ExitDone, "Context prod.")
 	says(t, sh("isonomia abort --context prod"), ExitFailed, "isonomia --context prod rollback")
+	c.Shape(first, c.Node(2), Path{RoundTrip: 200 * time.Millisecond}) // lines are written between the tail and the stream
 	logs, err := laptop.Spawn(nil, "/bin/sh", "-c", prelude+"exec isonomia logs -f --tail -1 counter")
 	if err != nil {
 		t.Fatal(err)

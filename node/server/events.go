@@ -60,7 +60,7 @@ func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, call linesCa
 	out := newLines(w)
 	sendEvents(out, slices.DeleteFunc(own, func(e api.Event) bool { return !q.Matches(e) }), tail)
 	if q.Follow { // the asking node filters these
-		log.Follow(r.Context(), newest, func(e api.Event) error { return out.send(e) })
+		log.Follow(r.Context(), resumeAt(cursorOf(r), newest), func(e api.Event) error { return out.send(e) })
 	}
 }
 
@@ -74,11 +74,13 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 	if q.System+q.Service != "" && n.known.State().Version < searchVersion {
 		ask.Set("tail", strconv.Itoa(allLines))
 	}
+	seen := newCursors(q.Tail)
 	for node, events := range n.peerEvents(w, r, call.WithQuery(ask)) {
 		for _, line := range events {
 			var e api.Event
 			if json.Unmarshal([]byte(line), &e) == nil {
 				e.Node = node
+				seen.saw(node, e.At)
 				all = append(all, e)
 			}
 		}
@@ -92,10 +94,11 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 		return
 	}
 	merged := make(chan api.Event, 64)
-	go n.followPeers(r.Context(), call.WithQuery(url.Values{"tail": {"0"}, "follow": {"1"}}), func(node string, line []byte) {
+	go n.followPeers(r.Context(), seen.resuming(call, url.Values{"tail": {"0"}, "follow": {"1"}}), func(node string, line []byte) {
 		var e api.Event
 		if json.Unmarshal(line, &e) == nil {
 			e.Node = node
+			seen.saw(node, e.At)
 			_ = sendOrDone(r.Context(), merged, e) // the request has ended, and so will the stream
 		}
 	})
@@ -178,7 +181,7 @@ func (n *streams) others(s *state.State, only string) (ids []string) {
 }
 
 // followPeers passes on the lines of every other node until ctx ends. It asks again after a broken connection.
-func (n *streams) followPeers(ctx context.Context, call linesCall, line func(node string, text []byte)) {
+func (n *streams) followPeers(ctx context.Context, call func(node string) linesCall, line func(node string, text []byte)) {
 	var wg sync.WaitGroup
 	for id := range n.known.State().Nodes.All() {
 		if id == n.id.ID {
@@ -186,7 +189,7 @@ func (n *streams) followPeers(ctx context.Context, call linesCall, line func(nod
 		}
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				n.followPeer(ctx, id, call, line)
+				n.followPeer(ctx, id, call(n.known.State().NodeName(id)), line)
 				wait.For(ctx, 2*time.Second)
 			}
 		})

@@ -75,7 +75,9 @@ func (q logQuery) matches(at time.Time, text string) bool {
 	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(text))
 }
 
-func (q logQuery) call() linesCall {
+func (q logQuery) call() linesCall { return callLogs.WithQuery(q.values()) }
+
+func (q logQuery) values() url.Values {
 	v := url.Values{"system": {q.system}, "service": {q.service}, "tail": {fmt.Sprint(q.tail)}}
 	if q.follow {
 		v.Set("follow", "1")
@@ -89,7 +91,7 @@ func (q logQuery) call() linesCall {
 	if q.grep != "" {
 		v.Set("grep", q.grep)
 	}
-	return callLogs.WithQuery(v)
+	return v
 }
 
 // getLogs answers with a service's lines, from every node that has or had it, oldest first.
@@ -116,11 +118,12 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 
 func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q logQuery) {
 	var missing []string
+	seen := newCursors(q.tail)
 	sources := n.peerLogs(ctx, q, func(node string) { missing = append(missing, node) })
 	if q.node == "" || q.node == n.name {
 		sources = append(sources, n.ownLines(ctx, q))
 	}
-	all := mergeLogs(sources)
+	all := seen.watching(mergeLogs(sources))
 	if q.tail < allLines {
 		all = slices.Values(lastLines(all, q.tail))
 	}
@@ -134,7 +137,7 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 	case len(missing) > 0: // too late for the header
 		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the lines from " + strings.Join(missing, ", ") + " broke off", Hint: "Try again."}})
 	case q.follow:
-		n.followLogs(ctx, out, q)
+		n.followLogs(ctx, out, q, seen)
 	}
 }
 
@@ -231,28 +234,30 @@ func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery
 		_ = sendAll(out, n.ownLines(r.Context(), q)) // the asking node notices a broken answer
 		return
 	}
-	n.followOwn(r.Context(), q, func(l api.LogLine) error { return out.send(l) })
+	n.followOwn(r.Context(), q, cursorOf(r), func(l api.LogLine) error { return out.send(l) })
 }
 
-// followOwn passes on the lines that are written from now on.
-func (n *streams) followOwn(ctx context.Context, q logQuery, send func(api.LogLine) error) {
+// followOwn passes on the lines after a cursor, or else those that are written from now on.
+func (n *streams) followOwn(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
 	const lookBack = 10_000 // records that may be written while the end of the log is sought
-	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: lookBack, Since: time.Now(), Follow: true})
+	after := resumeAt(cursor, time.Now())
+	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.service, logs.Options{Tail: lookBack, Since: after, Follow: true})
 	for line, err := range logs.Whole(log, true) {
-		if err != nil || q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
+		if err != nil || line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
 			return
 		}
 	}
 }
 
-func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery) {
+func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery, seen *cursors) {
 	merged := make(chan api.LogLine, 64)
 	q.tail = 0
-	go n.followOwn(ctx, q, func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
-	go n.followPeers(ctx, q.call(), func(node string, b []byte) {
+	go n.followOwn(ctx, q, seen.of(n.name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
+	go n.followPeers(ctx, seen.resuming(callLogs, q.values()), func(node string, b []byte) {
 		var l api.LogLine
 		if json.Unmarshal(b, &l) == nil && q.matches(l.At, l.Text) {
 			l.Node = node
+			seen.saw(node, l.At)
 			_ = sendOrDone(ctx, merged, l)
 		}
 	})

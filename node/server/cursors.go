@@ -1,0 +1,75 @@
+package server
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// afterParam asks a node to begin a followed stream after a time of its clock. Earlier releases begin at once.
+const afterParam = "after"
+
+// cursors has the time of the newest line from each node. A followed stream goes on from there, so that it misses nothing
+// that was written while it was being opened, or was broken.
+type cursors struct {
+	mu     sync.Mutex
+	newest map[string]time.Time // by name
+	began  time.Time            // for nodes that have sent no line; zero: their present
+}
+
+func newCursors(tail int) *cursors {
+	c := &cursors{newest: map[string]time.Time{}}
+	if tail > 0 { // without a tail, a clock that is ahead would bring old lines
+		c.began = time.Now()
+	}
+	return c
+}
+
+func (c *cursors) saw(node string, at time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if at.After(c.newest[node]) {
+		c.newest[node] = at
+	}
+}
+
+func (c *cursors) of(node string) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return cmp.Or(c.newest[node], c.began)
+}
+
+// resuming returns the call with which to follow a node from its cursor.
+func (c *cursors) resuming(call linesCall, query url.Values) func(node string) linesCall {
+	return func(node string) linesCall {
+		v := maps.Clone(query)
+		v.Set(afterParam, c.of(node).Format(time.RFC3339Nano))
+		return call.WithQuery(v)
+	}
+}
+
+// watching passes lines on, and notes their times.
+func (c *cursors) watching(all logLines) logLines {
+	return func(yield func(api.LogLine) bool) {
+		all(func(l api.LogLine) bool { c.saw(l.Node, l.At); return yield(l) })
+	}
+}
+
+// resumeAt returns a cursor, or the present if there is none or it is later.
+func resumeAt(cursor, present time.Time) time.Time {
+	if cursor.IsZero() || cursor.After(present) {
+		return present
+	}
+	return cursor
+}
+
+// cursorOf returns the cursor of another node's request; zero if it has none.
+func cursorOf(r *http.Request) time.Time {
+	at, _ := timeParam(r, afterParam)
+	return at
+}
