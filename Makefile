@@ -63,10 +63,15 @@ ci: ## what CI runs, with the time of each target
 	    $(MAKE) --no-print-directory $$target || failed+=" $$target"; echo "== make $$target took $$((SECONDS - began)) s"; done; \
 	  [ -z "$$failed" ] || { echo "== FAILED:$$failed"; return 1; }; }; \
 	log=$$(mktemp); trap 'rm -f $$log' EXIT; status=0; \
-	run demo dashboard-tools || status=1; \
+	run demo ci-tools || status=1; \
 	(renice -n 19 $$BASHPID >/dev/null; run lint dist-check) >$$log 2>&1 & aside=$$!; \
 	run test test-long race-quick || status=1; \
 	wait $$aside || status=1; cat $$log; exit $$status
+
+# At the lowest priority a download misses its deadlines, so these come first.
+ci-tools:
+	@$(INSTALL) dashboard-tools golangci-lint nfpm zip packages
+	go mod download
 
 check: ## formatting, vet, the architecture
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "gofmt -w needed: $$out"; exit 1; fi
