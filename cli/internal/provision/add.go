@@ -134,15 +134,17 @@ func (a *adding) check(ctx context.Context) error {
 		if len(reply.Silent) > 0 {
 			silence(doctor.Failure, "it gets no answer over UDP from "+strings.Join(reply.Silent, ", "))
 		}
+		outside := sync.OnceValue(func() string { return m.outside(ctx) }) // it runs ssh
+		answersOutside := func() bool { return outside() != m.facts.Address && answers(ctx, outside()) }
 		switch text := "this computer gets no answer over UDP from " + m.facts.Address; {
 		case !slices.Contains(fromHere(), m.facts.Address):
-		case m == a.founder && m.outside(ctx) != m.facts.Address && answers(ctx, m.outside(ctx)):
-			silence(doctor.Warning, text+", so it logs in at "+m.outside(ctx))
+		case m == a.founder && answersOutside():
+			silence(doctor.Warning, text+", so it logs in at "+outside())
 		case m == a.founder:
 			silence(doctor.Failure, text+", and could not log in")
 		case a.opts.Role == state.RoleWorker:
-		case m.outside(ctx) != m.facts.Address && answers(ctx, m.outside(ctx)):
-			silence(doctor.Warning, text+", so its commands use "+m.outside(ctx))
+		case answersOutside():
+			silence(doctor.Warning, text+", so its commands use "+outside())
 		default:
 			silence(doctor.Warning, text+", so its commands depend on other managers")
 		}
