@@ -70,6 +70,8 @@ const (
 	ProxyFailing     Code = "proxy_failing"
 	IngressUnserved  Code = "ingress_unserved"
 	IngressPortTaken Code = "ingress_port_taken"
+	HostUnreachable  Code = "host_unreachable"
+	RequestsFailing  Code = "requests_failing"
 
 	ReceiverFailing Code = "receiver_failing"
 	ReceiverMuted   Code = "receiver_muted"
@@ -102,7 +104,7 @@ var severities = map[Code]Severity{
 	DrillFailed: Warning, DrillUntried: Warning, DrillOverdue: Warning, DataShrunk: Warning,
 	HTTPSFailing: Warning, CertificateExpiring: Warning,
 	CertificateExpired: Critical, CertificateFailing: Warning, CertificateMissing: Critical, DNSRecordWrong: Warning,
-	ProxyFailing: Critical, IngressUnserved: Critical, IngressPortTaken: Warning,
+	ProxyFailing: Critical, IngressUnserved: Critical, IngressPortTaken: Warning, HostUnreachable: Critical, RequestsFailing: Critical,
 	ReceiverFailing: Warning, ReceiverMuted: Info,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
