@@ -26,8 +26,9 @@ func real(t *testing.T, n int, options ...Option) *Cluster {
 	return Start(t, n, options...)
 }
 
-// smokeTimeout is a limit for broken clusters, not an expectation.
-const smokeTimeout = 2 * time.Minute
+// smokeTimeout is a limit for broken clusters, not an expectation. It also bounds commands that restore a whole site, and a
+// cluster beside others may get a fifth of a processor.
+const smokeTimeout = deployTimeout
 
 // deployed fails the test unless the command worked.
 func deployed(t *testing.T, r Result) {
