@@ -2,9 +2,11 @@ package activate
 
 import (
 	"context"
+	"errors"
 
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // The optional abilities of a Module, beside Stateful. The agent finds them by type assertion, so a changed signature
@@ -63,6 +65,21 @@ type HealthChecker interface {
 	// Check probes once.
 	Check(ctx context.Context, in Instance) error
 }
+
+// Visitable is a module whose instances can be asked as the ingress would ask them.
+type Visitable interface {
+	// Visit connects to a running instance. With request it also sends the visit's request, and returns the status.
+	Visit(ctx context.Context, in Instance, v state.Visit, request bool) (status int, err error)
+}
+
+// ErrNotRunning says that there is no process to visit.
+var ErrNotRunning = errors.New("it does not run")
+
+// UnreachableError says that a visit got no connection.
+type UnreachableError struct{ Err error }
+
+func (e UnreachableError) Error() string { return e.Err.Error() }
+func (e UnreachableError) Unwrap() error { return e.Err }
 
 // Launcher is a module whose starts queue for the keeper.
 type Launcher interface {

@@ -143,6 +143,11 @@ type Health struct {
 
 	Interval time.Duration // between two probes once it is ready; a start is probed more often
 	OfImage  bool          // it is the image's HEALTHCHECK
+
+	// Host and Headers go with the request for HTTP. Without them it may also pass as the Visit, if there is one.
+	Host    string
+	Headers map[string]string
+	Visit   *state.Visit
 }
 
 // StopGrace returns Grace or its default.

@@ -65,6 +65,7 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 			w.sayf("%s", strings.TrimSpace(urls))
 			w.showMissingCertificates(ctx)
 		}
+		w.showStartWarnings(last.Status)
 	}
 	return last, nil
 }

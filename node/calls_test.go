@@ -28,7 +28,7 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/raft/index": {answered, ""}, "/survey": {answered, ""}, "/gossip": {answered, ""}, "/journal": {answered, ""},
 		"/observed": {answered, ""}, "/unanswered": {answered, ""}, "/addresses": {answered, ""}, "/transfers": {answered, ""}, "/outage": {answered, ""},
 		"/usage": {answered, "{}"}, "/usage/history": {answered, "{}"}, "/https": {answered, "{}"}, "/proxy": {answered, "{}"},
-		"/metrics": {answered, "false"}, "/with-files": {answered, "[]"}, "/logins": {answered, "{}"},
+		"/metrics": {answered, "false"}, "/with-files": {answered, "[]"}, "/logins": {answered, "{}"}, "/tally": {answered, "{}"},
 
 		"/sign":             {answered, string(manager.id.Public())},
 		"/sign-https":       {answered, "{}"},            // by the CA of workers
@@ -46,6 +46,7 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/drill-objects": {denied, "{}"},
 		"/warm":          {denied, `["default","theirs","process"]`},
 		"/ahead":         {denied, service},
+		"/visit":         {denied, service},
 		"/lock":          {denied, service},
 	}
 	for _, call := range manager.api.PeerCalls() {

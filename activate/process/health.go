@@ -154,15 +154,36 @@ func shorten(err error) error {
 	return err
 }
 
-// probeHTTP sends one GET request, without a proxy, keep-alive or redirects.
+// probeAgent lets a program tell probes from visitors.
+const probeAgent = "isonomia-health"
+
+// probeHTTP asks for the check's path. A published program may know only the host of its ingress, so it gets a second request.
 func probeHTTP(ctx context.Context, s activate.Spec, name string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address(s, name)+s.Health.HTTP, nil)
+	h := s.Health
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address(s, name)+h.HTTP, nil)
 	if err != nil {
 		return err
 	}
-	req.Header.Set("User-Agent", "isonomia-health")
+	req.Host = h.Host
+	req.Header.Set("User-Agent", probeAgent)
+	for header, value := range h.Headers {
+		req.Header.Set(header, value)
+	}
+	err = get(ctx, s, name, req)
+	if err == nil || h.Visit == nil || h.Host != "" || len(h.Headers) > 0 || ctx.Err() != nil || errors.Is(err, syscall.ECONNREFUSED) {
+		return err
+	}
+	asVisitor(req, *h.Visit)
+	if again := get(ctx, s, name, req); again != nil {
+		return fmt.Errorf("%w; %w", err, again)
+	}
+	return nil
+}
+
+// get sends one request, without a proxy, keep-alive or redirects.
+func get(ctx context.Context, s activate.Spec, name string, req *http.Request) error {
 	said := *req.URL
-	said.Host = net.JoinHostPort(said.Hostname(), strconv.Itoa(asToldTo(s, name)))
+	said.Host = cmp.Or(req.Host, net.JoinHostPort(said.Hostname(), strconv.Itoa(asToldTo(s, name))))
 	c, err := dial(ctx, s, name)
 	if err != nil {
 		return fmt.Errorf("GET %s: %w", &said, shorten(err))

@@ -415,6 +415,7 @@ func (p *parser) update(d *serviceDecl, b block) {
 		return nil
 	}
 	d.Update.Steady, d.Update.Drain = optional("steady"), optional("drain")
+	d.Update.NoCompare = !p.read.boolOf(c.has("compare"), true)
 	for _, s := range p.read.stringsOf(c.has("lock"), nil) {
 		d.Update.Lock = append(d.Update.Lock, s.text)
 	}
@@ -604,6 +605,7 @@ func (p *parser) health(d *serviceDecl, b block) {
 			p.rep.fail(c.has("http").expr.Range(), `Write the path alone: http = "/healthz". The port is its own attribute.`, "http of a health block must be a path, not %q", http)
 		}
 	}
+	p.read.healthRequest(h, c)
 	h.Command = p.later(d, c.has("command"), wantStrings)
 	if p.read.healthPolicy(d, c) {
 		p.read.healthWays(c, h)

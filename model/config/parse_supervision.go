@@ -46,6 +46,7 @@ func parseRestart(text string) (policy state.RestartPolicy, limit int, ok bool) 
 
 // completeSupervision runs after all blocks of a service were read.
 func (r *reader) completeSupervision(d *serviceDecl) {
+	d.Update.NoCompare = d.Update.NoCompare || d.healthDisabled
 	if d.Run == nil {
 		return
 	}

@@ -172,6 +172,8 @@ type Update struct {
 	AtOnce int    // instances that may be replaced at one time; default 1
 	Steady *time.Duration
 	Drain  *time.Duration
+	// NoCompare is as in state.Update.
+	NoCompare bool
 	// Lock, Unlock and LockFor are as in state.Update.
 	Lock, Unlock []string
 	LockFor      time.Duration
@@ -205,7 +207,9 @@ type Health struct {
 	Port     string         // name of the port that is asked
 	Interval time.Duration  // default 5 s once active
 	Timeout  time.Duration  // of one try, default 2 s
-	// These three are as in state.HealthSpec.
+	// These five are as in state.HealthSpec.
+	Host         string
+	Headers      map[string]string
 	Retries      int
 	StartPeriod  time.Duration
 	RestartAfter time.Duration

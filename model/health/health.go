@@ -142,6 +142,8 @@ type Observations struct {
 	Listeners map[string]Listener
 	// Proxies has what the nodes say about their proxies, by node id.
 	Proxies map[string]Proxy
+	// Requests has the requests to published services, by RequestAges.
+	Requests Tallies
 	// Lags and ReplicaObstacles are by the custody key of a server. An obstacle says why one node cannot have a replica.
 	Lags             map[string]Lags
 	ReplicaObstacles map[string][]string
@@ -185,6 +187,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 	e.checkSharedPorts()
 	e.checkCertificates()
 	e.checkIngresses()
+	e.checkRequests()
 	for _, r := range s.Remotes.All() {
 		e.checkRemote(r)
 	}

@@ -48,6 +48,7 @@ func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []s
 	r.DependsOn = namesOf(deps, placeOf)
 	c.float(s, r)
 	u := state.Update{StopFirst: s.Update.Order == config.StopFirst || s.Update.Order == "" && len(r.Spec.Launch.Writes()) > 0}
+	u.NoCompare = s.Update.NoCompare && c.in.State.Version >= state.VisitVersion
 	if s.Update.AtOnce > 1 {
 		u.AtOnce = s.Update.AtOnce
 	}

@@ -25,7 +25,7 @@ type Address struct {
 func Addresses(s *state.State, self string, ports map[string]int, ill map[string]string, well map[string]time.Time, now time.Time) []Address {
 	last := func(r *state.Instance) bool {
 		since, seen := well[r.Key]
-		return ill[r.Key] != "" || meetsPeers(*r) || r.PerNode && !seen || r.Trial && (!seen || now.Before(callersAfter(*r, since)))
+		return ill[r.Key] != "" || meetsPeers(*r) || r.PerNode && !seen || r.Trial && (!seen || now.Before(CallersAfter(*r, since)))
 	}
 	all, asked := len(ports) == 0, slices.Collect(maps.Values(ports))
 	held := map[int][]*state.Instance{}
@@ -102,9 +102,9 @@ func wakes(r state.Instance) bool {
 // meetsPeers reports whether an instance gets connections before it is healthy, because it may need its peers for that.
 func meetsPeers(r state.Instance) bool { return r.HasPeers && r.Phase == state.Starting }
 
-// callersAfter returns when an instance on trial starts to get connections: after half of its trial. Most bad versions
+// CallersAfter returns when an instance on trial starts to get connections: after half of its trial. Most bad versions
 // have crashed by then, without losing a request. The second half reveals faults that only show under load.
-func callersAfter(r state.Instance, well time.Time) time.Time { return well.Add(r.Update.Steady / 2) }
+func CallersAfter(r state.Instance, well time.Time) time.Time { return well.Add(r.Update.Steady / 2) }
 
 // rank orders instances by preference: the newest generation first, then obsolete instances, then those for which last is true.
 func rank(r *state.Instance, last func(*state.Instance) bool) int {

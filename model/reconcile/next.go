@@ -404,8 +404,8 @@ func (t *turn) onTrial(r state.Instance) bool {
 	case t.own.Ill[r.Key] != "":
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: "it did not stay healthy: " + t.own.Ill[r.Key]})
 	case well.IsZero():
-	case t.now.Before(callersAfter(r, well)):
-		t.wakeAt(callersAfter(r, well))
+	case t.now.Before(CallersAfter(r, well)):
+		t.wakeAt(CallersAfter(r, well))
 	case t.now.Before(well.Add(r.Update.Steady)):
 		t.wakeAt(well.Add(r.Update.Steady))
 	default:

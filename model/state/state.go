@@ -420,6 +420,9 @@ type HealthSpec struct {
 	Retries int `cbor:"8,keyasint,omitempty" json:",omitempty"`
 	// StartPeriod is how long the check may fail after a start before Retries count. Since Version 9.
 	StartPeriod time.Duration `cbor:"9,keyasint,omitempty" json:",omitempty"`
+	// Host and Headers go with the request of an HTTP check. Since Version 11.
+	Host    string            `cbor:"10,keyasint,omitempty" json:",omitempty"`
+	Headers map[string]string `cbor:"11,keyasint,omitempty" json:",omitempty"`
 }
 
 // Instance is an InstanceSpec together with its current phase and progress.

@@ -23,6 +23,8 @@ type Update struct {
 	Lock    []string      `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	Unlock  []string      `cbor:"6,keyasint,omitempty" json:",omitempty"`
 	LockFor time.Duration `cbor:"7,keyasint,omitempty" json:",omitempty"`
+	// NoCompare says that what visitors get from the new instance does not count against it. Since Version 11.
+	NoCompare bool `cbor:"8,keyasint,omitempty" json:",omitempty"`
 }
 
 // StopRule gives an instance that stays those fields of Update that apply when it is replaced. The others apply only to its

@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -82,6 +83,8 @@ type Config struct {
 	NewerState func(context.Context) *state.State
 	// Replace asks the leader to restart an instance that runs but does not work.
 	Replace func(ctx context.Context, r state.Instance, why string) error
+	// Tally returns the recent requests at the ingresses of all nodes. Optional.
+	Tally func(context.Context, health.TallyQuery) health.Tallies
 }
 
 // emit records an event of a service.
@@ -121,6 +124,8 @@ type Agent struct {
 	scratch   chan struct{} // capacity 1: the scratch directory is in use
 	changed   chan struct{} // capacity 1: own changed
 
+	comparisons comparisons
+
 	replacingKeeper atomic.Bool // ReplaceOldKeeper is at work
 
 	steps sync.WaitGroup
@@ -140,6 +145,7 @@ func New(cfg Config) *Agent {
 		cfg: cfg, modules: all.modules, own: all.own, instances: all, addresses: newAddresses(cfg, all.own), batch: reports.NewBatcher(cfg.Node, cfg.Replica, all.own.toReport, all.modules.launching),
 		Locks: &UpgradeLocks{instances: all, held: map[string]bool{}}, strangers: newStrangers(), Lacks: newLacks(), changed: make(chan struct{}, 1), slots: make(chan struct{}, maxSteps), warms: make(chan struct{}, state.MovesPerNode)}
 	a.schedule.running, a.schedule.failed, a.scratch = map[string]bool{}, map[string]missedSnapshot{}, make(chan struct{}, 1)
+	a.comparisons.before, a.comparisons.warnings = map[baseline]func() health.Answer{}, map[string]string{}
 	a.Servers = &ServerVersions{instances: all, changed: make(chan struct{}, 1)}
 	a.terms.permits.dir = filepath.Join(cfg.Dir, "leases")
 	a.promises.held, a.promises.given = map[promise]time.Duration{}, map[string]time.Time{}
@@ -382,6 +388,7 @@ func (a *Agent) Observed() map[string]Observation {
 	all := a.own.observed(s)
 	a.schedule.tellFailures(s, all)
 	a.tellLags(s, all)
+	a.comparisons.tellWarnings(all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {
 			ob.Trouble = a.lease.lacking()

@@ -25,6 +25,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"unpack image", a.unpackImage},
 		{"check", a.instances.check},
 		{"check server", a.instances.checkArrival},
+		{"visit what it replaces", a.recordBaselines},
 		{"save ahead", a.saveAhead},
 		{"copy state", a.warm},
 		{"lock what it replaces", a.Locks.lockOld},

@@ -127,7 +127,11 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	}
 	if h := i.healthOf(&r); h != nil {
 		in.Spec.StartDeadline = plan.StartDeadline(r.Spec, h)
-		in.Spec.Health = &activate.Health{HTTP: h.HTTP, TCP: h.TCP, Command: h.Command, Port: h.Port, Timeout: h.Timeout, Interval: h.Interval, OfImage: plan.UsesImageHealth(&r)}
+		in.Spec.Health = &activate.Health{HTTP: h.HTTP, TCP: h.TCP, Command: h.Command, Port: h.Port, Timeout: h.Timeout, Interval: h.Interval, OfImage: plan.UsesImageHealth(&r),
+			Host: h.Host, Headers: h.Headers}
+		if v, published := s.Systems.At(r.System).VisitOf(r.Service, h.Port); published {
+			in.Spec.Health.Visit = &v
+		}
 	}
 	in = i.withSecrets(s, r, in).WithPlaces()
 	for name, port := range r.Spec.Ports {

@@ -401,6 +401,8 @@ type Observation struct {
 	Done bool `json:"done,omitempty"`
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
+	// StartWarning is what was wrong with the visit at its start.
+	StartWarning string `json:"start_warning,omitempty"`
 	// Lags are those of its replicas, if it is a primary. A pointer keeps Observation comparable.
 	Lags *health.Lags `json:"lags,omitempty"`
 }

@@ -42,7 +42,7 @@ func (a *Agent) perform(ctx context.Context, s *state.State, st reconcile.Step, 
 	case reconcile.StepRepair:
 		a.repair(ctx, s, r)
 	case reconcile.StepProve:
-		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Proven, Claim: r.Claim})
+		a.prove(ctx, s, r)
 	case reconcile.StepRestart:
 		if a.isOffline() {
 			a.endUnwell(ctx, s, r, st.Reason)
@@ -100,7 +100,7 @@ func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
 
 // startClaimed starts what was claimed and reports it active. A failure is counted; Next decides whether to try again.
 func (a *Agent) startClaimed(ctx context.Context, s *state.State, r state.Instance) {
-	if err := a.runHooks(ctx, a.startHooks(), s, r); err != nil && !isOver(r, err) {
+	if err := a.runHooks(ctx, append(a.startHooks(), hook{"await serving", a.awaitServing}), s, r); err != nil && !isOver(r, err) {
 		a.startFailed(ctx, r, err)
 		return
 	}
@@ -143,6 +143,9 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 	}
 	if h := a.instances.healthOf(&r.InstanceSpec); h != nil && h.Retries > 0 && r.Phase == state.Starting && errors.As(err, new(*activate.NotReadyError)) {
 		f.Attempts = reconcile.StartAttempts // the check has had its retries
+	}
+	if errors.As(err, &worse{}) {
+		f.Attempts = reconcile.StartAttempts
 	}
 	a.own.fail(r, f)
 }

@@ -99,6 +99,8 @@ type Instance struct {
 	ClosedPorts map[string]int `json:"closed_ports,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
+	// StartWarning says what was wrong with the answer that a published service gave at its start, until the next deployment.
+	StartWarning string `json:"start_warning,omitempty"`
 	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
 	StoppedBy string `json:"stopped_by,omitempty"`
 	// Traffic is what went through its node's address for each port, by name. Instances of one service on one node share their addresses.

@@ -55,6 +55,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 
 		rpc.Ahead.ServeEncoded(n.cfg.Agent.HandleAhead),
 		rpc.Lock.ServeEncoded(n.cfg.Agent.Locks.Handle),
+		rpc.Visit.Serve(n.cfg.Agent.HandleVisit),
 		rpc.Warm.ServeEncoded(n.cfg.Agent.HandleWarm),
 		rpc.Logins.ServeEncoded(n.cfg.Agent.Logins.Handle),
 		rpc.Promise.Serve(n.handlePromise),
@@ -67,6 +68,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		callOutage.Serve(tell(n.alerts.Outage)),
 		callUnanswered.Serve(n.handleUnanswered),
 		callAddresses.Serve(n.ownAddresses),
+		callTally.Serve(n.ownTally),
 		callUsage.Serve(n.ownUsage),
 		callUsageHistory.Serve(n.ownUsageHistory),
 		callListener.Serve(n.ownListener),

@@ -52,6 +52,7 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	var silent, silentProxies map[string]string
 	ports.Go(func() { seen.Listeners, silent = n.askListeners(ctx, s) })
 	ports.Go(func() { seen.Proxies, silentProxies = n.askProxies(ctx, s) })
+	ports.Go(func() { seen.Requests = n.Tally(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}) })
 	observed, unheard := n.askObserved(ctx, s, instances, patience)
 	ports.Wait()
 	maps.Copy(seen.Unheard, unheard)

@@ -72,6 +72,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.Health = "degraded"
 	}
 	i.Restarts, i.StoppedBy = o.Restarts, r.Halted
+	if o.StartWarning != "" && isOfNewestIntent(s, r) {
+		i.StartWarning = o.StartWarning
+	}
 	if i.Health == "healthy" && r.Phase == state.Active || r.Halted != "" {
 		i.Attempts = 0 // earlier attempts no longer matter
 	}
@@ -106,6 +109,11 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	}
 	i.Reason = Hinted(s, r.System, i.Reason)
 	return i
+}
+
+func isOfNewestIntent(s *state.State, r state.Instance) bool {
+	origin, _ := s.Generation(r.System, r.First)
+	return origin.Intent == s.Systems.At(r.System).Intent
 }
 
 // sleepReason returns why a called instance cannot wake yet, or else which snapshot holds its state, or "".

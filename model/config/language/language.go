@@ -119,6 +119,7 @@ var Blocks = byName(
 		{"order", "`\"start-first\"`: the new instance starts beside the old one. `\"stop-first\"`: the old one ends first", `"stop-first"`, "start first, if both can run at the same time"},
 		{"steady", "how long the new instance must be healthy before the old one stops", `"10s"`, "`\"3s\"`; `\"0s\"` for programs with `on_demand` that have no port and no `health`"},
 		{"drain", "how long the old instance may finish its open connections", `"1m"`, "`\"10s\"`"},
+		{"compare", "`false`: a published service is not [compared with the version before](#published-services)", `false`, "`true`"},
 		{"at_once", "how many instances are replaced at one time", `2`, "1"},
 		{"lock", "a command that runs for the old instance before anything stops; the deployment waits for it. If it fails, the deployment ends and everything keeps running", `["bin/finish-orders"]`, "none"},
 		{"unlock", "a command that undoes `lock` if the old instance is not replaced after all", `["bin/take-orders"]`, "none"},
@@ -137,6 +138,8 @@ var Blocks = byName(
 	}},
 	Block{Name: "health", Attributes: []Attribute{
 		{"http", "a path that must answer with a status from 200 to 399", `"/healthz"`, ""},
+		{"host", "the host under which `http` is asked", `"shop.example.org"`, "the node's address; if that gets an error, the host of its ingress"},
+		{"headers", "further headers of that request", `{ X-Forwarded-Proto = "https" }`, "none"},
 		{"tcp", "the port must accept a connection", `true`, ""},
 		{"command", "a program that must exit with 0", `["bin/check"]`, ""},
 		{"port", "the name of the port to check", `"http"`, "the only one"},
@@ -144,7 +147,7 @@ var Blocks = byName(
 		{"timeout", "how long one check may take", `"5s"`, "`\"2s\"`"},
 		{"retries", "how many checks must fail in a row for the service to be unhealthy", `3`, "1"},
 		{"start_period", "how long the check may fail after a start before `retries` count", `"2m"`, "`\"0s\"`"},
-		{"disabled", "`true`: there is no check, not even that of the image", `false`, "`false`"},
+		{"disabled", "`true`: there is no check, not even that of the image, and no [comparison](#published-services)", `false`, "`false`"},
 		{"restart_after", "how long the check must keep failing before the service is restarted; `\"never\"`: no restart", `"2m"`, "`\"30s\"`"},
 	}},
 	Block{Name: "state", Attributes: []Attribute{

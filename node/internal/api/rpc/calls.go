@@ -1,6 +1,9 @@
 package rpc
 
 import (
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -52,6 +55,8 @@ var (
 	Ahead = Call[AheadRequest, None]{Pattern: "POST /ahead", From: Users, Idempotent: true}
 	// Lock returns when an instance may be replaced.
 	Lock = Call[LockRequest, None]{Pattern: "POST /lock", From: Holders, Idempotent: true}
+	// Visit has a node ask one of its instances as the ingress would.
+	Visit = Call[VisitRequest, health.Answer]{Pattern: "POST /visit", From: Holders, Idempotent: true, Timeout: 10 * time.Second}
 	// Warm asks for a copy of the state of a running service.
 	Warm = Call[WarmRequest, WarmCopy]{Pattern: "POST /warm", From: Holders}
 	// Logins has the node of a database make the logins that State lists.
@@ -73,6 +78,15 @@ type LockRequest struct {
 	System   string `json:"system"`
 	Service  string `json:"service"`
 	Instance string `json:"instance"`
+}
+
+// VisitRequest names a published port of an instance. Without Request the visit only connects.
+type VisitRequest struct {
+	System   string `json:"system"`
+	Service  string `json:"service"`
+	Instance string `json:"instance"`
+	Port     string `json:"port"`
+	Request  bool   `json:"request,omitempty"`
 }
 
 // WarmRequest is a system, a service and a container.
@@ -99,4 +113,5 @@ type aboutService interface {
 
 func (q AheadRequest) service() (system, service string) { return q.System, q.Service }
 func (q LockRequest) service() (system, service string)  { return q.System, q.Service }
+func (q VisitRequest) service() (system, service string) { return q.System, q.Service }
 func (q WarmRequest) service() (system, service string)  { return q[0], q[1] }

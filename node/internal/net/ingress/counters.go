@@ -15,7 +15,8 @@ type series struct{ system, site, service string }
 
 // counters add up the requests of a Server.
 type counters struct {
-	since time.Time
+	since  time.Time
+	recent accesslog.Recent
 
 	mu       sync.Mutex
 	failures map[accesslog.Failure]uint64
@@ -85,4 +86,9 @@ func (c *counters) snapshot() accesslog.Stats {
 		return cmp.Or(cmp.Compare(a.System, b.System), cmp.Compare(a.Site, b.Site), cmp.Compare(a.Service, b.Service))
 	})
 	return stats
+}
+
+// Tally returns how the recent requests have ended.
+func (s *Server) Tally(q accesslog.TallyQuery) accesslog.Tallies {
+	return s.counters.recent.Tally(q, time.Now())
 }

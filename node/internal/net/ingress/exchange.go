@@ -137,6 +137,7 @@ func (x *exchange) record() {
 	e.Time, e.Duration = e.Time.UTC(), time.Since(e.Time)
 	e.Client, e.RequestBytes, e.ResponseBytes = x.client.address, x.received.Load(), x.sent.Load()
 	x.server.counters.count(&e, x.latency)
+	x.server.counters.recent.Count(&e, time.Now())
 	x.server.accessLog.Add(e)
 }
 

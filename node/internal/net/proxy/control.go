@@ -47,6 +47,14 @@ func (p *process) control() http.Handler {
 	mux.HandleFunc("GET /stats", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(Stats{Draining: p.draining.Load(), Forward: p.forward.Stats(), Ingress: p.ingress.Stats()})
 	})
+	mux.HandleFunc("POST /tally", func(w http.ResponseWriter, r *http.Request) {
+		var q accesslog.TallyQuery
+		if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(p.ingress.Tally(q))
+	})
 	return mux
 }
 
@@ -66,6 +74,20 @@ func (h Home) Stats(ctx context.Context) (Stats, error) {
 		}
 	}
 	return Stats{}, err
+}
+
+// Tally returns the recent requests of all running proxies. One that hangs, or is of an earlier release, adds none.
+func (h Home) Tally(ctx context.Context, q accesslog.TallyQuery) accesslog.Tallies {
+	body, _ := json.Marshal(q) // texts and numbers always encode
+	answers, _ := h.askAll(ctx, http.MethodPost, "/tally", body)
+	all := accesslog.Tallies{}
+	for _, answer := range answers {
+		var own accesslog.Tallies
+		if json.Unmarshal(answer, &own) == nil {
+			all.Merge(own, len(q.Ages), func(string) bool { return true })
+		}
+	}
+	return all
 }
 
 func (h Home) askAll(ctx context.Context, method, path string, body []byte) ([][]byte, error) {

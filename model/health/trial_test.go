@@ -1,0 +1,154 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const shopIngress = `
+ingress "*.shop.test" {
+  hosts   = ["shop.test"]
+  service = "web"
+  path "/api" {
+    service      = "api"
+    strip_prefix = true
+  }
+  path "/old" { service = "web" }
+}
+`
+
+func shopModel(more string) string {
+	return modeltest.Service("web", modeltest.Port+"\n"+more) + modeltest.Service("api", modeltest.Port) + modeltest.Service("worker", modeltest.Port) + shopIngress
+}
+
+func TestWhoIsCompared(t *testing.T) {
+	t.Parallel()
+	ports := func(s *scene, service string) (got []string) {
+		for _, v := range Compared(s.S, s.Instance(service)) {
+			got = append(got, v.Host+v.Path)
+		}
+		return got
+	}
+	for more, want := range map[string][]string{
+		"":                           {"shop.test/"},
+		`health { tcp = true }`:      {"shop.test/"},
+		`update { compare = false }`: nil,
+		`health { disabled = true }`: nil,
+	} {
+		s := newScene(t, modeltest.Service("other", ""))
+		s.Deploy(shopModel(more) + modeltest.Service("other", ""))
+		if got := ports(s, "web"); !slices.Equal(got, want) {
+			t.Errorf("%q: visits %q, want %q", more, got, want)
+		}
+		if api, worker := ports(s, "api"), ports(s, "worker"); !slices.Equal(api, []string{"shop.test/"}) || worker != nil {
+			t.Errorf("api is visited at %q, and worker at %q", api, worker)
+		}
+	}
+	s := newScene(t, shopModel(""))
+	s.Down(s.S.NodeName(s.Instance("web").Node))
+	s.Decide()
+	if got := ports(s, "web"); got != nil {
+		t.Errorf("a spare of the settled version is visited at %q", got)
+	}
+}
+
+func TestJudgeVisit(t *testing.T) {
+	t.Parallel()
+	const deadline = 30 * time.Second
+	plain := state.Instance{InstanceSpec: state.InstanceSpec{Spec: state.Spec{StartWait: deadline}}}
+	checked := plain
+	checked.Spec.Health = &state.HealthSpec{Command: []string{"true"}}
+	passes, warns := Verdict{}, Verdict{Patience: WarningPatience}
+	for _, test := range []struct {
+		name        string
+		r           state.Instance
+		now, before Reception
+		want        Verdict
+	}{
+		{"a fix", plain, Served, Erring, passes},
+		{"a broken release", plain, Erring, Served, Verdict{Patience: errorPatience, Fails: true}},
+		{"one that warms up", plain, Unready, Served, Verdict{Patience: deadline, Fails: true}},
+		{"one that hangs", plain, Silent, Served, Verdict{Patience: deadline, Fails: true}},
+		{"a slow first page", plain, Silent, NotAsked, passes},
+		{"a crash, which the trial sees", plain, NotAsked, Served, passes},
+		{"an error with nothing to compare", plain, Erring, NotAsked, warns},
+		{"as broken as before", plain, Erring, Erring, warns},
+		{"better than deaf", plain, Erring, Unreachable, warns},
+		{"deaf", plain, Unreachable, Served, Verdict{Patience: deadline, Fails: true}},
+		{"deaf from the first", plain, Unreachable, NotAsked, Verdict{Patience: deadline, Fails: true}},
+		{"deaf from the first, with its own check", checked, Unreachable, NotAsked, warns},
+		{"as deaf as before", plain, Unreachable, Unreachable, warns},
+	} {
+		got := JudgeVisit(test.r, state.Visit{Host: "shop.test", Path: "/"}, Answer{Reception: test.now}, Answer{Reception: test.before})
+		named := strings.Contains(got.Why, "shop.test")
+		if got.Why = ""; got != test.want || named != (test.want != passes) {
+			t.Errorf("%s: %+v, naming the host: %v; want %+v", test.name, got, named, test.want)
+		}
+	}
+}
+
+func TestJudgeRequests(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name                  string
+		during, last, earlier Tally
+		fails                 bool
+	}{
+		{"all fail", Tally{10, 10}, Tally{20, 0}, Tally{500, 1}, true},
+		{"one page of five", Tally{100, 20}, Tally{}, Tally{500, 0}, true},
+		{"too few to tell", Tally{4, 4}, Tally{20, 0}, Tally{500, 0}, false},
+		{"a few among many", Tally{1000, 20}, Tally{1000, 0}, Tally{}, false},
+		{"as many as always", Tally{20, 9}, Tally{100, 30}, Tally{1000, 300}, false},
+		{"a migration has just broken the old one", Tally{10, 10}, Tally{20, 20}, Tally{500, 0}, false},
+		{"nothing to compare", Tally{10, 10}, Tally{}, Tally{2, 0}, false},
+	} {
+		if why := JudgeRequests([]Tally{test.during}, []Tally{test.during, test.last, test.earlier}); (why != "") != test.fails {
+			t.Errorf("%s: %q", test.name, why)
+		}
+	}
+}
+
+func TestRequestsFailing(t *testing.T) {
+	t.Parallel()
+	bad, good, some := Tally{10, 10}, Tally{10, 0}, Tally{10, 2}
+	for _, test := range []struct {
+		name    string
+		periods []Tally // the newest first
+		want    Severity
+	}{
+		{"an outage", []Tally{bad, bad, bad, good}, Critical},
+		{"on a quiet site", []Tally{{}, {2, 2}, {}, {}, {1, 1}, {2, 2}}, Critical},
+		{"a part of the site", []Tally{some, some, some}, Warning},
+		{"a burst", []Tally{bad, bad, good}, ""},
+		{"it is over", []Tally{{}, {1, 0}, bad, bad, bad}, ""},
+		{"three strays", []Tally{{1, 1}, {1, 1}, {1, 1}}, ""},
+		{"one in a hundred", []Tally{{1000, 10}, {1000, 10}, {1000, 10}}, ""},
+	} {
+		s := newScene(t, shopModel(""))
+		s.seen.Systems = map[string]Wanted{"default": {}}
+		s.seen.Requests = Tallies{"default": {"web": test.periods, "worker": test.periods, "gone": test.periods}}
+		var got []Severity
+		for _, p := range Problems(s.S, s.seen) {
+			if p.Code == RequestsFailing {
+				got = append(got, p.Severity)
+			}
+		}
+		if test.want == "" && got != nil || test.want != "" && !slices.Equal(got, []Severity{test.want}) {
+			t.Errorf("%s: %q, want %q", test.name, got, test.want)
+		}
+	}
+}
+
+func TestMergeDropsWhatCannotBeTrue(t *testing.T) {
+	t.Parallel()
+	all := Tallies{}
+	all.Merge(Tallies{"shop": {"web": {{5, 1}, {1, 2}, {9, 9}}}, "theirs": {"web": {{9, 9}}}}, 2, func(system string) bool { return system == "shop" })
+	if got := all.Of("shop", "web", 2); !slices.Equal(got, []Tally{{5, 1}, {}}) || len(all) != 1 {
+		t.Errorf("%+v", all)
+	}
+}
