@@ -170,16 +170,20 @@ func (c *composer) cannotRead(s *config.Service, v majors, source, id string) st
 	own, runs := installation(n, v.wanted)
 	_, reads := installation(n, v.data)
 	theirs, _ := installation(from, v.wanted)
+	install := ""
+	if v.wanted != 0 {
+		install = fmt.Sprintf(": install PostgreSQL %d there", v.wanted)
+	}
 	switch {
 	case len(all) == 0:
-		return "it has no PostgreSQL server installed"
+		return "it has no PostgreSQL server installed" + install
 	case v.wanted == 0 && types.Installations(n.Attributes)[len(all)-1].Major < types.OldestPostgreSQL:
 		return fmt.Sprintf("%s, and %d or later is needed", has, types.OldestPostgreSQL)
 	case v.wanted == 0:
 	case v.data == 0 && !runs:
 		return fmt.Sprintf("%s, not %d", has, v.wanted)
 	case v.data == v.wanted && !runs:
-		return fmt.Sprintf("%s, and the data are of %d", has, v.data)
+		return fmt.Sprintf("%s, and the data are of %d", has, v.data) + install
 	case v.data != 0 && (!runs || !reads):
 		return fmt.Sprintf("%s, and the upgrade needs both %d and %d", has, v.data, v.wanted)
 	case differ(own.Collation, theirs.Collation):

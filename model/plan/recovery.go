@@ -222,23 +222,16 @@ func (c *recoverer) doneJobs() (done []string) {
 	return done
 }
 
-// placed returns the composer that has placed the services under these waivers.
-func (c *recoverer) placed(waived []state.Waiver, explain ...string) *composer {
+// waiving returns the composition under these waivers.
+func (c *recoverer) waiving(waived []state.Waiver) Compose {
 	in, fit := c.compose, c.fit
 	fit.Waived = waived
-	in.Model, in.Explain = transplanted(c.model, fit), explain
-	trial := in.composer()
-	trial.recall()
-	trial.place()
-	return trial
+	in.Model = transplanted(c.model, fit)
+	return in
 }
 
 func (c *recoverer) unplaced(waived []state.Waiver) []string {
-	placed := c.placed(waived)
-	return slices.DeleteFunc(state.SortedKeys(c.services), func(name string) bool {
-		s := placed.in.Model.Service(name)
-		return len(placed.where[name]) > 0 || s != nil && !s.All && s.Instances == 0 // a package that others use needs no node
-	})
+	return c.waiving(waived).trial().unplaced()
 }
 
 // maxWaiverTrials bounds the placements that are tried to find out which waivers are needed.
@@ -288,7 +281,7 @@ func (c *recoverer) rulesAbout(services []string) (all []state.Waiver) {
 
 // scaleDown asks for no more instances than fit. Otherwise restores and undeploys, which need all to fit, would be refused.
 func (c *recoverer) scaleDown() {
-	trial := c.placed(c.fit.Waived)
+	trial := c.waiving(c.fit.Waived).trial()
 	for _, s := range trial.services {
 		if n := len(trial.where[s.Name]); n > 0 && n < s.Instances {
 			c.compose.Scaled = WithCount(c.compose.Scaled, s.Name, n)
@@ -318,18 +311,15 @@ func (c *recoverer) describe(m Manifest, old []state.InstanceSpec) {
 			s.note("its state is not managed, so no backup has it")
 		}
 	}
-	for _, p := range c.placed(c.fit.Waived, c.unplaced(c.fit.Waived)...).explained {
-		s := c.services[p.Service]
-		s.Unplaced = true
+	why := c.waiving(c.fit.Waived).whyUnplaced()
+	for _, name := range state.SortedKeys(why) {
+		s := c.services[name]
+		s.Unplaced, s.Notes = true, append(s.Notes, why[name]...)
 		if s.Stopped {
 			c.fit.Stopped = append(c.fit.Stopped, s.Name)
 		}
-		if len(p.On) > 0 {
+		if len(why[name]) == 0 {
 			s.note("it waits for a service that has no node")
-			continue
-		}
-		for _, n := range p.Not[:min(len(p.Not), maxObstacles)] {
-			s.note("not on %s: %s", c.State.NodeName(n.Node), n.Why)
 		}
 	}
 }

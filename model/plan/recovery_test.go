@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // siteOf returns a cluster whose nodes have these names.
@@ -203,5 +204,40 @@ func TestRecoveryNamesTheNodeOfSiblingsOnce(t *testing.T) {
 	old.Run(modeltest.Service("a", "per_node = 2"))
 	if p := commitRecovery(t, now, recoveryOf(t, old, now)); now.Where() != "a@m1 a@m1" || len(p.Services[0].Nodes) != 1 {
 		t.Errorf("%s, reported as %v", now.Where(), p.Services[0].Nodes)
+	}
+}
+
+func TestRecoveryKnowsWhatServersLack(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ nodes, installed, unplaced, blocked string }{
+		"no programs":     {"m1 m2", "", "not on m1: pg: it has no PostgreSQL server installed: install PostgreSQL 15 there", ""},
+		"another version": {"m1 m2", "17::", "it has PostgreSQL 17, and the data are of 15: install PostgreSQL 15 there", ""},
+		"one node":        {"m1", "15::", "", "strict = true needs a replica"},
+		"all is there":    {"m1 m2", "15::", "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			old, now := modeltest.NewReplicated(t, "replicas = 1\nstrict = true"), siteOf(t, strings.Fields(c.nodes)...)
+			now.Redirect(strings.Fields(c.nodes)...)
+			now.Announce(types.AttrPostgreSQL, c.installed, strings.Fields(c.nodes)...)
+			old.AddSnapshot("pg", state.Snapshot{ID: "files", Server: "postgresql 15"})
+			r := recoveryOf(t, old, now)
+			r.Snapshots = old.S.ServiceSnapshots("default", "pg")
+			p, diags := r.Run()
+			if diags.HasErrors() {
+				t.Fatal(diags)
+			}
+			p.Draft.ID = "recover"
+			now.Must(p.Plan.Commands(p.Draft)...)
+			for _, s := range p.Services {
+				if s.Unplaced != (c.unplaced != "") {
+					t.Errorf("%+v", s)
+				}
+			}
+			has := func(got, want string) bool { return strings.Contains(got, want) && (got == "") == (want == "") }
+			unplaced, blocked := plan.Unplaced(config.ParseKnown, now.S, "default"), plan.CannotCommit(config.ParseKnown, now.S, "default")
+			if !has(unplaced["pg"], c.unplaced) || unplaced["web"] != "" || !has(blocked["pg"], c.blocked) {
+				t.Errorf("unplaced: %q, blocked: %q", unplaced, blocked)
+			}
+		})
 	}
 }
