@@ -49,27 +49,46 @@ func (c *console) printEither(v any, text string) error {
 
 func renderAlerts(all api.Alerts, now time.Time, p painter, width int) string {
 	var b strings.Builder
-	for _, a := range all.Alerts {
-		status := a.Status
-		if a.Flapping {
-			status += ", flapping"
+	problems := make([]api.Problem, len(all.Alerts))
+	for i, a := range all.Alerts {
+		problems[i] = a.Problem
+	}
+	for _, g := range api.GroupByCause(problems) {
+		for _, i := range g.Members {
+			a, margin := all.Alerts[i], ""
+			if a.Cause != nil {
+				a.Cause, margin = nil, "    " // it stands above
+			}
+			text := fmt.Sprintf("%s  %s: %s%s", oneLine(a.ID), p.bold(oneLine(a.Code)), oneLine(alertStatus(a)),
+				renderProblems([]api.Problem{a.Problem}, "", now, p, max(0, width-len(margin))))
+			for line := range strings.Lines(text) {
+				b.WriteString(margin + line)
+			}
+			b.WriteString("\n")
 		}
-		if a.Silence != "" {
-			status += ", silenced by " + a.Silence
-		}
-		if len(a.Told) > 0 {
-			status += "; told: " + strings.Join(a.Told, ", ")
-		}
-		if len(a.Owed) > 0 {
-			status += "; not yet told: " + strings.Join(a.Owed, ", ")
-		}
-		fmt.Fprintf(&b, "%s  %s: %s%s\n", oneLine(a.ID), p.bold(oneLine(a.Code)), oneLine(status), renderProblems([]api.Problem{a.Problem}, "", now, p, width))
 	}
 	text := cmp.Or(b.String(), "No alerts.\n\n") + renderReceivers(all.Receivers, now, p, width)
 	if len(all.Silences) > 0 {
 		text += "\n" + renderSilences(all.Silences, now, p, width)
 	}
 	return text
+}
+
+func alertStatus(a api.Alert) string {
+	status := a.Status
+	if a.Flapping {
+		status += ", flapping"
+	}
+	if a.Silence != "" {
+		status += ", silenced by " + a.Silence
+	}
+	if len(a.Told) > 0 {
+		status += "; told: " + strings.Join(a.Told, ", ")
+	}
+	if len(a.Owed) > 0 {
+		status += "; not yet told: " + strings.Join(a.Owed, ", ")
+	}
+	return status
 }
 
 func newAlertsTestCommand(c *console) *cobra.Command {

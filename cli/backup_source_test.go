@@ -3,20 +3,7 @@ package cli
 import (
 	"testing"
 	"time"
-
-	"github.com/isonomia-mesh/isonomia/node/api"
 )
-
-func TestRecoverGivesUpOnAServiceThatKeepsFailing(t *testing.T) {
-	now := time.Now()
-	enough := keepsFailing(func() time.Time { return now })
-	for i, step := range [][2]string{{"running", "restoring"}, {"running", "failed"}, {"stuck", "failed"}, {"stuck", "restoring"}, {"stuck", "failed"}} {
-		now = now.Add(stuckPatience / 2)
-		if got := enough(api.WatchEvent{Outcome: step[0], Status: api.Status{Instances: []api.Instance{{Phase: step[1]}}}}); got != (i == 4) {
-			t.Errorf("step %d: %t", i, got)
-		}
-	}
-}
 
 func TestParseMoment(t *testing.T) {
 	for text, want := range map[string]string{"2026-12-24": "22:59:59", "2026-12-24 18:00": "17:00:00", "2026-12-24T18:00:05Z": "18:00:05", "20261224": "", "24.12.2026": "", "": ""} {

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// renderProblems returns a paragraph with the problems; "" if there are none. Problems of another system than shown
-// begin with its name. A hint is never folded, so that it can be pasted, and is given once.
+// renderProblems returns a paragraph with the problems, each cause above its consequences; "" if there are none.
+// Problems of another system than shown begin with its name. A hint is never folded, so that it can be pasted, and is given once.
 func renderProblems(problems []api.Problem, shown string, now time.Time, p painter, width int) string {
 	if len(problems) == 0 {
 		return ""
@@ -20,18 +20,27 @@ func renderProblems(problems []api.Problem, shown string, now time.Time, p paint
 	const margin = len(api.SeverityCritical) + 2
 	pad, hinted := strings.Repeat(" ", margin), map[string]bool{"": true}
 	var b strings.Builder
-	for _, problem := range problems {
-		text, severity := problem.Message, oneLine(problem.Severity)
+	write := func(problem api.Problem, lead, indent string) {
+		text := problem.Message
 		if problem.System != "" && problem.System != shown {
 			text = problem.System + ": " + text
 		}
 		if !problem.Since.IsZero() {
 			text += " (for " + ago(now, problem.Since) + ")"
 		}
-		fmt.Fprintf(&b, "%s%s%s\n", p.bySeverity(severity)(severity), pad[min(len(severity), margin-1):], strings.Join(fold(oneLine(text), width-margin), "\n"+pad))
+		b.WriteString(lead + strings.Join(fold(oneLine(text), width-len(indent)), "\n"+indent) + "\n")
 		if !hinted[problem.Hint] {
 			hinted[problem.Hint] = true
-			b.WriteString(pad + "  " + p.cyan(oneLine(problem.Hint)) + "\n")
+			b.WriteString(indent + "  " + p.cyan(oneLine(problem.Hint)) + "\n")
+		}
+	}
+	for _, g := range api.GroupByCause(problems) {
+		severity := oneLine(g.Severity)
+		write(g.Cause, p.bySeverity(severity)(severity)+pad[min(len(severity), margin-1):], pad)
+		for _, i := range g.Members {
+			if problem := problems[i]; problem.Cause != nil {
+				write(problem, pad+p.bySeverity(problem.Severity)("-")+" ", pad+"  ")
+			}
 		}
 	}
 	return "\n" + b.String()
@@ -48,12 +57,13 @@ func (p painter) bySeverity(severity string) func(string) string {
 }
 
 // problemCount returns "2 problems" in the colour of the first, which is the worst; "" if there is nothing but information.
+// A cause and its consequences count as one.
 func problemCount(problems []api.Problem, p painter) string {
 	problems = slices.DeleteFunc(slices.Clone(problems), func(problem api.Problem) bool { return problem.Severity == api.SeverityInfo })
 	if len(problems) == 0 {
 		return ""
 	}
-	return p.bySeverity(problems[0].Severity)(count(len(problems), "problem"))
+	return p.bySeverity(problems[0].Severity)(count(len(api.GroupByCause(problems)), "problem"))
 }
 
 // problemsOf returns the problems of a status. Nodes up to release 85000fe send only separate warnings.
@@ -107,7 +117,7 @@ func renderOverview(all api.Overview, now time.Time, p painter, width int) strin
 	head += "; " + leaderText(all.Leader) + staleLine(all.Stale, all.AsOf, now) + "\n"
 	for _, s := range all.Systems {
 		own := slices.DeleteFunc(slices.Clone(s.Problems), func(problem api.Problem) bool { return problem.System == "" })
-		head += "\n" + systemSummary(s, own, p) + "\n" + renderInstances(s, now, p, width)
+		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width)
 	}
 	return head + renderProblems(all.Problems, "", now, p, width)
 }
@@ -116,6 +126,9 @@ func renderOverview(all api.Overview, now time.Time, p painter, width int) strin
 func systemSummary(s api.Status, problems []api.Problem, p painter) string {
 	line := "System " + p.bold(oneLine(s.System)) + ": generation " + strconv.FormatUint(s.Generation, 10) + ", "
 	if counted := problemCount(problems, p); counted != "" {
+		if s.Condition == api.ConditionDown {
+			return line + p.red("down") + ", " + counted
+		}
 		return line + settledText(s, painter{}) + ", " + counted // not green
 	}
 	return line + settledText(s, p)

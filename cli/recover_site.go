@@ -13,7 +13,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
 const recoverSiteHelp = "With --from, the command does something else: it brings the systems of a lost cluster from its backups into this new one,\n" +
@@ -62,7 +61,7 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 	r.sayContext()
 	renderSiteRecovery(r.talk(), preview, r.now(), r.paint(), r.wrapWidth())
 	if r.dryRun {
-		return r.conclude(preview, nil)
+		return r.conclude(preview, foreseen(preview.Systems))
 	}
 	if !yes {
 		if err := r.confirm(ctx, "Recover?"); err != nil {
@@ -81,7 +80,7 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 			renderRecoveredSystem(r.talk(), sys, r.now(), r.paint(), r.wrapWidth())
 		}
 	}
-	return r.conclude(done, r.await(ctx, client, done.Systems))
+	return r.conclude(done, r.awaitAll(ctx, client, done.Systems))
 }
 
 func (r *siteRecovery) send(ctx context.Context, client *api.Client) (result api.SiteRecovery, _ error) {
@@ -100,38 +99,8 @@ func (r *siteRecovery) send(ctx context.Context, client *api.Client) (result api
 	return result, nil
 }
 
-// await watches the systems start, and returns why some have not.
-func (r *siteRecovery) await(ctx context.Context, node *api.Client, systems []api.RecoveredSystem) (failures []string) {
-	for _, sys := range systems {
-		if sys.Action == api.RecoveryRefuse {
-			continue
-		}
-		r.sayf("Starting system %s.", oneLine(sys.Name))
-		d := &client.Deployment{DeployReply: api.DeployReply{System: sys.Name, Intent: sys.Intent, Generation: 1}, Kind: restoreKind, Until: keepsFailing(r.now)}
-		if _, err := r.watch(ctx, node, d, r.timeout); err != nil {
-			failures = append(failures, sys.Name+": "+explain(err).Message)
-		}
-	}
-	return failures
-}
-
-// stuckPatience is how long a service may fail before the command gives up. A server may still be replaying its log.
-const stuckPatience = time.Minute
-
-// keepsFailing returns the test that ends the wait for a system: the cluster itself retries for ever.
-func keepsFailing(now func() time.Time) func(api.WatchEvent) bool {
-	var since time.Time
-	return func(ev api.WatchEvent) bool {
-		if ev.Outcome != string(state.Stuck) || since.IsZero() {
-			since = now()
-		}
-		return now().Sub(since) >= stuckPatience && slices.ContainsFunc(ev.Status.Instances, func(in api.Instance) bool { return in.Phase == string(state.Failed) })
-	}
-}
-
-// conclude fails unless all that ran before runs again, so that a script can judge a fire drill.
+// conclude fails unless all that ran before serves again, so that a script can judge a fire drill.
 func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) error {
-	failures = append(shortfalls(result), failures...)
 	switch {
 	case r.json:
 		err := r.printJSON(struct {
@@ -145,7 +114,8 @@ func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) erro
 	case len(failures) > 0 && r.dryRun:
 		return &api.Error{Code: api.CodeFailed, Message: "not all would come back: " + strings.Join(failures, "; ")}
 	case len(failures) > 0:
-		return &api.Error{Code: api.CodeFailed, Message: "not all has come back: " + strings.Join(failures, "; "), Hint: "See \"Recover a site\" in docs/BACKUP.md."}
+		return &api.Error{Code: api.CodeFailed, Message: "not all has come back: " + strings.Join(failures, "; "),
+			Hint: "The cluster keeps trying. Remove the cause, and repeat the command to check. See \"Recover a site\" in docs/BACKUP.md."}
 	case r.dryRun:
 		return nil
 	}
@@ -160,24 +130,6 @@ func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) erro
 		r.sayf("  isonomia alerts receiver unmute --all")
 	}
 	return nil
-}
-
-func shortfalls(r api.SiteRecovery) (all []string) {
-	for _, sys := range r.Systems {
-		if sys.Action == api.RecoveryRefuse {
-			all = append(all, sys.Name+": "+sys.Reason)
-			continue
-		}
-		for _, s := range sys.Services {
-			switch {
-			case s.Unplaced:
-				all = append(all, fmt.Sprintf("%s/%s has no node", sys.Name, s.Name))
-			case s.Stopped && (s.NoData || s.Snapshot != nil && s.Snapshot.Verdict == string(state.VerdictBad)):
-				all = append(all, fmt.Sprintf("%s/%s has no sound data, and is stopped", sys.Name, s.Name))
-			}
-		}
-	}
-	return all
 }
 
 func renderSiteRecovery(w io.Writer, r api.SiteRecovery, now time.Time, p painter, width int) {
@@ -238,6 +190,9 @@ func renderRecoveredServices(services []api.RecoveredService, now time.Time, p p
 			generation = cell{"missing", p.red}
 		}
 		t.row(plain(s.Name), plain(s.Type), plain(where), generation, age, size, verdict)
+		if s.CannotCommit {
+			fmt.Fprintf(&notes, "  %s\n", oneLine(s.Name+": "+s.Obstacle))
+		}
 		for _, note := range s.Notes {
 			fmt.Fprintf(&notes, "  %s\n", oneLine(s.Name+": "+note))
 		}

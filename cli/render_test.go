@@ -96,6 +96,17 @@ func TestGoldenText(t *testing.T) {
 			shop.System, shop.Problems = "shop", problems
 			return renderOverview(api.Overview{Stale: true, AsOf: before(time.Hour), Systems: []api.Status{settled.Assessed(), shop.Assessed()}, Problems: problems}, epoch, p, w)
 		},
+		"status-down": func(p painter, w int) string {
+			dead := api.Problem{Severity: api.SeverityWarning, Message: "n3 is down, or cannot be reached", Since: before(time.Minute), Hint: "isonomia doctor"}
+			s := settled.Assessed()
+			s.Condition, s.URLs, s.Instances[0].Version = api.ConditionDown, []string{"https://shop.example.org"}, "shop:2.4 3fa2c1d09b77"
+			s.Deployed = &api.Deployed{Kind: api.KindDeploy, At: before(time.Hour), By: "ann", Why: "new prices"}
+			s.Problems = []api.Problem{
+				{Severity: api.SeverityCritical, Message: "no instance of db is known to serve: n3 is down (it may still be running there)", Hint: "isonomia members", Cause: &dead},
+				{Severity: api.SeverityWarning, Message: "n2 takes nothing new: disk full", Hint: "isonomia members"},
+				{Severity: api.SeverityWarning, Message: "2 of 3 voters are up", Hint: "isonomia members", Cause: &dead}, dead}
+			return renderStatus(s, epoch, p, w)
+		},
 		"status-none": func(p painter, w int) string {
 			return renderStatus(api.Status{System: "default", Stale: true}, epoch, p, w)
 		},

@@ -19,7 +19,7 @@ func addReplicas(t *table, replicas []api.Replica, service string, p painter) {
 		if x.Condition == api.ConditionDown {
 			paint = p.red
 		}
-		t.row(plain(x.Service), plain(x.Node), cell{x.Status, paint}, plain(""), plain(""), plain(replicaNote(x)))
+		t.row(plain(x.Service), plain(x.Node), cell{x.Status, paint}, plain(""), plain(""), plain(""), plain(replicaNote(x)))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -20,7 +21,7 @@ func newStatusCommand(c *console) *cobra.Command {
 		Use:   "status",
 		Short: "Show where services run, and in which phase they are",
 		Long: "Show every service instance of the newest deployment, and older instances until they have stopped. Below them\n" +
-			"are the problems of the system and of the cluster. Problems do not change the exit code.\n\n" +
+			"are the problems of the system and of the cluster, each cause above its consequences. They do not change the exit code.\n\n" +
 			"The leader confirms the answer, so it includes every accepted change. With --stale the node says what it knows\n" +
 			"itself, and how old that is. This also works when there is no leader.",
 		Example:           "  isonomia status\n  isonomia status --json | jq .settled\n  isonomia status --all --json | jq .problems\n  isonomia status --stale --node /var/lib/isonomia/api.sock",
@@ -89,7 +90,7 @@ func systemFlag(cmd *cobra.Command, system *string) {
 }
 
 func renderStatus(s api.Status, now time.Time, p painter, width int) string {
-	text := statusLine(s, now, p, width) + "\n" + renderURLs(s, p)
+	text := statusLine(s, now, p, width) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p)
 	if len(s.Instances) > 0 {
 		text += "\n" + renderInstances(s, now, p, width)
 	}
@@ -102,6 +103,23 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	return text
 }
 
+// renderDeployed returns a line that says where the running model came from; "" if that is unknown.
+func renderDeployed(s api.Status, now time.Time, width int) string {
+	d := s.Deployed
+	if d == nil || len(s.Instances) == 0 {
+		return ""
+	}
+	verbs := map[string]string{api.KindDeploy: "Deployed", api.KindRollback: "Rolled back", state.KindRecover: "Recovered"}
+	line := cmp.Or(verbs[d.Kind], "Changed") + " " + ago(now, d.At) + " ago"
+	if d.By != "" {
+		line += " by " + d.By
+	}
+	if d.Why != "" {
+		line += ": " + d.Why
+	}
+	return strings.Join(fold(oneLine(line), width), "\n") + "\n"
+}
+
 // renderInstances returns the table of instances, and the last output of those that failed.
 func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	if len(s.Instances) == 0 {
@@ -109,12 +127,12 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	}
 	var b strings.Builder
 	var t table
-	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "NOTE")
+	t.head(p, "SERVICE", "NODE", "PHASE", "PORTS", "SINCE", "VERSION", "NOTE")
 	instances := sortedInstances(s.Instances)
 	for i, in := range instances {
 		phase, paint := in.ShownPhase, p.byPhase(in)
 		t.row(plain(api.InstanceLabel(in.Service, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
-			plain(instanceNote(in, s.Generation, now)))
+			plain(in.Version), plain(instanceNote(in, s.Generation, now)))
 		if i == len(instances)-1 || instances[i+1].Service != in.Service {
 			addReplicas(&t, s.Replicas, in.Service, p)
 		}

@@ -134,6 +134,9 @@ func TestAlertsOutliveTheCluster_Long(t *testing.T) {
 		t.Errorf("the next leader sent %+v, and the first %+v", again, first)
 	}
 	in.await("ops", "node_down", api.AlertFiring, 0)
+	if a := in.await("ops", "quorum_at_risk", api.AlertFiring, 0); a.Cause == nil || a.Cause.Node == "" {
+		t.Errorf("no node is the cause of %+v", a)
+	}
 
 	second, survivor := c.Up()[0], c.Up()[1]
 	in.answer("a-slow", http.StatusServiceUnavailable)

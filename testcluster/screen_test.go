@@ -57,7 +57,7 @@ func TestScreenTellsTheTruth(t *testing.T) {
 
 	c.Node(2).PowerOff()
 	awaitProblems("quorum_at_risk", "node_down", "instances_missing")
-	shows("status --system shop", "web has 2 of 3 instances")
+	shows("status --system shop", ", 1 problem;", "Deployed ", "warning   n3 is down", "- web has 2 of 3 instances", "- 2 of 3 voters")
 
 	Await(t, "the journal", smokeTimeout, func() error {
 		s, err := journal.File(filepath.Join(n1.DataDir(), "journal.state")).Read()

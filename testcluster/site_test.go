@@ -173,6 +173,23 @@ func TestRecoverSite(t *testing.T) {
 	deployed(t, cli(t, n, "snapshots", "import", "notes", out+".tar", "--system", "staging"))
 }
 
+// TestRecoveredSiteCannotCommit_Long brings a strict server back on one node, where all its services start.
+func TestRecoveredSiteCannotCommit_Long(t *testing.T) {
+	t.Parallel()
+	needs(t, postgresPrograms)
+	c := Start(t, 2, WithoutInvariants())
+	n := c.Node(0)
+	deployed(t, n.DeployDir(carriedModel(t, carrierService("replicas = 1\nstrict = true"))))
+	key := addSiteRemote(t, n)
+	deployed(t, cli(t, n, "backup", "run"))
+
+	n = replaceSite(t, c, 1).Node(0)
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		cliSays(t, n, false, "default/postgres cannot commit: strict = true", "recover", "--from", siteRemote, "--recovery-key-file", key, flag)
+	}
+	cliSays(t, n, true, ", down, ", "status")
+}
+
 // canary is in data, a secret, an environment, a package, and the names of a system, a service and files.
 const canary = "canary7f3a"
 

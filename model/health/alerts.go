@@ -42,7 +42,7 @@ type Alerting struct {
 func AlertsOf(s *state.State, problems []Problem) (alerts []state.Alert) {
 	index := map[string]int{}
 	for _, p := range problems {
-		id := digest(s.Cluster.ID, string(p.Code), p.System, p.Service, p.Node, p.Subject)
+		id := alertID(s, p)
 		if i, ok := index[id]; ok {
 			alerts[i].Message = PlainText(alerts[i].Message+"; "+p.Message, maxAlertText)
 			continue
@@ -52,6 +52,22 @@ func AlertsOf(s *state.State, problems []Problem) (alerts []state.Alert) {
 			Subject: p.Subject, Message: PlainText(p.Message, maxAlertText), Hint: PlainText(p.Hint, maxAlertText), Started: p.Since})
 	}
 	return alerts
+}
+
+func alertID(s *state.State, p Problem) string {
+	return digest(s.Cluster.ID, string(p.Code), p.System, p.Service, p.Node, p.Subject)
+}
+
+// CausesOf returns the ids of the causes of alerts, by the ids of their consequences. A cause decides nothing about who is
+// told of an alert, or when: so no filter or silence that holds a cause back can take its consequences with it.
+func CausesOf(s *state.State, problems []Problem) map[string]string {
+	causes := map[string]string{}
+	for _, p := range problems {
+		if p.Cause != nil {
+			causes[alertID(s, p)] = alertID(s, *p.Cause)
+		}
+	}
+	return causes
 }
 
 func digest(parts ...string) string {

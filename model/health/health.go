@@ -120,6 +120,8 @@ type Problem struct {
 	Since    time.Time // zero if unknown
 	Message  string
 	Hint     string // a command, without --system: package hint adds that
+	// Cause is the problem of the same list from which this one follows; nil if none is known. A cause has no Cause itself.
+	Cause *Problem
 }
 
 // Observations is what a node knows besides State.
@@ -195,6 +197,7 @@ func Problems(s *state.State, seen Observations) []Problem {
 		return cmp.Or(cmp.Compare(slices.Index(byUrgency, a.Severity), slices.Index(byUrgency, b.Severity)), cmp.Compare(a.System, b.System),
 			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))
 	})
+	e.attribute()
 	return e.found
 }
 

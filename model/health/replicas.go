@@ -112,9 +112,9 @@ func (e *examination) replicaGaps(r state.Instance, all state.Replication, wante
 		logs := "isonomia logs " + r.Service + " --on " + name
 		switch trouble := ReplicaTrouble(e.s, replica, e.seen.Lags[r.CustodyKey()]); {
 		case e.s.Nodes.At(replica.Node).Down:
-			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: seeMembers})
+			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: seeMembers, node: replica.Node})
 		case replica.Problem != "":
-			gaps = append(gaps, gap{why: "on " + name + " it fails", hint: logs})
+			gaps = append(gaps, gap{why: "on " + name + " it fails", hint: logs, node: replica.Node})
 		case trouble == "" && replica.Status == state.Sync:
 			ready++
 		default:

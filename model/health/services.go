@@ -94,6 +94,9 @@ type gap struct {
 	hint     string
 	waiting  bool // nothing is wrong with the instance itself
 	expected bool // it has just been asked for
+
+	node  string   // id of the node that has the instance, or had it last; "" if unknown
+	needs []string // services without which it cannot serve
 }
 
 // Count is how many instances of a service should serve, including those that fit on no node, and how many do.
@@ -134,6 +137,10 @@ func (e *examination) count(system, service string, wanted Wanted) (_ Count, gap
 			nodes++
 		}
 		if placed++; lacks && !g.expected {
+			g.node, g.needs = r.Node, dependencies(e.s, r)
+			if g.waiting {
+				g.needs = append(g.needs, r.After...)
+			}
 			gaps = append(gaps, g)
 		}
 	}
@@ -213,23 +220,46 @@ func mayRunOn(s *state.State, r state.Instance) bool {
 
 // unplaced explains the instances that have no node.
 func (e *examination) unplaced(system, service string, wanted Wanted) gap {
-	g := gap{why: "no node that is left may take it", since: e.lastDropped(system, service), hint: seeMembers, waiting: true}
+	g := gap{why: "no node that is left may take it", hint: seeMembers, waiting: true}
+	if why := wanted.unplaced[service]; why != "" {
+		g.why += " (" + why + ")"
+	}
+	g.since, g.node = e.lastDropped(system, service)
 	for _, other := range wanted.needs[service] {
-		if !slices.ContainsFunc(e.s.ServiceInstances(system, other), func(r state.Instance) bool { return !r.Obsolete }) {
-			g.why = "it needs " + other + ", which has no node"
+		if !isPlaced(e.s, system, other) {
+			g.why, g.needs = "it needs "+other+", which has no node", append(g.needs, other)
 		}
 	}
 	return g
 }
 
-// lastDropped returns the time of the newest generation that took an instance from a service; zero if none is kept.
-func (e *examination) lastDropped(system, service string) time.Time {
+// lastDropped returns the time of the newest generation that took an instance from a service, and that instance's node;
+// zero values if none is kept.
+func (e *examination) lastDropped(system, service string) (at time.Time, node string) {
 	for number := e.s.Systems.At(system).Generation; ; number-- {
 		g, kept := e.s.Generation(system, number)
-		if !kept || slices.ContainsFunc(g.Gone, func(key string) bool { return e.s.Specs.At(key).Service == service }) {
-			return g.At
+		if !kept {
+			return time.Time{}, ""
+		}
+		if i := slices.IndexFunc(g.Gone, func(key string) bool { return e.s.Specs.At(key).Service == service }); i >= 0 {
+			return g.At, e.s.Specs.At(g.Gone[i]).Node
 		}
 	}
+}
+
+// dependencies returns the services of an instance's DependsOn, in name order.
+func dependencies(s *state.State, r state.Instance) (services []string) {
+	for _, on := range r.DependsOn {
+		_, service, _, _, isPlace := state.SplitPlace(on)
+		if !isPlace {
+			service = s.Specs.At(on).Service
+		}
+		if service != "" {
+			services = append(services, service)
+		}
+	}
+	slices.Sort(services)
+	return slices.Compact(services)
 }
 
 func reasons(gaps []gap) string {

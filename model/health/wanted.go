@@ -16,10 +16,14 @@ import (
 type Wanted struct {
 	instances map[string]int      // by service
 	needs     map[string][]string // by service: the services whose addresses it needs
+	unplaced  map[string]string   // see plan.Unplaced; nil if each service has an instance
 }
 
+// DependsOnNodes reports whether w says why services have no node. That may change within a generation.
+func (w Wanted) DependsOnNodes() bool { return w.unplaced != nil }
+
 // WantedBy returns what the newest intent of a system asks for. It may parse the model. The result holds for as long as
-// the system's generation does.
+// the system's generation does, unless it DependsOnNodes.
 func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	sys := s.Systems.At(system)
 	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {
@@ -38,6 +42,13 @@ func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 		}
 		w.instances[service.Name] = cmp.Or(in.Scaled[service.Name], service.Instances, 1)
 		w.needs[service.Name] = slices.Concat(slices.Sorted(maps.Values(service.DependsOn)), slices.Sorted(maps.Values(service.ConnectsTo)))
+		if w.unplaced == nil && !isPlaced(s, system, service.Name) {
+			w.unplaced = plan.Unplaced(parse, s, system)
+		}
 	}
 	return w
+}
+
+func isPlaced(s *state.State, system, service string) bool {
+	return slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete })
 }

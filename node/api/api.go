@@ -119,6 +119,11 @@ type Instance struct {
 	Replicated bool `json:"replicated,omitempty"`
 	// Carrier names the service of type postgresql that has its data.
 	Carrier string `json:"carrier,omitempty"`
+	// Strict says that its commits wait for a replica.
+	Strict bool `json:"strict,omitempty"`
+	// Version tells people what it runs: the name of an image, a database server with its major version, or the beginning
+	// of a package's id. It is absent for a program of the node, and in a WatchEvent.
+	Version string `json:"version,omitempty"`
 }
 
 // Status is the answer of GET /v1/status?system=NAME&consistent=1.
@@ -153,6 +158,8 @@ type Status struct {
 	AsOf time.Time `json:"as_of,omitzero"`
 	// Unanswered names the nodes that count as up, and did not say what runs there.
 	Unanswered []string `json:"unanswered,omitempty"`
+	// Deployed is the deployment whose model runs: the newest that has settled. It is absent before the first, and in a WatchEvent.
+	Deployed *Deployed `json:"deployed,omitempty"`
 
 	Condition Condition       `json:"condition"`
 	Summary   string          `json:"summary"` // one line for people
@@ -161,6 +168,14 @@ type Status struct {
 	Replicas  []Replica       `json:"replicas,omitempty"`
 
 	DrainedReplicas []DrainedReplica `json:"drained_replicas,omitempty"`
+}
+
+// Deployed says where the running model of a system came from.
+type Deployed struct {
+	Kind string    `json:"kind"` // deploy|rollback|undeploy|restore|recover
+	At   time.Time `json:"at"`
+	By   string    `json:"by"`
+	Why  string    `json:"why,omitempty"`
 }
 
 // SickNode is a node that takes no new instances; those that it has stay.

@@ -16,6 +16,8 @@ type Problem struct {
 	Since    time.Time `json:"since,omitzero"` // absent if unknown
 	Message  string    `json:"message"`
 	Hint     string    `json:"hint,omitempty"` // a command that can be pasted
+	// Cause is the problem from which this one follows; absent if none is known. A cause has no cause itself.
+	Cause *Problem `json:"cause,omitempty"`
 }
 
 // Severities of a Problem.

@@ -101,6 +101,10 @@ type RecoveredService struct {
 	Stopped  bool              `json:"stopped,omitempty"`
 	Unplaced bool              `json:"unplaced,omitempty"`
 	Notes    []string          `json:"notes,omitempty"`
+	// CannotCommit says that it is a strict server, and no node can have a replica.
+	CannotCommit bool `json:"cannot_commit,omitempty"`
+	// Obstacle says what the nodes lack, if it is Unplaced or CannotCommit. It is absent if it only waits for another service.
+	Obstacle string `json:"obstacle,omitempty"`
 }
 
 // RecoveryEvent is a line of the answer to POST /v1/recover/site. The last one has Result or Error.

@@ -74,7 +74,8 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 // overview returns the status and the problems of systems.
 func (n *Server) overview(ctx context.Context, s *state.State, systems []string, stale bool) api.Overview {
 	seen, observed := n.observe(ctx, s, systems, observePatience)
-	out := api.Overview{Cluster: s.Cluster.ID, Leader: s.NodeName(seen.Leader), Stale: stale, Systems: []api.Status{}, Problems: view.Problems(s, health.Problems(s, seen))}
+	problems := health.Problems(s, seen)
+	out := api.Overview{Cluster: s.Cluster.ID, Leader: s.NodeName(seen.Leader), Stale: stale, Systems: []api.Status{}, Problems: view.Problems(s, problems)}
 	if stale {
 		out.AsOf = n.known.asOf()
 	}
@@ -86,6 +87,8 @@ func (n *Server) overview(ctx context.Context, s *state.State, systems []string,
 		st := n.status(s, system, observed, stale)
 		st.AsOf, st.Unanswered = out.AsOf, out.Unanswered
 		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
+		view.AddOutage(&st, health.OutageOf(s, system, problems))
+		view.AddVersions(&st, ParseModel, s)
 		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)
 		out.Systems = append(out.Systems, st)
 	}
@@ -123,14 +126,15 @@ type wantedCache struct {
 
 type wantedAt struct {
 	system state.System
+	index  uint64
 	wanted health.Wanted
 }
 
 func (c *wantedCache) of(s *state.State, system string) health.Wanted {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if sys := s.Systems.At(system); c.bySystem[system].system != sys {
-		c.bySystem[system] = wantedAt{sys, health.WantedBy(ParseModel, s, system)}
+	if sys, had := s.Systems.At(system), c.bySystem[system]; had.system != sys || had.wanted.DependsOnNodes() && had.index != s.Index {
+		c.bySystem[system] = wantedAt{sys, s.Index, health.WantedBy(ParseModel, s, system)}
 	}
 	return c.bySystem[system].wanted
 }

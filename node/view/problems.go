@@ -1,6 +1,10 @@
 package view
 
 import (
+	"fmt"
+	"slices"
+	"strings"
+
 	"github.com/isonomia-mesh/isonomia/internal/text/hint"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -11,10 +15,43 @@ import (
 func Problems(s *state.State, problems []health.Problem) []api.Problem {
 	out := make([]api.Problem, len(problems))
 	for i, p := range problems {
-		out[i] = api.Problem{Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node, Since: p.Since,
-			Message: Hinted(s, p.System, p.Message), Hint: Hinted(s, p.System, p.Hint)}
+		out[i] = problem(s, p)
 	}
 	return out
+}
+
+func problem(s *state.State, p health.Problem) api.Problem {
+	out := api.Problem{Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node, Since: p.Since,
+		Message: Hinted(s, p.System, p.Message), Hint: Hinted(s, p.System, p.Hint)}
+	if p.Cause != nil {
+		out.Cause = new(problem(s, *p.Cause))
+	}
+	return out
+}
+
+// AddOutage corrects the verdicts of a status. Its instances alone cannot tell a repair that waits from a deployment, and
+// say nothing of a service that has no node.
+func AddOutage(status *api.Status, o health.Outage) {
+	const named = 3
+	for i, service := range status.Services {
+		if slices.Contains(o.Services, service.Name) {
+			status.Services[i].Condition = api.ConditionDown
+		}
+	}
+	switch {
+	case o.Down:
+		status.Condition = api.ConditionDown
+	case o.Impaired && status.Condition != api.ConditionDown:
+		status.Condition = api.ConditionDegraded
+	}
+	switch n := len(o.Services); {
+	case n == 1:
+		status.Summary = o.Services[0] + " is down"
+	case n > named:
+		status.Summary = fmt.Sprintf("%s and %d more are down", strings.Join(o.Services[:named], ", "), n-named)
+	case n > 1:
+		status.Summary = strings.Join(o.Services[:n-1], ", ") + " and " + o.Services[n-1] + " are down"
+	}
 }
 
 // Hinted adds --system to the commands in a text about a system. The default system is named only if there are others,

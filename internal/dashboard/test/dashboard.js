@@ -86,7 +86,7 @@ await step("each view has a link, and shows markup as text", async () => {
   await see("3 services in 1 system");
   assert.doesNotMatch(page.url(), /token/);
   for (const [path, selector, text] of [
-    ["/", ".system-card", "3 of 3 ready"],
+    ["/", ".system-card", /Deployed .* by .*http:.*3 of 3 ready/],
     [SYSTEM, ".drawing:has(.edge) .box", "notes"],
     [`${SYSTEM}/services`, "tr", /web.*Ready.*1 of 1/],
     [`${SYSTEM}/ingress`, "main:has(a[href='http://old.test']) tr", /308.*GET old.test/],
@@ -259,6 +259,8 @@ await step(
     const dead = await cluster("kill-leader");
     await see(new RegExp(`leader (?!${dead})`), ".verdict");
     await see(new RegExp(`Node down.*${dead}.*isonomia `), ".entry");
+    await see("", `li:has(> .entry:has-text("Node down")) .consequences .entry`);
+    await inspect();
     await see("Live", ".account");
     await gone("stale", ".messages .notice");
     await cluster("kill-leader");

@@ -1,10 +1,16 @@
-// A deployment while it runs.
+// A deployment, while it runs and afterwards.
 import { html } from "../lib/html.js";
 import { serviceLink } from "../lib/router.js";
 import { bounded } from "./lists.js";
 import { widthOf } from "./meter.js";
 import { notice } from "./status.js";
-import { muted, tag } from "./text.js";
+import { muted, tag, time } from "./text.js";
+
+/** @type {Record<string, string>} */
+const VERBS = { deploy: "Deployed", rollback: "Rolled back", recover: "Recovered" };
+
+/** @param {Api["Deployed"]} deployed */
+export const deployedBy = ({ kind, at, by }) => [`${VERBS[kind] ?? "Changed"} `, time(at), by && ` by ${by}`];
 
 /** @param {Api["Progress"]} progress */
 const bar = ({ done, total }) => html`

@@ -3,9 +3,11 @@ import { label } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { serviceLink, systemLink, withParams } from "../lib/router.js";
 import { icon } from "./icon.js";
-import { list } from "./lists.js";
+import { bounded, list } from "./lists.js";
 import { sign } from "./status.js";
 import { commandLine, dotted, nodeName, serviceName, time } from "./text.js";
+
+const FIRST_CONSEQUENCES = 4;
 
 /** @param {string} system @param {string} service @param {{node?: string, until?: string}} where */
 export const lastOutputLink = (system, service, where) => html`
@@ -22,10 +24,10 @@ export const subject = ({ system, service }) =>
       `);
 
 /** @param {Api["Problem"]} problem @param {Markup} [aside] */
-export function problemRow({ severity, code, message, hint, system, service, node, since }, aside) {
+function problemRow({ severity, code, message, hint, system, service, node, since, cause }, aside) {
   const remedies = [
     hint && commandLine(hint),
-    system && service && lastOutputLink(system, service, code.startsWith("instance_") ? { node } : {}),
+    system && service && !cause && lastOutputLink(system, service, code.startsWith("instance_") ? { node } : {}),
   ].filter(Boolean);
   return html`
     <div class="entry">
@@ -43,6 +45,51 @@ export function problemRow({ severity, code, message, hint, system, service, nod
   `;
 }
 
-/** @param {Api["Problem"][]} problems */
-export const problemList = (problems, first = 3) =>
-  problems.length > 0 && html`<div>${list(problems, (problem) => problemRow(problem), first)}</div>`;
+/**
+ * Groups as api.GroupByCause does. A cause has the place and the severity of its most urgent consequence.
+ * @template {Api["Problem"]} T
+ * @param {T[]} problems the most urgent first
+ */
+export function byCause(problems) {
+  const groups = Map.groupBy(problems, (problem) => {
+    const { code, system, service, node, message } = problem.cause ?? problem;
+    return JSON.stringify([code, system, service, node, message]);
+  });
+  return [...groups.values()].flatMap((members) => {
+    const [first] = members;
+    if (!first) return [];
+    return {
+      cause: { ...(first.cause ?? first), severity: first.severity },
+      listed: members.find(({ cause }) => !cause),
+      consequences: members.filter(({ cause }) => cause),
+    };
+  });
+}
+
+/**
+ * @template {Api["Problem"]} T
+ * @param {T[]} problems @param {number} first how many causes to show @param {(problem: T) => Markup} [aside]
+ */
+export function problemList(problems, first = 3, aside) {
+  const groups = list(
+    byCause(problems),
+    ({ cause, listed, consequences }) => {
+      /** @param {T} problem */
+      const row = (problem) => {
+        const ownHint = problem.hint !== cause.hint && consequences.find(({ hint }) => hint === problem.hint) === problem;
+        return html`<li>${problemRow({ ...problem, hint: ownHint ? problem.hint : "" }, aside?.(problem))}</li>`;
+      };
+      const below = bounded(
+        consequences,
+        FIRST_CONSEQUENCES,
+        (shown) => html`<ul aria-label="Consequences">${shown.map(row)}</ul>`,
+      );
+      return [
+        problemRow(cause, listed && aside?.(listed)),
+        consequences.length > 0 && html`<div class="consequences">${below}</div>`,
+      ];
+    },
+    first,
+  );
+  return problems.length > 0 && html`<div>${groups}</div>`;
+}

@@ -27,6 +27,9 @@ export const dotted = (...parts) => parts.filter(Boolean).map((part, i) => [i > 
 /** @param {string} href @param {string} text */
 export const link = (href, text) => html`<a class="link" href=${href}>${text}</a>`;
 
+/** @param {string} url of a published host, which may be a wildcard */
+export const urlLink = (url) => (url.includes("*") ? url : link(url, url));
+
 /** @param {string} node */
 export const nodeName = (node) => html`<a class="strong" href=${nodeLink(node)}>${node}</a>`;
 

@@ -9,7 +9,7 @@ import { systemLink } from "../lib/router.js";
 import { signOut } from "../lib/session.js";
 import { useStore } from "../lib/store.js";
 import { theme } from "../lib/theme.js";
-import { urgentProblems } from "../views/overview.js";
+import { urgentCauses } from "../views/overview.js";
 import { PAGES } from "./pages.js";
 
 /** @type {Record<string, [shape: IconName, next: string]>} */
@@ -41,7 +41,7 @@ function Account() {
 export function Sidebar({ overview, path, jump }) {
   const [open, setOpen] = useState(false);
   useEffect(() => setOpen(false), [path]);
-  const urgent = overview ? urgentProblems(overview) : [];
+  const urgent = overview ? urgentCauses(overview) : [];
   const counter =
     urgent[0] && html`<span class="badge" data-tone=${look(urgent[0].severity).tone} title="Problems">${urgent.length}</span>`;
   const systems = overview?.systems ?? [];

@@ -1,25 +1,25 @@
-import { list, table } from "../components/lists.js";
+import { table } from "../components/lists.js";
 import { empty, loaded, PageHeader, section } from "../components/page.js";
-import { problemRow } from "../components/problems.js";
+import { problemList } from "../components/problems.js";
 import { badge, status } from "../components/status.js";
 import { dotted, tag, time } from "../components/text.js";
 import { label } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 
+const FIRST_ALERTS = 50;
+
 /** @param {Api["Alert"][]} alerts */
 function alertList(alerts) {
   if (alerts.length === 0) {
     return empty("circle-check", "No alerts", "A problem that lasts becomes an alert, and goes to the receivers.");
   }
-  return list(alerts, (alert) =>
-    problemRow(alert, [
-      badge(alert.status),
-      alert.silence && tag("silenced"),
-      alert.flapping && tag("flapping"),
-      alert.told && tag(`sent to ${alert.told.join(", ")}`),
-    ]),
-  );
+  return problemList(alerts, FIRST_ALERTS, (alert) => [
+    badge(alert.status),
+    alert.silence && tag("silenced"),
+    alert.flapping && tag("flapping"),
+    alert.told && tag(`sent to ${alert.told.join(", ")}`),
+  ]);
 }
 
 /** @param {Api["Receiver"]} receiver */

@@ -3,7 +3,7 @@ import { segmented } from "../components/controls.js";
 import { bounded, table } from "../components/lists.js";
 import { empty, loaded, partial, section } from "../components/page.js";
 import { badge, notice, status } from "../components/status.js";
-import { commandLine, dotted, link, muted, nodeName, time } from "../components/text.js";
+import { commandLine, dotted, link, muted, nodeName, time, urlLink } from "../components/text.js";
 import { bytes, clock, command, percent, rounded } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
@@ -52,7 +52,7 @@ function ingressSection({ system, hosts, urls, certificates, maintenance, paths,
   const serving = nodes.filter(({ fault }) => !fault).map(({ name }) => name);
   /** @param {string} url @param {number} i */
   const host = (url, i) => html`
-    <div class="row wrap">${url.includes("*") ? url : link(url, url)}${certificateNote(certificates[i])}</div>
+    <div class="row wrap">${urlLink(url)}${certificateNote(certificates[i])}</div>
   `;
   const content = [
     urls.map(host),

@@ -59,7 +59,7 @@ export function NodePage({ overview, node }) {
         about: dotted(label(role), address, zone),
         actions: actionButton(drain(node, status === "draining")),
       }),
-      problemList(overview.problems.filter((problem) => problem.node === node)),
+      problemList(overview.problems.filter((problem) => problem.node === node || problem.cause?.node === node)),
       html`
         <div class="charts">
           ${gauge("Processor", meter(usage, "cpu"))}${gauge("Memory", meter(usage, "memory"))}${gauge("Disk", meter(usage, "disk"))}

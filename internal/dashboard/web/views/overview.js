@@ -1,10 +1,10 @@
 // The first screen: is all well, and if not, what do I type?
-import { deployment } from "../components/deployment.js";
+import { deployedBy, deployment } from "../components/deployment.js";
 import { bounded } from "../components/lists.js";
 import { empty, loaded, section, useTitle } from "../components/page.js";
-import { problemList } from "../components/problems.js";
+import { byCause, problemList } from "../components/problems.js";
 import { badge, look, sign, urgentFirst } from "../components/status.js";
-import { dotted, link } from "../components/text.js";
+import { dotted, link, muted } from "../components/text.js";
 import { count } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { connection, minute } from "../lib/live.js";
@@ -19,11 +19,14 @@ const MAX_CARDS = 12;
 const MAX_CELLS = 40;
 
 /** @param {Api["Overview"]} overview */
-export const urgentProblems = ({ problems }) => problems.filter(({ severity }) => severity !== "info");
+const urgentProblems = ({ problems }) => problems.filter(({ severity }) => severity !== "info");
+
+/** @param {Api["Overview"]} overview */
+export const urgentCauses = (overview) => byCause(urgentProblems(overview)).map(({ cause }) => cause);
 
 /** @param {Api["Overview"]} overview @param {string} state of the connection @returns {[verdict: string, headline: string]} */
 function headline(overview, state) {
-  const urgent = urgentProblems(overview);
+  const urgent = urgentCauses(overview);
   if (state === "offline") return [state, "No connection to the cluster"];
   if (!overview.leader) return ["critical", "The cluster has no leader"];
   if (urgent[0]) {
@@ -36,7 +39,7 @@ function headline(overview, state) {
 }
 
 /** @param {Api["Status"]} status */
-function systemCard({ system, condition, summary, services, instances, generation }) {
+function systemCard({ system, condition, summary, services, instances, generation, deployed, urls = [] }) {
   const cells = urgentFirst(services)
     .slice(0, MAX_CELLS)
     .map((service) => html`<i data-tone=${look(service.condition).tone} title="${service.name}: ${service.condition}"></i>`);
@@ -50,6 +53,8 @@ function systemCard({ system, condition, summary, services, instances, generatio
         <p class="muted small">
           ${dotted(count(services.length, "service"), count(instances.length, "instance"), `generation ${generation}`)}
         </p>
+        ${deployed && html`<p class="muted small clip">${deployedBy(deployed)}</p>`}
+        ${urls[0] && html`<p class="small clip">${urls[0]}${urls.length > 1 && muted(` and ${urls.length - 1} more`)}</p>`}
       </div>
       <div class="cells" aria-hidden="true">${cells}</div>
       <p class="small clip">${summary}</p>

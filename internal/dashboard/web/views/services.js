@@ -22,6 +22,8 @@ export function Services({ status: { system, services, instances, replicas = [] 
   const placed = Map.groupBy(instances, ({ service }) => service);
   /** @param {string} service */
   const nodes = (service) => [...new Set(placed.get(service)?.map(({ node }) => node))].join(", ");
+  /** @param {string} service */
+  const versions = (service) => [...new Set(placed.get(service)?.flatMap(({ version }) => version ?? []))].join(", ");
   /** @param {string} name */
   const standbys = (name) =>
     replicas
@@ -37,6 +39,7 @@ export function Services({ status: { system, services, instances, replicas = [] 
       ({ condition, reason }) => html`${statusText(condition)}<p class="muted note">${condition !== "ready" && reason}</p>`,
     ],
     ["Ready", ({ ready, wanted }) => `${ready} of ${wanted}`],
+    ["Version", ({ name }) => versions(name) || muted(NONE), "wide"],
     ["Nodes", ({ name }) => [nodes(name), standbys(name)]],
     ["Processor", ({ name }) => totalUsed(usage.get(name), "cpu"), "number"],
     ["Memory", ({ name }) => totalUsed(usage.get(name), "memory"), "number"],

@@ -1,10 +1,10 @@
 import { rollback } from "../actions/actions.js";
 import { actionButton } from "../actions/button.js";
-import { briefProgress, deployment } from "../components/deployment.js";
+import { briefProgress, deployedBy, deployment } from "../components/deployment.js";
 import { loaded, notFound, PageHeader, tabs } from "../components/page.js";
 import { problemList } from "../components/problems.js";
 import { badge } from "../components/status.js";
-import { dotted } from "../components/text.js";
+import { dotted, link, urlLink } from "../components/text.js";
 import { h } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { systemLink } from "../lib/router.js";
@@ -14,13 +14,20 @@ import { Ingress } from "./ingress.js";
 import { Machines } from "./machines.js";
 import { Services } from "./services.js";
 
+const FIRST_URLS = 3;
 const TABS = { "": "Dependencies", machines: "Machines", services: "Services", ingress: "Ingress", history: "History" };
 const VIEWS = new Map(Object.entries({ machines: Machines, services: Services, ingress: Ingress, history: History }));
 
 /** @param {Api["Status"]} status @param {Api["Problem"][]} problems @param {string} tab */
 function page(status, problems, tab) {
-  const { system, condition, generation, summary } = status;
-  const about = dotted(`Generation ${generation}`, summary);
+  const { system, condition, generation, summary, deployed, urls = [] } = status;
+  const about = dotted(
+    `Generation ${generation}`,
+    deployed && deployedBy(deployed),
+    summary,
+    ...urls.slice(0, FIRST_URLS).map(urlLink),
+    urls.length > FIRST_URLS && link(systemLink(system, "ingress"), `and ${urls.length - FIRST_URLS} more`),
+  );
   const actions = [condition === "deploying" && briefProgress(status.progress), generation > 1 && actionButton(rollback(system))];
   return [
     h(PageHeader, { title: system, badge: badge(condition), about, actions }),

@@ -163,6 +163,7 @@ func (t *site) preview(s *state.State) (err error) {
 		switch {
 		case recoveredFrom(s, name) == t.src.backup.ID:
 			sys.Action, sys.Services = api.RecoveryResume, stillLacking(s, old, name)
+			t.addObstacles(s, &sys)
 		case s.Systems.Has(name):
 			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster has a system of that name, which stays as it is"
 		default:

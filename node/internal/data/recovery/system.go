@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/secrets"
@@ -36,7 +38,24 @@ func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snap
 		}
 	}
 	p.Draft.ID, p.Draft.By = rand.Text(), t.by
-	return append(buildsOf(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
+	cmds := append(buildsOf(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
+	then, _ := state.Apply(s, s.Index+1, cmds)
+	t.addObstacles(then, sys)
+	return cmds
+}
+
+// addObstacles says what the nodes of s lack for a system that it has.
+func (t *site) addObstacles(s *state.State, sys *api.RecoveredSystem) {
+	unplaced, blocked := plan.Unplaced(t.cfg.Parse, s, sys.Name), plan.CannotCommit(t.cfg.Parse, s, sys.Name)
+	for _, name := range state.SortedKeys(blocked) {
+		if !slices.ContainsFunc(sys.Services, func(x api.RecoveredService) bool { return x.Name == name }) { // a repetition lists only what lacks something
+			sys.Services = append(sys.Services, api.RecoveredService{Name: name, Type: types.PostgreSQLServer, Nodes: []string{}})
+		}
+	}
+	for i := range sys.Services {
+		x := &sys.Services[i]
+		x.CannotCommit, x.Obstacle = blocked[x.Name] != "", cmp.Or(blocked[x.Name], unplaced[x.Name])
+	}
 }
 
 func describeService(s *state.State, of plan.RecoveredService) api.RecoveredService {

@@ -142,9 +142,9 @@ func (a *Alerter) checkWithLog(ctx context.Context, now time.Time) error {
 	if a.leading.IsZero() {
 		a.leading = now
 	}
-	present := health.AlertsOf(s, health.Problems(s, seen))
+	present := lookAt(s, health.Problems(s, seen))
 	al := health.Alerting{State: a.cfg.Known(), Now: now, Watching: a.leading}
-	if err := a.record(ctx, al.Track(present, health.Hidden(s, seen, present))); err != nil {
+	if err := a.record(ctx, al.Track(present.alerts, health.Hidden(s, seen, present.alerts))); err != nil {
 		return err
 	}
 	al.State = a.cfg.Known()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
@@ -33,7 +32,7 @@ type attempt struct {
 }
 
 // dispatch starts the deliveries that are due. present has the newest messages of the problems.
-func (a *Alerter) dispatch(ctx context.Context, al health.Alerting, present []state.Alert) {
+func (a *Alerter) dispatch(ctx context.Context, al health.Alerting, present look) {
 	maps.DeleteFunc(a.lines, func(name string, l *line) bool { return !al.State.Receivers.At(name).At.Equal(l.added) })
 	for name, r := range al.State.Receivers.All() {
 		if a.lines[name] == nil {
@@ -49,7 +48,7 @@ func (a *Alerter) dispatch(ctx context.Context, al health.Alerting, present []st
 	}
 }
 
-func (a *Alerter) start(ctx context.Context, al health.Alerting, notice health.Notice, present []state.Alert) *attempt {
+func (a *Alerter) start(ctx context.Context, al health.Alerting, notice health.Notice, present look) *attempt {
 	at := &attempt{notice: notice, began: al.Now}
 	a.senders.Go(func() {
 		at.err = a.send(ctx, al.State, notice.Receiver, notification(al.State, notice, present))

@@ -38,8 +38,8 @@ func (a *Alerter) checkWithoutLog(ctx context.Context, now time.Time, cause erro
 	s := a.cfg.Known()
 	seen := a.cfg.ObserveCluster(s)
 	present := noQuorum(s, seen, cause)
-	kept := s.Alerts.At(present[0].ID)
-	if own := a.outage.Load(); own != nil && own.ID == present[0].ID {
+	kept := s.Alerts.At(present.alerts[0].ID)
+	if own := a.outage.Load(); own != nil && own.ID == present.alerts[0].ID {
 		kept = *own
 	}
 	al := health.Alerting{Now: now, Watching: a.lost}
@@ -55,7 +55,7 @@ func (a *Alerter) checkWithoutLog(ctx context.Context, now time.Time, cause erro
 		}
 	}
 	al.State = withOnly(s, kept)
-	for _, changed := range al.Track(present, func(state.Alert) bool { return true }).Set {
+	for _, changed := range al.Track(present.alerts, func(state.Alert) bool { return true }).Set {
 		kept = changed
 	}
 	a.keepOutage(&kept)
@@ -65,7 +65,7 @@ func (a *Alerter) checkWithoutLog(ctx context.Context, now time.Time, cause erro
 }
 
 // noQuorum returns that one alert. A leader that cannot write, as on a full disk, is as good as none.
-func noQuorum(s *state.State, seen health.Observations, cause error) []state.Alert {
+func noQuorum(s *state.State, seen health.Observations, cause error) look {
 	seen.Leader = ""
 	problems := slices.DeleteFunc(health.Problems(s, seen), func(p health.Problem) bool { return p.Code != health.NoQuorum })
 	p := &problems[0]
@@ -76,7 +76,7 @@ func noQuorum(s *state.State, seen health.Observations, cause error) []state.Ale
 		p.Message += "; " + sick
 	}
 	p.Message = s.NodeName(seen.Self) + " reports: " + p.Message
-	return health.AlertsOf(s, problems)
+	return lookAt(s, problems)
 }
 
 // askServers returns the answers of the other raft servers that give one.

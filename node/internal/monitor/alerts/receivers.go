@@ -147,7 +147,7 @@ func (a *Alerter) test(ctx context.Context, s *state.State, r state.Receiver) st
 	now, id := time.Now(), newID()
 	notice := health.Notice{ID: id, Receiver: r, Alerts: []state.Alert{{ID: id, Code: "test", Severity: r.Severity, Started: now, Fired: now,
 		Message: "this is a test of the receiver " + r.Name + ", sent by " + s.NodeName(a.cfg.Node)}}}
-	n := notification(s, notice, nil)
+	n := notification(s, notice, look{})
 	n.Test = true
 	err := a.send(ctx, s, r, n)
 	if e, ok := errors.AsType[*notify.Error](err); ok && e.Stderr != "" {

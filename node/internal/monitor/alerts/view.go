@@ -24,18 +24,43 @@ func viewAlert(s *state.State, a state.Alert) api.Alert {
 	return out
 }
 
-// notification takes the messages of firing alerts from present, because State has those from when they fired.
-func notification(s *state.State, notice health.Notice, present []state.Alert) api.Notification {
-	n := api.Notification{Version: notificationVersion, ID: notice.ID, Cluster: s.Cluster.ID, Receiver: notice.Receiver.Name, Status: api.AlertResolved, Reminder: notice.Reminder}
-	messages := map[string]string{}
-	for _, p := range present {
-		messages[p.ID] = p.Message
+// look is what one check has found. State has the messages from when alerts fired, and no causes.
+type look struct {
+	alerts []state.Alert          // as health.AlertsOf returns them
+	byID   map[string]state.Alert // the same
+	causes map[string]string      // see health.CausesOf
+}
+
+func lookAt(s *state.State, problems []health.Problem) look {
+	l := look{alerts: health.AlertsOf(s, problems), byID: map[string]state.Alert{}, causes: health.CausesOf(s, problems)}
+	for _, a := range l.alerts {
+		l.byID[a.ID] = a
 	}
+	return l
+}
+
+// causeOf returns the cause of an alert; nil if it has none.
+func (l look) causeOf(s *state.State, id string) *api.Problem {
+	cause, ok := l.byID[l.causes[id]]
+	if !ok {
+		return nil
+	}
+	if known := s.Alerts.At(cause.ID); known.Firing() {
+		cause.Started = known.Started
+	}
+	return new(viewAlert(s, cause).Problem)
+}
+
+func notification(s *state.State, notice health.Notice, present look) api.Notification {
+	n := api.Notification{Version: notificationVersion, ID: notice.ID, Cluster: s.Cluster.ID, Receiver: notice.Receiver.Name, Status: api.AlertResolved, Reminder: notice.Reminder}
 	for _, a := range notice.Alerts {
+		var cause *api.Problem
 		if a.Firing() {
-			n.Status, a.Message = api.AlertFiring, cmp.Or(messages[a.ID], a.Message)
+			n.Status, a.Message, cause = api.AlertFiring, cmp.Or(present.byID[a.ID].Message, a.Message), present.causeOf(s, a.ID)
 		}
-		n.Alerts = append(n.Alerts, viewAlert(s, a))
+		shown := viewAlert(s, a)
+		shown.Cause = cause
+		n.Alerts = append(n.Alerts, shown)
 	}
 	return n
 }
@@ -70,13 +95,16 @@ func (a *Alerter) List(ctx context.Context, visible func(system string) bool) ap
 // listAlerts returns the present problems, and then the alerts whose end somebody has yet to hear of.
 func listAlerts(al health.Alerting, problems []health.Problem) []api.Alert {
 	list, listed := []api.Alert{}, map[string]bool{}
-	for _, p := range health.AlertsOf(al.State, problems) {
+	present := lookAt(al.State, problems)
+	for _, p := range present.alerts {
 		if a := al.State.Alerts.At(p.ID); a.Firing() {
 			p.Started, p.Fired, p.Appearances, p.Deliveries = a.Started, a.Fired, a.Appearances, a.Deliveries
 		} else if p.Started.IsZero() && a.Gone.IsZero() {
 			p.Started = a.Came
 		}
-		list, listed[p.ID] = append(list, listedAlert(al, p)), true
+		shown := listedAlert(al, p)
+		shown.Cause = present.causeOf(al.State, p.ID)
+		list, listed[p.ID] = append(list, shown), true
 	}
 	for id, a := range al.State.Alerts.All() {
 		if !listed[id] && (a.Firing() || len(a.Deliveries) > 0) {

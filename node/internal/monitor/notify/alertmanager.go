@@ -34,6 +34,9 @@ func (t Target) postable(n api.Notification, a api.Alert) postableAlert {
 		Labels: map[string]string{"alertname": a.Code, "severity": a.Severity, "cluster": cmp.Or(t.Label, n.Cluster), "id": a.ID,
 			"system": a.System, "service": a.Service, "node": a.Node, "subject": a.Subject}}
 	maps.DeleteFunc(p.Labels, func(_, value string) bool { return value == "" })
+	if a.Cause != nil { // as a label it would make another alert of this one
+		p.Annotations["cause"] = a.Cause.Message
+	}
 	if n.Test {
 		p.EndsAt = time.Now().Add(testLife)
 	} else if a.Status == api.AlertFiring {

@@ -26,6 +26,9 @@ func sample(alerts int, message string) api.Notification {
 	for i := range alerts {
 		n.Alerts = append(n.Alerts, api.Alert{ID: fmt.Sprint("alert", i), Status: api.AlertFiring, Problem: api.Problem{Code: "service_unavailable",
 			Severity: api.SeverityCritical, System: "shop", Service: "web", Since: time.Now().Add(-time.Minute), Message: message, Hint: "isonomia logs web"}})
+		if i > 0 { // no two alerts are about the same
+			n.Alerts[i].Service += fmt.Sprint(i)
+		}
 	}
 	return n
 }
