@@ -63,6 +63,8 @@
 //	                                                62 MarkReplica
 //	                                                63 ReportReplica
 //	                                                64 Promote
+//	                                                65 ReportEntrance
+//	                                                66 RecordArrival
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -92,7 +94,7 @@
 //	21 remotes      22 offsite
 //	23 drills
 //	24 receivers    25 silences      26 alerts        27 api-tokens
-//	28 certificates 29 replication
+//	28 certificates 29 replication   30 entrances     31 arrivals
 //
 // # Forwarded proposal, and its reply
 //

@@ -422,6 +422,7 @@ func (s *sim) recordMembers() {
 		state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Managers: []byte("m")}}, state.KeepStateKey{Component: "c", Key: state.StateKey{Number: 1, Readers: map[string][]byte{"n": []byte("s")}}})
 	s.accept(state.Configure{Timing: state.TimingWAN})
 	s.recordIngress()
+	s.recordVisitors()
 	s.accept(state.SetIssuers{Settings: &state.ACMESettings{Email: "ops@example.org"}, Account: &state.ACMEAccount{Key: []byte("box")}, Local: &state.LocalCA{Root: "pem"}},
 		state.RecordCertificate{Certificate: state.Certificate{Host: "shop.test", System: simSystem, Issued: state.IssuedCertificate{Chain: "pem", NotAfter: s.now}}})
 	s.accept(state.RecordCertificate{Certificate: s.state.Certificates.At("shop.test"), Drop: true})
@@ -445,6 +446,24 @@ func (s *sim) recordIngress() {
 			state.Commit{Proposal: host, Parts: 1}, state.SetMaintenance{System: "site", Hosts: in.Hosts, On: true})
 		s.accept(state.Finish{System: "site", Intent: uint64(base + 1), Generation: uint64(base + 1), Outcome: state.Settled})
 	}
+}
+
+// recordVisitors moves a host from plain HTTP to HTTPS, and records where its visitors arrive and what they meet.
+func (s *sim) recordVisitors() {
+	const host = "plain.test"
+	for base, mode := range []state.TLSMode{state.TLSOff, state.TLSAuto} {
+		id, in := host+string(mode), state.Ingress{Hosts: []string{host, "www." + host}, TLS: state.IngressTLS{Mode: mode}}
+		s.accept(state.Begin{Proposal: id, System: "plain", Base: uint64(base), Kind: state.KindDeploy, At: s.now},
+			state.Part{Proposal: id, Ingresses: []state.Ingress{in}, IngressChanges: []state.IngressChange{{Action: state.IngressUpdate, Name: host}}},
+			state.Commit{Proposal: id, Parts: 1})
+		s.accept(state.Finish{System: "plain", Intent: uint64(base + 1), Generation: uint64(base + 1), Outcome: state.Settled})
+	}
+	s.accept(state.RecordCertificate{Certificate: state.Certificate{Host: host, System: "plain", Issued: state.IssuedCertificate{Chain: "pem"}}})
+	s.accept(state.ReportEntrance{Node: "node01", Entrance: state.Entrance{HTTPPort: 80, Obstacles: []state.Obstacle{{Kind: state.ObstacleKey, Host: host}}}},
+		state.RecordArrival{Host: host, Arrival: state.Arrival{Nodes: map[string]string{"192.0.2.1": "node01"}, Elsewhere: true}})
+	s.apply(state.ReportEntrance{Node: "node01", Entrance: state.Entrance{HTTPPort: 80, Obstacles: make([]state.Obstacle, state.MaxObstacles+1)}},
+		state.RecordArrival{Host: "nobody.test", Arrival: state.Arrival{Elsewhere: true}})
+	s.accept(state.ReportEntrance{Node: "node01"}, state.RecordArrival{Host: host})
 }
 
 // recordRefusals says everything once more, when most of it does not fit any more.

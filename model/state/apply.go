@@ -181,6 +181,10 @@ func (t *tx) apply(c Command) Result {
 		return t.reportReplica(c)
 	case Promote:
 		return t.promote(c)
+	case ReportEntrance:
+		return t.reportEntrance(c)
+	case RecordArrival:
+		return t.recordArrival(c)
 	}
 	return refuse(ErrInvalid, "unknown command %T", c)
 }

@@ -191,6 +191,9 @@ func (t *tx) recordCertificate(c RecordCertificate) Result {
 	if !t.s.Certificates.Has(cert.Host) && t.s.Certificates.Len() >= MaxCertificates && !dropLongestUnused(t.s) {
 		return refuse(ErrLimit, "a cluster has at most %d certificates", MaxCertificates)
 	}
+	if cert.Issued.Chain != "" && cert.Issued.Chain != t.s.Certificates.At(cert.Host).Issued.Chain {
+		endPlain(t.s, cert.Host)
+	}
 	cert.Revision = t.index
 	t.s.Certificates = t.s.Certificates.Set(cert.Host, cert)
 	return Result{}

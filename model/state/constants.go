@@ -157,6 +157,18 @@ const ResumeVersion = 11
 // RestoredStrayVersion is the first version in which DropSnapshots keeps a stray that is being restored.
 const RestoredStrayVersion = 11
 
+// EntranceVersion is the first version with Entrances, Arrivals and Published.Plain.
+const EntranceVersion = 11
+
+// Limits of Entrances and Arrivals. More is refused.
+const (
+	MaxObstacles      = 64  // of one node
+	MaxObstacleDetail = 200 // bytes
+	MaxArrivals       = 5000
+	MaxHostAddresses  = 16
+	maxHostLength     = 255 // bytes
+)
+
 // maxArchiveNames bounds the bytes of the names in an Archive.
 const maxArchiveNames = 256
 

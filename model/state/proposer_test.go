@@ -41,6 +41,7 @@ func said() map[string]struct {
 		"ConfigureAlerts": {state.ConfigureAlerts{}, false}, "RecordAlerts": {state.RecordAlerts{}, false},
 		"CreateAPIToken": {state.CreateAPIToken{}, false}, "RevokeAPIToken": {state.RevokeAPIToken{}, false},
 		"SetIssuers": {state.SetIssuers{}, false}, "RecordCertificate": {state.RecordCertificate{}, false},
+		"ReportEntrance": {state.ReportEntrance{Node: w}, true}, "RecordArrival": {state.RecordArrival{}, false},
 		"SetMaintenance": {state.SetMaintenance{}, false},
 		"Enrol":          {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
 		"SetSecret": {state.SetSecret{}, false}, "RemoveSecret": {state.RemoveSecret{}, false}, "SealSecrets": {state.SealSecrets{}, false}, "SetRecovery": {state.SetRecovery{}, false}, "KeepStateKey": {state.KeepStateKey{}, false},

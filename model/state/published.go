@@ -16,6 +16,8 @@ type Published struct {
 	Maintenance map[string]bool `cbor:"3,keyasint,omitempty"`
 	// Claimed has the sorted hosts of all generations since the settled one, so that an automatic rollback finds its hosts free.
 	Claimed []string `cbor:"4,keyasint,omitempty"`
+	// Plain has the hosts that were served by plain HTTP, have TLS now, and have had no certificate since. Since Version 11.
+	Plain map[string]PlainAccess `cbor:"5,keyasint,omitempty" json:",omitempty"`
 }
 
 // IngressAction is what a generation does with an ingress.
@@ -125,6 +127,9 @@ func publish(s *State, pending Pending) []IngressChange {
 	}
 	sys := s.Systems.At(pending.Begin.System)
 	p := sys.published()
+	if s.Version >= EntranceVersion {
+		p.Plain = plainHosts(s, sys, wanted, pending.Begin.At)
+	}
 	p.Former, p.Wanted, p.Claimed = sys.Ingresses(), wanted, withHosts(p.Claimed, wanted)
 	if maps.Equal(destinations(p.Former), destinations(wanted)) {
 		p.Former = nil
@@ -209,7 +214,7 @@ func stillPublished(s *State, r Instance, all []Instance) string {
 // settlePublished frees the hosts that a settled system no longer has, and forgets switches that its model has caught up with.
 func settlePublished(s *State, sys System) {
 	was := sys.published()
-	p := Published{Wanted: was.Wanted, Claimed: withHosts(nil, was.Wanted), Maintenance: map[string]bool{}}
+	p := Published{Wanted: was.Wanted, Claimed: withHosts(nil, was.Wanted), Maintenance: map[string]bool{}, Plain: plainAmong(was.Plain, was.Wanted)}
 	for _, in := range p.Wanted {
 		if on := sys.InMaintenance(in); on != in.Maintenance.On {
 			for _, host := range in.Hosts {

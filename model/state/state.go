@@ -53,6 +53,8 @@ type State struct {
 
 	Certificates Table[Certificate] // by host, since Version 9
 	Replication  Table[Replication] // by the key of a server's custody, since Version 10
+	Entrances    Table[Entrance]    // by node id, since Version 11
+	Arrivals     Table[Arrival]     // by host, since Version 11
 
 	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey

@@ -3,6 +3,7 @@ package access
 import (
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"strings"
 	"time"
@@ -38,6 +39,8 @@ func Vet(s *state.State, from string, c state.Command) error {
 		if c.Within > MaxAway {
 			return fmt.Errorf("an agent can be away for at most %v", MaxAway)
 		}
+	case state.ReportEntrance:
+		return vetEntrance(c.Entrance)
 	case state.TakeSnapshot:
 		return vetStray(s, from, c)
 	case state.HoldSnapshots:
@@ -97,6 +100,19 @@ func vetFacts(host, version string, attributes map[string]string) error {
 		return fmt.Errorf("%.80q is no version", version)
 	case strings.ContainsAny(attributes[state.DataAttribute], "\"'`$;&|<>\\"): // services on other nodes are told paths below it
 		return errors.New("the path of the data directory contains a shell metacharacter: choose another path (--data)")
+	}
+	return nil
+}
+
+// vetEntrance keeps a report that Apply would refuse out of the log, and control characters out of the problems.
+func vetEntrance(e state.Entrance) error {
+	if len(e.Obstacles) > state.MaxObstacles || e.HTTPPort < 0 || e.HTTPPort > math.MaxUint16 {
+		return fmt.Errorf("a report has a port and at most %d obstacles", state.MaxObstacles)
+	}
+	for _, o := range e.Obstacles {
+		if len(o.Detail) > state.MaxObstacleDetail || strings.ContainsFunc(o.Detail, unicode.IsControl) {
+			return fmt.Errorf("the detail of an obstacle is one line of at most %d bytes", state.MaxObstacleDetail)
+		}
 	}
 	return nil
 }

@@ -157,6 +157,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.ReportReplica](t)
 	case state.Promote:
 		return draw[state.Promote](t)
+	case state.ReportEntrance:
+		return draw[state.ReportEntrance](t)
+	case state.RecordArrival:
+		return draw[state.RecordArrival](t)
 	case state.PinSnapshot:
 		return draw[state.PinSnapshot](t)
 	case state.SetRemote:
@@ -209,7 +213,8 @@ func TestKindsArePinned(t *testing.T) {
 		ReplaceKeys From Enrol RevokePerson SetSecret RemoveSecret SealSecrets SetRecovery KeepStateKey Configure
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
-		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote`)
+		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
+		ReportEntrance RecordArrival`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -223,7 +228,8 @@ func TestKindsArePinned(t *testing.T) {
 func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
-		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication`)
+		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication
+		entrances arrivals`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

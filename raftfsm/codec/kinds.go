@@ -80,6 +80,8 @@ var kinds = []kind{
 	kindOf[state.MarkReplica](62),
 	kindOf[state.ReportReplica](63),
 	kindOf[state.Promote](64),
+	kindOf[state.ReportEntrance](65),
+	kindOf[state.RecordArrival](66),
 }
 
 func kindOf[C state.Command](number uint64) kind {

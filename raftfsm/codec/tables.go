@@ -46,6 +46,8 @@ var tables = []table{
 	tableOf(27, "api-tokens", func(s *state.State) *state.Table[state.APIToken] { return &s.APITokens }),
 	tableOf(28, "certificates", func(s *state.State) *state.Table[state.Certificate] { return &s.Certificates }),
 	tableOf(29, "replication", func(s *state.State) *state.Table[state.Replication] { return &s.Replication }),
+	tableOf(30, "entrances", func(s *state.State) *state.Table[state.Entrance] { return &s.Entrances }),
+	tableOf(31, "arrivals", func(s *state.State) *state.Table[state.Arrival] { return &s.Arrivals }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {
