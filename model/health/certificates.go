@@ -25,6 +25,8 @@ func (e *examination) checkCertificate(need plan.CertificateNeed, c state.Certif
 	}
 	switch {
 	case c.Failure.Count == 0:
+	case c.Issued.Chain == "" && e.s.Systems.At(need.System).PlainAccess(need.Host) != "":
+		addf(CertificateMissing, c.Failure.Since, "%s has no certificate, and stays on plain HTTP: %s", c.Host, c.Failure.Reason)
 	case c.Issued.Chain == "":
 		addf(CertificateMissing, c.Failure.Since, "%s has no certificate: %s", c.Host, c.Failure.Reason)
 	default:

@@ -16,7 +16,14 @@ type Proxy struct {
 	Fault     string            `json:"fault,omitempty"` // why the newest routes are not in force
 	Crashes   int               `json:"crashes,omitempty"`
 	LastCrash string            `json:"last_crash,omitempty"`
+	// Obstacles are those of Unbound and Fault that keep visitors out.
+	Obstacles []state.Obstacle `json:"obstacles,omitempty"`
+	// Alone is the observer's finding about a node whose agent is gone: its proxy still serves.
+	Alone bool `json:"-"`
 }
+
+// KeepsCrashing reports whether the proxy is in a crash loop.
+func (p Proxy) KeepsCrashing() bool { return p.Crashes >= proxyCrashLoop }
 
 // proxyCrashLoop is the number of crashes in quick succession that is a problem.
 const proxyCrashLoop = 3
@@ -28,7 +35,7 @@ func (e *examination) checkProxy(n state.Node) {
 			Message: fmt.Sprintf("the ingress cannot listen on port %.20s of %s: %.500s; free the port, or give the agent --ingress-http-port and --ingress-https-port", port, n.Name, why)})
 	}
 	switch {
-	case p.Crashes >= proxyCrashLoop:
+	case p.KeepsCrashing():
 		e.add(Problem{Code: ProxyFailing, Node: n.Name, Hint: "isonomia doctor",
 			Message: fmt.Sprintf("the proxy of %s keeps failing: %.500s; see proxy.log in its data directory", n.Name, p.LastCrash)})
 	case p.Fault != "":
@@ -38,8 +45,10 @@ func (e *examination) checkProxy(n state.Node) {
 }
 
 func (e *examination) checkIngresses() {
+	visited := e.asVisited()
 	for system := range e.seen.Systems {
 		for _, in := range e.s.Systems.At(system).Ingresses() {
+			e.checkHosts(visited, system, in)
 			served := false
 			for _, n := range e.s.Nodes.All() {
 				served = served || in.ServedBy(n) && !n.Left

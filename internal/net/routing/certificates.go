@@ -4,6 +4,8 @@ package routing
 type Certificates struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	Challenges   []Challenge   `json:"challenges,omitempty"`
+	// Lacking has the hosts for which the cluster has a certificate, and this node has none.
+	Lacking []string `json:"lacking,omitempty"`
 }
 
 // Certificate is a certificate chain with its key.

@@ -18,6 +18,8 @@ type Site struct {
 	Hosts []string      `json:"hosts"`
 	TLS   state.TLSMode `json:"tls"`   // unless it is off, HTTP redirects to HTTPS
 	Paths []Path        `json:"paths"` // the longest prefix first; a request that matches none gets 404
+	// Plain has the hosts that are not redirected while HTTPS does not work for them on this node.
+	Plain map[string]state.PlainAccess `json:"plain,omitempty"`
 	// TrustedProxies may name the client: by X-Forwarded-For or, with ProxyProtocol, by a PROXY header.
 	TrustedProxies []netip.Prefix `json:"trusted_proxies,omitempty"`
 	ProxyProtocol  bool           `json:"proxy_protocol,omitempty"`
@@ -73,6 +75,9 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: networks(in.Maintenance.Allow)}
 			for _, p := range in.Paths {
 				site.Paths = append(site.Paths, sitePath(sys.Name, p, secret))
+			}
+			for _, host := range in.Hosts {
+				site.setPlain(host, sys.PlainAccess(host))
 			}
 			sites = append(sites, site)
 		}

@@ -1,0 +1,122 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/serving"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// ForecastHosts says in sentences what visitors would lose if nodes failed or were drained. then is s with those nodes, and p what
+// would become of the system's instances.
+func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
+	for _, in := range s.Systems.At(p.System).Ingresses() {
+		for _, host := range in.Hosts {
+			for _, w := range []string{forecastPaths(s, then, p, in, host), forecastEntrances(s, then, p.System, in, host)} {
+				if w != "" {
+					warnings = append(warnings, w)
+				}
+			}
+		}
+	}
+	return warnings
+}
+
+// forecastPaths tells of the first path that would lose all its services.
+func forecastPaths(s, then *state.State, p plan.Plan, in state.Ingress, host string) string {
+	for _, path := range slices.Backward(in.Paths) { // the shortest prefix first
+		now := slices.IndexFunc(path.Backends, func(b state.IngressBackend) bool { return remains(s, plan.Plan{System: p.System}, b.Service) })
+		if now >= 0 && !slices.ContainsFunc(path.Backends, func(b state.IngressBackend) bool { return remains(then, p, b.Service) }) {
+			if path.Prefix != "/" {
+				host += path.Prefix
+			}
+			return fmt.Sprintf("visitors would lose %s: %s would run nowhere", host, path.Backends[now].Service)
+		}
+	}
+	return ""
+}
+
+// remains reports whether a service has an instance on a node that is up, after a plan.
+func remains(s *state.State, p plan.Plan, service string) bool {
+	left := 0
+	for _, r := range s.ServiceInstances(p.System, service) {
+		if !r.Obsolete && r.Halted == "" && !s.Nodes.At(r.Node).Down {
+			left++
+		}
+	}
+	for _, c := range p.Changes {
+		switch {
+		case c.Service != service || s.Nodes.At(c.Node).Down:
+		case c.Action == plan.ActStart || c.Action == plan.ActMove:
+			return true
+		case c.Action == plan.ActStop:
+			left--
+		}
+	}
+	return left > 0
+}
+
+func forecastEntrances(s, then *state.State, system string, in state.Ingress, host string) string {
+	was, loss := serving.LossOf(s, system, in, host), serving.LossOf(then, system, in, host)
+	switch {
+	case loss.Total && !was.Total && !loss.ByDNS:
+		return fmt.Sprintf("visitors would lose %s: none of its nodes could serve it (%s)", host, namesOf(s, loss.Nodes))
+	case loss.Total && !was.Total:
+		return fmt.Sprintf("visitors would lose %s: its DNS records lead only to %s", host, namesOf(s, loss.Nodes))
+	case len(loss.Nodes) > len(was.Nodes):
+		return fmt.Sprintf("some visitors of %s would get no answer: its DNS records also lead to %s", host, namesOf(s, loss.Nodes))
+	}
+	arrival, verdicts := s.Arrivals.At(host), serving.Nodes(then, system, in, host)
+	entries, balanced := serving.Entries(arrival), len(in.TrustedProxies) > 0
+	var failing, drained []serving.Verdict
+	for _, v := range verdicts {
+		switch before, after := s.Nodes.At(v.Node), then.Nodes.At(v.Node); {
+		case after.Down && !before.Down:
+			failing = append(failing, v)
+		case after.Draining && !before.Draining:
+			drained = append(drained, v)
+		}
+	}
+	others := slices.ContainsFunc(verdicts, func(v serving.Verdict) bool { return !v.Fails() && !then.Nodes.At(v.Node).Draining })
+	named := slices.DeleteFunc(slices.Clone(drained), func(v serving.Verdict) bool { return !slices.Contains(entries, v.Node) })
+	switch {
+	case len(drained) > 0 && !others && balanced:
+		return fmt.Sprintf("visitors would lose %s: all its nodes would fail the balancer's health check", host)
+	case len(drained) > 0 && !others:
+		return fmt.Sprintf("%s has no other node than %s: visitors are served there while it is drained, but not once it leaves or is switched off", host, namesOf(s, drained))
+	case len(named) > 0:
+		return fmt.Sprintf("the DNS records of %s lead to %s: visitors are served there while it is drained, but not once it leaves or is switched off", host, namesOf(s, named))
+	case len(failing) > 0 && !balanced && (arrival.IsZero() || arrival.Elsewhere):
+		return fmt.Sprintf("visitors of %s who arrive at %s would get no answer; the cluster cannot tell whether its name leads there", host, namesOf(s, failing))
+	}
+	return ""
+}
+
+// AbandonedWays warns of the ways that visitors take today, and that a plan's ingresses would no longer serve.
+func AbandonedWays(s *state.State, p plan.Plan) (warnings []string) {
+	sys, before := s.Systems.At(p.System), map[string]state.Ingress{}
+	for _, in := range sys.Ingresses() {
+		for _, host := range in.Hosts {
+			before[host] = in
+		}
+	}
+	for _, in := range p.Ingresses {
+		for _, host := range in.Hosts {
+			old, published := before[host]
+			if !published {
+				continue
+			}
+			for _, id := range serving.Entries(s.Arrivals.At(host)) {
+				if n := s.Nodes.At(id); s.IsMember(id) && old.ServedBy(n) && !in.ServedBy(n) {
+					warnings = append(warnings, fmt.Sprintf("the DNS records of %s lead to %s, which would no longer serve it: change them first", host, n.Name))
+				}
+			}
+			if in.TLS.Mode == state.TLSOff && !serving.HostOf(sys, old, host).Plain && s.Certificates.At(host).Issued.Chain != "" {
+				warnings = append(warnings, fmt.Sprintf("%s would lose HTTPS, and browsers that remember its redirect would still ask for that", host))
+			}
+		}
+	}
+	return warnings
+}

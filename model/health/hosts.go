@@ -1,0 +1,114 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/serving"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// asVisited returns a State in which those nodes are down that visitors do not reach. A proxy serves on without its agent.
+func (e *examination) asVisited() *state.State {
+	var differing []string
+	for id, n := range e.s.Nodes.Refs("") {
+		gone := n.Down
+		if e.seen.Leader == "" { // nobody updates State
+			gone = n.Left || n.Removed || e.seen.Nodes[id].Silent
+		}
+		if (gone && !e.seen.Proxies[id].Alone) != n.Down {
+			differing = append(differing, id)
+		}
+	}
+	return plan.WithNodes(e.s, func(n state.Node) state.Node { n.Down = !n.Down; return n }, differing...)
+}
+
+// Losses returns the messages of the problems that the hosts of an ingress would have if their services were up.
+func Losses(s *state.State, seen Observations, system string, in state.Ingress) (messages []string) {
+	e := &examination{s: s, seen: seen}
+	e.checkHosts(e.asVisited(), system, in)
+	for _, p := range e.found {
+		messages = append(messages, p.Message)
+	}
+	return messages
+}
+
+// checkHosts runs after checkSystem, whose problems it does not repeat.
+func (e *examination) checkHosts(visited *state.State, system string, in state.Ingress) {
+	down := 0
+	for _, b := range in.Backends() {
+		if slices.ContainsFunc(e.found, func(p Problem) bool {
+			return (p.Code == ServiceUnavailable || p.Code == ServiceWaiting) && p.System == system && p.Service == b.Service
+		}) {
+			down++
+		}
+	}
+	if down > 0 && down == len(in.Backends()) {
+		return
+	}
+	for _, host := range in.Hosts {
+		loss := serving.LossOf(visited, system, in, host)
+		if len(loss.Nodes) == 0 {
+			continue
+		}
+		p := Problem{Code: HostUnreachable, System: system, Subject: host, Hint: "isonomia ingress", Since: e.goneSince(loss),
+			Message: describeLoss(visited, system, in, host, loss)}
+		if !loss.Total {
+			p.Severity = Warning
+		}
+		if len(loss.Nodes) == 1 {
+			p.Node = e.s.NodeName(loss.Nodes[0].Node)
+		}
+		e.add(p)
+	}
+}
+
+// goneSince returns when the last node of a loss went; zero if that is unknown.
+func (e *examination) goneSince(loss serving.Loss) (last time.Time) {
+	for _, v := range loss.Nodes {
+		since := e.seen.Nodes[v.Node].GoneSince
+		if v.Kind != serving.Gone || since.IsZero() {
+			return time.Time{}
+		}
+		if since.After(last) {
+			last = since
+		}
+	}
+	return last
+}
+
+// describeLoss names the reasons, and where the host's name could lead instead.
+func describeLoss(s *state.State, system string, in state.Ingress, host string, loss serving.Loss) string {
+	var all []gap
+	for _, v := range loss.Nodes {
+		all = append(all, gap{why: v.Why(s)})
+	}
+	what := host + " does not serve its visitors"
+	if !loss.Total {
+		what = host + " serves only some of its visitors"
+	}
+	if !loss.ByDNS {
+		return what + ": " + reasons(all)
+	}
+	text := fmt.Sprintf("%s: its DNS records lead to %s, and %s", what, namesOf(s, loss.Nodes), reasons(all))
+	for _, v := range serving.Nodes(s, system, in, host) {
+		if n := s.Nodes.At(v.Node); v.Kind == "" {
+			return fmt.Sprintf("%s; %s (%s) could serve it", text, n.Name, n.Host)
+		}
+	}
+	return text
+}
+
+func namesOf(s *state.State, verdicts []serving.Verdict) string {
+	var names []string
+	for _, v := range verdicts[:min(len(verdicts), maxReasons)] {
+		names = append(names, s.NodeName(v.Node))
+	}
+	if more := len(verdicts) - len(names); more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
