@@ -18,6 +18,10 @@ type Ingress struct {
 	Maintenance  bool          `json:"maintenance"`
 	Paths        []IngressPath `json:"paths"` // in the order of their prefixes
 	Nodes        []IngressNode `json:"nodes"` // that should serve it
+	// Plain has the hosts that were served by plain HTTP, and stay so until they have a certificate.
+	Plain []string `json:"plain,omitempty"`
+	// Losses has a sentence for each host whose visitors arrive at nodes that cannot serve it.
+	Losses []string `json:"losses,omitempty"`
 }
 
 // IngressPath says what happens to the requests below a prefix.
@@ -44,7 +48,9 @@ type IngressBackend struct {
 type IngressNode struct {
 	Name  string `json:"name"`
 	Host  string `json:"host"`
-	Fault string `json:"fault,omitempty"` // why it does not listen, or why that is unknown
+	Fault string `json:"fault,omitempty"` // why it cannot serve, or why that is unknown
+	// Unbound says that the node has answered, and that Fault is about its ports or routes.
+	Unbound bool `json:"unbound,omitempty"`
 }
 
 // IngressChange is what a plan or a generation does with an ingress.

@@ -42,7 +42,7 @@ func drainPlan(s *state.State, req api.DrainRequest, visible func(system string)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	plans, err := whatIf(then, nil, visible)
+	plans, err := whatIf(s, then, nil, visible)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -38,12 +39,14 @@ var (
 
 // What tells of a node's files, clients or memory.
 var (
-	callOrphans        = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
-	callRemarks        = rpc.Call[remarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
-	callSharesRemote   = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shares-remote", From: rpc.Managers, Idempotent: true}
-	callAccessLog      = rpc.Call[accessQuery, accessPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogPatience}
-	callServiceMetrics = rpc.Call[rpc.Text, []byte]{Pattern: "POST /service-metrics", From: rpc.Managers, Idempotent: true}
-	callProfile        = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
+	callOrphans          = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
+	callRemarks          = rpc.Call[remarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
+	callSharesRemote     = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shares-remote", From: rpc.Managers, Idempotent: true}
+	callAccessLog        = rpc.Call[accessQuery, accessPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogPatience}
+	callServiceMetrics   = rpc.Call[rpc.Text, []byte]{Pattern: "POST /service-metrics", From: rpc.Managers, Idempotent: true}
+	callTakenPorts       = rpc.Call[bool, []string]{Pattern: "POST /taken-ports", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
+	callMachineAddresses = rpc.Call[struct{}, []netip.Addr]{Pattern: "POST /machine-addresses", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
+	callProfile          = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
 )
 
 // Leadership, keys and certificates.

@@ -227,7 +227,8 @@ func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, err
 type deploys struct {
 	proposed sync.Map // the keys are *api.PlanRequest: those of postDeploy under way
 
-	hasFiles func(state.InstanceSpec) bool // see Agent.HasFiles
+	hasFiles   func(state.InstanceSpec) bool // see Agent.HasFiles
+	takenPorts func(context.Context, *state.State, plan.Plan) (warnings []string)
 
 	dir     string // the data directory
 	id      *mesh.Identity

@@ -24,7 +24,9 @@ func (n *Server) getIngresses(r *http.Request) (any, error) {
 func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(system string) bool) []api.Ingress {
 	all, nodes := []api.Ingress{}, presentNodes(s)
 	slices.SortFunc(nodes, func(a, b string) int { return cmp.Compare(s.NodeName(a), s.NodeName(b)) })
-	proxies, missing := callProxy.OnEach(ctx, n.present, nodes, struct{}{}, n.ownProxy).Split()
+	seen := n.observeCluster(s)
+	proxies, missing := n.askProxiesOf(ctx, s, nodes)
+	seen.Proxies = proxies
 	byHost := map[string]api.Certificate{}
 	for _, c := range certificates.List(s, time.Now(), shown) {
 		byHost[c.Host] = c
@@ -35,10 +37,13 @@ func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(syste
 		}
 		for _, in := range sys.Ingresses() {
 			out := api.Ingress{System: sys.Name, Hosts: in.Hosts, URLs: n.ingressURLs(s, in), TLS: string(in.TLS.Mode), Certificates: certificatesOf(in, byHost),
-				Maintenance: sys.InMaintenance(in), Paths: view.IngressPaths(s, sys.Name, in), Nodes: []api.IngressNode{}}
+				Maintenance: sys.InMaintenance(in), Paths: view.IngressPaths(s, sys.Name, in), Nodes: []api.IngressNode{},
+				Plain: view.PlainHosts(sys, in), Losses: health.Losses(s, seen, sys.Name, in)}
 			for _, id := range nodes {
 				if node := s.Nodes.At(id); in.ServedBy(node) {
-					out.Nodes = append(out.Nodes, api.IngressNode{Name: node.Name, Host: node.Host, Fault: cmp.Or(missing[id], listenFault(in, proxies[id]))})
+					own := listenFault(in, proxies[id])
+					out.Nodes = append(out.Nodes, api.IngressNode{Name: node.Name, Host: node.Host, Unbound: missing[id] == "" && own != "",
+						Fault: cmp.Or(missing[id], own, view.ReportedFault(s, sys, in, id))})
 				}
 			}
 			all = append(all, out)
@@ -58,10 +63,11 @@ func certificatesOf(in state.Ingress, byHost map[string]api.Certificate) []api.C
 }
 
 func listenFault(in state.Ingress, p health.Proxy) string {
-	if ports := state.SortedKeys(p.Unbound); len(ports) > 0 {
+	listens := p.HTTP != 0 && (p.HTTPS != 0 || in.TLS.Mode == state.TLSOff)
+	if ports := state.SortedKeys(p.Unbound); len(ports) > 0 && (!listens || in.TLS.Mode != state.TLSOff) {
 		return fmt.Sprintf("it cannot listen on port %.20s: %.500s", ports[0], p.Unbound[ports[0]])
 	}
-	if p.Fault == "" && (p.HTTP == 0 || p.HTTPS == 0 && in.TLS.Mode != state.TLSOff) {
+	if p.Fault == "" && !listens {
 		return "it does not listen yet"
 	}
 	return fmt.Sprintf("%.500s", p.Fault)

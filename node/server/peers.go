@@ -73,6 +73,8 @@ func (n *Server) peerHandlers() []rpc.Handler {
 		callUsageHistory.Serve(n.ownUsageHistory),
 		callListener.Serve(n.ownListener),
 		callProxy.Serve(n.ownProxy),
+		callTakenPorts.Serve(n.ownTakenPorts),
+		callMachineAddresses.Serve(machineAddresses),
 		callAccessLog.Serve(n.ownAccessLog),
 		callMetrics.Serve(n.handleMetrics),
 		callServiceMetrics.Serve(n.ownServiceMetrics),

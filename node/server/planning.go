@@ -44,7 +44,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.confirmPauses(ctx, s, &u.plan)
-	u.plan.Warnings = append(u.plan.Warnings, health.Unstoppable(s, u.plan)...)
+	u.plan.Warnings = slices.Concat(u.plan.Warnings, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
 	u.plan.Warnings = append(u.plan.Warnings, skippedSQL(sql)...)
 	out := apiPlan(s, u)
 	if out.SQL = sql; req.Kind == state.KindRollback {

@@ -3,9 +3,11 @@ package server
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
 )
 
 func (n *Server) ownProxy(ctx context.Context, _ struct{}) (health.Proxy, error) {
@@ -20,16 +22,33 @@ func (n *Server) askProxies(ctx context.Context, s *state.State) (proxies map[st
 	if s.Version < state.NetworkVersion {
 		return nil, nil
 	}
-	var ingresses []state.Ingress
-	for _, sys := range s.Systems.All() {
-		ingresses = append(ingresses, sys.Ingresses()...)
-	}
 	concerned := func(id string) bool {
 		for range s.Instances.Refs(id + "/") {
 			return true
 		}
-		return slices.ContainsFunc(ingresses, func(in state.Ingress) bool { return in.ServedBy(s.Nodes.At(id)) })
+		return visitors.Serves(s, id)
 	}
 	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool { return !concerned(id) || n.whyGone(id) != "" })
-	return callProxy.OnEach(ctx, n.present, nodes, struct{}{}, n.ownProxy).Split()
+	return n.askProxiesOf(ctx, s, nodes)
+}
+
+// askProxiesOf asks some nodes. It adds the proxies that serve an ingress without their agents.
+func (n *Server) askProxiesOf(ctx context.Context, s *state.State, nodes []string) (proxies map[string]health.Proxy, missing map[string]string) {
+	gone := slices.DeleteFunc(presentNodes(s), func(id string) bool {
+		node := s.Nodes.At(id)
+		return n.whyGone(id) == "" || node.Off || !node.Down && n.fsm.Leader() != "" || !visitors.Serves(s, id)
+	})
+	alone := make([]bool, len(gone))
+	var knocks sync.WaitGroup
+	for i, id := range gone {
+		knocks.Go(func() { alone[i] = n.visitors.ServesAlone(ctx, s, id) })
+	}
+	proxies, missing = callProxy.OnEach(ctx, n.present, nodes, struct{}{}, n.ownProxy).Split()
+	knocks.Wait()
+	for i, id := range gone {
+		if alone[i] {
+			proxies[id] = health.Proxy{Alone: true}
+		}
+	}
+	return proxies, missing
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
@@ -106,6 +107,7 @@ type Server struct {
 	listener  atomic.Pointer[health.Listener] // for HTTPS
 
 	certificates *certificates.Manager
+	visitors     *visitors.Watch
 
 	stopping <-chan struct{} // closed when Serve is to end
 	leaving  sync.Mutex      // held while a node is taken out: a sequence and its client may both ask for that
@@ -129,6 +131,7 @@ func New(cfg Config) *Server {
 		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
 	n.backups = n.newBackups()
 	n.certificates = n.newCertificates()
+	n.visitors, n.deploys.takenPorts = n.newVisitors(), n.takenPorts
 	return n
 }
 
@@ -142,13 +145,13 @@ func (n *Server) Serve(ctx context.Context, socket net.Listener, start fresh.Sta
 	return g.Wait()
 }
 
-// Loops returns the work behind the API: usage, alerts, certificates, drills and backups. The node runs each beside Serve.
+// Loops returns the work behind the API: usage, alerts, certificates, visitors, drills and backups. The node runs each beside Serve.
 func (n *Server) Loops() []func(context.Context) error {
 	asLeader := func(lead func(ctx context.Context, term uint64)) func(context.Context) error {
 		return func(ctx context.Context) error { n.fsm.Lead(ctx, lead); return nil }
 	}
-	return []func(context.Context) error{n.meter.Run, n.alerts.Run, n.certificates.Run,
-		asLeader(n.certificates.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
+	return []func(context.Context) error{n.meter.Run, n.alerts.Run, n.certificates.Run, n.visitors.Report,
+		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
 }
 
 // Run runs Serve and the Loops, for a program that does not start them itself.

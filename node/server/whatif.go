@@ -38,11 +38,11 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 	if q := health.CountQuorum(then, n.observeCluster(s)); !req.Drained && q.Voters > 0 { // a drained node still votes
 		quorum = &api.Quorum{Voters: q.Voters, Up: q.Up, Lost: q.Spare() < 0, Message: q.Forecast()}
 	}
-	return whatIf(then, quorum, func(system string) bool { return access.MaySee(r.Context(), s, system) })
+	return whatIf(s, then, quorum, func(system string) bool { return access.MaySee(r.Context(), s, system) })
 }
 
-// whatIf returns a plan for each visible system.
-func whatIf(then *state.State, quorum *api.Quorum, visible func(system string) bool) ([]api.Plan, error) {
+// whatIf returns a plan for each visible system. then is s with the nodes in question.
+func whatIf(s, then *state.State, quorum *api.Quorum, visible func(system string) bool) ([]api.Plan, error) {
 	lost := quorum != nil && quorum.Lost
 	if !lost {
 		then = plan.WithTakeOvers(then, time.Now())
@@ -53,11 +53,12 @@ func whatIf(then *state.State, quorum *api.Quorum, visible func(system string) b
 		if !ok || !visible(name) {
 			continue
 		}
-		p, err := forecast(then, in, lost)
+		p, err := outlook(then, in, lost)
 		if err != nil {
 			return nil, err
 		}
-		plans = append(plans, p)
+		p.Warnings = append(p.Warnings, health.ForecastHosts(s, then, p)...)
+		plans = append(plans, apiForecast(then, p, lost))
 	}
 	if lost && len(plans) == 0 { // the answer is a list of plans, so the news needs one
 		plans = append(plans, api.Plan{System: api.DefaultSystem, Empty: true, Changes: []api.Change{}})
@@ -72,19 +73,34 @@ func whatIf(then *state.State, quorum *api.Quorum, visible func(system string) b
 }
 
 func forecast(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
+	p, err := outlook(then, in, quorumLost)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	return apiForecast(then, p, quorumLost), nil
+}
+
+// outlook returns what becomes of the instances of an intent.
+func outlook(then *state.State, in state.Intent, quorumLost bool) (plan.Plan, error) {
 	if quorumLost {
-		p := apiPlan(then, change{plan: health.WithoutQuorum(then, in.System), same: true})
-		p.Outlook, p.Changes = p.Changes, []api.Change{} // no leader makes these changes
-		return p, nil
+		return health.WithoutQuorum(then, in.System), nil
 	}
 	p, diags := plan.Adaptation(then, in)
 	if diags.HasErrors() {
-		return api.Plan{}, invalid(diags, in.Source)
+		return p, invalid(diags, in.Source)
 	}
 	for _, r := range drainedReplicas(then, in.System) {
 		if !r.Stays { // the plan has warned of the others
 			p.Warnings = append(p.Warnings, r.Message)
 		}
 	}
-	return apiPlan(then, change{plan: p, same: p.Empty()}), nil
+	return p, nil
+}
+
+func apiForecast(then *state.State, p plan.Plan, quorumLost bool) api.Plan {
+	out := apiPlan(then, change{plan: p, same: quorumLost || p.Empty()})
+	if quorumLost {
+		out.Outlook, out.Changes = out.Changes, []api.Change{} // no leader makes these changes
+	}
+	return out
 }

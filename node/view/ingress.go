@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -52,6 +53,28 @@ func answering(s *state.State, system, service string) []string {
 	}
 	slices.Sort(nodes)
 	return slices.Compact(nodes)
+}
+
+// PlainHosts returns the hosts of an ingress with TLS that stay on plain HTTP until they have a certificate.
+func PlainHosts(sys state.System, in state.Ingress) (hosts []string) {
+	for _, host := range in.Hosts {
+		if in.TLS.Mode != state.TLSOff && sys.PlainAccess(host) != "" {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
+// ReportedFault says why a node cannot serve one of the hosts of an ingress, by its last report; "" if it can.
+func ReportedFault(s *state.State, sys state.System, in state.Ingress, node string) string {
+	for _, host := range in.Hosts {
+		// Of its ports the node itself has newer word.
+		o, hindered := serving.HostOf(sys, in, host).Obstacle(s.Entrances.At(node).Obstacles)
+		if hindered && o.Kind != state.ObstacleHTTPPort && o.Kind != state.ObstacleHTTPSPort {
+			return "it " + serving.Describe(o)
+		}
+	}
+	return ""
 }
 
 // IngressChanges converts the changes of a plan or a generation.

@@ -196,6 +196,26 @@ if [ $1 = present ]; then (sleep 0.1; printf %s "$3" > $0/$2) >/dev/null 2>&1 & 
 	})
 }
 
+func TestCertificateStaysUntilItsSuccessor(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, acmetest.Config{})
+	w.deploy(state.Ingress{Hosts: []string{shop}, TLS: state.IngressTLS{Mode: state.TLSLocal}})
+	first := w.served(shop, "")
+	for _, next := range []state.Ingress{
+		{Hosts: []string{shop}, TLS: state.IngressTLS{Mode: state.TLSOwn, Certificate: "unset", Key: "unset"}},
+		{Hosts: []string{shop}, TLS: state.IngressTLS{DNSHook: "unknown"}},
+		{Hosts: []string{state.Wildcard(shop)}},
+	} {
+		before := w.s.Load().Certificates.At(next.Name()).Failure.Inputs
+		w.deploy(next)
+		w.await(next.Name(), func(c state.Certificate) bool { return c.Failure.Count > 0 && c.Failure.Inputs != before })
+		w.must(nil, w.nodes[worker].follow(t.Context()))
+		if have := w.proxy(worker).Certificates; len(have) != 1 || have[0].Chain != first.Chain {
+			t.Errorf("on the way to %+v the worker has %d certificates", next, len(have))
+		}
+	}
+}
+
 func TestAuthoritiesOfADelegatedRecord(t *testing.T) {
 	t.Parallel()
 	ca := acmetest.Start(t, acmetest.Config{Zone: []string{"_acme-challenge.shop.test. CNAME shop.acme.test.", "shop.test. NS ns.shop.test.", "acme.test. NS ns.acme.test."}})

@@ -99,7 +99,7 @@ func (j *job) presentHTTP(ctx context.Context, ch acme.Challenge) (doubt string,
 		return doubt, nil
 	}
 	// A proxy outlives its agent. If it told the CA that there is no such token, the order would be lost.
-	addresses, _ := j.lookUp(ctx)
+	addresses, _ := LookUp(ctx, j.s, j.host)
 	if denying := j.visitAll(ctx, addresses, routing.Challenge{Token: ch.Token, Answer: ch.KeyAuthorization})[answersOtherwise]; len(denying) > 0 {
 		return "", fmt.Errorf("%s, and %s answers without it", doubt, denying[0])
 	}

@@ -28,7 +28,6 @@ import (
 const (
 	lookUpTimeout = 10 * time.Second
 	visitTimeout  = 3 * time.Second
-	maxAddresses  = 16 // of one host that are visited
 	dnsPort       = 53
 )
 
@@ -42,11 +41,11 @@ func resolverAt(server string) *net.Resolver {
 	}}
 }
 
-// lookUp returns the sorted addresses of the host. That it has none is no error.
-func (j *job) lookUp(ctx context.Context) ([]netip.Addr, error) {
+// LookUp returns the sorted addresses of a host, by the resolver of the settings. That it has none is no error.
+func LookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookUpTimeout)
 	defer cancel()
-	addresses, err := resolverAt(j.s.Cluster.Issuers.Settings.Resolver).LookupNetIP(ctx, "ip", j.host+".")
+	addresses, err := resolverAt(s.Cluster.Issuers.Settings.Resolver).LookupNetIP(ctx, "ip", host+".")
 	if e, ok := errors.AsType[*net.DNSError](err); ok && e.IsNotFound {
 		return nil, nil
 	}
@@ -54,12 +53,12 @@ func (j *job) lookUp(ctx context.Context) ([]netip.Addr, error) {
 		addresses[i] = addresses[i].Unmap()
 	}
 	slices.SortFunc(addresses, netip.Addr.Compare)
-	return addresses[:min(len(addresses), maxAddresses)], err
+	return addresses[:min(len(addresses), state.MaxHostAddresses)], err
 }
 
 // checkDNS records whether the host leads to the cluster. A resolver that fails says nothing about that.
 func (j *job) checkDNS(ctx context.Context) error {
-	if addresses, err := j.lookUp(ctx); err != nil {
+	if addresses, err := LookUp(ctx, j.s, j.host); err != nil {
 		j.cfg.Log.Warn("checking the DNS record of a host", "host", j.host, "err", err)
 	} else if err := j.record(ctx, j.WithDNS(j.dnsFault(ctx, addresses))); err != nil {
 		return err

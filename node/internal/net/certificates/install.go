@@ -98,7 +98,7 @@ func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certif
 	}
 	s := m.cfg.Known()
 	if s.Cluster.ID == "" || cmp.Or(cmp.Compare(s.Cluster.Epoch, m.held.Epoch), cmp.Compare(s.Index, m.held.Index)) < 0 {
-		return nil, m.publish(ctx, m.held.Hosts, nil)
+		return nil, m.publish(ctx, m.held.Hosts, nil, nil)
 	}
 	next := &held{Epoch: s.Cluster.Epoch, Index: s.Index, Hosts: map[string]routing.Certificate{}}
 	var challenges []routing.Challenge
@@ -120,11 +120,29 @@ func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certif
 			next.Hosts[host] = have
 		}
 	}
-	return lacking, errors.Join(m.hold(next), m.publish(ctx, next.Hosts, challenges))
+	keepUnderWildcards(s, m.cfg.Node, m.held.Hosts, next.Hosts)
+	return lacking, errors.Join(m.hold(next), m.publish(ctx, next.Hosts, challenges, lacking))
 }
 
-func (m *Manager) publish(ctx context.Context, hosts map[string]routing.Certificate, challenges []routing.Challenge) error {
+// keepUnderWildcards keeps the certificate of a host that a wildcard of its system has replaced, until that has one.
+func keepUnderWildcards(s *state.State, node string, had, next map[string]routing.Certificate) {
+	needs := plan.CertificateNeeds(s)
+	for host, c := range had {
+		wildcard := needs[state.Wildcard(host)]
+		if needs[host].Host == "" && wildcard.Host != "" && next[wildcard.Host].Chain == "" &&
+			wildcard.System == s.Certificates.At(host).System && wildcard.Ingress.ServedBy(s.Nodes.At(node)) {
+			next[host] = c
+		}
+	}
+}
+
+func (m *Manager) publish(ctx context.Context, hosts map[string]routing.Certificate, challenges []routing.Challenge, lacking []string) error {
 	all := &routing.Certificates{Challenges: challenges}
+	for _, host := range lacking {
+		if hosts[host].Chain == "" { // an earlier one still serves
+			all.Lacking = append(all.Lacking, host)
+		}
+	}
 	for _, host := range state.SortedKeys(hosts) {
 		all.Certificates = append(all.Certificates, hosts[host])
 	}

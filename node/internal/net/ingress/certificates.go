@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -65,20 +66,31 @@ func (s *Server) tlsConfig(protocols ...string) *tls.Config {
 	}
 }
 
+// certificateOf returns the certificate for a canonical name, or nil. When a name passes between a wildcard and a host of its own,
+// it keeps the former certificate until the next is there.
+func (s *Server) certificateOf(sites *sites, name string) *tls.Certificate {
+	certificates := *s.certificates.Load()
+	found, host := sites.find(name)
+	if found == nil {
+		return nil
+	}
+	c := cmp.Or(certificates[host], certificates[name])
+	if wildcard := sites.byHost[state.Wildcard(host)]; c == nil && wildcard != nil && wildcard.System == found.System {
+		return certificates[state.Wildcard(host)]
+	}
+	return c
+}
+
 // certificateFor returns nil and no error if there is none. The client then gets the alert "unrecognized name".
 func (s *Server) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	sites, certificates, name := s.sites.Load(), *s.certificates.Load(), hello.ServerName
 	if name == "" { // clients send no name for an IP address
 		name = addrPort(hello.Conn.LocalAddr()).Addr().String()
 	}
-	found, host := sites.find(canonicalHost(name))
-	if certificates[host] != nil {
-		return certificates[host], nil
-	}
-	_, parent, _ := strings.Cut(host, ".") // a new host keeps the certificate of its system's wildcard until it has its own
-	if wildcard, c := sites.byHost["*."+parent], certificates["*."+parent]; found != nil && wildcard != nil && c != nil && wildcard.System == found.System {
+	if c := s.certificateOf(sites, canonicalHost(name)); c != nil {
 		return c, nil
 	}
+	found, _ := sites.find(canonicalHost(name))
 	peer := addrPort(hello.Conn.RemoteAddr()).Addr()
 	if hello.ServerName == "" { // nor do many balancers
 		for _, site := range sites.behindBalancers {

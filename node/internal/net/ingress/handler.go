@@ -9,12 +9,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-// HealthPath tells a balancer whether to send visitors to this node.
-const HealthPath = "/.well-known/isonomia/health"
 
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	x := s.begin(w, r)
@@ -42,26 +38,12 @@ func (x *exchange) dispatch() *refusal {
 		return errUnknownHost
 	case x.misdirected():
 		return errMisdirected
-	case x.site.TLS != state.TLSOff && !x.client.https:
+	case x.site.TLS != state.TLSOff && !x.client.https && !x.staysPlain():
 		x.redirect(http.StatusPermanentRedirect, "https://"+x.secureAuthority()+x.entry.Path)
 	default:
 		return x.serveSite()
 	}
 	return nil
-}
-
-// replyHealth judges the node for the request's site. With another host, it does so for all sites.
-func (x *exchange) replyHealth() {
-	sites, status := x.server.sites.Load().all, http.StatusOK
-	if x.site != nil {
-		sites = []routing.Site{x.site.Site}
-	}
-	verdict := x.server.balancer.dialer.Entrance(x.ctx, sites)
-	if verdict != routing.EntranceOpen {
-		status = http.StatusServiceUnavailable
-	}
-	x.Header().Set("Cache-Control", "no-store")
-	x.reply(status, plainText, string(verdict)+"\n")
 }
 
 // fitsHTTP1 is false for what HTTP/2 and 3 can carry, but would change the meaning of a request line.

@@ -104,6 +104,9 @@ func TestCertificatesChange(t *testing.T) {
 		routing.Site{System: "shop", Hosts: []string{"new.shop.test"}}, routing.Site{System: "blog", Hosts: []string{"blog.shop.test"}})
 	equal(t, "a new host below a wildcard", served("new.shop.test"), "[*.shop.test]")
 	equal(t, "that of another system", served("blog.shop.test"), "none")
+
+	equal(t, "error", f.SetCertificates([]routing.Certificate{f.certificate("old.shop.test")}), nil)
+	equal(t, "a host that a wildcard has replaced", served("old.shop.test"), "[old.shop.test]")
 }
 
 var spellingsOfAdmin = []string{

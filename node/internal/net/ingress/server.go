@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // Config is what a Server needs.
@@ -38,6 +39,8 @@ type Server struct {
 	sites        atomic.Pointer[sites]
 	certificates atomic.Pointer[map[string]*tls.Certificate] // by host of a site
 	challenges   atomic.Pointer[[]routing.Challenge]
+	unbound      atomic.Pointer[[]state.Obstacle]
+	lacking      atomic.Pointer[[]state.Obstacle]
 	tlsPort      atomic.Uint32
 	altSvc       atomic.Pointer[string] // nil without HTTP/3
 
@@ -71,6 +74,8 @@ func newServer(cfg Config, l limits) *Server {
 	s.http.Protocols.SetUnencryptedHTTP2(true)
 	s.SetSites(nil)
 	s.SetChallenges(nil)
+	s.SetUnbound(nil)
+	s.SetLacking(nil)
 	s.certificates.Store(new(map[string]*tls.Certificate))
 	return s
 }

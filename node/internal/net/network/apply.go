@@ -71,15 +71,16 @@ type applier struct {
 	cfg    Config
 	files  *files
 	ports  func() Ports
+	secure func(host string) bool
 	hosts  hostAddresses
 	stored stored
 	inUse  bool   // there is a file of routes
 	built  uint64 // the version of the input that stored is of
 }
 
-func newApplier(cfg Config, f *files, ports func() Ports) *applier {
-	a := &applier{cfg: cfg, files: f, ports: ports}
-	content, err := f.home.Read(proxy.FileRoutes)
+func (n *Network) newApplier() *applier {
+	a := &applier{cfg: n.cfg, files: n.files, ports: n.ports, secure: n.secure}
+	content, err := a.files.home.Read(proxy.FileRoutes)
 	if a.inUse = err == nil; json.Unmarshal(content, &a.stored) != nil {
 		a.stored = stored{} // missing, or torn by a power cut, which no connection has survived
 	}
@@ -97,8 +98,12 @@ func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, com
 		return status, true // this node has never needed a proxy
 	}
 	a.inUse = true
-	filesErr := a.routes.update(a.stored.Routes, func() error { return a.files.publish(ctx, proxy.FileRoutes, a.stored) })
+	filesErr := a.publishRoutes(ctx)
 	status, socketsErr := a.setSockets(ctx, in.state)
+	if filesErr == nil && socketsErr == nil {
+		a.stored.Unbound = status.Obstacles
+		filesErr = a.publishRoutes(ctx)
+	}
 	shared := a.sharedSockets(in.state)
 	keeperErr := errors.Join(socketsErr, a.setRules(ctx, shared), a.setNames(ctx))
 	a.cfg.Relay.Follow(a.stored.Table, shared)
@@ -108,6 +113,7 @@ func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, com
 	case errors.Is(err, keeper.ErrUnknownOp):
 		if len(a.stored.Sites) > 0 { // all else works as it did with that keeper
 			status.Fault = "its keeper is of an earlier release, and cannot serve an ingress"
+			status.Obstacles = []state.Obstacle{{Kind: state.ObstacleProxy, Detail: status.Fault}}
 		}
 	case err != nil:
 		status.Fault = err.Error()
@@ -115,12 +121,17 @@ func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, com
 	return status, err == nil && len(a.held.Failed) == 0
 }
 
+func (a *applier) publishRoutes(ctx context.Context) error {
+	return a.routes.update(a.stored.Routes, func() error { return a.files.publish(ctx, proxy.FileRoutes, a.stored) })
+}
+
 func (a *applier) build(ctx context.Context, in input) {
 	s, before := in.state, a.hosts.known
 	local := routing.Local{Node: a.cfg.Node, Ill: in.ill, Hosts: a.hosts.of(ctx, s)}
 	if (a.built != in.version || !maps.EqualFunc(before, local.Hosts, slices.Equal)) && !a.stored.outranks(in) {
 		sites := routing.Sites(s, a.cfg.Node, func(system, name string) []byte { return a.cfg.Secret(s, system, name) })
-		a.stored = stored{proxy.Routes{Table: routing.Build(s, local, a.stored.Table), Sites: sites}, in.keeper, s.Cluster.Epoch, s.Index}
+		routing.KeepPlain(sites, a.stored.Sites, a.secure)
+		a.stored = stored{proxy.Routes{Table: routing.Build(s, local, a.stored.Table), Sites: sites, Unbound: a.stored.Unbound}, in.keeper, s.Cluster.Epoch, s.Index}
 		a.built = in.version
 	}
 	a.stored.Table = a.cfg.Relay.Complete(a.stored.Table)
@@ -145,10 +156,11 @@ func (a *applier) setSockets(ctx context.Context, s *state.State) (status health
 	}
 	maps.Copy(failed, a.held.Failed)
 	status = health.Proxy{HTTP: a.port(proxy.SocketHTTP), HTTPS: a.port(proxy.SocketHTTPS), Unbound: map[string]string{}}
-	for name, why := range failed {
-		switch name {
+	for _, name := range state.SortedKeys(failed) {
+		switch why := failed[name]; name {
 		case proxy.SocketHTTP, proxy.SocketHTTPS:
 			status.Unbound[fmt.Sprintf("%d/tcp", wanted[name].Port)] = why
+			status.Obstacles = append(status.Obstacles, portObstacle(s, a.cfg.Node, name, wanted[name].Port, why)...)
 		case proxy.SocketHTTP3:
 			status.Unbound[fmt.Sprintf("%d/udp", wanted[name].Port)] = why
 		case proxy.SocketFront, proxy.SocketDNS: // the others have a substitute in the agent

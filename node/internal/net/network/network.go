@@ -52,6 +52,8 @@ type Network struct {
 	applied input
 	passed  chan struct{} // closed and replaced when applied is set
 	status  health.Proxy
+
+	certificates routing.Certificates // as the proxy has them
 }
 
 // input is all that the agent contributes to a pass.
@@ -128,7 +130,7 @@ const (
 // Run works until ctx ends. What it has set stays in force afterwards.
 func (n *Network) Run(ctx context.Context) error {
 	defer close(n.ended)
-	a, retry := newApplier(n.cfg, n.files, n.ports), wait.Backoff{First: firstRetry, Most: lastRetry}
+	a, retry := n.newApplier(), wait.Backoff{First: firstRetry, Most: lastRetry}
 	for wait.Until(ctx, time.Time{}, n.changed); ctx.Err() == nil; {
 		n.mu.Lock()
 		in := n.wanted
@@ -180,5 +182,11 @@ func (n *Network) Stats(ctx context.Context) (proxy.Stats, error) { return n.fil
 
 // SetCertificates returns when the proxy serves these certificates and challenges, or will when it starts.
 func (n *Network) SetCertificates(ctx context.Context, c routing.Certificates) error {
-	return n.files.publish(ctx, proxy.FileCertificates, c)
+	err := n.files.publish(ctx, proxy.FileCertificates, c)
+	if err == nil {
+		n.mu.Lock()
+		n.certificates = c
+		n.mu.Unlock()
+	}
+	return err
 }

@@ -55,7 +55,7 @@ func TestStaleStateKeepsTheRoutes(t *testing.T) {
 		epoch, index uint64
 		routes       int
 	}{"an old journal": {"k", 0, 9, 1}, "a newer State": {"k", 0, 11, 0}, "a recovered cluster": {"k", 1, 2, 0}, "a reboot": {"next", 0, 9, 0}} {
-		a := newApplier(Config{Relay: noRelay{}}, files, nil)
+		a := (&Network{cfg: Config{Relay: noRelay{}}, files: files}).newApplier()
 		a.build(t.Context(), input{version: 1, keeper: c.keeper, state: &state.State{Index: c.index, Cluster: state.Cluster{Epoch: c.epoch}}})
 		if got := a.stored.Table; len(got.Routes) != c.routes || got.LastRoute != table.LastRoute {
 			t.Errorf("after %s: %+v", name, got)

@@ -71,9 +71,7 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 			sockets[proxy.SharedSocket(target)] = keeper.ProxySocket{Host: host, TCP: true}
 		}
 	}
-	if !hostaddr.IsLoopback(host) {
-		host = ""
-	}
+	host = ingressHost(s, table.Node)
 	for _, site := range routes.Sites {
 		sockets[proxy.SocketHTTP] = keeper.ProxySocket{Host: host, Port: ports().HTTP, TCP: true}
 		if site.TLS != state.TLSOff {
@@ -82,6 +80,14 @@ func wantedSockets(s *state.State, routes proxy.Routes, bind string, ports func(
 		}
 	}
 	return sockets
+}
+
+// ingressHost returns where a node's ingress listens; "" = on all addresses.
+func ingressHost(s *state.State, node string) string {
+	if host := s.ListenHost(node); hostaddr.IsLoopback(host) {
+		return host
+	}
+	return ""
 }
 
 // serviceAt names a service that has or gets a port of the node; "" if none does. The proxy leaves such a port alone, even while

@@ -11,7 +11,7 @@ import (
 // Withdraw makes this node's instances the last resort of their routes, so that the proxy leads clients to other nodes.
 // Call it after Run, when the machine shuts down: State shows that only after the instances have stopped.
 func (n *Network) Withdraw(ctx context.Context) {
-	routes := newApplier(n.cfg, n.files, n.ports).stored
+	routes := n.newApplier().stored
 	if len(routes.Table.Routes) == 0 {
 		return
 	}

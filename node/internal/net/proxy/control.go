@@ -17,6 +17,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 )
 
@@ -55,8 +56,30 @@ func (p *process) control() http.Handler {
 		}
 		_ = json.NewEncoder(w).Encode(p.ingress.Tally(q))
 	})
+	mux.HandleFunc("GET /cut-off", func(w http.ResponseWriter, r *http.Request) {
+		if !p.draining.Load() {
+			_ = json.NewEncoder(w).Encode(p.ingress.CutOff(r.Context()))
+		}
+	})
 	return mux
 }
+
+// CutOff has the proxy that takes new connections try its ways to the instances of its sites. running is false if none runs, or one
+// of an earlier release.
+func (h Home) CutOff(ctx context.Context) (obstacles []state.Obstacle, running bool, err error) {
+	answers, err := h.askAll(ctx, http.MethodGet, "/cut-off", nil)
+	for _, answer := range answers {
+		if json.Unmarshal(answer, &obstacles) == nil {
+			return obstacles, true, nil
+		}
+	}
+	if errors.Is(err, errUnknownRequest) {
+		err = nil
+	}
+	return nil, false, err
+}
+
+var errUnknownRequest = errors.New("it is of an earlier release")
 
 // Load returns when every running proxy goes by the new content of a file. Write the file first, for one that starts meanwhile.
 func (h Home) Load(ctx context.Context, f File, content []byte) error {
@@ -131,6 +154,9 @@ func (h Home) ask(ctx context.Context, socket, method, path string, body []byte)
 	}
 	defer response.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	if response.StatusCode == http.StatusNotFound {
+		return nil, errUnknownRequest
+	}
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%.500s", bytes.TrimSpace(answer))
 	}

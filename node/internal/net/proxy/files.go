@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // File names one of the proxy's files.
@@ -30,6 +31,8 @@ const accessLogDir = "access"
 type Routes struct {
 	Table routing.Table  `json:"table"`
 	Sites []routing.Site `json:"sites,omitempty"`
+	// Unbound has the ports that the ingress lacks.
+	Unbound []state.Obstacle `json:"unbound,omitempty"`
 }
 
 // The names of the sockets that the keeper holds.

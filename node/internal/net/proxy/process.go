@@ -73,6 +73,7 @@ func (p *process) load(name File, content []byte) error {
 		for _, name := range r.Table.Names {
 			systems[routing.ResolverAddress(name.System)] = name.System
 		}
+		p.ingress.SetUnbound(r.Unbound)
 		p.ingress.SetSites(r.Sites) // first, so that a request whose route ends finds the site's new service
 		p.forward.SetTable(r.Table)
 		p.resolver.SetNames(r.Table.Names)
@@ -83,6 +84,7 @@ func (p *process) load(name File, content []byte) error {
 			return err
 		}
 		p.ingress.SetChallenges(c.Challenges)
+		p.ingress.SetLacking(c.Lacking)
 		return p.ingress.SetCertificates(c.Certificates)
 	}
 	return nil

@@ -1,0 +1,62 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
+)
+
+func (n *Server) newVisitors() *visitors.Watch {
+	return visitors.New(visitors.Config{Node: n.id.ID, Log: n.cfg.Log, Changes: n.cfg.Replica.Watch, State: n.fsm.State, Propose: n.Propose, LookUp: certificates.LookUp,
+		HTTPPort: func() int { port, _ := n.cfg.Network.IngressPorts(); return port },
+		Obstacles: func(ctx context.Context) ([]state.Obstacle, bool) {
+			if n.cfg.Network == nil {
+				return nil, false
+			}
+			return n.cfg.Network.Obstacles(ctx)
+		},
+		Addresses: func(ctx context.Context, s *state.State) map[string][]netip.Addr {
+			found, _ := callMachineAddresses.OnEach(ctx, n.present, presentNodes(s), struct{}{}, machineAddresses).Split() // Attribute allows for silent nodes
+			return found
+		}})
+}
+
+func machineAddresses(context.Context, struct{}) ([]netip.Addr, error) {
+	return visitors.MachineAddresses()
+}
+
+func (n *Server) ownTakenPorts(ctx context.Context, tls bool) ([]string, error) {
+	if n.cfg.Network == nil {
+		return nil, nil
+	}
+	return n.cfg.Network.TakenPorts(ctx, n.known.State(), tls), nil
+}
+
+// takenPorts warns of the nodes on which other programs have the ports that a plan's ingresses need.
+func (n *Server) takenPorts(ctx context.Context, s *state.State, p plan.Plan) (warnings []string) {
+	needsTLS := map[string]bool{} // by the id of each serving node
+	for _, id := range presentNodes(s) {
+		for _, in := range p.Ingresses {
+			if in.ServedBy(s.Nodes.At(id)) {
+				needsTLS[id] = needsTLS[id] || in.TLS.Mode != state.TLSOff
+			}
+		}
+	}
+	for _, tls := range []bool{false, true} {
+		nodes := slices.DeleteFunc(state.SortedKeys(needsTLS), func(id string) bool { return needsTLS[id] != tls })
+		found, _ := callTakenPorts.OnEach(ctx, n.present, nodes, tls, n.ownTakenPorts).Split() // the end of the deploy tells of the others
+		for id, ports := range found {
+			for _, taken := range ports[:min(len(ports), 2)] {
+				warnings = append(warnings, fmt.Sprintf("on %s, %.300s: visitors get that program, not the ingress. Stop it, or give the ingress other nodes", s.NodeName(id), taken))
+			}
+		}
+	}
+	slices.Sort(warnings)
+	return warnings
+}
