@@ -104,6 +104,10 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 			warnings = append(warnings, "node "+n.Name+": "+n.Fault)
 		}
 	}
+	warnings = append(warnings, in.Losses...)
+	for _, host := range in.Plain {
+		warnings = append(warnings, host+" stays on plain HTTP until it has a certificate")
+	}
 	if in.Maintenance {
 		warnings = append(warnings, hint.ForSystem(in.System, "visitors see the maintenance page; to end that: isonomia ingress maintenance off"))
 	}

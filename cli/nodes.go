@@ -55,7 +55,7 @@ func (c *console) showPlans(plans []api.Plan) {
 	for _, p := range plans {
 		if !p.Empty || len(p.Warnings) > 0 {
 			said = true
-			fmt.Fprint(c.talk(), renderPlan(p, c.paint(), c.wrapWidth()))
+			fmt.Fprint(c.talk(), renderForecast(p, c.paint(), c.wrapWidth()))
 		}
 	}
 	switch {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -63,30 +62,11 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 		w.sayf("%s: generation %d, %s, in %s.", w.paint().green("Settled"), last.Status.Generation, active, took)
 		if urls := renderURLs(last.Status, w.paint()); urls != "" {
 			w.sayf("%s", strings.TrimSpace(urls))
-			w.showMissingCertificates(ctx)
+			w.showVisitors(ctx)
 		}
 		w.showStartWarnings(last.Status)
 	}
 	return last, nil
-}
-
-// showMissingCertificates tells of published hosts that cannot be visited yet: a deployment does not wait for certificates.
-func (w *watcher) showMissingCertificates(ctx context.Context) {
-	const patience = 2 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	all, _ := w.client.Certificates(ctx) // the deployment has succeeded either way
-	missing := slices.DeleteFunc(all, func(c api.Certificate) bool {
-		return c.System != w.system || c.State == api.CertificateUnused || c.NotAfter.After(w.now())
-	})
-	if len(missing) == 0 {
-		return
-	}
-	hosts := oneLine(missing[0].Host)
-	if len(missing) > 1 {
-		hosts += " and " + count(len(missing)-1, "other host")
-	}
-	w.sayf("%s To see why: isonomia certificates", w.paint().yellow("There is no valid certificate yet for "+hosts+"."))
 }
 
 // showUnsaved tells of data that the deployment left in no snapshot. isonomia events has the same, so it waits little.

@@ -23,10 +23,8 @@ func (c *console) showForecast(plans []api.Plan) {
 		switch {
 		case len(plan.Outlook) > 0:
 			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width), renderWarnings(plan.Warnings, p, width))
-		case !plan.Empty:
-			fmt.Fprint(c.out, "\n"+renderPlan(plan, p, width))
-		case len(plan.Warnings) > 0:
-			fmt.Fprintf(c.out, "\nSystem %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderWarnings(plan.Warnings, p, width))
+		case !plan.Empty || len(plan.Warnings) > 0:
+			fmt.Fprint(c.out, "\n"+renderForecast(plan, p, width))
 		default:
 			continue
 		}
@@ -35,4 +33,12 @@ func (c *console) showForecast(plans []api.Plan) {
 	if !said {
 		c.sayf("Nothing would change.")
 	}
+}
+
+// renderForecast is renderPlan for nodes that fail or are drained: visitors may notice that although no instance moves.
+func renderForecast(plan api.Plan, p painter, width int) string {
+	if !plan.Empty {
+		return renderPlan(plan, p, width)
+	}
+	return fmt.Sprintf("System %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderWarnings(plan.Warnings, p, width))
 }

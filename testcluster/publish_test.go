@@ -105,6 +105,7 @@ func TestPublish_Long(t *testing.T) {
 
 	noCertificate := strings.Replace(site("web"), `"off"`, "\"own\"\ncertificate = secret.ann\nkey = secret.ann", 1)
 	says(t, deploy(noCertificate), 0, "no valid certificate yet for shop.test")
+	awaitSite(t, other, url, "status 308") // it was not published before, so nothing stays plain
 }
 
 // followsAccessLog checks that each request comes once, with its node and its bytes.

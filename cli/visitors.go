@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/node/api"
+)
+
+// showVisitors tells what the visitors of a settled system do not get yet. A deployment waits for neither ports nor certificates,
+// so this gives them a moment.
+func (w *watcher) showVisitors(ctx context.Context) {
+	const patience = 3 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var lines []string
+	wait.Retry(ctx, patience, firstPause, func() (final bool) {
+		all, err := w.client.Ingresses(ctx, w.system)
+		if err != nil { // the deployment has succeeded either way
+			return true
+		}
+		lines, final = visitorWarnings(all, w.now())
+		return final
+	})
+	for _, line := range lines {
+		w.sayf("%s", w.paint().yellow(oneLine(line)))
+	}
+}
+
+// visitorWarnings returns a line for each of the first things that visitors miss. final is false if they may be gone in a moment.
+func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bool) {
+	const most = 5
+	final = true
+	for _, in := range all {
+		for _, n := range in.Nodes {
+			if final = final && !n.Unbound; n.Unbound {
+				lines = append(lines, fmt.Sprintf("Visitors of %s may not be served at %s: %s. To see more: isonomia ingress", in.Hosts[0], n.Name, n.Fault))
+			}
+		}
+		for _, loss := range in.Losses {
+			lines = append(lines, loss+".")
+		}
+		for _, c := range in.Certificates {
+			if c.NotAfter.After(now) {
+				continue
+			}
+			why, meanwhile := cmp.Or(c.Failure, c.DNS), ""
+			if final = final && why != ""; slices.Contains(in.Plain, c.Host) {
+				meanwhile = " Until then its visitors stay on plain HTTP."
+			}
+			lines = append(lines, fmt.Sprintf("There is no valid certificate yet for %s: %s.%s To follow it: isonomia certificates",
+				c.Host, strings.TrimSuffix(cmp.Or(why, "it is being obtained"), "."), meanwhile))
+		}
+	}
+	if len(lines) > most+1 {
+		lines = append(lines[:most], fmt.Sprintf("And %d more: isonomia ingress", len(lines)-most))
+	}
+	return lines, final
+}
