@@ -30,6 +30,9 @@ func (w *watcher) showVisitors(ctx context.Context) {
 	for _, line := range lines {
 		w.sayf("%s", w.paint().yellow(oneLine(line)))
 	}
+	if len(lines) > 0 {
+		w.sayf("To see how it goes on: isonomia ingress")
+	}
 }
 
 // visitorWarnings returns a line for each of the first things that visitors miss. final is false if they may be gone in a moment.
@@ -39,7 +42,7 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 	for _, in := range all {
 		for _, n := range in.Nodes {
 			if final = final && !n.Unbound; n.Unbound {
-				lines = append(lines, fmt.Sprintf("Visitors of %s may not be served at %s: %s. To see more: isonomia ingress", in.Hosts[0], n.Name, n.Fault))
+				lines = append(lines, fmt.Sprintf("Visitors of %s may not be served at %s: %s.", in.Hosts[0], n.Name, n.Fault))
 			}
 		}
 		for _, loss := range in.Losses {
@@ -53,12 +56,12 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 			if final = final && why != ""; slices.Contains(in.Plain, c.Host) {
 				meanwhile = " Until then its visitors stay on plain HTTP."
 			}
-			lines = append(lines, fmt.Sprintf("There is no valid certificate yet for %s: %s.%s To follow it: isonomia certificates",
+			lines = append(lines, fmt.Sprintf("There is no valid certificate yet for %s: %s.%s",
 				c.Host, strings.TrimSuffix(cmp.Or(why, "it is being obtained"), "."), meanwhile))
 		}
 	}
 	if len(lines) > most+1 {
-		lines = append(lines[:most], fmt.Sprintf("And %d more: isonomia ingress", len(lines)-most))
+		lines = append(lines[:most], fmt.Sprintf("And %d more.", len(lines)-most))
 	}
 	return lines, final
 }
