@@ -56,6 +56,8 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 			return false
 		case Code(a.Code) == ClockOffset && id == seen.Self: // it finds the clocks of the others wrong
 			return clocksDiffer
+		case Code(a.Code) == HostUnreachable: // State tells of it, and not its node
+			return false
 		case a.Service == "" || Code(a.Code) == PortUnanswered:
 			return member && silent(id)
 		}

@@ -3,10 +3,7 @@ package health
 import (
 	"fmt"
 	"math"
-	"slices"
 	"time"
-
-	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // Tally counts the requests that the ingress has passed to a service, or could not.
@@ -101,27 +98,22 @@ func RequestAges() (ages []time.Duration) {
 	return ages
 }
 
-// checkRequests reports the services whose newest requests fail. Periods without requests say nothing, so quiet sites are judged too.
+// checkRequests reports the published services whose newest requests fail.
 func (e *examination) checkRequests() {
 	for system := range e.seen.Systems {
 		for service, periods := range e.seen.Requests[system] {
-			var failing Tally
-			count, age := 0, time.Duration(0)
-			for i, t := range periods {
-				if t.Requests == 0 {
-					continue
-				}
-				if t.share() < failingShare {
-					break
-				}
-				failing, count, age = failing.Plus(t), count+1, time.Duration(i+1)*requestPeriod
+			visits := e.s.Systems.At(system).Visits(service)
+			since, wanted := e.deployedAt(system, service)
+			if len(visits) == 0 || !wanted {
+				continue
 			}
-			if count < failingPeriods || !failing.MayBeFailing() || !e.shouldServe(system, service) {
+			ofThisVersion := int(max(0, e.seen.Now.Sub(since)/requestPeriod)) + 1
+			failing, count, age := failingRun(periods[:min(len(periods), ofThisVersion)])
+			if count < failingPeriods || !failing.MayBeFailing() {
 				continue
 			}
 			p := Problem{Code: RequestsFailing, System: system, Service: service, Hint: "isonomia logs " + service,
-				Message: fmt.Sprintf("visitors of %s get errors from %s: %d of %d requests have failed in the last %v",
-					e.s.Systems.At(system).Visits(service)[0].Host, service, failing.Failed, failing.Requests, age)}
+				Message: fmt.Sprintf("visitors of %s get errors from %s: %d of %d requests have failed in the last %v", visits[0].Host, service, failing.Failed, failing.Requests, age)}
 			if failing.share() < outageShare {
 				p.Severity = Warning
 			}
@@ -130,8 +122,26 @@ func (e *examination) checkRequests() {
 	}
 }
 
-// shouldServe reports whether a service is published, and nobody has stopped it.
-func (e *examination) shouldServe(system, service string) bool {
-	return len(e.s.Systems.At(system).Visits(service)) > 0 &&
-		slices.ContainsFunc(e.s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && r.Halted == "" })
+// failingRun adds up the periods since the last good one. Periods without requests say nothing, so quiet sites are judged too.
+func failingRun(periods []Tally) (sum Tally, count int, age time.Duration) {
+	for i, t := range periods {
+		if t.Requests == 0 {
+			continue
+		}
+		if t.share() < failingShare {
+			break
+		}
+		sum, count, age = sum.Plus(t), count+1, time.Duration(i+1)*requestPeriod
+	}
+	return sum, count, age
+}
+
+// deployedAt returns when the oldest of a service's wanted instances was planned. wanted is false if somebody has stopped it.
+func (e *examination) deployedAt(system, service string) (at time.Time, wanted bool) {
+	for _, r := range e.s.ServiceInstances(system, service) {
+		if g, _ := e.s.Generation(system, r.First); !r.Obsolete && r.Halted == "" && (!wanted || g.At.Before(at)) {
+			at, wanted = g.At, true
+		}
+	}
+	return at, wanted
 }

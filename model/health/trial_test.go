@@ -130,7 +130,7 @@ func TestRequestsFailing(t *testing.T) {
 		{"one in a hundred", []Tally{{1000, 10}, {1000, 10}, {1000, 10}}, ""},
 	} {
 		s := newScene(t, shopModel(""))
-		s.seen.Systems = map[string]Wanted{"default": {}}
+		s.seen.Systems, s.seen.Now = map[string]Wanted{"default": {}}, s.seen.Now.Add(time.Hour)
 		s.seen.Requests = Tallies{"default": {"web": test.periods, "worker": test.periods, "gone": test.periods}}
 		var got []Severity
 		for _, p := range Problems(s.S, s.seen) {
@@ -140,6 +140,10 @@ func TestRequestsFailing(t *testing.T) {
 		}
 		if test.want == "" && got != nil || test.want != "" && !slices.Equal(got, []Severity{test.want}) {
 			t.Errorf("%s: %q, want %q", test.name, got, test.want)
+		}
+		s.seen.Now = modeltest.Epoch
+		if slices.ContainsFunc(Problems(s.S, s.seen), func(p Problem) bool { return p.Code == RequestsFailing }) {
+			t.Errorf("%s: it counts against a version that has just been deployed", test.name)
 		}
 	}
 }
