@@ -19,6 +19,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,8 +57,9 @@ type CA struct {
 	// Records is a directory with a file for each name that has TXT records, one a line. The name ends with a dot.
 	Records string
 
-	cfg   Config
-	store *db.MemoryStore
+	cfg      Config
+	store    *db.MemoryStore
+	dnsFails atomic.Bool
 
 	mu        sync.Mutex // guards what follows
 	hosts     map[string][]netip.Addr

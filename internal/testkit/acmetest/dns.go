@@ -20,6 +20,9 @@ func (c *CA) SetHost(name string, addresses ...netip.Addr) {
 	c.hosts[dns.Fqdn(name)] = addresses
 }
 
+// FailDNS makes every query fail, as at a resolver that reaches no name server of the zone, or ends that.
+func (c *CA) FailDNS(fail bool) { c.dnsFails.Store(fail) }
+
 func (c *CA) addresses(name string) []netip.Addr {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,6 +51,10 @@ func (c *CA) serveDNS(t testing.TB) string {
 
 func (c *CA) zone(addresses func(name string) []netip.Addr) dns.HandlerFunc {
 	return func(w dns.ResponseWriter, query *dns.Msg) {
+		if c.dnsFails.Load() {
+			_ = w.WriteMsg(new(dns.Msg).SetRcode(query, dns.RcodeServerFailure))
+			return
+		}
 		reply, q := new(dns.Msg).SetReply(query), query.Question[0]
 		reply.Authoritative, reply.RecursionAvailable = true, true
 		header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET}

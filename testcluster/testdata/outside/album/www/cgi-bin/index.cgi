@@ -1,0 +1,23 @@
+#!/bin/sh -e
+# POST /?NAME keeps an upload. GET /?all lists the uploads.
+
+# The test edits these two to make a release.
+RELEASE="1"
+DEFECT="none"
+
+answer() { printf 'Status: %s\r\nX-Version: %s\r\nX-Node: %s\r\nContent-Length: %d\r\n\r\n%s' "$1" "$RELEASE/$API_TOKEN" "$ISONOMIA_NODE" ${#2} "$2"; }
+
+cd /uploads
+if [ $DEFECT = errors ]; then
+  answer '500 Internal Server Error' 'this release answers nobody'
+elif [ "$REQUEST_METHOD" = POST ]; then
+  head -c "$CONTENT_LENGTH" >"$QUERY_STRING"
+  sleep 0.5 # as for a thumbnail: so some upload is always under way
+  sync "$QUERY_STRING" .
+  echo "$QUERY_STRING" >/var/cache/newest
+  answer '200 OK' kept
+elif [ "$QUERY_STRING" = all ]; then
+  answer '200 OK' "$(find . -type f -exec md5sum {} + | sed 's|\./||')"
+else
+  answer '200 OK' 'an album'
+fi
