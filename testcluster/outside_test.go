@@ -153,6 +153,9 @@ func (r *outsideRound) play() {
 	if failsOver {
 		copied = r.copyUploads()
 	}
+	if r.fault != "" {
+		r.setPatience(shortPatience)
+	}
 	switch {
 	case r.fault == "":
 		operation.do(r)
@@ -165,6 +168,9 @@ func (r *outsideRound) play() {
 	}
 	r.busy.Wait()
 	r.demand(healDemand{why: r.String()})
+	if r.fault != "" {
+		r.setPatience(usualPatience)
+	}
 	if len(r.afterwards) > 0 {
 		for _, step := range r.afterwards {
 			step()

@@ -67,13 +67,20 @@ func (r *outsideRound) deployBad(app webApp, defect string) {
 	r.setInRelease(app, "DEFECT", "none")
 }
 
-// setSecret promises its version only in the end: the command does not wait for the restarts.
+// setSecret awaits the new value itself: the command does not wait for the restarts.
 func (r *outsideRound) setSecret() {
 	v := r.versions[notesApp]
 	v.token++
 	line := fmt.Sprintf("echo token%d | isonomia secret set token --system notes", v.token)
-	r.untilDone(func() ownerCommand {
-		return r.owner.enter(ownerCommand{line: line, app: notesApp, version: v.String()})
+	r.untilDone(func() ownerCommand { return r.owner.enter(ownerCommand{line: line, app: notesApp}) })
+	r.afterwards = append(r.afterwards, func() {
+		Await(r.t, "the new secret", smokeTimeout, func() error {
+			header, _, err := r.visitors.ask(r.t.Context(), notesApp, r.visitors.resolve(r.t.Context(), notesApp.host()), "", "")
+			if got := header.Get("X-Version"); err == nil && got != v.String() {
+				return fmt.Errorf("visitors get %s, not %v", got, v)
+			}
+			return err
+		})
 	})
 }
 
@@ -142,6 +149,7 @@ func (r *outsideRound) upgrade() {
 // loseAndRecover destroys all machines after a backup, and recovers the site on new ones at their addresses.
 func (r *outsideRound) loseAndRecover() {
 	saved := r.owner.insist("isonomia backup run")
+	r.setPatience(shortPatience)
 	over := r.note(struckFault{name: "all machines lost", cause: heartbeatMissing})
 	for _, n := range r.hosts {
 		n.PowerOff()
@@ -160,4 +168,5 @@ func (r *outsideRound) loseAndRecover() {
 	})
 	r.owner.insist("isonomia backup remote set vault --writable")
 	r.owner.insist("isonomia alerts receiver unmute --all")
+	r.afterwards = append(r.afterwards, func() { r.setPatience(usualPatience) })
 }

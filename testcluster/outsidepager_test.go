@@ -14,10 +14,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const (
-	// alertTiming makes seconds of the default's minutes. Without flap, one round would keep the alerts of the next firing.
-	alertTiming    = "check=1s delay=15s group=0 resolve=1s flap=0 heartbeat=1s"
-	heartbeatGrace = 20 * time.Second
+// alertTiming has the cluster look often. Without flap, one round would keep the alerts of the next firing.
+const alertTiming = "check=1s group=0 resolve=1s flap=0 heartbeat=1s"
+
+// pagerPatience is how long a problem must last to page, and how long the heartbeat may pause.
+type pagerPatience struct{ delay, grace time.Duration }
+
+var (
+	usualPatience = pagerPatience{time.Minute, 5 * time.Minute}       // as in docs/ALERTS.md: a healthy site is held to this
+	shortPatience = pagerPatience{10 * time.Second, 15 * time.Second} // during faults, so that a round need not take minutes
 )
 
 // outsidePager receives a cluster's alerts, and is the monitor of its heartbeat.
@@ -25,12 +30,14 @@ type outsidePager struct {
 	*outsideRecorder
 	url      string       // of /alerts and /beat
 	lastBeat atomic.Int64 // as a time of the journal
+	grace    atomic.Int64
 }
 
 func startPager(t *testing.T, c *Cluster, r *outsideRecorder) *outsidePager {
 	l, err := c.network.listen(0)
 	succeeded(t, err)
 	p, routes := &outsidePager{outsideRecorder: r, url: "http://" + l.Addr().String()}, http.NewServeMux()
+	p.grace.Store(int64(usualPatience.grace))
 	routes.HandleFunc("/beat", func(http.ResponseWriter, *http.Request) { p.lastBeat.Store(int64(p.now())) })
 	routes.HandleFunc("/alerts", func(w http.ResponseWriter, r *http.Request) {
 		var message api.Notification
@@ -65,7 +72,7 @@ func (p *outsidePager) keepListening(ctx context.Context) {
 	p.lastBeat.Store(int64(p.now()))
 	repeatEvery(ctx, time.Second/2, func() {
 		a := api.Alert{ID: heartbeatMissing, Status: api.AlertResolved, Problem: api.Problem{Code: heartbeatMissing, Message: "the cluster does not call"}}
-		if p.now()-time.Duration(p.lastBeat.Load()) > heartbeatGrace {
+		if p.now()-time.Duration(p.lastBeat.Load()) > time.Duration(p.grace.Load()) {
 			a.Status = api.AlertFiring
 		}
 		p.note(a)

@@ -20,7 +20,7 @@ const (
 // These are limits for broken clusters, not expectations.
 const (
 	noticeLimit = 15 * time.Second // until status knows of a fault
-	pageLimit   = time.Minute      // with the timing of alertTiming; the defaults make it minutes
+	pageLimit   = time.Minute      // with shortPatience; the defaults make it minutes
 	healLimit   = 3 * time.Minute
 )
 

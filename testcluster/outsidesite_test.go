@@ -120,6 +120,19 @@ func (s *outsideSite) open() {
 	s.demand(healDemand{why: "its first deploy"})
 }
 
+// setPatience waits for a heartbeat, so that an earlier pause does not count against a shorter grace.
+func (s *outsideSite) setPatience(p pagerPatience) {
+	s.t.Helper()
+	set := s.owner.insist("isonomia alerts timing delay=%v", p.delay)
+	Await(s.t, "a heartbeat", smokeTimeout, func() error {
+		if last := time.Duration(s.pager.lastBeat.Load()); last < set.from {
+			return fmt.Errorf("the last came at %v", last)
+		}
+		return nil
+	})
+	s.pager.grace.Store(int64(p.grace))
+}
+
 func (s *outsideSite) deploy(app webApp, want int) ownerCommand {
 	return s.owner.enter(ownerCommand{line: "isonomia deploy --yes " + string(app), want: want, app: app, version: s.versions[app].String()})
 }

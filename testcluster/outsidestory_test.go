@@ -32,11 +32,15 @@ func (j outsideJournal) story() string {
 	for _, a := range j.pages {
 		tell(a.from, "PAGE %s: %s (%v)", a.Code, a.Message, a.period)
 	}
-	shown := ""
+	shown, explained := "", map[string]bool{}
 	for _, l := range j.looks {
 		says := []string{fmt.Sprintf("%.100s", l.failure)}
 		for _, p := range l.problems {
 			says = append(says, fmt.Sprintf("%s(%s)", p.Code, cmp.Or(p.Service, p.Node, p.System)))
+			if !explained[p.Code] {
+				explained[p.Code] = true
+				tell(l.to, "%s: %s", p.Code, p.Message)
+			}
 		}
 		if now := strings.TrimSpace(strings.Join(says, " ")); now != shown {
 			shown = now
@@ -45,7 +49,7 @@ func (j outsideJournal) story() string {
 	}
 	for _, run := range j.failureRuns() {
 		first, last := run[0], run[len(run)-1]
-		tell(first.to, "%d visitors of %s failed (%v), the first with %s", len(run), first.app, period{first.from, last.to}, first.failure)
+		tell(first.to, "%d visitors of %s (%v) got %s", len(run), first.app, period{first.from, last.to}, first.failure)
 	}
 	slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.at, b.at) })
 	text := fmt.Sprintf("%d visits, %d looks at the status, %d audits:", len(j.visits), len(j.looks), len(j.audits))
@@ -55,19 +59,20 @@ func (j outsideJournal) story() string {
 	return text
 }
 
-// failureRuns groups the failed visits of an application that follow each other closely.
+// failureRuns groups the visits of an application that failed in the same way, closely after each other.
 func (j outsideJournal) failureRuns() (runs [][]pageVisit) {
-	for _, app := range webApps {
-		last := -calmTime
-		for _, v := range j.visits {
-			if v.app != app || v.failure == "" {
-				continue
-			}
-			if v.to-last >= calmTime {
-				runs = append(runs, nil)
-			}
-			runs[len(runs)-1], last = append(runs[len(runs)-1], v), v.to
+	for _, v := range j.visits {
+		if v.failure == "" {
+			continue
 		}
+		i := slices.IndexFunc(runs, func(run []pageVisit) bool {
+			last := run[len(run)-1]
+			return last.app == v.app && last.failure == v.failure && v.to-last.to < noticeLimit
+		})
+		if i < 0 {
+			i, runs = len(runs), append(runs, nil)
+		}
+		runs[i] = append(runs[i], v)
 	}
 	return runs
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/md5"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -21,10 +20,11 @@ import (
 )
 
 const (
-	visitorPause  = 300 * time.Millisecond // between the visitors of an application, who do not wait for each other
-	visitPatience = 45 * time.Second
-	addressPause  = 500 * time.Millisecond // after which a browser gives up on a name server, or tries the next address
-	readersShare  = 4                      // every fourth visitor only reads
+	visitorPause    = 300 * time.Millisecond // between the visitors of an application, who do not wait for each other
+	visitPatience   = 45 * time.Second
+	connectPatience = 10 * time.Second
+	addressPause    = 500 * time.Millisecond // after which a browser also tries the next address
+	readersShare    = 4                      // every fourth visitor only reads
 )
 
 // browsers are on the bridge, outside all partitions. Each request resolves its host, and has a connection of its own.
@@ -38,14 +38,14 @@ type browsers struct {
 
 func (b *browsers) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	err = inside(b.c.network.sw.pid, []space{spaceNet}, func() error {
-		conn, err = (&net.Dialer{Timeout: addressPause}).DialContext(ctx, network, address)
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
 		return err
 	})
 	return conn, err
 }
 
 func (b *browsers) resolve(ctx context.Context, host string) []netip.Addr {
-	ctx, cancel := context.WithTimeout(ctx, addressPause)
+	ctx, cancel := context.WithTimeout(ctx, connectPatience)
 	defer cancel()
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return b.dial(ctx, "udp4", b.ca.Resolver) }}
 	if addresses, err := resolver.LookupNetIP(ctx, "ip4", host+"."); err == nil {
@@ -56,15 +56,34 @@ func (b *browsers) resolve(ctx context.Context, host string) []netip.Addr {
 	return addresses
 }
 
-// connect takes the first of the addresses that accepts, in a random order.
-func (b *browsers) connect(ctx context.Context, addresses []netip.Addr) (conn net.Conn, err error) {
-	err = errors.New("no address")
-	for _, i := range rand.Perm(len(addresses)) {
-		if conn, err = b.dial(ctx, "tcp4", netip.AddrPortFrom(addresses[i].Unmap(), 443).String()); err == nil {
-			break
-		}
+// connect begins with one address after the other, in a random order, and takes the first that accepts.
+func (b *browsers) connect(ctx context.Context, addresses []netip.Addr) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectPatience)
+	defer cancel()
+	accepted, errs := make(chan net.Conn), make([]error, len(addresses))
+	var tries sync.WaitGroup
+	for turn, i := range rand.Perm(len(addresses)) {
+		tries.Go(func() {
+			select {
+			case <-time.After(time.Duration(turn) * addressPause):
+			case <-ctx.Done():
+			}
+			var conn net.Conn
+			if conn, errs[i] = b.dial(ctx, "tcp4", netip.AddrPortFrom(addresses[i].Unmap(), 443).String()); errs[i] != nil {
+				return
+			}
+			select {
+			case accepted <- conn:
+			case <-ctx.Done():
+				conn.Close()
+			}
+		})
 	}
-	return conn, err
+	go func() { tries.Wait(); close(accepted) }()
+	if conn, ok := <-accepted; ok {
+		return conn, nil
+	}
+	return nil, fmt.Errorf("no address accepts: %v", errs)
 }
 
 // ask sends one request: a POST if it has a body.
@@ -94,8 +113,11 @@ func (b *browsers) ask(ctx context.Context, app webApp, addresses []netip.Addr, 
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
-		return nil, "", errors.Join(fmt.Errorf("at %v: status %d: %.100q", conn.RemoteAddr(), resp.StatusCode, text), err)
+	if err != nil {
+		return nil, "", fmt.Errorf("at %v: %w", conn.RemoteAddr(), err)
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, "", fmt.Errorf("at %v: status %d: %.100q", conn.RemoteAddr(), resp.StatusCode, text)
 	}
 	return resp.Header, string(text), nil
 }

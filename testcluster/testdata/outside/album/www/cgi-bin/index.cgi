@@ -5,7 +5,8 @@
 RELEASE="1"
 DEFECT="none"
 
-answer() { printf 'Status: %s\r\nX-Version: %s\r\nX-Node: %s\r\nContent-Length: %d\r\n\r\n%s' "$1" "$RELEASE/$API_TOKEN" "$ISONOMIA_NODE" ${#2} "$2"; }
+# httpd closes each connection, and leaves it to the script to say so.
+answer() { printf 'Status: %s\r\nConnection: close\r\nX-Version: %s\r\nX-Node: %s\r\nContent-Length: %d\r\n\r\n%s' "$1" "$RELEASE/$API_TOKEN" "$ISONOMIA_NODE" ${#2} "$2"; }
 
 cd /uploads
 if [ $DEFECT = errors ]; then
