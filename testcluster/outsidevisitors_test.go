@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/md5"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -108,6 +109,9 @@ func (b *browsers) ask(ctx context.Context, app webApp, addresses []netip.Addr, 
 	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: b.ca.Roots},
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
 	resp, err := transport.RoundTrip(req)
+	if op := (*net.OpError)(nil); errors.As(err, &op) {
+		err = op.Err // without the visitor's port, so that equal failures read the same
+	}
 	if err != nil {
 		return nil, "", fmt.Errorf("at %v: %w", conn.RemoteAddr(), err)
 	}
