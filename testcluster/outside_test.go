@@ -26,7 +26,7 @@ func TestFromOutside_Long(t *testing.T) {
 	t.Parallel()
 	const seed = 1
 	for hosts, plans := range map[int][]roundPlan{
-		1: {{operation: "snapshot/album"}, {operation: "deploy/notes"}, {operation: "restore/album"}, {fault: "power-off/all", brief: true}},
+		1: {{operation: "snapshot/album"}, {operation: "deploy/notes"}, {operation: "deploy-errors/album"}, {operation: "restore/album"}, {fault: "power-off/all", brief: true}},
 		3: {{operation: "secret/notes"}, {fault: "power-off/first"}},
 	} {
 		t.Run(fmt.Sprint("hosts=", hosts), func(t *testing.T) {

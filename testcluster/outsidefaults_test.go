@@ -11,7 +11,7 @@ import (
 type outsideFault struct {
 	// strike returns the repair. It notes the fault in the journal before it has any effect.
 	strike func(r *outsideRound, victim *Node) (repair func())
-	// victim chooses a host before the round; nil if the fault has none. Two other hosts must carry on without it.
+	// victim chooses a host before the round; nil if the fault has none. The other hosts, if any, must carry on without it.
 	victim func(*outsideRound) *Node
 	// hosts is the least number that it needs.
 	hosts int
