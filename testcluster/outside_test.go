@@ -21,6 +21,8 @@ import (
 const outsideRoundsEnv = "ISONOMIA_SITE_ROUNDS"
 
 // TestFromOutside_Long names its rounds, so that a new row of a table does not change what CI runs.
+//
+//soak:site
 func TestFromOutside_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
@@ -30,6 +32,9 @@ func TestFromOutside_Long(t *testing.T) {
 		3: {{operation: "secret/notes"}, {fault: "power-off/first"}},
 	} {
 		t.Run(fmt.Sprint("hosts=", hosts), func(t *testing.T) {
+			if hosts == 1 {
+				soak.Only(t) // on a very busy machine, Django may not catch up with its visitors after the reboot
+			}
 			t.Parallel()
 			playRounds(t, hosts, seed, plans, func() bool { return false })
 		})
