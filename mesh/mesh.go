@@ -39,7 +39,8 @@ type Config struct {
 	// Join answers a request for admission from the holder of that key, within 15 s. A *Refused error reaches the
 	// joining node unchanged. Optional: without it this node accepts no joins.
 	Join func(ctx context.Context, peerKey ed25519.PublicKey, request []byte) (reply []byte, err error)
-	// Person returns nil if the holder of that key may use ProtoPerson. Optional: without it all people are refused.
+	// Person returns nil if the holder of that key may use ProtoPerson, and ErrBusy if it cannot tell yet. Optional: without it all
+	// people are refused.
 	Person func(pub ed25519.PublicKey) error
 	// Carry returns the ids of the nodes to which this node carries the connections of the person with that key, or an
 	// error if there is no such person. Optional: without it nothing is carried.

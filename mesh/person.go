@@ -27,7 +27,10 @@ func (m *Mesh) personTLS(members *tls.Config) *tls.Config {
 		if err != nil {
 			return err
 		}
-		return m.cfg.Person(pub)
+		if err := m.cfg.Person(pub); !errors.Is(err, ErrBusy) { // a failed handshake would say that the key is refused
+			return err
+		}
+		return nil
 	}
 	return conf
 }
@@ -37,6 +40,14 @@ func (m *Mesh) servePerson(ctx context.Context, qc *quic.Conn) {
 	l, err := newLink(m, qc, person, false)
 	if err != nil {
 		_ = qc.CloseWithError(connBadHello, "")
+		return
+	}
+	switch err := m.recheckPerson(l.pub); {
+	case errors.Is(err, ErrBusy):
+		_ = qc.CloseWithError(connBusy, "it is still starting")
+		return
+	case err != nil:
+		_ = qc.CloseWithError(connUnauthorized, "")
 		return
 	}
 	obsolete, err := m.links.add(l)

@@ -16,7 +16,9 @@ import (
 // letIn returns nil if this node is a manager and the key belongs to a person with access.
 func (n *Node) letIn(pub ed25519.PublicKey) error {
 	switch {
-	case !n.admits.Load() || !n.known().Nodes.At(n.id.ID).Server:
+	case !n.admits.Load():
+		return mesh.ErrBusy
+	case !n.known().Nodes.At(n.id.ID).Server:
 		return errors.New("only managers answer people")
 	case !n.known().People.Has(mesh.NodeID(pub)):
 		return errors.New("nobody has that key")

@@ -198,7 +198,7 @@ func (l *Login) explain(err error) error {
 		return err
 	}
 	return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("the cluster does not let %s in: the access was revoked", l.Person().Name),
-		Hint: fmt.Sprintf("Ask an admin for a new token: isonomia people invite %s. If nobody has revoked it, a manager may just be starting: try again.", l.Person().Name)}
+		Hint: fmt.Sprintf("Ask an admin for a new token: isonomia people invite %s. If nobody has revoked it, a manager may be behind the others: try again.", l.Person().Name)}
 }
 
 // accept returns nil if the certificate belongs to a manager: a known one, or one that the CA certifies. A worker's
