@@ -12,14 +12,14 @@ import (
 // A new version of a published service is compared with the one that it replaces: by a visit before it gets requests,
 // and by its real requests at the end of its trial. It fails only where it is worse, so that a broken site can be mended.
 
-// Compared returns the visits by which an instance is judged; none unless a person is deploying it.
+// Compared returns the visits by which an instance is judged; none unless a person is deploying or recovering it.
 func Compared(s *state.State, r state.Instance) []state.Visit {
 	sys := s.Systems.At(r.System)
 	if s.Version < state.VisitVersion || sys.Published == nil || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
 		return nil
 	}
 	in, _ := s.Intent(r.System, sys.Intent)
-	if byPerson := in.Kind == state.KindDeploy || in.Kind == state.KindRollback; !byPerson || !reconcile.Deployed(s, r) {
+	if byPerson := in.Kind == state.KindDeploy || in.Kind == state.KindRollback || in.Kind == state.KindRecover; !byPerson || !reconcile.Deployed(s, r) {
 		return nil
 	}
 	var visits []state.Visit
@@ -29,6 +29,12 @@ func Compared(s *state.State, r state.Instance) []state.Visit {
 		}
 	}
 	return visits
+}
+
+// MayFail reports whether a Verdict that fails ends the instance. A recovery has nothing to go back to, so there it only warns.
+func MayFail(s *state.State, r state.Instance) bool {
+	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
+	return in.Kind != state.KindRecover
 }
 
 // GetsRequest reports whether a visit sends its request, or only connects. A written check is the author's word on what to ask.

@@ -49,7 +49,17 @@ func TestWhoIsCompared(t *testing.T) {
 			t.Errorf("api is visited at %q, and worker at %q", api, worker)
 		}
 	}
-	s := newScene(t, shopModel(""))
+	s := newScene(t, modeltest.Service("other", ""))
+	s.Deploy(shopModel("") + modeltest.Service("other", ""))
+	deploying := MayFail(s.S, s.Instance("web"))
+	for key, in := range s.S.Intents.All() {
+		in.Kind = state.KindRecover
+		s.S.Intents = s.S.Intents.Set(key, in)
+	}
+	if got := ports(s, "web"); got == nil || MayFail(s.S, s.Instance("web")) || !deploying {
+		t.Errorf("a recovery visits %q, and must differ from a deploy in that it only warns", got)
+	}
+	s = newScene(t, shopModel(""))
 	s.Down(s.S.NodeName(s.Instance("web").Node))
 	s.Decide()
 	if got := ports(s, "web"); got != nil {

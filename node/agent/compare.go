@@ -135,7 +135,7 @@ func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instan
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case verdict.Fails:
+		case verdict.Fails && health.MayFail(s, r):
 			return worse{errors.New(verdict.Why)}
 		case verdict.Why != "":
 			warnings = append(warnings, verdict.Why)
