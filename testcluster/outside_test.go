@@ -20,10 +20,12 @@ import (
 // outsideRoundsEnv limits the rounds to those whose names match it.
 const outsideRoundsEnv = "ISONOMIA_SITE_ROUNDS"
 
-// TestFromOutside_Long names its rounds, so that a new row of a table does not change what CI runs.
+// TestFromOutside names its rounds, so that a new row of a table does not change them. Its visitors do not wait for each other,
+// so it needs an idle machine: beside other tests Django may fall behind them.
 //
 //soak:site
-func TestFromOutside_Long(t *testing.T) {
+func TestFromOutside(t *testing.T) {
+	soak.Only(t)
 	Require(t)
 	t.Parallel()
 	const seed = 1
@@ -32,9 +34,6 @@ func TestFromOutside_Long(t *testing.T) {
 		3: {{operation: "secret/notes"}, {fault: "power-off/first"}},
 	} {
 		t.Run(fmt.Sprint("hosts=", hosts), func(t *testing.T) {
-			if hosts == 1 {
-				soak.Only(t) // on a very busy machine, Django may not catch up with its visitors after the reboot
-			}
 			t.Parallel()
 			playRounds(t, hosts, seed, plans, func() bool { return false })
 		})
