@@ -86,7 +86,7 @@ var frames = map[string]string{
 	"run":                     "service \"x\" {\n type = \"process\"\n<-entrypoint|mounts|" + containerLine + "image = \"x\">\n<-" + containerLine + "isolation = \"container\">\n run {\n%s\n<command: command = [\"x\"]>\n}\n}",
 	"provides_container":      "service \"x\" {\n type = \"process\"\n port \"main\" {}\n run { command = [\"x\"] }\n provides_container \"postgresql-database\" {\n%s\n}\n}",
 	"update":                  "service \"x\" {\n type = \"process\"\n run { command = [\"x\"] }\n update {\n%s\n}\n}",
-	"health":                  "service \"x\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n health {\n%s\n<http|tcp|command: tcp = true>\n}\n}",
+	"health":                  "service \"x\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n health {\n%s\n<http|tcp|command: http = \"/\">\n}\n}",
 	"state":                   "service \"x\" {\n type = \"sqlite-database\"\n state {\n%s\n<copies: copies = 2>\n}\n}",
 	"resources":               "service \"x\" {\n type = \"sqlite-database\"\n resources {\n%s\n}\n}",
 	"constraint":              "service \"x\" {\n type = \"sqlite-database\"\n constraint {\n%s\n<attribute|expression|distinct_property: attribute = \"zone\">\n<value|expression|distinct_property: value = \"a\">\n}\n}",
