@@ -22,6 +22,8 @@ export SERVERS_DIR ?= /opt/isonomia-test-servers
 export ISONOMIA_TEST_S3_SERVERS ?= $(SERVERS_DIR)/s3
 # The compiler and the simulations spend a fifth of their time on garbage otherwise.
 build dist check test test-long lint race-quick soak-quick: export GOGC ?= 300
+# Property tests draw the same cases in each run of these targets. RAPID_SEED=0 draws new ones.
+test test-long race-quick: export RAPID_SEED ?= 1
 
 .PHONY: $(shell awk -F: '/^[a-z0-9-]+:/{print $$1}' Makefile)
 

@@ -71,11 +71,35 @@ func evaluate(t rapid.TB, text string) (cty.Value, bool) {
 	})
 	if ok {
 		got, diags := new(eval.Budget).Evaluate(e, &hcl.EvalContext{Variables: unknowns, Functions: functions.All})
-		if diags.HasErrors() || want.IsWhollyKnown() && !got.RawEquals(want) {
+		if diags.HasErrors() || want.IsWhollyKnown() && !got.RawEquals(want) && !lacksAttributes(want, got) {
 			t.Fatalf("%s is %#v %v, want %#v", text, got, diags, want)
 		}
 	}
 	return want, ok && want.IsWhollyKnown()
+}
+
+// lacksAttributes reports whether theirs is ours with objects for its maps. To unify lists of different objects with tuples, the
+// library may take the type of the smallest object, and drop the other attributes.
+func lacksAttributes(theirs, ours cty.Value) bool {
+	theirElement, ourElement := theirs.Type(), ours.Type()
+	for theirElement.IsListType() && ourElement.IsListType() {
+		theirElement, ourElement = theirElement.ElementType(), ourElement.ElementType()
+	}
+	cut, ok := library(func() (cty.Value, bool) {
+		v, err := convert.Convert(ours, theirs.Type())
+		return v, err == nil
+	})
+	return ok && cut.RawEquals(theirs) && theirElement.IsObjectType() && ourElement.IsMapType()
+}
+
+func TestUnifyingDropsNoAttribute(t *testing.T) {
+	t.Parallel()
+	text := "true ? [" + strings.Repeat(`distinct([{a = "1"}]), distinct([{}]),`, 17) + "] : [" + strings.Repeat("[],", 36) + "]"
+	evaluate(t, text)
+	e, _, _ := syntax.Expression([]byte("("+text+")[0][0].a"), "", hcl.InitialPos)
+	if got, diags := new(eval.Budget).Evaluate(e, &hcl.EvalContext{Functions: functions.All}); !got.RawEquals(cty.StringVal("1")) {
+		t.Errorf("%#v %v", got, diags)
+	}
 }
 
 func TestValuesAreThoseOfTheLibrary(t *testing.T) {
