@@ -605,7 +605,7 @@ func (p *parser) health(d *serviceDecl, b block) {
 			p.rep.fail(c.has("http").expr.Range(), `Write the path alone: http = "/healthz". The port is its own attribute.`, "http of a health block must be a path, not %q", http)
 		}
 	}
-	p.read.healthRequest(h, c)
+	h.Request = p.read.healthRequest(c)
 	h.Command = p.later(d, c.has("command"), wantStrings)
 	if p.read.healthPolicy(d, c) {
 		p.read.healthWays(c, h)

@@ -207,13 +207,18 @@ type Health struct {
 	Port     string         // name of the port that is asked
 	Interval time.Duration  // default 5 s once active
 	Timeout  time.Duration  // of one try, default 2 s
-	// These five are as in state.HealthSpec.
-	Host         string
-	Headers      map[string]string
+	Request  *HealthRequest // nil: the default. A pointer keeps Health comparable
+	// These three are as in state.HealthSpec.
 	Retries      int
 	StartPeriod  time.Duration
 	RestartAfter time.Duration
 	Range        hcl.Range
+}
+
+// HealthRequest is what an HTTP check sends besides its path.
+type HealthRequest struct {
+	Host    string
+	Headers map[string]string
 }
 
 // NodeDecl adds to the attributes that a member announces.

@@ -67,6 +67,14 @@ func TestWhoIsCompared(t *testing.T) {
 	}
 }
 
+func TestHostOfACheckReachesTheSpec(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, shopModel("health {\nhttp = \"/\"\nheaders = { host = \"shop.test\", x-a = \"b\" }\n}"))
+	if h := s.Instance("web").Spec.Health; h.Host != "shop.test" || len(h.Headers) != 1 || h.Headers["X-A"] != "b" {
+		t.Errorf("%+v", h)
+	}
+}
+
 func TestJudgeVisit(t *testing.T) {
 	t.Parallel()
 	const deadline = 30 * time.Second

@@ -618,7 +618,10 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 	}
 	if h := s.Health; h != nil {
 		sp.Health = &state.HealthSpec{HTTP: h.HTTP, TCP: h.TCP, Command: c.strings(h.Command, sc), Port: h.Port,
-			Interval: h.Interval, Timeout: h.Timeout, RestartAfter: h.RestartAfter, Retries: h.Retries, StartPeriod: h.StartPeriod, Host: h.Host, Headers: h.Headers}
+			Interval: h.Interval, Timeout: h.Timeout, RestartAfter: h.RestartAfter, Retries: h.Retries, StartPeriod: h.StartPeriod}
+		if h.Request != nil {
+			sp.Health.Host, sp.Health.Headers = h.Request.Host, h.Request.Headers
+		}
 	}
 	c.checkSupervision(s, sp)
 	if settings := c.settings(s, node); len(settings) > 0 {

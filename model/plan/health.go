@@ -56,7 +56,7 @@ func StartDeadline(spec state.Spec, h *state.HealthSpec) time.Duration {
 func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
 	h := s.Health
 	isNew := h != nil && (h.Retries > 0 || h.StartPeriod > 0 || h.Command == nil && spec.Health.Inherits())
-	shapesRequest := h != nil && (h.Host != "" || h.Headers != nil)
+	shapesRequest := h != nil && h.Request != nil
 	if version := c.in.State.Version; (isNew || spec.Launch.Supervision != state.Supervision{}) && version < state.SupervisionVersion || shapesRequest && version < state.VisitVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q has restart, notify_access or a setting of health that not all nodes support yet", s.Name), upgradeHint)
 	}
