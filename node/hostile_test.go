@@ -346,6 +346,8 @@ func (h *hostile) states(generation uint64) {
 		h.refused("another's entrance", state.ReportEntrance{Node: h.to.id.ID, Entrance: state.Entrance{HTTPPort: 80}})
 		h.refused("a terminal's commands", state.ReportEntrance{Node: h.w.id.ID, Entrance: state.Entrance{HTTPPort: 80, Obstacles: []state.Obstacle{{Detail: "\x1b[2J"}}}})
 		h.refused("a host's addresses", state.RecordArrival{Host: "shop.test"})
+		h.refused("a floating address", state.SetAddress{Address: state.Address{IP: "192.0.2.1", Floating: &state.Floating{}}})
+		h.refused("a host's DNS records", state.RecordDNS{Host: "shop.test"})
 		h.refused("an alert", state.RecordAlerts{Set: []state.Alert{{ID: "a"}}})
 		h.refused("a fall-back", state.FallBack{Component: component, Snapshot: snap.Generation, To: h.w.id.ID})
 		h.refused("a copy that nobody asked for", state.HoldSnapshots{Node: h.w.id.ID, Items: []state.HeldSnapshot{{Key: key, ID: snap.ID}}})

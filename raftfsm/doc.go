@@ -65,6 +65,8 @@
 //	                                                64 Promote
 //	                                                65 ReportEntrance
 //	                                                66 RecordArrival
+//	                                                67 SetAddress
+//	                                                68 RecordDNS
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -95,6 +97,7 @@
 //	23 drills
 //	24 receivers    25 silences      26 alerts        27 api-tokens
 //	28 certificates 29 replication   30 entrances     31 arrivals
+//	32 addresses    33 dns-records
 //
 // # Forwarded proposal, and its reply
 //

@@ -423,6 +423,7 @@ func (s *sim) recordMembers() {
 	s.accept(state.Configure{Timing: state.TimingWAN})
 	s.recordIngress()
 	s.recordVisitors()
+	s.recordAddresses()
 	s.accept(state.SetIssuers{Settings: &state.ACMESettings{Email: "ops@example.org"}, Account: &state.ACMEAccount{Key: []byte("box")}, Local: &state.LocalCA{Root: "pem"}},
 		state.RecordCertificate{Certificate: state.Certificate{Host: "shop.test", System: simSystem, Issued: state.IssuedCertificate{Chain: "pem", NotAfter: s.now}}})
 	s.accept(state.RecordCertificate{Certificate: s.state.Certificates.At("shop.test"), Drop: true})
@@ -464,6 +465,25 @@ func (s *sim) recordVisitors() {
 	s.apply(state.ReportEntrance{Node: "node01", Entrance: state.Entrance{HTTPPort: 80, Obstacles: make([]state.Obstacle, state.MaxObstacles+1)}},
 		state.RecordArrival{Host: "nobody.test", Arrival: state.Arrival{Elsewhere: true}})
 	s.accept(state.ReportEntrance{Node: "node01"}, state.RecordArrival{Host: host})
+}
+
+// recordAddresses publishes a host with kept DNS records and a floating address.
+func (s *sim) recordAddresses() {
+	const host, floating = "kept.test", "192.0.2.50"
+	provider := state.DNSProvider{Kind: state.DNSUpdate, Secret: "tsig", Server: "192.0.2.53:53", KeyName: "key", Algorithm: "hmac-sha256"}
+	in := state.Ingress{Hosts: []string{host}, Floating: []string{floating}, DNS: &state.IngressDNS{Provider: provider, Records: true, TTL: time.Minute}}
+	s.accept(state.Begin{Proposal: host, System: "kept", Kind: state.KindDeploy, At: s.now},
+		state.Part{Proposal: host, Ingresses: []state.Ingress{in}, IngressChanges: []state.IngressChange{{Action: state.IngressAdd, Name: host}}},
+		state.Commit{Proposal: host, Parts: 1})
+	s.accept(state.Finish{System: "kept", Intent: 1, Generation: 1, Outcome: state.Settled})
+	s.accept(state.SetAddress{Address: state.Address{IP: floating, Node: "node01", Floating: &state.Floating{Hook: []string{"/bin/assign"}}}},
+		state.SetAddress{Address: state.Address{IP: "192.0.2.1", Node: "node01"}},
+		state.RecordDNS{Host: host, Records: state.DNSRecords{Own: map[string]string{floating: ""}, Live: []string{floating}, Fault: state.ProviderFault{Reason: "down", Since: s.now}}},
+		state.RecordCertificate{Certificate: state.Certificate{Host: host, System: "kept", Challenge: state.DNSChallenge("_acme-challenge."+host, "answer", provider)}})
+	s.apply(state.SetAddress{Address: state.Address{IP: floating}, Drop: true}, state.SetAddress{Address: state.Address{IP: "192.0.2.2", Node: "nobody"}},
+		state.RecordDNS{Host: host, Drop: true}, state.RecordDNS{Host: "nobody.test"},
+		state.RecordDNS{Host: "plain.test", Records: state.DNSRecords{Live: make([]string, state.MaxDNSValues+1)}})
+	s.accept(state.SetAddress{Address: s.state.Addresses.At(floating), Drop: true}, state.RecordDNS{Host: host, Records: s.state.DNSRecords.At(host), Drop: true})
 }
 
 // recordRefusals says everything once more, when most of it does not fit any more.

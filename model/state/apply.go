@@ -185,6 +185,10 @@ func (t *tx) apply(c Command) Result {
 		return t.reportEntrance(c)
 	case RecordArrival:
 		return t.recordArrival(c)
+	case SetAddress:
+		return t.setAddress(c)
+	case RecordDNS:
+		return t.recordDNS(c)
 	}
 	return refuse(ErrInvalid, "unknown command %T", c)
 }

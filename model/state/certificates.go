@@ -63,6 +63,24 @@ type ACMEChallenge struct {
 	// Hook and Env are as in IngressTLS. The ingress may be gone before the record is.
 	Hook string            `cbor:"4,keyasint,omitempty"`
 	Env  map[string]string `cbor:"5,keyasint"`
+	// Provider stands in their place if it is no hook. Since AddressVersion.
+	Provider *DNSProvider `cbor:"6,keyasint,omitempty"`
+}
+
+// DNSChallenge returns the challenge for DNS-01 whose record a provider writes.
+func DNSChallenge(record, answer string, by DNSProvider) ACMEChallenge {
+	if by.Kind == DNSByHook {
+		return ACMEChallenge{Record: record, Answer: answer, Hook: by.Hook, Env: by.Env}
+	}
+	return ACMEChallenge{Record: record, Answer: answer, Provider: &by}
+}
+
+// Writer returns the provider that writes the record.
+func (c ACMEChallenge) Writer() DNSProvider {
+	if c.Provider != nil {
+		return *c.Provider
+	}
+	return DNSProvider{Kind: DNSByHook, Hook: c.Hook, Env: c.Env}
 }
 
 // CertificateFailure says why the last attempt failed. It is zero if that succeeded.
@@ -108,7 +126,7 @@ type ACMESettings struct {
 	Hooks map[string]DNSHook `cbor:"8,keyasint"` // by name
 }
 
-// DNSHook is a program on the managers that writes the records of DNS-01.
+// DNSHook is a program on the managers that writes DNS records.
 type DNSHook struct {
 	Command []string `cbor:"1,keyasint"`
 	User    string   `cbor:"2,keyasint,omitempty"`

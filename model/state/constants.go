@@ -169,6 +169,16 @@ const (
 	maxHostLength     = 255 // bytes
 )
 
+// AddressVersion is the first version with Addresses and DNSRecords, and with the DNS and Floating of an ingress.
+const AddressVersion = 12
+
+// Limits of Addresses and DNSRecords. More is refused.
+const (
+	MaxAddresses = 1000
+	MaxDNSHosts  = 1000
+	MaxDNSValues = 64 // of one host
+)
+
 // maxArchiveNames bounds the bytes of the names in an Archive.
 const maxArchiveNames = 256
 

@@ -29,6 +29,9 @@ const (
 	ObstacleProxy     ObstacleKind = "proxy"   // it cannot run
 	ObstacleKey       ObstacleKind = "key"     // the cluster has a certificate for Host, and the node has none
 	ObstacleCutOff    ObstacleKind = "cut_off" // it does not reach the instances of the ingress that Host names
+	// With these two, Host is a floating address: the node cannot have it, or another machine answers for it.
+	ObstacleAddress      ObstacleKind = "address"
+	ObstacleAddressTaken ObstacleKind = "address_taken"
 )
 
 // Equal reports whether two reports say the same.

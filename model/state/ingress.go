@@ -20,6 +20,10 @@ type Ingress struct {
 	ProxyProtocol  bool     `cbor:"6,keyasint,omitempty" json:"proxy_protocol,omitempty"`
 
 	Maintenance Maintenance `cbor:"7,keyasint,omitzero" json:"maintenance,omitzero"`
+
+	DNS *IngressDNS `cbor:"8,keyasint,omitempty" json:"dns,omitempty"`
+	// Floating has the sorted addresses that follow a node which can serve it. Since AddressVersion.
+	Floating []string `cbor:"9,keyasint,omitempty" json:"floating_addresses,omitempty"`
 }
 
 // IngressPath says what happens to the requests below a prefix. It has Backends or a Redirect.
@@ -117,9 +121,15 @@ func (in Ingress) Secrets() []string {
 	for _, text := range in.TLS.DNSEnv {
 		names = append(names, SecretsIn(text)...)
 	}
+	if in.DNS != nil {
+		names = append(names, in.DNS.Provider.Secrets()...)
+	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
+
+// HasPasswords reports whether a path of the ingress asks for one.
+func (in Ingress) HasPasswords() bool { return len(in.servingSecrets()) > 0 }
 
 // IngressesUsing returns the sorted names of the system's ingresses that use a secret.
 func (sys System) IngressesUsing(secret string) (names []string) {

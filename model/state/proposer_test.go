@@ -42,6 +42,7 @@ func said() map[string]struct {
 		"CreateAPIToken": {state.CreateAPIToken{}, false}, "RevokeAPIToken": {state.RevokeAPIToken{}, false},
 		"SetIssuers": {state.SetIssuers{}, false}, "RecordCertificate": {state.RecordCertificate{}, false},
 		"ReportEntrance": {state.ReportEntrance{Node: w}, true}, "RecordArrival": {state.RecordArrival{}, false},
+		"SetAddress": {state.SetAddress{Address: state.Address{Node: w}}, false}, "RecordDNS": {state.RecordDNS{}, false},
 		"SetMaintenance": {state.SetMaintenance{}, false},
 		"Enrol":          {state.Enrol{}, true}, "RevokePerson": {state.RevokePerson{}, false},
 		"SetSecret": {state.SetSecret{}, false}, "RemoveSecret": {state.RemoveSecret{}, false}, "SealSecrets": {state.SealSecrets{}, false}, "SetRecovery": {state.SetRecovery{}, false}, "KeepStateKey": {state.KeepStateKey{}, false},

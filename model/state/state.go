@@ -11,7 +11,7 @@ import (
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = 11
+const StateVersion = 12
 
 // State is everything the nodes agree on, as one immutable value. Only raftfsm makes a new one, by applying commands.
 // Times in it were stamped by proposers and are for people. No decision compares them with a clock, except that a token's expiry
@@ -55,6 +55,8 @@ type State struct {
 	Replication  Table[Replication] // by the key of a server's custody, since Version 10
 	Entrances    Table[Entrance]    // by node id, since Version 11
 	Arrivals     Table[Arrival]     // by host, since Version 11
+	Addresses    Table[Address]     // by IP address, since Version 12
+	DNSRecords   Table[DNSRecords]  // by host, since Version 12
 
 	Numbers    Table[string]   // index: NumberKey -> Reservation.Key
 	ByService  Table[struct{}] // index: system/service/rowkey

@@ -161,6 +161,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.ReportEntrance](t)
 	case state.RecordArrival:
 		return draw[state.RecordArrival](t)
+	case state.SetAddress:
+		return draw[state.SetAddress](t)
+	case state.RecordDNS:
+		return draw[state.RecordDNS](t)
 	case state.PinSnapshot:
 		return draw[state.PinSnapshot](t)
 	case state.SetRemote:
@@ -214,7 +218,7 @@ func TestKindsArePinned(t *testing.T) {
 		SetLeasePolicies HoldLeases ExpireLeases RecordVerification FallBack PinSnapshot
 		SetRemote RemoveRemote ClaimRemote RequestTask RecordTask RecordDrills ConfigureAlerts RecordAlerts
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
-		ReportEntrance RecordArrival`)
+		ReportEntrance RecordArrival SetAddress RecordDNS`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -229,7 +233,7 @@ func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
 		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication
-		entrances arrivals`)
+		entrances arrivals addresses dns-records`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

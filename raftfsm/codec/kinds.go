@@ -82,6 +82,8 @@ var kinds = []kind{
 	kindOf[state.Promote](64),
 	kindOf[state.ReportEntrance](65),
 	kindOf[state.RecordArrival](66),
+	kindOf[state.SetAddress](67),
+	kindOf[state.RecordDNS](68),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -48,6 +48,8 @@ var tables = []table{
 	tableOf(29, "replication", func(s *state.State) *state.Table[state.Replication] { return &s.Replication }),
 	tableOf(30, "entrances", func(s *state.State) *state.Table[state.Entrance] { return &s.Entrances }),
 	tableOf(31, "arrivals", func(s *state.State) *state.Table[state.Arrival] { return &s.Arrivals }),
+	tableOf(32, "addresses", func(s *state.State) *state.Table[state.Address] { return &s.Addresses }),
+	tableOf(33, "dns-records", func(s *state.State) *state.Table[state.DNSRecords] { return &s.DNSRecords }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {
