@@ -95,6 +95,7 @@ var frames = map[string]string{
 	"validation":              "variable \"x\" {\n default = \"a\"\n validation {\n%s\n<condition: condition = true>\n<error_message: error_message = \"no\">\n}\n}",
 	"ingress":                 published + "ingress \"shop.example.org\" {\n%s\n" + destinationLines + "<-proxy_protocol: trusted_proxies = [\"all\"]>\n<-key: certificate = secret.c>\n<-certificate: key = secret.k>\n<-dns_env: dns_hook = \"x\">\n}",
 	"path":                    published + "ingress \"shop.example.org\" {\n path \"/x\" {\n%s\n" + destinationLines + "}\n}",
+	"dns":                     published + "ingress \"shop.example.org\" {\n service = \"api\"\n dns {\n%s\n" + providerLines + "}\n}",
 	"volume":                  "service \"uploads\" { type = \"volume\" }\nservice \"x\" {\n type = \"image\"\n image = \"x\"\n volume \"v\" {\n%s\n<path: path = \"/v\">\n<-subpath: from = \"uploads\">\n}\n}",
 	"mount":                   "service \"x\" {\n type = \"image\"\n image = \"x\"\n mount \"/x\" {\n%s\n<-mode: content = \"x\">\n}\n}",
 	"locals":                  "locals {\n%s\n}",
@@ -106,7 +107,9 @@ var frames = map[string]string{
 }
 
 const (
-	published        = "service \"api\" {\n type = \"process\"\n port \"admin\" {}\n run { command = [\"x\"] }\n}\nservice \"next\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n}\n"
+	published     = "service \"api\" {\n type = \"process\"\n port \"admin\" {}\n run { command = [\"x\"] }\n}\nservice \"next\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n}\n"
+	providerLines = "<-records|ttl|challenge|token: provider = \"cloudflare\">\n<-provider|records|ttl|challenge: token = secret.t>\n<-hook|env: provider = \"hook\">\n<-env: hook = \"h\">\n" +
+		"<-server|key_name|key|algorithm: provider = \"rfc2136\">\n<-key_name|key|algorithm: server = \"ns\">\n<-server|key|algorithm: key_name = \"k\">\n<-server|key_name|algorithm: key = secret.k>\n"
 	destinationLines = "<service|weights|redirect|redirect_status: service = \"api\">\n<-redirect_status: redirect = \"https://a.org\">\n"
 )
 

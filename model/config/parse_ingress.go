@@ -57,7 +57,10 @@ func ingressSize(in state.Ingress) int {
 func (p *parser) ingress(b block, hosts map[string]hcl.Range) state.Ingress {
 	r := p.read
 	c := r.content(b.body, shape("ingress", fmt.Sprintf("ingress %q", b.name.text)))
-	in := state.Ingress{Hosts: r.hosts(b, c.has("hosts"), hosts), Paths: p.ingressPaths(b, c), TLS: r.ingressTLS(c), Maintenance: r.maintenance(c),
+	names := r.hosts(b, c.has("hosts"), hosts)
+	dns := r.ingressDNS(&c, names)
+	in := state.Ingress{Hosts: names, Paths: p.ingressPaths(b, c), TLS: r.ingressTLS(c), Maintenance: r.maintenance(c),
+		DNS: dns, Floating: r.floatingAddresses(c.has("floating_addresses")),
 		TrustedProxies: r.networks(c.has("trusted_proxies")), ProxyProtocol: r.boolOf(c.has("proxy_protocol"), false)}
 	for _, name := range r.stringsOf(c.has("nodes"), nil) {
 		if checkName(p.rep, "node", name) {

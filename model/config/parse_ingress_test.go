@@ -73,6 +73,8 @@ func TestIngressErrors(t *testing.T) {
 	host := func(label string) string { return `ingress "` + label + `" { service = "api" }` + "\n" }
 	body := func(text string) string { return "ingress \"a.org\" {\n" + text + "\n}" }
 	with := func(text string) string { return body("service = \"api\"\n" + text) }
+	dns := func(text string) string { return with("dns {\n" + text + "\n}") }
+	const cloudflare, update = "provider = \"cloudflare\"\ntoken = secret.t\n", "provider = \"rfc2136\"\nkey_name = \"k\"\nkey = secret.k\n"
 	for text, want := range map[string]string{
 		host("https://a.org"): "a scheme", host("a.org:443"): "a port", host("a.*.org"): "first label", host("a..org"): "labels",
 		host("a b.org"): "labels", host("-a.org"): "labels", host("*."): "first label", host("shop"): "has no host", host("10.0.0.1"): "needs a name",
@@ -103,6 +105,19 @@ func TestIngressErrors(t *testing.T) {
 		with(`path "/api/*" {}`):                      "cannot be a path",
 		with(`path "api" {}`):                         "cannot be a path",
 		with(`path "/" {}`):                           "twice",
+
+		with(`floating_addresses = ["192.168.1.50/24"]`): "cannot be a floating address",
+		with(`floating_addresses = ["127.0.0.1"]`):       "cannot be a floating address",
+		with(`dns {}`):                                  "names no provider",
+		dns(`provider = "cloudfare"`):                   "no DNS provider",
+		dns(`provider = "cloudflare"`):                  "lacks token",
+		dns("provider = \"cloudflare\"\ntoken = \"t\""): "must be a secret",
+		dns(cloudflare + `ttl = "5s"`):                  "ttl cannot be",
+		dns(cloudflare + `server = "ns"`):               "takes no server",
+		dns(cloudflare + "}\ndns {"):                    "two dns blocks",
+		dns(update + `server = "https://ns.a.org"`):     "cannot be a name server",
+		dns(update + `server = "ns.a.org:0"`):           "cannot be a name server",
+		"ingress \"10.0.0.1\" {\nservice = \"api\"\ntls = \"off\"\ndns {\n" + cloudflare + "}\n}": "no name in a DNS zone",
 	} {
 		_, diags := parseIngress("i.hcl", text)
 		if len(diags) != 1 || !strings.Contains(diags[0].Summary, want) || diags[0].Hint == "" || diags[0].Subject.File != "i.hcl" {
@@ -111,8 +126,36 @@ func TestIngressErrors(t *testing.T) {
 	}
 }
 
+const steeredIngress = `
+ingress "a.org" {
+  service            = "api"
+  floating_addresses = ["2001:DB8::50", "192.168.1.50"]
+  dns {
+    provider = "rfc2136"
+    server   = "%s"
+    key_name = "Isonomia."
+    key      = secret.tsig
+  }
+}`
+
+func TestIngressDNS(t *testing.T) {
+	t.Parallel()
+	for server, want := range map[string]string{"NS1.a.org.": "ns1.a.org:53", "192.0.2.53:5353": "192.0.2.53:5353", "2001:db8::53": "[2001:db8::53]:53", "[2001:db8::53]:54": "[2001:db8::53]:54"} {
+		m, diags := parseIngress("i.hcl", strings.Replace(steeredIngress, "%s", server, 1))
+		if len(diags) > 0 {
+			t.Fatal(diags)
+		}
+		in := m.Ingresses[0]
+		if p, byDNS := in.Challenger(); !byDNS || p.Server != want || p.KeyName != "isonomia" || !in.KeepsRecords() || in.HasPasswords() ||
+			strings.Join(append(in.Secrets(), in.Floating...), " ") != "tsig 192.168.1.50 2001:db8::50" {
+			t.Errorf("%s: %+v, %+v", server, in, in.DNS)
+		}
+	}
+}
+
 func FuzzIngress(f *testing.F) {
 	f.Add(fullIngress)
+	f.Add(strings.Replace(steeredIngress, "%s", "[::1]:53", 1))
 	f.Fuzz(func(t *testing.T, text string) {
 		m, _ := parseSource(state.Source{Files: map[string][]byte{"i.hcl": []byte(published + text)}}, testKnown())
 		if m == nil {

@@ -80,7 +80,9 @@ func (q inquiry) causeOf(p Problem) *Problem {
 	case BackupTooOld:
 		return cmp.Or(q.findSubject("", p.Subject, BackupFailing), q.find(topic{system: p.System, service: p.Service}, ServiceUnavailable, ServiceWaiting))
 	case CertificateMissing, CertificateFailing:
-		return q.findSubject(p.System, p.Subject, DNSRecordWrong)
+		return q.findSubject(p.System, p.Subject, DNSRecordWrong, DNSUpdateFailing)
+	case DNSRecordWrong:
+		return q.findSubject(p.System, p.Subject, DNSUpdateFailing, DNSRecordsForeign)
 	case CertificateExpired, CertificateExpiring:
 		return q.findSubject(p.System, p.Subject, CertificateFailing)
 	}

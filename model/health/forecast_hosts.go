@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ForecastHosts says in sentences what visitors would lose if nodes failed or were drained. then is s with those nodes, and p what
-// would become of the system's instances.
+// ForecastHosts says in sentences what visitors would lose if nodes failed or were drained. then is s with those nodes and,
+// if a quorum remains, after serving.Steered. p is what would become of the system's instances.
 func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 	for _, in := range s.Systems.At(p.System).Ingresses() {
 		for _, host := range in.Hosts {
@@ -68,7 +69,7 @@ func forecastEntrances(s, then *state.State, system string, in state.Ingress, ho
 	case len(loss.Nodes) > len(was.Nodes):
 		return fmt.Sprintf("some visitors of %s would get no answer: its DNS records also lead to %s", host, namesOf(s, loss.Nodes))
 	}
-	arrival, verdicts := s.Arrivals.At(host), serving.Nodes(then, system, in, host)
+	arrival, verdicts := serving.ArrivalOf(then, in, host), serving.Nodes(then, system, in, host)
 	entries, balanced := serving.Entries(arrival), len(in.TrustedProxies) > 0
 	var failing, drained []serving.Verdict
 	for _, v := range verdicts {
@@ -81,6 +82,8 @@ func forecastEntrances(s, then *state.State, system string, in state.Ingress, ho
 	}
 	others := slices.ContainsFunc(verdicts, func(v serving.Verdict) bool { return !v.Fails() && !then.Nodes.At(v.Node).Draining })
 	named := slices.DeleteFunc(slices.Clone(drained), func(v serving.Verdict) bool { return !slices.Contains(entries, v.Node) })
+	before := serving.Entries(serving.ArrivalOf(s, in, host))
+	left := slices.DeleteFunc(slices.Clone(failing), func(v serving.Verdict) bool { return !slices.Contains(before, v.Node) })
 	switch {
 	case len(drained) > 0 && !others && balanced:
 		return fmt.Sprintf("visitors would lose %s: all its nodes would fail the balancer's health check", host)
@@ -88,6 +91,8 @@ func forecastEntrances(s, then *state.State, system string, in state.Ingress, ho
 		return fmt.Sprintf("%s has no other node than %s: visitors are served there while it is drained, but not once it leaves or is switched off", host, namesOf(s, drained))
 	case len(named) > 0:
 		return fmt.Sprintf("the DNS records of %s lead to %s: visitors are served there while it is drained, but not once it leaves or is switched off", host, namesOf(s, named))
+	case len(left) > 0 && in.KeepsRecords() && len(in.Floating) == 0:
+		return fmt.Sprintf("the DNS records of %s would leave %s; some visitors would try there first for up to %s", host, namesOf(s, left), quantity.Duration(in.DNS.TTL))
 	case len(failing) > 0 && !balanced && (arrival.IsZero() || arrival.Elsewhere):
 		return fmt.Sprintf("visitors of %s who arrive at %s would get no answer; the cluster cannot tell whether its name leads there", host, namesOf(s, failing))
 	}
@@ -108,8 +113,9 @@ func AbandonedWays(s *state.State, p plan.Plan) (warnings []string) {
 			if !published {
 				continue
 			}
+			follows := in.KeepsRecords() || len(in.Floating) > 0 && len(old.Floating) > 0
 			for _, id := range serving.Entries(s.Arrivals.At(host)) {
-				if n := s.Nodes.At(id); s.IsMember(id) && old.ServedBy(n) && !in.ServedBy(n) {
+				if n := s.Nodes.At(id); s.IsMember(id) && old.ServedBy(n) && !in.ServedBy(n) && !follows {
 					warnings = append(warnings, fmt.Sprintf("the DNS records of %s lead to %s, which would no longer serve it: change them first", host, n.Name))
 				}
 			}

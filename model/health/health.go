@@ -73,6 +73,10 @@ const (
 	HostUnreachable  Code = "host_unreachable"
 	RequestsFailing  Code = "requests_failing"
 
+	DNSUpdateFailing       Code = "dns_update_failing"
+	DNSRecordsForeign      Code = "dns_records_foreign"
+	FloatingAddressFailing Code = "floating_address_failing"
+
 	ReceiverFailing Code = "receiver_failing"
 	ReceiverMuted   Code = "receiver_muted"
 
@@ -105,6 +109,7 @@ var severities = map[Code]Severity{
 	HTTPSFailing: Warning, CertificateExpiring: Warning,
 	CertificateExpired: Critical, CertificateFailing: Warning, CertificateMissing: Critical, DNSRecordWrong: Warning,
 	ProxyFailing: Critical, IngressUnserved: Critical, IngressPortTaken: Warning, HostUnreachable: Critical, RequestsFailing: Critical,
+	DNSUpdateFailing: Warning, DNSRecordsForeign: Warning, FloatingAddressFailing: Critical,
 	ReceiverFailing: Warning, ReceiverMuted: Info,
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }

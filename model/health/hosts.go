@@ -93,7 +93,11 @@ func describeLoss(s *state.State, system string, in state.Ingress, host string, 
 	if !loss.ByDNS {
 		return what + ": " + reasons(all)
 	}
-	text := fmt.Sprintf("%s: its DNS records lead to %s, and %s", what, namesOf(s, loss.Nodes), reasons(all))
+	way := "its DNS records lead"
+	if len(in.Floating) > 0 {
+		way = "its address leads"
+	}
+	text := fmt.Sprintf("%s: %s to %s, and %s", what, way, namesOf(s, loss.Nodes), reasons(all))
 	for _, v := range serving.Nodes(s, system, in, host) {
 		if n := s.Nodes.At(v.Node); v.Kind == "" {
 			return fmt.Sprintf("%s; %s (%s) could serve it", text, n.Name, n.Host)

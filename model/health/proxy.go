@@ -49,6 +49,7 @@ func (e *examination) checkIngresses() {
 	for system := range e.seen.Systems {
 		for _, in := range e.s.Systems.At(system).Ingresses() {
 			e.checkHosts(visited, system, in)
+			e.checkSteering(system, in)
 			served := false
 			for _, n := range e.s.Nodes.All() {
 				served = served || in.ServedBy(n) && !n.Left

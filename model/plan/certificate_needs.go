@@ -30,7 +30,8 @@ type CertificateNeed struct {
 
 // ByHTTP reports whether a CA will visit the host.
 func (n CertificateNeed) ByHTTP() bool {
-	return n.Source == state.FromACME && n.Ingress.TLS.DNSHook == "" && !strings.HasPrefix(n.Host, "*.")
+	_, byDNS := n.Ingress.Challenger()
+	return n.Source == state.FromACME && !byDNS && !strings.HasPrefix(n.Host, "*.")
 }
 
 // CertificateNeeds returns the needs of all ingresses that are in force or will be, by host.
@@ -68,6 +69,9 @@ func certificateNeeds(s *state.State, system string, ingresses []state.Ingress) 
 				n.Source, n.Origin = state.FromLocalCA, LocalOrigin(issuers.Local)
 			}
 			n.Inputs = shortDigest(n.Source, issuers.Settings.Revision, secrets, in.TLS, in.Nodes)
+			if by, byDNS := in.Challenger(); byDNS && in.TLS.DNSHook == "" {
+				n.Inputs = shortDigest(n.Inputs, ProviderInputs(s, system, by))
+			}
 			needs = append(needs, n)
 		}
 	}
@@ -78,10 +82,16 @@ func certificateNeeds(s *state.State, system string, ingresses []state.Ingress) 
 func LocalOrigin(ca state.LocalCA) string { return shortDigest(ca.Root) }
 
 func tlsSecretVersions(s *state.State, system string, tls state.IngressTLS) string {
-	names, parts := []string{tls.Certificate, tls.Key}, []any{system}
-	for _, variable := range state.SortedKeys(tls.DNSEnv) {
-		names = append(names, state.SecretsIn(tls.DNSEnv[variable])...)
-	}
+	return secretVersions(s, system, append([]string{tls.Certificate, tls.Key}, state.DNSProvider{Env: tls.DNSEnv}.Secrets()...))
+}
+
+// ProviderInputs returns a digest of all that a person can change to mend a DNS provider that fails.
+func ProviderInputs(s *state.State, system string, p state.DNSProvider) string {
+	return shortDigest(p, secretVersions(s, system, p.Secrets()), s.Cluster.Issuers.Settings.Hooks[p.Hook])
+}
+
+func secretVersions(s *state.State, system string, names []string) string {
+	parts := []any{system}
 	for _, name := range names {
 		v := s.Secrets.At(state.SecretKey(system, name)).Newest()
 		parts = append(parts, name, v.Number, v.At.Unix())
@@ -125,7 +135,7 @@ func DNSHookFor(s *state.State, system, name string, env map[string]string) (sta
 	hook, known := s.Cluster.Issuers.Settings.Hooks[name]
 	switch {
 	case name == "":
-		return hook, fmt.Errorf("a wildcard needs a dns_hook: %s", remedy)
+		return hook, fmt.Errorf("a wildcard needs a dns_hook or a dns block: %s", remedy)
 	case !known:
 		return hook, fmt.Errorf("the cluster has no DNS hook %q: %s", name, remedy)
 	case len(hook.Systems) > 0 && !slices.Contains(hook.Systems, system):
@@ -154,8 +164,8 @@ func certificateNotes(s *state.State, system string, ingresses []state.Ingress) 
 }
 
 func certificateNote(s *state.State, n CertificateNeed) string {
-	if n.Source == state.FromACME && !n.ByHTTP() {
-		if _, err := DNSHookFor(s, n.System, n.Ingress.TLS.DNSHook, n.Ingress.TLS.DNSEnv); err != nil {
+	if by, _ := n.Ingress.Challenger(); n.Source == state.FromACME && !n.ByHTTP() && by.Kind == state.DNSByHook {
+		if _, err := DNSHookFor(s, n.System, by.Hook, by.Env); err != nil {
 			return "no certificate can be ordered, because " + err.Error()
 		}
 	}

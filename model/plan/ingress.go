@@ -54,6 +54,10 @@ func (c *composer) checkIngresses() {
 			c.fail(in.Range, "the model has an ingress, which not all nodes support yet", upgradeHint)
 			return
 		}
+		if s.Version < state.AddressVersion && (in.DNS != nil || len(in.Floating) > 0) {
+			c.fail(in.Range, fmt.Sprintf("ingress %s has dns or floating_addresses, which not all nodes support yet", in.Name()), upgradeHint)
+			return
+		}
 		for _, name := range in.Nodes {
 			if !slices.Contains(members, name) && !c.hopeless() {
 				c.fail(in.Range, fmt.Sprintf("ingress %s names node %q, which is not a member of the cluster", in.Name(), name), nodeHint(name, members))
@@ -99,7 +103,7 @@ func (p *Plan) tellIngresses(s *state.State) (warnings []string) {
 		if len(in.Nodes) > 0 && !slices.ContainsFunc(in.Nodes, func(name string) bool { _, member := s.NodeByName(name); return member }) {
 			warn("no node serves %s: its attribute nodes names no member", in.Name())
 		}
-		if in.TLS.Mode == state.TLSOff && len(in.TrustedProxies) == 0 && len(in.Secrets()) > 0 {
+		if in.TLS.Mode == state.TLSOff && len(in.TrustedProxies) == 0 && in.HasPasswords() {
 			warn("%s asks for passwords without TLS, so they can be read on the way", in.Name())
 		}
 		for _, name := range in.Secrets() {
@@ -108,5 +112,5 @@ func (p *Plan) tellIngresses(s *state.State) (warnings []string) {
 			}
 		}
 	}
-	return append(warnings, certificateNotes(s, p.System, p.Ingresses)...)
+	return slices.Concat(warnings, p.tellSteering(s), certificateNotes(s, p.System, p.Ingresses))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -39,8 +40,8 @@ func DrainedReplicas(parse config.Parser, s *state.State, system string) (found 
 	return found
 }
 
-// MayLeave is state.MayLeave that also waits for the node's replicas to be replaced, where they can be. A strict server
-// keeps its last one, because it would take no more writes.
+// MayLeave is state.MayLeave that also waits for the node's visitors to go elsewhere, and for its replicas to be replaced, where
+// they can be. A strict server keeps its last one, because it would take no more writes.
 func MayLeave(parse config.Parser, s *state.State, node string) string {
 	if why := state.MayLeave(s, node); why != "" {
 		return why
@@ -60,7 +61,7 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 			}
 		}
 	}
-	return ""
+	return serving.WhyStay(drained, node)
 }
 
 // CheckSwitchovers returns an error if a system has a primary on the node whose data no other node's PostgreSQL can read.

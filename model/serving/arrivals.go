@@ -1,6 +1,7 @@
 package serving
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -21,7 +22,7 @@ func LossOf(s *state.State, system string, in state.Ingress, host string) Loss {
 	if !slices.ContainsFunc(verdicts, func(v Verdict) bool { return !v.Fails() }) {
 		return Loss{Nodes: verdicts, Total: len(verdicts) > 0}
 	}
-	arrival := s.Arrivals.At(host)
+	arrival := ArrivalOf(s, in, host)
 	loss, ways := Loss{ByDNS: true}, Entries(arrival)
 	for _, id := range ways {
 		// A living node that does not serve the host may have a balancer that does.
@@ -34,6 +35,27 @@ func LossOf(s *state.State, system string, in state.Ingress, host string) Loss {
 	sortByName(s, loss.Nodes)
 	loss.Total = len(ways) > 0 && len(loss.Nodes) == len(ways) && !arrival.Elsewhere
 	return loss
+}
+
+// ArrivalOf says at which nodes the visitors of a host arrive now. A floating address moves faster than the leader looks hosts up.
+// If the host's name is not known to lead to a node, as behind a router, its visitors are taken to come by its floating addresses.
+func ArrivalOf(s *state.State, in state.Ingress, host string) state.Arrival {
+	arrival := s.Arrivals.At(host)
+	if s.Addresses.Len() == 0 {
+		return arrival
+	}
+	addresses := state.SortedKeys(arrival.Nodes)
+	if len(addresses) == 0 && len(in.Floating) > 0 {
+		addresses, arrival.Elsewhere = in.Floating, false
+	}
+	nodes := map[string]string{}
+	for _, ip := range addresses {
+		if node := cmp.Or(s.Addresses.At(ip).LeadsTo(), arrival.Nodes[ip]); node != "" {
+			nodes[ip] = node
+		}
+	}
+	arrival.Nodes = nodes
+	return arrival
 }
 
 // Entries returns the sorted ids of the nodes to which a host's records lead.
@@ -56,6 +78,9 @@ func Attribute(s *state.State, host string, addresses []netip.Addr, local map[st
 		owners := announced
 		if len(owners) == 0 {
 			owners = found
+		}
+		if stated := s.Addresses.At(text).LeadsTo(); stated != "" {
+			owners = []string{stated}
 		}
 		if _, answered := local[before[text]]; len(owners) == 0 && before[text] != "" && !answered {
 			owners = []string{before[text]}

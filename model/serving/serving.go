@@ -1,4 +1,5 @@
 // Package serving says which nodes can serve a host, and what its visitors meet at the nodes to which its name leads.
+// It also decides where the DNS records and the floating addresses lead that the cluster keeps.
 package serving
 
 import (

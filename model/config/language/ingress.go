@@ -17,9 +17,10 @@ var requestAttributes = []Attribute{
 	{"idle_timeout", "the longest silence within a request or its response", `"1h"`, "1 minute for a client, 5 until a response begins, then none"},
 }
 
-var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path"}, Attributes: slices.Concat(requestAttributes, []Attribute{
+var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dns"}, Attributes: slices.Concat(requestAttributes, []Attribute{
 	{"hosts", "further hosts; all of them, if the label has no dot", `["www.example.org"]`, ""},
 	{"nodes", "the nodes that serve it", `["n1", "n2"]`, "all"},
+	{"floating_addresses", "[addresses that move](WAY-IN.md#a-floating-address) to a node which can serve it", `["192.168.1.50"]`, "none"},
 	{"tls", "where certificates come from: `\"auto\"` (ACME), `\"local\"` (the local CA) or `\"own\"`. `\"off\"`: plain HTTP", `"local"`, "`\"auto\"`; `\"own\"` with `certificate`"},
 	{"certificate", "for `\"own\"`: the secret with the certificate chain, as PEM", `secret.shop-chain`, ""},
 	{"key", "for `\"own\"`: the secret with its private key, as PEM", `secret.shop-key`, ""},
@@ -35,3 +36,17 @@ var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path"}, At
 var ingressPath = Block{Name: "path", Label: "/PREFIX", Attributes: slices.Concat(requestAttributes, []Attribute{
 	{"strip_prefix", "the service gets the path without the prefix", `true`, "`false`"},
 })}
+
+var ingressDNS = Block{Name: "dns", Attributes: []Attribute{
+	{"provider", "how the zone is changed: `\"cloudflare\"`, `\"rfc2136\"` or `\"hook\"`", `"cloudflare"`, "must be given"},
+	{"records", "keep the hosts' A and AAAA records at the nodes that can serve them", `false`, "`true`"},
+	{"ttl", "the TTL of those records, up to an hour", `"2m"`, "`\"1m\"`"},
+	{"challenge", "prove the hosts to the CA by TXT records (DNS-01), and not on port 80", `false`, "`true`"},
+	{"token", "for `\"cloudflare\"`: the secret with an API token that may read the zone and edit its DNS", `secret.cloudflare`, ""},
+	{"server", "for `\"rfc2136\"`: the zone's primary name server, with or without a port", `"ns1.example.org"`, ""},
+	{"key_name", "for `\"rfc2136\"`: the name of the TSIG key", `"isonomia"`, ""},
+	{"key", "for `\"rfc2136\"`: the secret with that key, in base64", `secret.tsig`, ""},
+	{"algorithm", "for `\"rfc2136\"`: that of the key", `"hmac-sha512"`, "`\"hmac-sha256\"`"},
+	{"hook", "for `\"hook\"`: its name", `"zone"`, ""},
+	{"env", "for `\"hook\"`: its environment variables", `{ API_TOKEN = secret.dns }`, ""},
+}}

@@ -188,7 +188,7 @@ var Blocks = byName(
 		{"condition", "a condition that the value must meet", `var.x != "b"`, "must be given"},
 		{"error_message", "the message to show if the condition is false", `"It cannot be b."`, "must be given"},
 	}},
-	ingress, ingressPath, volume, mount,
+	ingress, ingressPath, ingressDNS, volume, mount,
 	Block{Name: "locals", Any: Attribute{"NAME", "the value of `local.NAME`", `"shop-${var.stage}"`, ""}},
 	Block{Name: "node", Label: "NAME", Blocks: []string{"container"}, Attributes: []Attribute{
 		{"properties", "more attributes of the node: see [PLACEMENT.md](PLACEMENT.md)", `{ zone = "a" }`, ""},

@@ -1,0 +1,161 @@
+package config
+
+import (
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+const (
+	defaultTTL         = time.Minute
+	longestTTL         = time.Hour // isonomia leave waits for it
+	leastCloudflareTTL = 30 * time.Second
+	nameServerPort     = "53"
+	maxFloating        = 4 // addresses of an ingress
+)
+
+// providerAttributes has the attributes of each provider.
+var providerAttributes = map[state.DNSProviderKind]struct{ required, optional []string }{
+	state.DNSCloudflare: {required: []string{"token"}},
+	state.DNSUpdate:     {required: []string{"server", "key_name", "key"}, optional: []string{"algorithm"}},
+	state.DNSByHook:     {required: []string{"hook"}, optional: []string{"env"}},
+}
+
+var (
+	providerKinds  = []string{string(state.DNSCloudflare), string(state.DNSUpdate), string(state.DNSByHook)}
+	tsigAlgorithms = []string{"hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1"}
+	tsigKeyName    = regexp.MustCompile(`^([a-z0-9_-]{1,63}\.){0,8}[a-z0-9_-]{1,63}$`)
+)
+
+// ingressDNS takes the dns block out of an ingress's content, and reads it.
+func (r *reader) ingressDNS(c *content, hosts []string) (dns *state.IngressDNS) {
+	isDNS := func(b block) bool { return b.kind == "dns" }
+	for _, b := range c.blocks {
+		switch i := slices.IndexFunc(hosts, func(host string) bool { return isIPAddress(host) || !strings.Contains(host, ".") }); {
+		case !isDNS(b):
+		case dns != nil:
+			r.rep.fail(b.at, "Give the hosts of another provider an ingress of their own.", "%s has two dns blocks", c.what)
+		case i >= 0:
+			r.rep.fail(b.at, "Give that host an ingress of its own.", "%s is no name in a DNS zone", hosts[i])
+		default:
+			dns = r.dnsBlock(b)
+		}
+	}
+	c.blocks = slices.DeleteFunc(c.blocks, isDNS)
+	if dns != nil && !dns.Records && !dns.Challenge { // a variable has switched it off
+		return nil
+	}
+	return dns
+}
+
+func (r *reader) dnsBlock(b block) *state.IngressDNS {
+	c := r.content(b.body, shape("dns", "dns"))
+	dns := &state.IngressDNS{Records: r.boolOf(c.has("records"), true), Challenge: r.boolOf(c.has("challenge"), true)}
+	if c.has("provider") == nil {
+		r.rep.fail(b.at, `Add provider = "cloudflare", "rfc2136" or "hook".`, "dns names no provider")
+		return dns
+	}
+	kind := state.DNSProviderKind(r.oneOf(c.has("provider"), providerKinds, "", "there is no DNS provider %q"))
+	least := time.Second
+	if kind == state.DNSCloudflare {
+		least = leastCloudflareTTL
+	}
+	dns.TTL = r.durationOf(c.has("ttl"), least, longestTTL, defaultTTL).Truncate(time.Second)
+	if kind != "" && r.fitsProvider(b, c, kind) {
+		dns.Provider = r.dnsProvider(c, kind)
+	}
+	return dns
+}
+
+// fitsProvider reports the attributes that a provider lacks, and those of other providers.
+func (r *reader) fitsProvider(b block, c content, kind state.DNSProviderKind) bool {
+	before := r.rep.count()
+	for _, other := range providerKinds {
+		of := providerAttributes[state.DNSProviderKind(other)]
+		for _, name := range slices.Concat(of.required, of.optional) {
+			switch a := c.has(name); {
+			case a != nil && other != string(kind):
+				r.rep.fail(a.nameAt, fmt.Sprintf("Remove it, or write provider = %q.", other), "the provider %s takes no %s", kind, name)
+			case a == nil && other == string(kind) && slices.Contains(of.required, name):
+				r.rep.fail(b.at, "It needs "+strings.Join(of.required, ", ")+".", "the provider %s lacks %s", kind, name)
+			}
+		}
+	}
+	return r.rep.count() == before
+}
+
+func (r *reader) dnsProvider(c content, kind state.DNSProviderKind) state.DNSProvider {
+	p := state.DNSProvider{Kind: kind}
+	switch kind {
+	case state.DNSCloudflare:
+		p.Secret = r.secretOf(c.has("token"))
+	case state.DNSUpdate:
+		p.Secret, p.Server = r.secretOf(c.has("key")), r.nameServer(c.has("server"))
+		p.Algorithm = r.oneOf(c.has("algorithm"), tsigAlgorithms, tsigAlgorithms[0], "there is no algorithm %q for TSIG")
+		name, ok := r.stringOf(c.has("key_name"), "isonomia")
+		if p.KeyName = strings.ToLower(strings.TrimSuffix(name, ".")); ok && (!tsigKeyName.MatchString(p.KeyName) || len(name) > maxKeyName) {
+			r.rep.fail(c.has("key_name").expr.Range(), "Write the name that the server's configuration gives the key.", "%.80q cannot be the name of a key", name)
+		}
+	case state.DNSByHook:
+		var ok bool
+		if p.Hook, ok = r.stringOf(c.has("hook"), "zone"); ok {
+			checkName(r.rep, "DNS hook", located{p.Hook, c.has("hook").expr.Range()})
+		}
+		for _, x := range r.pairsWithSecrets(c.has("env")) {
+			if p.Env == nil {
+				p.Env = map[string]string{}
+			}
+			p.Env[x.key.text] = x.value.text
+		}
+	}
+	return p
+}
+
+const maxKeyName = 253 // bytes, as for any name in DNS
+
+// nameServer reads HOST or HOST:PORT, and returns the latter.
+func (r *reader) nameServer(a *attribute) string {
+	text, ok := r.stringOf(a, "ns1.example.org")
+	if !ok {
+		return ""
+	}
+	host, port := text, nameServerPort
+	if _, err := netip.ParseAddr(text); err != nil && !strings.HasSuffix(text, "]") {
+		if i := strings.LastIndex(text, ":"); i >= 0 {
+			host, port = text[:i], text[i+1:]
+		}
+	}
+	if number, err := strconv.ParseUint(port, 10, 16); err == nil && number != 0 {
+		if ip, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
+			return netip.AddrPortFrom(ip, uint16(number)).String()
+		}
+		if name, err := CanonicalHost(host); err == nil && !strings.HasPrefix(name, "*") {
+			return fmt.Sprintf("%s:%d", name, number)
+		}
+	}
+	r.rep.fail(a.expr.Range(), `Write "ns1.example.org", "192.0.2.53" or "192.0.2.53:5353".`, "%.100q cannot be a name server", text)
+	return ""
+}
+
+// floatingAddresses returns the addresses in their usual form, sorted.
+func (r *reader) floatingAddresses(a *attribute) (addresses []string) {
+	for _, x := range r.stringsOf(a, nil) {
+		ip, err := netip.ParseAddr(x.text)
+		if err != nil || !ip.IsGlobalUnicast() || ip.Zone() != "" {
+			r.rep.fail(x.at, `Write one IP address, without a mask: "192.168.1.50".`, "%.60q cannot be a floating address", x.text)
+			continue
+		}
+		addresses = append(addresses, ip.Unmap().String())
+	}
+	slices.Sort(addresses)
+	if addresses = slices.Compact(addresses); len(addresses) > maxFloating {
+		r.rep.fail(a.expr.Range(), "One of IPv4 and one of IPv6 are enough.", "an ingress has at most %d floating addresses", maxFloating)
+	}
+	return addresses
+}

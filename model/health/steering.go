@@ -1,0 +1,89 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/serving"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// SteeringProblems returns what is wrong with the floating addresses of an ingress, and with the DNS records that the cluster keeps for it.
+func SteeringProblems(s *state.State, system string, in state.Ingress) []Problem {
+	e := &examination{s: s}
+	e.checkSteering(system, in)
+	return e.found
+}
+
+func (e *examination) checkSteering(system string, in state.Ingress) {
+	for _, ip := range in.Floating {
+		if p := floatingProblem(e.s, system, in, ip); p.Message != "" {
+			p.Code, p.System, p.Subject = FloatingAddressFailing, system, in.Name()+" "+ip
+			p.Message = fmt.Sprintf("the floating address %s of %s %s", ip, in.Name(), p.Message)
+			e.add(p)
+		}
+	}
+	for _, host := range in.Hosts {
+		if in.KeepsRecords() {
+			e.checkRecords(serving.Kept{Host: host, System: system, Ingress: in})
+		}
+	}
+}
+
+// floatingProblem leaves a holder that fails its visitors to checkHosts. Its message lacks the subject.
+func floatingProblem(s *state.State, system string, in state.Ingress, ip string) Problem {
+	a := s.Addresses.At(ip)
+	if !a.FloatsFor(system) {
+		return Problem{Message: "is not in use: an admin has not allowed it for this system", Hint: "isonomia addresses add " + ip + " --floating"}
+	}
+	if o, taken := serving.AddressObstacle(s, a.Node, ip, state.ObstacleAddressTaken); taken {
+		return Problem{Message: "is another machine's: " + o.Detail + " answers for it", Hint: "isonomia addresses"}
+	}
+	if a.Fault.Reason != "" {
+		p := Problem{Message: fmt.Sprintf("cannot be moved to %s: %s", s.NodeName(a.Node), a.Fault.Reason), Since: a.Fault.Since, Hint: "isonomia events"}
+		if former := s.Nodes.At(a.Routed); s.IsMember(a.Routed) && !former.Down && !former.Left {
+			p.Severity = Warning
+		}
+		return p
+	}
+	var unable []gap
+	for _, v := range serving.Nodes(s, system, in, in.Name()) {
+		if o, is := serving.AddressObstacle(s, v.Node, ip, state.ObstacleAddress); is {
+			unable = append(unable, gap{why: "on " + s.NodeName(v.Node) + ", " + o.Detail})
+		} else if v.Node == a.Node && !v.Fails() || a.Node == "" && !v.Fails() {
+			return Problem{}
+		}
+	}
+	if len(unable) == 0 {
+		return Problem{}
+	}
+	return Problem{Message: "is on no node that can serve: " + reasons(unable), Hint: "isonomia addresses"}
+}
+
+func (e *examination) checkRecords(k serving.Kept) {
+	records := e.s.DNSRecords.At(k.Host)
+	p := Problem{Code: DNSUpdateFailing, System: k.System, Subject: k.Host, Hint: "isonomia ingress"}
+	own, foreign := k.Divide(e.s, records.Live)
+	switch {
+	case len(k.Eligible(e.s)) == 0 && len(k.Ingress.Floating) == 0:
+		p.Message, p.Hint = fmt.Sprintf("%s gets no DNS records: none of its nodes has an IP address that may be published", k.Host), "isonomia addresses add --help"
+	case records.Fault.Reason != "":
+		p.Message, p.Since = fmt.Sprintf("the DNS records of %s cannot follow its nodes: %s", k.Host, records.Fault.Reason), records.Fault.Since
+	case len(foreign) == 0:
+		return
+	case len(own) == 0:
+		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host
+		p.Message = fmt.Sprintf("%s leads to %s and not to the cluster, which replaces such records only when asked", k.Host, someOf(foreign))
+	default:
+		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host
+		p.Message = fmt.Sprintf("%s also leads to %s, which the cluster does not know and cannot watch", k.Host, someOf(foreign))
+	}
+	e.add(p)
+}
+
+func someOf(values []string) string {
+	if len(values) > maxReasons {
+		return fmt.Sprintf("%s and %d more", strings.Join(values[:maxReasons], ", "), len(values)-maxReasons)
+	}
+	return strings.Join(values, ", ")
+}

@@ -1,0 +1,69 @@
+package serving
+
+import (
+	"net/netip"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// sharedSpace is what carriers and Tailscale use behind NAT (RFC 6598).
+const sharedSpace = "100.64.0.0/10"
+
+// IsPrivate reports whether visitors from the internet cannot reach an IP address.
+func IsPrivate(address string) bool {
+	ip, _ := netip.ParseAddr(address)
+	return ip.IsPrivate() || netip.MustParsePrefix(sharedSpace).Contains(ip)
+}
+
+// NodeAddresses returns the addresses that DNS may have for the nodes of an ingress, each with the id of its node. A node has
+// those that an admin has stated. Without any, a manager has its address in the mesh, unless that is private and another's is not.
+func NodeAddresses(s *state.State, in state.Ingress) map[string]string {
+	serves := func(n state.Node) bool { return n.ID != "" && !n.Left && in.ServedBy(n) }
+	addresses, stated := map[string]string{}, map[string]bool{}
+	for ip, a := range s.Addresses.Refs("") {
+		if a.Floating == nil && serves(s.Nodes.At(a.Node)) {
+			addresses[ip], stated[a.Node] = a.Node, true
+		}
+	}
+	private := map[string]string{}
+	for id, n := range s.Nodes.Refs("") {
+		switch ip, _ := netip.ParseAddr(n.Host); {
+		case !n.Server || stated[id] || !serves(*n) || !ip.IsGlobalUnicast() || s.Addresses.Has(ip.String()):
+		case IsPrivate(n.Host):
+			private[ip.String()] = id
+		default:
+			addresses[ip.String()] = id
+		}
+	}
+	for ip := range addresses {
+		if !IsPrivate(ip) {
+			return addresses
+		}
+	}
+	for ip, id := range private {
+		addresses[ip] = id
+	}
+	return addresses
+}
+
+// WhyStay says why visitors would still arrive at a drained node if it left now; "" if none would, or if waiting would not help.
+func WhyStay(s *state.State, node string) string {
+	for ip, a := range s.Addresses.Refs("") {
+		if next := Holder(s, *a); a.Floating != nil && a.LeadsTo() == node && next != node && next != "" {
+			return withFault("the floating address "+ip+" still leads there", a.Fault)
+		}
+	}
+	for _, k := range KeptHosts(s) {
+		if why := k.whyStay(s, node); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+func withFault(text string, f state.ProviderFault) string {
+	if f.Reason == "" {
+		return text
+	}
+	return text + " (" + f.Reason + ")"
+}
