@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/gateway"
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/net/floating"
 	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 )
 
@@ -34,6 +35,7 @@ type keeper struct {
 	gateways  gateways
 	addresses *address.Table
 	proxy     *proxy
+	floating  *floating.Set
 	meter     meter
 	network   network
 	launcher  launcher
@@ -63,7 +65,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	}
 	k.addresses = address.New(behind{k})
 	k.addresses.Count(g.Root)
-	k.proxy = newProxy(h.dir, c, log)
+	k.proxy, k.floating = newProxy(h.dir, c, log), floating.NewSet(log)
 	k.openNetwork()
 	k.gateways.Set = gateway.NewSet(k.network.hooks)
 	k.loadAllowance()

@@ -215,6 +215,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	debug.FreeOSMemory()
 	waitForEnd(h, s, ends)
 	k.stopAll(func(Spec) time.Duration { return 0 })
+	k.floating.Close()
 	k.proxy.close()
 	if !h.replaced() {
 		_ = os.Remove(filepath.Join(handoff.Dir(h.dir), handoff.ContainersName))

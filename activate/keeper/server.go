@@ -209,6 +209,8 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		fallthrough
 	case opProxy:
 		return send(c, reply{Proxy: s.k.proxy.status()})
+	case opSetFloating:
+		return send(c, reply{Floating: s.k.floating.Follow(req.Floating)})
 	case opMeasure:
 		return s.answerMeasure(c)
 	case opRedirects:

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/address"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/net/floating"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -302,6 +304,8 @@ type request struct {
 	Part tablePart `json:"part,omitzero"`
 	// ProxySockets are those of set_proxy, by name.
 	ProxySockets map[string]ProxySocket `json:"proxy_sockets,omitempty"`
+	// Floating has the claims of set_floating.
+	Floating floating.Claims `json:"floating,omitzero"`
 }
 
 // graceOf returns the grace time that a shutdown gives to a start.
@@ -334,6 +338,8 @@ type reply struct {
 	Traffic     []address.PortTraffic `json:"traffic,omitempty"`
 	Redirects   bool                  `json:"redirects,omitempty"`
 	Environment *Environment          `json:"environment,omitempty"`
+	// Floating answers set_floating.
+	Floating map[netip.Addr]floating.Status `json:"floating,omitempty"`
 	// LeasedUntil answers extend.
 	LeasedUntil time.Duration `json:"until_ns,omitempty"`
 }
@@ -419,7 +425,7 @@ func parseRequest(body []byte) (request, error) {
 		return request{}, fmt.Errorf("%w: a value of %q is out of range", ErrBadRequest, r.Op)
 	}
 	switch r.Op {
-	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opRedirects, opSetProxy, opProxy:
+	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opRedirects, opSetProxy, opProxy, opSetFloating:
 	case opStop, opForget, opTail, opConnections, opPause, opMemory, opEnvironment, opSetNetwork:
 		if r.ID == "" {
 			return request{}, fmt.Errorf("%w: %s without an id", ErrBadRequest, r.Op)
