@@ -77,7 +77,7 @@ type CertificateSettingsRequest struct {
 	NewRoot    bool    `json:"new_root,omitempty"`    // replace the local CA, and all that it has signed
 }
 
-// DNSHook is a program on the managers that writes the TXT records of DNS-01.
+// DNSHook is a program on the managers that writes DNS records: those of DNS-01, and addresses.
 type DNSHook struct {
 	Name    string        `json:"name"`
 	Command []string      `json:"command"`

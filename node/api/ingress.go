@@ -22,6 +22,11 @@ type Ingress struct {
 	Plain []string `json:"plain,omitempty"`
 	// Losses has a sentence for each host whose visitors arrive at nodes that cannot serve it.
 	Losses []string `json:"losses,omitempty"`
+
+	Floating []Address     `json:"floating,omitempty"`
+	Records  []HostRecords `json:"records,omitempty"` // one for each host, if the cluster keeps them
+	// Faults has a sentence for each problem of Floating and Records.
+	Faults []string `json:"faults,omitempty"`
 }
 
 // IngressPath says what happens to the requests below a prefix.

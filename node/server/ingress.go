@@ -38,7 +38,8 @@ func (n *Server) ingresses(ctx context.Context, s *state.State, shown func(syste
 		for _, in := range sys.Ingresses() {
 			out := api.Ingress{System: sys.Name, Hosts: in.Hosts, URLs: n.ingressURLs(s, in), TLS: string(in.TLS.Mode), Certificates: certificatesOf(in, byHost),
 				Maintenance: sys.InMaintenance(in), Paths: view.IngressPaths(s, sys.Name, in), Nodes: []api.IngressNode{},
-				Plain: view.PlainHosts(sys, in), Losses: health.Losses(s, seen, sys.Name, in)}
+				Plain: view.PlainHosts(sys, in), Losses: health.Losses(s, seen, sys.Name, in),
+				Floating: view.FloatingAddresses(s, sys.Name, in), Records: view.Records(s, sys.Name, in), Faults: steeringFaults(s, sys.Name, in)}
 			for _, id := range nodes {
 				if node := s.Nodes.At(id); in.ServedBy(node) {
 					own := listenFault(in, proxies[id])

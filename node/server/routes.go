@@ -181,6 +181,24 @@ func (n *Server) ingressRoutes() []route.Route {
 		Pattern: "POST /v1/ingress/maintenance", Right: access.Deploy, Handler: handle(n.postMaintenance),
 		ID: "setMaintenance", Summary: "Switch the maintenance page of a system's ingresses",
 		Body: route.JSON[api.MaintenanceRequest](), Answer: route.JSON[[]api.Ingress](),
+	}, {
+		Pattern: "POST /v1/ingress/adopt", Right: access.Deploy, Handler: handle(asked(n.adoptRecords)),
+		ID: "adoptRecords", Summary: "Replace the foreign DNS records of a host",
+		Body: route.JSON[api.AdoptRequest]("host"), Answer: route.JSON[api.Adopted](),
+	}, {
+		Pattern: "GET /v1/addresses", Right: access.Look, OfNoSystem: true, Handler: n.known.query(n.getAddresses),
+		ID: "listAddresses", Summary: "List the floating addresses, and the public addresses of nodes",
+		Params: route.Params{staleHeader},
+		Answer: route.JSON[[]api.Address](),
+	}, {
+		Pattern: "POST /v1/addresses", Right: access.Operate, Handler: handle(asked(n.addAddress)),
+		ID: "addAddress", Summary: "Allow a floating address, or state where visitors reach a node",
+		Body: route.JSON[api.AddressRequest]("address"), Answer: route.JSON[[]api.Address](),
+	}, {
+		Pattern: "DELETE /v1/addresses/{address}", Right: access.Operate, Handler: handle(n.deleteAddress),
+		ID: "removeAddress", Summary: "Remove an address",
+		Params: route.Params{route.Path("address", "The IP address.")},
+		Answer: route.JSON[[]api.Address](),
 	}}
 }
 

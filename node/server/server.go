@@ -31,6 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/network"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/steering"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
 	"github.com/isonomia-mesh/isonomia/node/journal"
 	"github.com/isonomia-mesh/isonomia/node/peer"
@@ -108,6 +109,7 @@ type Server struct {
 
 	certificates *certificates.Manager
 	visitors     *visitors.Watch
+	steering     *steering.Manager
 
 	stopping <-chan struct{} // closed when Serve is to end
 	leaving  sync.Mutex      // held while a node is taken out: a sequence and its client may both ask for that
@@ -130,7 +132,7 @@ func New(cfg Config) *Server {
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
 		Run: cfg.Agent.Drill, Emit: cfg.Emit, Log: cfg.Log})
 	n.backups = n.newBackups()
-	n.certificates = n.newCertificates()
+	n.certificates, n.steering = n.newCertificates(), n.newSteering()
 	n.visitors, n.deploys.takenPorts = n.newVisitors(), n.takenPorts
 	return n
 }
@@ -145,12 +147,13 @@ func (n *Server) Serve(ctx context.Context, socket net.Listener, start fresh.Sta
 	return g.Wait()
 }
 
-// Loops returns the work behind the API: usage, alerts, certificates, visitors, drills and backups. The node runs each beside Serve.
+// Loops returns the work behind the API: usage, alerts, certificates, visitors and their ways, drills and backups. The node runs each beside Serve.
 func (n *Server) Loops() []func(context.Context) error {
 	asLeader := func(lead func(ctx context.Context, term uint64)) func(context.Context) error {
 		return func(ctx context.Context) error { n.fsm.Lead(ctx, lead); return nil }
 	}
-	return []func(context.Context) error{n.meter.Run, n.alerts.Run, n.certificates.Run, n.visitors.Report,
+	return []func(context.Context) error{n.meter.Run, n.alerts.Run, n.certificates.Run, n.visitors.Report, n.steering.Hold,
+		asLeader(n.steering.LeadRecords), asLeader(n.steering.LeadAddresses),
 		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
 }
 

@@ -19,7 +19,8 @@ func (n *Server) newVisitors() *visitors.Watch {
 			if n.cfg.Network == nil {
 				return nil, false
 			}
-			return n.cfg.Network.Obstacles(ctx)
+			obstacles, known := n.cfg.Network.Obstacles(ctx)
+			return append(obstacles, n.steering.Obstacles()...), known
 		},
 		Addresses: func(ctx context.Context, s *state.State) map[string][]netip.Addr {
 			found, _ := callMachineAddresses.OnEach(ctx, n.present, presentNodes(s), struct{}{}, machineAddresses).Split() // Attribute allows for silent nodes

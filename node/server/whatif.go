@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -45,7 +46,7 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 func whatIf(s, then *state.State, quorum *api.Quorum, visible func(system string) bool) ([]api.Plan, error) {
 	lost := quorum != nil && quorum.Lost
 	if !lost {
-		then = plan.WithTakeOvers(then, time.Now())
+		then = serving.Steered(plan.WithTakeOvers(then, time.Now()))
 	}
 	plans := []api.Plan{}
 	for name, sys := range then.Systems.All() {

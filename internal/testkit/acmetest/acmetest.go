@@ -57,9 +57,10 @@ type CA struct {
 	// Records is a directory with a file for each name that has TXT records, one a line. The name ends with a dot.
 	Records string
 
-	cfg      Config
-	store    *db.MemoryStore
-	dnsFails atomic.Bool
+	cfg       Config
+	store     *db.MemoryStore
+	dnsFails  atomic.Bool
+	findTexts atomic.Pointer[func(name string) []string]
 
 	mu        sync.Mutex // guards what follows
 	hosts     map[string][]netip.Addr

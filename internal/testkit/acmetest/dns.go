@@ -23,6 +23,17 @@ func (c *CA) SetHost(name string, addresses ...netip.Addr) {
 // FailDNS makes every query fail, as at a resolver that reaches no name server of the zone, or ends that.
 func (c *CA) FailDNS(fail bool) { c.dnsFails.Store(fail) }
 
+// FindTextsAt has f give the TXT records of a name, in place of Records.
+func (c *CA) FindTextsAt(f func(name string) []string) { c.findTexts.Store(&f) }
+
+func (c *CA) texts(name string) []string {
+	if f := c.findTexts.Load(); f != nil {
+		return (*f)(name)
+	}
+	text, _ := os.ReadFile(filepath.Join(c.Records, name))
+	return strings.Fields(string(text))
+}
+
 func (c *CA) addresses(name string) []netip.Addr {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +80,7 @@ func (c *CA) zone(addresses func(name string) []netip.Addr) dns.HandlerFunc {
 				reply.Answer = append(reply.Answer, &dns.A{Hdr: header, A: address.AsSlice()})
 			}
 		case dns.TypeTXT:
-			text, _ := os.ReadFile(filepath.Join(c.Records, q.Name))
-			for value := range strings.FieldsSeq(string(text)) {
+			for _, value := range c.texts(q.Name) {
 				reply.Answer = append(reply.Answer, &dns.TXT{Hdr: header, Txt: []string{value}})
 			}
 		}

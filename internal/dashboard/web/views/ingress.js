@@ -47,8 +47,24 @@ const rules = ({ strip_prefix, protocol, allow, users, max_body }) =>
     max_body && `up to ${bytes(max_body)}`,
   );
 
+/** @param {Api["DNSRecord"]} record */
+function recordText({ value, node, foreign }) {
+  const owner = foreign ? "foreign" : node;
+  return owner ? `${value} (${owner})` : value;
+}
+
 /** @param {Api["Ingress"]} ingress */
-function ingressSection({ system, hosts, urls, certificates, maintenance, paths, nodes }) {
+const ways = ({ floating = [], records = [] }) =>
+  [
+    ...floating.map(({ address, node }) => `The floating address ${address} is on ${node ?? "no node"}.`),
+    ...records.map(
+      (kept) => `DNS (${kept.provider}): ${kept.host} leads to ${kept.records.map(recordText).join(", ") || "nothing yet"}.`,
+    ),
+  ].map((line) => html`<div class="row wrap">${muted(line)}</div>`);
+
+/** @param {Api["Ingress"]} ingress */
+function ingressSection(ingress) {
+  const { system, hosts, urls, certificates, maintenance, paths, nodes, faults = [] } = ingress;
   const serving = nodes.filter(({ fault }) => !fault).map(({ name }) => name);
   /** @param {string} url @param {number} i */
   const host = (url, i) => html`
@@ -56,6 +72,8 @@ function ingressSection({ system, hosts, urls, certificates, maintenance, paths,
   `;
   const content = [
     urls.map(host),
+    ways(ingress),
+    faults.map((fault) => notice("warning", fault)),
     maintenance &&
       notice("warning", ["Visitors see the maintenance page.", commandLine(command("ingress maintenance off", system))]),
     nodes.map(({ name, fault }) => fault && notice("warning", `Node ${name}: ${fault}`)),

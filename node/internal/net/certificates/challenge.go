@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/dnsprovider"
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
@@ -61,7 +63,7 @@ func (j *job) authorize(ctx context.Context, c *client, location string) error {
 
 // announce records a challenge before anything acts on it, so that any leader can clean it up.
 func (j *job) announce(ctx context.Context, ch state.ACMEChallenge) error {
-	if have := j.Have.Challenge; have.Answer != ch.Answer || have.Hook != ch.Hook {
+	if have := j.Have.Challenge; have.Answer != ch.Answer || have.Hook != ch.Hook || !reflect.DeepEqual(have.Provider, ch.Provider) {
 		if err := j.cleanUp(ctx); err != nil {
 			return err
 		}
@@ -75,7 +77,7 @@ func (j *job) announce(ctx context.Context, ch state.ACMEChallenge) error {
 func (j *job) cleanUp(ctx context.Context) error {
 	next := j.Have
 	if record := next.Challenge.Record; record != "" {
-		if err := j.runHook(ctx, hookCleanUp); err != nil && ctx.Err() == nil {
+		if err := j.writeRecord(ctx, (*dnsprovider.Name).CleanUp); err != nil && ctx.Err() == nil {
 			j.emitf(api.EventCertificateFailed, "the TXT record %s may be left over: %v", record, err)
 		}
 	}

@@ -23,8 +23,8 @@ const (
 
 // order begins an order, or continues the one in State from wherever the CA says that it is.
 func (j *job) order(ctx context.Context) (issued state.IssuedCertificate, err error) {
-	if by := j.Need.Ingress.TLS; !j.Need.ByHTTP() {
-		if _, _, err := j.hookCommand(by.DNSHook, by.DNSEnv); err != nil {
+	if by, _ := j.Need.Ingress.Challenger(); !j.Need.ByHTTP() {
+		if _, err := j.openRecord(by, txtRecord(j.host)); err != nil {
 			return issued, err
 		}
 	}

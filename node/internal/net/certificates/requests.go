@@ -109,9 +109,11 @@ func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateS
 		if _, known := hooks[name]; !known {
 			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no DNS hook %.70q", name), Hint: "See isonomia certificates settings."}
 		}
-		for host, need := range plan.CertificateNeeds(s) {
-			if need.Ingress.TLS.DNSHook == name {
-				return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s of system %s uses the DNS hook %s", host, need.System, name), Hint: "Deploy that without it first."}
+		for system, sys := range s.Systems.All() {
+			for _, in := range sys.AllIngresses() {
+				if in.TLS.DNSHook == name || in.DNS != nil && in.DNS.Provider.Hook == name {
+					return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s of system %s uses the DNS hook %s", in.Name(), system, name), Hint: "Deploy that without it first."}
+				}
 			}
 		}
 		delete(hooks, name)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/net/floating"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
@@ -176,6 +177,11 @@ func (n *Network) Status(ctx context.Context) health.Proxy {
 
 // IngressPorts returns the ports on which this node serves ingresses, if it has any.
 func (n *Network) IngressPorts() (http, https int) { return n.ports().HTTP, n.ports().HTTPS }
+
+// SetFloating gives the node's claims on floating addresses to its keeper.
+func (n *Network) SetFloating(ctx context.Context, claims floating.Claims) (map[netip.Addr]floating.Status, error) {
+	return n.cfg.Keeper.SetFloating(ctx, claims)
+}
 
 // Stats returns the counts of the proxy.
 func (n *Network) Stats(ctx context.Context) (proxy.Stats, error) { return n.files.home.Stats(ctx) }

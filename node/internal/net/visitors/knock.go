@@ -34,8 +34,7 @@ func (w *Watch) ServesAlone(ctx context.Context, s *state.State, node string) bo
 	k := cmp.Or(w.knocks[node], &knock{})
 	if w.knocks[node] = k; k.done == nil && time.Since(k.at) > knockFor {
 		k.done, k.at = make(chan struct{}), time.Now()
-		address := net.JoinHostPort(s.Nodes.At(node).Host, strconv.Itoa(cmp.Or(s.Entrances.At(node).HTTPPort, state.HTTPPort)))
-		go w.knock(context.WithoutCancel(ctx), k, address)
+		go w.knock(context.WithoutCancel(ctx), k, doorOf(s, node))
 	}
 	done, patient := k.done, k.at.Add(knockPatience)
 	w.mu.Unlock()
@@ -45,6 +44,17 @@ func (w *Watch) ServesAlone(ctx context.Context, s *state.State, node string) bo
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return k.serves
+}
+
+// AnswersNow reports whether a node's health path says that it serves, without keeping visitors waiting for a dead machine.
+func AnswersNow(ctx context.Context, s *state.State, node string) bool {
+	ctx, cancel := context.WithTimeout(ctx, knockPatience)
+	defer cancel()
+	return askHealthPath(ctx, doorOf(s, node)) == routing.EntranceOpen
+}
+
+func doorOf(s *state.State, node string) string {
+	return net.JoinHostPort(s.Nodes.At(node).Host, strconv.Itoa(cmp.Or(s.Entrances.At(node).HTTPPort, state.HTTPPort)))
 }
 
 func (w *Watch) knock(ctx context.Context, k *knock, address string) {

@@ -1,0 +1,178 @@
+package dnsprovider
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/libdns/cloudflare"
+	"github.com/libdns/libdns"
+)
+
+const (
+	maxAnswer      = 1 << 20 // bytes
+	longestBackOff = 10 * time.Minute
+)
+
+var errNoZone = errors.New("no such zone")
+
+// cloudflareName uses libdns's provider, and sends its requests. That provider lists whole zones, knows neither the orange cloud
+// nor rate limits, and trusts each answer to be whole.
+type cloudflareName struct {
+	cloudflare.Provider
+	client     http.Client
+	secret     string // the name of the token
+	name, zone string
+	proxied    bool // Cloudflare stands before the name's addresses, so it must stand before new ones
+}
+
+func newCloudflare(transport http.RoundTripper, secret, token, name string) (*cloudflareName, error) {
+	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return nil, fmt.Errorf("secret %s is no API token of Cloudflare: set it to the token alone", secret)
+	}
+	c := &cloudflareName{secret: secret, name: name, client: http.Client{Transport: transport, Timeout: requestTimeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+	c.APIToken, c.HTTPClient = token, c
+	return c, nil
+}
+
+func (c *cloudflareName) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
+	zones := zonesOf(c.name)
+	if c.zone != "" {
+		zones = []string{c.zone}
+	}
+	for _, zone = range zones {
+		found, err := c.GetRecords(ctx, zone)
+		if errors.Is(err, errNoZone) {
+			continue
+		}
+		for _, record := range found {
+			if r := record.RR(); strings.EqualFold(libdns.AbsoluteName(r.Name, zone), c.name) {
+				if records = append(records, r); c.proxied {
+					records[len(records)-1].TTL = 0
+				}
+			}
+		}
+		if err == nil {
+			c.zone = zone
+		}
+		return zone, records, err
+	}
+	return "", nil, fmt.Errorf("the token in secret %s may read no zone of Cloudflare that has %s", c.secret, c.name)
+}
+
+// retime replaces one record after the other: SetRecords can change only a record that is alone in its type.
+func (c *cloudflareName) retime(ctx context.Context, zone string, records []libdns.Record) error {
+	for _, record := range records {
+		one := []libdns.Record{record}
+		if !slices.ContainsFunc(records, func(r libdns.Record) bool { return r.RR().Type == record.RR().Type && r.RR().Data != record.RR().Data }) {
+			if _, err := c.SetRecords(ctx, zone, one); err != nil {
+				return err
+			}
+			continue
+		}
+		if _, err := c.DeleteRecords(ctx, zone, one); err != nil {
+			return err
+		}
+		if _, err := c.AppendRecords(ctx, zone, one); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// envelope has the parts of an answer that the provider overlooks.
+type envelope struct {
+	Result json.RawMessage `json:"result"`
+	Info   struct {
+		PerPage int `json:"per_page"`
+	} `json:"result_info"`
+	Errors []struct {
+		Code    int    `json:"code"`
+		Message string `json:"message"`
+	} `json:"errors"`
+}
+
+// Do implements cloudflare.HTTPClient.
+func (c *cloudflareName) Do(req *http.Request) (*http.Response, error) {
+	query := req.URL.Query()
+	listsZone := req.Method == http.MethodGet && strings.HasSuffix(req.URL.Path, "/dns_records") && !query.Has("name")
+	if listsZone {
+		query.Set("name", c.name)
+		req.URL.RawQuery = query.Encode()
+	}
+	if req.Method == http.MethodPost && c.proxied {
+		if err := setProxied(req); err != nil {
+			return nil, err
+		}
+	}
+	resp, answer, err := c.send(req)
+	if err != nil {
+		return nil, err
+	}
+	var listed []struct {
+		Proxied bool `json:"proxied"`
+	}
+	isList := json.Unmarshal(answer.Result, &listed) == nil && listed != nil
+	switch {
+	case req.Method == http.MethodGet && (!isList || listsZone && answer.Info.PerPage <= 0):
+		return nil, errors.New("the answer of Cloudflare is incomplete")
+	case strings.HasSuffix(req.URL.Path, "/zones") && len(listed) == 0:
+		return nil, errNoZone
+	case listsZone && len(listed) > 0:
+		c.proxied = false
+		for _, record := range listed {
+			c.proxied = c.proxied || record.Proxied
+		}
+	}
+	return resp, nil
+}
+
+// send returns an answer that reports success, with its body in memory.
+func (c *cloudflareName) send(req *http.Request) (resp *http.Response, answer envelope, err error) {
+	var body []byte
+	if resp, err = c.client.Do(req); err == nil {
+		body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+		err = errors.Join(err, resp.Body.Close())
+		resp.Body = io.NopCloser(bytes.NewReader(body))
+	}
+	if err != nil {
+		return nil, answer, fmt.Errorf("the API of Cloudflare cannot be asked: %w", innermost(err))
+	}
+	if json.Unmarshal(body, &answer) == nil && resp.StatusCode == http.StatusOK && len(answer.Errors) == 0 {
+		return resp, answer, nil
+	}
+	failure := &Error{text: "Cloudflare answers " + strconv.Itoa(resp.StatusCode)}
+	for _, e := range answer.Errors {
+		failure.text += fmt.Sprintf(": %s (%d)", e.Message, e.Code)
+	}
+	malformedToken := resp.StatusCode == http.StatusBadRequest && strings.HasSuffix(req.URL.Path, "/zones")
+	switch {
+	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden, malformedToken:
+		failure.text += fmt.Sprintf(". Secret %s must be a token that may read the zone and edit its DNS", c.secret)
+	case resp.StatusCode == http.StatusTooManyRequests:
+		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // without one, the usual pause
+		failure.RetryAt = time.Now().Add(min(time.Duration(seconds)*time.Second, longestBackOff))
+	}
+	return nil, answer, failure
+}
+
+func setProxied(req *http.Request) error {
+	var record map[string]any
+	if err := json.NewDecoder(req.Body).Decode(&record); err != nil {
+		return err
+	}
+	record["proxied"] = record["type"] != typeTXT
+	body, err := json.Marshal(record)
+	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+	return err
+}

@@ -1,0 +1,134 @@
+package dnsprovider
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/libdns/libdns"
+
+	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
+)
+
+// The verbs of a hook. For challenges it is called as lego calls the program of its provider "exec".
+const (
+	hookPresent = "present" // NAME TEXT
+	hookCleanUp = "cleanup" // NAME TEXT
+	hookList    = "list"    // NAME
+	hookAdd     = "add"     // NAME TYPE VALUE TTL
+	hookDelete  = "delete"  // NAME TYPE VALUE
+)
+
+const hookTimeout = 2 * time.Minute
+
+// hook is an admin's program.
+type hook struct {
+	what    string // for errors
+	command runner.Command
+	name    string // with a final dot
+}
+
+// ErrHookUser marks a hook whose user this node lacks, or may not use. Another leader may do better.
+var ErrHookUser = errors.New("the DNS hook cannot run")
+
+func newHook(cfg Config, p state.DNSProvider, secrets map[string][]byte, name string) (*hook, error) {
+	set, err := plan.DNSHookFor(cfg.State, cfg.System, p.Hook, p.Env)
+	if err != nil {
+		return nil, err
+	}
+	node := cfg.State.NodeName(cfg.Node)
+	user, err := notify.CommandUser(set.User, cfg.AllowRoot)
+	if err != nil {
+		return nil, fmt.Errorf("%w on %s: %w", ErrHookUser, node, err)
+	}
+	h := &hook{what: fmt.Sprintf("the DNS hook %s failed on %s", p.Hook, node), name: name + ".",
+		command: runner.Command{Program: set.Command[0], Args: set.Command[1:], User: user, Timeout: hookTimeout}}
+	for variable, text := range p.Env {
+		h.command.Env = append(h.command.Env, variable+"="+state.FillSecrets(text, secrets))
+	}
+	return h, nil
+}
+
+func (h *hook) run(ctx context.Context, verb string, more ...string) (output string, err error) {
+	cmd := h.command
+	cmd.Args = slices.Concat(cmd.Args, []string{verb, h.name}, more)
+	if verb == hookList {
+		output, err = runner.Output(ctx, cmd)
+	} else {
+		err = runner.Run(ctx, cmd)
+	}
+	if failed, ok := errors.AsType[*runner.Error](err); ok && failed.Stderr != "" {
+		return "", &Error{text: fmt.Sprintf("%s: %v; isonomia events has its output", h.what, failed.Err), Output: failed.Stderr}
+	} else if err != nil {
+		return "", fmt.Errorf("%s: %w", h.what, err)
+	}
+	return output, nil
+}
+
+func (h *hook) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
+	output, err := h.run(ctx, hookList)
+	if err != nil {
+		return "", nil, err
+	}
+	if records, err = parseListing(output); err != nil {
+		return "", nil, &Error{text: fmt.Sprintf("%s: %v; isonomia events has its output", h.what, err), Output: output}
+	}
+	return "", records, nil
+}
+
+// parseListing reads an address or the target of a CNAME from each line, as dig +short prints them.
+func parseListing(output string) (records []libdns.RR, err error) {
+	for line := range strings.Lines(output) {
+		value := strings.TrimSpace(line)
+		switch ip, err := netip.ParseAddr(value); {
+		case value == "":
+		case err == nil && ip.Zone() == "":
+			records = append(records, libdns.Address{IP: ip}.RR())
+		case strings.HasSuffix(value, ".") && isHost(value):
+			return []libdns.RR{{Type: typeCNAME, Data: value}}, nil // what follows belongs to the target
+		default:
+			return nil, errors.New("a line of its list is neither an IP address nor a name with a final dot")
+		}
+	}
+	return records, nil
+}
+
+func isHost(text string) bool {
+	_, err := config.CanonicalHost(text)
+	return err == nil
+}
+
+func (h *hook) AppendRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
+	return h.write(ctx, records, hookPresent, func(r libdns.RR) []string {
+		return []string{hookAdd, r.Type, r.Data, strconv.Itoa(int(r.TTL / time.Second))}
+	})
+}
+
+func (h *hook) DeleteRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
+	return h.write(ctx, records, hookCleanUp, func(r libdns.RR) []string { return []string{hookDelete, r.Type, r.Data} })
+}
+
+func (h *hook) write(ctx context.Context, records []libdns.Record, textVerb string, call func(libdns.RR) []string) ([]libdns.Record, error) {
+	for _, record := range records {
+		args := call(record.RR())
+		if text, is := record.(libdns.TXT); is {
+			args = []string{textVerb, text.Text}
+		}
+		if _, err := h.run(ctx, args[0], args[1:]...); err != nil {
+			return nil, err
+		}
+	}
+	return records, nil
+}
+
+// retime has nothing to do: a hook lists no TTLs.
+func (*hook) retime(context.Context, string, []libdns.Record) error { return nil }

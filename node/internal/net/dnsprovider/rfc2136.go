@@ -1,0 +1,148 @@
+package dnsprovider
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/libdns/libdns"
+	"github.com/miekg/dns"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// clockFudge is by how many seconds the clocks of leader and server may differ, as RFC 8945 recommends.
+const clockFudge = 300
+
+// updater changes a zone by dynamic updates (RFC 2136), signed with TSIG.
+type updater struct {
+	state.DNSProvider
+	client     dns.Client
+	name, zone string // with final dots
+}
+
+func newUpdater(p state.DNSProvider, key, name string) (*updater, error) {
+	if raw, err := base64.StdEncoding.DecodeString(key); err != nil || len(raw) == 0 {
+		return nil, fmt.Errorf("secret %s is no TSIG key: set it to the key alone, in base64", p.Secret)
+	}
+	return &updater{DNSProvider: p, name: dns.Fqdn(name),
+		client: dns.Client{Net: "tcp", Timeout: requestTimeout, TsigSecret: map[string]string{dns.Fqdn(p.KeyName): key}}}, nil
+}
+
+// exchange returns a signed answer whose code is 0 or one of also. Queries are signed too: a server may choose its view by the key.
+func (u *updater) exchange(ctx context.Context, m *dns.Msg, also ...int) (*dns.Msg, error) {
+	m.RecursionDesired = false
+	answer, _, err := u.client.ExchangeContext(ctx, m.SetTsig(dns.Fqdn(u.KeyName), dns.Fqdn(u.Algorithm), clockFudge, time.Now().Unix()), u.Server)
+	switch {
+	case answer != nil && answer.IsTsig() != nil && answer.IsTsig().Error != 0:
+		return nil, fmt.Errorf("the name server %s %s", u.Server, u.explain(int(answer.IsTsig().Error)))
+	case answer != nil && answer.Rcode != dns.RcodeSuccess && !slices.Contains(also, answer.Rcode):
+		return nil, fmt.Errorf("the name server %s %s", u.Server, u.explain(answer.Rcode))
+	case err != nil:
+		return nil, fmt.Errorf("the name server %s cannot be asked: %w", u.Server, innermost(err))
+	case answer.IsTsig() == nil && answer.Rcode != dns.RcodeRefused:
+		return nil, fmt.Errorf("the name server %s does not sign its answer", u.Server)
+	}
+	return answer, nil
+}
+
+func (u *updater) explain(code int) string {
+	why := map[int]string{
+		dns.RcodeBadKey:  fmt.Sprintf("does not know the key %s with %s, or does not let it change %s", u.KeyName, u.Algorithm, u.name),
+		dns.RcodeBadSig:  fmt.Sprintf("has another key than that of secret %s", u.Secret),
+		dns.RcodeBadTime: "has another time than the leader",
+		dns.RcodeNotAuth: fmt.Sprintf("does not let the key %s change %s, or does not have its zone", u.KeyName, u.name),
+		dns.RcodeRefused: fmt.Sprintf("does not let the key %s change %s", u.KeyName, u.name),
+	}[code]
+	if why == "" {
+		why = "fails"
+	}
+	return fmt.Sprintf("%s (%s)", why, dns.RcodeToString[code])
+}
+
+// query returns the records of a name itself.
+func (u *updater) query(ctx context.Context, name string, kind uint16) ([]dns.RR, error) {
+	answer, err := u.exchange(ctx, new(dns.Msg).SetQuestion(name, kind), dns.RcodeNameError, dns.RcodeRefused)
+	if err != nil || !answer.Authoritative {
+		return nil, err
+	}
+	return slices.DeleteFunc(answer.Answer, func(r dns.RR) bool { return r.Header().Rrtype != kind || !strings.EqualFold(r.Header().Name, name) }), nil
+}
+
+func (u *updater) findZone(ctx context.Context) (string, error) {
+	for _, zone := range zonesOf(u.name) {
+		if found, err := u.query(ctx, zone, dns.TypeSOA); err != nil || len(found) > 0 {
+			return zone, err
+		}
+	}
+	return "", fmt.Errorf("the name server %s has no zone with %s", u.Server, u.name)
+}
+
+func (u *updater) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
+	if zone = u.zone; zone == "" {
+		if zone, err = u.findZone(ctx); err != nil {
+			return "", nil, err
+		}
+	}
+	u.zone = zone
+	// A query would get a wildcard's records for a name that has none. An empty update does not, and it tries the key's rights.
+	probe := new(dns.Msg).SetUpdate(zone)
+	probe.NameUsed([]dns.RR{&dns.ANY{Hdr: dns.RR_Header{Name: u.name}}})
+	if answer, err := u.exchange(ctx, probe, dns.RcodeNameError); err != nil || answer.Rcode == dns.RcodeNameError {
+		return zone, nil, err
+	}
+	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeCNAME, dns.TypeTXT} {
+		found, err := u.query(ctx, u.name, kind)
+		if err != nil {
+			return "", nil, err
+		}
+		for _, r := range found {
+			records = append(records, libdns.RR{Type: dns.TypeToString[kind], TTL: time.Duration(r.Header().Ttl) * time.Second,
+				Data: strings.Trim(strings.TrimPrefix(r.String(), r.Header().String()), `"`)})
+		}
+	}
+	return zone, records, nil
+}
+
+func (u *updater) AppendRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
+	return records, u.update(ctx, zone, nil, records)
+}
+
+func (u *updater) DeleteRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
+	return records, u.update(ctx, zone, records, nil)
+}
+
+// retime relies on an update being atomic.
+func (u *updater) retime(ctx context.Context, zone string, records []libdns.Record) error {
+	return u.update(ctx, zone, records, records)
+}
+
+func (u *updater) update(ctx context.Context, zone string, remove, insert []libdns.Record) error {
+	m := new(dns.Msg).SetUpdate(zone)
+	m.Remove(u.convert(remove))
+	m.Insert(u.convert(insert))
+	_, err := u.exchange(ctx, m)
+	return err
+}
+
+func (u *updater) convert(records []libdns.Record) (all []dns.RR) {
+	for _, record := range records {
+		rr := record.RR()
+		head := dns.RR_Header{Name: u.name, Rrtype: dns.StringToType[rr.Type], Class: dns.ClassINET, Ttl: uint32(rr.TTL / time.Second)}
+		switch rr.Type {
+		case typeA:
+			all = append(all, &dns.A{Hdr: head, A: net.ParseIP(rr.Data)})
+		case typeAAAA:
+			all = append(all, &dns.AAAA{Hdr: head, AAAA: net.ParseIP(rr.Data)})
+		case typeCNAME:
+			all = append(all, &dns.CNAME{Hdr: head, Target: rr.Data})
+		case typeTXT:
+			all = append(all, &dns.TXT{Hdr: head, Txt: []string{rr.Data}})
+		}
+	}
+	return all
+}

@@ -1,0 +1,71 @@
+package steering
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/net/floating"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/serving"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// tellEvery is how often the keeper hears that its claims are still the cluster's.
+const tellEvery = time.Second
+
+// Hold has the keeper follow this node's parts in the floating addresses, until ctx ends. It has no timer while there are none.
+func (m *Manager) Hold(ctx context.Context) error {
+	changed, stop := m.cfg.Changes()
+	defer stop()
+	var seen inputs
+	var claims []serving.Claim
+	for next := time.Now(); ctx.Err() == nil; wait.Until(ctx, next, changed) {
+		s, before := m.cfg.Known(), claims
+		if inputsOf(s) != seen {
+			seen, claims = inputsOf(s), serving.Claims(s, m.cfg.Node)
+		}
+		if slices.Equal(claims, before) && (next.IsZero() || time.Now().Before(next)) {
+			continue
+		}
+		if next = time.Now().Add(tellEvery); m.tell(ctx, s, claims) && len(claims) == 0 {
+			next = time.Time{}
+		}
+	}
+	return nil
+}
+
+// tell reports whether the keeper has the claims for good.
+func (m *Manager) tell(ctx context.Context, s *state.State, claims []serving.Claim) bool {
+	current := m.cfg.HasLeader() && !s.Nodes.At(m.cfg.Node).Down
+	statuses, err := m.cfg.SetFloating(ctx, floating.Claims{Epoch: s.Cluster.Epoch, Index: s.Index, Current: current, Addresses: claims})
+	tooOld := errors.Is(err, keeper.ErrUnknownOp)
+	if err != nil && !tooOld {
+		m.cfg.Log.Debug("giving the floating addresses to the keeper", "err", err)
+		return false
+	}
+	var obstacles []state.Obstacle
+	for _, claim := range claims {
+		status := statuses[claim.IP]
+		if tooOld {
+			status.Unable = "the keeper is of an earlier release"
+		}
+		if status.Unable != "" {
+			obstacles = append(obstacles, state.Obstacle{Kind: state.ObstacleAddress, Host: claim.IP.String(), Detail: status.Unable})
+		} else if status.TakenBy != "" && current {
+			obstacles = append(obstacles, state.Obstacle{Kind: state.ObstacleAddressTaken, Host: claim.IP.String(), Detail: status.TakenBy})
+		}
+	}
+	m.obstacles.Store(&obstacles)
+	return current && len(statuses) == len(claims) || tooOld // else it has newer ones, which this State will reach
+}
+
+// Obstacles returns what keeps this node from having floating addresses.
+func (m *Manager) Obstacles() []state.Obstacle {
+	if all := m.obstacles.Load(); all != nil {
+		return *all
+	}
+	return nil
+}

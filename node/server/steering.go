@@ -1,0 +1,73 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+
+	"github.com/isonomia-mesh/isonomia/internal/net/floating"
+	"github.com/isonomia-mesh/isonomia/internal/text/hint"
+	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/steering"
+	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
+	"github.com/isonomia-mesh/isonomia/node/secrets"
+	"github.com/isonomia-mesh/isonomia/node/view"
+)
+
+func (n *Server) newSteering() *steering.Manager {
+	return steering.New(steering.Config{Node: n.id.ID, AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log, Emit: n.cfg.Emit,
+		Changes: n.cfg.Replica.Watch, Known: n.known.State, Read: n.cfg.Replica.Read, Propose: n.Propose, Secret: n.managersSecret,
+		HasLeader: func() bool { return n.fsm.Leader() != "" }, Answers: visitors.AnswersNow,
+		SetFloating: func(ctx context.Context, claims floating.Claims) (map[netip.Addr]floating.Status, error) {
+			if n.cfg.Network == nil {
+				return nil, nil
+			}
+			return n.cfg.Network.SetFloating(ctx, claims)
+		}})
+}
+
+func (n *Server) managersSecret(s *state.State, system, name string) ([]byte, error) {
+	keys, err := n.cfg.Upkeep.ManagersKeys(s.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	value, ok := secrets.NewestValue(s.Secrets.At(state.SecretKey(system, name)), keys)
+	if !ok {
+		return nil, fmt.Errorf("secret %s is not set, or cannot be read any more", name)
+	}
+	return value, nil
+}
+
+func (n *Server) getAddresses(*http.Request) (any, error) {
+	return view.Addresses(n.known.State()), nil
+}
+
+func (n *Server) addAddress(ctx context.Context, req api.AddressRequest) ([]api.Address, error) {
+	err := n.steering.AddAddress(ctx, req)
+	return view.Addresses(n.known.State()), err
+}
+
+func (n *Server) deleteAddress(r *http.Request) (any, error) {
+	err := n.steering.RemoveAddress(r.Context(), r.PathValue("address"))
+	return view.Addresses(n.known.State()), err
+}
+
+func (n *Server) adoptRecords(ctx context.Context, req api.AdoptRequest) (api.Adopted, error) {
+	return n.steering.Adopt(ctx, systemOf(req.System), req.Host)
+}
+
+func steeringFaults(s *state.State, system string, in state.Ingress) (faults []string) {
+	for _, p := range health.SteeringProblems(s, system, in) {
+		if p.Hint != "isonomia ingress" { // the reader is there already
+			p.Message += ". Next: " + p.Hint
+		}
+		if system != api.DefaultSystem {
+			p.Message = hint.ForSystem(system, p.Message)
+		}
+		faults = append(faults, p.Message)
+	}
+	return faults
+}
