@@ -78,8 +78,9 @@ func newDNSHookCommand(c *console) *cobra.Command {
 	set := &cobra.Command{
 		Use:   "set NAME -- COMMAND...",
 		Short: "Add or replace a DNS hook",
-		Long: "Add or replace a program that writes the TXT records of DNS-01. An ingress chooses it with dns_hook. Every manager needs the\n" +
-			"program. It gets three more arguments: present or cleanup, the record's name with a final dot, and its value.\n\n" +
+		Long: "Add or replace a program that writes DNS records. An ingress chooses it with dns_hook, or in its dns block. Every manager needs\n" +
+			"the program. For DNS-01 it gets three more arguments: present or cleanup, the record's name with a final dot, and its value.\n" +
+			"For a dns block it also gets: list NAME; add NAME TYPE VALUE TTL; delete NAME TYPE VALUE.\n\n" +
 			"Every node can read the command. Logins belong into secrets, which a model passes with dns_env.",
 		Example:           "  isonomia certificates hook set cloudflare --env CF_TOKEN -- /opt/cf-hook",
 		Args:              between(2, -1),
@@ -95,7 +96,7 @@ func newDNSHookCommand(c *console) *cobra.Command {
 	set.Flags().DurationVar(&hook.Wait, "wait", 0, "longest `TIME` for a record to reach the name servers (default: 5m)")
 	cmd := &cobra.Command{
 		Use:     "hook",
-		Short:   "Set the programs that write DNS records, for wildcards",
+		Short:   "Set the programs that write DNS records",
 		Example: set.Example,
 		Args:    subcommandOnly,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

@@ -42,7 +42,7 @@ func newIngressCommand(c *console) *cobra.Command {
 		_, err = fmt.Fprint(c.out, strings.Join(parts, "\n"))
 		return err
 	})
-	cmd.AddCommand(newAccessLogCommand(c), newMaintenanceCommand(c))
+	cmd.AddCommand(newAccessLogCommand(c), newMaintenanceCommand(c), newAdoptCommand(c))
 	return cmd
 }
 
@@ -104,7 +104,7 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 			warnings = append(warnings, "node "+n.Name+": "+n.Fault)
 		}
 	}
-	warnings = append(warnings, in.Losses...)
+	warnings = slices.Concat(warnings, in.Faults, in.Losses)
 	for _, host := range in.Plain {
 		warnings = append(warnings, host+" stays on plain HTTP until it has a certificate")
 	}
@@ -116,7 +116,7 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 		addPathRows(&paths, path, p)
 	}
 	about := fmt.Sprintf("  System %s, served by %s.\n", oneLine(in.System), oneLine(cmp.Or(strings.Join(serving, ", "), "no node")))
-	return hosts.render(width) + about + paths.render(width) + renderWarnings(warnings, p, width)
+	return hosts.render(width) + about + renderWays(in) + paths.render(width) + renderWarnings(warnings, p, width)
 }
 
 func certificateCell(c api.Certificate, p painter) cell {

@@ -159,6 +159,9 @@ func (t *probation) over(s api.Status, now time.Time) bool {
 func fatalProblems(s api.Status) []api.Problem {
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p api.Problem) bool {
 		code := health.Code(p.Code)
+		if code == health.FloatingAddressFailing { // as with DNS, a person decides when visitors come to a recovered site
+			return true
+		}
 		return p.System != s.System || p.Severity != api.SeverityCritical && code != health.DeploymentStuck && code != health.InstanceCrashing
 	})
 }

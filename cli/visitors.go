@@ -48,6 +48,8 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 		for _, loss := range in.Losses {
 			lines = append(lines, loss+".")
 		}
+		pending := pendingWays(in)
+		lines, final = slices.Concat(lines, in.Faults, pending), final && len(pending) == 0
 		for _, c := range in.Certificates {
 			if c.NotAfter.After(now) {
 				continue
@@ -64,4 +66,22 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 		lines = append(lines[:most], fmt.Sprintf("And %d more.", len(lines)-most))
 	}
 	return lines, final
+}
+
+// pendingWays returns a line for each floating address and each host that leads nowhere yet, unless a fault says why.
+func pendingWays(in api.Ingress) (lines []string) {
+	if len(in.Faults) > 0 {
+		return nil
+	}
+	for _, a := range in.Floating {
+		if a.Node == "" {
+			lines = append(lines, fmt.Sprintf("The floating address %s is on no node yet.", a.Address))
+		}
+	}
+	for _, host := range in.Records {
+		if len(host.Records) == 0 {
+			lines = append(lines, fmt.Sprintf("%s has no DNS records yet: it gets them once a node can serve it.", host.Host))
+		}
+	}
+	return lines
 }

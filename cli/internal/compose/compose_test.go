@@ -76,6 +76,8 @@ func TestTranslation(t *testing.T) {
 			"  api: {image: api, x-isonomia: {ingress: {host: a.test, path: /api, port: 81, basic_auth: {me: hush}}}}\n" +
 			"volumes: {vol: {x-isonomia: {copies: '${N:-3}'}}}\nx-isonomia: {copies: 2, backups: {every: 1h}}", nil,
 			[]string{`copies = 3 every = "1h" keep = 3`, `to = 80 expose = "cluster"`, `path "/api" { service = "api" port = "p81"`, `service = "web" port = "p80"`, `value = ["n1"]`, "!hush"}},
+		"dns": {web + "    x-isonomia: {ingress: {host: a.test, port: 80, floating_addresses: [10.0.0.50], dns: {provider: cloudflare, token: hush, ttl: 2m}}}", nil,
+			[]string{`floating_addresses = ["10.0.0.50"]`, `dns { provider = "cloudflare" ttl = "2m" token = secret.dns-token }`, "!hush"}},
 		"build": {web + "    build: .\n  worker: {image: 'web:latest'}", files{"Dockerfile": ""}, []string{`"worker" { type = "image" image = "./web.image.tar"`}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -160,7 +160,7 @@ type entry struct {
 }
 
 func (t *translator) readEntries(s *service) {
-	known := slices.DeleteFunc(append(attributesOf("ingress"), "host", "path", "strip_prefix"), func(key string) bool { return key == "service" || key == "weights" })
+	known := slices.DeleteFunc(append(attributesOf("ingress"), "host", "path", "strip_prefix", "dns"), func(key string) bool { return key == "service" || key == "weights" })
 	targets := slices.Clone(s.Expose)
 	for _, p := range s.Ports {
 		targets = append(targets, fmt.Sprint(p.Target))
@@ -228,6 +228,46 @@ func (t *translator) entry(e entry, seen map[string]string) {
 			t.pass(e.settings, key)
 		}
 	}
+	if e.has("dns") {
+		t.dns(t.inner(e.settings, "dns", attributesOf("dns")...), e.host, seen)
+	}
+}
+
+// dns writes the dns block of a host once, with its logins as secrets.
+func (t *translator) dns(s settings, host string, seen map[string]string) {
+	text := fmt.Sprint(s.values)
+	if seen["dns"] != "" {
+		if seen["dns"] != text {
+			t.fail(s.at, "Say it once.", "two ingresses for %s differ in their dns", host)
+		}
+		return
+	}
+	seen["dns"], s.values = text, maps.Clone(s.values)
+	for _, key := range []string{"token", "key"} {
+		if s.has(key) {
+			s.values[key] = t.asSecret(s.at, "dns", key, s.values[key])
+		}
+	}
+	if given, ok := s.values["env"].(map[string]any); ok {
+		s.values["env"] = t.asSecrets(s.at.in("env"), "dns", given)
+	}
+	t.block(s.at, "dns", "", func() { t.pass(s, attributesOf("dns")...) })
+}
+
+func (t *translator) asSecrets(at place, owner string, given map[string]any) map[string]any {
+	secrets := map[string]any{}
+	for _, name := range state.SortedKeys(given) {
+		secrets[name] = t.asSecret(at, owner, name, given[name])
+	}
+	return secrets
+}
+
+func (t *translator) asSecret(at place, owner, name string, value any) any {
+	text := fmt.Sprint(value)
+	if value == nil || text == "" {
+		t.fail(at.in(name), "Give it one, or remove it.", "%s has no value", name)
+	}
+	return t.withSecrets(at, t.variables.tokenFor(owner, name, text))
 }
 
 // ingressSecrets returns the values of an ingress with secrets for its passwords and keys.
@@ -236,15 +276,7 @@ func (t *translator) ingressSecrets(s settings) map[string]any {
 	maps.Copy(values, s.values)
 	for _, key := range []string{"basic_auth", "dns_env"} {
 		if given, ok := values[key].(map[string]any); ok {
-			secrets := map[string]any{}
-			for _, name := range state.SortedKeys(given) {
-				text := fmt.Sprint(given[name])
-				if given[name] == nil || text == "" {
-					t.fail(s.at.in(key, name), "Give it one, or remove it.", "%s has no value", name)
-				}
-				secrets[name] = t.withSecrets(s.at.in(key), t.variables.tokenFor(key, name, text))
-			}
-			values[key] = secrets
+			values[key] = t.asSecrets(s.at.in(key), key, given)
 		}
 	}
 	for _, key := range []string{"certificate", "key"} {
