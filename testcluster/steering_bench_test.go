@@ -24,7 +24,7 @@ const (
 	vrrpSettings = `vrrp_instance site {
   interface eth0
   virtual_router_id 51
-  priority 100
+  priority %d
   nopreempt
   virtual_ipaddress {
     ` + vrrpAddress + `/32
@@ -87,11 +87,11 @@ func (s steeredSite) giveAddressesTo(holder *Node) {
 	s.awaitProblem(holder, "instances_missing", "")
 }
 
-// startKeepalived starts it with its defaults, on the master first.
+// startKeepalived starts it with its defaults and a priority for each node, on the master first.
 func (s steeredSite) startKeepalived(master *Node) (tasks []*Task) {
 	others := slices.DeleteFunc(slices.Clone(s.c.Nodes()), func(n *Node) bool { return n == master })
-	for _, n := range append([]*Node{master}, others...) {
-		if err := n.WriteEtc("keepalived.conf", vrrpSettings); err != nil {
+	for rank, n := range append([]*Node{master}, others...) {
+		if err := n.WriteEtc("keepalived.conf", fmt.Sprintf(vrrpSettings, 250-100*rank)); err != nil {
 			s.t.Fatal(err)
 		}
 		pid := fmt.Sprint("/tmp/keepalived-", master.Name)
@@ -101,6 +101,12 @@ func (s steeredSite) startKeepalived(master *Node) (tasks []*Task) {
 			s.t.Fatal(err)
 		}
 		tasks = append(tasks, task)
+		Await(s.t, "keepalived on "+n.Name, time.Minute, func() error {
+			if !strings.Contains(task.Output(), "Entering BACKUP STATE") {
+				return fmt.Errorf("it has not begun: %s", task.Output())
+			}
+			return nil
+		})
 		s.awaitHolder([]string{vrrpAddress}, others...)
 	}
 	return tasks
