@@ -78,6 +78,16 @@ type Failure struct {
 	Unloadable bool
 	// Since is when the program first exited by itself for an unknown reason; zero if the last attempt failed in another way.
 	Since time.Time
+	// Crashed says that one of the attempts had become active, and that the next needs no claim.
+	Crashed bool
+}
+
+// Again returns when the next attempt is due. What has crashed once starts at once: it has run, so it is likely to run again.
+func (f Failure) Again() time.Time {
+	if f.Crashed {
+		return f.At.Add(Backoff(f.Attempts - 1))
+	}
+	return f.At.Add(Backoff(f.Attempts))
 }
 
 // StepKind is what a step does.
@@ -299,7 +309,7 @@ func (t *turn) due(f Failure) bool {
 	if f.Attempts == 0 {
 		return true
 	}
-	at := f.At.Add(Backoff(f.Attempts))
+	at := f.Again()
 	if !t.now.Before(at) {
 		return true
 	}
@@ -471,8 +481,7 @@ func (t *turn) startAttempts(r state.Instance) int {
 		return 1
 	}
 	f := t.failure(r)
-	again := f.At.Add(Backoff(f.Attempts))
-	if f.Attempts < StartAttempts || f.Since.IsZero() || again.After(f.Since.Add(plan.StartWithin(r.InstanceSpec))) || t.interrupts(r) {
+	if f.Attempts < StartAttempts || f.Since.IsZero() || f.Again().After(f.Since.Add(plan.StartWithin(r.InstanceSpec))) || t.interrupts(r) {
 		return StartAttempts
 	}
 	return f.Attempts + 1

@@ -42,6 +42,11 @@ func TestNext(t *testing.T) {
 	failure := func(inst state.Instance, attempts int, at time.Duration) reconcile.Failure {
 		return reconcile.Failure{Claim: inst.Claim, Retry: inst.Retry, First: inst.First, Attempts: attempts, At: modeltest.Epoch.Add(at), Reason: "it broke"}
 	}
+	crashed := func(times int) func(reconcile.Own) {
+		f := failure(r, times, 0)
+		f.Crashed = true
+		return func(o reconcile.Own) { o.Failures[r.Key] = f }
+	}
 	runs := reconcile.Process{Running: true, Claim: r.Claim}
 	for _, k := range []struct {
 		name   string
@@ -70,6 +75,9 @@ func TestNext(t *testing.T) {
 		{"starting, obsolete", func(r *state.Instance) { r.Phase, r.Obsolete = state.Starting, true }, nil, "stop stopping", 0},
 		{"active", func(*state.Instance) {}, func(o reconcile.Own) { o.Processes[r.Key] = runs }, "", 0},
 		{"active, its process died", func(*state.Instance) {}, nil, "repair", 0},
+		{"active, crashed just now", func(*state.Instance) {}, crashed(1), "repair", 0},
+		{"active, crashed again", func(*state.Instance) {}, crashed(2), "", time.Second},
+		{"active, in a crash loop", func(*state.Instance) {}, crashed(9), "", time.Minute},
 		{"active, died nine times", func(*state.Instance) {}, func(o reconcile.Own) { o.Failures[r.Key] = failure(r, 9, 0) }, "", time.Minute},
 		{"active, died often, last a minute ago", func(*state.Instance) {}, func(o reconcile.Own) { o.Failures[r.Key] = failure(r, 100, -time.Minute) }, "repair", 0},
 		{"active, obsolete", func(r *state.Instance) { r.Obsolete = true }, func(o reconcile.Own) { o.Processes[r.Key] = runs }, "stop stopping", 0},

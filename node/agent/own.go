@@ -208,7 +208,7 @@ func (o *own) fail(r state.Instance, f reconcile.Failure) {
 	f.Retry, f.First, f.Attempts, f.At = r.Retry, r.First, max(f.Attempts, 1), time.Now()
 	if old := o.failures[r.Key]; old.Claim == f.Claim && old.Retry == f.Retry && old.First == f.First && old.Missing == f.Missing {
 		f.Unloadable = f.Unloadable && (old.Unloadable || old.Attempts == 0)
-		f.Attempts += old.Attempts
+		f.Attempts, f.Crashed = f.Attempts+old.Attempts, old.Crashed
 		if !f.Since.IsZero() && !old.Since.IsZero() {
 			f.Since = old.Since
 		}
@@ -340,6 +340,7 @@ func (o *own) countDeath(s *state.State, p activate.Running) bool {
 		f.Since = f.At
 	}
 	f.Completed = reconcile.Completed(r.InstanceSpec, o.seen[p.ID])
+	f.Crashed = !f.Completed && r.OnDemand == nil // each waking counts anew, and writes to the log
 	o.failures[p.ID] = f
 	return !done && !f.Completed
 }
@@ -451,7 +452,7 @@ func (ob *Observation) tellFailure(f reconcile.Failure, runs bool) {
 	if runs {
 		ob.Health = "degraded"
 	} else {
-		ob.Next = f.At.Add(reconcile.Backoff(f.Attempts))
+		ob.Next = f.Again()
 	}
 }
 

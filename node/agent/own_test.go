@@ -80,6 +80,30 @@ func TestTroubleEnds(t *testing.T) {
 	}
 }
 
+// Only what crashes under one claim starts again at once, and only the first time.
+func TestPausesAfterExits(t *testing.T) {
+	t.Parallel()
+	for name, k := range map[string]struct {
+		onDemand *state.OnDemand
+		ran      time.Duration
+		want     []time.Duration
+	}{
+		"a crash loop":     {nil, time.Second, []time.Duration{0, time.Second, 2 * time.Second}},
+		"rare crashes":     {nil, time.Hour, []time.Duration{0, 0}},
+		"it can be called": {&state.OnDemand{}, time.Second, []time.Duration{time.Second}},
+	} {
+		o, s := newOwn("n1", ""), &state.State{}
+		s.Instances = s.Instances.Set("n1/web", state.Instance{Phase: state.Active, InstanceSpec: state.InstanceSpec{Key: "n1/web", Node: "n1", OnDemand: k.onDemand}})
+		for i, want := range k.want {
+			exit := activate.Exit{Code: 1, At: time.Now(), After: k.ran}
+			o.take(s, []look{{running: []activate.Running{{ID: "n1/web", Attempt: i + 1, Exit: &exit}}}})
+			if got := o.failure("n1/web").Again().Sub(exit.At); got != want {
+				t.Errorf("%s: %v after exit %d, want %v", name, got, i+1, want)
+			}
+		}
+	}
+}
+
 // The batcher waits for a step that is about to begin, but not for one that is far off.
 func TestDueStepIsComing(t *testing.T) {
 	t.Parallel()
