@@ -87,3 +87,19 @@ func (o *own) tellAbsent(s *state.State, out map[string]Observation) {
 		}
 	}
 }
+
+// tellUnmet marks active instances as degraded until they are ready after a boot, of which State knows nothing. o.mu is held.
+func (o *own) tellUnmet(s *state.State, out map[string]Observation) {
+	if o.seen == nil { // they may have outlived the agent before
+		return
+	}
+	for inst, r := range s.Instances.Refs(o.node + "/") {
+		if o.met[inst] || r.Phase != state.Active || r.IsJob() || r.Halted != "" || o.blind[r.Spec.Type] != nil {
+			continue
+		}
+		if ob := out[inst]; ob.Trouble == "" && !ob.Done {
+			ob.Health, ob.Trouble = "degraded", "it has yet to start"
+			out[inst] = ob
+		}
+	}
+}

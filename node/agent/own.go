@@ -38,6 +38,7 @@ type own struct {
 	gone     map[string]string            // by instance: what of its state is not there
 	revived  map[string]revival           // by place
 	well     map[string]time.Time         // by instance: since when it is active and was seen to run
+	met      map[string]bool              // instances that this agent has started under a claim, or has seen ready
 	starts   map[string]activate.Running  // by instance: the newest one that its module knows
 	callers  map[int]bool                 // ports at which somebody waits for an instance
 	idle     map[string]bool              // instances that nobody uses
@@ -57,7 +58,7 @@ type runningStep struct {
 func newOwn(node, packages string) *own {
 	return &own{node: node, packages: packages, stepsOver: make(chan struct{}, 1), running: map[string]runningStep{}, failures: map[string]reconcile.Failure{},
 		laidOut: map[string]bool{}, counted: map[string]int{}, ill: map[string]illness{},
-		revived: map[string]revival{}, well: map[string]time.Time{}, starts: map[string]activate.Running{}, armless: map[string]bool{}}
+		revived: map[string]revival{}, well: map[string]time.Time{}, met: map[string]bool{}, starts: map[string]activate.Running{}, armless: map[string]bool{}}
 }
 
 // A start number has the claim's log index in its high bits, and the attempt in its low tryBits. So a restarted agent can tell the claim of
@@ -123,6 +124,9 @@ func (o *own) reserve(key string, kind reconcile.StepKind) bool {
 		return false
 	}
 	o.running[key] = runningStep{kind: kind, cancel: func() {}}
+	if kind == reconcile.StepStart { // it is active before the next look shows it
+		o.met[key] = true
+	}
 	return true
 }
 
@@ -296,7 +300,10 @@ func (o *own) notice(s *state.State) {
 	now := time.Now()
 	well := make(map[string]time.Time, len(o.well))
 	for inst, r := range s.Instances.Refs(o.node + "/") {
-		_, busy := o.running[inst]
+		step, busy := o.running[inst]
+		if o.seen[inst].Running && step.kind != reconcile.StepRepair {
+			o.met[inst] = true
+		}
 		switch since, known := o.well[inst]; {
 		case !o.seen[inst].Running:
 		case r.PerNode && busy && !known: // after a crash, its siblings serve until it is ready
@@ -307,6 +314,7 @@ func (o *own) notice(s *state.State) {
 		}
 	}
 	o.well = well
+	maps.DeleteFunc(o.met, func(inst string, _ bool) bool { return !s.Instances.Has(inst) })
 }
 
 // startOf returns the keeper's id of an instance's running process, and the ports that it listens on.
@@ -443,6 +451,7 @@ func (o *own) observed(s *state.State) map[string]Observation {
 		}
 	}
 	o.tellAbsent(s, out)
+	o.tellUnmet(s, out)
 	return out
 }
 

@@ -72,6 +72,7 @@ func TestTroubleEnds(t *testing.T) {
 	} {
 		o := newOwn("n1", "")
 		o.seen = map[string]reconcile.Process{"n1/web": {Running: k.runs > 0, Since: time.Now().Add(-k.runs)}}
+		o.met["n1/web"] = true
 		o.starts["n1/web"] = activate.Running{Attempt: 7<<tryBits + k.deaths}
 		o.failures["n1/web"] = reconcile.Failure{Attempts: k.deaths, At: time.Now(), Reason: "killed"}
 		if got := o.observed(s)["n1/web"]; (got.Trouble != "") != k.trouble || got.Restarts != k.deaths || got.Next.IsZero() != (k.runs > 0) {
