@@ -10,10 +10,15 @@ import (
 type Tally struct {
 	Requests int `json:"requests,omitempty"`
 	Failed   int `json:"failed,omitempty"`
+	// Unanswered ones have waited for HangsAfter and still do, or their clients have given up. Requests need not include them.
+	Unanswered int `json:"unanswered,omitempty"`
 }
 
 // TallySpan is how long a proxy remembers requests.
 const TallySpan = 5 * time.Minute
+
+// HangsAfter is how long a request may wait for the beginning of its response, before it counts as unanswered.
+const HangsAfter = 10 * time.Second
 
 // TallyQuery asks the proxies for recent requests. It has ages and no times, because the nodes' clocks may differ.
 type TallyQuery struct {
@@ -56,7 +61,7 @@ func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string
 		}
 		for service, tallies := range services {
 			for period, t := range tallies[:min(len(tallies), periods)] {
-				if 0 <= t.Failed && t.Failed <= t.Requests && t.Requests < maxTally {
+				if 0 <= t.Failed && t.Failed <= t.Requests && t.Requests < maxTally && 0 <= t.Unanswered && t.Unanswered < maxTally {
 					all.Add(system, service, periods, period, t)
 				}
 			}
@@ -65,12 +70,16 @@ func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string
 }
 
 // Plus returns the sum.
-func (t Tally) Plus(o Tally) Tally { return Tally{t.Requests + o.Requests, t.Failed + o.Failed} }
+func (t Tally) Plus(o Tally) Tally {
+	return Tally{t.Requests + o.Requests, t.Failed + o.Failed, t.Unanswered + o.Unanswered}
+}
 
 const (
 	minFailures  = 5   // fewer prove nothing
 	failingShare = 0.1 // of the requests, above the usual share
 	outageShare  = 0.5
+	// hangingShare is well above the half that long polls reach: each of those waits, and is answered in the end.
+	hangingShare = 0.9
 )
 
 // MayBeFailing reports whether so many requests have failed that it is worth comparing them with others.
@@ -98,7 +107,7 @@ func RequestAges() (ages []time.Duration) {
 	return ages
 }
 
-// checkRequests reports the published services whose newest requests fail.
+// checkRequests reports the published services whose newest requests fail or hang.
 func (e *examination) checkRequests() {
 	for system := range e.seen.Systems {
 		for service, periods := range e.seen.Requests[system] {
@@ -108,32 +117,54 @@ func (e *examination) checkRequests() {
 				continue
 			}
 			ofThisVersion := int(max(0, e.seen.Now.Sub(since)/requestPeriod)) + 1
-			failing, count, age := failingRun(periods[:min(len(periods), ofThisVersion)])
-			if count < failingPeriods || !failing.MayBeFailing() {
-				continue
+			if what, severity := judgePeriods(service, periods[:min(len(periods), ofThisVersion)]); what != "" {
+				e.add(Problem{Code: RequestsFailing, Severity: severity, System: system, Service: service, Hint: "isonomia logs " + service,
+					Message: "visitors of " + visits[0].Host + " get " + what})
 			}
-			p := Problem{Code: RequestsFailing, System: system, Service: service, Hint: "isonomia logs " + service,
-				Message: fmt.Sprintf("visitors of %s get errors from %s: %d of %d requests have failed in the last %v", visits[0].Host, service, failing.Failed, failing.Requests, age)}
-			if failing.share() < outageShare {
-				p.Severity = Warning
-			}
-			e.add(p)
 		}
 	}
 }
 
-// failingRun adds up the periods since the last good one. Periods without requests say nothing, so quiet sites are judged too.
-func failingRun(periods []Tally) (sum Tally, count int, age time.Duration) {
+// judgePeriods says what the visitors of a service get; "" if they are served.
+func judgePeriods(service string, periods []Tally) (what string, severity Severity) {
+	if sum, age := badRun(periods, Tally.hanging); sum.Unanswered >= minFailures {
+		return fmt.Sprintf("no answer from %s: %d requests have waited in vain in the last %v", service, sum.Unanswered, age), Critical
+	}
+	sum, age := badRun(periods, Tally.failing)
+	if !sum.MayBeFailing() {
+		return "", ""
+	}
+	if severity = Critical; sum.share() < outageShare {
+		severity = Warning
+	}
+	return fmt.Sprintf("errors from %s: %d of %d requests have failed in the last %v", service, sum.Failed, sum.Requests, age), severity
+}
+
+func (t Tally) failing() (bad, known bool) { return t.share() >= failingShare, t.Requests > 0 }
+
+func (t Tally) hanging() (bad, known bool) {
+	all := t.Unanswered + t.Requests - t.Failed
+	return float64(t.Unanswered) >= hangingShare*float64(all), all > 0
+}
+
+// badRun adds up the periods since the last good one, if there are failingPeriods. It skips those that say nothing, so quiet sites
+// are judged too.
+func badRun(periods []Tally, judge func(Tally) (bad, known bool)) (sum Tally, age time.Duration) {
+	count := 0
 	for i, t := range periods {
-		if t.Requests == 0 {
+		bad, known := judge(t)
+		if !known {
 			continue
 		}
-		if t.share() < failingShare {
+		if !bad {
 			break
 		}
 		sum, count, age = sum.Plus(t), count+1, time.Duration(i+1)*requestPeriod
 	}
-	return sum, count, age
+	if count < failingPeriods {
+		return Tally{}, 0
+	}
+	return sum, age
 }
 
 // deployedAt returns when the oldest of a service's wanted instances was planned. wanted is false if somebody has stopped it.

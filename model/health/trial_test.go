@@ -117,13 +117,13 @@ func TestJudgeRequests(t *testing.T) {
 		during, last, earlier Tally
 		fails                 bool
 	}{
-		{"all fail", Tally{10, 10}, Tally{20, 0}, Tally{500, 1}, true},
-		{"one page of five", Tally{100, 20}, Tally{}, Tally{500, 0}, true},
-		{"too few to tell", Tally{4, 4}, Tally{20, 0}, Tally{500, 0}, false},
-		{"a few among many", Tally{1000, 20}, Tally{1000, 0}, Tally{}, false},
-		{"as many as always", Tally{20, 9}, Tally{100, 30}, Tally{1000, 300}, false},
-		{"a migration has just broken the old one", Tally{10, 10}, Tally{20, 20}, Tally{500, 0}, false},
-		{"nothing to compare", Tally{10, 10}, Tally{}, Tally{2, 0}, false},
+		{"all fail", Tally{10, 10, 0}, Tally{20, 0, 0}, Tally{500, 1, 0}, true},
+		{"one page of five", Tally{100, 20, 0}, Tally{}, Tally{500, 0, 0}, true},
+		{"too few to tell", Tally{4, 4, 0}, Tally{20, 0, 0}, Tally{500, 0, 0}, false},
+		{"a few among many", Tally{1000, 20, 0}, Tally{1000, 0, 0}, Tally{}, false},
+		{"as many as always", Tally{20, 9, 0}, Tally{100, 30, 0}, Tally{1000, 300, 0}, false},
+		{"a migration has just broken the old one", Tally{10, 10, 0}, Tally{20, 20, 0}, Tally{500, 0, 0}, false},
+		{"nothing to compare", Tally{10, 10, 0}, Tally{}, Tally{2, 0, 0}, false},
 	} {
 		if why := JudgeRequests([]Tally{test.during}, []Tally{test.during, test.last, test.earlier}); (why != "") != test.fails {
 			t.Errorf("%s: %q", test.name, why)
@@ -133,19 +133,24 @@ func TestJudgeRequests(t *testing.T) {
 
 func TestRequestsFailing(t *testing.T) {
 	t.Parallel()
-	bad, good, some := Tally{10, 10}, Tally{10, 0}, Tally{10, 2}
+	hang, bad, good, some := Tally{Unanswered: 10}, Tally{10, 10, 0}, Tally{10, 0, 0}, Tally{10, 2, 0}
 	for _, test := range []struct {
 		name    string
 		periods []Tally // the newest first
 		want    Severity
 	}{
 		{"an outage", []Tally{bad, bad, bad, good}, Critical},
-		{"on a quiet site", []Tally{{}, {2, 2}, {}, {}, {1, 1}, {2, 2}}, Critical},
+		{"on a quiet site", []Tally{{}, {2, 2, 0}, {}, {}, {1, 1, 0}, {2, 2, 0}}, Critical},
 		{"a part of the site", []Tally{some, some, some}, Warning},
 		{"a burst", []Tally{bad, bad, good}, ""},
-		{"it is over", []Tally{{}, {1, 0}, bad, bad, bad}, ""},
-		{"three strays", []Tally{{1, 1}, {1, 1}, {1, 1}}, ""},
-		{"one in a hundred", []Tally{{1000, 10}, {1000, 10}, {1000, 10}}, ""},
+		{"it is over", []Tally{{}, {1, 0, 0}, bad, bad, bad}, ""},
+		{"three strays", []Tally{{1, 1, 0}, {1, 1, 0}, {1, 1, 0}}, ""},
+		{"all hang", []Tally{hang, hang, hang, good}, Critical},
+		{"they hang on a quiet site", []Tally{{}, {0, 0, 2}, {}, {0, 0, 1}, {0, 0, 2}}, Critical},
+		{"a pause", []Tally{hang, hang, good}, ""},
+		{"they are answered again", []Tally{{5, 0, 10}, hang, hang, hang}, ""},
+		{"long polls", []Tally{{10, 0, 14}, {7, 0, 10}, {12, 0, 7}, {9, 0, 12}}, ""},
+		{"one in a hundred", []Tally{{1000, 10, 0}, {1000, 10, 0}, {1000, 10, 0}}, ""},
 	} {
 		s := newScene(t, shopModel(""))
 		s.seen.Systems, s.seen.Now = map[string]Wanted{"default": {}}, s.seen.Now.Add(time.Hour)
@@ -169,8 +174,8 @@ func TestRequestsFailing(t *testing.T) {
 func TestMergeDropsWhatCannotBeTrue(t *testing.T) {
 	t.Parallel()
 	all := Tallies{}
-	all.Merge(Tallies{"shop": {"web": {{5, 1}, {1, 2}, {9, 9}}}, "theirs": {"web": {{9, 9}}}}, 2, func(system string) bool { return system == "shop" })
-	if got := all.Of("shop", "web", 2); !slices.Equal(got, []Tally{{5, 1}, {}}) || len(all) != 1 {
+	all.Merge(Tallies{"shop": {"web": {{5, 1, 0}, {1, 2, 0}, {1, 0, -1}, {9, 9, 0}}}, "theirs": {"web": {{9, 9, 0}}}}, 3, func(system string) bool { return system == "shop" })
+	if got := all.Of("shop", "web", 3); !slices.Equal(got, []Tally{{5, 1, 0}, {}, {}}) || len(all) != 1 {
 		t.Errorf("%+v", all)
 	}
 }

@@ -17,14 +17,21 @@ type (
 const (
 	// recentStep is the resolution of Recent. A trial has only a second or two of requests.
 	recentStep = 250 * time.Millisecond
-	// gaveUpAfter is from when on a client that left without reaching any instance counts as failed.
+	// gaveUpAfter is from when on a client that left counts: as unanswered, and as failed if it has reached no instance.
 	gaveUpAfter = 2 * time.Second
 )
 
-// Recent remembers how the requests of the last health.TallySpan have ended. The zero value is ready.
+// Recent remembers how the requests of the last health.TallySpan have ended, and which ones wait. The zero value is ready.
 type Recent struct {
-	mu    sync.Mutex
-	steps map[destination][]step // the oldest first; only those with requests
+	mu      sync.Mutex
+	steps   map[destination][]step // the oldest first; only those with requests
+	waiting map[Waiter]destination
+}
+
+// Waiter is a request whose response has not begun.
+type Waiter interface {
+	// Waited returns for how long it has been the service's turn; 0 while the client sends.
+	Waited() time.Duration
 }
 
 type destination struct{ system, service, upstream string }
@@ -42,7 +49,34 @@ func (r *Recent) Count(e *Entry, now time.Time) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	to := destination{e.System, e.Service, e.Upstream}
+	last := r.current(destination{e.System, e.Service, e.Upstream}, now)
+	if last.Requests++; stranded || health.IsServerError(e.Status) {
+		last.Failed++
+	}
+}
+
+// Begin notes that a request waits for a service, until End.
+func (r *Recent) Begin(w Waiter, system, service string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.waiting == nil {
+		r.waiting = map[Waiter]destination{}
+	}
+	r.waiting[w] = destination{system: system, service: service}
+}
+
+// End notes that a request waits no more. left says that its client has gone.
+func (r *Recent) End(w Waiter, left bool, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if left && w.Waited() >= gaveUpAfter {
+		r.current(r.waiting[w], now).Unanswered++
+	}
+	delete(r.waiting, w)
+}
+
+// current returns the step in which a request counts now. r.mu is held.
+func (r *Recent) current(to destination, now time.Time) *step {
 	steps, known := r.steps[to]
 	if !known {
 		r.forget(now)
@@ -51,10 +85,7 @@ func (r *Recent) Count(e *Entry, now time.Time) {
 		steps = append(unexpired(steps, now), step{began: now})
 		r.steps[to] = steps
 	}
-	last := &steps[len(steps)-1]
-	if last.Requests++; stranded || health.IsServerError(e.Status) {
-		last.Failed++
-	}
+	return &steps[len(steps)-1]
 }
 
 // forget drops the destinations that have had no request for long. r.mu is held.
@@ -81,15 +112,26 @@ func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	matches := func(wanted, have string) bool { return wanted == "" || wanted == have }
+	asked := func(to destination) bool {
+		return matches(q.System, to.system) && matches(q.Service, to.service) && matches(q.Upstream, to.upstream)
+	}
 	all := Tallies{}
+	add := func(to destination, age time.Duration, t health.Tally) {
+		if period, _ := slices.BinarySearch(q.Ages, age); period < len(q.Ages) {
+			all.Add(to.system, to.service, len(q.Ages), period, t)
+		}
+	}
 	for to, steps := range r.steps {
-		if !matches(q.System, to.system) || !matches(q.Service, to.service) || !matches(q.Upstream, to.upstream) {
+		if !asked(to) {
 			continue
 		}
 		for _, s := range unexpired(steps, now) {
-			if period, _ := slices.BinarySearch(q.Ages, now.Sub(s.began)); period < len(q.Ages) {
-				all.Add(to.system, to.service, len(q.Ages), period, s.Tally)
-			}
+			add(to, now.Sub(s.began), s.Tally)
+		}
+	}
+	for w, to := range r.waiting {
+		if overdue := w.Waited() - health.HangsAfter; overdue >= 0 && asked(to) {
+			add(to, overdue, health.Tally{Unanswered: 1})
 		}
 	}
 	return all

@@ -39,3 +39,29 @@ func TestRecent(t *testing.T) {
 		t.Error("a service without requests is remembered")
 	}
 }
+
+type waiter struct{ waited time.Duration }
+
+func (w *waiter) Waited() time.Duration { return w.waited }
+
+func TestUnanswered(t *testing.T) {
+	t.Parallel()
+	var r Recent
+	now := time.Now()
+	begin := func(waited time.Duration) Waiter {
+		w := &waiter{waited}
+		r.Begin(w, "shop", "web")
+		return w
+	}
+	begin(time.Second)
+	begin(health.HangsAfter)
+	begin(time.Minute)
+	r.End(begin(time.Minute), false, now)
+	r.End(begin(time.Second), true, now)
+	r.End(begin(gaveUpAfter), true, now)
+
+	got := r.Tally(TallyQuery{Ages: []time.Duration{10 * time.Second, time.Hour}}, now).Of("shop", "web", 2)
+	if want := []health.Tally{{Unanswered: 2}, {Unanswered: 1}}; !slices.Equal(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -76,6 +77,10 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	b, rule := x.server.balancer, x.match.rule
 	s := search{target: rule.nextBackend(b.dialer), client: x.client.address, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}
 	x.entry.Service = s.target.Service
+	if recent := &x.server.counters.recent; rule.IdleTimeout <= x.server.limits.response { // a longer one says that slow answers are usual
+		recent.Begin(&x.watchdog, x.entry.System, x.entry.Service)
+		defer func() { recent.End(&x.watchdog, x.request.Context().Err() != nil, time.Now()) }()
+	}
 	for ; ; x.entry.Retries++ {
 		c, err := x.connect(&s)
 		if err != nil {

@@ -51,6 +51,14 @@ func (w *watchdog) stop() {
 
 func (w *watchdog) progress() { w.last.Store(int64(time.Since(w.began))) }
 
+// Waited implements accesslog.Waiter.
+func (w *watchdog) Waited() time.Duration {
+	if w.doing.Load() != 0 {
+		return 0
+	}
+	return time.Since(w.began) - time.Duration(w.last.Load())
+}
+
 func (w *watchdog) enter(a activity) {
 	w.progress()
 	w.doing.Or(a)
