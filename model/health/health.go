@@ -210,6 +210,8 @@ type examination struct {
 	s     *state.State
 	seen  Observations
 	found []Problem
+
+	repairing map[generationID]bool // the results of repairs
 }
 
 func (e *examination) add(p Problem) {

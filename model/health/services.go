@@ -198,8 +198,7 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 		gate := cmp.Or(state.MoveWaits(e.s, r), state.CanStart(e.s, r))
 		g.why, g.waiting, g.hint = cmp.Or(gate, g.why), true, "isonomia events"
 	}
-	origin, _ := e.s.Generation(r.System, r.First)
-	g.expected = origin.Kind != state.KindAdapt && e.seen.Now.Sub(r.At) < startGrace
+	g.expected = e.seen.Now.Sub(r.At) < startGrace && !e.repairs(r.System, r.First)
 	if r.Phase == state.Sleeping {
 		g.since, g.expected = time.Time{}, state.CanSettle(e.s, r.System) == "" // its dependencies are only waking
 	}
