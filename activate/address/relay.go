@@ -60,9 +60,11 @@ func (a *address) dial(ctx context.Context, c held, in *container, port int) (ne
 	if client, ok := c.stream.(*net.UnixConn); ok {
 		return dialAs(ctx, client, types.InstanceSocket(a.door.path, port))
 	}
-	if in != nil {
-		return in.Dial(ctx, false, c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), in.inside[port])
-	}
-	dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
-	return dialer.DialContext(ctx, "tcp", a.behind(port).String())
+	return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) {
+		if in != nil {
+			return in.Dial(ctx, false, c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(), in.inside[port])
+		}
+		dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
+		return dialer.DialContext(ctx, "tcp", a.behind(port).String())
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
@@ -216,7 +217,9 @@ func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request
 // dialInstance connects to an address of this node, from that address's host. Servers may trust 127.0.0.1, which the kernel would
 // choose for any loopback address. For all others it chooses the host by itself.
 func dialInstance(ctx context.Context, address string, req Request) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: keepAlive}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	dialer := net.Dialer{KeepAliveConfig: keepAlive}
 	if to, err := netip.ParseAddrPort(address); err == nil && to.Addr().IsLoopback() {
 		dialer.LocalAddr = &net.TCPAddr{IP: to.Addr().AsSlice()}
 		if req.Datagrams {
@@ -233,7 +236,7 @@ func dialInstance(ctx context.Context, address string, req Request) (net.Conn, e
 		return nil
 	}
 	if !req.Datagrams {
-		return dialer.DialContext(ctx, "tcp", address)
+		return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", address) })
 	}
 	c, err := dialer.DialContext(ctx, "udp", address)
 	if err != nil {
