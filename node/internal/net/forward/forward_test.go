@@ -231,6 +231,24 @@ func TestSilentNodeIsAvoided(t *testing.T) {
 	}
 }
 
+func TestRequestDoesNotWaitForAnUpstreamThatHasLeft(t *testing.T) {
+	t.Parallel()
+	a, silent, door := newNode(t), newNode(t), listen(t, "127.0.0.1")
+	silent.address = door.Addr().String()
+	u := silent.runs(greets("silent"))
+	a.set(to(u), silent)
+	dialled := make(chan error)
+	go func() {
+		_, err := a.DialUpstream(t.Context(), web, u)
+		dialled <- err
+	}()
+	defer must(door.Accept()).Close()
+	a.set(to(), silent)
+	if err := <-dialled; !errors.Is(err, errLeftRoute) {
+		t.Error(err)
+	}
+}
+
 func TestFencingAndRemovalResetConnections(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(a, b *node, r routing.Route){

@@ -24,6 +24,8 @@ const (
 	lastPause       = time.Second
 )
 
+var errLeftRoute = errors.New("the instance has just left its route")
+
 // outcome is the result of an attempt at an upstream.
 type outcome struct {
 	upstream routing.Upstream
@@ -175,10 +177,18 @@ func (f *Forwarder) reach(u routing.Upstream, req Request) (stream Stream, err e
 }
 
 // DialUpstream implements routing.Dialer. Another node declines if it knows its instance to be ill, unless u is a LastResort.
+// It gives up on an upstream that leaves the table: its node may answer after a partition, when its instance has been taken over.
 func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u routing.Upstream) (net.Conn, error) {
 	if f.cfg.Mesh != nil {
 		return nil, errors.ErrUnsupported
 	}
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	_, offered := f.table.Load().upstream(target, u.Node)
+	defer f.watch(func(t *table) bool {
+		_, stays := t.upstream(target, u.Node)
+		return offered && !stays || t.cutOff(target, u.Node)
+	}, func() { giveUp(errLeftRoute) })()
 	results := make(chan outcome)
 	f.attempt(ctx, Request{Target: target}, u, results)
 	select {
@@ -209,7 +219,7 @@ func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request
 	}
 	if now, ok := f.table.Load().upstream(req.Target, u.Node); !ok || now.LastResort && !u.LastResort && !req.Insist {
 		c.Close()
-		return nil, errors.New("the instance has just left its route")
+		return nil, errLeftRoute
 	}
 	return c, nil
 }
