@@ -135,6 +135,30 @@ func JudgeVisit(r state.Instance, v state.Visit, answer, before Answer) Verdict 
 // justBefore is how far back the requests count that show the predecessor as it was last. A migration may have broken it.
 const justBefore = 10 * time.Second
 
+// AgesBefore returns the ages that divide the requests to a service: those since a deployment began, and then RequestAges before it.
+func AgesBefore(began, now time.Time) []time.Duration {
+	ages := append([]time.Duration{0}, RequestAges()...)
+	for i := range ages {
+		ages[i] += max(0, now.Sub(began))
+	}
+	return ages
+}
+
+// AnswerByRequests stands in for a predecessor that cannot be asked. It has served if none of its last requests, by AgesBefore, has
+// failed. One that sleeps is often absent, and its first page may always have been an error.
+func AnswerByRequests(r state.Instance, periods []Tally) Answer {
+	var last Tally
+	for _, t := range periods[1:] {
+		if last = last.Plus(t); last.Requests >= minFailures {
+			break
+		}
+	}
+	if r.OnDemand != nil || last.Requests < minFailures || last.Failed+last.Unanswered > 0 {
+		return Answer{}
+	}
+	return Answer{Served, fmt.Sprintf("no error in its last %d requests", last.Requests)}
+}
+
 // TrialAges returns the ages that divide the requests to a service: those that the instance on trial has had, those just before,
 // and earlier ones. well is since when it is active.
 func TrialAges(s *state.State, r state.Instance, well, now time.Time) []time.Duration {

@@ -131,6 +131,27 @@ func TestJudgeRequests(t *testing.T) {
 	}
 }
 
+func TestAnswerByRequests(t *testing.T) {
+	t.Parallel()
+	good, bad := Tally{Requests: 3}, Tally{Requests: 3, Failed: 3}
+	for _, test := range []struct {
+		name     string
+		onDemand *state.OnDemand
+		periods  []Tally
+		want     Reception
+	}{
+		{"it served until the deployment", nil, []Tally{bad, good, {}, good, bad}, Served},
+		{"it had broken", nil, []Tally{{}, bad, good, good}, NotAsked},
+		{"it hung", nil, []Tally{{}, {Unanswered: 1}, good, good}, NotAsked},
+		{"too few to tell", nil, []Tally{good, good}, NotAsked},
+		{"it sleeps", &state.OnDemand{}, []Tally{{}, good, good}, NotAsked},
+	} {
+		if got := AnswerByRequests(state.Instance{InstanceSpec: state.InstanceSpec{OnDemand: test.onDemand}}, test.periods); got.Reception != test.want {
+			t.Errorf("%s: %+v", test.name, got)
+		}
+	}
+}
+
 func TestRequestsFailing(t *testing.T) {
 	t.Parallel()
 	hang, bad, good, some := Tally{Unanswered: 10}, Tally{10, 10, 0}, Tally{10, 0, 0}, Tally{10, 2, 0}

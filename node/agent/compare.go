@@ -26,8 +26,10 @@ const (
 	predecessorPatience = 5 * time.Second
 )
 
-// comparisons is what the agent remembers of visits. Without it, after a restart, there is less to compare.
+// comparisons is what the agent remembers of visits.
 type comparisons struct {
+	kept keptBaselines
+
 	mu       sync.Mutex
 	before   map[baseline]func() health.Answer
 	warnings map[string]string // by instance
@@ -63,7 +65,7 @@ func (a *Agent) baseline(ctx context.Context, s *state.State, r state.Instance, 
 	answer := c.before[key]
 	if answer == nil {
 		maps.DeleteFunc(c.before, func(b baseline, _ func() health.Answer) bool { return b.isOver(s) })
-		answer = sync.OnceValue(func() health.Answer { return a.visitPredecessor(ctx, s, r, v) })
+		answer = sync.OnceValue(func() health.Answer { return a.findBaseline(ctx, s, r, v) })
 		c.before[key] = answer
 	}
 	c.mu.Unlock()
@@ -131,7 +133,7 @@ func (i *instances) visit(ctx context.Context, s *state.State, r state.Instance,
 func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instance) error {
 	var warnings []string
 	for _, v := range health.Compared(s, r) {
-		verdict := a.visitUntilJudged(ctx, s, r, v)
+		verdict := a.visitUntilJudged(ctx, s, r, v, a.baseline(ctx, s, r, v))
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -148,8 +150,8 @@ func (a *Agent) awaitServing(ctx context.Context, s *state.State, r state.Instan
 	return nil
 }
 
-func (a *Agent) visitUntilJudged(ctx context.Context, s *state.State, r state.Instance, v state.Visit) health.Verdict {
-	before, began := a.baseline(ctx, s, r, v), time.Now()
+func (a *Agent) visitUntilJudged(ctx context.Context, s *state.State, r state.Instance, v state.Visit, before health.Answer) health.Verdict {
+	began := time.Now()
 	timeout := max(health.JudgeVisit(r, v, health.Answer{Reception: health.Silent}, before).Patience, health.WarningPatience)
 	for {
 		limited, cancel := context.WithTimeout(ctx, timeout)
@@ -160,12 +162,14 @@ func (a *Agent) visitUntilJudged(ctx context.Context, s *state.State, r state.In
 			wait.For(ctx, visitPause)
 			continue
 		}
-		if !verdict.Fails {
+		if verdict.Why == "" {
 			return verdict
 		}
-		// The fault may be that of something that both versions need.
-		if now := a.visitPredecessor(ctx, a.cfg.Replica.State(), r, v); now.Reception != health.NotAsked {
+		switch now := a.visitPredecessor(ctx, a.cfg.Replica.State(), r, v); {
+		case verdict.Fails && now.Reception != health.NotAsked: // the fault may be that of something that both versions need
 			return health.JudgeVisit(r, v, answer, now)
+		case now.Reception == health.Served && before.Reception != health.Served: // it was starting, as after a boot
+			return a.visitUntilJudged(ctx, s, r, v, now)
 		}
 		return verdict
 	}
