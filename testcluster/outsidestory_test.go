@@ -32,14 +32,13 @@ func (j outsideJournal) story() string {
 	for _, a := range j.pages {
 		tell(a.from, "PAGE %s: %s (%v)", a.Code, a.Message, a.period)
 	}
-	shown, explained := "", map[string]bool{}
+	shown := ""
 	for _, l := range j.looks {
 		says := []string{fmt.Sprintf("%.100s", l.failure)}
 		for _, p := range l.problems {
-			says = append(says, fmt.Sprintf("%s(%s)", p.Code, cmp.Or(p.Service, p.Node, p.System)))
-			if !explained[p.Code] {
-				explained[p.Code] = true
-				tell(l.to, "%s: %s", p.Code, p.Message)
+			name := fmt.Sprintf("%s(%s)", p.Code, cmp.Or(p.Service, p.Node, p.System))
+			if says = append(says, name); !strings.Contains(shown, name) {
+				tell(l.to, "%s %s: %s", p.Severity, p.Code, p.Message)
 			}
 		}
 		if now := strings.TrimSpace(strings.Join(says, " ")); now != shown {
