@@ -20,18 +20,16 @@ import (
 // outsideRoundsEnv limits the rounds to those whose names match it.
 const outsideRoundsEnv = "ISONOMIA_SITE_ROUNDS"
 
-// TestFromOutside names its rounds, so that a new row of a table does not change them. Its visitors do not wait for each other,
-// so it needs an idle machine: beside other tests Django may fall behind them.
+// TestFromOutside_Long names its rounds, so that a new row of a table does not change them. It runs before the parallel tests,
+// because it holds every visit and every look at the status against the cluster.
 //
 //soak:site
-func TestFromOutside(t *testing.T) {
-	soak.Only(t)
+func TestFromOutside_Long(t *testing.T) {
 	Require(t)
-	t.Parallel()
 	const seed = 1
 	for hosts, plans := range map[int][]roundPlan{
 		1: {{operation: "snapshot/album"}, {operation: "deploy/notes"}, {operation: "deploy-errors/album"}, {operation: "restore/album"}, {fault: "power-off/all", brief: true}},
-		3: {{operation: "secret/notes"}, {fault: "power-off/first"}},
+		3: {{operation: "secret/notes"}, {fault: "power-off/first"}, {operation: "drain"}},
 	} {
 		t.Run(fmt.Sprint("hosts=", hosts), func(t *testing.T) {
 			t.Parallel()

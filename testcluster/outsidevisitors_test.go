@@ -18,15 +18,20 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/acmetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
 )
 
 const (
-	visitorPause    = 300 * time.Millisecond // between the visitors of an application, who do not wait for each other
+	visitorPause    = 300 * time.Millisecond // between the visitors of an application
 	visitPatience   = 45 * time.Second
 	connectPatience = 10 * time.Second
 	addressPause    = 500 * time.Millisecond // after which a browser also tries the next address
 	readersShare    = 4                      // every fourth visitor only reads
 )
+
+// crowd is how many visitors of an application may wait at once. Without a limit, a server on a busy machine falls behind for good.
+// The soak has enough of them to rush a service that comes back.
+func crowd() int { return soak.Pick(6, 6, 60) }
 
 // browsers are on the bridge, outside all partitions. Each request resolves its host, and has a connection of its own.
 type browsers struct {
@@ -133,14 +138,20 @@ func uploadOf(name string) string { return strings.Repeat(name+"\n", 500) }
 func (b *browsers) keepVisiting(ctx context.Context, app webApp) {
 	var visitors sync.WaitGroup
 	defer visitors.Wait()
-	number := 0
+	number, waiting := 0, make(chan struct{}, crowd())
 	repeatEvery(ctx, visitorPause, func() {
+		select {
+		case waiting <- struct{}{}:
+		default:
+			return
+		}
 		v, body := pageVisit{app: app, period: period{from: b.now()}}, ""
 		if number++; number%readersShare != 0 {
 			v.wrote = fmt.Sprint("w", number)
 			body = uploadOf(v.wrote)
 		}
 		visitors.Go(func() {
+			defer func() { <-waiting }()
 			header, _, err := b.ask(ctx, app, b.resolve(ctx, app.host()), v.wrote, body)
 			if v.version, v.node = header.Get("X-Version"), header.Get("X-Node"); err != nil {
 				v.failure = err.Error()

@@ -18,4 +18,5 @@ USE_TZ = True
 LOGGING = {"version": 1, "handlers": {"stderr": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["stderr"]}}
 
 _login = parse_dsn(os.environ["DATABASE_URL"])
-DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": _login.pop("dbname"), "OPTIONS": _login}}
+# It keeps its connections: a login costs PostgreSQL more than all the rest of a request.
+DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": _login.pop("dbname"), "OPTIONS": _login, "CONN_MAX_AGE": 600}}
