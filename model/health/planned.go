@@ -33,5 +33,8 @@ func (e *examination) wasLost(key string) bool {
 	old := e.s.Specs.At(key)
 	n := e.s.Nodes.At(old.Node)
 	succeeds := func(r state.Instance) bool { return !r.Obsolete && r.Node == old.Node }
+	if n.Left && !n.Removed { // it was drained first
+		return false
+	}
 	return n.Down || !n.Draining && !slices.ContainsFunc(e.s.ServiceInstances(old.System, old.Service), succeeds)
 }

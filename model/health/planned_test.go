@@ -17,11 +17,19 @@ func TestOnlyRepairsAreProblemsAtOnce(t *testing.T) {
 			s.S.Gens = s.S.Gens.Set(key, g)
 		}
 	}
+	leave := func(s *scene, node string) {
+		s.Drain(node, true)
+		s.Decide()
+		n, _ := s.S.NodeByName(node)
+		n.Left, n.Down, n.Draining = true, true, false
+		s.S.Nodes = s.S.Nodes.Set(n.ID, n)
+	}
 	for name, test := range map[string]struct {
 		happens func(s *scene, node string)
 		atOnce  bool
 	}{
 		"a drain":                {func(s *scene, node string) { s.Drain(node, true); s.Decide() }, false},
+		"its node has left":      {leave, false},
 		"a successor in place":   {adaptInPlace, false},
 		"a death":                {func(s *scene, node string) { s.Down(node); s.Decide() }, true},
 		"a death during a drain": {func(s *scene, node string) { s.Drain(node, true); s.Decide(); s.Down(node) }, true},
