@@ -28,6 +28,7 @@ func serverFor(in activate.Instance) server {
 		return s
 	}
 	s.user, s.password, s.socket, s.by = pglocal.Superuser, "", in.CarrierSockets, runner.Nobody()
+	s.version = pglocal.ServerMajor(in.CarrierSockets)
 	s.options = " -c synchronous_commit=local"                            // see awaitReplicas
 	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // else the programs say that they cannot connect
 		s.socket, s.port = socket.Dir, socket.Port

@@ -41,6 +41,7 @@ func TestServer(t *testing.T) {
 			in := c.instance(t, `mi"grated`)
 			statetest.Migrate(t, statetest.Migrated{Module: New(t.TempDir()), In: in, Ask: func(ctx context.Context, statement string) (string, error) { return c.sql(ctx, in, statement) }})
 		})
+		t.Run("timeouts", func(t *testing.T) { t.Parallel(); ignoresTimeouts(t, c) })
 		t.Run("socket", func(t *testing.T) { t.Parallel(); onlyTheSocket(t, c) })
 		t.Run("creation", func(t *testing.T) { t.Parallel(); creationDeleted(t, c) })
 	})
@@ -634,4 +635,11 @@ func stopCutOff(t *testing.T, c *cluster) {
 	c.query(t, "postgres", admits(databaseOf(in), false))
 	succeed(t, m.Start(t.Context(), in))
 	succeed(t, service("SELECT FROM migrated"))
+}
+
+// ignoresTimeouts has a database whose own settings end idle sessions.
+func ignoresTimeouts(t *testing.T, c *cluster) {
+	s := serverOf(c.settings())
+	_, err := s.ask(t.Context(), "CREATE DATABASE hurried; ALTER DATABASE hurried SET idle_session_timeout = '1h';")
+	succeed(t, err, s.administer(t.Context(), "hurried", "SELECT 1 / (current_setting('idle_session_timeout') = '0')::int;"))
 }

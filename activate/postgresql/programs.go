@@ -65,9 +65,7 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 	if best.major >= 14 { // a query ends with its client
 		best.options += " -c client_connection_check_interval=1s"
 	}
-	if best.major >= timeoutSince {
-		best.options += " -c transaction_timeout=0"
-	}
+	best.version = best.major
 	return best, nil
 }
 

@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate"
@@ -21,6 +23,7 @@ type server struct {
 	dirs                         []string     // of its programs
 	by                           *runner.User // the user that runs them; nil: the system user named like user
 	application, options         string       // of its sessions, if they differ from the usual ones
+	version                      int          // its major one; 0: not known yet
 	notices                      io.Writer    // gets the stderr of run; may be nil
 }
 
@@ -40,7 +43,7 @@ func (s server) command(database, program string, args ...string) runner.Command
 	env := []string{"PGHOST=" + s.socket, "PGPORT=" + s.port, "PGUSER=" + s.user, "PGDATABASE=" + database, "PGCONNECT_TIMEOUT=10",
 		"PGCLIENTENCODING=UTF8", "PGAPPNAME=" + cmp.Or(s.application, "isonomia"), "PGPASSFILE=/nonexistent", "PGSERVICEFILE=/nonexistent",
 		// These override the database's own settings.
-		"PGOPTIONS=-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off" + s.options}
+		"PGOPTIONS=" + pglocal.Unhurried(s.version) + s.options}
 	if s.password != "" {
 		env = append(env, "PGPASSWORD="+s.password)
 	}
@@ -54,9 +57,17 @@ func (s server) command(database, program string, args ...string) runner.Command
 	return runner.Command{Program: program, Dirs: s.dirs, Args: args, Env: env, User: by, View: view, Timeout: dbserver.AskTimeout}
 }
 
+// liftTimeouts turns off the timeouts that a server has, whatever its version. It returns no row.
+var liftTimeouts = fmt.Sprintf(`SELECT FROM pg_catalog.unnest('{%s}'::pg_catalog.text[]) name
+	WHERE CASE WHEN pg_catalog.current_setting(name, true) IS NOT NULL THEN pg_catalog.set_config(name, '0', false) IS NULL END`, strings.Join(pglocal.Timeouts(math.MaxInt), ","))
+
 // psql runs SQL on database, from its stdin; any error ends it.
 func (s server) psql(database string, args ...string) runner.Command {
-	return s.command(database, "psql", append([]string{"--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1", "--file=-"}, args...)...)
+	common := []string{"--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1"}
+	if s.version == 0 {
+		common = append(common, "--command="+liftTimeouts)
+	}
+	return s.command(database, "psql", slices.Concat(common, []string{"--file=-"}, args)...)
 }
 
 // pinned comes before the module's own statements. Without it the server may prefer a function or operator that a service has defined.

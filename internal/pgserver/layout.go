@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	socketsName = "run"
-	versionFile = "PG_VERSION"
+	socketsName = pglocal.SocketsName
+	versionFile = pglocal.VersionFile
 	lineageFile = "isonomia_lineage"
 	maxNote     = 1 << 16 // bytes of a small file in PGDATA
 )
@@ -29,7 +29,7 @@ const (
 type Layout string
 
 // Data returns PGDATA. It stays in place while the server is stopped.
-func (l Layout) Data() string { return filepath.Join(string(l), "live") }
+func (l Layout) Data() string { return filepath.Join(string(l), pglocal.DataName) }
 
 // Sockets returns the directory of the private socket.
 func (l Layout) Sockets() string { return filepath.Join(string(l), socketsName) }

@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
 // scratchSettings are for a server that nobody else reaches, and whose files are synced afterwards or deleted.
@@ -167,6 +168,9 @@ const fellShort = "isonomia: fell short"
 func (s Server) planRecovery() (r recovery, err error) {
 	r.settings = maps.Clone(scratchSettings)
 	maps.Copy(r.settings, Settings{"restore_command": "false", "recovery_target_action": "promote", "exit_on_error": "on", "search_path": "pg_catalog"})
+	for _, name := range pglocal.Timeouts(s.Major) {
+		r.settings[name] = "0"
+	}
 	for _, name := range []string{"backup_label", standbySignal} {
 		if _, err := os.Lstat(filepath.Join(s.Data(), name)); err == nil {
 			r.archive = true

@@ -58,7 +58,7 @@ func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) 
 func (s Server) Command(program string, args ...string) runner.Command {
 	c := runner.Command{Program: filepath.Join(s.Bin, program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: workTimeout,
 		View: &runner.View{Write: []string{string(s.Layout)}},
-		Env:  []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions}}
+		Env:  []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions(pglocal.ServerMajor(s.Sockets()))}}
 	if s.Owner != nil { // initdb and postgres --single insist on a name for their user
 		c.View.Lent = map[string]string{"/etc/passwd": statedir.RealPath(s.Conf(passwdFile))}
 	}

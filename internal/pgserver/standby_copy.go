@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/engine"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -42,10 +43,15 @@ func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
 // DropCopy deletes what an interrupted clone or rewind has left. No other work on the data may be under way.
 func (l Layout) DropCopy() error { return statedir.Remove(string(l.beside())) }
 
+// copyConninfo is for programs whose sessions rest while they work on the disk.
+func (s Standby) copyConninfo(from engine.Source) string {
+	return fmt.Sprintf("%s options='%s -c wal_sender_timeout=%.0fs'", s.conninfo(from.Upstream, from.Lineage), pglocal.Unhurried(s.Major), copyTimeout.Seconds())
+}
+
 // Clone replaces the released data with a base backup.
 func (s Standby) Clone(ctx context.Context, from engine.Source) error {
 	return s.explainFull(s.Replace(func(fresh Server) error {
-		return s.copyInto(ctx, fresh, from, "pg_basebackup", "--pgdata="+fresh.Data(), "--dbname="+s.conninfo(from.Upstream, from.Lineage),
+		return s.copyInto(ctx, fresh, from, "pg_basebackup", "--pgdata="+fresh.Data(), "--dbname="+s.copyConninfo(from),
 			"--slot="+ReplicaName(from.Lineage, from.Node), "--wal-method=stream", "--checkpoint=fast", "--no-manifest", "--no-password")
 	}))
 }
@@ -60,7 +66,7 @@ func (s Standby) Rewind(ctx context.Context, from engine.Source) error {
 		if err := fresh.shutDownCleanly(ctx); err != nil {
 			return err
 		}
-		err := s.copyInto(ctx, fresh, from, "pg_rewind", "--target-pgdata="+fresh.Data(), "--source-server="+s.conninfo(from.Upstream, from.Lineage), "--no-ensure-shutdown")
+		err := s.copyInto(ctx, fresh, from, "pg_rewind", "--target-pgdata="+fresh.Data(), "--source-server="+s.copyConninfo(from), "--no-ensure-shutdown")
 		if err != nil {
 			return err
 		}

@@ -19,10 +19,6 @@ const Superuser = "postgres"
 // NoStandby is a name that no standby has. As synchronous_standby_names, it makes commits wait for ever.
 const NoStandby = "isonomia_blocked"
 
-// SessionOptions override a model's settings in Isonomia's own sessions. Their commits wait for no replica.
-const SessionOptions = "-c synchronous_commit=local -c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 " +
-	`-c default_transaction_read_only=off -c default_transaction_isolation=read\ committed -c standard_conforming_strings=on -c role=none`
-
 // Conn is one session of the superuser. It is not safe for concurrent use. A call whose context ends closes it, even if the server hangs.
 type Conn struct {
 	socket  net.Conn
@@ -44,7 +40,7 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 		return nil, err
 	}
 	connector, err := pq.NewConnectorConfig(pq.Config{Host: at.Dir, User: Superuser, Database: database, SSLMode: pq.SSLModeDisable, Password: "unused",
-		ApplicationName: "isonomia", ClientEncoding: "UTF8", Datestyle: "ISO, MDY", Options: SessionOptions + " -c search_path=pg_catalog,pg_temp",
+		ApplicationName: "isonomia", ClientEncoding: "UTF8", Datestyle: "ISO, MDY", Options: SessionOptions(ServerMajor(dir)) + " -c search_path=pg_catalog,pg_temp",
 		MinProtocolVersion: pq.ProtocolVersion30, MaxProtocolVersion: pq.ProtocolVersion30})
 	if err != nil {
 		return nil, err
