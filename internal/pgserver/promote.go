@@ -13,8 +13,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// replayAgain is how much WAL a promotion replays a second time, rather than promote the standby in place first.
-const replayAgain = 32 << 20
+const (
+	// replayAgain is how much WAL a promotion replays a second time, rather than promote the standby in place first.
+	replayAgain = 32 << 20
+	// promotionPatience is how long a promotion in place may replay nothing.
+	promotionPatience = 10 * time.Second
+)
 
 // promotion ends the recovery at the end of the WAL in PGDATA, on a new timeline. No session gets in before that.
 var promotion = Settings{"restore_command": "exit 1", "recovery_target_timeline": "latest", "recovery_min_apply_delay": "0", "hot_standby": "off"}
@@ -106,11 +110,21 @@ func (m *Module) finishPromotion(ctx context.Context, s Server) error {
 // promoteInPlace saves the time for replaying all WAL since the last checkpoint: a standby cannot write one, but a promoted
 // server does when it shuts down. A failure costs only that time.
 func (l Layout) promoteInPlace(ctx context.Context) {
-	if r, err := l.Replay(ctx); err != nil || r.Position < r.Redo+replayAgain {
+	replay, err := l.Replay(ctx)
+	if err != nil || replay.Position < replay.Redo+replayAgain {
 		return
 	}
-	rows, err := l.Ask(ctx, "SELECT pg_promote(false)")
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	standstill := time.AfterFunc(promotionPatience, giveUp)
+	defer standstill.Stop()
+	rows, err := l.Ask(ctx, "SELECT pg_promote(false), pg_last_wal_replay_lsn()")
 	for began := time.Now(); err == nil && rows[0][0] == "true"; wait.For(ctx, pollPause(began)) {
-		rows, err = l.Ask(ctx, "SELECT pg_is_in_recovery()")
+		if position := parsePosition(rows[0][1]); position > replay.Position {
+			replay.Position = position
+			standstill.Reset(promotionPatience)
+		}
+		_ = l.endQueries(ctx) // the next question tells whether the standby answers
+		rows, err = l.Ask(ctx, "SELECT pg_is_in_recovery(), pg_last_wal_replay_lsn()")
 	}
 }

@@ -124,6 +124,8 @@ func (s Standby) role(up engine.Upstream) (Settings, error) {
 		"default_transaction_read_only": "on"} // for the moment between a promotion in place and the shutdown
 	if up.Host != "" {
 		role["primary_conninfo"] = fmt.Sprintf("%s application_name=%s options='-c wal_sender_timeout=%s'", s.conninfo(up, lineage), up.Node, streamTimeout)
+	} else { // it is about to be promoted, and must replay all that it has
+		role["max_standby_streaming_delay"], role["max_standby_archive_delay"] = "0", "0"
 	}
 	return role, err
 }

@@ -14,11 +14,13 @@ const (
 	replayPoll, maxReplayPoll = 2 * time.Millisecond, time.Second
 	// streamPatience is how long a standby without a stream may still get the WAL that is awaited.
 	streamPatience = time.Second
+	// queryPatience is how long queries may delay a standby that prepares for a switchover. That will end them anyway.
+	queryPatience = 3 * time.Second
 )
 
 // CheckpointAt implements engine.Member.
 func (l Layout) CheckpointAt(ctx context.Context, position engine.Position) error {
-	if err := l.awaitReplay(ctx, position, false); err != nil {
+	if err := l.awaitReplay(ctx, position, queryPatience); err != nil {
 		return err
 	}
 	_, err := l.Ask(ctx, "CHECKPOINT")
@@ -36,19 +38,19 @@ func (s Server) Shutdown(ctx context.Context) (engine.Position, error) {
 
 // AwaitShutdown implements engine.Member.
 func (l Layout) AwaitShutdown(ctx context.Context, begins engine.Position) error {
-	return l.awaitReplay(ctx, begins+1, true)
+	return l.awaitReplay(ctx, begins+1, 0)
 }
 
 // awaitReplay waits for a standby to reach a position. It replays only whole records, and only those that it has flushed.
-// If it is urgent, queries may not delay that.
-func (l Layout) awaitReplay(ctx context.Context, position engine.Position, urgent bool) error {
+// Queries may delay that only for the time of patience.
+func (l Layout) awaitReplay(ctx context.Context, position engine.Position, patience time.Duration) error {
 	for began := time.Now(); ; wait.For(ctx, min(replayPoll+time.Since(began)/10, maxReplayPoll)) {
 		switch replay, err := l.Replay(ctx); {
 		case err != nil || replay.Position >= position:
 			return err
 		case replay.Starved && !replay.Streaming && time.Since(began) > streamPatience:
 			return errors.New("the standby lacks WAL")
-		case urgent:
+		case time.Since(began) >= patience:
 			_ = l.endQueries(ctx) // the next round tells whether the standby answers
 		}
 	}
