@@ -17,6 +17,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
 // No right stops `\connect other postgres` on a server that trusts local clients. So the psql of a package gets a socket
@@ -31,7 +32,6 @@ const (
 	lengthBytes = 4
 	maxEdited   = 1 << 20 // longer messages pass unchanged
 
-	tlsRequest            = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
 	insufficientPrivilege = "C42501" // a field of an error
 	passwordRequired      = "C2F003" // of dblink and postgres_fdw
 )
@@ -95,7 +95,7 @@ func (s server) dial(ctx context.Context) (net.Conn, error) {
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var answer [1]byte
-	if _, err = io.WriteString(conn, tlsRequest); err == nil {
+	if _, err = io.WriteString(conn, pglocal.TLSRequest); err == nil {
 		_, err = io.ReadFull(conn, answer[:])
 	}
 	if err != nil {

@@ -57,16 +57,6 @@ func (m *Module) Output(ctx context.Context, in activate.Instance) ([]string, er
 	return m.run.Output(ctx, in)
 }
 
-// Check implements activate.HealthChecker. A server that recovers from the crash of a backend is well: a restart would only begin that again.
-func (m *Module) Check(ctx context.Context, in activate.Instance) error {
-	l := Layout(in.StateDir)
-	err := l.Ping(ctx)
-	if pid, _ := l.postmaster(); err != nil && strings.Contains(recoveryProgress(pid), ": startup") {
-		return nil
-	}
-	return err
-}
-
 // Shell returns the command for psql as the superuser. Its commits wait for the replicas, like any client's.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	s, err := Open(context.Background(), in)

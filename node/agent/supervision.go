@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // maxImageChecks is the size at which imageChecks begins anew.
@@ -51,6 +52,8 @@ func (i *instances) healthOf(r *state.InstanceSpec) *state.HealthSpec {
 		return plan.ImageHealth(r.Spec, i.imageChecks.of(i.cfg.Packages, r.Spec.Package))
 	case h != nil && !h.Inherits():
 		return h
+	case r.Replicates: // its module knows how to ask, and how long that may take
+		return &state.HealthSpec{Interval: types.HealthInterval}
 	}
 	return nil
 }

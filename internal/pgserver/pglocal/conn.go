@@ -35,7 +35,7 @@ func (d dialed) DialTimeout(_, _ string, _ time.Duration) (net.Conn, error) { re
 
 // Connect opens a session on a database of the server whose socket is in dir.
 func Connect(ctx context.Context, dir, database string) (*Conn, error) {
-	at, err := FindSocket(dir)
+	at, socket, err := dialIn(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -43,13 +43,7 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 		ApplicationName: "isonomia", ClientEncoding: "UTF8", Datestyle: "ISO, MDY", Options: SessionOptions(ServerMajor(dir)) + " -c search_path=pg_catalog,pg_temp",
 		MinProtocolVersion: pq.ProtocolVersion30, MaxProtocolVersion: pq.ProtocolVersion30})
 	if err != nil {
-		return nil, err
-	}
-	socket, err := at.dial(ctx)
-	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
-		return nil, ErrNotRunning
-	} else if err != nil {
-		return nil, err
+		return nil, errors.Join(err, socket.Close())
 	}
 	connector.Dialer(dialed{socket})
 	c := &Conn{socket: socket, db: sql.OpenDB(connector)}
@@ -62,6 +56,19 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// dialIn connects to the socket in dir.
+func dialIn(ctx context.Context, dir string) (Socket, net.Conn, error) {
+	at, err := FindSocket(dir)
+	if err != nil {
+		return at, nil, err
+	}
+	socket, err := at.dial(ctx)
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
+		err = ErrNotRunning
+	}
+	return at, socket, err
 }
 
 // within hides the end of ctx from the driver, which would ask the server to cancel and wait for its answer.
