@@ -9,6 +9,7 @@
 //	postgresqlDatabase    the database's name (the service's name)
 //	postgresqlPrograms    the directory of the client programs (the distribution's, of the server's version)
 //	adopt                 whether the service takes over a database that exists already
+//	locale                of a new database: ICU's, as de-DE, or the machine's, as de_DE.UTF-8 (the server's)
 //	sqlRights             "database" or "server": how far the package's SQL reaches
 //
 // The first start runs the *.sql files of the package's root in the order of their names. Each start runs the pending
@@ -101,7 +102,11 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	if in.Known {
 		return c.lost(in)
 	}
-	return m.make(ctx, in, c, "", func(name string) error {
+	options, err := c.newOptions(ctx, in)
+	if err != nil {
+		return err
+	}
+	return m.make(ctx, in, c, options, func(name string) error {
 		return registry.LoadFirst(in, migration.PostgreSQL, func(r io.Reader) error { return c.packageRunner(in).runFile(ctx, name, r) })
 	})
 }

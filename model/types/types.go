@@ -84,6 +84,9 @@ var (
 	// SQLRights says how far the SQL files of a package reach: SQLDatabase or SQLServer.
 	SQLRights = Setting{"sqlRights", ""}
 
+	// Locale is that of a new database, and of an imported one whose dump records none.
+	Locale = Setting{"locale", ""}
+
 	PostgreSQLDatabase   = Setting{"postgresqlDatabase", ""} // default: the service's name
 	PostgreSQLPassword   = Setting{"postgresqlPassword", ""}
 	PostgreSQLPort       = Setting{"postgresqlPort", "5432"}
@@ -120,7 +123,7 @@ var table = map[string]Type{
 		Settings: []Setting{FilesetStateDirs, FilesetTargetDir},
 		Outputs:  []Output{{Name: "path", Local: true, Setting: FilesetTargetDir, Below: "files"}}},
 	PostgreSQL: {Stateful: true, Migrates: true, Live: true,
-		Settings: []Setting{Adopt, PostgreSQLDatabase, PostgreSQLPassword, PostgreSQLPort, PostgreSQLPrograms, PostgreSQLRuntimeDir, PostgreSQLUsername, SQLRights},
+		Settings: []Setting{Adopt, Locale, PostgreSQLDatabase, PostgreSQLPassword, PostgreSQLPort, PostgreSQLPrograms, PostgreSQLRuntimeDir, PostgreSQLUsername, SQLRights},
 		Outputs: []Output{{Name: "database", Setting: PostgreSQLDatabase}, {Name: "port", Setting: PostgreSQLPort},
 			{Name: "socket", Local: true, Setting: PostgreSQLRuntimeDir}, {Name: "user", Setting: PostgreSQLUsername}, {Name: LoginURL, login: true},
 			{Name: LoginPassword, Optional: true}, {Name: ReadURL, Optional: true}},

@@ -1,0 +1,23 @@
+package plan
+
+import (
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// checkLocale refuses what names no locale, and warns of a change that leaves an existing database as it is.
+func checkLocale(c *composer, s *config.Service, r state.InstanceSpec) {
+	locale := types.Locale.In(r.Spec.Settings)
+	if s.Type != types.PostgreSQL || locale == "" || c.in.Adapt {
+		return
+	}
+	if !types.IsLocale(locale) {
+		c.fail(s.Range, fmt.Sprintf("service %q has %s = %.40q, which names none", s.Name, types.Locale, locale),
+			`Write a language tag for ICU, such as "de-DE", or a locale of the machine, such as "de_DE.UTF-8".`)
+	} else if c.in.State.Custody.Has(r.CustodyKey()) && types.Locale.In(newestOf(c.in.State, r.CustodyKey()).Spec.Settings) != locale {
+		c.warn("the database of %s exists, and keeps its locale: %s counts from an import of a plain pg_dump on", s.Name, locale)
+	}
+}
